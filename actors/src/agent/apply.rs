@@ -16,7 +16,7 @@ use muster_core::ownership::OwnerChange;
 use serde_json::{Value, json};
 
 use super::calls::ApiError;
-use super::evaluation::derive_conditions;
+use super::evaluation::{aside, derive_conditions};
 use super::metrics::{self, Write};
 use super::rest_mapper::MapError;
 use super::spoke::{Spoke, Target};
@@ -359,13 +359,7 @@ async fn planned(
         let plan = intent.plan(live.as_ref(), last.as_ref());
         (intent, live, plan)
     };
-    if !is_costly {
-        return plan();
-    }
-    match tokio::task::spawn_blocking(plan).await {
-        Ok(planned) => planned,
-        Err(error) => std::panic::resume_unwind(error.into_panic()),
-    }
+    if is_costly { aside(plan).await } else { plan() }
 }
 
 /// Puts the owner reference of a live object right and leaves the rest alone.

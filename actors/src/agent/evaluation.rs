@@ -6,6 +6,7 @@ use muster_api::work::{ConditionRule, IgnoreField, ServerSideApplyConfig};
 use muster_core::apply::server_side::{IgnoreFields, IgnoreFieldsError};
 use muster_core::condition_rules::{EVALUATION_DEADLINE, RulePlan};
 use muster_core::manifest::Gvk;
+use muster_watchdog::cancellable;
 use serde_json::Value;
 
 /// Compiles rules on a thread where nobody else waits: parsing them takes a while.
@@ -41,8 +42,9 @@ pub(super) async fn compile_ignore_fields(
     aside(move || IgnoreFields::compile(&settings)).await
 }
 
-/// Computes something on a thread where nobody else waits.
-async fn aside<T: Send + 'static>(compute: impl FnOnce() -> T + Send + 'static) -> T {
+/// Runs `compute` on a blocking thread. Dropping the future cancels it.
+pub(super) async fn aside<T: Send + 'static>(compute: impl FnOnce() -> T + Send + 'static) -> T {
+    let (_cancel, compute) = cancellable(compute);
     match tokio::task::spawn_blocking(compute).await {
         Ok(result) => result,
         Err(error) => match error.try_into_panic() {
@@ -63,7 +65,8 @@ pub(super) async fn derive_conditions(
         return None;
     }
     let plan = rules.clone();
-    let evaluation = tokio::task::spawn_blocking(move || plan.evaluate(&object, generation, now));
+    let (_cancel, evaluate) = cancellable(move || plan.evaluate(&object, generation, now));
+    let evaluation = tokio::task::spawn_blocking(evaluate);
     let why = match tokio::time::timeout(EVALUATION_DEADLINE, evaluation).await {
         Ok(Ok(conditions)) => return Some(conditions),
         Ok(Err(error)) if error.is_panic() => "the evaluation failed".to_owned(),

@@ -13,6 +13,8 @@ pub enum Failure {
     Error(String),
     /// It costs more than one expression may.
     TooExpensive,
+    /// The caller stopped waiting; see [`muster_watchdog::cancellable`].
+    Cancelled,
     /// A function of the library panicked; the text names it.
     Broken(String),
 }
@@ -37,6 +39,7 @@ impl fmt::Display for Failure {
         match self {
             Self::Error(text) => f.write_str(text),
             Self::TooExpensive => f.write_str("operation cancelled: actual cost limit exceeded"),
+            Self::Cancelled => f.write_str("operation interrupted"),
             Self::Broken(function) => write!(f, "internal error in function {function}"),
         }
     }

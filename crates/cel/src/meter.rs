@@ -41,6 +41,9 @@ impl Meter {
         if self.used > self.limit {
             return Err(Failure::TooExpensive);
         }
+        if muster_watchdog::is_cancelled() {
+            return Err(Failure::Cancelled);
+        }
         Ok(())
     }
 

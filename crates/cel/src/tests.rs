@@ -144,3 +144,15 @@ fn programs_know_their_variables() {
     assert_eq!(refers("self.l.all(x, x in oldSelf.l)"), [true, true]);
     assert_eq!(refers("[1].all(oldSelf, oldSelf > 0)"), [false, false]);
 }
+
+#[test]
+fn a_cancelled_evaluation_stops_at_its_next_step() {
+    let object = [from_json(&serde_json::json!({"l": vec![1; 1000]}))];
+    // `|| true` absorbs ordinary errors. It must not absorb this one.
+    let program = compile("self.l.all(x, x > 0) || true");
+    let mut evaluation = Evaluation::new(&object, 1_000_000);
+    let (guard, job) = muster_watchdog::cancellable(|| evaluation.truth(&program));
+    drop(guard);
+    assert_eq!(job(), Err(Failure::Cancelled));
+    assert!(evaluation.used() < 10, "{}", evaluation.used());
+}

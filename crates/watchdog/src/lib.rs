@@ -7,6 +7,7 @@
 //! - [`Task::watch`] wraps a future, [`Task::enter`] marks a piece of synchronous work. Both write
 //!   into the slot of the thread that runs them; nothing is shared between threads but that slot.
 //! - [`working_on`] names the object that the current task has in hand.
+//! - [`cancellable`] prepares work for a blocking thread, and stops it once nobody waits for it.
 //! - [`stalls`] gives what has held a thread for at least some time.
 //! - [`Watchdog`] looks every second, on a thread of its own, and reports what began and what ended.
 //!
@@ -21,6 +22,7 @@
 //! assert_eq!(held[0].to_string().split(" has ").next(), Some("ManifestWork/cluster1/web"));
 //! ```
 
+mod cancel;
 mod slot;
 mod watchdog;
 
@@ -32,6 +34,7 @@ use std::task::{Context, Poll};
 
 use pin_project_lite::pin_project;
 
+pub use cancel::{CancelOnDrop, cancellable, is_cancelled};
 pub use slot::{Running, Stall, current, stalls, working_on};
 pub use watchdog::{Report, Watchdog};
 

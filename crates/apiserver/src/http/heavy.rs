@@ -53,8 +53,8 @@ pub(crate) fn shares(call: &Call) -> Option<u32> {
 }
 
 impl Heavy {
-    /// Runs a request on a thread of its own once there is room. Whoever leaves before that gives
-    /// its place up.
+    /// Runs a request on a thread of its own once there is room. Dropping the future cancels
+    /// patching and validation. A write that has passed validation is completed.
     pub(crate) async fn run<F>(
         &self,
         shares: u32,
@@ -66,17 +66,45 @@ impl Heavy {
         let room = self.shares.clone().acquire_many_owned(shares);
         let room = room.await.map_err(ApiError::internal)?;
         let runtime = Handle::current();
-        let task = muster_watchdog::current().map(|caller| caller.sibling());
-        let request = move || {
+        let (_cancel, request) = muster_watchdog::cancellable(move || {
             let _room = room;
-            match task {
-                Some(task) => runtime.block_on(task.watch(request())),
-                None => runtime.block_on(request()),
-            }
-        };
+            runtime.block_on(request())
+        });
         match tokio::task::spawn_blocking(request).await {
             Ok(answer) => answer,
             Err(e) => Err(ApiError::internal(format!("the request was aborted: {e}"))),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use tokio::sync::oneshot;
+    use tokio::time::Instant;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_request_stops_computing_when_its_client_leaves() {
+        let heavy = Heavy::default();
+        let (start, started) = oneshot::channel();
+        let (stop, cancelled) = oneshot::channel();
+        let request = heavy.run(1, move || async move {
+            start.send(()).unwrap();
+            // The deadline only keeps a failing test from hanging.
+            let deadline = Instant::now() + Duration::from_secs(60);
+            while !muster_watchdog::is_cancelled() && Instant::now() < deadline {
+                std::thread::yield_now();
+            }
+            stop.send(muster_watchdog::is_cancelled()).unwrap();
+            Err(ApiError::shutting_down())
+        });
+        tokio::select! {
+            _ = request => panic!("the request ended by itself"),
+            _ = started => {}
+        }
+        assert_eq!(cancelled.await, Ok(true));
     }
 }

@@ -28,6 +28,8 @@ enum Refused {
     TooDeep,
     #[error("the operations move more than {MAX_STEPS} values")]
     TooMuch,
+    #[error("the request was cancelled")]
+    Cancelled,
 }
 
 /// Parses a patch.
@@ -70,6 +72,9 @@ struct Bounds {
 
 impl Bounds {
     fn apply(&mut self, operation: &PatchOperation, target: &mut Value) -> Result<(), Refused> {
+        if muster_watchdog::is_cancelled() {
+            return Err(Refused::Cancelled);
+        }
         match operation {
             PatchOperation::Add(add) => {
                 self.shift(target, add.path.as_str())?;
@@ -260,5 +265,13 @@ mod tests {
             error,
             "Request entity too large: The allowed maximum operations in a JSON patch is 10000, got 10001"
         );
+    }
+
+    #[test]
+    fn a_cancelled_patch_stops() {
+        let patch = json!([{"op": "add", "path": "/a", "value": 1}]);
+        let (guard, job) = muster_watchdog::cancellable(|| patched(&json!({}), &patch));
+        drop(guard);
+        assert_eq!(job().unwrap_err(), "the request was cancelled");
     }
 }

@@ -36,8 +36,8 @@ impl Errors {
             return false;
         }
         match self.steps.checked_sub(steps) {
-            Some(left) => self.steps = left,
-            None => self.ran_out = Some(path.to_string()),
+            Some(left) if !muster_watchdog::is_cancelled() => self.steps = left,
+            _ => self.ran_out = Some(path.to_string()),
         }
         self.ran_out.is_none()
     }
@@ -644,5 +644,16 @@ mod tests {
             panic!("one error");
         };
         assert!(error.contains("running out of cost budget"), "{error}");
+    }
+
+    #[test]
+    fn a_cancelled_validation_rejects_the_object() {
+        let schema = compile(&json!({"type": "object"})).unwrap();
+        let mut errors = Vec::new();
+        let (guard, job) =
+            muster_watchdog::cancellable(|| validate(&schema, &json!({}), &mut errors));
+        drop(guard);
+        job();
+        assert_eq!(errors.len(), 1);
     }
 }

@@ -288,6 +288,10 @@ impl Compiler {
                 "the rules of a schema may have {MAX_RULES_BYTES} bytes together"
             )));
         }
+        // Only at admission: the rules of a stored schema are cached for later requests.
+        if self.estimates_wanted && muster_watchdog::is_cancelled() {
+            return Err(Failure::Cancelled);
+        }
         Program::compile(source, &ENVIRONMENT)
     }
 

@@ -395,3 +395,17 @@ fn transitions_are_followed_by_key() {
     assert_eq!(outcome(&document, &new, Some(&old)).0, expected);
     assert_eq!(outcome(&document, &new, None).0, [""; 0]);
 }
+
+#[test]
+fn cancellation_stops_admission_and_leaves_cached_rules_intact() {
+    let schema = json!({"type": "object", "x-kubernetes-validations": [{"rule": "true"}]});
+    let (guard, job) =
+        muster_watchdog::cancellable(|| (problems(&schema, "schema"), compile(&schema).unwrap()));
+    drop(guard);
+    let (problems, cached) = job();
+    assert!(problems[0].to_string().ends_with("operation interrupted"));
+    let mut errors = Vec::new();
+    let rules = cached.rules.as_ref().unwrap();
+    rules.validate(&cached, &json!({}), None, &mut errors);
+    assert!(errors.is_empty());
+}

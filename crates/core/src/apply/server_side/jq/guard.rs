@@ -604,6 +604,9 @@ fn fail(text: &str) -> Error<Val> {
 }
 
 fn spend(run: Run<'_>, steps: u64) -> Result<(), Error<Val>> {
+    if muster_watchdog::is_cancelled() {
+        run.budget.set(0);
+    }
     let left = run.budget.get().saturating_sub(steps);
     run.budget.set(left);
     if left == 0 {

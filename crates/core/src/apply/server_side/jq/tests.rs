@@ -318,3 +318,12 @@ fn whatever_would_not_end_is_given_up() {
         Err(JqError::TimedOut)
     );
 }
+
+#[test]
+fn a_cancelled_expression_stops() {
+    let remove = || removed(".l[] | select(. > 1)", json!({"l": [1, 2]}));
+    assert_eq!(remove(), Ok(json!({"l": [1]})));
+    let (guard, job) = muster_watchdog::cancellable(remove);
+    drop(guard);
+    assert_eq!(job(), Err(JqError::TimedOut));
+}
