@@ -10,6 +10,7 @@ use mqtt5::broker::router::MessageRouter;
 use mqtt5::broker::storage::{DynamicStorage, QueueLimits};
 use mqtt5::broker::sys_topics::BrokerStats;
 use muster_cloudevents::access::{Access, Principal, Rights};
+use muster_watchdog::Task;
 use tokio::net::TcpListener;
 use tokio::sync::broadcast;
 use tokio::task::JoinHandle;
@@ -149,7 +150,8 @@ impl Broker {
             );
         }
         let peers = Peers::new(places);
-        let door = tokio::spawn(door::serve(Arc::new(house), listener, peers, stopped));
+        let door = door::serve(Arc::new(house), listener, peers, stopped);
+        let door = tokio::spawn(Task::new("Broker", "listener").watch(door));
         info!(%address, "the MQTT broker listens");
         Ok(Self {
             address,

@@ -16,6 +16,7 @@ use mqtt5::broker::storage::{DynamicStorage, StorageBackend};
 use mqtt5::broker::sys_topics::BrokerStats;
 use mqtt5::broker::transport::BrokerTransport;
 use mqtt5::protocol::v5::reason_codes::ReasonCode;
+use muster_watchdog::Task;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::broadcast;
 use tokio::task::JoinSet;
@@ -75,7 +76,8 @@ pub(crate) async fn serve(
                 Ok((stream, from)) => match peers.arrive(from.ip()) {
                     Ok(seat) => {
                         let stop = stop.resubscribe();
-                        clients.spawn(welcome(Arc::clone(&house), stream, from, stop, seat));
+                        let client = welcome(Arc::clone(&house), stream, from, stop, seat);
+                        clients.spawn(Task::new("BrokerClient", from.to_string()).watch(client));
                     }
                     Err(reason) => {
                         let refusals = &house.rules.refusals;

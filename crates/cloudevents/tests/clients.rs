@@ -499,6 +499,8 @@ impl Publish for PickyPublisher {
     fn publish(&self, outgoing: Outgoing, retain: bool) -> BoxFuture<'_, Result<(), PublishError>> {
         async move {
             let topic = outgoing.topic.clone();
+            let task = muster_watchdog::current().expect("the watchdog knows who publishes");
+            assert_eq!(task.role(), "EventClient");
             let bytes = outgoing.message.payload.len();
             if bytes > 1_000 {
                 self.tries.fetch_add(1, Ordering::SeqCst);

@@ -144,6 +144,10 @@ impl Meter {
         }
     }
 
+    pub(super) fn name(&self) -> &str {
+        &self.name
+    }
+
     pub(super) fn received(&self, event: &'static str, result: &'static str) {
         let name = self.name.clone();
         counter!(RECEIVED.name, "side" => self.side, "client" => name, "event" => event, "result" => result)

@@ -10,6 +10,7 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use jiff::Timestamp;
+use muster_watchdog::{Task, working_on};
 use rand::Rng;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
@@ -172,11 +173,12 @@ impl<S: Side> Core<S> {
             not_taken: self.not_taken.subscribe(),
         };
         let sessions = self.sessions.subscribe();
+        let task = Task::new("EventClient", self.meter.name());
         let tasks = vec![
-            tokio::spawn(self.clone().listen(publisher, events)),
-            tokio::spawn(self.clone().keep_asking(signals)),
-            tokio::spawn(self.clone().keep_asking_back()),
-            tokio::spawn(self.clone().keep_sending(sessions)),
+            tokio::spawn(task.sibling().watch(self.clone().listen(publisher, events))),
+            tokio::spawn(task.sibling().watch(self.clone().keep_asking(signals))),
+            tokio::spawn(task.sibling().watch(self.clone().keep_asking_back())),
+            tokio::spawn(task.sibling().watch(self.clone().keep_sending(sessions))),
         ];
         Subscription { tasks }
     }
@@ -210,6 +212,7 @@ impl<S: Side> Core<S> {
                     if !event.ends_with("resync_request") {
                         run.add(delivery.message.payload.len());
                     }
+                    working_on(delivery.topic.as_str());
                     let result = self.side.take(&mut delivery, &self.outbox).await;
                     let word = result.as_ref().map_or("failed", |word| *word);
                     self.meter.received(event, word);
@@ -462,6 +465,7 @@ impl<S: Side> Core<S> {
     }
 
     async fn send(&self, publisher: Publisher, uid: String, what: What) -> Sending {
+        working_on(uid.as_str());
         let (outgoing, event, resource) = match self.side.encode(&uid, &what).await {
             Encoded::Message(outgoing, event, resource) => (outgoing, event, resource),
             Encoded::Nothing => return Sending::Arrived(uid),

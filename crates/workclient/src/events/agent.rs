@@ -21,6 +21,7 @@ use muster_cloudevents::bus::Bus;
 use muster_cloudevents::client::{AgentClient, ClientOptions, ConnectionState};
 use muster_cloudevents::work::{Form, MOST_CONTENT_BYTES, WorkCodec};
 use muster_cloudevents::{Agent, Dialect};
+use muster_watchdog::Task;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tracing::{debug, warn};
@@ -94,7 +95,8 @@ impl AgentWorks {
         let client = AgentClient::new(agent, Arc::clone(&works), events.options);
         let api = Api::namespaced(server.uncounted_client(), &events.cluster);
         let following = follow(api.clone(), Arc::clone(&works), client.clone());
-        let watch = tokio::spawn(following).abort_handle();
+        let task = Task::new("LocalWorks", &*events.cluster);
+        let watch = tokio::spawn(task.watch(following)).abort_handle();
         let subscription = client.subscribe(bus);
         let heard = client.heard();
         let waiting = client.clone();

@@ -13,6 +13,7 @@ use muster_api::conditions::FALSE;
 use muster_api::constants::WORK_APPLIED;
 use muster_api::work::{ManifestWorkStatus, RawManifestWork};
 use muster_metrics::Metric;
+use muster_watchdog::Task;
 use serde_json::json;
 use serde_json::value::RawValue;
 use tokio::sync::mpsc;
@@ -86,12 +87,12 @@ impl StatusWrites {
 /// Writes, for as long as anybody has the works.
 pub(super) fn start(works: &Arc<HubWorks>, queue: Queue) {
     let works = Arc::downgrade(works);
-    tokio::spawn(async move {
+    tokio::spawn(Task::new("StatusWrites", "hub").watch(async move {
         let queue = UnboundedReceiverStream::new(queue);
         queue
             .for_each_concurrent(AT_A_TIME, |(uid, pause)| write(works.clone(), uid, pause))
             .await;
-    });
+    }));
 }
 
 async fn write(works: Weak<HubWorks>, uid: String, pause: Duration) {

@@ -16,6 +16,7 @@ use std::time::Duration;
 use backon::{BackoffBuilder, ExponentialBuilder};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use muster_watchdog::Task;
 use rand::Rng;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -95,7 +96,8 @@ impl Bus for Mqtt {
             door,
             events: sender,
         };
-        tokio::spawn(driver.run());
+        let task = Task::new("MqttConnection", self.options.client_id.as_str());
+        tokio::spawn(task.watch(driver.run()));
         Connection { publisher, events }
     }
 }
