@@ -28,6 +28,7 @@ struct Holder {
     addr: Addr<LeaseHolder>,
     standing: watch::Receiver<Standing>,
     connection: Arc<AtomicUsize>,
+    requests: Arc<AtomicUsize>,
     health: Health,
     registry: Registry,
 }
@@ -60,7 +61,10 @@ fn settings(identity: &str) -> LeaseSettings {
 fn holder(server: &ApiServer, identity: &str) -> Holder {
     let connection = Arc::new(AtomicUsize::new(OPEN));
     let (client, state) = (server.client(), Arc::clone(&connection));
+    let requests = Arc::new(AtomicUsize::new(0));
+    let counter = Arc::clone(&requests);
     let service = tower::service_fn(move |request: Request<Body>| {
+        counter.fetch_add(1, Ordering::Relaxed);
         let (client, state) = (client.clone(), Arc::clone(&state));
         async move {
             match state.load(Ordering::Relaxed) {
@@ -82,6 +86,7 @@ fn holder(server: &ApiServer, identity: &str) -> Holder {
         addr,
         standing,
         connection,
+        requests,
         health,
         registry,
     }
@@ -115,6 +120,12 @@ impl Holder {
 
     fn connection(&self, state: usize) {
         self.connection.store(state, Ordering::Relaxed);
+    }
+
+    async fn requests_in_a_minute(&self) -> usize {
+        self.requests.store(0, Ordering::Relaxed);
+        tokio::time::sleep(60 * SECOND).await;
+        self.requests.load(Ordering::Relaxed)
     }
 
     async fn end(self) {
@@ -317,4 +328,23 @@ async fn a_namespace_that_is_missing_is_named_while_it_waits() {
     );
     assert!(stop(&addr, STOP_LIMIT).await);
     assert_eq!(registry.ended(SECOND).await, Ok(()));
+}
+
+#[actix::test]
+async fn a_standby_asks_once_a_retry_period_and_a_lost_lease_costs_nothing() {
+    tokio::time::pause();
+    let server = server().await;
+    let mut leader = holder(&server, "leader");
+    leader.leading().await;
+    let standby = holder(&server, "standby");
+    for connection in [OPEN, BROKEN] {
+        standby.connection(connection);
+        let requests = standby.requests_in_a_minute().await;
+        assert!((24..=31).contains(&requests), "{requests}");
+    }
+    leader.connection(BROKEN);
+    leader.lost().await;
+    assert_eq!(leader.requests_in_a_minute().await, 0);
+    leader.end().await;
+    standby.end().await;
 }

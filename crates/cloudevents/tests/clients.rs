@@ -591,6 +591,31 @@ async fn what_a_broker_does_not_take_stops_nothing_else() {
     assert_eq!(tries(), 2);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_message_that_is_refused_for_now_is_retried_once_a_minute() {
+    let bus = Picky {
+        inner: Loopback::new(),
+        refusals: Arc::default(),
+        tries: Arc::default(),
+    };
+    let wanted = store();
+    let options = ClientOptions {
+        resync_interval: None,
+        ..options()
+    };
+    let client = SourceClient::new(hub("hub"), Arc::clone(&wanted), options);
+    let _subscription = client.subscribe(&bus);
+    let minute = Duration::from_secs(60);
+    tokio::time::sleep(minute).await;
+    bus.refusals.store(usize::MAX, Ordering::SeqCst);
+    wanted.put(thing("one", "edge-a"));
+    client.created("one");
+    tokio::time::sleep(5 * minute).await;
+    let before = bus.refusals.load(Ordering::SeqCst);
+    tokio::time::sleep(10 * minute).await;
+    assert_eq!(before - bus.refusals.load(Ordering::SeqCst), 10);
+}
+
 /// An agent whose clock was set back, and one that numbers its statuses as another node: the source
 /// asks for what it has, and takes the answer.
 #[tokio::test(start_paused = true)]

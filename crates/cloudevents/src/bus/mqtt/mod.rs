@@ -167,3 +167,28 @@ impl Driver {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn an_unreachable_broker_is_dialed_at_most_twice_a_minute() {
+        let mut options = MqttOptions::new("127.0.0.1:0", "edge-a");
+        // The paused clock may skip ahead to this timeout while a connection is being refused.
+        options.dial_timeout = Duration::from_millis(1);
+        let mut connection = Mqtt::new(options).unwrap().open(Session::default());
+        let mut attempts = async |minutes: u64| {
+            let end = Instant::now() + Duration::from_secs(60 * minutes);
+            let mut attempts = 0;
+            while let Ok(event) = tokio::time::timeout_at(end, connection.events.recv()).await {
+                assert!(matches!(event, Some(BusEvent::Lost { .. })));
+                attempts += 1;
+            }
+            attempts
+        };
+        attempts(5).await;
+        let settled = attempts(10).await;
+        assert!((9..=20).contains(&settled), "{settled} in ten minutes");
+    }
+}
