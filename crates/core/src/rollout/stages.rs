@@ -78,15 +78,16 @@ fn size(clusters: usize) -> u32 {
 /// Mandatory groups come first, one after the other, and none of their clusters may fail. Of the
 /// others, `All` and `Progressive` make one stage, `ProgressivePerGroup` one of each group.
 pub(super) fn plan(strategy: &Strategy, groups: &Groups) -> Plan {
-    let is_mandatory = |group: &Group| {
-        strategy.mandatory.iter().any(|entry| {
-            if entry.group_name.is_empty() {
-                entry.group_index == group.index
-            } else {
-                entry.group_name == group.name
-            }
-        })
-    };
+    let (mut names, mut indexes) = (BTreeSet::new(), BTreeSet::new());
+    for entry in &strategy.mandatory {
+        if entry.group_name.is_empty() {
+            indexes.insert(entry.group_index);
+        } else {
+            names.insert(&entry.group_name);
+        }
+    }
+    let is_mandatory =
+        |group: &Group| names.contains(&group.name) || indexes.contains(&group.index);
     let mut plan = Plan {
         stages: Vec::new(),
         mandatory: 0,
