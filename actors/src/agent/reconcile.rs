@@ -292,20 +292,20 @@ pub(super) async fn reconcile(
             }
         }
     };
-    match work.spec() {
+    match work.admitted_spec() {
         Ok(spec) => look(env, work, &spec, memory, inbox).await,
         Err(error) => {
             memory.watched.clear();
             env.claims.settle(&work.name, Vec::new());
-            unreadable(env, work, memory, &error.to_string()).await
+            reject(env, work, memory, &error).await
         }
     }
 }
 
-/// Says that the spec cannot be read. Only a new spec helps, so there is no retry of its own.
-async fn unreadable(env: &Env, work: Work, memory: Memory, error: &str) -> Outcome {
+/// Reports why the spec is rejected. Only a new spec helps, so there is no retry of its own.
+async fn reject(env: &Env, work: Work, memory: Memory, error: &str) -> Outcome {
     let now = Timestamp::now();
-    let compose = |before: &_| status::unreadable(before, error, work.generation, now);
+    let compose = |before: &_| status::rejected(before, error, work.generation, now);
     let written = env.hub.patch_status(&work, compose).await;
     let mut outcome = Outcome::new(Some(work), memory, ReconcileResult::Failed);
     outcome.error = Some(error.to_owned());

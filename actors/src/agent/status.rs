@@ -205,8 +205,8 @@ fn record_feedback(manifest: &mut ManifestCondition, report: &ManifestReport, no
     feedback::record(manifest, &report.plans.feedback, feedback, now);
 }
 
-/// The status of a work whose spec cannot be read: nothing is known about its manifests.
-pub(super) fn unreadable(
+/// The status of a work whose spec is rejected: nothing is known about its manifests.
+pub(super) fn rejected(
     before: &ManifestWorkStatus,
     error: &str,
     generation: i64,
@@ -217,7 +217,7 @@ pub(super) fn unreadable(
         muster_api::constants::WORK_APPLIED,
         Status::False,
         muster_api::constants::APPLIED_MANIFEST_WORK_FAILED,
-        format!("Failed to apply manifest work: the spec cannot be read: {error}"),
+        format!("Failed to apply manifest work: {error}"),
         Some(generation),
         now,
     );

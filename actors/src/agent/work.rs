@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use muster_api::constants::MANIFEST_WORK_FINALIZER;
 use muster_api::work::{ManifestWorkSpec, ManifestWorkStatus, RawManifestWork};
-use muster_cloudevents::work::carries_content;
+use muster_cloudevents::work::{SOURCE_LABEL, carries_content, check_size};
 use serde_json::value::RawValue;
 
 /// One state of a work. Cheap to clone.
@@ -80,6 +80,18 @@ impl Work {
     pub fn spec(&self) -> serde_json::Result<ManifestWorkSpec> {
         // `null`, as some writers put it, is no spec.
         Ok(serde_json::from_str::<Option<_>>(&self.spec)?.unwrap_or_default())
+    }
+
+    /// Decodes the spec and, for a work that came as an event, checks its size: no API server has.
+    /// The error is the text for the work's condition.
+    pub(super) fn admitted_spec(&self) -> Result<ManifestWorkSpec, String> {
+        let spec = self
+            .spec()
+            .map_err(|error| format!("the spec cannot be read: {error}"))?;
+        if self.labels.contains_key(SOURCE_LABEL) {
+            check_size(&spec.workload.manifests)?;
+        }
+        Ok(spec)
     }
 
     /// Decodes the status. One that does not decode is not ours and counts as empty, to be

@@ -15,7 +15,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta};
 use muster_api::constants::{MANIFEST_WORK_FINALIZER, MANIFESTS_DELETED};
 use muster_api::work::{ManifestWork, ManifestWorkSpec, ManifestWorkStatus};
 
-pub use check::{MOST_MANIFEST_BYTES, check_manifests};
+pub use check::{MOST_MANIFEST_BYTES, check_manifests, check_size};
 pub use hash::status_hash;
 pub use metadata::MOST_METADATA_BYTES;
 

@@ -711,6 +711,9 @@ async fn a_bundle_with_a_manifest_that_cannot_be_applied_arrives() {
     let text = String::from_utf8(outgoing.message.payload.to_vec()).unwrap();
     let text = text.replace(r#""name":"taken-out""#, r#""generateName":"web-""#);
     assert!(text.contains("generateName"));
+    // The size is for the agent to report, too.
+    let text = text.replace("first", &"x".repeat(600_000));
+    assert!(text.len() > 600_000);
     outgoing.message.payload = text.into();
     let connection = bus.open(Session::default());
     connection.publisher.publish(outgoing).await.unwrap();

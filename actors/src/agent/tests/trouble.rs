@@ -377,6 +377,26 @@ async fn a_hub_that_takes_no_status_is_tried_again() {
 }
 
 #[actix::test]
+async fn an_oversized_work_from_a_source_is_rejected_and_keeps_its_objects() {
+    use muster_cloudevents::work::{MOST_MANIFEST_BYTES, SOURCE_LABEL};
+
+    let world = World::lenient().await;
+    world.create_work("w", workload([good()])).await;
+    world.settled("w").await;
+    let large = config_map("large", json!({"a": "x".repeat(MOST_MANIFEST_BYTES)}));
+    let patch = json!({"metadata": {"labels": {SOURCE_LABEL: "hub"}}, "spec": workload([large])});
+    world.patch_raw_work("w", patch).await;
+    let work = world
+        .work("w", |work| current(work, "Applied", "False"))
+        .await;
+    let message = &work.status.unwrap().conditions[0].message;
+    assert!(message.ends_with("exceeds the 512000 limit"), "{message}");
+    assert!(world.get(cm("large")).await.is_none());
+    assert!(world.get(cm("good")).await.is_some());
+    world.end().await;
+}
+
+#[actix::test]
 async fn a_spec_that_cannot_be_read_is_told_and_others_go_on() {
     let world = World::lenient().await;
     world.create_work("w", workload([good()])).await;

@@ -26,16 +26,27 @@ struct HeadMeta {
     generate_name: String,
 }
 
-/// Checks manifests when they come. What is wrong with a single one its agent says, of that one: it
-/// stops no other.
+/// Checks that a payload is a bundle at all. The agent reports other defects in the work's status.
 ///
 /// # Errors
 ///
-/// There are none, or they are too large, in sdk-go's words.
+/// There are no manifests, in sdk-go's words.
 pub(super) fn check_received(manifests: &[Manifest]) -> Result<(), String> {
     if manifests.is_empty() {
         return Err("Workload manifests should not be empty".to_owned());
     }
+    Ok(())
+}
+
+/// Checks the total size of a work's manifests.
+///
+/// Differs from upstream: the codec decodes an oversized bundle, so that the agent can reject it
+/// with this check and tell the source. sdk-go drops the event.
+///
+/// # Errors
+///
+/// They exceed [`MOST_MANIFEST_BYTES`], in sdk-go's words.
+pub fn check_size(manifests: &[Manifest]) -> Result<(), String> {
     let bytes: usize = manifests
         .iter()
         .map(|manifest| manifest.as_json().len())
@@ -55,6 +66,7 @@ pub(super) fn check_received(manifests: &[Manifest]) -> Result<(), String> {
 /// The first thing wrong, in sdk-go's words where it has some.
 pub fn check_manifests(manifests: &[Manifest]) -> Result<(), String> {
     check_received(manifests)?;
+    check_size(manifests)?;
     for (ordinal, manifest) in manifests.iter().enumerate() {
         let Head {
             api_version,
