@@ -48,8 +48,8 @@ const REMEMBERED: usize = 10_000;
 #[derive(Debug)]
 pub(super) enum Event {
     Cluster(ClusterEvent),
-    /// A work with the label that gives it up, and whether it is being deleted.
-    Work(Seen<(ObjectName, bool)>),
+    /// A labelled work and, if it is being deleted, what the label says.
+    Work(Seen<(ObjectName, Option<GivenUp>)>),
 }
 
 /// What the actor publishes.
@@ -66,7 +66,7 @@ pub struct Departures {
     deps: HubDeps,
     known: Known<String>,
     clusters: HashMap<String, ClusterSeen>,
-    /// Clusters whose ManagedCluster was deleted while this hub looked.
+    /// Clusters whose ManagedCluster was deleted: seen by this process, or recorded on a work.
     gone: BTreeSet<String>,
     /// Works with the label that are being deleted.
     known_works: Known<ObjectName>,
@@ -217,6 +217,17 @@ impl Departures {
         }
     }
 
+    fn work_changed(&mut self, work: ObjectName, why: Option<GivenUp>) {
+        if why == Some(GivenUp::Labelled) {
+            self.known_works.seen(&work);
+            return;
+        }
+        self.known_works.gone(&work);
+        if why == Some(GivenUp::Deleted) && !self.clusters.contains_key(&work.namespace) {
+            remember(&mut self.gone, work.namespace);
+        }
+    }
+
     fn cluster_gone(&mut self, name: String) {
         self.clusters.remove(&name);
         remember(&mut self.gone, name);
@@ -252,7 +263,8 @@ impl Actor for Departures {
         let stream = self.deps.health.stream("departures/manifestworks");
         let name = |work: FinishView| {
             let deleting = work.metadata.deletion_timestamp.is_some();
-            (ObjectName::of(&work.metadata), deleting)
+            let why = GivenUp::by_label(&work.metadata).filter(|_| deleting);
+            (ObjectName::of(&work.metadata), why)
         };
         ctx.add_stream(watch(&self.deps.io, works, labelled, stream, name).map(Event::Work));
         ctx.run_interval(self.deps.settings.departures_every, Self::look);
@@ -273,12 +285,10 @@ impl StreamHandler<Event> for Departures {
         match event {
             Event::Cluster(event) => self.cluster_changed(event),
             Event::Work(Seen::Listing) => self.known_works.begin(),
-            Event::Work(Seen::Item((work, true)) | Seen::Changed((work, true))) => {
-                self.known_works.seen(&work);
+            Event::Work(Seen::Item((work, why)) | Seen::Changed((work, why))) => {
+                self.work_changed(work, why)
             }
-            Event::Work(
-                Seen::Item((work, false)) | Seen::Changed((work, false)) | Seen::Gone((work, _)),
-            ) => self.known_works.gone(&work),
+            Event::Work(Seen::Gone((work, _))) => self.known_works.gone(&work),
             Event::Work(Seen::Listed) => {
                 self.known_works.complete();
             }

@@ -145,6 +145,43 @@ async fn a_work_with_the_label_goes_without_its_agent() {
 }
 
 #[actix::test]
+async fn a_labelled_work_is_released_while_its_agent_is_offline() {
+    let (hub, departures) = with_a_dying_work().await;
+    agent_is(&hub, "c1", "Unknown").await;
+    says(&hub, "AgentAway", "label this work").await;
+    let name = hub.all_works().await[0].name_any();
+    let label = Patch::Merge(json!({"metadata": {"labels": {names::ABANDONED: "true"}}}));
+    hub.works("c1")
+        .patch(&name, &PatchParams::default(), &label)
+        .await
+        .unwrap();
+    all_is_gone(&hub).await;
+    stop_all(hub, departures).await;
+}
+
+#[actix::test]
+async fn the_grace_period_of_a_deleted_cluster_survives_a_restart() {
+    let (hub, departures) = with_a_dying_work().await;
+    assert!(stop(&departures, Duration::from_secs(10)).await);
+    let mut patient = hub.deps.clone();
+    patient.settings.abandon_after = Duration::from_secs(3600);
+    let first = Departures::start(patient);
+    agent_is(&hub, "c1", "Unknown").await;
+    says(&hub, "AgentAway", "delete ManagedCluster c1").await;
+    let clusters: Api<ManagedCluster> = Api::all(hub.client.clone());
+    clusters
+        .delete("c1", &DeleteParams::default())
+        .await
+        .unwrap();
+    says(&hub, "ClusterAbandoned", "ManagedCluster c1 is deleted").await;
+    assert!(stop(&first, Duration::from_secs(10)).await);
+
+    let second = Departures::start(hub.deps.clone());
+    all_is_gone(&hub).await;
+    stop_all(hub, second).await;
+}
+
+#[actix::test]
 async fn an_agent_that_comes_back_in_time_cleans_up_itself() {
     let (hub, departures) = with_a_dying_work().await;
     agent_is(&hub, "c1", "False").await;

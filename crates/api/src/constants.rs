@@ -135,6 +135,9 @@ pub const CHANGE_CAUSE_ANNOTATION: &str = "kubernetes.io/change-cause";
 /// Annotation on a ManagedCluster, and label on a ManifestWork: the cluster is gone for good, so a work
 /// that is being deleted need not wait for its agent. muster's.
 pub const ABANDONED: &str = "muster.dev/abandoned";
+/// Value of the label [`ABANDONED`] that the hub sets on a work whose ManagedCluster was deleted, so
+/// that the next hub process knows. Users set `true`.
+pub const ABANDONED_CLUSTER_DELETED: &str = "cluster-deleted";
 /// Annotation on a work of a replica set: when it was given its template (RFC 3339). What soak and
 /// deadline of its cluster are counted from at the earliest. muster's.
 pub const ROLLOUT_STARTED_ANNOTATION: &str = "muster.dev/rollout-started";

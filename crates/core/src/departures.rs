@@ -27,6 +27,17 @@ pub enum GivenUp {
     Labelled,
 }
 
+impl GivenUp {
+    /// Reads the label [`names::ABANDONED`] of a work. Unknown values, such as `false`, mean nothing.
+    pub fn by_label(metadata: &ObjectMeta) -> Option<Self> {
+        let value = metadata.labels.as_ref()?.get(names::ABANDONED)?;
+        if value == names::ABANDONED_CLUSTER_DELETED {
+            return Some(Self::Deleted);
+        }
+        value.eq_ignore_ascii_case("true").then_some(Self::Labelled)
+    }
+}
+
 /// How a cluster stands whose works may wait for nobody.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Departure {
@@ -81,12 +92,17 @@ pub fn decide(
         );
         Step::Say(Box::new(condition))
     };
+    // The label wins, or the two conditions would overwrite each other and restart the grace period.
+    let departure = match GivenUp::by_label(metadata) {
+        Some(GivenUp::Labelled) => Departure::GivenUp(GivenUp::Labelled),
+        _ => departure,
+    };
     match departure {
         Departure::Away(since) => say(
             names::REASON_AGENT_AWAY,
             format!(
                 "the agent of cluster {cluster} is away since {}; if it is gone for good, delete \
-                 ManagedCluster {cluster} or annotate it with {}=true",
+                 ManagedCluster {cluster} or label this work with {}=true",
                 second(since),
                 names::ABANDONED
             ),
@@ -191,7 +207,7 @@ mod tests {
                 "AgentAway",
                 "ManifestWork is being deleted: the agent of cluster edge-1 is away since \
                  1970-01-12T13:46:40Z; if it is gone for good, delete ManagedCluster edge-1 or \
-                 annotate it with muster.dev/abandoned=true"
+                 label this work with muster.dev/abandoned=true"
             )
         );
         assert_eq!(step(&[condition]), Step::Leave, "said once");
@@ -270,5 +286,20 @@ mod tests {
         assert_eq!((&*back.status, &*back.reason), ("True", "AgentConnected"));
         assert_eq!(back.last_transition_time.0, at(60));
         assert_eq!(availability(Some(&back), true, at(90)), None);
+    }
+
+    #[test]
+    fn only_known_values_of_the_label_abandon_a_work() {
+        for (value, expected) in [
+            ("true", Some(GivenUp::Labelled)),
+            ("True", Some(GivenUp::Labelled)),
+            ("cluster-deleted", Some(GivenUp::Deleted)),
+            ("false", None),
+            ("", None),
+        ] {
+            let mut metadata = dying();
+            metadata.labels = Some([(names::ABANDONED.to_owned(), value.to_owned())].into());
+            assert_eq!(GivenUp::by_label(&metadata), expected, "{value}");
+        }
     }
 }

@@ -118,7 +118,7 @@ impl Look {
         );
         let done = match step {
             Step::Leave => return,
-            Step::Say(condition) => self.say(work, *condition).await,
+            Step::Say(condition) => self.say(work, departure, *condition).await,
             Step::LetGo => self.let_go(work).await,
         };
         if let Err(error) = done {
@@ -133,8 +133,26 @@ impl Look {
         (Api::namespaced(self.client.clone(), &namespace), name)
     }
 
-    async fn say(&self, work: &FinishView, condition: Condition) -> kube::Result<()> {
+    async fn say(
+        &self,
+        work: &FinishView,
+        departure: Departure,
+        condition: Condition,
+    ) -> kube::Result<()> {
         let (works, name) = self.api_of(work);
+        let mut version = work.metadata.resource_version.clone();
+        // A deleted ManagedCluster leaves no trace, and the grace period must survive a restart.
+        if departure == Departure::GivenUp(GivenUp::Deleted)
+            && GivenUp::by_label(&work.metadata).is_none()
+        {
+            let label = Patch::Merge(json!({"metadata": {
+                "resourceVersion": version,
+                "labels": {names::ABANDONED: names::ABANDONED_CLUSTER_DELETED}}}));
+            let labelled = works
+                .patch_metadata(&name, &PatchParams::default(), &label)
+                .await?;
+            version = labelled.metadata.resource_version;
+        }
         let happening = match &*condition.reason {
             names::REASON_CLUSTER_ABANDONED => {
                 Happening::warning(reasons::CLUSTER_ABANDONED, &*condition.message)
@@ -146,7 +164,7 @@ impl Look {
         conditions.retain(|known| known.type_ != condition.type_);
         conditions.push(condition);
         let patch = json!({
-            "metadata": {"resourceVersion": work.metadata.resource_version},
+            "metadata": {"resourceVersion": version},
             "status": {"conditions": conditions}});
         works
             .patch_status(&name, &PatchParams::default(), &Patch::Merge(patch))
