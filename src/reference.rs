@@ -13,6 +13,7 @@ pub const METRICS: &[(&str, &[&[Metric]])] = &[
         "The process",
         &[
             runtime::METRICS,
+            runtime::STORAGE_METRICS,
             lease::METRICS,
             supervision::METRICS,
             telemetry::METRICS,

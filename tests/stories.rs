@@ -45,6 +45,7 @@ mod stories {
     pub(crate) mod docs;
     pub(crate) mod events;
     pub(crate) mod explain_command;
+    pub(crate) mod full_disk;
     pub(crate) mod hub_lease;
     pub(crate) mod image;
     pub(crate) mod kubectl;
@@ -81,6 +82,7 @@ fn main() -> anyhow::Result<ExitCode> {
         stories::deploy::stories(),
         stories::events::stories(),
         stories::explain_command::stories(),
+        stories::full_disk::stories(),
         stories::hub_lease::stories(),
         stories::image::stories(),
         stories::kubectl::stories(),

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use kube::Client;
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use muster_apiserver::{ApiServer, ConnectionLimits, Connections, ServeOptions, Serving, Storage};
+use tokio::sync::watch;
 use tracing::info;
 
 use super::admission::WorkAdmission;
@@ -114,6 +115,14 @@ impl Hub {
     pub(super) fn connections(&self) -> Option<Connections> {
         match self {
             Self::Embedded { serving, .. } => Some(serving.connections().clone()),
+            Self::Kubernetes(_) => None,
+        }
+    }
+
+    /// See [`ApiServer::storage_failure`].
+    pub(super) fn storage_failure(&self) -> Option<watch::Receiver<Option<String>>> {
+        match self {
+            Self::Embedded { api, .. } => api.storage_failure(),
             Self::Kubernetes(_) => None,
         }
     }

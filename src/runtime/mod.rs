@@ -34,6 +34,7 @@ mod probe_thread;
 mod process;
 mod reload;
 mod rules;
+mod storage;
 mod throttle;
 
 use std::convert::Infallible;
@@ -72,6 +73,7 @@ pub use process::{
     stop_signal, temporary_kubeconfig,
 };
 pub use reload::{Hangups, METRICS, Reloader, SettingsFile};
+pub use storage::METRICS as STORAGE_METRICS;
 
 use self::controllers::{Controllers, Plan};
 use self::lease::Lease;
@@ -269,7 +271,10 @@ impl Runtime {
             self.links = Some(events::Links::start(settings).await?);
         }
         if roles.hub() {
-            self.hub = Some(hub::Hub::start(settings).await?);
+            let hub = hub::Hub::start(settings).await?;
+            self.upkeep
+                .extend(self.report_storage("hub".to_owned(), hub.storage_failure()));
+            self.hub = Some(hub);
         }
         let plan = match self.hub_client() {
             Some(client) => Some(self.plan(client, settings, &io)?),
@@ -453,11 +458,26 @@ impl Runtime {
                 registry: self.registry.clone(),
                 health: self.health.clone(),
             });
+            let store = format!("agent/{}", cluster.name);
+            self.upkeep
+                .extend(self.report_storage(store, works.storage_failure()));
             self.works.push(works);
             self.clusters.push(spoke);
             self.agents.push(agent);
         }
         Ok(())
+    }
+
+    /// Starts reporting the health of a store, if it is on disk.
+    fn report_storage(
+        &self,
+        store: String,
+        failure: Option<watch::Receiver<Option<String>>>,
+    ) -> Option<JoinHandle<()>> {
+        let (health, shutdown) = (self.health.clone(), self.shutdown.clone());
+        Some(tokio::spawn(storage::report(
+            store, failure?, health, shutdown,
+        )))
     }
 
     /// The works in the hub's API, in this process or elsewhere.

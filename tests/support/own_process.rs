@@ -40,7 +40,8 @@ impl OwnProcess {
         Self::start(&[], role, flags, |command| command)
     }
 
-    fn start(
+    /// Starts `muster <role>` through the command `before`.
+    pub(crate) fn start(
         before: &[&str],
         role: &str,
         flags: &[String],

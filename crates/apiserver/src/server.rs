@@ -8,6 +8,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomRe
 use kube::Api;
 use kube::api::PostParams;
 use serde_json::{Value, json};
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::admission::Admission;
@@ -256,6 +257,12 @@ impl ApiServer {
     /// Counts requests and watches.
     pub fn stats(&self) -> Stats {
         self.inner.meter.snapshot()
+    }
+
+    /// Follows the error for which writes are being rejected, such as a full disk. The server keeps
+    /// serving reads and recovers by itself. Returns `None` for [`Storage::Memory`].
+    pub fn storage_failure(&self) -> Option<watch::Receiver<Option<String>>> {
+        self.inner.store.failure()
     }
 
     /// Ends every watch, refuses further requests and waits until all writes are on disk.

@@ -174,6 +174,11 @@ impl WorkClient {
         }
     }
 
+    /// Follows the error for which works cannot be stored. `None` if they are not kept on disk.
+    pub fn storage_failure(&self) -> Option<tokio::sync::watch::Receiver<Option<String>>> {
+        self.works.as_ref()?.storage_failure()
+    }
+
     /// The client.
     pub fn client(&self) -> Client {
         self.client.clone()

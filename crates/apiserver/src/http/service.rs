@@ -344,7 +344,8 @@ fn plain(server: &Inner, target: &Target, headers: &HeaderMap) -> ApiResult<Resp
             path if path.starts_with("/openapi/v3/") => {
                 openapi::document(server, &path["/openapi/v3/".len()..])
             }
-            "/healthz" | "/readyz" | "/livez" => return Ok(text_response("ok")),
+            "/readyz" => return Ok(readiness(server)),
+            "/healthz" | "/livez" => return Ok(text_response("ok")),
             _ => None,
         },
         Target::Resource(_) => None,
@@ -352,6 +353,16 @@ fn plain(server: &Inner, target: &Target, headers: &HeaderMap) -> ApiResult<Resp
     value
         .map(|v| value_response(StatusCode::OK, &v))
         .ok_or_else(ApiError::no_such_page)
+}
+
+fn readiness(server: &Inner) -> Response<ApiBody> {
+    let failure = server.store.failure();
+    if failure.is_none_or(|failure| failure.borrow().is_none()) {
+        return text_response("ok");
+    }
+    let mut response = text_response("[-]storage failed\nreadyz check failed\n");
+    *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
+    response
 }
 
 fn json_response(code: StatusCode, bytes: Bytes) -> Response<ApiBody> {

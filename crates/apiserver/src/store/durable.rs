@@ -1,14 +1,17 @@
 //! The mirror of the state in a redb file: one writer thread, group commit.
 
+mod recovery;
+
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
-use crossbeam_channel::{Receiver, Sender, TrySendError};
+use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, TrySendError};
 use redb::backends::FileBackend;
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 
+use self::recovery::Recovery;
 use super::{Change, Publisher, Stored, WriteError};
 
 /// Resource, namespace, name to JSON.
@@ -194,6 +197,14 @@ fn load(database: &Database, path: &Path) -> Result<Loaded, OpenError> {
     Ok((revision, objects))
 }
 
+impl Change {
+    /// The key of the object in the table of objects.
+    fn row(&self) -> (&str, &str, &str) {
+        let key = &self.object.key;
+        (&self.resource, &key.namespace, &key.name)
+    }
+}
+
 /// One write on its way to the disk.
 pub(crate) struct Record {
     pub(crate) change: Change,
@@ -209,7 +220,9 @@ impl Record {
 /// The way to the writer thread.
 pub(super) struct DurableHandle {
     queue: Mutex<Option<Sender<Record>>>,
-    stopped: tokio::sync::watch::Receiver<bool>,
+    stopped: watch::Receiver<bool>,
+    /// Why the disk takes no writes; `None` while it does.
+    pub(super) failure: watch::Receiver<Option<String>>,
 }
 
 impl DurableHandle {
@@ -218,6 +231,9 @@ impl DurableHandle {
         &self,
         mut record: Record,
     ) -> Result<oneshot::Receiver<Result<(), String>>, WriteError> {
+        if let Some(why) = self.failure.borrow().clone() {
+            return Err(WriteError::Failed(why));
+        }
         let (done, committed) = oneshot::channel();
         record.done = Some(done);
         let queue = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
@@ -245,55 +261,95 @@ impl DurableHandle {
     }
 }
 
-/// Starts the thread that owns the database.
+/// Starts the thread that owns the database. It calls `reopen` after a failed commit.
 pub(super) fn spawn_writer(
     database: Database,
     path: PathBuf,
     publisher: Publisher,
+    reopen: impl Fn(&Path) -> Result<Database, redb::DatabaseError> + Send + 'static,
 ) -> DurableHandle {
     let (queue, records) = crossbeam_channel::bounded(QUEUE_WRITES);
-    let (stop, stopped) = tokio::sync::watch::channel(false);
+    let (stop, stopped) = watch::channel(false);
+    let writer = Writer {
+        path,
+        records,
+        publisher,
+        failure: watch::Sender::new(None),
+    };
+    let failure = writer.failure.subscribe();
     std::thread::Builder::new()
         .name("apiserver-store".to_owned())
         .spawn(move || {
-            write_batches(&database, &path, &records, &publisher);
-            drop(database);
+            writer.run(database, reopen);
             stop.send_replace(true);
         })
         .expect("the system can start one more thread");
     DurableHandle {
         queue: Mutex::new(Some(queue)),
         stopped,
+        failure,
     }
 }
 
-#[allow(
-    clippy::disallowed_methods,
-    reason = "the writer is a thread of its own"
-)]
-fn write_batches(
-    database: &Database,
-    path: &Path,
-    records: &Receiver<Record>,
-    publisher: &Publisher,
-) {
-    while let Ok(first) = records.recv() {
-        let mut batch = vec![first];
-        batch.extend(records.try_iter().take(BATCH_WRITES - 1));
-        match commit(database, &batch) {
-            Ok(()) => {
-                publisher.committed(batch.iter().map(|r| r.change.clone()));
+/// The writer thread's side of a [`DurableHandle`].
+struct Writer {
+    path: PathBuf,
+    records: Receiver<Record>,
+    publisher: Publisher,
+    failure: watch::Sender<Option<String>>,
+}
+
+impl Writer {
+    /// Commits batches until the store is closed.
+    #[allow(
+        clippy::disallowed_methods,
+        reason = "the writer is a thread of its own"
+    )]
+    fn run(
+        &self,
+        mut database: Database,
+        reopen: impl Fn(&Path) -> Result<Database, redb::DatabaseError>,
+    ) {
+        let path = self.path.display();
+        while let Ok(first) = self.records.recv() {
+            let mut batch = vec![first];
+            batch.extend(self.records.try_iter().take(BATCH_WRITES - 1));
+            let Err(error) = commit(&database, &batch) else {
+                self.publisher
+                    .committed(batch.iter().map(|r| r.change.clone()));
                 answer(batch, &Ok(()));
-            }
-            Err(e) => {
-                tracing::error!(path = %path.display(), error = %e, "failed to commit, writes are taken back");
-                let undone = publisher.failed(batch, || records.try_iter().collect());
-                answer(
-                    undone,
-                    &Err(format!("failed to write {}: {e}", path.display())),
+                continue;
+            };
+            tracing::error!(%path, %error, "failed to commit, rejecting writes until the disk recovers");
+            // Reported before the queue is drained, so that it stays empty during the recovery.
+            let why = self.report(&error);
+            let undone = self
+                .publisher
+                .failed(batch, || self.records.try_iter().collect());
+            let mut recovery =
+                Recovery::new(database, undone.iter().map(|r| r.change.clone()).collect());
+            answer(undone, &Err(why));
+            database = loop {
+                let closed = matches!(
+                    self.records.recv_timeout(recovery.next_delay()),
+                    Err(RecvTimeoutError::Disconnected)
                 );
-            }
+                match recovery.attempt(|| reopen(&self.path)) {
+                    Ok(database) => break database,
+                    Err(_) if closed => return,
+                    Err(error) => self.report(&error),
+                };
+            };
+            self.failure.send_replace(None);
+            tracing::info!(%path, "storage recovered, accepting writes");
         }
+    }
+
+    /// Publishes the reason for rejecting writes, and returns it.
+    fn report(&self, error: &redb::Error) -> String {
+        let why = format!("failed to write {}: {error}", self.path.display());
+        self.failure.send_replace(Some(why.clone()));
+        why
     }
 }
 
@@ -310,8 +366,7 @@ fn commit(database: &Database, batch: &[Record]) -> Result<(), redb::Error> {
         let mut objects = write.open_table(OBJECTS)?;
         let mut meta = write.open_table(META)?;
         for Record { change, .. } in batch {
-            let key = &change.object.key;
-            let row = (&*change.resource, key.namespace.as_str(), key.name.as_str());
+            let row = change.row();
             if change.removed {
                 objects.remove(row)?;
             } else {

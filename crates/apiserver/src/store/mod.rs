@@ -12,7 +12,7 @@ mod stored;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 
 pub(crate) use stored::{Event, EventKind, ObjectKey, Stored, watch_line};
 
@@ -159,7 +159,9 @@ impl Store {
             state: state.clone(),
             limits,
         };
-        let durable = durable::spawn_writer(opened.database, path.to_owned(), publisher);
+        let durable = durable::spawn_writer(opened.database, path.to_owned(), publisher, |path| {
+            redb::Database::open(path)
+        });
         Ok(Self {
             state,
             limits,
@@ -169,6 +171,11 @@ impl Store {
 
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Follows why the disk takes no writes. `None` for a store in memory.
+    pub(crate) fn failure(&self) -> Option<watch::Receiver<Option<String>>> {
+        self.durable.as_ref().map(|durable| durable.failure.clone())
     }
 
     /// The revision of the last write.

@@ -117,6 +117,11 @@ impl AgentWorks {
         self.server.client()
     }
 
+    /// See [`ApiServer::storage_failure`].
+    pub fn storage_failure(&self) -> Option<watch::Receiver<Option<String>>> {
+        self.server.storage_failure()
+    }
+
     /// The link to the bus.
     pub const fn link(&self) -> &EventLink {
         &self.link

@@ -13,13 +13,19 @@ use super::super::{Expect, Limits, ObjectKey, Publisher, Scope, State, Store};
 use super::*;
 
 /// A disk that can be broken.
-#[derive(Debug)]
+#[derive(Debug, Clone, Default)]
 struct Disk {
-    inner: InMemoryBackend,
+    inner: Arc<InMemoryBackend>,
+    /// Writes arrive even while it is broken; only the sync fails.
+    keeps_writes: bool,
     broken: Arc<AtomicBool>,
 }
 
 impl Disk {
+    fn open(&self) -> Result<Database, redb::DatabaseError> {
+        Database::builder().create_with_backend(self.clone())
+    }
+
     fn check(&self) -> io::Result<()> {
         if self.broken.load(Ordering::SeqCst) {
             return Err(io::Error::other("no space left on device"));
@@ -44,7 +50,9 @@ impl StorageBackend for Disk {
         self.inner.sync_data()
     }
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.check()?;
+        if !self.keeps_writes {
+            self.check()?;
+        }
         self.inner.write(offset, data)
     }
 }
@@ -54,7 +62,7 @@ fn store_on(disk: Disk) -> Store {
         history_events: 10,
         watcher_queue_events: 10,
     };
-    let database = Database::builder().create_with_backend(disk).unwrap();
+    let database = disk.open().unwrap();
     initialise(&database).unwrap();
     let state = State {
         revision: 1,
@@ -67,7 +75,9 @@ fn store_on(disk: Disk) -> Store {
         state: state.clone(),
         limits,
     };
-    let durable = spawn_writer(database, PathBuf::from("hub.redb"), publisher);
+    let durable = spawn_writer(database, PathBuf::from("hub.redb"), publisher, move |_| {
+        disk.open()
+    });
     Store {
         state,
         limits,
@@ -85,8 +95,8 @@ fn object(name: &str, revision: u64) -> Stored {
 async fn a_write_that_the_disk_refuses_is_taken_back_and_reads_go_on() {
     let broken = Arc::new(AtomicBool::new(false));
     let store = store_on(Disk {
-        inner: InMemoryBackend::new(),
         broken: broken.clone(),
+        ..Disk::default()
     });
     let maps: Arc<str> = Arc::from("configmaps");
     let key = |name: &str| ObjectKey::new("a", name);
@@ -131,7 +141,8 @@ fn a_full_queue_refuses_instead_of_waiting() {
     let (queue, _records) = crossbeam_channel::bounded(1);
     let handle = DurableHandle {
         queue: Mutex::new(Some(queue)),
-        stopped: tokio::sync::watch::channel(false).1,
+        stopped: watch::channel(false).1,
+        failure: watch::channel(None).1,
     };
     let record = || {
         Record::new(Change {
@@ -146,4 +157,62 @@ fn a_full_queue_refuses_instead_of_waiting() {
     handle.queue.lock().unwrap().take();
     let closed = handle.submit(record()).map(|_| ()).unwrap_err().to_string();
     assert_eq!(closed, "storage failed: the server is shutting down");
+}
+
+#[tokio::test]
+async fn writes_resume_when_the_disk_recovers_and_rejected_ones_stay_out() {
+    for keeps_writes in [false, true] {
+        let disk = Disk {
+            keeps_writes,
+            ..Disk::default()
+        };
+        let store = store_on(disk.clone());
+        let mut failure = store.failure().unwrap();
+        let maps: Arc<str> = Arc::from("configmaps");
+        let put = async |name: &str, expect| {
+            let key = ObjectKey::new("a", name);
+            store
+                .put(&maps, &key, expect, |revision| object(name, revision))
+                .await
+        };
+        let kept = put("kept", Expect::Absent).await.unwrap().revision;
+        for (name, expect) in [("new", Expect::Absent), ("kept", Expect::Revision(kept))] {
+            disk.broken.store(true, Ordering::SeqCst);
+            put(name, expect).await.unwrap_err();
+            assert!(failure.borrow_and_update().is_some());
+            failure.changed().await.unwrap();
+            assert!(failure.borrow().is_some(), "the first attempt fails, too");
+            disk.broken.store(false, Ordering::SeqCst);
+            let recovered = failure.wait_for(Option::is_none);
+            tokio::time::timeout(Duration::from_secs(60), recovered)
+                .await
+                .unwrap()
+                .unwrap();
+        }
+        let later = put("later", Expect::Absent).await.unwrap().revision;
+        store.close().await;
+
+        let (_, objects) = load(&disk.open().unwrap(), Path::new("hub.redb")).unwrap();
+        let on_disk: Vec<_> = objects
+            .iter()
+            .map(|(_, object)| (&*object.key.name, object.revision))
+            .collect();
+        assert_eq!(on_disk, [("kept", kept), ("later", later)]);
+    }
+}
+
+#[test]
+fn recovery_rejects_a_file_that_another_process_has_written() {
+    let change = |revision| Change {
+        resource: Arc::from("configmaps"),
+        previous: None,
+        object: Arc::new(object("a", revision)),
+        removed: false,
+    };
+    let disk = Disk::default();
+    let database = disk.open().unwrap();
+    commit(&database, &[Record::new(change(9))]).unwrap();
+    let mut recovery = Recovery::new(database, vec![change(2)]);
+    let error = recovery.attempt(|| disk.open()).unwrap_err().to_string();
+    assert!(error.contains("another process has written"), "{error}");
 }
