@@ -5,8 +5,8 @@
 //! the two tells it once more.
 
 use std::collections::HashMap;
-use std::path::Path;
-use std::sync::Arc;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use muster_core::rule_events::{ObjectKey, Record, State};
 use muster_core::watch_plan::Resource;
@@ -24,7 +24,56 @@ pub(super) type Told = HashMap<ObjectKey, State>;
 
 /// The file of one sink of one cluster.
 #[derive(Debug)]
-pub(super) struct Memory(Database);
+pub(super) struct Memory(Mutex<File>);
+
+#[derive(Debug)]
+struct File {
+    path: PathBuf,
+    /// `None` after an error: redb takes no transaction until the file is opened again.
+    database: Option<Database>,
+    /// Records that could not be written. They go with the next write.
+    unwritten: HashMap<ObjectKey, Option<State>>,
+}
+
+/// Most unwritten records that are kept, about 30 MB. Objects beyond that may be sent to the sink
+/// again after a restart.
+const MAX_UNWRITTEN: usize = 100_000;
+
+impl File {
+    /// Takes the database for one transaction. The caller puts it back on success.
+    fn take(&mut self) -> Result<Database, String> {
+        self.database.take().map_or_else(|| open(&self.path), Ok)
+    }
+
+    fn write(&mut self, records: &[Record]) -> Result<(), String> {
+        let database = self.take()?;
+        let record = || -> Result<(), redb::Error> {
+            let write = database.begin_write()?;
+            {
+                let mut table = write.open_table(TOLD)?;
+                let new = records.iter().map(|Record { key, has }| (key, has));
+                for (key, has) in self.unwritten.iter().chain(new) {
+                    // Texts always have a form in JSON.
+                    let Ok(key) = text_of(key) else { continue };
+                    match has {
+                        Some(state) => {
+                            let rules = state.on_delete.iter().map(|rule| &**rule).collect();
+                            let had = (&state.hash, &*state.uid, rules);
+                            drop(table.insert(key.as_str(), had)?);
+                        }
+                        None => drop(table.remove(key.as_str())?),
+                    }
+                }
+            }
+            write.commit()?;
+            Ok(())
+        };
+        record().map_err(|error| told(&self.path, error))?;
+        self.database = Some(database);
+        self.unwritten = HashMap::new();
+        Ok(())
+    }
+}
 
 /// A list as JSON: no part of it can be taken for another, whatever is in it.
 fn text_of(key: &ObjectKey) -> serde_json::Result<String> {
@@ -53,6 +102,19 @@ fn told(path: &Path, error: impl std::fmt::Display) -> String {
     format!("{}: {error}", path.display())
 }
 
+fn open(path: &Path) -> Result<Database, String> {
+    if let Some(folder) = path.parent() {
+        muster_privatefiles::create_dir_all(folder).map_err(|error| told(path, error))?;
+    }
+    let mut options = std::fs::OpenOptions::new();
+    options.read(true).write(true).create(true).truncate(false);
+    let file = muster_privatefiles::open(path, &mut options).map_err(|error| told(path, error))?;
+    let file = FileBackend::new(file).map_err(|error| told(path, error))?;
+    Database::builder()
+        .create_with_backend(file)
+        .map_err(|error| told(path, error))
+}
+
 impl Memory {
     /// Opens the file, or makes it.
     ///
@@ -60,24 +122,19 @@ impl Memory {
     ///
     /// A text with the path. A file that is damaged is not replaced: that would tell everything anew.
     pub(super) fn open(path: &Path) -> Result<Self, String> {
-        if let Some(folder) = path.parent() {
-            muster_privatefiles::create_dir_all(folder).map_err(|error| told(path, error))?;
-        }
-        let mut options = std::fs::OpenOptions::new();
-        options.read(true).write(true).create(true).truncate(false);
-        let file =
-            muster_privatefiles::open(path, &mut options).map_err(|error| told(path, error))?;
-        let file = FileBackend::new(file).map_err(|error| told(path, error))?;
-        let database = Database::builder()
-            .create_with_backend(file)
-            .map_err(|error| told(path, error))?;
-        Ok(Self(database))
+        Ok(Self(Mutex::new(File {
+            path: path.to_owned(),
+            database: Some(open(path)?),
+            unwritten: HashMap::new(),
+        })))
     }
 
     /// All that the sink has been told and that is still there, as far as it knows.
     pub(super) fn load(&self) -> Result<Told, String> {
+        let mut file = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let database = file.take()?;
         let load = || -> Result<_, redb::Error> {
-            let read = self.0.begin_read()?;
+            let read = database.begin_read()?;
             let table = match read.open_table(TOLD) {
                 Ok(table) => table,
                 Err(redb::TableError::TableDoesNotExist(_)) => return Ok(HashMap::new()),
@@ -99,32 +156,22 @@ impl Memory {
             }
             Ok(all)
         };
-        load().map_err(|error| error.to_string())
+        let all = load().map_err(|error| error.to_string())?;
+        file.database = Some(database);
+        Ok(all)
     }
 
-    /// Keeps these, all or none.
+    /// Writes these records, and those of earlier calls that failed.
     pub(super) fn record(&self, records: &[Record]) -> Result<(), String> {
-        let record = || -> Result<(), redb::Error> {
-            let write = self.0.begin_write()?;
-            {
-                let mut table = write.open_table(TOLD)?;
-                for Record { key, has } in records {
-                    // Texts always have a form in JSON.
-                    let Ok(key) = text_of(key) else { continue };
-                    match has {
-                        Some(state) => {
-                            let rules = state.on_delete.iter().map(|rule| &**rule).collect();
-                            let had = (&state.hash, &*state.uid, rules);
-                            drop(table.insert(key.as_str(), had)?);
-                        }
-                        None => drop(table.remove(key.as_str())?),
-                    }
-                }
+        let mut file = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_full = file.unwritten.len() >= MAX_UNWRITTEN;
+        let written = file.write(records);
+        for Record { key, has } in records.iter().filter(|_| written.is_err()) {
+            if !is_full || file.unwritten.contains_key(key) {
+                file.unwritten.insert(key.clone(), has.clone());
             }
-            write.commit()?;
-            Ok(())
-        };
-        record().map_err(|error| error.to_string())
+        }
+        written
     }
 }
 
@@ -192,5 +239,27 @@ mod tests {
         assert_eq!(std::fs::read_to_string(&path).unwrap(), "something else");
         let error = Memory::open(&path.join("below/it")).unwrap_err();
         assert!(error.contains("below/it"), "{error}");
+    }
+
+    #[test]
+    fn records_of_a_failed_write_go_with_the_next() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("sink.redb");
+        let record = |name: &str| Record {
+            key: key("", "a", name),
+            has: Some(State {
+                uid: name.into(),
+                version: 0,
+                hash: [0; 32],
+                on_delete: std::iter::empty().collect(),
+            }),
+        };
+        let memory = Memory::open(&path).unwrap();
+        // As after an I/O error, and the lock of this handle makes the reopening fail.
+        let held = memory.0.lock().unwrap().take().unwrap();
+        memory.record(&[record("first")]).unwrap_err();
+        drop(held);
+        memory.record(&[record("second")]).unwrap();
+        assert_eq!(memory.load().unwrap().len(), 2);
     }
 }
