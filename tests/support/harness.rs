@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow};
 use libtest_mimic::{Arguments, Completion, Failed, Trial};
 use tokio::runtime::{Builder, Handle};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::own_process::CannotHere;
 use super::parts::MissingPart;
@@ -66,12 +66,18 @@ impl Story {
     /// Makes a test of it that runs on `runtime`.
     fn into_trial(self, runtime: Handle, servers: Arc<Servers>) -> Trial {
         let limit = self.limit;
+        let name = self.name.clone();
         Trial::ignorable_test(self.name, move || {
+            let started = Instant::now();
             // Spawned, not only waited for: a client's pooled connections live on the
             // runtime that first polls them, and stories share clients.
             let told = async move { timeout(limit, (self.tell)(servers)).await };
             let told = runtime.spawn(told);
-            match runtime.block_on(told) {
+            let told = runtime.block_on(told);
+            if std::env::var_os("MUSTER_STORY_TIMES").is_some() {
+                eprintln!("took {:.1} s: {name}", started.elapsed().as_secs_f64());
+            }
+            match told {
                 Ok(Ok(told)) => verdict(told),
                 Ok(Err(_)) => Err(format!("not at its end after {limit:?}").into()),
                 Err(ended) => match ended.try_into_panic() {

@@ -46,6 +46,8 @@ impl Process {
             .arg(program)
             .args(args)
             .env("LOG", log)
+            // Servers written in Go spend much of their short lives collecting garbage.
+            .env("GOGC", "300")
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(Stdio::null())

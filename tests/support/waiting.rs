@@ -6,9 +6,10 @@ use std::time::Duration;
 use anyhow::{Result, anyhow};
 use tokio::time::{Instant, sleep, timeout};
 
-/// How long [`eventually`] pauses between two looks: short against any story, long against
-/// what a look costs a busy two-core machine.
-const PAUSE: Duration = Duration::from_millis(25);
+/// Bounds of the pause between two looks. It grows with the wait: many looks start a process, and
+/// stories that poll at full speed starve the servers that they wait for.
+const MIN_PAUSE: Duration = Duration::from_millis(25);
+const MAX_PAUSE: Duration = Duration::from_millis(500);
 
 /// Looks again and again until `look` gives a value, and fails after `limit` with what was
 /// seen last. `what` completes the sentence "waited for …".
@@ -17,7 +18,8 @@ where
     F: FnMut() -> Fut,
     Fut: Future<Output = Result<T>>,
 {
-    let deadline = Instant::now() + limit;
+    let started = Instant::now();
+    let deadline = started + limit;
     let mut last_seen = anyhow!("nothing, not even the first look came back");
     loop {
         // A look that hangs counts as the state seen before it.
@@ -26,12 +28,13 @@ where
             Ok(Err(seen)) => last_seen = seen,
             Err(_) => {}
         }
-        if Instant::now() + PAUSE >= deadline {
+        let pause = (started.elapsed() / 4).clamp(MIN_PAUSE, MAX_PAUSE);
+        if Instant::now() + pause >= deadline {
             return Err(anyhow!(
                 "waited {limit:?} for {what}; last seen: {last_seen:#}"
             ));
         }
-        sleep(PAUSE).await;
+        sleep(pause).await;
     }
 }
 
