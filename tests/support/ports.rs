@@ -1,11 +1,18 @@
 //! Ports for servers that cannot be told to take any free one and say which.
 
 use std::future::Future;
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::{Ipv4Addr, TcpStream};
+use std::sync::LazyLock;
+use std::sync::atomic::{AtomicU16, Ordering};
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 
 use super::process::EndedEarly;
+
+/// Ports come from below the range that the kernel assigns. Otherwise any connection could take the
+/// port of a server that a story has killed and is about to start again.
+const FIRST_PORT: u16 = 20_000;
+const PORTS: u16 = 12_000;
 
 /// Starts a server on `N` free ports. Another process may take one of them between our look
 /// and the server's bind, so a server that ends early is started again on other ports, twice.
@@ -24,15 +31,17 @@ where
     start(free_ports()?).await
 }
 
-/// Returns `N` different ports that were free a moment ago: all are held until the last is
-/// known.
+/// Returns `N` ports that were free a moment ago and that no other story of this run has.
 fn free_ports<const N: usize>() -> Result<[u16; N]> {
-    let mut held = Vec::with_capacity(N);
+    // A random start keeps two runs on one machine apart.
+    static NEXT: LazyLock<AtomicU16> =
+        LazyLock::new(|| AtomicU16::new(rand::random_range(0..PORTS)));
+    let mut free = (0..PORTS)
+        .map(|_| FIRST_PORT + NEXT.fetch_add(1, Ordering::Relaxed) % PORTS)
+        .filter(|port| TcpStream::connect((Ipv4Addr::LOCALHOST, *port)).is_err());
     let mut ports = [0; N];
     for port in &mut ports {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
-        *port = listener.local_addr()?.port();
-        held.push(listener);
+        *port = free.next().context("no free port")?;
     }
     Ok(ports)
 }
