@@ -76,16 +76,16 @@ fn updated(entry: &Value) -> Option<(Map<String, Value>, Option<Value>)> {
     (!fields.is_empty()).then_some((fields, kept))
 }
 
-/// Adds fields to others. One with nothing below owns all there is.
+/// Merges two field sets. An empty entry owns only the field itself, which is written as `.` once
+/// the entry has children.
 fn unite(fields: &mut Map<String, Value>, more: Map<String, Value>) {
     for (key, more) in more {
         match (fields.get_mut(&key), more) {
             (Some(Value::Object(below)), Value::Object(more)) => {
-                if below.is_empty() || more.is_empty() {
-                    below.clear();
-                } else {
-                    unite(below, more);
+                if below.is_empty() != more.is_empty() {
+                    below.insert(".".to_owned(), json!({}));
                 }
+                unite(below, more);
             }
             (_, more) => {
                 fields.insert(key, more);
@@ -175,5 +175,22 @@ mod tests {
         let taken = take_over_updates(&live, "work-agent-2").unwrap();
         let expected = entry("work-agent-2", "Apply", &json!({"f:data": {"f:k": {}}}));
         assert_eq!(taken, json!([expected]));
+    }
+
+    #[test]
+    fn owning_an_empty_map_does_not_drop_ownership_of_its_keys() {
+        let empty = json!({"f:data": {}});
+        let keys = json!({"f:data": {"f:old": {}}});
+        let both = json!({"f:data": {".": {}, "f:old": {}}});
+        for (apply, update) in [(&empty, &keys), (&keys, &empty)] {
+            let entries = [
+                entry("work-agent", "Apply", apply),
+                entry("work-agent", "Update", update),
+            ];
+            assert_eq!(
+                taken(&entries),
+                Some(json!([entry("work-agent", "Apply", &both)]))
+            );
+        }
     }
 }
