@@ -83,6 +83,7 @@ impl<'a> Evaluation<'a> {
     }
 
     fn eval(&mut self, node: &Node) -> Outcome {
+        self.meter.step()?;
         match node {
             Node::Literal(value) => Ok(value.clone()),
             Node::Variable(at) => {
@@ -99,11 +100,15 @@ impl<'a> Evaluation<'a> {
             Node::Select(of, field, access) => {
                 let of = self.eval(of)?;
                 self.meter.charge(1)?;
+                if let Key::String(name) = field {
+                    self.meter.charge_long_text(name)?;
+                }
                 select(&of, field, *access)
             }
             Node::Index(of, access) => {
                 let (of, at) = self.both(of)?;
                 self.meter.charge(1)?;
+                self.meter.charge_key(&at)?;
                 index(&of, &at, *access)
             }
             Node::Not(of) => {
@@ -226,6 +231,7 @@ impl<'a> Evaluation<'a> {
                     Ok(Value::Bool(false))
                 }
                 Value::Map(map) => {
+                    self.meter.charge_key(&a)?;
                     let key: Result<Key, _> = a.try_into();
                     Ok(Value::Bool(key.is_ok_and(|key| map.get(&key).is_some())))
                 }
@@ -266,7 +272,7 @@ impl<'a> Evaluation<'a> {
     }
 
     fn list(&mut self, elements: &[Element]) -> Outcome {
-        self.meter.charge(LIST)?;
+        self.meter.charge(LIST.max(elements.len()))?;
         let mut items = Vec::with_capacity(elements.len());
         for element in elements {
             items.extend(self.element(element)?);
@@ -275,10 +281,11 @@ impl<'a> Evaluation<'a> {
     }
 
     fn map(&mut self, entries: &[(Node, Element)]) -> Outcome {
-        self.meter.charge(MAP)?;
+        self.meter.charge(MAP.max(entries.len()))?;
         let mut map = HashMap::with_capacity(entries.len());
         for (key, element) in entries {
             let key = self.eval(key)?;
+            self.meter.charge_key(&key)?;
             let key: Key = key.try_into().map_err(|value| {
                 Failure::Error(format!("unsupported key type: {}", go_type(&value, false)))
             })?;
@@ -335,6 +342,10 @@ impl<'a> Evaluation<'a> {
                 && failure.is_final()
             {
                 return Err(failure.clone());
+            }
+            if let Err(Failure::Error(message)) = &gathered {
+                // Each further iteration copies the error.
+                self.meter.charge_long_text(message)?;
             }
             self.locals[of.slot] = gathered;
         }

@@ -20,16 +20,27 @@ pub(crate) const BYTES_A_UNIT: usize = 10;
 /// How much longer the library takes to copy an element than this crate to look at one.
 const COPY: u64 = 5;
 
+/// Evaluating this many nodes costs at least one unit, even if cel-go prices all of them at zero.
+const STEPS_PER_UNIT: u64 = 8;
+
+/// Bytes of a key or an error message per unit. Ordinary ones are shorter and stay free.
+const LONG_TEXT_BYTES: usize = 256;
+
 /// Counts what an evaluation costs, up to a limit.
 #[derive(Debug)]
 pub(crate) struct Meter {
     limit: u64,
     used: u64,
+    steps: u64,
 }
 
 impl Meter {
     pub(crate) fn new(limit: u64) -> Self {
-        Self { limit, used: 0 }
+        Self {
+            limit,
+            used: 0,
+            steps: 0,
+        }
     }
 
     pub(crate) fn used(&self) -> u64 {
@@ -45,6 +56,26 @@ impl Meter {
             return Err(Failure::Cancelled);
         }
         Ok(())
+    }
+
+    /// Counts the evaluation of one node.
+    pub(crate) fn step(&mut self) -> Result<(), Failure> {
+        self.steps += 1;
+        self.used = self.used.max(self.steps / STEPS_PER_UNIT);
+        self.charge(0)
+    }
+
+    /// Charges for hashing a map key.
+    pub(crate) fn charge_key(&mut self, key: &Value) -> Result<(), Failure> {
+        match key {
+            Value::String(text) => self.charge_long_text(text),
+            _ => Ok(()),
+        }
+    }
+
+    /// Charges for hashing or copying a text that is normally short.
+    pub(crate) fn charge_long_text(&mut self, text: &str) -> Result<(), Failure> {
+        self.charge(text.len() / LONG_TEXT_BYTES)
     }
 
     /// For something that takes time with each of so many bytes.

@@ -156,3 +156,24 @@ fn a_cancelled_evaluation_stops_at_its_next_step() {
     assert_eq!(job(), Err(Failure::Cancelled));
     assert!(evaluation.used() < 10, "{}", evaluation.used());
 }
+
+#[test]
+fn large_literals_and_long_keys_count_against_the_budget() {
+    let long = "a".repeat(100_000);
+    let object = serde_json::json!({"s": long, "l": vec![0; 100], "m": {}});
+    let object = [from_json(&object)];
+    let entries: Vec<String> = (0..100).map(|key| format!("{key}: 0")).collect();
+    let sources = [
+        format!("self.l.map(x, [0{}]).size() > 0", ", 0".repeat(100)),
+        format!("self.l.map(x, {{{}}}).size() > 0", entries.join(", ")),
+        format!("self.l.all(x, true{})", " && true".repeat(400)),
+        "self.l.exists(x, self.s in self.m)".to_owned(),
+        "self.l.exists(x, self.m[self.s])".to_owned(),
+        "self.l.all(x, size({self.s: 0}) == 1)".to_owned(),
+        "([1] + self.l).all(x, x == 0 || self.m[self.s])".to_owned(),
+    ];
+    for source in sources {
+        let outcome = Evaluation::new(&object, 8_000).truth(&compile(&source));
+        assert_eq!(outcome, Err(Failure::TooExpensive), "{source:.60}");
+    }
+}
