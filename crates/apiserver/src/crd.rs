@@ -14,6 +14,9 @@ use crate::validation::{NameRule, is_dns_label, is_dns_subdomain};
 /// Holds a CRD until its objects are gone.
 pub(crate) const CLEANUP_FINALIZER: &str = "customresourcecleanup.apiextensions.k8s.io";
 
+/// The maximum number of versions in a CRD. Their schemas are compared pairwise.
+const MAX_VERSIONS: usize = 100;
+
 fn text<'a>(value: &'a Value, pointer: &str) -> &'a str {
     value
         .pointer(pointer)
@@ -140,6 +143,15 @@ pub(crate) fn validate(crd: &Value, old: Option<&Value>, errors: &mut Vec<FieldE
 }
 
 fn validate_versions(crd: &Value, old: Option<&Value>, errors: &mut Vec<FieldError>) {
+    let count = versions(crd).count();
+    if count > MAX_VERSIONS {
+        errors.push(FieldError::too_many(
+            "spec.versions",
+            count,
+            MAX_VERSIONS as u64,
+        ));
+        return;
+    }
     let stored = versions(crd)
         .filter(|v| v["storage"] == json!(true))
         .count();
@@ -150,6 +162,9 @@ fn validate_versions(crd: &Value, old: Option<&Value>, errors: &mut Vec<FieldErr
             "must have exactly one version marked as storage version",
         ));
     }
+    let is_shared = schemas(crd).all(|schema| Some(schema) == schemas(crd).next());
+    let mut patterns = schema::Patterns::default();
+    let mut has_duplicates = false;
     let mut seen = std::collections::HashSet::new();
     for (at, version) in versions(crd).enumerate() {
         let path = format!("spec.versions[{at}]");
@@ -161,7 +176,8 @@ fn validate_versions(crd: &Value, old: Option<&Value>, errors: &mut Vec<FieldErr
                 "a DNS-1035 label must consist of lower case alphanumeric characters or '-', start with an alphabetic character, and end with an alphanumeric character",
             ));
         }
-        if !seen.insert(name) {
+        if !seen.insert(name) && !has_duplicates {
+            has_duplicates = true;
             errors.push(FieldError::invalid(
                 "spec.versions",
                 crd.pointer("/spec/versions").unwrap_or(&Value::Null),
@@ -169,7 +185,6 @@ fn validate_versions(crd: &Value, old: Option<&Value>, errors: &mut Vec<FieldErr
             ));
         }
         let path = format!("{path}.schema.openAPIV3Schema");
-        let is_shared = schemas(crd).all(|schema| Some(schema) == schemas(crd).next());
         match version.pointer("/schema/openAPIV3Schema") {
             None => errors.push(FieldError::required(path, "schemas are required")),
             Some(document) => {
@@ -179,7 +194,7 @@ fn validate_versions(crd: &Value, old: Option<&Value>, errors: &mut Vec<FieldErr
                         "must not be empty at the root",
                     ));
                 }
-                if let Err(e) = schema::compile(document) {
+                if let Err(e) = schema::compile_version(document, &mut patterns) {
                     let field = if e.path.is_empty() {
                         path.clone()
                     } else {
@@ -202,6 +217,7 @@ fn validate_versions(crd: &Value, old: Option<&Value>, errors: &mut Vec<FieldErr
 pub(crate) fn definition(crd: &Value) -> Result<ResourceDef, schema::CompileError> {
     let (group, plural) = (text(crd, "/spec/group"), text(crd, "/spec/names/plural"));
     let mut defs = Vec::new();
+    let mut patterns = schema::Patterns::default();
     let mut storage_version = String::new();
     let mut selectable: Vec<Arc<str>> = Vec::new();
     for version in versions(crd) {
@@ -216,7 +232,9 @@ pub(crate) fn definition(crd: &Value) -> Result<ResourceDef, schema::CompileErro
             }
         }
         let schema = match version.pointer("/schema/openAPIV3Schema") {
-            Some(document) => SchemaSource::Custom(schema::compile(document)?),
+            Some(document) => {
+                SchemaSource::Custom(schema::compile_version(document, &mut patterns)?)
+            }
             None => SchemaSource::Anything,
         };
         let scale = version.pointer("/subresources/scale").map(|scale| {
@@ -502,5 +520,41 @@ mod tests {
             object["status"]["conditions"][0]["lastTransitionTime"],
             "then"
         );
+    }
+
+    fn errors_with_versions(count: usize, edit: impl Fn(usize, &mut Value)) -> Vec<FieldError> {
+        let mut crd = crd();
+        let mut all = vec![crd["spec"]["versions"][0].clone(); count];
+        for (at, version) in all.iter_mut().enumerate() {
+            version["name"] = json!(format!("v{at}"));
+            version["storage"] = json!(at == 0);
+            edit(at, version);
+        }
+        crd["spec"]["versions"] = Value::Array(all);
+        let mut errors = Vec::new();
+        validate(&crd, None, &mut errors);
+        errors
+    }
+
+    #[test]
+    fn versions_are_limited_and_duplicates_are_reported_once() {
+        assert_eq!(errors_with_versions(MAX_VERSIONS, |_, _| {}), []);
+        assert_eq!(
+            errors_with_versions(MAX_VERSIONS + 1, |_, _| {}),
+            [FieldError::too_many("spec.versions", 101, 100)]
+        );
+        let errors = errors_with_versions(10, |_, version| version["name"] = json!("v1"));
+        assert_eq!(errors.len(), 1);
+    }
+
+    #[test]
+    fn all_versions_share_one_pattern_budget() {
+        // Each pattern counts as at least 4 KiB, so 4,096 of them fit.
+        let errors = errors_with_versions(2, |at, version| {
+            let patterns = (0..2_100).map(|n| json!({"pattern": format!("v{at}n{n}")}));
+            version["schema"]["openAPIV3Schema"]["anyOf"] = patterns.collect();
+        });
+        assert_eq!(errors.len(), 1);
+        assert!(errors[0].message.contains("16777216"), "{errors:?}");
     }
 }

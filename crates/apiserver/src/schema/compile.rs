@@ -26,12 +26,21 @@ pub(crate) const MAP_TYPE: &str = "x-kubernetes-map-type";
 /// The empty values of fields that are always written, in a document of a built-in type.
 pub(crate) const ZEROS: &str = "x-go-zeros";
 
-/// Compiles the `openAPIV3Schema` of a CRD.
+/// Compiles a schema on its own.
+#[cfg(test)]
 pub(crate) fn compile(document: &Value) -> Result<Schema, CompileError> {
+    compile_version(document, &mut Patterns::default())
+}
+
+/// Compiles the `openAPIV3Schema` of one version of a CRD. All versions share `patterns`.
+pub(crate) fn compile_version(
+    document: &Value,
+    patterns: &mut Patterns,
+) -> Result<Schema, CompileError> {
     let mut schema = Compiler {
         definitions: None,
         named: HashMap::new(),
-        patterns: Patterns::default(),
+        patterns,
     }
     .schema(document, "")?;
     schema.rules = Rules::compile(document);
@@ -44,7 +53,7 @@ pub(crate) fn compile_builtin(document: &Value) -> Result<Schema, CompileError> 
     Compiler {
         definitions,
         named: HashMap::new(),
-        patterns: Patterns::default(),
+        patterns: &mut Patterns::default(),
     }
     .schema(document, "")
 }
@@ -52,7 +61,7 @@ pub(crate) fn compile_builtin(document: &Value) -> Result<Schema, CompileError> 
 struct Compiler<'a> {
     definitions: Option<&'a Map<String, Value>>,
     named: HashMap<String, Arc<OnceLock<Schema>>>,
-    patterns: Patterns,
+    patterns: &'a mut Patterns,
 }
 
 impl Compiler<'_> {

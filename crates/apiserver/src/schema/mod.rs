@@ -18,9 +18,12 @@ use std::sync::{Arc, OnceLock};
 use regex::Regex;
 use serde_json::Value;
 
-pub(crate) use compile::{CompileError, MAP_TYPE, ZEROS, compile, compile_builtin};
+#[cfg(test)]
+pub(crate) use compile::compile;
+pub(crate) use compile::{CompileError, MAP_TYPE, ZEROS, compile_builtin, compile_version};
 pub(crate) use defaulting::{Nulls, apply_defaults};
 pub(crate) use path::Path;
+pub(crate) use patterns::Patterns;
 pub(crate) use pruning::{add_nulls, drop_empty, prune};
 pub(crate) use rules::problems as rule_problems;
 pub(crate) use validate::{type_problem, validate};

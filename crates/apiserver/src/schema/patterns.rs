@@ -12,8 +12,8 @@ const MAX_BYTES: usize = 16 << 20;
 /// What searching with a pattern may take beside it.
 const SEARCH_BYTES: usize = 256 << 10;
 
-/// The patterns of one schema.
-pub(super) struct Patterns {
+/// The patterns of all versions of one type.
+pub(crate) struct Patterns {
     known: HashMap<String, Regex>,
     left: usize,
 }
