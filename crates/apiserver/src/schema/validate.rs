@@ -26,13 +26,19 @@ struct Errors {
 impl Errors {
     fn push(&mut self, error: FieldError) {
         if self.found.len() < self.most && self.ran_out.is_none() {
+            // Errors quote values, and every failed alternative builds one.
+            self.steps = self.steps.saturating_sub(error.message.len() / STEP_BYTES);
             self.found.push(error);
         }
     }
 
+    fn is_done(&self) -> bool {
+        self.found.len() >= self.most || self.ran_out.is_some()
+    }
+
     /// Counts something that takes time; false once there is no use in going on.
     fn step(&mut self, steps: usize, path: Path<'_>) -> bool {
-        if self.found.len() >= self.most || self.ran_out.is_some() {
+        if self.is_done() {
             return false;
         }
         match self.steps.checked_sub(steps) {
@@ -288,11 +294,14 @@ fn check_array(schema: &Schema, items: &[Value], path: Path<'_>, errors: &mut Er
     if let Some(schema) = &schema.items {
         for (at, item) in items.iter().enumerate() {
             check(schema, item, path.item(at), errors);
+            if errors.is_done() {
+                return;
+            }
         }
     }
     match &schema.list_type {
         ListType::Atomic => {}
-        ListType::Set => check_unique(items.to_vec(), path, errors),
+        ListType::Set => check_unique(items.iter().cloned(), path, errors),
         ListType::Map(keys) => {
             // A key that is absent takes its default for the comparison.
             let key_of = |item: &Value| {
@@ -305,16 +314,21 @@ fn check_array(schema: &Schema, items: &[Value], path: Path<'_>, errors: &mut Er
                 });
                 Value::Object(parts.collect())
             };
-            check_unique(items.iter().map(key_of).collect(), path, errors);
+            if errors.step(items.len().saturating_mul(keys.len()), path) {
+                check_unique(items.iter().map(key_of), path, errors);
+            }
         }
     }
 }
 
-fn check_unique(keys: Vec<Value>, path: Path<'_>, errors: &mut Errors) {
+fn check_unique(keys: impl Iterator<Item = Value>, path: Path<'_>, errors: &mut Errors) {
     let mut seen = std::collections::HashSet::new();
     let mut reported = std::collections::HashSet::new();
-    for (at, key) in keys.into_iter().enumerate() {
+    for (at, key) in keys.enumerate() {
         let text = key.to_string();
+        if !errors.step(1 + text.len() / STEP_BYTES, path) {
+            return;
+        }
         if !seen.insert(text.clone()) && reported.insert(text) {
             errors.push(FieldError::duplicate(path.item(at), &key));
         }
@@ -325,6 +339,9 @@ fn check_object(schema: &Schema, value: &Value, path: Path<'_>, errors: &mut Err
     let Some(fields) = value.as_object() else {
         return;
     };
+    if !errors.step(fields.len() + schema.required.len(), path) {
+        return;
+    }
     let count = fields.len() as u64;
     if let Some(max) = schema.property_count.max.filter(|max| count > *max) {
         errors.push(FieldError::too_many(path, fields.len(), max));
@@ -639,7 +656,7 @@ mod tests {
             let errors = errors.iter().map(ToString::to_string);
             errors.collect::<Vec<_>>()
         };
-        assert_eq!(check(1000 * 201 + 2), [""; 0]);
+        assert_eq!(check(1000 * 201 + 3), [""; 0]);
         let [error] = &check(1000 * 100)[..] else {
             panic!("one error");
         };
@@ -655,5 +672,27 @@ mod tests {
         drop(guard);
         job();
         assert_eq!(errors.len(), 1);
+    }
+
+    #[test]
+    fn fields_uniqueness_and_discarded_errors_count_against_the_budget() {
+        let wide: Value = (0..1000).map(|n| (format!("field{n}"), n)).collect();
+        let list: Value = (0..1000).collect();
+        let map = json!({"x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["k"]});
+        let cases = [
+            (json!({}), wide),
+            (json!({"required": vec!["a"; 1000]}), json!({"a": 1})),
+            (json!({"x-kubernetes-list-type": "set"}), list),
+            (map, json!([{"k": "x".repeat(64_000)}])),
+            (json!({"not": {"enum": [0]}}), json!(["x".repeat(64_000)])),
+        ];
+        for (part, value) in cases {
+            let schema = json!({"properties": {"f": {"allOf": vec![&part; 10]}}});
+            let schema = compile(&schema).unwrap();
+            let mut errors = Vec::new();
+            validate_within(5_000, &schema, &json!({"f": value}), &mut errors);
+            assert_eq!(errors.len(), 1, "{part}");
+            assert!(errors[0].message.contains("cost budget"), "{part}");
+        }
     }
 }
