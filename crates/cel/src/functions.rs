@@ -303,6 +303,33 @@ fn precision(format: &str) -> usize {
     parts.map(digits).fold(0, usize::saturating_add)
 }
 
+/// Rewrites `\d`, `\s`, `\w` and their negations to the ASCII classes that they are in Go.
+///
+/// In the `regex` crate they cover all of Unicode, and a single `\w` compiles to about 50 KB.
+pub fn with_ascii_classes(pattern: &str) -> String {
+    let mut rewritten = String::with_capacity(pattern.len());
+    let mut characters = pattern.chars();
+    while let Some(character) = characters.next() {
+        if character != '\\' {
+            rewritten.push(character);
+            continue;
+        }
+        match characters.next() {
+            Some('d') => rewritten.push_str("[0-9]"),
+            Some('D') => rewritten.push_str("[^0-9]"),
+            Some('s') => rewritten.push_str(r"[\t\n\f\r ]"),
+            Some('S') => rewritten.push_str(r"[^\t\n\f\r ]"),
+            Some('w') => rewritten.push_str("[0-9A-Za-z_]"),
+            Some('W') => rewritten.push_str("[^0-9A-Za-z_]"),
+            other => {
+                rewritten.push(character);
+                rewritten.extend(other);
+            }
+        }
+    }
+    rewritten
+}
+
 /// Regular expressions of an evaluation, each compiled once.
 #[derive(Debug, Default)]
 pub(crate) struct Patterns {
@@ -343,7 +370,10 @@ impl Patterns {
                 meter.charge(COMPILE * price)?;
             }
             meter.charge_bytes(pattern.len())?;
-            match regex::RegexBuilder::new(pattern).size_limit(size).build() {
+            match regex::RegexBuilder::new(&with_ascii_classes(pattern))
+                .size_limit(size)
+                .build()
+            {
                 Ok(regex) => {
                     self.known.push((Arc::clone(pattern), regex, price));
                     return Ok(self.known.len() - 1);

@@ -177,3 +177,21 @@ fn large_literals_and_long_keys_count_against_the_budget() {
         assert_eq!(outcome, Err(Failure::TooExpensive), "{source:.60}");
     }
 }
+
+#[test]
+fn character_classes_are_ascii_as_in_go() {
+    let cases = [
+        (r"^\w+\s\w+\W\d$", "ab cd-1", true),
+        (r"^[\w.-]+$", "a.b-c", true),
+        (r"^[^\s]\S\D$", "abc", true),
+        (r"^\\w$", r"\w", true),
+        (r"^\w$", "é", false),
+    ];
+    let program = compile("self.text.matches(self.pattern)");
+    for (pattern, text, expected) in cases {
+        let object = serde_json::json!({"text": text, "pattern": pattern});
+        let object = [from_json(&object)];
+        let outcome = Evaluation::new(&object, 1000).truth(&program);
+        assert_eq!(outcome, Ok(expected), "{pattern}");
+    }
+}

@@ -88,7 +88,7 @@ impl Compiler<'_> {
         };
         let (kind, null_type) = kind(fields).map_err(&error)?;
         let pattern = match fields.get("pattern").and_then(Value::as_str) {
-            Some(text) => Some(self.patterns.get(text).map_err(&error)?),
+            Some(text) => Some((text.to_owned(), self.patterns.get(text).map_err(&error)?)),
             None => None,
         };
         let texts = |name: &str| -> Vec<String> {

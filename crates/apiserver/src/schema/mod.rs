@@ -144,7 +144,8 @@ pub(crate) struct Schema {
     pub(crate) items: Option<Child>,
     pub(crate) required: Vec<String>,
     pub(crate) allowed: Vec<Value>,
-    pub(crate) pattern: Option<Regex>,
+    /// The pattern as written, and compiled.
+    pub(crate) pattern: Option<(String, Regex)>,
     pub(crate) format: Option<String>,
     pub(crate) bounds: Bounds,
     pub(crate) length: Counts,

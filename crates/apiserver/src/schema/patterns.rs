@@ -43,7 +43,7 @@ impl Patterns {
                     "the patterns of a schema may take {MAX_BYTES} bytes together"
                 ));
             };
-            let mut builder = RegexBuilder::new(text);
+            let mut builder = RegexBuilder::new(&muster_cel::with_ascii_classes(text));
             match builder
                 .size_limit(size)
                 .dfa_size_limit(SEARCH_BYTES)

@@ -178,7 +178,7 @@ fn check_string(schema: &Schema, text: &str, path: Path<'_>, errors: &mut Errors
             &format!("should be at least {min} chars long"),
         ));
     }
-    if let Some(pattern) = schema.pattern.as_ref().filter(|p| !p.is_match(text)) {
+    if let Some((pattern, _)) = schema.pattern.as_ref().filter(|(_, p)| !p.is_match(text)) {
         errors.push(invalid(
             path,
             &value(),
@@ -694,5 +694,13 @@ mod tests {
             assert_eq!(errors.len(), 1, "{part}");
             assert!(errors[0].message.contains("cost budget"), "{part}");
         }
+    }
+
+    #[test]
+    fn a_repeated_word_class_fits_the_pattern_limit() {
+        let schema = json!({"properties": {"f": {"pattern": r"^\w{1,253}$"}}});
+        check(&schema, &json!({"f": "a_1"}), &[]);
+        let error = r#"f: Invalid value: "é": f in body should match '^\w{1,253}$'"#;
+        check(&schema, &json!({"f": "é"}), &[error]);
     }
 }
