@@ -120,6 +120,17 @@ impl ApiError {
         matches!(self.code(), Some(400 | 422))
     }
 
+    /// The request or the resulting object is too large. kube-apiserver may pass on the errors of
+    /// etcd and its client as a plain 500.
+    pub(super) fn is_too_large(&self) -> bool {
+        let Self::Refused(status) = self else {
+            return false;
+        };
+        let texts = ["request is too large", "message larger than max"];
+        status.code == 413
+            || status.code == 500 && texts.iter().any(|text| status.message.contains(text))
+    }
+
     /// The server was not reached, so that further requests are of no use for now.
     pub(super) const fn is_unreachable(&self) -> bool {
         matches!(self, Self::Unreachable(_) | Self::TimedOut(_) | Self::Login)
@@ -421,5 +432,18 @@ mod tests {
             error.to_string(),
             "the API server cannot be reached: no answer within 30 s"
         );
+    }
+
+    #[test]
+    fn size_limits_of_the_server_and_of_etcd_are_recognized() {
+        for (code, message, expected) in [
+            (413, "Request entity too large", true),
+            (500, "etcdserver: request is too large", true),
+            (500, "trying to send message larger than max", true),
+            (500, "etcdserver: request timed out", false),
+        ] {
+            let error = refused(serde_json::json!({"code": code, "message": message}));
+            assert_eq!(error.is_too_large(), expected, "{message}");
+        }
     }
 }

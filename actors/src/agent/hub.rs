@@ -138,7 +138,12 @@ impl Hub {
                 Err(error) => {
                     metrics::status_patched(PatchResult::Failed);
                     let sent = &wanted.resource_status.manifests;
-                    if attempt >= TRIES || !refused.learn(sent, error.fields()) {
+                    let learned = if error.is_too_large() {
+                        refused.learn_too_large(sent)
+                    } else {
+                        refused.learn(sent, error.fields())
+                    };
+                    if attempt >= TRIES || !learned {
                         return Err(error);
                     }
                 }

@@ -4,6 +4,8 @@
 //! raw JSON is, or whether there is raw JSON at all. An API server then refuses the whole status for
 //! one value. It names the value, so the agent leaves that one out, says so, and sends the others.
 
+use std::cmp::Reverse;
+
 use jiff::Timestamp;
 use muster_api::conditions as read;
 use muster_api::constants::{STATUS_FEEDBACK_SYNC_FAILED, STATUS_FEEDBACK_SYNCED};
@@ -14,6 +16,13 @@ use crate::go_format::prefix;
 
 /// Bytes of a refusal that are shown: it may quote the value.
 const MAX_SHOWN_BYTES: usize = 200;
+
+/// The most bytes of values to keep after a status was too large. etcd stores 1.5 MiB by default,
+/// and the spec needs its share.
+const MAX_KEPT_BYTES: usize = 512 << 10;
+
+/// Leaving out a value smaller than this saves too little to make up for the error that names it.
+const MIN_DROPPED_BYTES: usize = 256;
 
 #[derive(Debug, Clone)]
 struct RefusedValue {
@@ -45,17 +54,46 @@ impl RefusedValues {
             }) else {
                 continue;
             };
-            // One a name, so that there are never more than the work has values.
-            self.0
-                .retain(|it| it.of != *of || it.value.name != value.name);
-            self.0.push(RefusedValue {
-                of: of.clone(),
-                value: value.clone(),
-                why: prefix(why, MAX_SHOWN_BYTES).to_owned(),
-            });
+            self.refuse(of, value, why);
             learned = true;
         }
         learned
+    }
+
+    /// Learns that a status was too large as a whole: refuses its largest values until at most half
+    /// of their bytes remain. Returns whether any value was refused.
+    pub fn learn_too_large(&mut self, sent: &[ManifestCondition]) -> bool {
+        let mut values = Vec::new();
+        for manifest in sent {
+            for value in &manifest.status_feedback.values {
+                let texts = [&value.value.string, &value.value.json_raw];
+                let bytes: usize = texts.into_iter().flatten().map(String::len).sum();
+                values.push((bytes, &manifest.resource_meta, value));
+            }
+        }
+        values.sort_by_key(|(bytes, ..)| Reverse(*bytes));
+        let total: usize = values.iter().map(|(bytes, ..)| bytes).sum();
+        let target = MAX_KEPT_BYTES.min(total / 2);
+        let mut kept = total;
+        for (bytes, of, value) in values {
+            if kept <= target || bytes < MIN_DROPPED_BYTES {
+                break;
+            }
+            self.refuse(of, value, "the status of the work is too large");
+            kept -= bytes;
+        }
+        kept < total
+    }
+
+    fn refuse(&mut self, of: &ManifestResourceMeta, value: &FeedbackValue, why: &str) {
+        // One a name, so that there are never more than the work has values.
+        self.0
+            .retain(|it| it.of != *of || it.value.name != value.name);
+        self.0.push(RefusedValue {
+            of: of.clone(),
+            value: value.clone(),
+            why: prefix(why, MAX_SHOWN_BYTES).to_owned(),
+        });
     }
 
     /// Takes the values out of a status, and names them in the condition of their manifest.
@@ -228,5 +266,25 @@ mod tests {
             message.starts_with("failed; the hub refuses the value for long"),
             "{message}"
         );
+    }
+
+    #[test]
+    fn an_oversized_status_loses_only_its_largest_values() {
+        let large = "1".repeat(900_000);
+        let medium = "1".repeat(1_000);
+        let mut sent = [
+            manifest(0, &[("large", large.as_str()), ("small", "1")], 1),
+            manifest(1, &[("large", large.as_str())], 1),
+            manifest(2, &[("medium", medium.as_str())], 1),
+        ];
+        let mut refused = RefusedValues::default();
+        assert!(refused.learn_too_large(&sent));
+        refused.take_out(&mut sent, &[], at(2));
+        let kept = sent.iter().flat_map(|it| &it.status_feedback.values);
+        let kept: Vec<&str> = kept.map(|value| value.name.as_str()).collect();
+        assert_eq!(kept, ["small", "medium"]);
+        let message = &sent[1].conditions[0].message;
+        assert!(message.ends_with("large: the status of the work is too large"));
+        assert!(!refused.learn_too_large(&sent[..2]), "nothing left to drop");
     }
 }
