@@ -617,6 +617,24 @@ async fn a_work_that_cannot_be_sent_says_so() {
     until(&there, "mended", |works| works.values().all(is_done)).await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn not_sendable_survives_resyncs_until_the_work_is_sent() {
+    let (bus, api) = (Loopback::new(), hub_api().await);
+    let _hub = Hub::start(&bus, api.client()).await;
+    let there = on_hub(&api, "edge-a");
+    let _edge = Edge::start(&bus, "edge-a", None).await;
+    create(&there, "w", "first").await;
+    until(&there, "applied", |works| works.values().all(is_done)).await;
+    let annotated = |text: &str| json!({"metadata": {"annotations": {"mine": text}}});
+    change(&there, "w", annotated(&"x".repeat(70_000))).await;
+    // Long enough for several resyncs.
+    tokio::time::sleep(Duration::from_secs(45)).await;
+    let status = there.get("w").await.unwrap().status.unwrap();
+    assert_eq!(status.conditions[0].reason, "NotSendable");
+    change(&there, "w", annotated("short")).await;
+    until(&there, "applied again", |works| works.values().all(is_done)).await;
+}
+
 /// As a client-side `kubectl apply` leaves it: with a copy of itself in an annotation.
 fn applied(name: &str, bytes: usize) -> ManifestWork {
     let map = json!({

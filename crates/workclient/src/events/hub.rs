@@ -20,7 +20,7 @@ use tokio::sync::watch;
 use tracing::warn;
 
 use super::local::digest;
-use super::status_writes::{NOT_SENDABLE, Outcome, StatusWrites};
+use super::status_writes::{NOT_SENDABLE, Outcome, StatusWrites, mark_unsendable};
 use super::{finalizer, status_writes};
 
 /// Whether the agent of a cluster is connected.
@@ -97,6 +97,15 @@ struct Entry {
     unsendable: Option<(i64, Arc<str>)>,
     /// A status that is not in the hub's API yet.
     pending: Option<Arc<ManifestWorkStatus>>,
+    /// Kept until the work is sent, so that the agent's statuses do not hide the failure.
+    send_failure: Option<SendFailure>,
+}
+
+/// Why a version of a work cannot be sent.
+struct SendFailure {
+    version: i64,
+    why: String,
+    since: Timestamp,
 }
 
 /// Whether the agent of a work is done with it.
@@ -256,6 +265,7 @@ impl HubWorks {
             lost: None,
             unsendable: None,
             pending: None,
+            send_failure: None,
         };
         state.works.insert(uid.to_owned(), entry);
         let uids = state.clusters.entry(cluster).or_default();
@@ -448,7 +458,7 @@ impl SourceStore for HubWorks {
     ) -> Result<TakenStatus, String> {
         let gone = self.codec.says_gone(&work);
         let uid = work.uid().to_owned();
-        let status = work.status.unwrap_or_default();
+        let mut status = work.status.unwrap_or_default();
         let mut state = self.state();
         let Some(entry) = state.works.get_mut(&uid) else {
             return Ok(TakenStatus::Kept);
@@ -472,6 +482,11 @@ impl SourceStore for HubWorks {
                 return Ok(TakenStatus::Kept);
             }
             entry.hash = hash;
+            if let Some(failure) = &entry.send_failure
+                && failure.version == entry.version
+            {
+                mark_unsendable(&mut status, failure.version, &failure.why, failure.since);
+            }
             entry.pending = Some(Arc::new(status));
         }
         drop(state);
@@ -482,6 +497,10 @@ impl SourceStore for HubWorks {
     fn sent(&self, work: &ManifestWork) {
         if let Some(entry) = self.state().works.get_mut(work.uid()) {
             entry.unsendable = None;
+            if entry.send_failure.take().is_some() {
+                // The stored status is not the agent's, so the next resync has to fetch that.
+                entry.hash.clear();
+            }
         }
         if work.is_deleting() {
             let cluster = work.metadata.namespace.as_deref().unwrap_or_default();
@@ -493,6 +512,12 @@ impl SourceStore for HubWorks {
         if let Some(entry) = self.state().works.get_mut(uid) {
             warn!(cluster = %entry.cluster, name = entry.name, why, "a work that cannot be sent");
             entry.unsendable = Some((entry.version, Arc::from(why)));
+            let previous = entry.send_failure.take();
+            entry.send_failure = Some(SendFailure {
+                version: entry.version,
+                why: why.to_owned(),
+                since: previous.map_or_else(Timestamp::now, |failure| failure.since),
+            });
         }
         self.writes.add(uid);
     }

@@ -160,13 +160,24 @@ async fn say_unsendable(
     }
     let status = work.status.as_deref().map_or("{}", RawValue::get);
     let mut status: ManifestWorkStatus = serde_json::from_str(status).unwrap_or_default();
+    mark_unsendable(&mut status, version, why, Timestamp::now());
+    write_status(api, name, uid, &status).await
+}
+
+/// Sets `Applied` to false with the reason `NotSendable`.
+pub(super) fn mark_unsendable(
+    status: &mut ManifestWorkStatus,
+    version: i64,
+    why: &str,
+    since: Timestamp,
+) {
     let mut said = Condition {
         type_: WORK_APPLIED.to_owned(),
         status: FALSE.to_owned(),
         reason: NOT_SENDABLE.to_owned(),
         message: why.to_owned(),
         observed_generation: Some(version),
-        last_transition_time: Time(Timestamp::now()),
+        last_transition_time: Time(since),
     };
     let conditions = &mut status.conditions;
     match conditions
@@ -181,7 +192,6 @@ async fn say_unsendable(
         }
         None => conditions.push(said),
     }
-    write_status(api, name, uid, &status).await
 }
 
 async fn write_status(
