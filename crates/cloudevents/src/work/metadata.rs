@@ -1,6 +1,7 @@
 //! The metadata of a work as text, in the order in which Go writes it.
 
 use std::collections::BTreeMap;
+use std::fmt::Write;
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference, Time};
@@ -99,7 +100,32 @@ pub(super) fn encode_within(meta: &ObjectMeta, most: usize) -> Result<String, Co
 }
 
 fn written(ordered: &Ordered<'_>) -> Result<String, CodecError> {
-    serde_json::to_string(ordered).map_err(|error| CodecError::malformed(METADATA, error))
+    serde_json::to_string(ordered)
+        .map(escape_for_mqtt)
+        .map_err(|error| CodecError::malformed(METADATA, error))
+}
+
+/// Escapes control characters and Unicode noncharacters in compact JSON. A broker may close the
+/// connection if a property contains one (MQTT 5, section 1.5.4).
+fn escape_for_mqtt(json: String) -> String {
+    let is_disallowed = |c: char| {
+        c.is_control() || matches!(c, '\u{fdd0}'..='\u{fdef}') || (u32::from(c) & 0xfffe) == 0xfffe
+    };
+    if !json.contains(is_disallowed) {
+        return json;
+    }
+    let mut escaped = String::with_capacity(json.len());
+    for c in json.chars() {
+        if is_disallowed(c) {
+            for unit in c.encode_utf16(&mut [0; 2]) {
+                // Writing to a string cannot fail.
+                let _ = write!(escaped, "\\u{unit:04x}");
+            }
+        } else {
+            escaped.push(c);
+        }
+    }
+    escaped
 }
 
 fn travelling(meta: &ObjectMeta) -> impl Iterator<Item = (&str, &str)> {
@@ -194,5 +220,18 @@ mod tests {
         longer.labels = Some(labels.collect());
         longer.finalizers = Some(vec!["f".repeat(5_000)]);
         assert_eq!(text(&longer), r#"{"name":"a"}"#);
+    }
+
+    #[test]
+    fn characters_that_brokers_reject_are_escaped() {
+        let value = "a\n\u{7f}\u{85}\u{fdd0}\u{ffff}\u{1fffe}";
+        let meta = ObjectMeta {
+            annotations: Some([("note".to_owned(), value.to_owned())].into()),
+            ..ObjectMeta::default()
+        };
+        let text = encode(&meta).unwrap();
+        assert!(text.bytes().all(|byte| byte.is_ascii_graphic()), "{text}");
+        assert_eq!(decode(&text).unwrap(), meta);
+        assert_eq!(encode_within(&meta, MOST_LAST_BYTES).unwrap(), text);
     }
 }
