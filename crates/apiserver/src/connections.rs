@@ -5,6 +5,9 @@
 //! most connections at one time, in all and from one address. Beyond that a new one takes the
 //! place of the one that has waited longest without a request; those that have shown who they are
 //! go last. So whoever only holds connections open keeps nobody out.
+//!
+//! Only an authenticated request protects its connection: anybody can keep a request open
+//! indefinitely by never reading the response.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -94,9 +97,9 @@ pub struct ConnectionCounts {
     pub open: usize,
     /// Accepted.
     pub accepted: u64,
-    /// Closed at once: all places are taken by connections with a request.
+    /// Closed at once: all places are taken by connections with an authenticated request.
     pub refused: u64,
-    /// Closed without a request, so that another one had a place.
+    /// Closed while idle or anonymous, so that another one had a place.
     pub displaced: u64,
     /// Closed because the handshake, the first request or the next one took too long.
     pub timed_out: u64,
@@ -144,7 +147,8 @@ impl Places {
         Some(connection)
     }
 
-    /// Makes room among the connections that `of` selects. False if all of them have requests.
+    /// Makes room among the connections that `of` selects. False if all of them have
+    /// authenticated requests.
     fn displace(&mut self, of: impl Fn(&Connection) -> bool) -> bool {
         let waiting = self
             .open
@@ -152,7 +156,7 @@ impl Places {
             .filter(|(_, c)| of(c))
             .filter_map(|(id, c)| {
                 let state = c.state();
-                (state.requests == 0).then_some((state.known, state.since, *id))
+                (state.requests == 0 || !state.known).then_some((state.known, state.since, *id))
             });
         let Some((.., id)) = waiting.min() else {
             return false;
@@ -564,6 +568,9 @@ mod tests {
         let connections = connections(2, 2);
         let visitors = [connections.admit(HERE), connections.admit(HERE)];
         let visitors = visitors.map(Option::unwrap);
+        for visitor in &visitors {
+            visitor.is_known();
+        }
         let requests = [visitors[0].begin(), visitors[1].begin()];
         assert!(connections.admit(HERE).is_none());
         assert_eq!(connections.counts().refused, 1);
@@ -586,5 +593,15 @@ mod tests {
         // Whoever asks from this host shares its address with all others here.
         let local: Vec<_> = (0..5).map(|_| connections.admit(HERE).unwrap()).collect();
         assert!(local.iter().all(|visitor| !is_displaced(visitor)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn unfinished_anonymous_requests_keep_nobody_out() {
+        let connections = connections(2, 2);
+        let stalled = [far(1), far(2)].map(|peer| connections.admit(peer).unwrap());
+        let _requests = stalled.each_ref().map(Visitor::begin);
+        let probes = [HERE, HERE].map(|peer| connections.admit(peer).unwrap());
+        assert!(stalled.iter().all(is_displaced));
+        assert!(!probes.iter().any(is_displaced));
     }
 }
