@@ -172,8 +172,11 @@ impl Gate {
                 true
             }
             None => {
-                if admitted.kept_will.as_deref() == Some(topic) {
-                    retained.keep_will(topic, &admitted.principal);
+                if admitted.kept_will.as_deref() == Some(topic)
+                    && !retained.keep_will(topic, &admitted.principal)
+                {
+                    metrics::refused(Reason::Retained);
+                    return false;
                 }
                 true
             }

@@ -60,22 +60,27 @@ impl Retained {
 
     /// A principal has a message kept, or replaced. Whether its share allows that.
     pub(crate) fn keep(&self, topic: &str, by: &Principal) -> bool {
+        self.keep_within(self.share, topic, by)
+    }
+
+    fn keep_within(&self, limit: usize, topic: &str, by: &Principal) -> bool {
         if *by == Principal::Everything {
             return true;
         }
         let mut kept = self.kept();
         let has = kept.of.get(topic).is_some_and(|(owner, _)| owner == by);
         let count = kept.counts.get(by).copied().unwrap_or_default();
-        let allowed = has || count < self.share;
+        let allowed = has || count < limit;
         if allowed {
             kept.insert(topic, by);
         }
         allowed
     }
 
-    /// A principal's will is kept, which nobody can refuse any more: there are no more than sessions.
-    pub(crate) fn keep_will(&self, topic: &str, by: &Principal) {
-        self.kept().insert(topic, by);
+    /// Like [`Self::keep`], for a will. Wills may go up to twice the share, since their client is no
+    /// longer there to be told of a refusal.
+    pub(crate) fn keep_will(&self, topic: &str, by: &Principal) -> bool {
+        self.keep_within(self.share.saturating_mul(2), topic, by)
     }
 
     /// Nothing is kept on this topic any more.
@@ -128,7 +133,7 @@ mod tests {
         assert!(retained.keep("c", &agent("c2")));
         retained.forget("a");
         assert!(retained.keep("d", &agent("c1")));
-        retained.keep_will("e", &agent("c1"));
+        assert!(retained.keep_will("e", &agent("c1")));
         assert_eq!(retained.most(), 3);
         for topic in 0..10 {
             assert!(retained.keep(&topic.to_string(), &Principal::Everything));
@@ -141,5 +146,14 @@ mod tests {
         retained.prune(&router).await;
         assert_eq!(retained.most(), 0);
         assert!(retained.keep("f", &agent("c1")));
+    }
+
+    #[test]
+    fn wills_cannot_fill_the_store() {
+        let retained = Retained::new(2);
+        let kept =
+            ["a", "b", "c", "d", "e", "a"].map(|topic| retained.keep_will(topic, &agent("c1")));
+        assert_eq!(kept, [true, true, true, true, false, true]);
+        assert!(retained.keep_will("e", &agent("c2")));
     }
 }
