@@ -253,27 +253,27 @@ impl<T> Queue<T> {
         if self.len <= WAITING {
             return None;
         }
-        let (_, most) = self.of.iter_mut().max_by_key(|(_, of)| of.len())?;
+        let (&busiest, most) = self.of.iter_mut().max_by_key(|(_, of)| of.len())?;
         self.len -= 1;
-        most.pop_front()
+        let dropped = most.pop_front();
+        if most.is_empty() {
+            self.of.remove(&busiest);
+            self.turns.retain(|turn| *turn != busiest);
+        }
+        dropped
     }
 
     fn pop(&mut self) -> Option<T> {
-        loop {
-            let peer = self.turns.pop_front()?;
-            let waiting = self.of.get_mut(&peer)?;
-            let newest = waiting.pop_back();
-            if waiting.is_empty() {
-                self.of.remove(&peer);
-            } else {
-                self.turns.push_back(peer);
-            }
-            // One whose only job had to go has none.
-            if let Some(job) = newest {
-                self.len -= 1;
-                return Some(job);
-            }
+        let peer = self.turns.pop_front()?;
+        let waiting = self.of.get_mut(&peer)?;
+        let newest = waiting.pop_back();
+        if waiting.is_empty() {
+            self.of.remove(&peer);
+        } else {
+            self.turns.push_back(peer);
         }
+        self.len -= 1;
+        newest
     }
 }
 
@@ -406,5 +406,15 @@ mod tests {
         let state = verifier.shared.state();
         assert!(state.memory.len() <= verifier.at_once);
         assert_eq!(state.queue.len(), 0);
+    }
+
+    #[test]
+    fn a_peer_whose_only_login_is_dropped_leaves_the_queue() {
+        let mut queue = Queue::default();
+        for job in 0..1_000_u32 {
+            queue.push(IpAddr::from(job.to_be_bytes()), job);
+        }
+        assert_eq!((queue.of.len(), queue.turns.len()), (WAITING, WAITING));
+        assert_eq!(std::iter::from_fn(|| queue.pop()).count(), WAITING);
     }
 }
