@@ -73,7 +73,8 @@ pub fn narrow(path: &Path) -> io::Result<()> {
 
     let found = fs::metadata(path)?;
     let mode = found.permissions().mode() & 0o7777;
-    if mode & OTHERS == 0 {
+    // Devices and pipes, such as `/dev/null`, store nothing and are not ours to change.
+    if mode & OTHERS == 0 || !(found.is_file() || found.is_dir()) {
         return Ok(());
     }
     let shown = path.display();
@@ -105,4 +106,24 @@ pub fn narrow(path: &Path) -> io::Result<()> {
 #[cfg(not(unix))]
 pub fn narrow(path: &Path) -> io::Result<()> {
     fs::metadata(path).map(|_| ())
+}
+
+#[cfg(test)]
+#[cfg(unix)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt;
+    use std::os::unix::net::UnixListener;
+
+    use super::*;
+
+    #[test]
+    fn special_files_keep_their_permissions() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("socket");
+        let _socket = UnixListener::bind(&path).unwrap();
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o666)).unwrap();
+        narrow(&path).unwrap();
+        let mode = fs::metadata(&path).unwrap().permissions().mode();
+        assert_eq!(mode & 0o777, 0o666);
+    }
 }
