@@ -5,6 +5,7 @@ use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+use kube::config::Kubeconfig;
 use sha2::{Digest, Sha256};
 
 use crate::settings::{HubApi, Settings};
@@ -47,7 +48,7 @@ pub(super) fn of(settings: &Settings) -> Result<String, SourceIdError> {
         ],
         HubApi::Kubeconfig => vec![
             settings.hub.context.clone().unwrap_or_default(),
-            server(settings).unwrap_or_default(),
+            server(settings, || Kubeconfig::read().ok()).unwrap_or_default(),
         ],
     };
     Ok(derived(&facts))
@@ -63,20 +64,24 @@ fn of_login(user: &str) -> Option<&str> {
 
 /// The address of the hub's API server, and the CA that it is known by: in each cluster the address
 /// for pods is the same.
-fn server(settings: &Settings) -> Option<String> {
+fn server(
+    settings: &Settings,
+    default_kubeconfig: impl FnOnce() -> Option<Kubeconfig>,
+) -> Option<String> {
     const CA: &str = "/var/run/secrets/kubernetes.io/serviceaccount/ca.crt";
-    match &settings.hub.kubeconfig {
-        Some(file) => {
-            let kubeconfig = kube::config::Kubeconfig::read_from(file).ok()?;
-            let context = settings.hub.context.clone().or(kubeconfig.current_context);
-            let mut contexts = kubeconfig.contexts.into_iter();
-            let context = contexts.find(|named| Some(&named.name) == context.as_ref())?;
-            let name = context.context?.cluster;
-            let mut clusters = kubeconfig.clusters.into_iter();
-            clusters.find(|named| named.name == name)?.cluster?.server
-        }
-        None => fs::read_to_string(CA).ok(),
-    }
+    let kubeconfig = match &settings.hub.kubeconfig {
+        Some(file) => Some(Kubeconfig::read_from(file).ok()?),
+        None => default_kubeconfig(),
+    };
+    let address = kubeconfig.and_then(|kubeconfig| {
+        let context = settings.hub.context.clone().or(kubeconfig.current_context);
+        let mut contexts = kubeconfig.contexts.into_iter();
+        let context = contexts.find(|named| Some(&named.name) == context.as_ref())?;
+        let name = context.context?.cluster;
+        let mut clusters = kubeconfig.clusters.into_iter();
+        clusters.find(|named| named.name == name)?.cluster?.server
+    });
+    address.or_else(|| fs::read_to_string(CA).ok())
 }
 
 fn shown(path: Option<PathBuf>) -> String {
@@ -207,5 +212,15 @@ mod tests {
         fs::write(dir.path().join(FILE), "a/b\n").unwrap();
         let error = of(&set).unwrap_err().to_string();
         assert!(error.contains("\"a/b\" is not a source id"), "{error}");
+    }
+
+    #[test]
+    fn the_default_kubeconfig_identifies_the_hub_if_none_is_set() {
+        let text = "current-context: c\n\
+                    contexts: [{name: c, context: {cluster: k, user: u}}]\n\
+                    clusters: [{name: k, cluster: {server: 'https://one:6443'}}]\n";
+        let kubeconfig = Kubeconfig::from_yaml(text).unwrap();
+        let address = server(&settings(&[]), || Some(kubeconfig));
+        assert_eq!(address.as_deref(), Some("https://one:6443"));
     }
 }
