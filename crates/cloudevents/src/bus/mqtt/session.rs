@@ -591,9 +591,10 @@ fn size(event: &BusEvent) -> usize {
     let message = &delivery.message;
     let properties = message.properties.iter();
     let properties: usize = properties
-        .map(|(name, value)| name.len() + value.len())
+        .map(|(name, value)| size_of::<(String, String)>() + name.len() + value.len())
         .sum();
-    message.payload.len() + properties
+    let content_type = message.content_type.as_deref().map_or(0, str::len);
+    size_of::<BusEvent>() + delivery.topic.len() + content_type + message.payload.len() + properties
 }
 
 /// Writes what goes.
@@ -787,5 +788,15 @@ mod tests {
         let published = timeout(Duration::from_secs(10), publishing).await;
         assert_eq!(published.unwrap().unwrap(), Err(PublishError::Lost));
         assert_eq!(queue.len(), 1, "it is still there");
+    }
+
+    #[test]
+    fn messages_without_a_payload_count_towards_the_backlog() {
+        let message = Message {
+            content_type: Some("c".repeat(1_000)),
+            ..Message::default()
+        };
+        let delivery = Delivery::new("t".repeat(1_000), message, None);
+        assert!(size(&BusEvent::Message(delivery)) > 2_000);
     }
 }
