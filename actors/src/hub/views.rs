@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
+use std::hash::BuildHasher;
 use std::sync::Arc;
 
 use k8s_openapi::NamespaceResourceScope;
@@ -172,7 +173,8 @@ pub(super) struct OwnedWork {
 /// event costs no look into the spec, and shares equal label maps.
 #[derive(Debug, Default)]
 pub(super) struct WorkReducer {
-    hashes: HashMap<WorkKey, (i64, [u8; 32])>,
+    /// A hash of uid and generation, and the spec hash that belongs to them.
+    hashes: HashMap<WorkKey, (u64, [u8; 32])>,
     labels: Option<Arc<BTreeMap<String, String>>>,
 }
 
@@ -196,11 +198,16 @@ impl WorkReducer {
         let deleting = work.metadata.deletion_timestamp.is_some();
         let annotations = work.metadata.annotations.unwrap_or_default();
         let started = annotations.get(names::ROLLOUT_STARTED_ANNOTATION);
+        // A recreated work starts at generation 1 again, possibly with another spec.
+        let revision = self
+            .hashes
+            .hasher()
+            .hash_one((&work.metadata.uid, generation));
         let spec_hash = match self.hashes.get(&key) {
-            Some((known, hash)) if *known == generation => *hash,
+            Some((known, hash)) if *known == revision => *hash,
             _ => {
                 let hash = spec_hash(work.spec.as_deref());
-                self.hashes.insert(key.clone(), (generation, hash));
+                self.hashes.insert(key.clone(), (revision, hash));
                 hash
             }
         };
@@ -368,5 +375,16 @@ mod tests {
                 .unwrap();
         let key = WorkReducer::default().reduce(view).unwrap_err();
         assert_eq!((key.cluster.as_str(), key.name.as_str()), ("c1", "mine"));
+    }
+
+    #[test]
+    fn a_recreated_work_is_hashed_again() {
+        let mut reducer = WorkReducer::default();
+        let mut hash = |uid: &str, kind: &str| {
+            let mut view = work(1, &json!({"workload": {"manifests": [{"kind": kind}]}}));
+            view.metadata.uid = Some(uid.to_owned());
+            reducer.reduce(view).unwrap().facts.spec_hash
+        };
+        assert_ne!(hash("first", "A"), hash("second", "B"));
     }
 }
