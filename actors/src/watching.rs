@@ -55,6 +55,19 @@ pub enum Seen<T> {
     Gone(T),
 }
 
+impl<T> Seen<T> {
+    /// Converts the object of this step, if it has one.
+    pub(crate) fn map<U>(self, convert: impl FnOnce(T) -> U) -> Seen<U> {
+        match self {
+            Self::Listing => Seen::Listing,
+            Self::Item(object) => Seen::Item(convert(object)),
+            Self::Listed => Seen::Listed,
+            Self::Changed(object) => Seen::Changed(convert(object)),
+            Self::Gone(object) => Seen::Gone(convert(object)),
+        }
+    }
+}
+
 /// Watches `api` for as long as the returned stream lives; it never ends by itself.
 ///
 /// `reduce` runs on a worker thread, in order. Errors are reported to `health` and retried with
@@ -72,19 +85,36 @@ where
     K: Resource + Clone + Debug + DeserializeOwned + Send + 'static,
     T: Send + 'static,
 {
+    watch_steps(io, api, config, health, move |seen: Seen<K>| {
+        seen.map(&mut reduce)
+    })
+}
+
+/// Like [`watch`], for a `reduce` that needs to know what happened to each object.
+pub(crate) fn watch_steps<K, T>(
+    io: &Io,
+    api: Api<K>,
+    config: watcher::Config,
+    health: StreamHealth,
+    mut reduce: impl FnMut(Seen<K>) -> Seen<T> + Send + 'static,
+) -> impl Stream<Item = Seen<T>> + Unpin + 'static
+where
+    K: Resource + Clone + Debug + DeserializeOwned + Send + 'static,
+    T: Send + 'static,
+{
     let config = watcher::Config {
         timeout: config.timeout.or(Some(ANEW_AFTER)),
         ..config
     };
     watch_some(io, api, config, health, move |step| {
-        Some(match step {
+        Some(reduce(match step {
             Ok(watcher::Event::Init) => Seen::Listing,
-            Ok(watcher::Event::InitApply(object)) => Seen::Item(reduce(object)),
+            Ok(watcher::Event::InitApply(object)) => Seen::Item(object),
             Ok(watcher::Event::InitDone) => Seen::Listed,
-            Ok(watcher::Event::Apply(object)) => Seen::Changed(reduce(object)),
-            Ok(watcher::Event::Delete(object)) => Seen::Gone(reduce(object)),
+            Ok(watcher::Event::Apply(object)) => Seen::Changed(object),
+            Ok(watcher::Event::Delete(object)) => Seen::Gone(object),
             Err(_) => return None,
-        })
+        }))
     })
 }
 

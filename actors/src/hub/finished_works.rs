@@ -36,7 +36,7 @@ use super::views::{FinishView, ObjectName};
 use super::work_events::WorkEvents;
 use super::work_writes::WriteError;
 use crate::supervision::{IoError, Snapshot, Stop};
-use crate::watching::{Seen, watch};
+use crate::watching::{Seen, watch_steps};
 
 /// Questions only: what this actor lives on comes from its stream.
 const MAILBOX: usize = 16;
@@ -199,14 +199,14 @@ impl FinishedWorks {
         let of_no_set = watcher::Config::default().labels(&format!("!{label}"));
         let stream = health.stream("finished/manifestworks");
         let mut events = WorkEvents::new(self.deps.events.clone());
-        ctx.add_stream(watch(
+        ctx.add_stream(watch_steps(
             io,
             works,
             of_no_set,
             stream,
-            move |work: FinishView| {
-                events.look(&work.metadata, work.conditions());
-                end_of(work)
+            move |seen: Seen<FinishView>| {
+                events.follow(&seen, FinishView::conditions);
+                seen.map(end_of)
             },
         ));
     }

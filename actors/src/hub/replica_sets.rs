@@ -31,7 +31,7 @@ use super::views::{ObjectName, OwnedWork, SetView, WorkReducer, WorkView};
 use super::work_events::WorkEvents;
 use super::{Agents, HubDeps, ReplicaSetAggregator};
 use crate::supervision::{Outbox, Snapshot, Stop, stop};
-use crate::watching::{Seen, watch};
+use crate::watching::{Seen, watch, watch_steps};
 
 /// Messages that may wait: bursts come from the streams below, which are bounded themselves, and
 /// are not mail. What remains are questions.
@@ -205,14 +205,18 @@ impl ReplicaSets {
             watch(io, decisions, all(), stream("placementdecisions"), |d| d).map(Event::Decision),
         );
         ctx.add_stream(
-            watch(
+            watch_steps(
                 io,
                 works,
                 owned,
                 stream("manifestworks"),
-                move |work: WorkView| {
-                    events.look(&work.metadata, &work.status.conditions);
-                    reducer.reduce(work)
+                move |seen: Seen<WorkView>| {
+                    events.follow(&seen, |work| work.status.conditions.as_slice());
+                    let seen = seen.map(|work| reducer.reduce(work));
+                    if let Seen::Gone(Ok(OwnedWork { key, .. }) | Err(key)) = &seen {
+                        reducer.forget(key);
+                    }
+                    seen
                 },
             )
             .map(Event::Work),

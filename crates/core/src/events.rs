@@ -171,17 +171,11 @@ pub fn of_rule(before: &WatchRuleStatus, now: &WatchRuleStatus) -> Option<Happen
 pub struct WorkTold(u16);
 
 impl WorkTold {
-    /// Nothing more will be told of it: it is gone.
-    pub const fn is_last(self) -> bool {
-        self.0 == Self::DELETED
-    }
-
     const NOTHING: u16 = 0;
     const APPLIED: u16 = 1;
     const DELETING: u16 = 2;
-    const DELETED: u16 = 3;
     /// And up, by a sum of its text: another failure is told again.
-    const TROUBLE: u16 = 4;
+    const TROUBLE: u16 = 3;
 }
 
 /// Reads what a work says now, and what has happened to it since `before`; nothing has where that is
@@ -195,15 +189,7 @@ pub fn of_work(
     let deleting = metadata.deletion_timestamp.is_some();
     let trouble = trouble(all, generation).filter(|_| !deleting);
     let told = WorkTold(if deleting {
-        let held = metadata
-            .finalizers
-            .as_ref()
-            .is_some_and(|all| !all.is_empty());
-        if held {
-            WorkTold::DELETING
-        } else {
-            WorkTold::DELETED
-        }
+        WorkTold::DELETING
     } else if let Some(trouble) = &trouble {
         let sum = trouble.text.bytes().fold(0_u16, |sum, byte| {
             sum.wrapping_mul(31).wrapping_add(byte.into())
@@ -227,9 +213,6 @@ pub fn of_work(
             };
             Happening::warning(reason, &*trouble.text)
         }
-        (WorkTold::DELETED, None) => {
-            Happening::normal(reasons::DELETED, "its objects are cleaned up")
-        }
         (WorkTold::DELETING, None) => {
             Happening::normal(reasons::DELETING, "its agent cleans up before it goes")
         }
@@ -240,6 +223,13 @@ pub fn of_work(
         _ => return (told, None),
     };
     (told, Some(happening))
+}
+
+/// The Event for a work that a watch reports as deleted. There is none without a deletion timestamp,
+/// because the work may only have left the watch's label selector.
+pub fn of_removed_work(metadata: &ObjectMeta) -> Option<Happening> {
+    let deleted = metadata.deletion_timestamp.is_some();
+    deleted.then(|| Happening::normal(reasons::DELETED, "the work is deleted"))
 }
 
 /// A number of things that may happen at once, and then so many more a second.
@@ -410,8 +400,6 @@ mod tests {
         let is = json!({"generation": 1, "finalizers": ["f"]});
         let mut dying = is.clone();
         dying["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
-        let mut gone = dying.clone();
-        gone["finalizers"] = json!([]);
         let applied = condition("Applied", "True", "done");
         let states = [
             work(&applied, is.clone()),
@@ -425,7 +413,6 @@ mod tests {
             work(&applied, is),
             work(&applied, dying.clone()),
             work(&applied, dying),
-            work(&applied, gone),
         ];
         let mut told = None;
         let mut happened = Vec::new();
@@ -441,7 +428,6 @@ mod tests {
                 "Warning NotApplied: no such namespace",
                 "Normal Applied: generation 1 is applied",
                 "Normal Deleting: its agent cleans up before it goes",
-                "Normal Deleted: its objects are cleaned up",
             ]
         );
     }
