@@ -27,13 +27,15 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 use tracing::{debug, warn};
 
 pub use metrics::METRICS;
-use series::{Series, Step};
+use series::{Series, Step, is_work};
 
 use crate::supervision::{Io, Running};
 
 /// Events that may wait: a burst of a set with some hundred clusters, of which the allowances let
 /// about as many through.
 const QUEUE: usize = 256;
+/// Slots of the queue that Events of works may not take.
+const RESERVED: usize = 64;
 /// How often counts of what happens again are brought to the API.
 const FLUSH: Duration = Duration::from_secs(10);
 /// How long Events are kept where the API server does not expire them itself: what kube-apiserver
@@ -76,7 +78,8 @@ impl Recorder {
 
     /// Tells what has happened to an object, as soon as that can be.
     pub fn tell(&self, about: ObjectReference, happening: Happening) {
-        if self.0.sender.try_send((about, happening)).is_err() {
+        let crowded = is_work(&about) && self.0.sender.capacity() <= RESERVED;
+        if crowded || self.0.sender.try_send((about, happening)).is_err() {
             metrics::told("dropped");
         }
     }

@@ -16,6 +16,8 @@ const SERIES_ENDS: SignedDuration = SignedDuration::from_mins(10);
 const OF_AN_OBJECT: (u32, f64) = (25, 1.0 / 300.0);
 /// Events of all objects: an API server that everybody needs must not notice them.
 const OF_ALL: (u32, f64) = (100, 5.0);
+/// The part of that which works may use, so that a large rollout leaves room for its set's Events.
+const OF_WORKS: (u32, f64) = (75, 4.0);
 /// Longest name of an object, less the 17 bytes that make an Event's name of it.
 const MAX_NAME: usize = 253 - 17;
 
@@ -44,6 +46,11 @@ pub(super) struct Series {
     known: HashMap<Key, Known>,
     objects: HashMap<String, (Allowance, Timestamp)>,
     all: Allowance,
+    works: Allowance,
+}
+
+pub(super) fn is_work(about: &ObjectReference) -> bool {
+    about.kind.as_deref() == Some("ManifestWork")
 }
 
 /// What tells an object from all others.
@@ -61,6 +68,7 @@ impl Series {
             known: HashMap::new(),
             objects: HashMap::new(),
             all: Allowance::new(OF_ALL.0, OF_ALL.1, now),
+            works: Allowance::new(OF_WORKS.0, OF_WORKS.1, now),
         }
     }
 
@@ -88,7 +96,8 @@ impl Series {
             (allowance, now)
         });
         *last = now;
-        if !allowance.take(now) || !self.all.take(now) {
+        if !allowance.take(now) || (is_work(about) && !self.works.take(now)) || !self.all.take(now)
+        {
             return Step::Drop;
         }
         let event = event(about, happening, now);
@@ -105,6 +114,9 @@ impl Series {
     pub(super) fn due(&mut self, now: Timestamp) -> Vec<Event> {
         let mut due = Vec::new();
         for known in self.known.values_mut().filter(|known| known.due) {
+            if is_work(&known.event.involved_object) && !self.works.take(now) {
+                continue;
+            }
             if !self.all.take(now) {
                 break; // the rest is due the next time
             }
@@ -244,5 +256,21 @@ mod tests {
             );
         }
         assert!(series.known.len() <= REMEMBERED && series.objects.len() <= REMEMBERED);
+    }
+
+    #[test]
+    fn works_leave_room_for_the_events_of_sets() {
+        let mut series = Series::new(at(0));
+        for n in 0..400 {
+            let work = ObjectReference {
+                kind: Some("ManifestWork".to_owned()),
+                ..object(&(n % 200).to_string())
+            };
+            series.add(&work, Happening::warning("NotApplied", "x"), at(0));
+        }
+        assert!(series.due(at(0)).is_empty());
+        let failed = Happening::warning("ClustersFailed", "x");
+        let step = series.add(&object("set"), failed, at(0));
+        assert!(matches!(step, Step::Create(_)), "{step:?}");
     }
 }
