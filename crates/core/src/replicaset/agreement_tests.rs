@@ -285,6 +285,18 @@ fn what_the_hub_cannot_write_is_in_the_conditions_too() {
     }
 }
 
+#[test]
+fn a_missing_placement_does_not_hide_failed_clusters() {
+    let all = RolloutPlan::default();
+    let mut set = set(&["c1"], &all);
+    set.set_template(template(&[("p", &all), ("q", &all)]));
+    set.set_work(key("c1"), work(NEW, "a"));
+    assert_eq!(
+        story(&set).2,
+        "placement q does not exist, 1 failed; first failed c1: no such type"
+    );
+}
+
 /// Holds everything that a status says against each other.
 #[track_caller]
 fn agrees(status: &StatusDraft) {

@@ -296,11 +296,16 @@ impl Verdict<'_> {
             return waits.clone();
         }
         if let Some((_, text)) = self.nothing() {
-            return self.with_hindrances(text);
+            return self.with_failures(&text);
         }
         let obstacles = self.problem.iter().cloned().chain(self.turns.obstacles());
         let text = obstacles.fold(self.available(), |text, obstacle| text + "; " + &obstacle);
         self.with_hindrances(text)
+    }
+
+    /// Adds what is wrong in the clusters, which a missing placement must not hide.
+    fn with_failures(&self, text: &str) -> String {
+        self.with_hindrances(format!("{text}{}{}", self.wrong(), self.named()))
     }
 
     fn with_hindrances(&self, mut text: String) -> String {
@@ -415,7 +420,7 @@ impl Verdict<'_> {
             return (true, names::REASON_DELETING, waits.clone());
         }
         if let Some((reason, text)) = self.nothing() {
-            return (false, reason, self.with_hindrances(text));
+            return (false, reason, self.with_failures(&text));
         }
         if self.ready() {
             let text = format!("{succeeded} of {desired} clusters reporting Completed state");
@@ -470,7 +475,7 @@ impl Verdict<'_> {
             None => self.available(),
         };
         match self.nothing() {
-            Some((reason, text)) => (false, reason, self.with_hindrances(text)),
+            Some((reason, text)) => (false, reason, self.with_failures(&text)),
             None if self.ready() => (true, names::REASON_ALL_CLUSTERS_AVAILABLE, text),
             None => (false, names::REASON_NOT_ALL_CLUSTERS_AVAILABLE, text),
         }
