@@ -297,6 +297,29 @@ fn a_missing_placement_does_not_hide_failed_clusters() {
     );
 }
 
+#[test]
+fn feedback_that_would_overflow_the_status_is_omitted_and_counted() {
+    let mut set = set(&["c1"], &RolloutPlan::default());
+    let resource = ResourceKey {
+        group: String::new(),
+        version: "v1".into(),
+        resource: "configmaps".into(),
+        name: "a".into(),
+        namespace: "default".into(),
+    };
+    let value = |n: i64| (n.to_string().repeat(100_000), Value::Integer(n));
+    let values: Vec<_> = (0..8).map(value).collect();
+    let facts = WorkFacts {
+        report: Report::from_iter([(resource, values)]),
+        ..work(NEW, "AV")
+    };
+    set.set_work(key("c1"), facts);
+    assert_eq!(set.status().feedback[0].values.len(), 5);
+    let (_, phase, message) = story(&set);
+    assert_eq!(phase, Some(ReplicaSetPhase::Ready));
+    assert!(message.ends_with("values omitted: 3"), "{message}");
+}
+
 /// Holds everything that a status says against each other.
 #[track_caller]
 fn agrees(status: &StatusDraft) {

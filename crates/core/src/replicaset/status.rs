@@ -7,6 +7,7 @@ use std::fmt::Write as _;
 
 use super::obstacles::{Turns, second};
 use super::share::Share;
+use super::sums::truncate;
 use super::troubles::{TroubleKind, Troubles};
 use super::{ReplicaSet, ResourceSum};
 
@@ -138,6 +139,15 @@ impl ReplicaSet {
             hindrances: self.hindrances.text(),
             deletion,
         };
+        let mut message = verdict.message();
+        let mut feedback = self.sums.sums();
+        let omitted = truncate(&mut feedback);
+        if omitted > 0 {
+            let _ = write!(
+                message,
+                "; feedback is too large, values omitted: {omitted}"
+            );
+        }
         StatusDraft {
             generation: self
                 .template
@@ -147,8 +157,8 @@ impl ReplicaSet {
             placements,
             conditions: verdict.conditions(),
             phase: verdict.phase(),
-            message: verdict.message(),
-            feedback: self.sums.sums(),
+            message,
+            feedback,
         }
     }
 }

@@ -10,6 +10,8 @@ use super::report::{Report, ResourceKey, Value};
 const MAX_TEXTS: usize = 16;
 /// Longer texts are cut to this many bytes in sums; the full text stays in the ManifestWork.
 const MAX_TEXT: usize = 128;
+/// Limit on all sums of a set as JSON. With the largest template, the set still fits etcd's 1.5 MiB.
+const MAX_JSON_BYTES: usize = 512 * 1024;
 
 /// The sum of one value over the clusters that report it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -60,6 +62,47 @@ fn cut(text: &str) -> &str {
         end -= 1;
     }
     &text[..end]
+}
+
+/// An upper bound on the size of a JSON object with these texts, their keys and some numbers.
+fn json_bytes<'a>(texts: impl IntoIterator<Item = &'a String>) -> usize {
+    let escaped = |character: char| match character {
+        '"' | '\\' => 2,
+        '\0'..='\x1f' | '<' | '>' | '&' | '\u{2028}' | '\u{2029}' => 6,
+        _ => character.len_utf8(),
+    };
+    let field = |text: &String| 32 + text.chars().map(escaped).sum::<usize>();
+    128 + texts.into_iter().map(field).sum::<usize>()
+}
+
+/// Drops the values that do not fit into [`MAX_JSON_BYTES`], and returns how many they were.
+pub(super) fn truncate(sums: &mut Vec<ResourceSum>) -> usize {
+    let mut room = MAX_JSON_BYTES;
+    let mut omitted = 0;
+    sums.retain_mut(|sum| {
+        let key = &sum.resource;
+        // Charged with the first value that is kept.
+        let mut header = json_bytes([
+            &key.group,
+            &key.version,
+            &key.resource,
+            &key.name,
+            &key.namespace,
+        ]);
+        sum.values.retain(|value| {
+            let texts = value.counts.iter().map(|(text, _)| text);
+            let bytes = header + json_bytes(texts.chain([&value.name]));
+            if bytes > room {
+                omitted += 1;
+                return false;
+            }
+            room -= bytes;
+            header = 0;
+            true
+        });
+        !sum.values.is_empty()
+    });
+    omitted
 }
 
 fn text_of(value: &Value) -> Option<&str> {
