@@ -25,7 +25,23 @@ pub(crate) fn bytes(bytes: impl AsRef<[u8]>) -> io::Result<()> {
 /// Prints a line to standard error with the name of the program in front. Nobody can be told if that
 /// fails.
 pub(crate) fn note(text: impl Display) {
-    let _ = writeln!(io::stderr(), "muster: {text}");
+    let _ = writeln!(io::stderr(), "muster: {}", escaped(text));
+}
+
+/// Escapes control characters other than newline and tab, so that text from a cluster cannot control
+/// the terminal. The escapes are those of JSON, so a document keeps its meaning.
+pub(crate) fn escaped(text: impl Display) -> String {
+    use std::fmt::Write as _;
+
+    let mut out = String::new();
+    for character in text.to_string().chars() {
+        if character.is_control() && !matches!(character, '\n' | '\t') {
+            let _ = write!(out, "\\u{:04x}", u32::from(character));
+        } else {
+            out.push(character);
+        }
+    }
+    out
 }
 
 /// Whether nobody reads any more.
@@ -40,4 +56,15 @@ pub(crate) fn failed(error: &io::Error) -> ExitCode {
     }
     note(format_args!("failed to print: {error}"));
     ExitCode::from(FAILED)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn control_characters_are_escaped() {
+        assert_eq!(escaped("\x1b[2J\r\u{9b}"), r"\u001b[2J\u000d\u009b");
+        assert_eq!(escaped("└─ a\n\tb"), "└─ a\n\tb");
+    }
 }

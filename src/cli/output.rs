@@ -19,7 +19,7 @@ pub(super) enum Output {
 
 /// Prints a line.
 pub(super) fn say(text: impl Display) -> Result<(), CommandError> {
-    Ok(print::line(text)?)
+    Ok(print::line(print::escaped(text))?)
 }
 
 /// Prints all that a command has to say.

@@ -10,6 +10,7 @@ use muster_core::fleet::{ClusterRow, FleetReport, SetRow, WorkRow};
 use crate::cli::error::CommandError;
 use crate::cli::output::{Output, document, say};
 use crate::cli::table::{one_line, table};
+use crate::print;
 
 /// Clears a terminal, and goes to its upper left.
 const CLEAR: &str = "\x1b[2J\x1b[H";
@@ -63,7 +64,8 @@ impl Board {
             (true, true) => CLEAR,
             (true, false) => "\n",
         };
-        say(format_args!("{before}{text}"))
+        print::bytes(before)?;
+        say(text)
     }
 }
 
