@@ -177,13 +177,14 @@ impl Destinations {
     /// All areas that rules want have been joined; see [`Outlet::forget_others`].
     pub(super) fn forget_others<'a>(
         &self,
+        is_settled: impl Fn(&Resource) -> bool,
         is_served: impl Fn(&Resource) -> bool,
         rules: impl IntoIterator<Item = &'a RuleName>,
     ) {
         let rules: BTreeSet<String> = rules.into_iter().map(ToString::to_string).collect();
         for destination in self.by_name.values() {
             let outlet = &destination.outlet;
-            outlet.forget_others(&is_served, |rule| rules.contains(rule));
+            outlet.forget_others(&is_settled, &is_served, |rule| rules.contains(rule));
         }
     }
 

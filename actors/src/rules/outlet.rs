@@ -168,16 +168,26 @@ impl Outlet {
     }
 
     /// All areas that rules want have been joined: what is remembered of others is not wanted any more,
-    /// or is gone with its type, if `is_served` says so.
+    /// or is gone with its type, if `is_served` says so. Types that are not `is_settled` are kept for a
+    /// later call.
     pub(super) fn forget_others(
         &self,
+        is_settled: impl Fn(&Resource) -> bool,
         is_served: impl Fn(&Resource) -> bool,
         is_rule: impl Fn(&str) -> bool,
     ) {
         let mut state = self.lock();
         let state = &mut *state;
-        let remembered = std::mem::take(&mut state.remembered);
-        let remembered: BTreeMap<_, _> = remembered.into_iter().collect();
+        let settled = state
+            .remembered
+            .extract_if(|key, _| is_settled(&key.resource));
+        let remembered: BTreeMap<_, _> = settled.collect();
+        if state.remembered.is_empty() {
+            state.remembered.shrink_to_fit();
+        }
+        if remembered.is_empty() {
+            return;
+        }
         for (key, had) in remembered {
             let others = state.in_other_versions(&key.resource);
             let gets_it = others.iter().find(|area| area.has(&key.namespace));

@@ -342,9 +342,17 @@ impl RuleSupervisor {
         let planned = *self.planned.get_or_insert(started);
         if !self.forgot && self.is_all_known(planned.elapsed()) {
             let is_served = |resource: &Resource| self.catalog.has(resource);
+            let all_answered = self.catalog.degraded().next().is_none();
+            // A broken group may stay broken, and says nothing about types of other groups.
+            let is_settled = |resource: &Resource| {
+                let mut broken = self.catalog.degraded();
+                all_answered
+                    || !(is_served(resource)
+                        || broken.any(|(of, _)| &*of.group == resource.group()))
+            };
             self.destinations
-                .forget_others(is_served, rules.rules.keys());
-            self.forgot = true;
+                .forget_others(is_settled, is_served, rules.rules.keys());
+            self.forgot = all_answered;
         }
         self.tell_metrics();
         let result = match (change, self.discovery.is_ok()) {
@@ -411,12 +419,11 @@ impl RuleSupervisor {
         self.rules = published.map(|published| Arc::clone(&published.snapshot));
     }
 
-    /// Whether a type that is not known can be taken for gone: all groups have answered, and one that
+    /// Whether a type that is not known can be taken for gone: all groups are listed, and one that
     /// is about to be served has had its time, as the API server may have started with the agent.
     fn is_all_known(&self, since_first_plan: Duration) -> bool {
         let grace = Duration::try_from(REMOVAL_GRACE).unwrap_or(Duration::MAX);
-        let has_answered = self.catalog.is_complete() && self.catalog.degraded().next().is_none();
-        has_answered && since_first_plan >= grace
+        self.catalog.is_complete() && since_first_plan >= grace
     }
 
     fn tell_metrics(&self) {

@@ -152,6 +152,25 @@ async fn a_type_that_went_while_the_agent_was_away_takes_its_objects_with_it() {
     ruled.end().await;
 }
 
+#[actix::test]
+async fn a_broken_group_does_not_delay_the_removal_of_other_types() {
+    let folder = tempfile::tempdir().unwrap();
+    let ruled = start(Start::keeping(&folder, None), "TypeUnknown").await;
+    let server = ruled.server.clone();
+    create(&crds(&server), crd()).await;
+    create(&widgets(&server), widget("w1")).await;
+    ruled.hears("two", &["CREATE w1"]).await;
+    ruled.end().await;
+
+    let again = Start::keeping(&folder, Some(&server));
+    again.gate.hide("example.io");
+    again.gate.make_stale("apps");
+    let ruled = Ruled::start_as(again).await;
+    sleep(Duration::from_secs(120)).await;
+    ruled.hears("two", &["DELETE w1"]).await;
+    ruled.end().await;
+}
+
 /// One failure of discovery does not leave a new type unwatched until the next beat.
 #[actix::test]
 async fn discovery_that_fails_is_tried_again_before_long() {
