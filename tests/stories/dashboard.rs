@@ -130,7 +130,7 @@ async fn a_rollout_shows_as_it_goes(servers: Arc<Servers>) -> Result<()> {
     let complaints = browser.complaints().await?;
     ensure!(complaints.is_empty(), "{complaints:#?}");
     fleet.muster.kill().await?;
-    is(&browser, "#connection.lost", &["no connection since"]).await?;
+    is(&browser, "#connection.lost", &["disconnected since"]).await?;
     browser.close().await
 }
 
@@ -144,7 +144,7 @@ async fn an_agent_alone_shows_what_it_has(servers: Arc<Servers>) -> Result<()> {
         .await?;
     browser.open(&agent.url("/")?).await?;
     is(&browser, "#process", &["agents"]).await?;
-    is(&browser, ".tiles", &["Works here\n1\n"]).await?;
+    is(&browser, ".tiles", &["Works on agents\n1\n"]).await?;
     is(&browser, ".agents", &[agent.name()]).await?;
     let rollouts = browser.run(&count("section[data-key=Rollouts]")).await?;
     ensure!(rollouts == "0", "an agent knows of no rollouts");

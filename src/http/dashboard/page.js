@@ -139,8 +139,8 @@ function tiles(seen) {
   }
   if (agents.length) {
     const troubled = sum(Object.entries(state.works.results), ([result, many]) => (result === "ok" || result === "waiting" ? 0 : many));
-    const small = troubled ? `${number(troubled)} failing` : `of ${count(agents.length, "agent")}`;
-    all.push(tile("Works here", number(sum(agents, (agent) => agent.works)), small, troubled ? "bad" : ""));
+    const small = troubled ? `${number(troubled)} failing` : `on ${count(agents.length, "agent")}`;
+    all.push(tile("Works on agents", number(sum(agents, (agent) => agent.works)), small, troubled ? "bad" : ""));
   }
   if (watches.length) {
     const [open, most] = [sum(watches, (one) => one.open), sum(watches, (one) => one.max_watches)];
@@ -150,11 +150,11 @@ function tiles(seen) {
   }
   if (sinks.length) {
     const failing = sinks.filter((sink) => sink.failing).length;
-    const small = failing ? `${count(failing, "sink")} failing` : `to ${count(sinks.length, "sink")}`;
-    all.push(tile("Events waiting", number(sum(sinks, (sink) => sink.waiting)), small, failing ? "bad" : ""));
+    const small = failing ? `${count(failing, "sink")} failing` : `for ${count(sinks.length, "sink")}`;
+    all.push(tile("Queued events", number(sum(sinks, (sink) => sink.waiting)), small, failing ? "bad" : ""));
   }
   for (const source of actors("WorkSource")) {
-    all.push(tile("Works for the broker", number(source.waiting), `waiting; ${source.link}`, source.waiting ? "away" : ""));
+    all.push(tile("Works to send", number(source.waiting), `waiting; ${source.link}`, source.waiting ? "away" : ""));
   }
   const dead = state.streams.filter((stream) => stream.state !== "alive").length;
   all.push(tile("Failing streams", number(dead), `of ${number(state.streams.length)}`, dead ? "bad" : ""));
@@ -183,7 +183,7 @@ function feedback(resources) {
     return [nameCell(object), cell(value.name), numberCell(value.sum), cell(range), cell(counts), numberCell(value.clusters)];
   }));
   const heads = ["Object", "Value", "#Sum", "Range", "Values", "#Clusters"];
-  return rows.length ? [make("h4", {}, "Feedback over all clusters"), table(heads, rows, { class: "feedback" })] : [];
+  return rows.length ? [make("h4", {}, "Feedback across clusters"), table(heads, rows, { class: "feedback" })] : [];
 }
 
 function clusters(set) {
@@ -205,16 +205,16 @@ function rollout(set) {
   const content = [
     make("div", { class: "title" },
       make("h3", {}, set.actor),
-      phase ? chip(phase) : chip("waiting", "nothing selected"),
+      phase ? chip(phase) : chip("waiting", "no clusters selected"),
       make("span", { class: "faint" }, set.complete ? "" : "still loading")),
     make("p", { class: "message" }, set.status.message ?? ""),
     Object.keys(set.stands).length ? bar(set.stands) : [],
   ];
   const failing = Object.entries(set.failing).map(([work, error]) => [nameCell(work), cell(error)]);
-  if (failing.length) content.push(make("h4", {}, "Works refused by the API server"), table(["Work", "Why"], failing));
+  if (failing.length) content.push(make("h4", {}, "Works rejected by the API server"), table(["Work", "Reason"], failing));
   content.push(feedback(set.status.feedback ?? []), clusters(set));
   if (phase !== "Ready") {
-    content.push(make("p", { class: "faint" }, "Why: ", make("code", {}, `muster explain mwrs ${name} -n ${namespace}`)));
+    content.push(make("p", { class: "faint" }, "For details: ", make("code", {}, `muster explain mwrs ${name} -n ${namespace}`)));
   }
   return make("article", { class: "card set", "data-key": set.actor }, content.flat());
 }
@@ -277,10 +277,10 @@ function here({ agents, watches }) {
   });
   const content = [make("div", { class: "card" }, table(["Cluster", "#Works", "#Evicting", "#Watches", "#Waiting", "#Refused", ""], rows, { class: "agents" }))];
   const refusals = watches.flatMap((watch) => Object.entries(watch.refused).map(([key, why]) => [nameCell(watch.actor), cell(key), cell(why)]));
-  if (refusals.length) content.push(make("div", { class: "card" }, make("h4", {}, "Refused watches (their objects are polled)"), table(["Cluster", "Watch", "Why"], refusals)));
+  if (refusals.length) content.push(make("div", { class: "card" }, make("h4", {}, "Refused watches (their objects are polled)"), table(["Cluster", "Watch", "Reason"], refusals)));
   const troubled = Object.entries(state.works.troubled).filter(([name]) => wanted(name)).map(([name, error]) => [nameCell(name), cell(error)]);
-  if (troubled.length) content.push(make("div", { class: "card" }, make("h4", {}, "Failing works"), table(["Work", "Why"], troubled, { class: "troubled" })));
-  return section("Agents of this process", "", content);
+  if (troubled.length) content.push(make("div", { class: "card" }, make("h4", {}, "Failing works"), table(["Work", "Reason"], troubled, { class: "troubled" })));
+  return section("Agents in this process", "", content);
 }
 
 function rules({ rules, stores, sinks }) {
@@ -297,14 +297,14 @@ function rules({ rules, stores, sinks }) {
   ].filter(([cluster, rule]) => wanted(cluster, rule));
   if (troubles.length) {
     const rows = troubles.map((texts) => texts.map((text, index) => (index ? cell(text) : nameCell(text))));
-    content.push(make("div", { class: "card" }, table(["Cluster", "Rule", "What is not watched"], rows)));
+    content.push(make("div", { class: "card" }, table(["Cluster", "Rule", "Problem"], rows)));
   }
   return content.length ? section("Watch rules", "", content) : [];
 }
 
 function streams() {
   const shown = state.streams.filter((stream) => wanted(stream.name));
-  const list = (some) => table(["Stream", "State", "Since", "Why"], some.map((stream) =>
+  const list = (some) => table(["Stream", "State", "Since", "Reason"], some.map((stream) =>
     [nameCell(stream.name), cell(chip(stream.state)), cell(since(stream.since)), cell(stream.error ?? "")]), { class: "streams" });
   const alive = shown.filter((stream) => stream.state === "alive");
   const dead = shown.filter((stream) => stream.state !== "alive");
@@ -332,7 +332,7 @@ function draw() {
   };
   const lease = actors("LeaseHolder")[0];
   const about = [`${state.version}, ${state.parts}, up `, since(state.started_at)];
-  if (lease) about.push(" ", chip(lease.standing === "Leading" ? "Leading" : "Waiting", lease.standing === "Leading" ? "holds the lease" : `stands by for ${lease.holder ?? "the lease"}`));
+  if (lease) about.push(" ", chip(lease.standing === "Leading" ? "Leading" : "Waiting", lease.standing === "Leading" ? "holds the lease" : `standby${lease.holder ? ` (leader: ${lease.holder})` : ""}`));
   morph(document.getElementById("process"), make("span", { id: "process" }, about));
   const parts = [tiles(seen)];
   if (seen.router || seen.sets.length) parts.push(rollouts(seen.sets), fleet(seen.sets, seen.router));
@@ -354,7 +354,7 @@ events.onopen = () => {
 events.onerror = () => {
   heard ??= new Date();
   connection.className = page.className = "lost";
-  connection.textContent = `no connection since ${heard.toLocaleTimeString()}`;
+  connection.textContent = `disconnected since ${heard.toLocaleTimeString()}`;
 };
 filter.addEventListener("input", draw);
 // Times are told as how long ago they were, which goes on while nothing changes.
