@@ -204,7 +204,7 @@ async fn a_cluster_without_an_agent_holds_up_the_next(world: World) -> Result<()
         .await?;
     let line = unseen.lines().next().unwrap_or_default();
     ensure!(
-        line.contains(": no agent has looked at it (NotSeen), since "),
+        line.contains(": no agent has processed it (NotSeen), since "),
         "{unseen}"
     );
     ensure!(
@@ -243,7 +243,7 @@ async fn a_work_that_the_hub_may_not_write_says_why(world: World) -> Result<()> 
     let said = fleet
         .finds(
             &["mwrs", "web"],
-            "failed: ManagedCluster ghost: the hub's API refuses its work: namespaces \"ghost\" not \
+            "failed: ManagedCluster ghost: the hub API rejected its work: namespaces \"ghost\" not \
              found (WriteRefused)\n",
         )
         .await?;
@@ -277,8 +277,8 @@ async fn a_deletion_says_which_agent_it_waits_for(world: World) -> Result<()> {
     fleet
         .finds(
             &["work", "mine", "--cluster", "lonely"],
-            "waiting: ManifestWork lonely/mine: it is being deleted, and its agent has not begun to \
-             clean up (Deleting), since ",
+            "waiting: ManifestWork lonely/mine: it is being deleted, and its agent has not started \
+             cleaning up (Deleting), since ",
         )
         .await?;
     fleet.muster.kill().await
@@ -308,8 +308,8 @@ async fn a_rule_says_what_is_not_watched(world: World) -> Result<()> {
     fleet
         .finds(
             &["rule", "config"],
-            "waiting: WatchRule default/config: no agent has looked at generation 1: only one whose \
-             settings have sinks does (NotSeen), since ",
+            "waiting: WatchRule default/config: no agent has processed generation 1: rules need an \
+             agent with sinks configured (NotSeen), since ",
         )
         .await?;
     let status = |reason: &str, message: &str, unresolved: Value| {

@@ -412,7 +412,7 @@ mod tests {
                     "c3",
                     State::Waiting,
                     [1, 0, 0, 0],
-                    "web-1: no agent has looked at it"
+                    "web-1: no agent has processed it"
                 ),
                 ("c4", State::Ok, [0, 0, 0, 0], "")
             ]

@@ -341,7 +341,7 @@ mod tests {
         let unseen = |name: &str| {
             format!(
                 "   ├─ ManagedCluster {name}  waiting
-   │  └─ ManifestWork {name}/web-1  waiting, NotSeen: no agent has looked at it
+   │  └─ ManifestWork {name}/web-1  waiting, NotSeen: no agent has processed it
 "
             )
         };
@@ -392,7 +392,7 @@ note: ManagedClusters could not be read: forbidden
         explained.tree = explain_work_on_cluster(&work("c1", &[], &json!([])), None, "");
         assert!(
             summary(&explained, now).starts_with(
-                "waiting: ManifestWork c1/web-1: no agent has looked at it (NotSeen)\nmade by"
+                "waiting: ManifestWork c1/web-1: no agent has processed it (NotSeen)\nmade by"
             ),
             "{}",
             summary(&explained, now)

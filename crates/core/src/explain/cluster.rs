@@ -133,9 +133,9 @@ impl ClusterSeen<'_> {
         let waiting = |reason, message: String| Verdict::new(State::Waiting, reason, message);
         if !self.selected.contains(cluster) || self.deleting {
             let message = if self.deleting {
-                "its work is to be deleted with the set"
+                "its work will be deleted with the set"
             } else {
-                "it is not selected any more, and its work is to be deleted"
+                "it is no longer selected, and its work will be deleted"
             };
             work?;
             return alone(self.written(cluster, reasons::NOT_SELECTED, message));
@@ -146,7 +146,7 @@ impl ClusterSeen<'_> {
         }
         let what = match work {
             None => "it has no work",
-            Some(_) => "its work has another template",
+            Some(_) => "its work is out of date",
         };
         if self.pause.all {
             // The set says so; here it is the reason that nothing comes.
@@ -173,7 +173,7 @@ impl ClusterSeen<'_> {
     fn written(&self, cluster: &str, reason: &str, message: &str) -> Verdict {
         match refusal(self.message, cluster) {
             Some(text) => {
-                let message = format!("the hub's API refuses its work: {text}");
+                let message = format!("the hub API rejected its work: {text}");
                 Verdict::new(State::Failed, reasons::WRITE_REFUSED, message)
             }
             None => Verdict::new(State::Waiting, reason, message),
@@ -198,14 +198,14 @@ impl ClusterSeen<'_> {
         }
         if !moving.is_empty() || soaking.is_empty() {
             let first: Vec<&str> = moving.iter().chain(failed).copied().collect();
-            let why = format!("waits until {} done", are(&first));
+            let why = format!("it is waiting until {} done", are(&first));
             return (waiting(reasons::WAITS_FOR_TURN, why), owned(&first));
         }
         let until = self.set.wake_at().map_or_else(String::new, |until| {
             format!(", until {}", until.strftime("%Y-%m-%dT%H:%M:%SZ"))
         });
         let why = format!(
-            "waits until {} well for minSuccessTime{until}",
+            "it is waiting until {} healthy for minSuccessTime{until}",
             have_been(soaking)
         );
         (waiting(reasons::WAITS_FOR_SOAK, why), owned(soaking))

@@ -75,7 +75,8 @@ impl RuleSeen {
             None => {
                 let created = self.created.filter(|_| self.status.conditions.is_empty());
                 let message = format!(
-                    "no agent has looked at generation {}: only one whose settings have sinks does",
+                    "no agent has processed generation {}: rules need an agent with sinks \
+                     configured",
                     self.generation
                 );
                 Verdict::new(State::Waiting, reasons::NOT_SEEN, message).since(created)

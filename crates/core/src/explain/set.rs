@@ -224,7 +224,7 @@ impl SetSeen {
                 Verdict::new(State::Waiting, reason, "it selects no cluster").since(since(reason))
             }
             None => {
-                let message = "nobody has decided which clusters it selects";
+                let message = "it has no placement decision yet";
                 let created = placement.metadata.creation_timestamp.as_ref();
                 Verdict::new(State::Waiting, reasons::NOT_SEEN, message)
                     .since(created.map(|time| time.0))
@@ -268,7 +268,7 @@ fn set_verdict(set: &ManifestWorkReplicaSet) -> Verdict {
     let progress = Progress::of(set);
     if progress == Progress::Unseen {
         let generation = meta.generation.unwrap_or_default();
-        let message = format!("no hub has looked at generation {generation}");
+        let message = format!("no hub has processed generation {generation}");
         let created = meta.creation_timestamp.as_ref().map(|time| time.0);
         return Verdict::new(State::Waiting, reasons::NOT_SEEN, message)
             .since(created.filter(|_| status.conditions.is_empty()));
@@ -299,7 +299,7 @@ pub fn explain_owner(set: &ManifestWorkReplicaSet, work: &WorkSeen) -> Node {
     );
     let template = spec_hash(&set.spec.manifest_work_template).ok();
     if template.is_some_and(|template| template != work.spec_hash) {
-        let warning = "the work has not its current template";
+        let warning = "the work does not match the current template";
         node.warnings.push(warning.to_owned());
     }
     node.with(set_verdict(set))
@@ -353,7 +353,7 @@ pub fn explain_set(seen: &SetSeen) -> Node {
         let clusters = clusters_of(&seen.works_of(label), &BTreeSet::new());
         let node = Node::new("Placement", &*namespace, label).over(clusters);
         children.push(Node {
-            message: "the set does not refer to it any more".to_owned(),
+            message: "the set no longer refers to it".to_owned(),
             ..node
         });
     }

@@ -97,7 +97,7 @@ pub fn work_verdict(metadata: &ObjectMeta, all: &[Condition]) -> Verdict {
     if let Some(since) = &metadata.deletion_timestamp {
         let message = match conditions::find(all, names::WORK_DELETING) {
             Some(condition) => condition.message.clone(),
-            None => "it is being deleted, and its agent has not begun to clean up".to_owned(),
+            None => "it is being deleted, and its agent has not started cleaning up".to_owned(),
         };
         return Verdict::new(State::Waiting, reasons::DELETING, message).since(since.0);
     }
@@ -108,9 +108,9 @@ pub fn work_verdict(metadata: &ObjectMeta, all: &[Condition]) -> Verdict {
     let Some(applied) = find(names::WORK_APPLIED) else {
         let seen = conditions::find(all, names::WORK_APPLIED);
         let message = match seen.map(|seen| seen.observed_generation.unwrap_or_default()) {
-            None => "no agent has looked at it".to_owned(),
+            None => "no agent has processed it".to_owned(),
             Some(seen) => {
-                format!("its agent has looked at generation {seen} only, not at {generation}")
+                format!("its agent has processed generation {seen}; {generation} is pending")
             }
         };
         let since = started(metadata).or(created.filter(|_| seen.is_none()));
@@ -123,7 +123,7 @@ pub fn work_verdict(metadata: &ObjectMeta, all: &[Condition]) -> Verdict {
         return Verdict::of(State::Unknown, applied);
     }
     let Some(available) = find(names::WORK_AVAILABLE) else {
-        let message = "it is applied, and its agent has not looked at the objects";
+        let message = "it is applied, but its agent has not checked the objects yet";
         return Verdict::new(State::Waiting, reasons::NOT_SEEN, message)
             .since(applied.last_transition_time.0);
     };
@@ -198,7 +198,7 @@ pub(super) fn explain_work(work: &WorkSeen) -> Node {
     let name = work.metadata.name.clone().unwrap_or_default();
     let node = Node::new("ManifestWork", work.cluster(), name);
     if let Some(error) = &work.unreadable {
-        let message = format!("its status does not read: {error}");
+        let message = format!("failed to parse its status: {error}");
         return node.with(Verdict::new(State::Unknown, reasons::NOT_READ, message));
     }
     let verdict = work_verdict(&work.metadata, &work.status.conditions);

@@ -75,8 +75,8 @@ fn a_rule_that_is_watched_tells_what_it_does() {
 
 #[test]
 fn a_rule_that_nobody_looked_at_waits_for_an_agent() {
-    let unseen = "WatchRule shop/config @- waiting NotSeen: no agent has looked at generation 1: only \
-                  one whose settings have sinks does since";
+    let unseen = "WatchRule shop/config @- waiting NotSeen: no agent has processed generation 1: rules \
+                  need an agent with sinks configured since";
     assert_eq!(cause(&rule(None, &[])), format!("{unseen} 00:00"));
     let mut old = not_ready("TypeUnknown");
     old["observedGeneration"] = json!(0);

@@ -56,13 +56,13 @@ fn a_set_that_no_hub_has_seen_waits_for_one() {
     fleet.set["metadata"]["generation"] = json!(2);
     is(
         &fleet,
-        "ManifestWorkReplicaSet default/web @- waiting NotSeen: no hub has looked at generation 2 \
+        "ManifestWorkReplicaSet default/web @- waiting NotSeen: no hub has processed generation 2 \
          since ?",
     );
     fleet.set["status"] = json!({});
     is(
         &fleet,
-        "ManifestWorkReplicaSet default/web @- waiting NotSeen: no hub has looked at generation 2 \
+        "ManifestWorkReplicaSet default/web @- waiting NotSeen: no hub has processed generation 2 \
          since 00:00",
     );
 }
@@ -120,7 +120,7 @@ fn a_placement_that_is_missing_or_selects_nothing_is_named() {
     fleet.decisions = Some(Vec::new());
     is(
         &fleet,
-        "Placement default/all @- waiting NotSeen: nobody has decided which clusters it selects \
+        "Placement default/all @- waiting NotSeen: it has no placement decision yet \
          since 00:00",
     );
     // Some clusters are there, and more were wanted: that holds nothing up.
@@ -190,7 +190,7 @@ fn each_kind_of_pause_is_named() {
     fleet.clusters.insert("c2".to_owned(), managed);
     is(
         &fleet,
-        "ManagedCluster c2 @c2 waiting Paused: its work has another template, and it is paused by \
+        "ManagedCluster c2 @c2 waiting Paused: its work is out of date, and it is paused by \
          annotation muster.dev/paused on the ManagedCluster since ?",
     );
 }
@@ -203,7 +203,7 @@ fn a_cluster_whose_turn_has_not_come_waits_for_those_before() {
         .with(outdated("c2"));
     is(
         &fleet,
-        "ManifestWork c1/web-1 @c1 waiting NotSeen: no agent has looked at it since 00:00",
+        "ManifestWork c1/web-1 @c1 waiting NotSeen: no agent has processed it since 00:00",
     );
     let c2 = cluster(&fleet, "c2");
     assert_eq!(
@@ -212,10 +212,13 @@ fn a_cluster_whose_turn_has_not_come_waits_for_those_before() {
     );
     assert_eq!(
         c2.message,
-        "its work has another template, and waits until c1 is done"
+        "its work is out of date, and it is waiting until c1 is done"
     );
     let c3 = cluster(&fleet, "c3");
-    assert_eq!(c3.message, "it has no work, and waits until c1 is done");
+    assert_eq!(
+        c3.message,
+        "it has no work, and it is waiting until c1 is done"
+    );
 }
 
 #[test]
@@ -227,8 +230,8 @@ fn a_soak_is_waited_for_and_says_until_when() {
         .with(work("c1", &well()));
     is(
         &fleet,
-        "ManagedCluster c2 @c2 waiting WaitsForSoak: it has no work, and waits until c1 has been well \
-         for minSuccessTime, until 2026-01-02T01:00:00Z since ?",
+        "ManagedCluster c2 @c2 waiting WaitsForSoak: it has no work, and it is waiting until c1 has been \
+         healthy for minSuccessTime, until 2026-01-02T01:00:00Z since ?",
     );
     assert_eq!(cluster(&fleet, "c1").state, State::Ok);
 }
@@ -283,7 +286,7 @@ fn a_work_that_is_not_there_has_a_refusal_or_is_to_come() {
     let fleet = Fleet::over(&["c1", "c2"], refused);
     is(
         &fleet,
-        "ManagedCluster c1 @c1 failed WriteRefused: the hub's API refuses its work: namespaces \
+        "ManagedCluster c1 @c1 failed WriteRefused: the hub API rejected its work: namespaces \
          \"c1\" not found since ?",
     );
     assert_eq!(
@@ -292,7 +295,7 @@ fn a_work_that_is_not_there_has_a_refusal_or_is_to_come() {
     );
     is(
         &Fleet::over(&["c1"], "").with(outdated("c1")),
-        "ManagedCluster c1 @c1 waiting NotWritten: its work has another template, and the hub has \
+        "ManagedCluster c1 @c1 waiting NotWritten: its work is out of date, and the hub has \
          not written it yet since ?",
     );
 }
@@ -387,10 +390,7 @@ fn works_that_nobody_wants_any_more_are_shown_where_they_came_from() {
             ("old".to_owned(), vec!["c2 NotSelected".to_owned()])
         ]
     );
-    assert_eq!(
-        tree.children[1].message,
-        "the set does not refer to it any more"
-    );
+    assert_eq!(tree.children[1].message, "the set no longer refers to it");
 }
 
 #[test]

@@ -47,15 +47,15 @@ fn what_a_work_says_of_itself_is_its_cause() {
             vec![],
             vec![],
             format!(
-                "ManifestWork c1/{name} @c1 waiting NotSeen: no agent has looked at it since 00:00"
+                "ManifestWork c1/{name} @c1 waiting NotSeen: no agent has processed it since 00:00"
             ),
         ),
         (
             vec![condition("Applied", "True", 0, "R", "done")],
             vec![manifest("ConfigMap", "a", &[is("Applied", "False", "Old")])],
             format!(
-                "ManifestWork c1/{name} @c1 waiting NotSeen: its agent has looked at generation 0 \
-                 only, not at 1 since ?"
+                "ManifestWork c1/{name} @c1 waiting NotSeen: its agent has processed generation 0; \
+                 1 is pending since ?"
             ),
         ),
         (
@@ -85,8 +85,8 @@ fn what_a_work_says_of_itself_is_its_cause() {
             vec![is("Applied", "True", "R")],
             vec![],
             format!(
-                "ManifestWork c1/{name} @c1 waiting NotSeen: it is applied, and its agent has not \
-                 looked at the objects since 00:00"
+                "ManifestWork c1/{name} @c1 waiting NotSeen: it is applied, but its agent has not \
+                 checked the objects yet since 00:00"
             ),
         ),
     ]);
@@ -157,7 +157,7 @@ fn a_work_on_its_way_out_says_what_it_waits_for() {
     let tree = explain_work(&read(&work));
     assert!(
         cause(&tree).ends_with(
-            "waiting Deleting: it is being deleted, and its agent has not begun to clean up since \
+            "waiting Deleting: it is being deleted, and its agent has not started cleaning up since \
              00:00"
         ),
         "{}",
@@ -210,7 +210,7 @@ fn an_odd_status_is_told_and_an_odd_manifest_is_called_by_its_number() {
     odd["status"] = json!({"conditions": 5});
     let tree = explain_work(&read(&odd));
     assert!(
-        cause(&tree).contains("unknown NotRead: its status does not read: invalid type"),
+        cause(&tree).contains("unknown NotRead: failed to parse its status: invalid type"),
         "{}",
         cause(&tree)
     );
@@ -256,5 +256,8 @@ fn a_work_alone_is_shown_on_its_cluster_with_the_set_that_made_it() {
     assert!(owner.warnings.is_empty());
     set.spec.manifest_work_template.workload.manifests.clear();
     let owner = explain_owner(&set, &unseen);
-    assert_eq!(owner.warnings, ["the work has not its current template"]);
+    assert_eq!(
+        owner.warnings,
+        ["the work does not match the current template"]
+    );
 }
