@@ -80,29 +80,27 @@ pub struct Telemetry {
 
 const CPU: Metric = Metric::counter(
     "process_cpu_seconds_total",
-    "Time of user and system that the process has used, in seconds.",
+    "Total user and system CPU time in seconds.",
 );
 const OPEN_FDS: Metric = Metric::gauge("process_open_fds", "Open file descriptors.");
 const MAX_FDS: Metric = Metric::gauge(
     "process_max_fds",
-    "Most file descriptors that there may be.",
+    "Maximum number of open file descriptors.",
 );
 const VIRTUAL_MEMORY: Metric =
     Metric::gauge("process_virtual_memory_bytes", "Virtual memory in bytes.");
 const MAX_VIRTUAL_MEMORY: Metric = Metric::gauge(
     "process_virtual_memory_max_bytes",
-    "Most virtual memory that there may be, in bytes.",
+    "Virtual memory limit in bytes.",
 );
-const RESIDENT_MEMORY: Metric = Metric::gauge(
-    "process_resident_memory_bytes",
-    "Memory that is really there, in bytes: what the process costs.",
-);
+const RESIDENT_MEMORY: Metric =
+    Metric::gauge("process_resident_memory_bytes", "Resident memory in bytes.");
 const START_TIME: Metric = Metric::gauge(
     "process_start_time_seconds",
-    "When the process started, in seconds since 1970.",
+    "Process start time in seconds since the Unix epoch.",
 )
 .in_seconds();
-const THREADS: Metric = Metric::gauge("process_threads", "Threads of the operating system.");
+const THREADS: Metric = Metric::gauge("process_threads", "Number of OS threads.");
 
 /// What is recorded of the process itself, under the names that Prometheus' clients have for it. They
 /// are read when the metrics are.

@@ -13,7 +13,7 @@ const PORTS: Label = Label::one_of(
     ],
 );
 const OPEN: Metric =
-    Metric::gauge("muster_http_connections", "Connections open, by port.").labels(&[PORTS]);
+    Metric::gauge("muster_http_connections", "Open connections, by port.").labels(&[PORTS]);
 const ACCEPTED: Metric = Metric::counter(
     "muster_http_connections_accepted_total",
     "Connections accepted, by port.",
@@ -21,19 +21,19 @@ const ACCEPTED: Metric = Metric::counter(
 .labels(&[PORTS]);
 const CLOSED: Metric = Metric::counter(
     "muster_http_connections_closed_total",
-    "Connections that were closed because of a limit, by port and reason.",
+    "Connections closed because of a limit, by port and reason.",
 )
 .labels(&[
     PORTS,
     Label::one_of(
         "reason",
         &[
-            ("full", "refused: all places have requests under way"),
-            ("displaced", "one without a request, for a new one"),
+            ("full", "refused: every slot has a request in flight"),
             (
-                "timeout",
-                "handshake, head of a request or pause took too long",
+                "displaced",
+                "an idle connection was closed to make room for a new one",
             ),
+            ("timeout", "handshake, request header or idle timeout"),
         ],
     ),
 ]);

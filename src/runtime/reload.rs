@@ -14,21 +14,18 @@ use tracing::{error, info, warn};
 
 use crate::settings::{Running, Settings, SettingsError};
 
-const RELOADS: Metric = Metric::counter(
-    "muster_config_reloads_total",
-    "Times that the settings were read again.",
-)
-.labels(&[Label::one_of(
-    "result",
-    &[
-        ("ok", "something has changed, and is taken over or named"),
-        ("unchanged", "they mean the same as before"),
-        (
-            "failed",
-            "they are wrong; the previous ones stay, and the log names every mistake",
-        ),
-    ],
-)]);
+const RELOADS: Metric =
+    Metric::counter("muster_config_reloads_total", "Settings reloads.").labels(&[Label::one_of(
+        "result",
+        &[
+            ("ok", "changes were applied, or logged as needing a restart"),
+            ("unchanged", "no effective change"),
+            (
+                "failed",
+                "invalid settings; the previous ones are kept and every error is logged",
+            ),
+        ],
+    )]);
 
 /// What is recorded of settings.
 pub const METRICS: &[Metric] = &[RELOADS];

@@ -7,74 +7,71 @@ use muster_metrics::{Label, Metric};
 
 const WORKS: Metric = Metric::gauge(
     "muster_agent_works",
-    "Works that the agent of a cluster handles.",
+    "Works managed by the cluster's agent.",
 )
 .labels(&[Label::CLUSTER]);
 const SPOKE_REACHABLE: Metric = Metric::gauge(
     "muster_agent_spoke_reachable",
-    "0 while the API server of a cluster does not answer, else 1.",
+    "0 while the cluster's API server is unreachable, otherwise 1.",
 )
 .labels(&[Label::CLUSTER]);
 const EVICTING: Metric = Metric::gauge(
     "muster_agent_evicting_works",
-    "Records of works that the hub does not have (any more), waiting for their eviction.",
+    "AppliedManifestWorks awaiting eviction because their work is not on the hub.",
 )
 .labels(&[Label::CLUSTER]);
-const RECONCILES: Metric = Metric::counter("muster_agent_reconciles_total", "Passes over works.")
-    .labels(&[Label::one_of(
-        "result",
-        &[
-            ("ok", "all is as wanted"),
-            ("failed", "something failed, and is tried again"),
-            ("pending", "a deletion waits for objects to go"),
-            ("deleted", "the work is gone for good"),
-            ("panicked", "the pass ended by a defect, and is taken again"),
-        ],
-    )]);
-const RECONCILE_DURATION: Metric = Metric::durations(
-    "muster_agent_reconcile_duration_seconds",
-    "Time from the start of a pass to its last write, without waiting for a worker.",
-);
-const APPLY_WRITES: Metric = Metric::counter(
-    "muster_agent_apply_writes_total",
-    "Manifests applied and objects removed, by the kind of write that it took.",
-)
-.labels(&[Label::one_of(
-    "write",
-    &[
-        ("create", "the object was not there"),
-        ("update", "it was not as wanted"),
-        ("delete", "it is not wanted any more"),
-        ("none", "it was as wanted"),
-    ],
-)]);
-const STATUS_PATCHES: Metric = Metric::counter(
-    "muster_agent_status_patches_total",
-    "Patches of a work's status on the hub. A status that has not changed is not patched.",
+const RECONCILES: Metric = Metric::counter(
+    "muster_agent_reconciles_total",
+    "Work reconciles, by result.",
 )
 .labels(&[Label::one_of(
     "result",
     &[
-        ("written", "the hub has it"),
-        (
-            "conflict",
-            "the work had changed; it is tried again at once",
-        ),
-        (
-            "failed",
-            "the hub refused it or did not answer; it is tried again",
-        ),
+        ("ok", "reconciled"),
+        ("failed", "failed, will be retried"),
+        ("pending", "waiting for objects to be deleted"),
+        ("deleted", "the work's deletion finished"),
+        ("panicked", "panicked, will be retried"),
+    ],
+)]);
+const RECONCILE_DURATION: Metric = Metric::durations(
+    "muster_agent_reconcile_duration_seconds",
+    "Time from the start of a reconcile to its last write, excluding the wait for a worker.",
+);
+const APPLY_WRITES: Metric = Metric::counter(
+    "muster_agent_apply_writes_total",
+    "Manifests applied and objects deleted, by the write required.",
+)
+.labels(&[Label::one_of(
+    "write",
+    &[
+        ("create", "the object did not exist"),
+        ("update", "the object differed from its manifest"),
+        ("delete", "the object is no longer needed"),
+        ("none", "the object was up to date"),
+    ],
+)]);
+const STATUS_PATCHES: Metric = Metric::counter(
+    "muster_agent_status_patches_total",
+    "Work status patches sent to the hub. An unchanged status is not patched.",
+)
+.labels(&[Label::one_of(
+    "result",
+    &[
+        ("written", "accepted by the hub"),
+        ("conflict", "the work had changed; retried immediately"),
+        ("failed", "rejected or no response; will be retried"),
     ],
 )]);
 const FEEDBACK: Metric = Metric::counter(
     "muster_agent_feedback_evaluations_total",
-    "Looks at an object for feedback values.",
+    "Evaluations of an object's feedback rules.",
 )
 .labels(&[Label::one_of(
     "result",
     &[
         ("ok", "all values were read"),
-        ("failed", "one could not be read; the work says which"),
+        ("failed", "a value could not be read; see the work's status"),
     ],
 )]);
 const FEEDBACK_LATENCY: Metric = Metric::durations(
@@ -83,33 +80,33 @@ const FEEDBACK_LATENCY: Metric = Metric::durations(
 );
 const WATCH_EVENTS: Metric = Metric::counter(
     "muster_agent_watched_objects_total",
-    "States of watched objects that works were shown.",
+    "Updates of watched objects passed to works.",
 )
 .labels(&[Label::one_of(
     "result",
     &[
         (
             "changed",
-            "the work reports something else now, or the object is not as it wants it",
+            "the work's status changed, or the object drifted",
         ),
-        ("irrelevant", "nothing had changed that concerns the work"),
+        ("irrelevant", "no change that affects the work"),
     ],
 )]);
 const WATCH_MISSED: Metric = Metric::counter(
     "muster_watch_missed_total",
-    "Changes of watched values that a poll has found and the watch has not shown. Any is a defect, \
-     of muster or of the network.",
+    "Changes to watched values that a poll found but the watch missed. Each indicates a muster bug \
+     or a network fault.",
 );
 const REVIEWS: Metric = Metric::counter(
     "muster_agent_access_reviews_total",
-    "Questions to the cluster about what executors may do. Remembered answers do not count.",
+    "Executor permission checks sent to the cluster, excluding cache hits.",
 )
 .labels(&[
     Label::one_of(
         "review",
         &[
-            ("access", "may it do this"),
-            ("grant", "may it give these rights"),
+            ("access", "whether the executor may perform the action"),
+            ("grant", "whether the executor may grant the permissions"),
         ],
     ),
     Label::one_of("answer", &[("allowed", "yes"), ("denied", "no")]),

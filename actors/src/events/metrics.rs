@@ -5,18 +5,15 @@ use muster_metrics::{Label, Metric};
 
 const EVENTS: Metric = Metric::counter(
     "muster_kubernetes_events_total",
-    "Kubernetes Events that were to be told.",
+    "Kubernetes Events emitted, by result.",
 )
 .labels(&[Label::one_of(
     "result",
     &[
-        ("created", "the API has it"),
-        ("repeated", "it was counted in one that the API has"),
-        ("dropped", "too many at a time, or of one object"),
-        (
-            "error",
-            "the API refused it or did not answer; it is not tried again",
-        ),
+        ("created", "a new Event was created"),
+        ("repeated", "added to the count of an existing Event"),
+        ("dropped", "too many at once, or for one object"),
+        ("error", "rejected or no response; not retried"),
     ],
 )]);
 

@@ -7,48 +7,50 @@ use muster_metrics::{Label, Metric};
 const RESULT: Label = Label::one_of(
     "result",
     &[
-        ("ok", "the hub's API took it"),
-        (
-            "error",
-            "it refused it or did not answer; it is tried again",
-        ),
+        ("ok", "accepted by the hub API"),
+        ("error", "rejected or no response; will be retried"),
     ],
 );
 
-const SETS: Metric = Metric::gauge("muster_mwrs_sets", "ManifestWorkReplicaSets.").labels(&[
-    Label::one_of(
+const SETS: Metric = Metric::gauge("muster_mwrs_sets", "ManifestWorkReplicaSets, by phase.")
+    .labels(&[Label::one_of(
         "phase",
         &[
             ("Empty", "no cluster is selected"),
-            ("Ready", "rolled out, and every work available"),
-            ("Progressing", "works are being written or are not yet available"),
+            ("Ready", "rolled out, and all works are available"),
+            (
+                "Progressing",
+                "works are being written or are not yet available",
+            ),
             (
                 "Paused",
-                "not there, and nothing is on its way: somebody paused it, or a soak or a deadline is \
-                 waited for",
+                "incomplete with nothing in progress: paused by a user, or waiting for a soak time \
+                 or deadline",
             ),
             (
                 "Stalled",
-                "progressing, and no count of its status has changed for half an hour; looked for every \
-                 ten minutes",
+                "progressing, but no status count has changed for 30 minutes; checked every 10 \
+                 minutes",
             ),
-            ("Failed", "a work is degraded, or has not got there in its time"),
+            (
+                "Failed",
+                "a work is degraded or missed its progress deadline",
+            ),
         ],
-    ),
-]);
+    )]);
 const WORK_WRITES: Metric = Metric::counter(
     "muster_mwrs_work_writes_total",
-    "Writes of ManifestWorks by replica sets.",
+    "ManifestWork writes by replica sets.",
 )
 .labels(&[
     Label::one_of(
         "kind",
         &[
-            ("create", "the cluster had no work of the set"),
-            ("patch", "its work was not as the template wants it"),
+            ("create", "the cluster had no work for the set"),
+            ("patch", "the work differed from the template"),
             (
                 "delete",
-                "no placement selects the cluster any more, or the set goes",
+                "the cluster is no longer selected, or the set is being deleted",
             ),
         ],
     ),
@@ -56,58 +58,51 @@ const WORK_WRITES: Metric = Metric::counter(
 ]);
 const STATUS_PATCHES: Metric = Metric::counter(
     "muster_mwrs_status_patches_total",
-    "Status patches of ManifestWorkReplicaSets. A status that has not changed is not patched.",
+    "ManifestWorkReplicaSet status patches. An unchanged status is not patched.",
 )
 .labels(&[RESULT]);
 const REVISION_WRITES: Metric = Metric::counter(
     "muster_mwrs_revision_writes_total",
-    "Writes of revisions of replica sets.",
+    "Writes to the revision history of replica sets.",
 )
 .labels(&[
     Label::one_of(
         "kind",
         &[
+            ("create", "the set has a new template"),
             (
-                "create",
-                "the set has a template that it did not have before",
+                "update",
+                "an earlier template is back, or the change cause was edited",
             ),
-            ("update", "it has one again, or another cause of its change"),
-            ("delete", "there are more than its limit"),
+            ("delete", "the history limit was exceeded"),
         ],
     ),
     RESULT,
 ]);
 const RECOUNT_DIFFERENCES: Metric = Metric::counter(
     "muster_mwrs_recount_differences_total",
-    "Self-checks in which the running counters differed from a recount; any is a defect.",
+    "Self-checks in which the running counters differed from a recount. Each indicates a bug.",
 );
 const SWEEP_DIFFERENCES: Metric = Metric::counter(
     "muster_mwrs_sweep_differences_total",
-    "Works that were not as their events had told, found by the look every ten minutes; any is a \
-     defect.",
+    "Stale cached works found by the sweep that runs every 10 minutes. Each indicates a bug.",
 );
 const FINISHED_DELETIONS: Metric = Metric::counter(
     "muster_finished_work_deletions_total",
-    "Deletions of works that are finished for longer than their `ttlSecondsAfterFinished`.",
+    "Deletions of finished works whose `ttlSecondsAfterFinished` expired.",
 )
 .labels(&[Label::one_of(
     "result",
     &[
-        ("ok", "the work goes"),
-        (
-            "conflict",
-            "it has changed since it was seen, and is looked at again",
-        ),
-        (
-            "error",
-            "the hub's API refused or did not answer; it is tried again",
-        ),
+        ("ok", "the deletion was accepted"),
+        ("conflict", "the work had changed; will be checked again"),
+        ("error", "rejected or no response; will be retried"),
     ],
 )]);
 
 const ABANDONED_WORKS: Metric = Metric::counter(
     "muster_abandoned_works_total",
-    "Works that were let go without their agent, since their cluster was given up.",
+    "Works released without cleanup by their agent because their cluster was abandoned.",
 );
 
 /// What is recorded of the hub.

@@ -14,7 +14,7 @@ const SINK: Label = Label::names("sink", "name of the sink in the settings");
 
 const EVENTS: Metric = Metric::counter(
     "muster_rule_events_total",
-    "States of objects that rules want, by what came of them.",
+    "Observed states of objects that match a rule, by result.",
 )
 .labels(&[
     Label::CLUSTER,
@@ -24,69 +24,71 @@ const EVENTS: Metric = Metric::counter(
         &[
             ("CREATE", "the sink did not have the object"),
             ("UPDATE", "the object has changed"),
-            ("DELETE", "the object is gone, or no rule wants it any more"),
-            ("", "it was not decided"),
+            (
+                "DELETE",
+                "the object was deleted or no longer matches a rule",
+            ),
+            ("", "not determined"),
         ],
     ),
     Label::one_of(
         "result",
         &[
-            ("queued", "an event waits for the sink"),
-            ("known", "the sink has it already"),
-            ("filtered", "no rule wants this operation"),
+            ("queued", "an event was queued for the sink"),
+            ("known", "the sink already has this state"),
+            ("filtered", "no rule selects this operation"),
             (
                 "missed",
-                "there was no room; it is looked for again once there is",
+                "the queue was full; picked up again once it has room",
             ),
         ],
     ),
 ]);
-const DEPTH: Metric = Metric::gauge("muster_rule_queue_depth", "Events that wait for a sink.")
+const DEPTH: Metric = Metric::gauge("muster_rule_queue_depth", "Events queued for a sink.")
     .labels(&[Label::CLUSTER, SINK]);
 const AGE: Metric = Metric::gauge(
     "muster_rule_queue_age_seconds",
-    "Age of the oldest event that waits for a sink; 0 if none does.",
+    "Age of the oldest event queued for a sink; 0 if the queue is empty.",
 )
 .in_seconds()
 .labels(&[Label::CLUSTER, SINK]);
 const DELIVERIES: Metric =
-    Metric::counter("muster_rule_deliveries_total", "Batches given to a sink.").labels(&[
+    Metric::counter("muster_rule_deliveries_total", "Batches sent to a sink.").labels(&[
         Label::CLUSTER,
         SINK,
         Label::one_of(
             "result",
             &[
-                ("ok", "the sink has it"),
-                ("error", "it does not, and gets it again after a pause"),
+                ("ok", "delivered"),
+                ("error", "failed, will be retried with backoff"),
             ],
         ),
     ]);
 const LATENCY: Metric = Metric::durations(
     "muster_rule_delivery_latency_seconds",
-    "Time from a state of an object being seen to the sink having it.",
+    "Time from observing an object's state to delivering it to the sink.",
 )
 .labels(&[Label::CLUSTER, SINK]);
-const SIGNALS: Metric = Metric::counter("muster_rule_signals_total", "Changes of what rules mean.")
+const SIGNALS: Metric = Metric::counter("muster_rule_signals_total", "Effective rule changes.")
     .labels(&[Label::one_of(
         "result",
         &[
             ("sent", "a signal was sent"),
-            ("coalesced", "one was under way already"),
+            ("coalesced", "a signal was already pending"),
         ],
     )]);
 const SIGNAL_DEPTH: Metric = Metric::gauge(
     "muster_rule_signal_depth",
-    "Signals of changed rules that wait; at most 1.",
+    "Pending rule change signals; at most 1.",
 );
 const GVRS: Metric = Metric::gauge(
     "muster_watch_manager_gvrs_active",
-    "Types of which a watch for rules is open. Those that wait for one, or whose watch fails, do not \
-     count.",
+    "Resource types with an open rule watch, excluding watches that are waiting or failing.",
 )
 .labels(&[Label::CLUSTER]);
 const UPDATES: Metric = Metric::counter(
     "muster_watch_manager_updates_total",
-    "Plans of watches for rules.",
+    "Updates of the watch plan for rules.",
 )
 .labels(&[
     Label::one_of(
@@ -94,55 +96,49 @@ const UPDATES: Metric = Metric::counter(
         &[
             (
                 "applied",
-                "watches have changed, and all that rules name is watched",
+                "watches changed, and every resource in the rules is watched",
             ),
             (
                 "partial",
-                "watches have changed, and not all that rules name is watched",
+                "watches changed, but some resources in the rules are not watched",
             ),
-            (
-                "routed",
-                "the watches are as before, and other events go to sinks",
-            ),
-            ("noop", "nothing had to change"),
-            ("error", "the API server did not tell what it serves"),
+            ("routed", "only the routing of events to sinks changed"),
+            ("noop", "no change was needed"),
+            ("error", "API discovery failed"),
         ],
     ),
     Label::one_of(
         "trigger",
         &[
-            ("rule", "rules have changed"),
-            ("discovery", "a type has come or gone"),
-            ("periodic", "it was time for a look (watch.heartbeat)"),
+            ("rule", "rules changed"),
+            ("discovery", "a resource type was added or removed"),
+            ("periodic", "periodic check (watch.heartbeat)"),
         ],
     ),
 ]);
 const UPDATE_DURATION: Metric = Metric::durations(
     "muster_watch_manager_update_duration_seconds",
-    "Time from a plan being made to all its watches having listed.",
+    "Time from computing a watch plan until all its watches have synced.",
 );
 const UNRESOLVED: Metric = Metric::gauge(
     "muster_watch_manager_unresolved",
-    "Resources that rules name and nothing watches.",
+    "Resources named in rules that are not watched.",
 )
 .labels(&[
     Label::CLUSTER,
     Label::one_of(
         "reason",
         &[
-            ("TypeUnknown", "it is not served"),
-            ("Ambiguous", "it could be one of several types"),
-            ("Excluded", "the settings exclude it"),
-            ("RefusedBySink", "the sink of the rule takes nothing of it"),
-            ("NotWatchable", "it cannot be listed and watched"),
+            ("TypeUnknown", "the API server does not serve the type"),
+            ("Ambiguous", "the name matches several types"),
+            ("Excluded", "excluded in the settings"),
+            ("RefusedBySink", "the rule's sink does not accept the type"),
+            ("NotWatchable", "the type does not support list and watch"),
             (
                 "WrongScope",
-                "it has namespaces where the rule means objects without, or the other way round",
+                "the type is namespaced but the rule expects cluster scope, or vice versa",
             ),
-            (
-                "DiscoveryFailed",
-                "the API server did not tell whether it is served",
-            ),
+            ("DiscoveryFailed", "API discovery failed for the type"),
         ],
     ),
 ]);

@@ -34,13 +34,13 @@ use crate::rules::SinkMaker;
 
 const LEFT_OUT: Metric = Metric::counter(
     "muster_rule_git_left_out_total",
-    "States of objects that a git sink did not write.",
+    "Object states that a git sink skipped.",
 )
 .labels(&[Label::one_of(
     "reason",
     &[
-        ("secret", "there is no command to encrypt it"),
-        ("path", "its name cannot be a file"),
+        ("secret", "no encryption command is configured"),
+        ("path", "the name is not a valid file name"),
     ],
 )]);
 

@@ -3,50 +3,50 @@
 use metrics::{counter, gauge};
 use muster_metrics::{Label, Metric};
 
-const ROLE: Label = Label::names("role", "the type of the actor, as in `/debug/actors`");
+const ROLE: Label = Label::names("role", "actor type, as in `/debug/actors`");
 
-const ACTORS: Metric = Metric::gauge("muster_actors", "Actors that are alive.").labels(&[ROLE]);
+const ACTORS: Metric = Metric::gauge("muster_actors", "Running actors.").labels(&[ROLE]);
 const PANICS: Metric = Metric::counter(
     "muster_actor_panics_total",
-    "Panics of actors. Each is caught, and is a defect.",
+    "Caught actor panics. Each indicates a bug.",
 )
 .labels(&[ROLE]);
 const RESTARTS: Metric = Metric::counter(
     "muster_actor_restarts_total",
-    "Restarts of actors after a panic.",
+    "Actor restarts after a panic.",
 )
 .labels(&[ROLE]);
 const REFUSED: Metric = Metric::counter(
     "muster_actor_mail_refused_total",
-    "Messages that a mailbox did not take. Their senders keep them.",
+    "Messages rejected by a mailbox. The sender keeps the message.",
 )
 .labels(&[
-    Label::names("message", "the type of the message"),
+    Label::names("message", "message type"),
     Label::one_of(
         "reason",
         &[
-            ("full", "it held as many as it may"),
-            ("closed", "its actor had ended"),
+            ("full", "mailbox full"),
+            ("closed", "the actor had stopped"),
         ],
     ),
 ]);
 const STREAM_ERRORS: Metric = Metric::counter(
     "muster_watch_errors_total",
-    "Failures of lists and watches, which are tried again.",
+    "Failed lists and watches. They are retried.",
 );
 const NOT_READY: Metric = Metric::gauge(
     "muster_streams_not_ready",
-    "Streams that are dead or have not begun, as `/readyz` lists them; 0 is ready.",
+    "Streams that are down or have not started, as listed by `/readyz`; 0 means ready.",
 );
 const STALLS: Metric = Metric::counter(
     "muster_thread_stalls_total",
-    "Threads that were held for more than 5 seconds without a break. Each is a defect; the log \
-     names the actor and the object.",
+    "Times a thread was blocked for more than 5 seconds. Each indicates a bug; the log names the \
+     actor and the object.",
 )
 .labels(&[ROLE]);
 const STALLED: Metric = Metric::gauge(
     "muster_threads_stalled",
-    "Threads that are held for more than 5 seconds now, as `/readyz` lists them.",
+    "Threads currently blocked for more than 5 seconds, as listed by `/readyz`.",
 );
 
 /// What is recorded of actors and streams.

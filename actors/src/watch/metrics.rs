@@ -5,41 +5,44 @@ use muster_metrics::{Label, Metric};
 
 const OPEN: Metric = Metric::gauge(
     "muster_watches_open",
-    "Watch requests open at the API server of a cluster, for feedback and for rules. One that fails \
-     is not open until it works again.",
+    "Open watches on the cluster's API server, for feedback and rules. A failing watch is not \
+     counted until it recovers.",
 )
 .labels(&[Label::CLUSTER]);
 const CAP: Metric = Metric::gauge(
     "muster_watches_cap",
-    "Most of them that there may be (watch.max_watches).",
+    "Limit on open watches (watch.max_watches).",
 )
 .labels(&[Label::CLUSTER]);
 const WAITING: Metric = Metric::gauge(
     "muster_watches_waiting",
-    "Watches that would be opened if there were room. What they would show is polled.",
+    "Watches waiting for a free slot. Their objects are polled in the meantime.",
 )
 .labels(&[Label::CLUSTER]);
 const REFUSED: Metric = Metric::gauge(
     "muster_watches_refused",
-    "Watches that the API server refuses, by permission or because it does not have the type. They \
-     are tried again; meanwhile their objects are polled.",
+    "Watches the API server refused because of missing permissions or an unknown type. They are \
+     retried, and their objects are polled in the meantime.",
 )
 .labels(&[Label::CLUSTER]);
 const EVENTS: Metric = Metric::counter(
     "muster_watch_events_total",
-    "Objects that watches have shown, in lists and events.",
+    "Objects received from watches, in lists and events.",
 )
 .labels(&[Label::one_of(
     "wanted",
     &[
-        ("true", "somebody had asked for the object"),
-        ("false", "the watch has shown it beside others"),
+        ("true", "the object has a subscriber"),
+        (
+            "false",
+            "the watch covers the object, but it has no subscriber",
+        ),
     ],
 )]);
 const OPENED: Metric = Metric::counter("muster_watches_opened_total", "Watches opened.");
 const RESTARTS: Metric = Metric::counter(
     "muster_watch_restarts_total",
-    "Times that all watches of a cluster were replaced by new ones.",
+    "Times all watches of a cluster were restarted.",
 );
 
 /// What is recorded of watches.

@@ -13,60 +13,65 @@ const CONNECTIONS: Metric = Metric::gauge(
 );
 const REFUSED: Metric = Metric::counter(
     "muster_broker_refused_total",
-    "Connections, subscriptions and messages that the embedded MQTT broker refused. Who was let in is \
-     in its log (`client admitted`); who was not, with the level `debug`.",
+    "Connections, subscriptions and messages that the embedded MQTT broker refused. The log shows \
+     `client admitted` and `client refused`; repeated refusals are logged at level `debug`.",
 )
 .labels(&[Label::one_of(
     "reason",
     &[
-        ("tls", "a handshake: failed, or not done within 10 s"),
-        ("protocol", "a connection, ended for a malformed packet"),
-        ("version", "MQTT 3"),
-        ("packet_size", "a connection, ended for a packet that is too large"),
-        ("credentials", "a login: wrong user or password"),
-        ("certificate", "a login: a certificate that nobody knows"),
-        ("anonymous", "a connection without a login"),
-        ("will", "a connection whose last will goes to a foreign topic"),
-        ("client_id", "a client id that is not this user's, or too long, or with a slash"),
-        ("busy", "a login: too many wait to be verified"),
-        ("sessions", "one more session than there may be, in all or of one user"),
-        ("connections", "one more connection than there may be"),
-        ("peer", "one more connection of one address than there may be"),
-        ("half_open", "a connection without a login, closed for one that is new"),
-        ("timeout", "a connection without a login for 10 s"),
-        ("retained", "one more retained topic of one user than there may be"),
-        ("publish", "a message to a foreign topic"),
-        ("subscribe", "a subscription to foreign topics"),
+        ("tls", "the handshake failed or took more than 10 s"),
+        ("protocol", "malformed packet; connection closed"),
+        ("version", "the client uses MQTT 3"),
+        ("packet_size", "packet too large; connection closed"),
+        ("credentials", "wrong user name or password"),
+        ("certificate", "unknown client certificate"),
+        ("anonymous", "no credentials"),
+        ("will", "last will on a forbidden topic"),
+        (
+            "client_id",
+            "the client id is not allowed for this user, is too long, or contains a slash",
+        ),
+        ("busy", "too many logins awaiting verification"),
+        ("sessions", "total or per-user session limit reached"),
+        ("connections", "connection limit reached"),
+        ("peer", "per-address connection limit reached"),
+        (
+            "half_open",
+            "unauthenticated connection closed to make room for a new one",
+        ),
+        ("timeout", "no login within 10 s"),
+        ("retained", "per-user limit on retained topics reached"),
+        ("publish", "message to a forbidden topic"),
+        ("subscribe", "subscription to a forbidden topic"),
     ],
 )]);
 const MESSAGES: Metric = Metric::counter(
     "muster_broker_messages_total",
-    "Messages that the embedded MQTT broker has passed.",
+    "Messages handled by the embedded MQTT broker.",
 )
 .labels(&[Label::one_of(
     "direction",
-    &[("in", "received, refused ones too"), ("out", "sent")],
+    &[
+        ("in", "received, including refused messages"),
+        ("out", "sent"),
+    ],
 )]);
 const FULL_QUEUES: Metric = Metric::gauge(
     "muster_broker_full_queues",
-    "Clients for which as many messages wait as may (broker.max_queued_messages): each further one \
-     displaces the oldest.",
+    "Clients whose queue is full (broker.max_queued_messages). Each new message drops the oldest.",
 );
 
 const LOGINS_WAITING: Metric = Metric::gauge(
     "muster_broker_logins_waiting",
-    "Logins at the embedded MQTT broker whose passwords are not verified yet.",
+    "Logins to the embedded MQTT broker awaiting password verification.",
 );
 const LARGEST_SHARE: Metric = Metric::gauge(
     "muster_broker_largest_share",
-    "How much of its share the user has taken that has taken the most: 1 is all, and more is refused.",
+    "Highest fraction of a per-user quota in use. At 1, that user is refused more.",
 )
 .labels(&[Label::one_of(
     "of",
-    &[
-        ("sessions", "sessions"),
-        ("retained", "retained topics"),
-    ],
+    &[("sessions", "sessions"), ("retained", "retained topics")],
 )]);
 
 /// What is recorded of the broker.

@@ -6,43 +6,49 @@ use muster_metrics::{Label, Metric};
 const SIDE: Label = Label::one_of(
     "side",
     &[
-        ("source", "who sends resources and hears their statuses"),
-        ("agent", "who takes resources and sends their statuses"),
+        ("source", "sends resources and receives their statuses"),
+        ("agent", "receives resources and sends their statuses"),
     ],
 );
-const CLIENT: Label = Label::names("client", "id of the source, or name of the agent's cluster");
+const CLIENT: Label = Label::names("client", "source id, or the agent's cluster name");
 const EVENT: Label = Label::one_of(
     "event",
     &[
-        ("spec.create_request", "a resource, as it is first sent"),
-        ("spec.update_request", "a resource that has changed"),
-        ("spec.delete_request", "a resource that is on its way out"),
+        ("spec.create_request", "a new resource"),
+        ("spec.update_request", "a changed resource"),
+        ("spec.delete_request", "a resource being deleted"),
         (
             "spec.resync_request",
-            "an agent asks for what it may have missed",
+            "an agent requests specs it may have missed",
         ),
-        ("spec.resync_response", "an answer to that"),
-        ("status.update_request", "a status"),
+        (
+            "spec.resync_response",
+            "a response to a spec resync request",
+        ),
+        ("status.update_request", "a status update"),
         (
             "status.resync_request",
-            "a source asks for statuses that it may have missed",
+            "a source requests statuses it may have missed",
         ),
-        ("status.resync_response", "an answer to that"),
+        (
+            "status.resync_response",
+            "a response to a status resync request",
+        ),
         ("other", "any other type"),
     ],
 );
 
 const CONNECTED: Metric = Metric::gauge(
     "muster_event_client_connected",
-    "1 while a client is subscribed at its broker, else 0.",
+    "1 while the client is subscribed to its broker, otherwise 0.",
 )
 .labels(&[SIDE, CLIENT]);
 const WAITING: Metric = Metric::gauge(
     "muster_event_client_waiting",
-    "Resources that have changed and are not at the broker yet.",
+    "Changed resources not yet sent to the broker.",
 )
 .labels(&[SIDE, CLIENT]);
-const SENT: Metric = Metric::counter("muster_events_sent_total", "Events that were to be sent.")
+const SENT: Metric = Metric::counter("muster_events_sent_total", "Attempts to send an event.")
     .labels(&[
         SIDE,
         CLIENT,
@@ -50,25 +56,28 @@ const SENT: Metric = Metric::counter("muster_events_sent_total", "Events that we
         Label::one_of(
             "result",
             &[
-                ("sent", "the broker has it"),
-                ("not_connected", "there was no connection; it is sent on the next"),
-                ("lost", "the connection ended; it is sent on the next"),
-                ("timeout", "the broker did not answer; it is sent on the next connection"),
-                ("refused", "the broker does not want it; tried again, 1 to 60 s later"),
+                ("sent", "accepted by the broker"),
+                ("not_connected", "no connection; sent after reconnecting"),
+                ("lost", "connection lost; resent after reconnecting"),
+                (
+                    "timeout",
+                    "no response from the broker; resent after reconnecting",
+                ),
+                ("refused", "rejected by the broker; retried after 1 to 60 s"),
                 (
                     "too_large",
-                    "larger than the broker takes; not tried again until the resource changes",
+                    "exceeds the broker's size limit; not retried until the resource changes",
                 ),
-                ("malformed", "it cannot be made a message"),
+                ("malformed", "cannot be converted to a message"),
                 (
                     "unsendable",
-                    "it cannot be encoded, or there is no topic for it, as for a cluster with a dot in \
-                     its name",
+                    "cannot be encoded or has no valid topic, for example if the cluster name \
+                     contains a dot",
                 ),
             ],
         ),
     ]);
-const RECEIVED: Metric = Metric::counter("muster_events_received_total", "Events that came.")
+const RECEIVED: Metric = Metric::counter("muster_events_received_total", "Events received.")
     .labels(&[
         SIDE,
         CLIENT,
@@ -76,55 +85,60 @@ const RECEIVED: Metric = Metric::counter("muster_events_received_total", "Events
         Label::one_of(
             "result",
             &[
-                ("taken", "it is in the store"),
-                ("asked", "a request for a resync; it was answered"),
-                ("part", "part of a request; it is answered when the last has come"),
-                ("presence", "the other side has come or gone"),
-                ("failed", "it could not be kept, and is asked for again: the log says why"),
+                ("taken", "stored"),
+                ("asked", "a resync request, answered"),
+                (
+                    "part",
+                    "part of a request; answered once the last part arrives",
+                ),
+                ("presence", "the other side went online or offline"),
+                (
+                    "failed",
+                    "could not be stored and is requested again; see the log",
+                ),
                 (
                     "stale",
-                    "an older version (agent), or a status that is older or of a spec that the source \
-                     does not have (source)",
+                    "on an agent: an older version; on a source: an older status, or one for a \
+                     spec the source does not have",
                 ),
                 (
                     "imposter",
-                    "the sender is not who it says: the event's source or cluster is not that of its \
-                     topic, or the resource belongs to another source or cluster. Two sources with \
-                     one uid, or somebody who tries",
+                    "the event's source or cluster does not match its topic, or the resource \
+                     belongs to another source or cluster. Either two sources use the same uid, or \
+                     the sender is spoofing",
                 ),
-                ("elsewhere", "it is for another cluster or source"),
+                ("elsewhere", "addressed to another cluster or source"),
                 (
                     "type",
-                    "another data type, such as the other dialect, or presence at an agent; or what \
-                     this side sends itself",
+                    "an unexpected type: another data type (such as the other dialect), presence \
+                     sent to an agent, or a type that this side sends",
                 ),
                 (
                     "payload",
-                    "the data cannot be read, or its manifests cannot be applied: none at all, no \
-                     name, `generateName`, more than 512,000 bytes. Nothing goes back, as with OCM's \
-                     agent",
+                    "unreadable data or invalid manifests: none at all, no name, `generateName`, \
+                     or over 512,000 bytes. As with OCM's agent, no reply is sent",
                 ),
                 ("extension", "an extension is missing or malformed"),
-                ("request", "the list of a request cannot be read"),
-                ("no_event", "it is no CloudEvent"),
-                ("deleting", "at an agent: a spec for a resource that is being deleted"),
+                ("request", "the list in a resync request cannot be parsed"),
+                ("no_event", "not a CloudEvent"),
+                (
+                    "deleting",
+                    "on an agent: a spec for a resource that is being deleted",
+                ),
                 (
                     "unknown",
-                    "at a source: a status of a resource that it does not have; the agent is told to \
-                     drop the resource",
+                    "on a source: a status for an unknown resource; the agent is told to delete \
+                     the resource",
                 ),
                 (
                     "incomparable",
-                    "at a source: its sequence id is none, or of another generator",
+                    "on a source: the sequence id is invalid or from another generator",
                 ),
             ],
         ),
     ]);
-const RESYNCS: Metric = Metric::counter(
-    "muster_event_resyncs_total",
-    "Requests for what may have been missed.",
-)
-.labels(&[SIDE, CLIENT]);
+const RESYNCS: Metric =
+    Metric::counter("muster_event_resyncs_total", "Resync requests.").labels(&[SIDE, CLIENT]);
 
 /// What clients record. Whoever has a recorder describes them to it.
 pub const METRICS: &[Metric] = &[CONNECTED, WAITING, SENT, RECEIVED, RESYNCS];
