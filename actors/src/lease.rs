@@ -41,7 +41,7 @@ use crate::supervision::{Health, Io, IoError, Registry, Snapshot, Stop, StreamHe
 
 const HELD: Metric = Metric::gauge(
     "muster_lease_held",
-    "1 while this process has the lease, 0 while it waits; absent without a lease.",
+    "1 while this process holds the lease, 0 on standby. Absent if no lease is used.",
 );
 
 /// What is recorded of the lease.
@@ -217,7 +217,7 @@ impl LeaseHolder {
                 self.renewed = Some(sent);
                 self.watch_deadline(ctx);
                 if *self.standing.borrow() == Standing::Waiting {
-                    info!(lease = self.name(), "took the lease");
+                    info!(lease = self.name(), "acquired the lease");
                     metrics::gauge!(HELD.name).set(1.0);
                     self.standing.send_replace(Standing::Leading);
                 }
@@ -245,7 +245,7 @@ impl LeaseHolder {
     fn failed(&mut self, error: String) -> Duration {
         warn!(
             lease = self.name(),
-            error, "failed to take or renew the lease, retrying"
+            error, "failed to acquire or renew the lease, retrying"
         );
         if let Some(stream) = &self.stream {
             stream.failing(&error);
@@ -372,11 +372,11 @@ impl Handler<Stop> for LeaseHolder {
                     Err(error) => Some(error.to_string()),
                 };
                 match error {
-                    None => info!(lease = holder.name(), "the lease is free for others"),
+                    None => info!(lease = holder.name(), "released the lease"),
                     Some(error) => {
                         warn!(
                             lease = holder.name(),
-                            error, "failed to give the lease back, it lapses"
+                            error, "failed to release the lease, letting it expire"
                         );
                     }
                 }

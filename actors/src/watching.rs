@@ -143,7 +143,7 @@ where
             let panic = panic_text(panic.as_ref());
             error!(
                 stream = health.name(),
-                panic, "watch panicked, watching anew"
+                panic, "watch panicked, restarting it"
             );
             metrics::stream_failed();
             health.failing(format_args!("panicked: {panic}"));

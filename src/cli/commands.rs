@@ -82,7 +82,7 @@ pub(super) fn serve_with(
         };
         match &end {
             End::Signal(signal) => info!(signal, "stopping"),
-            End::Changed(file) => info!(file, "stopping, since a file changed"),
+            End::Changed(file) => info!(file, "file changed, stopping"),
             End::Failed(error) => error!(%error, "stopping"),
         }
         // A signal has brought its own limit.

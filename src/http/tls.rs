@@ -63,7 +63,7 @@ fn provider(suites: &[String]) -> CryptoProvider {
     for name in suites.iter().filter(|name| !known(name)) {
         warn!(
             name,
-            "unknown cipher suite in telemetry.tls_cipher_suites, left out"
+            "ignored unknown cipher suite in telemetry.tls_cipher_suites"
         );
     }
     provider.cipher_suites.retain(|suite| {

@@ -297,7 +297,7 @@ impl Links {
             if password.is_some() && !mqtt.uses_tls() {
                 warn!(
                     broker,
-                    "no TLS (mqtt.tls): the password travels in the clear"
+                    "no TLS (mqtt.tls), the password is sent in plain text"
                 );
             }
             MqttOptions {

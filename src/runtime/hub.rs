@@ -167,7 +167,7 @@ impl Hub {
             match RuntimeKubeconfig::write(file, &serving.kubeconfig()) {
                 Ok(written) => kept = Some(written),
                 // As on a read-only root, where nobody runs other commands either.
-                Err(error) => info!(%error, "no kubeconfig for other commands was written"),
+                Err(error) => info!(%error, "failed to write the kubeconfig for other commands"),
             }
         }
         info!(address = %serving.addr(), "serving the embedded hub API");

@@ -613,7 +613,7 @@ impl Runtime {
         }
         let left = self.registry.ended(limit).await.err().unwrap_or_default();
         if !left.is_empty() {
-            warn!(actors = ?left, "actors did not end in time");
+            warn!(actors = ?left, "actors did not stop in time");
         }
         self.shutdown.cancel();
         for works in self.works {

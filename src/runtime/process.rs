@@ -49,7 +49,7 @@ pub fn exit_after(limit: Duration) {
     };
     let thread = std::thread::Builder::new().name("muster-exit".to_owned());
     if let Err(error) = thread.spawn(wait) {
-        error!(%error, "failed to limit the time of the stop");
+        error!(%error, "failed to set up the shutdown timeout");
     }
 }
 
@@ -72,12 +72,12 @@ fn stop_signal_within(limit: Duration) -> impl Future<Output = &'static str> {
                 runtime.block_on(async { signalled().await });
                 exit_after(limit);
             }
-            Err(error) => error!(%error, "failed to limit the time of a stop"),
+            Err(error) => error!(%error, "failed to set up the shutdown timeout"),
         }
     };
     let thread = std::thread::Builder::new().name("muster-signals".to_owned());
     if let Err(error) = thread.spawn(guard) {
-        error!(%error, "failed to limit the time of a stop");
+        error!(%error, "failed to set up the shutdown timeout");
     }
     signalled()
 }

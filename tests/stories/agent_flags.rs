@@ -155,8 +155,8 @@ async fn one_agent_works_and_another_stands_by(world: World) -> Result<()> {
     first.terminate().await?;
     let ended = first.ended().await?;
     ensure!(ended.code() == Some(0), "{ended}\n{}", first.log());
-    first.says("the lease is free for others").await?;
-    second.says("took the lease").await?;
+    first.says("released the lease").await?;
+    second.says("acquired the lease").await?;
     site.create_work("two").await?;
     site.applied("two", &second).await?;
     let taken = site.lease().await?;
@@ -308,7 +308,7 @@ async fn an_agent_runs_as_nobody_on_a_read_only_file_system(world: World) -> Res
     std::fs::write(&hub, text + "\n")?;
     let ended = agent.ended().await?;
     ensure!(ended.code() == Some(0), "{ended}\n{}", agent.log());
-    agent.says("since a file changed").await?;
+    agent.says("file changed, stopping").await?;
     let free = site.lease().await?;
     ensure!(free["holderIdentity"] == "", "{free}");
     Ok(())

@@ -117,6 +117,7 @@ async fn a_rollout_that_does_not_end_is_told_by_the_exit_code(_: Arc<Servers>) -
     shows(&ended, 3, "muster: 0 of ")?;
     shows(&ended, 3, "got there within 2s")?;
     ensure!(!ended.stderr.contains("did not end"), "{ended:?}");
+    ensure!(!ended.stderr.contains("actors did not stop"), "{ended:?}");
     Ok(())
 }
 

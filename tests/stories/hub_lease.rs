@@ -382,8 +382,8 @@ async fn a_hub_that_ends_hands_over_at_once_and_one_that_is_replaced_fails(
     first.terminate().await?;
     let ended = first.ended().await?;
     ensure!(ended.code() == Some(0), "{ended}\n{}", first.log());
-    first.says("the lease is free for others").await?;
-    second.says("took the lease").await?;
+    first.says("released the lease").await?;
+    second.says("acquired the lease").await?;
     // It counts what it has read beside what it is told of.
     for work in works.values().skip(2) {
         site.report(work).await?;
@@ -498,7 +498,7 @@ async fn agents_beside_a_hub_that_waits_work_and_follow_the_settings(world: Worl
     ensure!(site.works().await?.len() == 1);
 
     site.give_lease_to("").await?;
-    run.says("took the lease").await?;
+    run.says("acquired the lease").await?;
     eventually(LIMIT, "the works of the set", || async {
         let list = site.rest().get(WORKS).await?.ok()?;
         let works = list["items"].as_array().map_or(0, Vec::len);

@@ -137,7 +137,7 @@ impl Site {
         );
         let hub = format!("--config={}", write("hub.toml", toml)?);
         let hub = OwnProcess::of_role("hub", &[hub])?;
-        hub.says("took the lease").await?;
+        hub.says("acquired the lease").await?;
 
         let own = as_account(cluster, &dir, AGENT).await?;
         let mut flags = vec![
@@ -165,7 +165,7 @@ impl Site {
             flags.push(format!("--hub-kubeconfig={at_hub}"));
         }
         let agent = OwnProcess::agent(&[], &flags, |command| command)?;
-        agent.says("took the lease").await?;
+        agent.says("acquired the lease").await?;
         Ok(Self { server, hub, agent })
     }
 

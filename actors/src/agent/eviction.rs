@@ -114,7 +114,10 @@ impl Eviction {
         let mut again = std::mem::take(&mut self.again);
         let (wait, waits_for) = match next {
             Ok(Ok(Next::Gone)) => {
-                info!(cluster = self.env.cluster, record = %self.record, "evicted");
+                info!(
+                    cluster = self.env.cluster, record = %self.record,
+                    "evicted AppliedManifestWork"
+                );
                 again = false;
                 (None, None)
             }
@@ -134,7 +137,7 @@ impl Eviction {
             && self.waits_for.as_ref() != Some(waits_for)
         {
             let (cluster, record) = (&self.env.cluster, &self.record);
-            warn!(cluster, %record, waits_for, "a record without a work waits for its end");
+            warn!(cluster, %record, waits_for, "eviction of an AppliedManifestWork is blocked");
         }
         self.waits_for = waits_for;
         if again {
@@ -166,7 +169,7 @@ async fn step(env: &Env, name: &str) -> Result<Next, ApiError> {
                 info!(
                     cluster = env.cluster,
                     record = name,
-                    "the hub has no such work; evicted after the grace period"
+                    "work not found on the hub, evicting after the grace period"
                 );
                 applied_work::set_eviction_start(&env.spoke, &record, Some(now)).await?;
                 return Ok(Next::Due(due));

@@ -329,9 +329,9 @@ impl ManifestWork {
         let (cluster, work) = (&self.env.cluster, &self.work.name);
         match &outcome.error {
             Some(error) if self.last_error.as_ref() != Some(error) => {
-                warn!(cluster, %work, error, "work is not as wanted, retrying");
+                warn!(cluster, %work, error, "reconcile failed, retrying");
             }
-            None if self.last_error.is_some() => info!(cluster, %work, "work is as wanted again"),
+            None if self.last_error.is_some() => info!(cluster, %work, "work reconciled"),
             Some(_) | None => {}
         }
     }

@@ -178,7 +178,7 @@ impl Writer {
             Err(error) => {
                 let text = error.to_string();
                 if self.refused.as_ref() == Some(&text) {
-                    debug!(error = text, "failed to write an Event again");
+                    debug!(error = text, "another Event write failed");
                 } else {
                     warn!(error = text, "failed to write an Event");
                 }

@@ -190,7 +190,7 @@ impl Departures {
                         actor.gone.remove(&cluster);
                     }
                 }
-                Err(error) => debug!(%error, "failed to look at departed clusters"),
+                Err(error) => debug!(%error, "failed to check departed clusters"),
             }
         }));
     }

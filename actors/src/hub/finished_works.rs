@@ -122,7 +122,7 @@ impl FinishedWorks {
         match answer {
             Ok(()) => {
                 metrics::finished_deleted("ok");
-                info!(work = %name, "deleted a work whose time after its completion is over");
+                info!(work = %name, "deleted a finished work after its TTL");
                 self.queue.done(name, end);
             }
             Err(error) if error.is_not_found() => self.queue.done(name, end),
@@ -134,9 +134,15 @@ impl FinishedWorks {
                     let pause = backoff.failed().max(asked);
                     let text = error.text();
                     if changed {
-                        debug!(work = %name, text, ?pause, "changed since it was seen");
+                        debug!(
+                            work = %name, text, ?pause,
+                            "finished work changed before deletion, requeuing"
+                        );
                     } else {
-                        warn!(work = %name, error = text, ?pause, "failed to delete, retrying");
+                        warn!(
+                            work = %name, error = text, ?pause,
+                            "failed to delete a finished work, retrying"
+                        );
                     }
                     after(pause)
                 });

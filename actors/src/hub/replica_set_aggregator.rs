@@ -376,7 +376,10 @@ impl ReplicaSetAggregator {
             WorkAction::Delete { .. } => "delete",
         };
         self.in_flight.insert(key.clone());
-        debug!(replica_set = %self.id, cluster = key.cluster, work = key.name, kind, "writing work");
+        debug!(
+            replica_set = %self.id, cluster = key.cluster, work = key.name, kind,
+            "writing work"
+        );
         let request = self.request(action);
         let owner = owner_label(&self.id.namespace, &self.id.name);
         let client = self.deps.client.clone();
@@ -481,7 +484,10 @@ impl ReplicaSetAggregator {
 
     fn recovered(&mut self, key: &WorkKey) {
         if self.failing.remove(key).is_some() {
-            info!(replica_set = %self.id, cluster = key.cluster, "writes to the cluster work again");
+            info!(
+                replica_set = %self.id, cluster = key.cluster,
+                "work write succeeded after earlier failures"
+            );
         }
     }
 
@@ -557,7 +563,10 @@ impl ReplicaSetAggregator {
                 Err(error) => {
                     // A conflict brings the newer set, and with it another pump, by the watch.
                     let delay = actor.status_writes.backoff.failed();
-                    debug!(replica_set = %actor.id, error = error.text(), "finalizer not written");
+                    debug!(
+                        replica_set = %actor.id, error = error.text(),
+                        "failed to update the finalizer"
+                    );
                     ctx.run_later(delay, Self::pump);
                 }
             }
@@ -577,7 +586,10 @@ impl ReplicaSetAggregator {
             .io
             .run(async move { works.list(&ListParams::default().labels(&selector)).await });
         ctx.spawn(task.into_actor(self).map(|result, actor, ctx| {
-            match result.map_err(WriteError::from).and_then(|answer| answer.map_err(Into::into)) {
+            match result
+                .map_err(WriteError::from)
+                .and_then(|answer| answer.map_err(Into::into))
+            {
                 Ok(list) => {
                     actor.set.tick(Timestamp::now());
                     for work in list.items {
@@ -594,7 +606,10 @@ impl ReplicaSetAggregator {
                 }
                 Err(error) => {
                     let delay = actor.status_writes.backoff.failed();
-                    warn!(replica_set = %actor.id, error = error.text(), "works not listed, retrying");
+                    warn!(
+                        replica_set = %actor.id, error = error.text(),
+                        "failed to list works, retrying"
+                    );
                     ctx.run_later(delay, Self::list_works);
                 }
             }
@@ -604,7 +619,10 @@ impl ReplicaSetAggregator {
     fn self_check(&self) {
         let (running, recount) = (self.set.status(), self.set.recount());
         if running != recount {
-            error!(replica_set = %self.id, ?running, ?recount, "running counters are wrong");
+            error!(
+                replica_set = %self.id, ?running, ?recount,
+                "running counters differed from a recount"
+            );
             metrics::recount_differed();
         }
     }
@@ -704,7 +722,7 @@ impl Handler<Stop> for ReplicaSetAggregator {
             if let Some(task) = task
                 && let Err(error) = task.await
             {
-                debug!(error = error.text(), "last status not written");
+                debug!(error = error.text(), "failed to write the final status");
             }
         };
         Box::pin(flushed.into_actor(self).map(|(), _, ctx| ctx.stop()))

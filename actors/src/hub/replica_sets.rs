@@ -298,8 +298,8 @@ impl ReplicaSets {
                 if self.unreadable.as_ref() != Some(&why) {
                     warn!(
                         error = why,
-                        "failed to list ManagedClusters, going on without: no cluster counts as \
-                         paused or unavailable"
+                        "failed to list ManagedClusters, treating no cluster as paused or \
+                         unavailable"
                     );
                     self.unreadable = Some(why);
                 }
@@ -471,7 +471,7 @@ impl ReplicaSets {
         };
         self.by_label.remove(&set.label);
         self.incomplete.remove(id);
-        info!(replica_set = %id, "replica set is gone");
+        info!(replica_set = %id, "replica set deleted");
         let stopped = async move { stop(&set.addr, STOP_LIMIT).await };
         ctx.spawn(stopped.into_actor(self).map(|_, _, _| ()));
     }

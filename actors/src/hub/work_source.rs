@@ -141,7 +141,10 @@ impl Supervised for WorkSource {
 impl StreamHandler<Listed> for WorkSource {
     fn handle(&mut self, _: Listed, ctx: &mut Self::Context) {
         if self.link.is_none() {
-            info!(works = self.events.works(), "works listed, joining the bus");
+            info!(
+                works = self.events.works(),
+                "works listed, connecting to the broker"
+            );
             let (events, bus) = (self.events.clone(), Arc::clone(&self.bus));
             self.link = Some(self.deps.io.enter(|| events.join(&*bus)));
             self.follow_link(ctx);

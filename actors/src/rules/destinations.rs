@@ -131,7 +131,10 @@ impl Destinations {
             Ok(None) => None,
             Err(error) => {
                 // An empty one in its place would have everything told anew.
-                warn!(cluster = self.deps.cluster, sink = %name, error, "sink not started, retrying");
+                warn!(
+                    cluster = self.deps.cluster, sink = %name, error,
+                    "failed to start sink, retrying"
+                );
                 destination.outlet.set_failing(Some(error));
                 return;
             }

@@ -189,7 +189,7 @@ impl EventQueue {
                     }
                     actor.outlet.set_failing(None);
                     if actor.failing.take().is_some() {
-                        info!(sink = %actor.outlet.sink(), "sink takes events again");
+                        info!(sink = %actor.outlet.sink(), "sink recovered");
                     }
                     actor.delivering = false;
                     actor.advance(ctx);
@@ -200,12 +200,22 @@ impl EventQueue {
                         actor.drained.notify_one();
                     }
                     if lost {
-                        warn!(sink = %actor.outlet.sink(), "sink is told everything anew");
+                        warn!(
+                            sink = %actor.outlet.sink(),
+                            "sink lost its state, resending all objects"
+                        );
                         actor.outlet.tell_anew();
                     }
                     let pause = actor.backoff.failed();
-                    if actor.failing.as_ref().is_none_or(|(last, _)| *last != error) {
-                        warn!(sink = %actor.outlet.sink(), error, "sink does not take events, retrying");
+                    if actor
+                        .failing
+                        .as_ref()
+                        .is_none_or(|(last, _)| *last != error)
+                    {
+                        warn!(
+                            sink = %actor.outlet.sink(), error,
+                            "failed to deliver events to sink, retrying"
+                        );
                     }
                     actor.outlet.set_failing(Some(error.clone()));
                     let since = actor.failing.take().map(|(_, since)| since);
@@ -303,8 +313,11 @@ async fn give(
     // The sink has the events all the same; at worst it is told of them once more in another life.
     match recorded {
         Ok(Ok(())) => {}
-        Ok(Err(error)) => warn!(error, "what a sink was told is not remembered"),
-        Err(error) => warn!(%error, "what a sink was told is not remembered"),
+        Ok(Err(error)) => warn!(
+            error,
+            "failed to record delivered events, a restart may resend them"
+        ),
+        Err(error) => warn!(%error, "failed to record delivered events, a restart may resend them"),
     }
     given
 }
@@ -370,7 +383,10 @@ impl Handler<Stop> for EventQueue {
         Box::pin(flushed.into_actor(self).map(|(), actor, ctx| {
             let left = actor.outlet.waiting();
             if left > 0 {
-                warn!(sink = %actor.outlet.sink(), events = left, "events were not delivered");
+                warn!(
+                    sink = %actor.outlet.sink(), events = left,
+                    "stopped with undelivered events"
+                );
             }
             ctx.stop();
         }))

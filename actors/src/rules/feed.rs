@@ -100,7 +100,7 @@ impl Feed {
         let decoded = match decoded {
             Ok(decoded) => decoded,
             Err(error) => {
-                warn!(object = %key, %error, "failed to parse object, no sink hears of it");
+                warn!(object = %key, %error, "failed to parse object, skipping it for all sinks");
                 return;
             }
         };
@@ -259,7 +259,10 @@ impl Look for Feeds {
                 Ok(Some(object)) => feed.show(&[route], FIRST_LOOK, &object),
                 Ok(None) => outlet.absent(doubt, &feed.kind, route.audience.all()),
                 Err(error) => {
-                    debug!(area = %doubt.area, %error, "an object in doubt was not read");
+                    debug!(
+                        area = %doubt.area, %error,
+                        "failed to read an object whose state is uncertain"
+                    );
                     outlet.is_behind(&doubt.area);
                 }
             }
@@ -282,7 +285,7 @@ impl Look for Feeds {
                 let page = match answer(api.list(&params)).await {
                     Ok(page) => page,
                     Err(error) => {
-                        debug!(%area, %error, "an area that is behind was not listed");
+                        debug!(%area, %error, "failed to relist an area that fell behind");
                         return false;
                     }
                 };

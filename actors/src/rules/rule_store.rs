@@ -105,7 +105,7 @@ impl RuleStore {
             Err(error) => {
                 let known = table.seen.get(&name).and_then(|seen| seen.error.as_ref());
                 if known != Some(&error.fault()) {
-                    warn!(cluster = self.cluster, %error, "rule does not read");
+                    warn!(cluster = self.cluster, %error, "failed to parse rule");
                 }
                 seen.error = Some(error.fault());
                 None

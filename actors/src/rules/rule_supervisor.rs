@@ -289,7 +289,7 @@ impl RuleSupervisor {
                 let now = began.checked_add(at.elapsed()).unwrap_or(Timestamp::MAX);
                 self.catalog.observe(now, scan);
                 if self.discovery.is_err() {
-                    info!(cluster = self.deps.cluster, "discovery works again");
+                    info!(cluster = self.deps.cluster, "discovery recovered");
                 }
                 self.discovery = Ok(());
             }
@@ -526,7 +526,7 @@ impl Actor for RuleSupervisor {
                 cluster = actor.deps.cluster,
                 areas = actor.listeners.len(),
                 revision = actor.revision,
-                "rules are watched"
+                "rule watch heartbeat"
             );
             actor.rules_changed(ctx);
             if actor.destinations.are_started() {

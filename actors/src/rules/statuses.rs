@@ -160,7 +160,7 @@ pub(super) async fn write(client: Client, events: Recorder, writes: Vec<Write>) 
             Ok(Err(error)) => error.to_string(),
             Err(_) => format!("no answer within {WRITE_LIMIT:?}"),
         };
-        debug!(rule = %name, error, "status of a rule not written");
+        debug!(rule = %name, error, "failed to write rule status");
         failed.push(name);
     }
     failed

@@ -26,7 +26,9 @@ pub fn watch_threads() -> std::io::Result<Watchdog> {
             metrics::stalled(stall.task.role());
             error!(%stall, "thread stalled");
         }
-        Report::Ended(stall) => info!(task = %stall.task, thread = stall.thread, "thread released"),
+        Report::Ended(stall) => {
+            info!(task = %stall.task, thread = stall.thread, "stalled thread resumed")
+        }
     })
 }
 

@@ -107,7 +107,7 @@ where
         // take the arbiter down with it.
         let actor = self.actor.take();
         if catch_unwind(AssertUnwindSafe(move || drop(actor))).is_err() {
-            error!(actor = %self.entry, "actor panicked while it was dropped");
+            error!(actor = %self.entry, "actor panicked during drop");
         }
         self.entry.ended();
     }

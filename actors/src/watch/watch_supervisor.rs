@@ -227,7 +227,10 @@ impl WatchSupervisor {
             };
             for live in self.live.values_mut().filter(shows) {
                 let cluster = &self.deps.cluster;
-                warn!(cluster, watch = %live.key, "a poll found what the watch missed, replacing it");
+                warn!(
+                    cluster, watch = %live.key,
+                    "poll found a change the watch missed, restarting the watch"
+                );
                 live.mistrusted = true;
             }
         }
@@ -463,7 +466,7 @@ impl WatchSupervisor {
         live.synced = true;
         if self.refused.remove(&live.key).is_some() {
             let cluster = &self.deps.cluster;
-            info!(cluster, watch = %live.key, "watch is allowed again");
+            info!(cluster, watch = %live.key, "refused watch recovered");
         }
         self.advance(ctx);
     }
@@ -582,11 +585,7 @@ impl Handler<ChangeLimits> for WatchSupervisor {
         if self.limits == limits {
             return;
         }
-        info!(
-            cluster = self.deps.cluster,
-            ?limits,
-            "limits of watches changed"
-        );
+        info!(cluster = self.deps.cluster, ?limits, "watch limits changed");
         let widen_after = self.limits.widen_after;
         self.limits = limits;
         if limits.widen_after == widen_after {
@@ -621,7 +620,7 @@ impl Handler<RestartAreas> for WatchSupervisor {
         info!(
             cluster = self.deps.cluster,
             watches = restarted,
-            "restarting watches of rules"
+            "restarting rule watches"
         );
         self.plan_anew(ctx);
     }

@@ -43,7 +43,10 @@ impl Inner {
             // One that another release has stored must not keep the server from starting.
             if let Err(e) = self.crd_changed(&stored.key).await {
                 let name = &stored.key.name;
-                tracing::error!(crd = %name, error = %e.message, "failed to load the type, it is not served");
+                tracing::error!(
+                    crd = %name, error = %e.message,
+                    "failed to load CRD, not serving its type"
+                );
             }
         }
         Ok(())

@@ -130,7 +130,7 @@ impl Broker {
         let listener = TcpListener::bind(settings.listen).await.map_err(listen)?;
         let address = listener.local_addr().map_err(listen)?;
         if tls.is_none() && !address.ip().is_loopback() {
-            warn!(%address, "the MQTT broker speaks no TLS: passwords travel in the clear");
+            warn!(%address, "MQTT broker has no TLS, passwords are sent in plain text");
         }
         let limits = settings.limits;
         let house = House {
@@ -144,15 +144,13 @@ impl Broker {
             let (wanted, most) = (limits.max_connections, places.total);
             info!(
                 files,
-                wanted,
-                most,
-                "the MQTT broker takes fewer connections: this process may open too few files"
+                wanted, most, "lowered the MQTT connection limit to fit the open file limit"
             );
         }
         let peers = Peers::new(places);
         let door = door::serve(Arc::new(house), listener, peers, stopped);
         let door = tokio::spawn(Task::new("Broker", "listener").watch(door));
-        info!(%address, "the MQTT broker listens");
+        info!(%address, "MQTT broker started");
         Ok(Self {
             address,
             stop,
@@ -171,7 +169,7 @@ impl Broker {
         if let Some(door) = self.door.take()
             && let Err(error) = door.await
         {
-            error!(%error, "the MQTT broker did not stop in order");
+            error!(%error, "MQTT broker did not stop cleanly");
         }
     }
 

@@ -113,7 +113,7 @@ async fn welcome(
     let until = Instant::now() + LOGIN;
     let seat = Arc::new(seat);
     if let Err(error) = stream.set_nodelay(true) {
-        debug!(%from, %error, "failed to turn Nagle's algorithm off");
+        debug!(%from, %error, "failed to set TCP_NODELAY");
     }
     let shaking = handshake(&house, stream, from);
     let (stream, common_name) = tokio::select! {
@@ -192,7 +192,7 @@ async fn welcome(
             })
         }
         Err(_) => {
-            error!(%from, "the MQTT broker panicked, the connection is closed");
+            error!(%from, "MQTT broker panicked, closing the connection");
             let (code, text) = (ReasonCode::UnspecifiedError, String::new());
             Some(Refusal { code, text })
         }
@@ -255,7 +255,7 @@ const fn reason_to_count(reason: Reason, error: &MqttError) -> Option<Reason> {
 impl House {
     async fn keep(&self) {
         if let Err(error) = self.storage.cleanup_expired().await {
-            warn!(%error, "failed to drop what has expired in the MQTT broker");
+            warn!(%error, "failed to remove expired MQTT broker state");
         }
         self.router.sweep_sessions().await;
         let (sessions, retained) = (&self.rules.sessions, &self.rules.retained);

@@ -99,7 +99,7 @@ impl Gate {
         if let Some(will) = will.filter(|will| !rights.may_publish(&will.topic)) {
             let text = format!("{} may not have a will there", user_id(&principal));
             let why = (Reason::Will, text);
-            tracing::debug!(client_id, topic = will.topic, "will refused");
+            tracing::debug!(client_id, topic = will.topic, "last will refused");
             return Err(why);
         }
         if !self.seat.keep() {

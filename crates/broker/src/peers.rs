@@ -140,7 +140,7 @@ impl State {
         else {
             return false;
         };
-        tracing::debug!(%peer, number, "closed a connection that has not logged in");
+        tracing::debug!(%peer, number, "closed an unauthenticated connection");
         crate::metrics::refused(Reason::HalfOpen);
         self.half_open -= 1;
         self.gone(peer);

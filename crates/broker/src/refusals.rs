@@ -41,7 +41,10 @@ impl Refusals {
         match self.line(reason) {
             Line::Now(0) => warn!(%from, client_id, kind, why, "client refused"),
             Line::Now(more) => {
-                warn!(%from, client_id, kind, why, more, "client refused, as others in the last minute");
+                warn!(
+                    %from, client_id, kind, why, more,
+                    "client refused, along with others in the last minute"
+                );
             }
             Line::Later => debug!(%from, client_id, kind, why, "client refused"),
         }

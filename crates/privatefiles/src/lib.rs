@@ -80,18 +80,18 @@ pub fn narrow(path: &Path) -> io::Result<()> {
     let shown = path.display();
     let mode_before = format!("{mode:04o}");
     if found.is_dir() && mode & STICKY != 0 {
-        tracing::warn!(path = %shown, mode = mode_before, "directory is shared with others");
+        tracing::warn!(path = %shown, mode = mode_before, "directory is shared with other users");
         return Ok(());
     }
     let private = fs::Permissions::from_mode(mode & !OTHERS);
     match fs::set_permissions(path, private) {
         Ok(()) => {
-            tracing::warn!(path = %shown, mode = mode_before, "others had access, removed it");
+            tracing::warn!(path = %shown, mode = mode_before, "removed access for other users");
         }
         Err(error) => {
             tracing::warn!(
                 path = %shown, mode = mode_before, %error,
-                "others have access, failed to remove it"
+                "failed to remove access for other users"
             );
         }
     }

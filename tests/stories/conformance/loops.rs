@@ -188,7 +188,7 @@ async fn secrets_are_in_no_log(world: World) -> Result<()> {
     agent.looks_again("work", 1).await?;
     let log = agent.log()?;
     ensure!(
-        log.contains("work is not as wanted"),
+        log.contains("reconcile failed, retrying"),
         "the log tells of it: {log}"
     );
     let status = work["status"].to_string();

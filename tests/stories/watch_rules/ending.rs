@@ -61,7 +61,7 @@ async fn what_waits_is_written_before_the_end(world: World) -> Result<()> {
     let (text, log) = (read.await??, agent.log());
     ensure!(ended.success(), "{ended}: {log}");
     ensure!(
-        !log.contains("ERROR") && !log.contains("not delivered"),
+        !log.contains("ERROR") && !log.contains("undelivered events"),
         "{log}"
     );
     let told = (0..EVENTS).filter(|n| text.contains(&format!("\"name\":\"n{n}\",")));

@@ -99,7 +99,7 @@ async fn who_takes_over_tells_what_has_changed_since(world: World) -> Result<()>
     );
     let start = || OwnProcess::agent(&[], &flags, |command| command);
     let mut first = start()?;
-    first.says("took the lease").await?;
+    first.says("acquired the lease").await?;
     let second = start()?;
     ruled.create_rule(&rule("maps", &["configmaps"])).await?;
     // What a list shows has the order of names.
@@ -126,7 +126,7 @@ async fn who_takes_over_tells_what_has_changed_since(world: World) -> Result<()>
     first.ended().await?;
     ruled.apply(&config_map("told-changed", "2")).await?;
     ruled.kubectl(&["delete", "cm", "told-gone"]).await?;
-    second.says("took the lease").await?;
+    second.says("acquired the lease").await?;
     let mut after = told.to_vec();
     after.extend(["UPDATE told-changed 2", "DELETE told-gone -"]);
     ruled.tells("told", &after).await?;

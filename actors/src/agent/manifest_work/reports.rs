@@ -132,7 +132,7 @@ impl ManifestWork {
                     Err(error) => error.to_string(),
                 };
                 let (cluster, work) = (&self.env.cluster, &self.work.name);
-                warn!(cluster, %work, error, "watched values not reported, retrying");
+                warn!(cluster, %work, error, "failed to report watched values, retrying");
                 let delay = self.requests.failed();
                 self.run_after(delay, ctx);
             }

@@ -45,7 +45,7 @@ pub(super) struct Look {
 pub(super) async fn look(look: Look) -> Vec<String> {
     for say in &look.clusters_say {
         if let Err(error) = look.say_of_cluster(say).await {
-            warn!(cluster = say.cluster, %error, "failed to write whether its agent is there");
+            warn!(cluster = say.cluster, %error, "failed to update cluster availability, retrying");
         }
     }
     for name in &look.labelled {
@@ -64,7 +64,7 @@ pub(super) async fn look(look: Look) -> Vec<String> {
         match look.look_at_cluster(cluster, *departure).await {
             Ok(0) => empty.push(cluster.clone()),
             Ok(_) => {}
-            Err(error) => warn!(cluster, %error, "failed to list the works, retrying"),
+            Err(error) => warn!(cluster, %error, "failed to list works, retrying"),
         }
     }
     empty
@@ -123,7 +123,7 @@ impl Look {
         };
         if let Err(error) = done {
             let work = ObjectName::of(&work.metadata);
-            warn!(%work, %error, "failed to handle a work that waits for its agent, retrying");
+            warn!(%work, %error, "failed to process a work waiting for its agent, retrying");
         }
     }
 
@@ -186,7 +186,7 @@ impl Look {
             .await?;
         metrics::work_abandoned();
         let text = "the cluster was given up: the work goes, and its objects stay in the cluster";
-        info!(work = %ObjectName::of(&work.metadata), "let go a work of a cluster that was given up");
+        info!(work = %ObjectName::of(&work.metadata), "released a work of an abandoned cluster");
         self.tell(work, Happening::warning(reasons::CLUSTER_ABANDONED, text));
         Ok(())
     }

@@ -151,7 +151,7 @@ impl ReplicaSetAggregator {
         let Some(write) = plan_revisions(known, &wanted).into_iter().next() else {
             self.revisions.backoff.succeeded();
             if self.revisions.trouble.take().is_some() {
-                info!(replica_set = %self.id, "revisions are kept again");
+                info!(replica_set = %self.id, "revision history recovered");
                 self.status_writes.due = true;
             }
             return;
@@ -226,7 +226,7 @@ impl ReplicaSetAggregator {
                     if let Done::Left(error) = &done {
                         warn!(
                             replica_set = %actor.id, error,
-                            "revisions are left to be collected with their set"
+                            "failed to delete revisions, leaving them to garbage collection"
                         );
                     }
                     actor.revisions.take(done);
@@ -242,7 +242,10 @@ impl ReplicaSetAggregator {
         // A conflict is nothing to tell: somebody was faster, and the next list shows it.
         if !error.is_conflict() {
             let error = error.text();
-            warn!(replica_set = %self.id, error, ?delay, "revisions are not kept, retrying");
+            warn!(
+                replica_set = %self.id, error, ?delay,
+                "failed to update revision history, retrying"
+            );
             self.revisions.trouble = Some(error);
             self.status_writes.due = true;
         }

@@ -149,7 +149,10 @@ impl ReplicaSetAggregator {
             Err(error) if error.is_not_found() => {} // the set is gone; the watch will say so
             Err(error) => {
                 let delay = self.status_writes.backoff.failed();
-                warn!(replica_set = %self.id, error = error.text(), ?delay, "status not written");
+                warn!(
+                    replica_set = %self.id, error = error.text(), ?delay,
+                    "failed to write the status, retrying"
+                );
                 self.status_writes.due = true;
                 self.status_later(delay, ctx);
             }

@@ -41,7 +41,9 @@ impl ReplicaSetAggregator {
             match listed.and_then(|answer| answer.map_err(Into::into)) {
                 Ok(listed) => actor.compare(&listed, ctx),
                 // The next one is not far.
-                Err(error) => debug!(replica_set = %actor.id, error = error.text(), "not swept"),
+                Err(error) => {
+                    debug!(replica_set = %actor.id, error = error.text(), "periodic sweep failed")
+                }
             }
             actor.listing = Listing::Not;
             actor.fresher_than_list.clear();
@@ -95,7 +97,7 @@ impl ReplicaSetAggregator {
             }
             warn!(
                 replica_set = %actor.id, cluster = key.cluster, work = key.name,
-                "a work is not as its events told"
+                "sweep found a stale work in the cache"
             );
             metrics::work_differed();
             // Whatever was known of it: a hub that was put back to a backup has lower versions.

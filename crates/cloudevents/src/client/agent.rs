@@ -229,7 +229,10 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> AgentSide<C, S> {
                 let of = held.source;
                 if resource.is_deleting() {
                     // Each source answers for what it does not have; the others' is not its own.
-                    debug!(uid, source, of, "a deletion of another source's resource");
+                    debug!(
+                        uid,
+                        source, of, "ignored a deletion of another source's resource"
+                    );
                 } else {
                     let error = format!("the resource {uid} is one of {of}");
                     self.warned.note("imposter", source, &error);
@@ -307,7 +310,7 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> Side for AgentSide<C, S> {
                 let cluster = self.agent.cluster();
                 // A request to all agents that is for one is not worth a word to the others.
                 if reason == "elsewhere" && !topic.split('/').any(|level| level == cluster) {
-                    debug!(topic, error = %dropped, "an event was dropped");
+                    debug!(topic, error = %dropped, "dropped an event");
                 } else {
                     self.warned.note(reason, topic, &dropped);
                 }

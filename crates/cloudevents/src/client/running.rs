@@ -220,7 +220,7 @@ impl<S: Side> Core<S> {
                         let topic = &delivery.topic;
                         warn!(
                             topic,
-                            error, "what came was not kept; it is asked for again"
+                            error, "failed to store an event, requesting a resync"
                         );
                         self.not_taken.send_modify(|times| *times += 1);
                     }
@@ -317,7 +317,7 @@ impl<S: Side> Core<S> {
                 }
                 Err(error) => {
                     let pause = pauses.next().unwrap_or(LONGEST_PAUSE);
-                    warn!(error, ?pause, "not asked for what may have been missed");
+                    warn!(error, ?pause, "resync request failed, retrying");
                     due = Some(after(pause));
                     self.refused(Some(error));
                 }
@@ -350,7 +350,7 @@ impl<S: Side> Core<S> {
             if let Err(error) = publisher.publish_retained(greeting).await
                 && !error.is_of_connection()
             {
-                warn!(%error, "presence not told");
+                warn!(%error, "failed to announce presence");
             }
         }
         let requests = self.side.requests(None).await?;
@@ -383,18 +383,18 @@ impl<S: Side> Core<S> {
             if let Some(greeting) = self.side.greeting()
                 && let Err(error) = publisher.publish_retained(greeting).await
             {
-                debug!(%error, "presence not told");
+                debug!(%error, "failed to announce presence");
             }
             let requests = match self.side.requests(Some(&names)).await {
                 Ok(requests) => requests,
                 Err(error) => {
-                    warn!(error, "not asked for what may have been missed");
+                    warn!(error, "failed to build resync requests");
                     continue;
                 }
             };
             for request in requests {
                 if let Err(error) = publisher.publish(request).await {
-                    debug!(%error, "not asked for what may have been missed");
+                    debug!(%error, "failed to send a resync request");
                 }
             }
             self.meter.resync();
@@ -470,13 +470,16 @@ impl<S: Side> Core<S> {
             Encoded::Message(outgoing, event, resource) => (outgoing, event, resource),
             Encoded::Nothing => return Sending::Arrived(uid),
             Encoded::Never(error) => {
-                warn!(uid, error, "not sent, and never will be as it is");
+                warn!(
+                    uid,
+                    error, "failed to send resource, not retrying until it changes"
+                );
                 self.meter.sent("other", "unsendable");
                 self.side.unsendable(&uid, &error);
                 return Sending::Arrived(uid);
             }
             Encoded::NotNow(error) => {
-                warn!(uid, error, "not sent yet");
+                warn!(uid, error, "failed to send resource, retrying");
                 return Sending::Refused(uid, what);
             }
         };
@@ -492,15 +495,15 @@ impl<S: Side> Core<S> {
             Err(error) => {
                 self.meter.sent(event, error.reason());
                 if error.is_final() {
-                    warn!(uid, %error, "not sent, and never will be as it is");
+                    warn!(uid, %error, "failed to send resource, not retrying until it changes");
                     self.side.unsendable(&uid, &error.to_string());
                     return Sending::Never(uid, what);
                 }
                 if error.is_of_connection() {
-                    debug!(uid, %error, "not sent yet");
+                    debug!(uid, %error, "failed to send resource, retrying");
                     return Sending::NotConnected(uid, what);
                 }
-                warn!(uid, %error, "not sent yet");
+                warn!(uid, %error, "failed to send resource, retrying");
                 Sending::Refused(uid, what)
             }
         }

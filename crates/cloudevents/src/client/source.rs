@@ -307,7 +307,7 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceSide<C, S> {
                 _ if heals => {
                     debug!(
                         uid,
-                        cluster, last, incoming, "the agent counts its statuses anew"
+                        cluster, last, incoming, "agent restarted its status sequence"
                     );
                 }
                 Err(error) => {
@@ -381,7 +381,9 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> Side for SourceSide<C, S>
                 .ask(&cluster, self.store.status_hashes(&cluster))
             {
                 Ok(more) => requests.extend(more),
-                Err(error) => warn!(cluster, %error, "a cluster that cannot be asked"),
+                Err(error) => {
+                    warn!(cluster, %error, "failed to build a resync request, skipping the cluster")
+                }
             }
         }
         Ok(requests)

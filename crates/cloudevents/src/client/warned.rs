@@ -16,7 +16,10 @@ impl Warned {
     /// An event on this topic, or of this peer, was dropped.
     pub(super) fn note(&self, kind: &'static str, from: &str, error: &dyn std::fmt::Display) {
         if self.is_first(kind, from) {
-            warn!(from, kind, %error, "dropped an event; others of its kind from there are only counted");
+            warn!(
+                from, kind, %error,
+                "dropped an event, suppressing further warnings for this kind and sender"
+            );
         } else {
             debug!(from, kind, %error, "dropped an event");
         }

@@ -142,7 +142,10 @@ impl AgentWorks {
             .await
             .is_err()
         {
-            debug!(waiting = self.agent.waiting(), "ends without telling all");
+            debug!(
+                waiting = self.agent.waiting(),
+                "stopped with unsent statuses"
+            );
         }
         self.server.clone().shutdown().await;
     }
@@ -213,7 +216,7 @@ async fn follow(api: Api<RawManifestWork>, works: Arc<LocalWorks>, client: Works
             }
             Ok(watcher::Event::InitDone) => {
                 for uid in missing.drain() {
-                    debug!(uid, "a work went while nobody looked");
+                    debug!(uid, "relist found that a work was deleted");
                     tell(gone(&uid, None));
                 }
             }
@@ -222,7 +225,7 @@ async fn follow(api: Api<RawManifestWork>, works: Arc<LocalWorks>, client: Works
                 let uid = work.metadata.uid.clone().unwrap_or_default();
                 tell(gone(&uid, Some(&work.metadata)));
             }
-            Err(error) => warn!(%error, "the store of works is watched anew"),
+            Err(error) => warn!(%error, "work store watch failed, retrying"),
         }
     }
 }

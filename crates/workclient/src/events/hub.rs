@@ -465,7 +465,10 @@ impl SourceStore for HubWorks {
         };
         if gone {
             if !entry.deleting {
-                warn!(uid, cluster = %entry.cluster, "an agent has removed what is wanted");
+                warn!(
+                    uid, cluster = %entry.cluster,
+                    "agent removed a work that still exists on the hub, resending it"
+                );
                 return Ok(TakenStatus::SendAgain);
             }
             if entry.lost.is_some() {
@@ -510,7 +513,7 @@ impl SourceStore for HubWorks {
 
     fn unsendable(&self, uid: &str, why: &str) {
         if let Some(entry) = self.state().works.get_mut(uid) {
-            warn!(cluster = %entry.cluster, name = entry.name, why, "a work that cannot be sent");
+            warn!(cluster = %entry.cluster, name = entry.name, why, "work cannot be sent");
             entry.unsendable = Some((entry.version, Arc::from(why)));
             let previous = entry.send_failure.take();
             entry.send_failure = Some(SendFailure {

@@ -24,7 +24,7 @@ pub(super) fn keep(agent: Agent<WorkCodec>, works: &Path) -> Agent<WorkCodec> {
     agent.reserving(move |id| {
         if let Err(error) = write(&file, id) {
             let file = file.display();
-            warn!(%file, %error, "failed to keep the last sequence id");
+            warn!(%file, %error, "failed to save the last sequence id");
         }
     })
 }

@@ -36,7 +36,7 @@ pub(super) const NOT_SENDABLE: &str = "NotSendable";
 
 const FAILED: Metric = Metric::counter(
     "muster_event_status_writes_failed_total",
-    "Statuses from events that the hub's API did not take; each is tried again.",
+    "Failed writes of received statuses to the hub API. They are retried.",
 );
 
 /// What is recorded of works that travel as events.
@@ -113,7 +113,7 @@ async fn write(works: Weak<HubWorks>, uid: String, pause: Duration) {
         Err(error) => {
             let pause = (pause * 2).clamp(FIRST_PAUSE, LONGEST_PAUSE);
             let (cluster, name) = (&pending.cluster, &pending.name);
-            warn!(%cluster, name, %error, ?pause, "status not written yet");
+            warn!(%cluster, name, %error, ?pause, "failed to write work status, retrying");
             metrics::counter!(FAILED.name).increment(1);
             let works = Arc::downgrade(&works);
             // It does not keep others waiting.

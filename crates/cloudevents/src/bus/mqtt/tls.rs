@@ -107,7 +107,7 @@ impl TlsSource {
             }
             Err(error) => match &self.last {
                 Some((_, config)) => {
-                    warn!(%error, "certificates not taken, those before are still used");
+                    warn!(%error, "failed to reload certificates, keeping the previous ones");
                     Ok(config.clone())
                 }
                 None => Err(error),
