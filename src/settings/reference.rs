@@ -13,13 +13,13 @@ const DEFAULTS: &str = include_str!("../../config/default.toml");
 const HEAD: &str = "\
 # Settings
 
-Made from [`config/default.toml`](../config/default.toml), which is the lowest layer, and from the \
-program's own table of keys; a test keeps this page true. How layers lie over each other, and what a \
-change does to a running process, is in [operations.md](operations.md#settings).
+This page is generated from the built-in defaults in \
+[`config/default.toml`](../config/default.toml) and from muster's table of keys. A test keeps it up \
+to date. See [operations.md](operations.md#settings) for precedence and reloading.
 
-Each key can be set in a TOML file, as `MUSTER__SECTION__KEY` in the environment, and with `--set \
-section.key=value`; the tables `[[clusters]]` and `[[sinks]]` only in a file. *At once* means that a \
-change in the file takes effect in a running process; every other key needs a restart.
+Set a key in a TOML file, in the environment as `MUSTER__SECTION__KEY`, or with `--set \
+section.key=value`. `[[clusters]]` and `[[sinks]]` can only be set in a file. A running process \
+picks up file changes to keys marked *Reloadable*. All other keys require a restart.
 ";
 
 /// Keys that share a description.
@@ -115,19 +115,19 @@ fn sections() -> Vec<Section> {
 
 fn takes(expect: Expect) -> String {
     match expect {
-        Expect::Text => "text".to_owned(),
-        Expect::MayBeEmpty => "text, also empty".to_owned(),
+        Expect::Text => "string".to_owned(),
+        Expect::MayBeEmpty => "string (may be empty)".to_owned(),
         Expect::Address => "address and port".to_owned(),
-        Expect::LogFilter => "levels".to_owned(),
+        Expect::LogFilter => "log filter".to_owned(),
         Expect::Boolean => "`true`, `false`".to_owned(),
         Expect::OneOf(words) => words.map_code(),
-        Expect::Count => "number from 1".to_owned(),
-        Expect::Number => "number from 0".to_owned(),
+        Expect::Count => "integer, at least 1".to_owned(),
+        Expect::Number => "integer, at least 0".to_owned(),
         Expect::Duration { least } if least.is_zero() => "duration".to_owned(),
-        Expect::Duration { least } => format!("duration from {least:?}"),
-        Expect::Rate => "number, not 0".to_owned(),
-        Expect::Texts => "list of texts".to_owned(),
-        Expect::Labels => "table of texts".to_owned(),
+        Expect::Duration { least } => format!("duration, at least {least:?}"),
+        Expect::Rate => "non-zero number".to_owned(),
+        Expect::Texts => "list of strings".to_owned(),
+        Expect::Labels => "table of strings".to_owned(),
     }
 }
 
@@ -167,7 +167,7 @@ fn page() -> String {
                 "\n## `[[{name}]]`\n\n{says}\n\n```toml\n{example}\n```\n\n"
             )
             .unwrap();
-            page.push_str("| Key | Takes |\n|---|---|\n");
+            page.push_str("| Key | Type |\n|---|---|\n");
             for (key, expect) in check::list_keys(&name) {
                 writeln!(page, "| `{key}` | {} |", takes(expect)).unwrap();
             }
@@ -175,7 +175,7 @@ fn page() -> String {
         }
         write!(
             page,
-            "\n## `[{}]`\n\n| Key | Takes | Default | What |\n|---|---|---|---|\n",
+            "\n## `[{}]`\n\n| Key | Type | Default | Description |\n|---|---|---|---|\n",
             section.name
         )
         .unwrap();
@@ -185,7 +185,7 @@ fn page() -> String {
                 cells.join("<br>")
             };
             let at_once = if keys.iter().all(|key| live[&**key]) {
-                " *At once.*"
+                " *Reloadable.*"
             } else {
                 ""
             };
