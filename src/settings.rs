@@ -202,7 +202,7 @@ impl Watch {
             key: "watch.debounce",
             found: format!("{:?}", self.debounce),
             rule: format!(
-                "must not be more than watch.debounce_max, {:?}",
+                "must not exceed watch.debounce_max ({:?})",
                 self.debounce_max
             ),
             others: &["watch.debounce_max"],

@@ -18,7 +18,7 @@ use crate::settings::{HubApi, Settings, SettingsError};
 /// Where an object is.
 #[derive(Debug, Args)]
 pub(super) struct AccessArgs {
-    /// Namespace of the object. Default: that of the kubeconfig's context, else `default`.
+    /// Namespace of the object. Defaults to the kubeconfig context's namespace, then `default`.
     #[arg(short, long, value_name = "NAMESPACE", value_parser = namespace)]
     namespace: Option<String>,
     #[command(flatten)]
@@ -28,10 +28,11 @@ pub(super) struct AccessArgs {
 /// Where the hub is.
 #[derive(Debug, Args)]
 pub(super) struct HubArgs {
-    /// Kubeconfig of the API server. Default: as kubectl (`KUBECONFIG`, `~/.kube/config`, the pod).
+    /// Path to a kubeconfig. Defaults to `KUBECONFIG`, `~/.kube/config`, then the pod's service
+    /// account.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["config", "set"])]
     kubeconfig: Option<PathBuf>,
-    /// Context in the kubeconfig.
+    /// Kubeconfig context to use.
     #[arg(long, value_name = "NAME")]
     context: Option<String>,
     /// The hub's own settings say how to reach it, also an embedded one.
@@ -46,9 +47,7 @@ pub(super) enum AccessError {
     #[error(transparent)]
     Settings(#[from] SettingsError),
     /// An embedded hub that leaves its kubeconfig nowhere.
-    #[error(
-        "hub.data_dir is not set and hub.listen has port 0: other commands cannot find such a hub"
-    )]
+    #[error("cannot locate the hub: hub.listen has port 0 and hub.data_dir is not set")]
     NoDataDir,
     /// The kubeconfig of a running hub is not there, or may be somebody else's.
     #[error("failed to read {}: {source} (is the hub running, as this user?)", file.display())]

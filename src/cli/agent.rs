@@ -84,8 +84,8 @@ impl AgentArgs {
             && settings.feedback.max_json_raw_bytes.get() > CRD_JSON_BYTES
         {
             reading.notes.push(format!(
-                "--max-json-raw-length: the ManifestWork definition of OCM allows {CRD_JSON_BYTES} \
-                 bytes; a hub with it refuses a status with more"
+                "--max-json-raw-length: OCM's ManifestWork CRD allows {CRD_JSON_BYTES} bytes; a \
+                 hub with that CRD rejects a status with a longer value"
             ));
         }
         Ok((settings, reading.notes))
@@ -137,9 +137,9 @@ impl AgentArgs {
                 reading.wrong(
                     name,
                     if known {
-                        format!("{value} is not supported, only kube and mqtt")
+                        format!("{value} is not supported (expected kube or mqtt)")
                     } else {
-                        format!("{value:?} is not a driver: kube or mqtt")
+                        format!("unknown driver {value:?} (expected kube or mqtt)")
                     },
                 );
                 Vec::new()
@@ -150,10 +150,10 @@ impl AgentArgs {
                     match codec {
                         CODEC | "[]" => {}
                         "manifest" => reading.notes.push(format!(
-                            "--{name}: {codec} has no effect: all works come as {CODEC}"
+                            "--{name}: {codec} has no effect: all works are encoded as {CODEC}"
                         )),
                         _ => {
-                            let message = format!("{codec:?} is not a codec: {CODEC}");
+                            let message = format!("unknown codec {codec:?} (expected {CODEC})");
                             reading.wrong(name, message);
                         }
                     }
@@ -172,7 +172,10 @@ impl AgentArgs {
                 if let Some(disabled) = boolean(value) {
                     one("agent.leader_election", &(!disabled).to_string())
                 } else {
-                    reading.wrong(name, format!("{value:?} is neither true nor false"));
+                    reading.wrong(
+                        name,
+                        format!("invalid value {value:?} (expected true or false)"),
+                    );
                     Vec::new()
                 }
             }
@@ -575,7 +578,7 @@ mod tests {
         ];
         let (settings_too, _) = read(&by_setting).unwrap();
         assert_eq!(settings_too.mqtt.config_file.as_deref(), Some(file));
-        let note = "--cloudevents-client-codecs: manifest has no effect: all works come as \
+        let note = "--cloudevents-client-codecs: manifest has no effect: all works are encoded as \
                     manifestbundle";
         assert_eq!(notes, [note]);
         let (_, notes) = read(&["--max-json-raw-length=4096"]).unwrap();
@@ -600,16 +603,16 @@ mod tests {
                 "-v=loud",
             ]),
             [
-                "--workload-source-driver: grpc is not supported, only kube and mqtt",
+                "--workload-source-driver: grpc is not supported (expected kube or mqtt)",
                 "--workload-agent-workers: workload-agent-workers must be >= 1, got 0",
-                "--disable-leader-election: \"maybe\" is neither true nor false",
+                "--disable-leader-election: invalid value \"maybe\" (expected true or false)",
                 "--feature-gates: unrecognized feature gate: ManifestWorkReplicaSet",
                 "--feature-gates: missing bool value for RawFeedbackJsonString",
                 "--feature-gates: invalid value of ExecutorValidatingCaches=2",
-                "--cloudevents-client-codecs: \"protobuf\" is not a codec: manifestbundle",
+                "--cloudevents-client-codecs: unknown codec \"protobuf\" (expected manifestbundle)",
                 "--v: \"loud\" is not a log level (example: 4)",
                 "--health-port: invalid value 70000: must be 0 or between 1 and 65535",
-                "--spoke-cluster-name: \"Edge\" needs a name that can be a namespace: at most 63 of a-z, 0-9 and -, with a letter or digit at both ends",
+                "--spoke-cluster-name: \"Edge\" needs a valid namespace name: at most 63 characters (a-z, 0-9 and -), starting and ending with a letter or digit",
                 "--kube-api-qps: agent.spoke_qps is \"0\", expected a number, such as 50 or 0.5, or -1 for no limit",
                 "--status-sync-interval: feedback.poll_interval is \"soon\", expected a duration of at least 100ms, such as \"60s\" or \"10m\"",
                 "--tls-min-version: telemetry.tls_min_version is \"VersionTLS11\", expected \"VersionTLS12\" or \"VersionTLS13\"",
@@ -621,7 +624,7 @@ mod tests {
                 "--workload-source-driver=carrier-pigeon"
             ]),
             [
-                "--workload-source-driver: \"carrier-pigeon\" is not a driver: kube or mqtt",
+                "--workload-source-driver: unknown driver \"carrier-pigeon\" (expected kube or mqtt)",
                 "--spoke-kubeconfig: needs --spoke-cluster-name",
             ]
         );

@@ -23,14 +23,13 @@ use crate::{runtime, terminal};
 /// What is to be explained.
 #[derive(Debug, Subcommand)]
 pub(super) enum ExplainCommand {
-    /// A ManifestWorkReplicaSet, with its placements, clusters, works and objects.
+    /// Explain a ManifestWorkReplicaSet and its placements, clusters, works and objects.
     #[command(alias = "manifestworkreplicaset")]
     Mwrs(MwrsArgs),
-    /// A ManifestWork, with its objects, its cluster and its set.
+    /// Explain a ManifestWork and its objects, cluster and owning set.
     #[command(alias = "manifestwork")]
     Work(WorkArgs),
-    /// A WatchRule or ClusterWatchRule, on the API server of its cluster: its sink and what is not
-    /// watched.
+    /// Explain a WatchRule or ClusterWatchRule on a spoke: its sink and any unwatched resources.
     Rule(RuleArgs),
     /// A name without a kind, or another kind.
     #[command(external_subcommand)]
@@ -68,7 +67,7 @@ fn near(one: &str, other: &str) -> f64 {
 /// How it is shown.
 #[derive(Debug, Args)]
 struct ShowArgs {
-    /// Output format. wide: everything. json, yaml: the whole tree as a document.
+    /// Output format. wide expands the whole tree; json and yaml print it as a document.
     #[arg(short, long, value_enum, value_name = "FORMAT")]
     output: Option<Output>,
 }
@@ -88,7 +87,7 @@ pub(super) struct WorkArgs {
     /// Name of the ManifestWork.
     #[arg(value_parser = work_name)]
     name: String,
-    /// Cluster of the work, which is its namespace on the hub.
+    /// Cluster the work belongs to (its namespace on the hub).
     #[arg(long, value_name = "CLUSTER", value_parser = cluster_name, conflicts_with = "namespace")]
     cluster: Option<String>,
     #[command(flatten)]
@@ -100,7 +99,7 @@ pub(super) struct WorkArgs {
 /// `muster explain rule`.
 #[derive(Debug, Args)]
 pub(super) struct RuleArgs {
-    /// Name of the rule; `watchrule/NAME` or `clusterwatchrule/NAME` where there is one of each.
+    /// Name of the rule. Use `watchrule/NAME` or `clusterwatchrule/NAME` if both exist.
     #[arg(value_parser = rule_name)]
     name: RuleArg,
     #[command(flatten)]

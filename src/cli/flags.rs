@@ -56,44 +56,46 @@ use Meaning::{Setting, Several};
 pub(super) const FLAGS: &[Flag] = &[
     Flag {
         aliases: &["cluster-name"],
-        ..flag("spoke-cluster-name", "NAME", "", "Name of the cluster, which is the namespace of its works on the hub. Replaces the clusters of the settings by one", Several)
+        ..flag("spoke-cluster-name", "NAME", "", "Name of the spoke cluster, and its namespace on the hub. Overrides the clusters in the settings", Several)
     },
-    flag("spoke-kubeconfig", "FILE", "", "Kubeconfig of the cluster; without it --kubeconfig, else the service account of the pod", Several),
-    flag("kubeconfig", "FILE", "", "Kubeconfig of the cluster that has the lease, and of the cluster itself without --spoke-kubeconfig", Several),
-    flag("namespace", "NAMESPACE", "", "Namespace of the lease; without it the pod's, else open-cluster-management-agent", Setting("agent.lease_namespace")),
-    flag("workload-source-driver", "DRIVER", "kube", "How works come: kube, or mqtt as CloudEvents", Several),
-    flag("workload-source-config", "FILE", "/spoke/hub-kubeconfig/kubeconfig", "Kubeconfig of the hub; with mqtt OCM's file for that driver", Several),
-    flag("hub-kubeconfig", "FILE", "", "Kubeconfig of the hub, without --workload-source-config", Several),
-    flag("hub-kubeconfig-dir", "DIR", "/spoke/hub-kubeconfig", "Directory with the hub's kubeconfig, without the two flags above", Several),
-    flag("agent-id", "ID", "", "Whose AppliedManifestWorks are the agent's own; without it the hash of the hub's address", Setting("agent.agent_id")),
+    flag("spoke-kubeconfig", "FILE", "", "Kubeconfig of the spoke. Defaults to --kubeconfig, then the pod's service account", Several),
+    flag("kubeconfig", "FILE", "", "Kubeconfig of the cluster that stores the lease. Also used for the spoke unless --spoke-kubeconfig is set", Several),
+    flag("namespace", "NAMESPACE", "", "Namespace of the lease. Defaults to the pod's namespace, then open-cluster-management-agent", Setting("agent.lease_namespace")),
+    flag("workload-source-driver", "DRIVER", "kube", "Transport for works: kube, or mqtt (CloudEvents)", Several),
+    flag("workload-source-config", "FILE", "/spoke/hub-kubeconfig/kubeconfig", "Kubeconfig of the hub or, with the mqtt driver, OCM's MQTT config file", Several),
+    flag("hub-kubeconfig", "FILE", "", "Kubeconfig of the hub, used if --workload-source-config is not set", Several),
+    flag("hub-kubeconfig-dir", "DIR", "/spoke/hub-kubeconfig", "Directory that contains the hub's kubeconfig, used if neither --workload-source-config nor --hub-kubeconfig is set", Several),
+    flag("agent-id", "ID", "", "ID that marks this agent's AppliedManifestWorks. Defaults to a hash of the hub's address", Setting("agent.agent_id")),
     Flag {
         aliases: &["status-update-frequency"],
-        ..flag("status-sync-interval", "DURATION", "10s", "How often live objects are read", Setting("feedback.poll_interval"))
+        ..flag("status-sync-interval", "DURATION", "10s", "How often to poll live objects", Setting("feedback.poll_interval"))
     },
-    flag("max-json-raw-length", "BYTES", "1024", "Longest list or object, in bytes of JSON, that a feedback value may hold", Setting("feedback.max_json_raw_bytes")),
-    flag("max-feedback-watch", "COUNT", "50", "Most watches for feedback", Setting("watch.max_watches")),
-    flag("appliedmanifestwork-eviction-grace-period", "DURATION", "1h0m0s", "How long objects stay whose work is gone from the hub; 100 years mean for ever", Setting("agent.eviction_grace")),
-    flag("workload-agent-workers", "COUNT", "10", "Works that are applied at the same time", Several),
-    flag("kube-api-qps", "RATE", "50", "Requests a second to the cluster; below 0 without limit", Setting("agent.spoke_qps")),
-    flag("kube-api-burst", "COUNT", "100", "Requests to the cluster that may come at once", Setting("agent.spoke_burst")),
-    flag("hub-kube-api-qps", "RATE", "50", "Requests a second to the hub; below 0 without limit", Setting("agent.hub_qps")),
-    flag("hub-kube-api-burst", "COUNT", "100", "Requests to the hub that may come at once", Setting("agent.hub_burst")),
+    flag("max-json-raw-length", "BYTES", "1024", "Maximum size of a list or object in a feedback value, in bytes of JSON", Setting("feedback.max_json_raw_bytes")),
+    flag("max-feedback-watch", "COUNT", "50", "Maximum number of feedback watches", Setting("watch.max_watches")),
+    flag("appliedmanifestwork-eviction-grace-period", "DURATION", "1h0m0s", "How long to keep objects after their work disappears from the hub; 100 years disables eviction", Setting("agent.eviction_grace")),
+    flag("workload-agent-workers", "COUNT", "10", "Number of works to apply concurrently", Several),
+    flag("kube-api-qps", "RATE", "50", "Maximum requests per second to the spoke; a negative \
+                                        value disables the limit", Setting("agent.spoke_qps")),
+    flag("kube-api-burst", "COUNT", "100", "Maximum burst of requests to the spoke", Setting("agent.spoke_burst")),
+    flag("hub-kube-api-qps", "RATE", "50", "Maximum requests per second to the hub; a negative \
+                                            value disables the limit", Setting("agent.hub_qps")),
+    flag("hub-kube-api-burst", "COUNT", "100", "Maximum burst of requests to the hub", Setting("agent.hub_burst")),
     Flag {
         value: None,
-        ..flag("disable-leader-election", "", "false", "Work without a lease", Several)
+        ..flag("disable-leader-election", "", "false", "Run without leader election", Several)
     },
-    flag("leader-election-lease-duration", "DURATION", "2m17s", "How long others wait for a holder of the lease that does not renew", Setting("agent.lease_duration")),
-    flag("leader-election-renew-deadline", "DURATION", "1m47s", "How long a holder of the lease goes on that cannot renew", Setting("agent.lease_renew_deadline")),
-    flag("leader-election-retry-period", "DURATION", "26s", "Time between two tries to take or renew the lease", Setting("agent.lease_retry_period")),
-    flag("listen", "ADDRESS", "", "Where metrics and probes are served over HTTPS; in a pod 0.0.0.0:8443 without it", Several),
-    flag("health-port", "PORT", "0", "Port of 0.0.0.0 for metrics and probes over HTTPS, without --listen; 0 means 8443", Several),
-    flag("tls-min-version", "VERSION", "", "Least version of TLS there: VersionTLS12 or VersionTLS13", Setting("telemetry.tls_min_version")),
-    flag("tls-cipher-suites", "NAMES", "", "Cipher suites of TLS 1.2 there, with commas between them", Setting("telemetry.tls_cipher_suites")),
-    flag("terminate-on-files", "FILES", "[]", "Files whose change ends the process; may be given several times", Several),
-    flag("feature-gates", "GATES", "", "RawFeedbackJsonString=true reports lists and objects, as feedback.raw_json does; ExecutorValidatingCaches is always safe here", Several),
-    flag("cloudevents-client-id", "ID", "", "Name of the client at a broker", Setting("mqtt.client_id")),
-    flag("cloudevents-client-codecs", "NAMES", "[]", "Codecs of the client at a broker: manifestbundle", Several),
-    flag("v", "LEVEL", "0", "Log level by klog's numbers: 4 and more is debug, 8 and more trace", Several),
+    flag("leader-election-lease-duration", "DURATION", "2m17s", "How long candidates wait before taking over a lease that has not been renewed", Setting("agent.lease_duration")),
+    flag("leader-election-renew-deadline", "DURATION", "1m47s", "How long the leader keeps trying to renew the lease before it steps down", Setting("agent.lease_renew_deadline")),
+    flag("leader-election-retry-period", "DURATION", "26s", "Interval between attempts to acquire or renew the lease", Setting("agent.lease_retry_period")),
+    flag("listen", "ADDRESS", "", "Address to serve metrics and probes on over HTTPS. Defaults to 0.0.0.0:8443 in a pod", Several),
+    flag("health-port", "PORT", "0", "HTTPS port for metrics and probes on 0.0.0.0, used if --listen is not set; 0 means 8443", Several),
+    flag("tls-min-version", "VERSION", "", "Minimum TLS version for metrics and probes: VersionTLS12 or VersionTLS13", Setting("telemetry.tls_min_version")),
+    flag("tls-cipher-suites", "NAMES", "", "Comma-separated TLS 1.2 cipher suites for metrics and probes", Setting("telemetry.tls_cipher_suites")),
+    flag("terminate-on-files", "FILES", "[]", "Exit when one of these files changes (repeatable)", Several),
+    flag("feature-gates", "GATES", "", "Feature gates. RawFeedbackJsonString=true reports lists and objects (same as feedback.raw_json); ExecutorValidatingCaches is accepted and has no effect", Several),
+    flag("cloudevents-client-id", "ID", "", "MQTT client ID", Setting("mqtt.client_id")),
+    flag("cloudevents-client-codecs", "NAMES", "[]", "CloudEvents codecs; only manifestbundle is used", Several),
+    flag("v", "LEVEL", "0", "klog verbosity: 4 or higher is debug, 8 or higher is trace", Several),
 ];
 
 impl Flag {

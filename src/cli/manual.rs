@@ -32,6 +32,6 @@ pub(super) fn man(dir: Option<&Path>) -> ExitCode {
     let mut page = Vec::new();
     match Man::new(Cli::command()).render(&mut page) {
         Ok(()) => show(page),
-        Err(error) => fail(FAILED, &format!("failed to make the page: {error}")),
+        Err(error) => fail(FAILED, &format!("failed to render the man page: {error}")),
     }
 }

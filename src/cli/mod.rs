@@ -43,7 +43,7 @@ pub struct ConfigArgs {
     /// Settings file in TOML (env: `MUSTER_CONFIG`).
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Set one key, over file and environment (example: `feedback.poll_interval=30s`).
+    /// Override a setting from the file or environment (example: `feedback.poll_interval=30s`).
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = key_value)]
     set: Vec<(String, String)>,
 }
@@ -71,9 +71,9 @@ impl ConfigArgs {
 /// Which CRDs to print.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum CrdSet {
-    /// CRDs of a hub.
+    /// CRDs for the hub.
     Hub,
-    /// CRDs of a cluster with an agent.
+    /// CRDs for a spoke.
     Spoke,
     /// Additional CRDs for watch rules.
     Rules,
@@ -87,13 +87,13 @@ enum Command {
     Run(ConfigArgs),
     /// Run a hub.
     Hub(ConfigArgs),
-    /// Run agents for a hub elsewhere.
+    /// Run agents that connect to a remote hub.
     Agent(AgentArgs),
-    /// Show a rollout to simulated clusters; needs no Kubernetes.
+    /// Run a demo rollout on simulated clusters (no Kubernetes required).
     Demo(DemoArgs),
     /// Print the CustomResourceDefinitions as YAML.
     Crds {
-        /// Which CRDs.
+        /// CRDs to print.
         #[arg(value_enum, default_value = "all")]
         set: CrdSet,
     },
@@ -104,7 +104,7 @@ enum Command {
     /// Follow, pause and undo rollouts of a ManifestWorkReplicaSet.
     #[command(subcommand)]
     Rollout(rollout::RolloutCommand),
-    /// Explain why something is not done yet, and since when.
+    /// Explain what is blocking a set, work or rule, and for how long.
     #[command(subcommand)]
     Explain(explain::ExplainCommand),
     /// Show the status of sets, clusters and works; exit code 3 if something has failed.
@@ -114,17 +114,17 @@ enum Command {
     Config(ConfigCommand),
     /// Generate shell completions.
     Completions {
-        /// Shell to generate them for.
+        /// Shell to generate completions for.
         #[arg(value_enum)]
         shell: clap_complete::Shell,
     },
-    /// Print the manual page, or write a page for each command.
+    /// Print the man page, or write one page per command.
     Man {
-        /// Directory for the pages; it must exist.
+        /// Write the pages to this existing directory.
         #[arg(long, value_name = "DIR")]
         dir: Option<PathBuf>,
     },
-    /// Print a page of the manual.
+    /// Print a generated reference page.
     #[command(subcommand, hide = true)]
     Reference(Page),
 }
@@ -132,13 +132,13 @@ enum Command {
 /// A page that is made from code.
 #[derive(Debug, Subcommand)]
 enum Page {
-    /// Each metric with its labels.
+    /// List all metrics and their labels.
     Metrics,
 }
 
 #[derive(Debug, Subcommand)]
 enum ConfigCommand {
-    /// Check the settings, and print each with its origin.
+    /// Validate the settings and print each value with its origin.
     Check(CheckArgs),
 }
 
@@ -146,7 +146,7 @@ enum ConfigCommand {
 struct CheckArgs {
     #[command(flatten)]
     config: ConfigArgs,
-    /// Command that will use the settings.
+    /// Command to validate the settings for.
     #[arg(
         long = "for",
         value_enum,
@@ -154,7 +154,7 @@ struct CheckArgs {
         default_value = "run"
     )]
     command: Starts,
-    /// Do not read the files that the settings name (for settings of another machine).
+    /// Skip reading the files that the settings refer to (useful for another machine's settings).
     #[arg(long)]
     skip_files: bool,
 }
@@ -182,14 +182,13 @@ struct DemoArgs {
     /// Number of simulated clusters.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=1000))]
     clusters: u16,
-    /// Kubernetes objects in YAML to use instead of the sample; at least one
-    /// ManifestWorkReplicaSet.
+    /// YAML manifests to use instead of the sample. Must include a ManifestWorkReplicaSet.
     #[arg(short, long, value_name = "FILE")]
     file: Option<PathBuf>,
     /// Exit once all clusters are done; exit code 3 on timeout.
     #[arg(long)]
     once: bool,
-    /// Timeout of `--once`.
+    /// How long to wait with `--once`.
     #[arg(long, default_value = "60s", value_parser = duration)]
     timeout: Duration,
     /// How long a simulated replica takes to become ready.

@@ -24,15 +24,15 @@ const TRIES: usize = 5;
 /// What is asked for.
 #[derive(Debug, Subcommand)]
 pub(super) enum RolloutCommand {
-    /// Follow a rollout until it is done; prints a line for each change.
+    /// Watch a rollout until it finishes, printing a line for each change.
     Status(StatusArgs),
-    /// Pause a rollout, of the whole set or in some clusters.
+    /// Pause a rollout for the whole set or for specific clusters.
     Pause(PauseArgs),
     /// Resume a paused rollout.
     Resume(PauseArgs),
     /// List the revisions of the template, or show one.
     History(HistoryArgs),
-    /// Go back to the template of a revision.
+    /// Roll back to an earlier revision.
     Undo(UndoArgs),
 }
 
@@ -41,16 +41,16 @@ pub(super) enum RolloutCommand {
 pub(super) struct StatusArgs {
     #[command(flatten)]
     set: SetArgs,
-    /// Follow the rollout; false: print the current state once.
+    /// Watch the rollout. If false, print the current status and exit.
     #[arg(
         short, long, default_value_t = true, num_args = 0..=1, require_equals = true,
         default_missing_value = "true", action = clap::ArgAction::Set, value_name = "true|false"
     )]
     watch: bool,
-    /// Give up after this time, with exit code 3. 0: never.
+    /// How long to wait before exiting with code 3; 0 waits forever.
     #[arg(long, default_value = "0s", value_parser = super::duration, value_name = "DURATION")]
     timeout: Duration,
-    /// Output format. wide: also a table of the placements. json, yaml: a document for each change.
+    /// Output format. wide adds a table of placements; json and yaml print one document per change.
     #[arg(short, long, value_enum, value_name = "FORMAT")]
     output: Option<Output>,
 }
@@ -60,7 +60,7 @@ pub(super) struct StatusArgs {
 pub(super) struct PauseArgs {
     #[command(flatten)]
     set: SetArgs,
-    /// Only this cluster (repeatable). Default: the whole set.
+    /// Apply to this cluster only (repeatable). Defaults to the whole set.
     #[arg(long = "cluster", value_name = "CLUSTER", value_parser = cluster_name)]
     clusters: Vec<String>,
 }
@@ -80,7 +80,7 @@ pub(super) struct HistoryArgs {
 pub(super) struct UndoArgs {
     #[command(flatten)]
     set: SetArgs,
-    /// Revision to go back to. Default: the previous one.
+    /// Revision to roll back to. Defaults to the previous one.
     #[arg(long, value_name = "N", value_parser = revision_number)]
     to_revision: Option<i64>,
 }
@@ -128,7 +128,7 @@ impl Target {
                     let all = std::iter::once(bound).chain(operations).collect();
                     let patch = serde_json::from_value(Value::Array(all));
                     Patch::Json(patch.map_err(|error| {
-                        CommandError::Refused(format!("{self}: no patch can be made: {error}"))
+                        CommandError::Refused(format!("{self}: failed to build the patch: {error}"))
                     })?)
                 }
             };
@@ -139,7 +139,7 @@ impl Target {
             }
         }
         Err(CommandError::Refused(format!(
-            "{self}: changed by others at each of {TRIES} tries"
+            "{self}: gave up after {TRIES} update conflicts"
         )))
     }
 }
@@ -273,7 +273,7 @@ mod tests {
             .unwrap_err();
         assert_eq!(
             given_up.to_string(),
-            "mwrs default/web: changed by others at each of 5 tries"
+            "mwrs default/web: gave up after 5 update conflicts"
         );
         assert_eq!((given_up.code(), plans.get()), (crate::exit::FAILED, TRIES));
         api.shutdown().await;

@@ -25,16 +25,16 @@ use board::Board;
 /// `muster status`.
 #[derive(Debug, Args)]
 pub(super) struct StatusArgs {
-    /// Only the sets of this namespace, and their works.
+    /// Show only the sets in this namespace and their works.
     #[arg(short, long, value_name = "NAMESPACE", value_parser = namespace)]
     namespace: Option<String>,
-    /// All namespaces (the default).
+    /// Show all namespaces (the default).
     #[arg(short = 'A', long, conflicts_with = "namespace")]
     all_namespaces: bool,
     /// Keep watching, and print the status again whenever it changes.
     #[arg(short, long)]
     watch: bool,
-    /// Output format. wide: also what is wrong in each cluster.
+    /// Output format. wide adds the problem in each cluster.
     #[arg(short, long, value_enum, value_name = "FORMAT")]
     output: Option<Output>,
     #[command(flatten)]
@@ -80,7 +80,7 @@ fn verdict(report: &FleetReport) -> Result<(), CommandError> {
         format!("{number} {what}{s}")
     };
     Err(CommandError::NotThere(format!(
-        "something has failed in {} and {}; muster explain says what",
+        "failures in {} and {}; run muster explain for details",
         plural(sets, "set"),
         plural(clusters, "cluster")
     )))

@@ -33,7 +33,7 @@ pub(super) enum DocumentError {
         number: usize,
         reason: String,
     },
-    #[error("{file}: no ManifestWorkReplicaSet in it")]
+    #[error("{file}: no ManifestWorkReplicaSet found")]
     NoReplicaSet { file: String },
     #[error("{what}: apiVersion: {reason}")]
     ApiVersion { what: String, reason: String },
@@ -214,7 +214,7 @@ mod tests {
         let fault = |text: &str| parse("f.yaml", text).unwrap_err().to_string();
         assert_eq!(
             fault("kind: X\napiVersion: v1\nmetadata: {name: a}"),
-            "f.yaml: no ManifestWorkReplicaSet in it"
+            "f.yaml: no ManifestWorkReplicaSet found"
         );
         assert_eq!(
             fault("metadata: {name: a}"),

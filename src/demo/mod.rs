@@ -72,7 +72,7 @@ pub fn run(options: DemoOptions) -> ExitCode {
         if left.is_empty() {
             code
         } else {
-            fail(FAILED, &format!("did not end: {left:?}"))
+            fail(FAILED, &format!("failed to stop: {left:?}"))
         }
     })
 }
@@ -159,16 +159,16 @@ fn greet(running: &Runtime, number: u16, kubeconfig: &io::Result<NamedTempFile>)
     ))?;
     if let Some(address) = running.telemetry_address() {
         print::line(format_args!(
-            "the dashboard: http://{address}/ (beside it /metrics, /readyz, /debug/actors)"
+            "dashboard: http://{address}/ (also /metrics, /readyz, /debug/actors)"
         ))?;
     }
     match kubeconfig {
         Ok(file) => print::line(format_args!(
-            "look for yourself:\n  KUBECONFIG={} kubectl get mwrs,manifestworks -A -o wide\n",
+            "inspect the hub with kubectl:\n  KUBECONFIG={} kubectl get mwrs,manifestworks -A -o wide\n",
             file.path().display()
         )),
         Err(error) => print::line(format_args!(
-            "no kubeconfig for kubectl can be written here: {error}\n"
+            "failed to write a kubeconfig for kubectl: {error}\n"
         )),
     }
 }
@@ -189,7 +189,7 @@ async fn show(
     for placement in &missing {
         let name = placement.metadata.name.as_deref().unwrap_or_default();
         print::line(format_args!(
-            "placement {name} is not in the file: one that selects every cluster is made"
+            "placement {name} is not in the file: creating one that selects every cluster"
         ))?;
     }
     documents.splice(0..0, missing);
@@ -235,19 +235,20 @@ async fn show(
                     let (there, _) = board.count();
                     let all = if there == 1 { "" } else { "all " };
                     let (clusters, took) = (clusters(there), begin.elapsed());
-                    print::line(format_args!("{all}{clusters} got there in {took:.1?}"))?;
+                    print::line(format_args!("{all}{clusters} finished in {took:.1?}"))?;
                     if options.once {
                         return Ok(ExitCode::SUCCESS);
                     }
                     print::line(
-                        "change the replica set with kubectl and watch; Ctrl-C ends the demo",
+                        "edit the replica set with kubectl to see another rollout; press Ctrl-C \
+                         to exit",
                     )?;
                     screen.forget();
                 }
                 if over {
                     let (there, all) = board.count();
                     let (clusters, timeout) = (clusters(all), options.timeout);
-                    let mut text = format!("{there} of {clusters} got there within {timeout:?}");
+                    let mut text = format!("{there} of {clusters} finished within {timeout:?}");
                     if there == all {
                         text.push_str("; not every replica set is Ready");
                     }

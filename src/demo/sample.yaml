@@ -1,5 +1,5 @@
-# What `muster demo` rolls out: a Deployment of five replicas on every cluster, and which of its
-# fields come back.
+# The sample for `muster demo`: a five-replica Deployment on every cluster, with feedback rules that
+# report its status.
 apiVersion: cluster.open-cluster-management.io/v1beta1
 kind: Placement
 metadata:

@@ -33,13 +33,13 @@ fn refusal(uri: &Uri, headers: &HeaderMap, allowed: &[String]) -> Option<(Status
     let host = authority.or_else(|| text_of(headers, header::HOST));
     if let Some(host) = host.filter(|host| !is_allowed(host, allowed)) {
         let message = format!(
-            "host {host:?} is not answered here: use an address, or add the name to \
+            "host {host:?} is not allowed: use an IP address, or add the name to \
              telemetry.allowed_hosts\n"
         );
         return Some((StatusCode::MISDIRECTED_REQUEST, message));
     }
     is_of_another_site(headers, host).then(|| {
-        let message = "requests of other sites are not answered\n";
+        let message = "cross-site requests are not allowed\n";
         (StatusCode::FORBIDDEN, message.to_owned())
     })
 }

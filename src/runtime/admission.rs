@@ -107,7 +107,7 @@ fn executor(work: &Value) -> Result<Option<ManifestWorkExecutor>, String> {
         .cloned()
         .unwrap_or(Value::Null);
     serde_json::from_value(executor)
-        .map_err(|error| format!("spec.executor cannot be read: {error}"))
+        .map_err(|error| format!("failed to parse spec.executor: {error}"))
 }
 
 #[cfg(test)]
@@ -288,7 +288,7 @@ mod tests {
         work["spec"]["executor"] = json!({"subject": 1});
         let refusal = admit("manifestworks", &work, None).unwrap_err();
         assert!(
-            refusal.starts_with("spec.executor cannot be read"),
+            refusal.starts_with("failed to parse spec.executor"),
             "{refusal}"
         );
     }

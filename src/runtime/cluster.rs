@@ -28,12 +28,11 @@ pub enum ClusterError {
     #[error("in_cluster: {0}")]
     InCluster(#[from] kube::config::InClusterError),
     /// The settings do not make a client.
-    #[error("failed to make a client: {0}")]
+    #[error("failed to create a client: {0}")]
     Client(#[from] kube::Error),
     /// It is not clear which cluster has the agents' lease.
     #[error(
-        "agent.leader_election: no single real cluster to hold the lease; set \
-         agent.lease_kubeconfig"
+        "agent.leader_election: cannot choose a cluster for the lease; set agent.lease_kubeconfig"
     )]
     Lease,
     /// The simulated cluster cannot start.

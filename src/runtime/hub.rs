@@ -49,7 +49,7 @@ pub enum HubError {
     #[error("hub.kubeconfig: {0}")]
     Kubeconfig(#[from] Box<kube::config::KubeconfigError>),
     /// Neither a kubeconfig nor a service account was found.
-    #[error("hub.api is \"kubeconfig\", and none was found: {0}")]
+    #[error("hub.api is \"kubeconfig\", but no kubeconfig was found: {0}")]
     Infer(#[from] kube::config::InferConfigError),
     /// The settings do not make a client.
     #[error("failed to create a client for the hub: {0}")]

@@ -303,7 +303,7 @@ impl Lease {
     async fn next(&mut self, wanted: impl FnMut(&Standing) -> bool) -> Standing {
         let next = self.standing.wait_for(wanted).await;
         next.map_or_else(
-            |_| Standing::Lost("the holder of the lease has ended".to_owned()),
+            |_| Standing::Lost("the leader election task has stopped".to_owned()),
             |standing| standing.clone(),
         )
     }

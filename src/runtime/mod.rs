@@ -141,7 +141,7 @@ pub enum StartError {
     #[error(transparent)]
     Link(#[from] LinkError),
     /// The hub's works cannot be reached by an agent.
-    #[error("failed to reach the works of the hub: {0}")]
+    #[error("failed to access works on the hub: {0}")]
     Works(#[from] muster_workclient::BuildError),
     /// The address for metrics and probes is taken.
     #[error("telemetry.listen: {0}")]
@@ -258,8 +258,8 @@ impl Runtime {
         }
         if roles == Roles::Agents && settings.transport.driver == Driver::Loopback {
             return Err(StartError::Nothing(
-                "transport.driver: \"loopback\" needs the hub in the same process; agents alone \
-                 need \"kube\" or \"mqtt\"",
+                "transport.driver: \"loopback\" needs the hub in the same process; standalone \
+                 agents need \"kube\" or \"mqtt\"",
             ));
         }
         let io = Io::current();

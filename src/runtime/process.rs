@@ -136,7 +136,7 @@ fn check_private(dir: &Path) -> std::io::Result<()> {
         && meta.permissions().mode() & 0o777 == 0o700;
     private.then_some(()).ok_or_else(|| {
         std::io::Error::other(format!(
-            "{} is not a directory of this user alone (mode 0700)",
+            "{} must be a directory owned by this user with mode 0700",
             dir.display()
         ))
     })
@@ -244,7 +244,7 @@ mod tests {
         ] {
             let text = refused.to_string();
             assert!(
-                text.contains("is not a directory of this user alone"),
+                text.contains("must be a directory owned by this user with mode 0700"),
                 "{text}"
             );
         }

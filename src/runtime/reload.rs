@@ -338,7 +338,7 @@ mod tests {
         );
         let wrong = "muster.toml:3: watch.widen_after is 0";
         assert_eq!(log.matches(wrong).count(), 2, "{log}");
-        assert!(log.contains("muster.toml:1: not TOML"), "{log}");
+        assert!(log.contains("muster.toml:1: invalid TOML"), "{log}");
         assert!(log.contains("failed to read settings file"), "{log}");
     }
 

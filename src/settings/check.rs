@@ -298,7 +298,7 @@ impl Check {
                         .clone()
                         .and_then(|name| names.insert(name, path.clone()));
                     if let Some(first) = taken {
-                        let message = format!("has the name of {first}");
+                        let message = format!("has the same name as {first}");
                         self.entry(&path, name.as_deref(), entry, message);
                     }
                 }
@@ -411,9 +411,9 @@ impl Expect {
 
     fn describe(self) -> String {
         match self {
-            Self::Text => "a text that is not empty".to_owned(),
-            Self::MayBeEmpty => "a text".to_owned(),
-            Self::Address => "an address with port, such as \"127.0.0.1:6443\"".to_owned(),
+            Self::Text => "a non-empty string".to_owned(),
+            Self::MayBeEmpty => "a string".to_owned(),
+            Self::Address => "an IP address and port, such as \"127.0.0.1:6443\"".to_owned(),
             Self::LogFilter => "a log level, such as \"info\" or \"info,kube=debug\"".to_owned(),
             Self::Boolean => "true or false".to_owned(),
             Self::OneOf(choices) => {
@@ -429,8 +429,8 @@ impl Expect {
                 format!("a duration of at least {least:?}, such as \"60s\" or \"10m\"")
             }
             Self::Rate => "a number, such as 50 or 0.5, or -1 for no limit".to_owned(),
-            Self::Texts => "a list of texts".to_owned(),
-            Self::Labels => "a table of texts".to_owned(),
+            Self::Texts => "a list of strings".to_owned(),
+            Self::Labels => "a table of strings".to_owned(),
         }
     }
 }

@@ -98,8 +98,8 @@ pub(crate) fn check_name(name: &str) -> Result<(), String> {
         return Ok(());
     }
     Err(
-        "needs a name that can be a namespace: at most 63 of a-z, 0-9 and -, \
-         with a letter or digit at both ends"
+        "needs a valid namespace name: at most 63 characters (a-z, 0-9 and -), starting and \
+         ending with a letter or digit"
             .to_owned(),
     )
 }

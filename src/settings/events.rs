@@ -125,7 +125,7 @@ impl Settings {
         };
         let (mqtt, broker) = (&self.mqtt, &self.broker);
         if broker.listen.is_some() {
-            let both = "needs the other of broker.cert_file and broker.key_file";
+            let both = "needs both broker.cert_file and broker.key_file to be set";
             match (&broker.cert_file, &broker.key_file) {
                 (Some(file), None) => wrong("broker.cert_file", file.display().to_string(), both),
                 (None, Some(file)) => wrong("broker.key_file", file.display().to_string(), both),
@@ -141,7 +141,7 @@ impl Settings {
         if self.transport.driver != Driver::Mqtt && !of_sinks {
             return conflicts;
         }
-        let both = "needs the other of mqtt.client_cert_file and mqtt.client_key_file";
+        let both = "needs both mqtt.client_cert_file and mqtt.client_key_file to be set";
         match (&mqtt.client_cert_file, &mqtt.client_key_file) {
             (Some(file), None) => wrong("mqtt.client_cert_file", file.display().to_string(), both),
             (None, Some(file)) => wrong("mqtt.client_key_file", file.display().to_string(), both),
@@ -152,7 +152,7 @@ impl Settings {
             wrong(
                 "mqtt.config_file",
                 shown(mqtt.config_file.as_ref()),
-                "has the place of mqtt.broker: set one of them",
+                "conflicts with mqtt.broker: set only one of them",
             );
         }
         if !named && !filed && broker.listen.is_none() {
@@ -168,7 +168,7 @@ impl Settings {
             wrong(
                 "broker.cert_file",
                 shown(broker.cert_file.as_ref()),
-                "needs mqtt.broker: the address that the certificate is for",
+                "needs mqtt.broker set to the address in the certificate",
             );
         }
         conflicts
@@ -210,7 +210,7 @@ mod tests {
             ),
             (
                 &[MQTT, ("mqtt.broker", "b:1"), ("mqtt.config_file", "/f")],
-                "has the place of mqtt.broker",
+                "conflicts with mqtt.broker",
             ),
             (
                 &[MQTT, ("mqtt.broker", "b:1"), ("mqtt.client_key_file", "/f")],

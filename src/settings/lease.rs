@@ -59,7 +59,7 @@ impl LeaseTimes {
                 key: keys.duration,
                 found: format!("{:?}", self.duration),
                 rule: format!(
-                    "must be more than {}, {:?}",
+                    "must be greater than {} ({:?})",
                     keys.renew_deadline, self.renew_deadline
                 ),
                 others: keys.all,
@@ -70,7 +70,7 @@ impl LeaseTimes {
                 key: keys.renew_deadline,
                 found: format!("{:?}", self.renew_deadline),
                 rule: format!(
-                    "must be more than {LEASE_JITTER} times {}, {:?}",
+                    "must be greater than {LEASE_JITTER} times {} ({:?})",
                     keys.retry_period, self.retry_period
                 ),
                 others: keys.all,
@@ -112,8 +112,8 @@ impl Hub {
             conflicts.push(Conflict {
                 key: "hub.leader_election",
                 found: "true".to_owned(),
-                rule: "needs hub.api = \"kubeconfig\": the objects of an embedded API server \
-                       belong to one process"
+                rule: "needs hub.api = \"kubeconfig\": replicas cannot share an embedded API \
+                       server"
                     .to_owned(),
                 others: &["hub.api"],
             });

@@ -52,7 +52,7 @@ pub enum Problem {
     },
 
     /// The file is not TOML.
-    #[error("{place}: not TOML: {message}")]
+    #[error("{place}: invalid TOML: {message}")]
     Syntax {
         /// Where the error was noticed.
         place: String,
@@ -61,7 +61,7 @@ pub enum Problem {
     },
 
     /// There is no such key or section.
-    #[error("{place}: unknown key {key}, the nearest is {nearest}")]
+    #[error("{place}: unknown key {key}, the closest match is {nearest}")]
     UnknownKey {
         /// Where it is set.
         place: String,
@@ -129,7 +129,7 @@ pub enum Problem {
     },
 
     /// The layers do not go together. Cannot happen while the checks and the types agree.
-    #[error("failed to bring the settings together: {source}")]
+    #[error("failed to merge the settings: {source}")]
     Merged {
         /// Why.
         #[source]

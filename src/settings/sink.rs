@@ -138,11 +138,15 @@ impl Raw {
         ];
         for (key, of, set) in keys {
             if set && of != kind {
-                return Err(format!("has {key}, which a sink of kind {kind:?} has not"));
+                return Err(format!(
+                    "sets {key}, which a sink of kind {kind:?} does not support"
+                ));
             }
         }
         if kind == "git" && self.plain_secrets.is_some() {
-            return Err("has plain_secrets, which a sink of kind \"git\" has not".to_owned());
+            return Err(
+                "sets plain_secrets, which a sink of kind \"git\" does not support".to_owned(),
+            );
         }
         match kind {
             "mqtt" => self.mqtt(),
@@ -153,7 +157,7 @@ impl Raw {
 
     fn log(&self) -> Result<SinkKind, String> {
         if self.path.is_none() && (self.max_bytes.is_some() || self.keep.is_some()) {
-            return Err("has max_bytes or keep, which are for a file, and no path".to_owned());
+            return Err("sets max_bytes or keep without a path".to_owned());
         }
         Ok(SinkKind::Log {
             path: self.path.clone(),
@@ -178,7 +182,7 @@ impl Raw {
         let login = match (&self.username, &self.password_file) {
             (Some(user), Some(file)) => Some((user.clone(), file.clone())),
             (None, None) => None,
-            _ => return Err("has one of username and password_file without the other".to_owned()),
+            _ => return Err("must set username and password_file together".to_owned()),
         };
         let text =
             |value: &Option<String>, usual: &str| value.clone().unwrap_or_else(|| usual.to_owned());

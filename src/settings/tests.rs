@@ -314,18 +314,18 @@ port = 1
         found,
         r#"bad settings, 13 problems:
   muster.toml:2: hub.api is "etcd", expected "embedded" or "kubeconfig"
-  muster.toml:3: hub.listen is "localhost", expected an address with port, such as "127.0.0.1:6443"
-  muster.toml:4: hub.context is "", expected a text that is not empty
-  muster.toml:6: unknown key feedback.pol_interval, the nearest is feedback.poll_interval
+  muster.toml:3: hub.listen is "localhost", expected an IP address and port, such as "127.0.0.1:6443"
+  muster.toml:4: hub.context is "", expected a non-empty string
+  muster.toml:6: unknown key feedback.pol_interval, the closest match is feedback.poll_interval
   muster.toml:7: feedback.coalesce is "soon", expected a duration, such as "60s" or "10m"
   muster.toml:8: feedback.max_json_raw_bytes is "1024", expected a whole number from 1 to 4294967295
   muster.toml:9: feedback.raw_json is 1, expected true or false
   muster.toml:11: agent.workers is 0, expected a whole number from 1 to 4294967295
   muster.toml:13: telemetry.log_level is "loud=very", expected a log level, such as "info" or "info,kube=debug"
-  muster.toml:14: unknown key metric, the nearest is telemetry
+  muster.toml:14: unknown key metric, the closest match is telemetry
   MUSTER__AGENT__WORKERS: agent.workers is "many", expected a whole number from 1 to 4294967295
   MUSTER__CLUSTERS__0__NAME: clusters is "a", expected a list in the settings file
-  command line: unknown key hub.lisen, the nearest is hub.listen"#
+  command line: unknown key hub.lisen, the closest match is hub.listen"#
     );
 }
 
@@ -362,11 +362,11 @@ labels = { a = 1 }
         [
             "muster.toml:1: clusters[0] (a) needs exactly one of: kubeconfig and/or context, in_cluster = true, simulated = true",
             "muster.toml:5: clusters[1] has no name",
-            "muster.toml:7: clusters[2] (Not-A-Namespace) needs a name that can be a namespace: at most 63 of a-z, 0-9 and -, with a letter or digit at both ends",
-            "muster.toml:12: unknown key clusters[3].nmae, the nearest is clusters[3].name",
+            "muster.toml:7: clusters[2] (Not-A-Namespace) needs a valid namespace name: at most 63 characters (a-z, 0-9 and -), starting and ending with a letter or digit",
+            "muster.toml:12: unknown key clusters[3].nmae, the closest match is clusters[3].name",
             "muster.toml:13: clusters[4] (c) needs exactly one of: kubeconfig and/or context, in_cluster = true, simulated = true",
-            "muster.toml:18: clusters[6] (d) has the name of clusters[5]",
-            "muster.toml:24: clusters[7].labels is a section, expected a table of texts",
+            "muster.toml:18: clusters[6] (d) has the same name as clusters[5]",
+            "muster.toml:24: clusters[7].labels is a section, expected a table of strings",
         ]
     );
 }
@@ -490,13 +490,13 @@ window = "soon"
             "muster.toml:1: sinks[0] has no name",
             "muster.toml:3: sinks[1] (a) has no kind: \"log\", \"mqtt\" or \"git\"",
             "muster.toml:7: sinks[2].kind is \"kafka\", expected \"log\" or \"mqtt\" or \"git\"",
-            "muster.toml:8: sinks[3] (c) has max_bytes or keep, which are for a file, and no path",
-            "muster.toml:15: sinks[5] (d) has the name of sinks[4]",
-            "muster.toml:18: sinks[6] (e) has topic, which a sink of kind \"log\" has not",
-            "muster.toml:22: sinks[7] (f) has path, which a sink of kind \"mqtt\" has not",
+            "muster.toml:8: sinks[3] (c) sets max_bytes or keep without a path",
+            "muster.toml:15: sinks[5] (d) has the same name as sinks[4]",
+            "muster.toml:18: sinks[6] (e) sets topic, which a sink of kind \"log\" does not support",
+            "muster.toml:22: sinks[7] (f) sets path, which a sink of kind \"mqtt\" does not support",
             "muster.toml:26: sinks[8] (g) has a topic with a wildcard: a/+",
             "muster.toml:30: sinks[9] (h) has no url",
-            "muster.toml:33: sinks[10] (i) has one of username and password_file without the other",
+            "muster.toml:33: sinks[10] (i) must set username and password_file together",
             "muster.toml:42: sinks[11].window is \"soon\", expected a duration, such as \"60s\" or \"10m\"",
         ]
     );
@@ -512,7 +512,7 @@ window = "soon"
     );
     assert_eq!(
         problems("[watch]\ndebounce = \"5s\"\n"),
-        ["muster.toml:2: watch.debounce is 5s, which must not be more than watch.debounce_max, 3s"]
+        ["muster.toml:2: watch.debounce is 5s, which must not exceed watch.debounce_max (3s)"]
     );
 }
 
@@ -567,7 +567,7 @@ fn text_that_is_not_toml_is_told_with_its_line() {
     let found = problems("[hub]\napi = \n");
     assert_eq!(found.len(), 1);
     assert!(
-        found[0].starts_with("muster.toml:2: not TOML: "),
+        found[0].starts_with("muster.toml:2: invalid TOML: "),
         "{found:?}"
     );
 }
@@ -631,12 +631,12 @@ fn times_of_a_lease_go_together() {
             problems(&text),
             [
                 format!(
-                    "muster.toml:2: {section}.lease_duration is 10s, which must be more than \
-                     {section}.lease_renew_deadline, 10s"
+                    "muster.toml:2: {section}.lease_duration is 10s, which must be greater than \
+                     {section}.lease_renew_deadline (10s)"
                 ),
                 format!(
-                    "muster.toml:3: {section}.lease_renew_deadline is 10s, which must be more than 1.2 times \
-                     {section}.lease_retry_period, 26s"
+                    "muster.toml:3: {section}.lease_renew_deadline is 10s, which must be greater than 1.2 times \
+                     {section}.lease_retry_period (26s)"
                 ),
             ]
         );
@@ -656,8 +656,8 @@ fn hubs_of_several_processes_need_an_api_server_that_they_share() {
     assert_eq!(
         problems("[hub]\nleader_election = true\n"),
         [
-            "muster.toml:2: hub.leader_election is true, which needs hub.api = \"kubeconfig\": the objects of an \
-          embedded API server belong to one process"
+            "muster.toml:2: hub.leader_election is true, which needs hub.api = \"kubeconfig\": replicas cannot \
+          share an embedded API server"
         ]
     );
     for fine in [

@@ -362,13 +362,13 @@ async fn every_wrong_flag_is_told_at_once(_: Arc<Servers>) -> Result<()> {
         "--workload-agent-workers: workload-agent-workers must be >= 1, got 0",
         "--feature-gates: unrecognized feature gate: Nonsense",
         "--kube-api-burst: agent.spoke_burst is \"none\"",
-        "--spoke-cluster-name: \"a_b\" needs a name that can be a namespace",
+        "--spoke-cluster-name: \"a_b\" needs a valid namespace name",
     ] {
         ensure!(ended.stderr.contains(part), "no {part}: {}", ended.stderr);
     }
     let ended = run_to_end(&["agent", "--leader-election-lease-duration=10s"]).await?;
     ensure!(ended.code == Some(2), "{ended:?}");
-    let rule = "agent.lease_duration is 10s, which must be more than agent.lease_renew_deadline";
+    let rule = "agent.lease_duration is 10s, which must be greater than agent.lease_renew_deadline";
     ensure!(ended.stderr.contains(rule), "{}", ended.stderr);
     Ok(())
 }

@@ -33,7 +33,7 @@ fn shows(ended: &Ended, code: i32, text: &str) -> Result<()> {
 
 async fn every_cluster_gets_there(_: Arc<Servers>) -> Result<()> {
     let ended = run_to_end(&["demo", "--once", "--pace", "50ms", "--timeout", "120s"]).await?;
-    shows(&ended, 0, "all 3 clusters got there")?;
+    shows(&ended, 0, "all 3 clusters finished")?;
     shows(
         &ended,
         0,
@@ -63,7 +63,7 @@ async fn many_at_once_all_get_there(_: Arc<Servers>) -> Result<()> {
     let args = ["demo", "--once", "--pace", "10ms", "--timeout", "600s"];
     let all = (0..6).map(|_| run_to_end(&args));
     for ended in futures::future::try_join_all(all).await? {
-        shows(&ended, 0, "all 3 clusters got there")?;
+        shows(&ended, 0, "all 3 clusters finished")?;
     }
     Ok(())
 }
@@ -91,7 +91,7 @@ async fn a_file_takes_the_place_of_the_sample(_: Arc<Servers>) -> Result<()> {
     let path = file.path().to_string_lossy();
     let ended = run_to_end(&["demo", "--once", "--clusters", "2", "-f", &path]).await?;
     shows(&ended, 0, "placement anywhere is not in the file")?;
-    shows(&ended, 0, "all 2 clusters got there")?;
+    shows(&ended, 0, "all 2 clusters finished")?;
     ensure!(
         !ended.stdout.contains("hello"),
         "the sample was used, too: {ended:?}"
@@ -115,8 +115,8 @@ async fn a_rollout_that_does_not_end_is_told_by_the_exit_code(_: Arc<Servers>) -
     // How far it comes in that time depends on the machine; nowhere is as far as it can.
     let ended = run_to_end(&args).await?;
     shows(&ended, 3, "muster: 0 of ")?;
-    shows(&ended, 3, "got there within 2s")?;
-    ensure!(!ended.stderr.contains("did not end"), "{ended:?}");
+    shows(&ended, 3, "finished within 2s")?;
+    ensure!(!ended.stderr.contains("failed to stop"), "{ended:?}");
     ensure!(!ended.stderr.contains("actors did not stop"), "{ended:?}");
     Ok(())
 }
@@ -128,11 +128,11 @@ async fn a_bad_file_is_refused_with_its_name(_: Arc<Servers>) -> Result<()> {
     shows(
         &ended,
         2,
-        &format!("muster: {path}: no ManifestWorkReplicaSet in it"),
+        &format!("muster: {path}: no ManifestWorkReplicaSet found"),
     )
 }
 
 async fn sigterm_ends_it_in_order(_: Arc<Servers>) -> Result<()> {
     let ended = run_until_terminated(&["demo", "--clusters", "2"], "created on the hub").await?;
-    shows(&ended, 0, "look for yourself")
+    shows(&ended, 0, "inspect the hub with kubectl")
 }

@@ -222,7 +222,7 @@ async fn operations_and_troubleshooting_can_be_followed(servers: Arc<Servers>) -
         .run(&operations("Following a rollout")?.lines())
         .await?;
     let printed = shell.run(&operations("Revisions")?.lines()).await?;
-    ensure!(printed.contains("went back to revision 3"), "{printed}");
+    ensure!(printed.contains("rolled back to revision 3"), "{printed}");
 
     let works = fleet.get(&["manifestworks", "-n", "simulated"]).await?;
     let work = works["items"][0]["metadata"]["name"]

@@ -135,7 +135,7 @@ async fn a_manifest_that_is_refused_is_the_cause(world: World) -> Result<()> {
             .await?;
         ensure!(
             said.starts_with(cause)
-                && said.contains("\nmade by ManifestWorkReplicaSet default/web: 1 of 1 clusters"),
+                && said.contains("\nowned by ManifestWorkReplicaSet default/web: 1 of 1 clusters"),
             "{said}"
         );
     }
@@ -346,8 +346,8 @@ async fn a_rule_says_what_is_not_watched(world: World) -> Result<()> {
     ensure!(
         which.code == Some(1)
             && which.stderr.trim_end()
-                == "muster: there is watchrule default/config and clusterwatchrule config: say \
-                    which, as watchrule/config or clusterwatchrule/config",
+                == "muster: both watchrule default/config and clusterwatchrule config exist: \
+                    specify watchrule/config or clusterwatchrule/config",
         "{which:?}"
     );
     fleet

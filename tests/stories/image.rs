@@ -208,7 +208,7 @@ impl Kubelet<'_> {
 /// What the actors of a demo say of themselves, by what it has printed: where one waits, this tells
 /// what for.
 async fn actors_of(log: &str) -> String {
-    let port = log.split_once("the dashboard: http://127.0.0.1:");
+    let port = log.split_once("dashboard: http://127.0.0.1:");
     let port = port.and_then(|(_, rest)| rest.split_once('/')?.0.parse().ok());
     match port {
         Some(port) => get(port, "/debug/actors")
@@ -287,7 +287,7 @@ async fn the_pods_of_the_bases_run_on_a_root_that_is_read_only(
 
     let demo = kubelet.container("muster-hub").await?.args(&["demo"]);
     let shows = async |_, log: String| {
-        for text in ["Ready", "no kubeconfig for kubectl can be written here"] {
+        for text in ["Ready", "failed to write a kubeconfig for kubectl"] {
             if !log.contains(text) {
                 anyhow::bail!("no {text:?} in {log}\n{}", actors_of(&log).await);
             }

@@ -93,7 +93,7 @@ async fn a_signal_and_a_changed_file_are_taken_over(world: World) -> Result<()> 
     write("[watch]\nmax_watches = 3\nmax_watch = 4\n")?;
     tells(&agent, "muster_config_reloads_total{result=\"failed\"} 1").await?;
     agent
-        .says("unknown key watch.max_watch, the nearest is watch.max_watches")
+        .says("unknown key watch.max_watch, the closest match is watch.max_watches")
         .await?;
     tells(&agent, "muster_watches_cap 9").await?;
 

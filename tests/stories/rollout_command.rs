@@ -319,14 +319,20 @@ async fn a_template_of_before_is_had_again(world: World) -> Result<()> {
 
     // Back by one, and again, which is forward.
     fleet
-        .says(&["undo", "web"], "mwrs default/web went back to revision 2")
+        .says(
+            &["undo", "web"],
+            "mwrs default/web rolled back to revision 2",
+        )
         .await?;
     fleet.is_done().await?;
     fleet.data_is("simulated", "two").await?;
     let swapped = ["1 <none>", "3 yet another", "4 * a second try"];
     fleet.history_is(&swapped).await?;
     fleet
-        .says(&["undo", "web"], "mwrs default/web went back to revision 3")
+        .says(
+            &["undo", "web"],
+            "mwrs default/web rolled back to revision 3",
+        )
         .await?;
     fleet.is_done().await?;
     fleet.data_is("simulated", "three").await?;
@@ -337,7 +343,7 @@ async fn a_template_of_before_is_had_again(world: World) -> Result<()> {
     fleet
         .says(
             &["undo", "web", "--to-revision", "1"],
-            "mwrs default/web went back to revision 1",
+            "mwrs default/web rolled back to revision 1",
         )
         .await?;
     fleet.is_done().await?;
@@ -347,7 +353,7 @@ async fn a_template_of_before_is_had_again(world: World) -> Result<()> {
     fleet
         .says(
             &["undo", "web", "--to-revision=6"],
-            "mwrs default/web has the template of revision 6 already",
+            "mwrs default/web already has the template of revision 6",
         )
         .await?;
     fleet
@@ -386,7 +392,7 @@ async fn a_paused_set_gets_nothing_and_is_not_taken_back(world: World) -> Result
         .says(&["pause", "web"], "mwrs default/web paused")
         .await?;
     fleet
-        .says(&["pause", "web"], "mwrs default/web is paused already")
+        .says(&["pause", "web"], "mwrs default/web is already paused")
         .await?;
     fleet.roll_out("three", "third").await?;
     let annotated = "; paused by annotation muster.dev/paused";
@@ -411,7 +417,7 @@ async fn a_paused_set_gets_nothing_and_is_not_taken_back(world: World) -> Result
         .ends(
             1,
             &["undo", "web"],
-            "muster: mwrs default/web: it is paused, and a paused set is not taken back; resume it \
+            "muster: mwrs default/web: cannot roll back a paused set; resume it \
              first with muster rollout resume web",
         )
         .await?;
@@ -465,7 +471,7 @@ async fn a_paused_cluster_waits_until_it_is_resumed(world: World) -> Result<()> 
         .ends(
             1,
             &["resume", "web", "--cluster", "simulated"],
-            "muster: mwrs default/web is not paused in cluster simulated; these are: west",
+            "muster: mwrs default/web is not paused in cluster simulated; paused clusters: west",
         )
         .await?;
     fleet

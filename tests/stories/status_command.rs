@@ -72,8 +72,8 @@ async fn a_fleet_is_summed_up_and_failures_end_with_3(world: World) -> Result<()
         ensure!(
             ended.code == Some(3)
                 && ended.stderr.trim_end()
-                    == "muster: something has failed in 0 sets and 1 cluster; muster explain says \
-                        what",
+                    == "muster: failures in 0 sets and 1 cluster; run muster explain \
+                        for details",
             "{ended:?}"
         );
         let lines = words(&ended.stdout);

@@ -146,12 +146,12 @@ async fn owner(
         found
     };
     let Some(name) = name else {
-        notes.push(format!("the set that made it, {label}, does not exist"));
+        notes.push(format!("its owner, {label}, does not exist"));
         return Ok(None);
     };
     match api.get(&name).await {
         Err(error) if is_missing(&error, &name) => {
-            notes.push(format!("the set that made it, {label}, does not exist"));
+            notes.push(format!("its owner, {label}, does not exist"));
             Ok(None)
         }
         result => optional(result, &what, notes),
@@ -192,7 +192,7 @@ pub(super) async fn rule(access: &Access, asked: &RuleArg) -> Result<Explained, 
         None => match (narrow().await, wide().await) {
             (Ok(_), Ok(_)) => {
                 return Err(CommandError::Refused(format!(
-                    "there is {what} and {wide_what}: say which, as watchrule/{name} or \
+                    "both {what} and {wide_what} exist: specify watchrule/{name} or \
                      clusterwatchrule/{name}"
                 )));
             }
@@ -308,7 +308,7 @@ mod tests {
             let explained = super::work(&access, work).await.unwrap();
             assert_eq!(
                 explained.notes,
-                [format!("the set that made it, {label}, does not exist")]
+                [format!("its owner, {label}, does not exist")]
             );
             assert!(explained.owner.is_none());
         }

@@ -81,7 +81,7 @@ fn owner(explained: &Explained) -> String {
     let Some(set) = &explained.owner else {
         return String::new();
     };
-    let mut text = format!("\nmade by {set}: {}", one_line(&set.message));
+    let mut text = format!("\nowned by {set}: {}", one_line(&set.message));
     for warning in &set.warnings {
         let _ = write!(text, "; {}", one_line(warning)); // a String never fails
     }
@@ -386,13 +386,13 @@ note: ManagedClusters could not be read: forbidden
         let now = NOW.parse().unwrap();
         assert_eq!(
             summary(&explained, now),
-            "ok: ManifestWork c1/web-1\nmade by ManifestWorkReplicaSet default/web: 100 of 100 \
+            "ok: ManifestWork c1/web-1\nowned by ManifestWorkReplicaSet default/web: 100 of 100 \
              clusters updated, 93 available"
         );
         explained.tree = explain_work_on_cluster(&work("c1", &[], &json!([])), None, "");
         assert!(
             summary(&explained, now).starts_with(
-                "waiting: ManifestWork c1/web-1: no agent has processed it (NotSeen)\nmade by"
+                "waiting: ManifestWork c1/web-1: no agent has processed it (NotSeen)\nowned by"
             ),
             "{}",
             summary(&explained, now)

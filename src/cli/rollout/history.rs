@@ -46,7 +46,7 @@ async fn revisions(
 fn template_of(target: &Target, set: &ManifestWorkReplicaSet) -> Result<[u8; 32], CommandError> {
     spec_hash(&set.spec.manifest_work_template).map_err(|error| {
         CommandError::Refused(format!(
-            "{target}: spec.manifestWorkTemplate does not read: {error}"
+            "{target}: failed to parse spec.manifestWorkTemplate: {error}"
         ))
     })
 }
@@ -103,8 +103,7 @@ pub(super) async fn go_back(args: &UndoArgs) -> Result<(), CommandError> {
             let refused = |why: String| CommandError::Refused(format!("{target}: {why}"));
             if is_paused(set.metadata.annotations.as_ref()) {
                 return Err(refused(format!(
-                    "it is paused, and a paused set is not taken back; resume it first with \
-                     muster rollout resume {}",
+                    "cannot roll back a paused set; resume it first with muster rollout resume {}",
                     target.name
                 )));
             }
@@ -118,7 +117,7 @@ pub(super) async fn go_back(args: &UndoArgs) -> Result<(), CommandError> {
                     let number = revision.number;
                     return Ok(Change {
                         patch: None,
-                        says: format!("{target} has the template of revision {number} already"),
+                        says: format!("{target} already has the template of revision {number}"),
                     });
                 }
             };
@@ -126,7 +125,7 @@ pub(super) async fn go_back(args: &UndoArgs) -> Result<(), CommandError> {
             let object = object.and_then(|(_, object)| revised_template(object));
             Ok(Change {
                 patch: Some(replace(set, to, object.unwrap_or(&Value::Null))),
-                says: format!("{target} went back to revision {}", to.number),
+                says: format!("{target} rolled back to revision {}", to.number),
             })
         })
         .await?;

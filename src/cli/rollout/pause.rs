@@ -66,7 +66,7 @@ fn whole(before: &Pause, wish: Wish, set: &str) -> Change {
     let wanted = wish == Wish::Pause;
     let mut says = match (wish, before.all) {
         (Wish::Pause, false) => format!("{set} paused"),
-        (Wish::Pause, true) => format!("{set} is paused already"),
+        (Wish::Pause, true) => format!("{set} is already paused"),
         (Wish::Resume, true) => format!("{set} resumed"),
         (Wish::Resume, false) => format!("{set} is not paused"),
     };
@@ -88,18 +88,18 @@ fn some(before: &Pause, wish: Wish, set: &str, clusters: &[String]) -> Result<Ch
         Wish::Pause => {
             after.extend(asked.iter().cloned());
             let already = if after == before.clusters {
-                " already"
+                " is already"
             } else {
                 ""
             };
-            format!("{set} paused in {}{already}", join(&asked, ", "))
+            format!("{set}{already} paused in {}", join(&asked, ", "))
         }
         Wish::Resume => {
             if let Some(other) = asked.difference(&before.clusters).next() {
                 let which = if before.clusters.is_empty() {
-                    "no cluster is".to_owned()
+                    "no clusters are paused".to_owned()
                 } else {
-                    format!("these are: {}", join(&before.clusters, ", "))
+                    format!("paused clusters: {}", join(&before.clusters, ", "))
                 };
                 return Err(format!("{set} is not paused in cluster {other}; {which}"));
             }
@@ -156,7 +156,7 @@ mod tests {
         );
         expect(
             &whole(&paused, Wish::Pause, "s"),
-            "s is paused already",
+            "s is already paused",
             None,
         );
         expect(
@@ -189,7 +189,7 @@ mod tests {
         );
         expect(
             &some(&before, Wish::Pause, &["c1"]).unwrap(),
-            "s paused in c1 already",
+            "s is already paused in c1",
             None,
         );
         expect(
@@ -204,11 +204,11 @@ mod tests {
         );
         assert_eq!(
             some(&before, Wish::Resume, &["c1", "c9"]),
-            Err("s is not paused in cluster c9; these are: c1, c2".to_owned())
+            Err("s is not paused in cluster c9; paused clusters: c1, c2".to_owned())
         );
         assert_eq!(
             some(&pauses(&[]), Wish::Resume, &["c9"]),
-            Err("s is not paused in cluster c9; no cluster is".to_owned())
+            Err("s is not paused in cluster c9; no clusters are paused".to_owned())
         );
     }
 

@@ -27,7 +27,10 @@ pub(super) async fn run(args: &StatusArgs) -> Result<(), CommandError> {
         let limited = tokio::time::timeout(args.timeout, followed).await;
         limited.unwrap_or_else(|_| {
             let seen = board.line.as_deref();
-            let seen = seen.map_or_else(|| format!("{target}: not seen"), ToOwned::to_owned);
+            let seen = seen.map_or_else(
+                || format!("{target}: no status received"),
+                ToOwned::to_owned,
+            );
             let timeout = args.timeout;
             Err(CommandError::NotThere(format!(
                 "not done after {timeout:?}: {seen}"

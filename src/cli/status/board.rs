@@ -162,8 +162,8 @@ fn works(rows: &[WorkRow], wide: bool, now: Timestamp) -> String {
         .collect();
     let fine = match rows.len() - shown.len() {
         0 => None,
-        1 => Some("1 work that belongs to no set is fine".to_owned()),
-        number => Some(format!("{number} works that belong to no set are fine")),
+        1 => Some("1 work not owned by a set is fine".to_owned()),
+        number => Some(format!("{number} works not owned by a set are fine")),
     };
     let header = ["CLUSTER", "WORK OF NO SET", "STATE", "SINCE", "MESSAGE"];
     let row = |row: &WorkRow| {
@@ -254,7 +254,7 @@ mod tests {
                         CLUSTER WORK OF NO SET STATE SINCE MESSAGE
                         c1 mine waiting 12m no agent
 
-                        1 work that belongs to no set is fine
+                        1 work not owned by a set is fine
 
                         note: clusters could not be read";
         assert_eq!(lines(&shown), lines(expected));

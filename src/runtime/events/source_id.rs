@@ -21,7 +21,7 @@ const LOGIN_PREFIX: &str = "source.";
 
 /// The id of the file cannot be read or kept.
 #[derive(Debug, thiserror::Error)]
-#[error("mqtt.source is not set, and {}: {source}", path.display())]
+#[error("mqtt.source is not set, and {} is unusable: {source}", path.display())]
 pub struct SourceIdError {
     path: PathBuf,
     source: io::Error,

@@ -5,7 +5,7 @@ use muster_cloudevents::access::Principal;
 
 /// What a line looks like.
 const FORM: &str = "expected `user NAME HASH` or `certificate NAME`, then `agent CLUSTER`, \
-                    `source ID` or `everything`, and then maybe `client-id ID…`";
+                    `source ID` or `everything`, and optionally `client-id ID…`";
 
 /// A line is none of the file's.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
