@@ -10,6 +10,8 @@ const NODE_SHIFT: u32 = 12;
 const TIME_SHIFT: u32 = 22;
 const MOST_STEPS: i64 = (1 << NODE_SHIFT) - 1;
 const NODE_MASK: i64 = ((1 << (TIME_SHIFT - NODE_SHIFT)) - 1) << NODE_SHIFT;
+/// The highest id to continue from. It leaves a year of ids before they overflow.
+const MAX_START: i64 = i64::MAX - ((365 * 24 * 3_600_000) << TIME_SHIFT);
 
 /// Makes sequence ids, each greater than all before.
 #[derive(Debug, Clone, Default)]
@@ -29,9 +31,11 @@ impl Sequence {
     }
 
     /// From now on nothing is given out that would look older than this id, which another life of
-    /// this sender has used: its clock may have been ahead. What is no id of ours is ignored.
+    /// this sender has used: its clock may have been ahead. Ids that are malformed, from another
+    /// node or close to overflowing are ignored.
     pub fn begin_after(&mut self, id: &str) {
         if let Ok(id) = id.parse::<i64>()
+            && id <= MAX_START
             && id & NODE_MASK == NODE << NODE_SHIFT
         {
             self.last = self.last.max(id);
@@ -151,5 +155,18 @@ mod tests {
         sequence.begin_after(&used);
         let next = sequence.next(NOW);
         assert_eq!(is_newer(&used, &next), Ok(true));
+    }
+
+    #[test]
+    fn an_id_close_to_overflowing_is_ignored() {
+        let highest = (i64::MAX & !NODE_MASK) | (NODE << NODE_SHIFT);
+        for id in [highest, highest - (1_000 << TIME_SHIFT)] {
+            let mut sequence = Sequence::new();
+            sequence.begin_after(&id.to_string());
+            let next = sequence.next(NOW);
+            assert_eq!(next, Sequence::new().next(NOW));
+            let reserved = sequence.reserve(60_000).unwrap();
+            assert_eq!(is_newer(&next, &reserved), Ok(true));
+        }
     }
 }

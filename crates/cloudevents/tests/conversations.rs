@@ -331,7 +331,7 @@ fn a_work_and_its_status_make_the_round() {
 /// C118: a restarted agent whose clock was set back is not taken for one that tells old news.
 #[test]
 fn what_an_agent_has_said_before_is_older_than_what_it_says_next() {
-    let ahead = Sequence::new().next(4_000_000_000_000);
+    let ahead = Sequence::new().next(3_000_000_000_000);
     let agent = agent();
     agent.begin_after(&ahead);
     let next = agent.next_sequence_id();
