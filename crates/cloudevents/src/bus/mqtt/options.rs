@@ -18,7 +18,7 @@ pub struct MqttOptions {
     /// Time without a sign of life after which a connection is checked, and given up after half as
     /// much again; zero for never.
     pub keep_alive: Duration,
-    /// Time for a connection to be made.
+    /// Time limit for connecting, and again for subscribing.
     pub dial_timeout: Duration,
     /// Time for the broker to acknowledge a message that has been sent.
     pub ack_timeout: Duration,

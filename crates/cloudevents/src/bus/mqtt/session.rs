@@ -68,6 +68,8 @@ pub(super) enum Ended {
     RetainsNothing,
     #[error("the broker refused the subscription to {filter}: {reason}")]
     Subscription { filter: String, reason: String },
+    #[error("the broker did not acknowledge the subscription within {0:?}")]
+    SubscriptionTimeout(Duration),
     #[error("the broker ended the connection: {}", takeover_or(*.0, .1))]
     Disconnected(ReasonCode, String),
     #[error(
@@ -472,8 +474,7 @@ impl Receiver<'_> {
     }
 
     async fn receive(&mut self, mut reader: Reader) -> Result<Infallible, Ended> {
-        // What is retained may come before the subscription is acknowledged.
-        let mut early = Vec::new();
+        let mut deadline = std::pin::pin!(tokio::time::sleep(self.options.dial_timeout));
         let mut subscribed = self.filters.is_empty();
         if subscribed {
             self.subscribed();
@@ -482,7 +483,10 @@ impl Receiver<'_> {
             let has_room = self.backlog_bytes < MOST_BACKLOG_BYTES;
             let packet = tokio::select! {
                 biased;
-                room = self.events.reserve(), if !self.backlog.is_empty() => {
+                () = &mut deadline, if !subscribed => {
+                    return Err(Ended::SubscriptionTimeout(self.options.dial_timeout));
+                }
+                room = self.events.reserve(), if subscribed && !self.backlog.is_empty() => {
                     let room = room.map_err(|_| Ended::Closed)?;
                     if let Some(event) = self.backlog.pop_front() {
                         self.backlog_bytes -= size(&event);
@@ -495,20 +499,13 @@ impl Receiver<'_> {
             match packet {
                 Packet::Publish(packet) => {
                     let message = self.delivery(packet);
-                    if subscribed {
-                        self.tell(message);
-                    } else {
-                        early.push(message);
-                    }
+                    self.tell(message);
                 }
                 Packet::PubAck(ack) => self.acknowledged(&ack),
                 Packet::SubAck(ack) if !subscribed => {
                     self.check(&ack)?;
                     subscribed = true;
                     self.subscribed();
-                    for message in early.drain(..) {
-                        self.tell(message);
-                    }
                 }
                 Packet::PingResp => {}
                 Packet::Disconnect(packet) => {
@@ -524,7 +521,8 @@ impl Receiver<'_> {
         let broker = &self.options.broker;
         info!(%broker, client_id = %self.options.client_id, "connected to the broker");
         self.door.set(Some(self.link.clone()));
-        self.tell(BusEvent::Subscribed);
+        // Retained messages may have arrived before the acknowledgement.
+        self.backlog.push_front(BusEvent::Subscribed);
     }
 
     fn check(&self, ack: &SubAckPacket) -> Result<(), Ended> {
@@ -798,5 +796,57 @@ mod tests {
         };
         let delivery = Delivery::new("t".repeat(1_000), message, None);
         assert!(size(&BusEvent::Message(delivery)) > 2_000);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn waiting_for_a_subscription_is_bounded_in_time_and_memory() {
+        const MIB: usize = 1024 * 1024;
+        let (client, mut broker) = tokio::io::duplex(MIB);
+        let stream: Box<dyn Stream> = Box::new(client);
+        let reader = Reader {
+            io: tokio::io::split(stream).0,
+            buffer: BytesMut::new(),
+            most_bytes: usize::MAX,
+            silence: Duration::ZERO,
+            heard: Instant::now(),
+        };
+        let options = MqttOptions::new("broker:1883", "me");
+        let link = Link {
+            commands: mpsc::unbounded_channel().0,
+            window: Arc::new(Semaphore::new(1)),
+            stuck: Arc::new(Notify::new()),
+            ack_timeout: options.ack_timeout,
+        };
+        let (events, delivered) = mpsc::channel(1);
+        let receiver = Receiver {
+            options: &options,
+            filters: &["t".to_owned()],
+            in_flight: InFlight::default(),
+            link: &link,
+            door: &Door::default(),
+            events: &events,
+            backlog: VecDeque::new(),
+            backlog_bytes: 0,
+        };
+        let outgoing = Outgoing {
+            topic: "t".to_owned(),
+            message: Message {
+                payload: vec![0_u8; MIB].into(),
+                ..Message::default()
+            },
+        };
+        let packet = wire::publish(outgoing, None, false).unwrap();
+        let flood = async {
+            for _ in 0..MOST_BACKLOG_BYTES / MIB + 8 {
+                broker.write_all(&packet).await.unwrap();
+            }
+        };
+        let ended = tokio::select! {
+            biased;
+            ended = receiver.run(reader) => ended,
+            () = flood => panic!("the client read past its backlog limit"),
+        };
+        assert!(matches!(ended, Ended::SubscriptionTimeout(_)), "{ended}");
+        assert!(delivered.is_empty());
     }
 }
