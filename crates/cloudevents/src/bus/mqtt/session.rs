@@ -3,6 +3,7 @@
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
 use std::convert::Infallible;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -42,6 +43,12 @@ const MOST_BACKLOG_BYTES: usize = 64 * 1024 * 1024;
 /// less than the time after which what was refused is tried again.
 const LEARNED_FOR: Duration = Duration::from_secs(20 * 60);
 
+/// How many connections in a row must close on a large message before its size is blamed.
+const SUSPICIOUS_CLOSES: u32 = 5;
+
+/// Packets up to this size are never blamed for a connection that closes without a reason.
+const ORDINARY_BYTES: usize = 16 * 1024;
+
 /// Time for the last bytes of a connection.
 const GOODBYE: Duration = Duration::from_secs(2);
 
@@ -77,6 +84,8 @@ pub(super) enum Ended {
          same client id"
     )]
     Hung,
+    #[error("the broker keeps closing the connection on a message of {0} bytes")]
+    Oversized(usize),
     #[error("the connection to the broker failed: {0}")]
     Io(#[from] std::io::Error),
     #[error(transparent)]
@@ -107,7 +116,10 @@ impl Ended {
 
     /// Whether the broker ended the connection for the size of a message.
     pub(super) const fn is_size(&self) -> bool {
-        matches!(self, Self::Disconnected(ReasonCode::PacketTooLarge, _))
+        matches!(
+            self,
+            Self::Disconnected(ReasonCode::PacketTooLarge, _) | Self::Oversized(_)
+        )
     }
 }
 
@@ -146,18 +158,52 @@ enum Nack {
 
 /// The largest message that a broker takes, as it has shown by ending a connection.
 #[derive(Debug, Default)]
-pub(super) struct Learned(Option<(usize, Instant)>);
+pub(super) struct Learned {
+    limit: Option<(usize, Instant)>,
+    /// The largest packet that the broker has acknowledged recently.
+    accepted: Option<(usize, Instant)>,
+    /// The packet size that the last connection closed on, and the number of such closes in a row.
+    suspect: Option<(usize, u32)>,
+}
 
 impl Learned {
     fn most(&self) -> usize {
-        match self.0 {
+        match self.limit {
             Some((most, since)) if since.elapsed() < LEARNED_FOR => most,
             _ => usize::MAX,
         }
     }
 
     fn learn(&mut self, most: usize) {
-        self.0 = Some((most.min(self.most()), Instant::now()));
+        self.limit = Some((most.min(self.most()), Instant::now()));
+    }
+
+    fn accepted(&self) -> usize {
+        match self.accepted {
+            Some((bytes, since)) if since.elapsed() < LEARNED_FOR => bytes,
+            _ => 0,
+        }
+    }
+
+    /// Decides why a connection ended, given its largest acknowledged and pending packets.
+    ///
+    /// Some brokers just close on an oversized packet, which looks like a crash or a cut link. So
+    /// size is blamed only if that keeps happening and nothing as large gets through.
+    fn diagnose(&mut self, ended: Ended, acked: usize, pending: usize) -> Ended {
+        if acked >= self.accepted() {
+            self.accepted = Some((acked, Instant::now()));
+        }
+        let harmless = self.accepted().max(ORDINARY_BYTES);
+        let suspect = self.suspect.take().filter(|(bytes, _)| *bytes > harmless);
+        if pending <= harmless || !matches!(ended, Ended::Hung | Ended::Io(_)) {
+            return ended;
+        }
+        let closes = suspect.map_or(1, |(_, closes)| closes + 1);
+        if closes == SUSPICIOUS_CLOSES {
+            return Ended::Oversized(pending);
+        }
+        self.suspect = Some((pending, closes));
+        ended
     }
 }
 
@@ -255,6 +301,10 @@ pub(super) async fn run(
         () = events.closed() => return Ended::Closed,
         dialled = timeout(options.dial_timeout, dial) => dialled,
     };
+    if !matches!(dialled, Ok(Ok(_))) {
+        // An outage explains the last close better than a message does.
+        learned.suspect = None;
+    }
     let (mut reader, writer, connack) = match dialled {
         Ok(Ok(parts)) => parts,
         Ok(Err(ended)) => return ended,
@@ -301,8 +351,10 @@ pub(super) async fn run(
         keep_alive,
         patience: options.ack_timeout,
     };
+    let largest_acked = AtomicUsize::new(0);
     let receiver = Receiver {
         options,
+        largest_acked: &largest_acked,
         filters: &session.filters,
         in_flight: in_flight.clone(),
         link: &link,
@@ -327,6 +379,9 @@ pub(super) async fn run(
     };
     door.set(None);
     link.window.close();
+    let pending = lock(&in_flight).values().map(|waiting| waiting.bytes).max();
+    let acked = largest_acked.load(Ordering::Relaxed);
+    let ended = learned.diagnose(ended, acked, pending.unwrap_or(0));
     if ended.is_size() {
         refuse_largest(&in_flight, learned);
     }
@@ -455,6 +510,8 @@ impl Reader {
 /// Handles what comes.
 struct Receiver<'a> {
     options: &'a MqttOptions,
+    /// Size of the largest packet that the broker has acknowledged on this connection.
+    largest_acked: &'a AtomicUsize,
     filters: &'a [String],
     in_flight: InFlight,
     link: &'a Link,
@@ -563,6 +620,8 @@ impl Receiver<'_> {
         let Some(waiting) = lock(&self.in_flight).remove(&ack.packet_id) else {
             return;
         };
+        self.largest_acked
+            .fetch_max(waiting.bytes, Ordering::Relaxed);
         let result = if ack.reason_code.is_error() {
             Err(Nack::Refused {
                 reason: wire::reason(ack.reason_code, &ack.properties),
@@ -820,6 +879,7 @@ mod tests {
         let (events, delivered) = mpsc::channel(1);
         let receiver = Receiver {
             options: &options,
+            largest_acked: &AtomicUsize::new(0),
             filters: &["t".to_owned()],
             in_flight: InFlight::default(),
             link: &link,
@@ -848,5 +908,43 @@ mod tests {
         };
         assert!(matches!(ended, Ended::SubscriptionTimeout(_)), "{ended}");
         assert!(delivered.is_empty());
+    }
+
+    #[test]
+    fn repeated_closes_on_a_large_message_are_blamed_on_its_size() {
+        let mut learned = Learned::default();
+        for _ in 1..SUSPICIOUS_CLOSES {
+            assert!(!learned.diagnose(Ended::Hung, 500, 200_000).is_size());
+        }
+        assert!(learned.diagnose(Ended::Hung, 500, 200_000).is_size());
+        assert!(!learned.diagnose(Ended::Hung, 500, 100_000).is_size());
+    }
+
+    #[test]
+    fn outages_are_not_blamed_on_message_size() {
+        let never_blamed = |connection: fn(usize) -> (Ended, usize, usize)| {
+            let mut learned = Learned::default();
+            (0..50)
+                .map(connection)
+                .all(|(ended, acked, pending)| !learned.diagnose(ended, acked, pending).is_size())
+        };
+        // Small messages.
+        assert!(never_blamed(|_| (Ended::Hung, 0, ORDINARY_BYTES)));
+        // A size that got through once.
+        assert!(never_blamed(|n| (
+            Ended::Hung,
+            if n == 0 { 200_000 } else { 0 },
+            200_000
+        )));
+        // Growing messages that each get through on the next connection.
+        assert!(never_blamed(|n| (
+            Ended::Hung,
+            n * 20_000,
+            (n + 1) * 20_000
+        )));
+        // Connections that also close while idle.
+        assert!(never_blamed(|n| (Ended::Hung, 0, (n % 2) * 200_000)));
+        // A frozen link.
+        assert!(never_blamed(|_| (Ended::Silent(GOODBYE), 0, 200_000)));
     }
 }
