@@ -635,6 +635,23 @@ async fn not_sendable_survives_resyncs_until_the_work_is_sent() {
     until(&there, "applied again", |works| works.values().all(is_done)).await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn not_sendable_clears_as_soon_as_the_metadata_is_repaired() {
+    let (bus, api) = (Loopback::new(), hub_api().await);
+    let _hub = Hub::start(&bus, api.client()).await;
+    let there = on_hub(&api, "edge-a");
+    let _edge = Edge::start(&bus, "edge-a", None).await;
+    create(&there, "w", "first").await;
+    until(&there, "applied", |works| is_done(&works["w"])).await;
+    let annotated = |text: &str| json!({"metadata": {"annotations": {"mine": text}}});
+    change(&there, "w", annotated(&"x".repeat(70_000))).await;
+    until(&there, "not sendable", |works| !is_done(&works["w"])).await;
+    change(&there, "w", annotated("short")).await;
+    // Well before the first periodic resync.
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    assert!(is_done(&there.get("w").await.unwrap()));
+}
+
 /// As a client-side `kubectl apply` leaves it: with a copy of itself in an annotation.
 fn applied(name: &str, bytes: usize) -> ManifestWork {
     let map = json!({

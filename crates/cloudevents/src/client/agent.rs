@@ -340,7 +340,7 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> Side for AgentSide<C, S> {
         }
     }
 
-    fn arrived(&self, resource: &C::Resource) {
+    fn arrived(&self, resource: &C::Resource, _: &Outbox) {
         self.store.sent(resource);
     }
 

@@ -78,7 +78,7 @@ pub(super) trait Side: Send + Sync + 'static {
         what: &What,
     ) -> impl Future<Output = Encoded<Self::Resource>> + Send;
     /// The broker has what was said of a resource.
-    fn arrived(&self, resource: &Self::Resource);
+    fn arrived(&self, resource: &Self::Resource, outbox: &Outbox);
     /// A resource cannot be sent as it is.
     fn unsendable(&self, uid: &str, why: &str);
     /// The connection is there, from now on and anew, or is gone.
@@ -488,7 +488,7 @@ impl<S: Side> Core<S> {
                 self.meter.sent(event, "sent");
                 if let Some(resource) = resource {
                     self.remember(&uid);
-                    self.side.arrived(&resource);
+                    self.side.arrived(&resource, &self.outbox);
                 }
                 Sending::Arrived(uid)
             }

@@ -88,8 +88,10 @@ pub trait SourceStore: Send + Sync + 'static {
         resource: Self::Resource,
         mark: StatusMark,
     ) -> impl Future<Output = Result<TakenStatus, String>> + Send;
-    /// The broker has this.
-    fn sent(&self, _resource: &Self::Resource) {}
+    /// The broker has this. Return `true` to request a status resync from its cluster.
+    fn sent(&self, _resource: &Self::Resource) -> bool {
+        false
+    }
     /// This can never be sent as it is.
     fn unsendable(&self, _uid: &str, _why: &str) {}
     /// An agent of muster's has come or gone.
@@ -456,8 +458,10 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> Side for SourceSide<C, S>
         }
     }
 
-    fn arrived(&self, resource: &C::Resource) {
-        self.store.sent(resource);
+    fn arrived(&self, resource: &C::Resource, outbox: &Outbox) {
+        if self.store.sent(resource) {
+            outbox.ask(self.source.codec().cluster_of(resource));
+        }
     }
 
     fn unsendable(&self, uid: &str, why: &str) {

@@ -497,18 +497,21 @@ impl SourceStore for HubWorks {
         Ok(TakenStatus::Kept)
     }
 
-    fn sent(&self, work: &ManifestWork) {
+    fn sent(&self, work: &ManifestWork) -> bool {
+        let mut needs_resync = false;
         if let Some(entry) = self.state().works.get_mut(work.uid()) {
             entry.unsendable = None;
             if entry.send_failure.take().is_some() {
-                // The stored status is not the agent's, so the next resync has to fetch that.
+                // The stored status is not the agent's, so a resync has to fetch that.
                 entry.hash.clear();
+                needs_resync = true;
             }
         }
         if work.is_deleting() {
             let cluster = work.metadata.namespace.as_deref().unwrap_or_default();
             self.end_unheard(work.uid(), cluster);
         }
+        needs_resync
     }
 
     fn unsendable(&self, uid: &str, why: &str) {
