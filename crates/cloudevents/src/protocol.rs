@@ -79,6 +79,11 @@ pub trait Codec: Send + Sync + 'static {
         sequence_id: &str,
         resource: &Self::Resource,
     ) -> Result<Event, Self::Error>;
+    /// The resource with a smaller status, to send when the broker refuses the full one. The same
+    /// input must give the same result, or every resync would look like a change.
+    fn reduce_status(&self, _resource: &Self::Resource, _why: &str) -> Option<Self::Resource> {
+        None
+    }
     /// The resource whose status a source gets.
     ///
     /// # Errors

@@ -37,6 +37,11 @@ const TRACE: [(&str, &str); 2] = [
 /// Longest value of these: `tracestate` has at most so many, and no other is longer.
 const MOST_TRACE_BYTES: usize = 512;
 
+/// Type of the condition that marks a reduced status.
+const STATUS_TRUNCATED: &str = "StatusTruncated";
+/// Maximum length of a condition message in a reduced status.
+const MAX_REDUCED_MESSAGE_CHARS: usize = 512;
+
 const GROUP: &str = "io.open-cluster-management.works";
 const VERSION: &str = "v1alpha1";
 
@@ -254,6 +259,41 @@ impl Codec for WorkCodec {
             sequence_id,
             work,
         )
+    }
+
+    /// Keeps only the work's own conditions, and adds one that explains why.
+    fn reduce_status(&self, work: &ManifestWork, why: &str) -> Option<ManifestWork> {
+        let mut conditions = work.status.as_ref()?.conditions.clone();
+        conditions.retain(|condition| condition.type_ != STATUS_TRUNCATED);
+        let latest = conditions
+            .iter()
+            .map(|condition| condition.last_transition_time.0)
+            .max();
+        conditions.push(Condition {
+            type_: STATUS_TRUNCATED.to_owned(),
+            status: "True".to_owned(),
+            reason: "StatusNotSendable".to_owned(),
+            message: format!("Manifest statuses and feedback values are omitted: {why}"),
+            last_transition_time: metadata::time(latest.unwrap_or(Timestamp::UNIX_EPOCH)),
+            observed_generation: work.metadata.generation,
+        });
+        for Condition { message, .. } in &mut conditions {
+            if let Some((end, _)) = message.char_indices().nth(MAX_REDUCED_MESSAGE_CHARS) {
+                message.replace_range(end.., "…");
+            }
+        }
+        let mut meta = work.metadata.clone();
+        if let Some(annotations) = &mut meta.annotations {
+            annotations.retain(|name, _| name == DATA_TYPE_ANNOTATION);
+        }
+        Some(ManifestWork {
+            metadata: meta,
+            spec: ManifestWorkSpec::default(),
+            status: Some(ManifestWorkStatus {
+                conditions,
+                ..ManifestWorkStatus::default()
+            }),
+        })
     }
 
     fn decode_status(&self, event: &Event) -> Result<ManifestWork, CodecError> {

@@ -5,10 +5,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams};
 use kube::runtime::{WatchStreamExt, watcher};
 use kube::{Api, Client, ResourceExt};
@@ -16,10 +17,12 @@ use metrics_exporter_prometheus::PrometheusBuilder;
 use muster_api::constants::MANIFEST_WORK_FINALIZER;
 use muster_api::work::{ManifestWork, RawManifestWork};
 use muster_apiserver::{Admission, AdmissionRequest, ApiServer};
-use muster_cloudevents::bus::{Bus, BusEvent, Connection, Loopback, Publisher, Session};
+use muster_cloudevents::bus::{
+    Bus, BusEvent, Connection, Loopback, Publish, PublishError, Publisher, Session,
+};
 use muster_cloudevents::client::{ClientOptions, ConnectionState};
 use muster_cloudevents::work::{Form, WorkCodec, carries_content};
-use muster_cloudevents::{Action, Dialect, Source, Topics};
+use muster_cloudevents::{Action, Dialect, Outgoing, Source, Topics};
 use muster_workclient::events::{AgentEvents, AgentWorks, EventLink, HubEvents, SourceEvents};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -650,6 +653,62 @@ async fn not_sendable_clears_as_soon_as_the_metadata_is_repaired() {
     // Well before the first periodic resync.
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert!(is_done(&there.get("w").await.unwrap()));
+}
+
+/// A bus or publisher that refuses large payloads and counts the refusals.
+struct SizeLimited<T>(T, Arc<AtomicUsize>);
+
+impl Bus for SizeLimited<Loopback> {
+    fn open(&self, session: Session) -> Connection {
+        let Connection { publisher, events } = self.0.open(session);
+        let publisher = Publisher::new(SizeLimited(publisher, Arc::clone(&self.1)));
+        Connection { publisher, events }
+    }
+}
+
+impl Publish for SizeLimited<Publisher> {
+    fn publish(&self, outgoing: Outgoing, retain: bool) -> BoxFuture<'_, Result<(), PublishError>> {
+        Box::pin(async move {
+            let (bytes, most) = (outgoing.message.payload.len(), 5_000);
+            if bytes > most {
+                self.1.fetch_add(1, Ordering::SeqCst);
+                let topic = outgoing.topic;
+                Err(PublishError::TooLarge { topic, bytes, most })
+            } else if retain {
+                self.0.publish_retained(outgoing).await
+            } else {
+                self.0.publish(outgoing).await
+            }
+        })
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refused_status_is_replaced_by_a_reduced_one() {
+    let (bus, api) = (Loopback::new(), hub_api().await);
+    let _hub = Hub::start(&bus, api.client()).await;
+    let there = on_hub(&api, "edge-a");
+    let refusals = Arc::new(AtomicUsize::new(0));
+    let limited = SizeLimited(bus.clone(), Arc::clone(&refusals));
+    let _edge = Edge::start(&limited, "edge-a", None).await;
+    // The test agent echoes the manifests in its status.
+    create(&there, "w", &"x".repeat(10_000)).await;
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    let reduced = there.get("w").await.unwrap();
+    let conditions = &reduced.status.as_ref().unwrap().conditions;
+    assert_eq!(conditions[0].reason, "Done");
+    assert_eq!(conditions[1].reason, "StatusNotSendable");
+    assert!(conditions[1].message.contains("5000"));
+
+    // Resyncs neither retry the full status nor rewrite the work.
+    let before = refusals.load(Ordering::SeqCst);
+    tokio::time::sleep(Duration::from_secs(45)).await;
+    assert_eq!(refusals.load(Ordering::SeqCst), before);
+    let later = there.get("w").await.unwrap();
+    assert_eq!(later.resource_version(), reduced.resource_version());
+
+    change(&there, "w", json!({"spec": spec("small")})).await;
+    until(&there, "the full status", |works| is_done(&works["w"])).await;
 }
 
 /// As a client-side `kubectl apply` leaves it: with a copy of itself in an annotation.

@@ -319,17 +319,23 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> Side for AgentSide<C, S> {
         }
     }
 
-    async fn encode(&self, uid: &str, what: &What) -> Encoded<C::Resource> {
+    async fn encode(&self, uid: &str, what: &What, refusal: Option<&str>) -> Encoded<C::Resource> {
         let What::Change(action) = what else {
             return Encoded::Nothing;
         };
         // Before the status is read: what is read later goes out under a later id.
         let sequence_id = self.agent.next_sequence_id();
-        let resource = match self.store.get(uid).await {
+        let mut resource = match self.store.get(uid).await {
             Ok(Some(resource)) => resource,
             Ok(None) => return Encoded::Nothing,
             Err(error) => return Encoded::NotNow(error),
         };
+        if let Some(why) = refusal {
+            let Some(reduced) = self.agent.codec().reduce_status(&resource, why) else {
+                return Encoded::Nothing;
+            };
+            resource = Arc::new(reduced);
+        }
         let event = match action {
             Action::ResyncResponse => "status.resync_response",
             _ => "status.update_request",
@@ -344,6 +350,7 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> Side for AgentSide<C, S> {
         self.store.sent(resource);
     }
 
+    /// The source finds out from the reduced status.
     fn unsendable(&self, _: &str, _: &str) {}
 
     /// Who was there on another connection may not be on this one.

@@ -71,11 +71,13 @@ pub(super) trait Side: Send + Sync + 'static {
         delivery: &mut Delivery,
         outbox: &Outbox,
     ) -> impl Future<Output = Result<&'static str, String>> + Send;
-    /// Says something of a resource.
+    /// Encodes a resource. `refusal` is why the broker refused the full message: if it is set, only
+    /// a reduced message may be sent.
     fn encode(
         &self,
         uid: &str,
         what: &What,
+        refusal: Option<&str>,
     ) -> impl Future<Output = Encoded<Self::Resource>> + Send;
     /// The broker has what was said of a resource.
     fn arrived(&self, resource: &Self::Resource, outbox: &Outbox);
@@ -415,12 +417,12 @@ impl<S: Side> Core<S> {
             if let Some(publisher) = publisher.clone().filter(|_| room)
                 && let Some((uid, what)) = self.outbox.next()
             {
-                // Whoever has missed it cannot have it.
-                if parked.holds(&uid, &what) {
-                    self.outbox.done(&uid);
-                    continue;
+                // A change gets a fresh attempt. A resync would only repeat the refused message.
+                if what != What::Change(Action::ResyncResponse) {
+                    parked.remove(&uid);
                 }
-                let sending = self.send(publisher, uid, what);
+                let refusal = parked.refusal(&uid);
+                let sending = self.send(publisher, uid, what, refusal);
                 on_their_way.push(async move { (session, sending.await) });
                 continue;
             }
@@ -428,13 +430,13 @@ impl<S: Side> Core<S> {
                 Some((of, result)) = on_their_way.next() => match result {
                     Sending::Arrived(uid) => {
                         refused.arrived(&uid);
-                        parked.remove(&uid);
                         self.outbox.done(&uid);
                     }
-                    Sending::Never(uid, what) => {
+                    Sending::Never(uid, what, why) => {
                         refused.arrived(&uid);
-                        parked.add(&uid, what);
-                        self.outbox.done(&uid);
+                        parked.add(&uid, what, why);
+                        // Follow up with the reduced message, if there is one.
+                        self.outbox.failed(&uid, What::Change(Action::ResyncResponse));
                     }
                     Sending::NotConnected(uid, what) => {
                         self.outbox.failed(&uid, what);
@@ -464,9 +466,16 @@ impl<S: Side> Core<S> {
         }
     }
 
-    async fn send(&self, publisher: Publisher, uid: String, what: What) -> Sending {
+    async fn send(
+        &self,
+        publisher: Publisher,
+        uid: String,
+        what: What,
+        refusal: Option<String>,
+    ) -> Sending {
         working_on(uid.as_str());
-        let (outgoing, event, resource) = match self.side.encode(&uid, &what).await {
+        let encoded = self.side.encode(&uid, &what, refusal.as_deref()).await;
+        let (outgoing, event, resource) = match encoded {
             Encoded::Message(outgoing, event, resource) => (outgoing, event, resource),
             Encoded::Nothing => return Sending::Arrived(uid),
             Encoded::Never(error) => {
@@ -496,8 +505,13 @@ impl<S: Side> Core<S> {
                 self.meter.sent(event, error.reason());
                 if error.is_final() {
                     warn!(uid, %error, "failed to send resource, not retrying until it changes");
-                    self.side.unsendable(&uid, &error.to_string());
-                    return Sending::Never(uid, what);
+                    if refusal.is_some() {
+                        // Even the reduced message was refused. The resource stays parked.
+                        return Sending::Arrived(uid);
+                    }
+                    let why = error.to_string();
+                    self.side.unsendable(&uid, &why);
+                    return Sending::Never(uid, what, why);
                 }
                 if error.is_of_connection() {
                     debug!(uid, %error, "failed to send resource, retrying");
@@ -543,15 +557,15 @@ impl Refused {
 /// time.
 #[derive(Default)]
 struct Parked {
-    waiting: HashMap<String, (Instant, What)>,
+    waiting: HashMap<String, (Instant, What, String)>,
     /// When the first of them is due.
     next: Option<Instant>,
 }
 
 impl Parked {
-    fn add(&mut self, uid: &str, what: What) {
+    fn add(&mut self, uid: &str, what: What, why: String) {
         let due = Instant::now() + PARKED_FOR;
-        self.waiting.insert(uid.to_owned(), (due, what));
+        self.waiting.insert(uid.to_owned(), (due, what, why));
         self.next.get_or_insert(due);
     }
 
@@ -559,9 +573,9 @@ impl Parked {
         self.waiting.remove(uid);
     }
 
-    /// Whether this would say the same again.
-    fn holds(&self, uid: &str, what: &What) -> bool {
-        *what == What::Change(Action::ResyncResponse) && self.waiting.contains_key(uid)
+    /// Why the broker refused the resource, if it is parked.
+    fn refusal(&self, uid: &str) -> Option<String> {
+        self.waiting.get(uid).map(|(_, _, why)| why.clone())
     }
 
     /// Those whose time has come.
@@ -569,10 +583,10 @@ impl Parked {
         let now = Instant::now();
         let due: Vec<_> = self
             .waiting
-            .extract_if(|_, (due, _)| *due <= now)
-            .map(|(uid, (_, what))| (uid, what))
+            .extract_if(|_, (due, ..)| *due <= now)
+            .map(|(uid, (_, what, _))| (uid, what))
             .collect();
-        self.next = self.waiting.values().map(|(due, _)| *due).min();
+        self.next = self.waiting.values().map(|(due, ..)| *due).min();
         due
     }
 }
@@ -587,8 +601,8 @@ struct Signals {
 enum Sending {
     /// The broker has it, or never will.
     Arrived(String),
-    /// The broker never will have it as it is.
-    Never(String, What),
+    /// The broker never will have it as it is, for this reason.
+    Never(String, What, String),
     /// Its connection is gone, or soon will be said to be.
     NotConnected(String, What),
     /// It cannot be sent now, whatever the connection.

@@ -438,7 +438,11 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> Side for SourceSide<C, S>
         }
     }
 
-    async fn encode(&self, uid: &str, what: &What) -> Encoded<C::Resource> {
+    async fn encode(&self, uid: &str, what: &What, refusal: Option<&str>) -> Encoded<C::Resource> {
+        // A spec cannot be reduced.
+        if refusal.is_some() {
+            return Encoded::Nothing;
+        }
         match what {
             What::Forget { cluster, version } => {
                 // What has come meanwhile is not to go.
