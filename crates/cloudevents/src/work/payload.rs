@@ -186,6 +186,12 @@ pub(super) fn decode_spec(form: Form, data: &[u8]) -> Result<ManifestWorkSpec, C
     } = serde_json::from_slice(data).map_err(malformed)?;
     let mut manifest_configs = Vec::new();
     if let Some(mut config) = config_option.filter(|config| !config.is_null()) {
+        if !config.is_object() {
+            return Err(CodecError::malformed(
+                DATA,
+                "configOption must be an object",
+            ));
+        }
         // An option of its one manifest, whatever that is: everything of its name.
         config["resourceIdentifier"] = identifier_of(&manifest)?;
         manifest_configs.push(ManifestConfigOption::deserialize(config).map_err(malformed)?);
@@ -398,4 +404,24 @@ pub(super) fn decode_status(
         resource_status: ManifestResourceStatus { manifests },
     };
     Ok((spec, status))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn decode_manifest(kind: &str, config: &Value) -> Result<ManifestWorkSpec, CodecError> {
+        let manifest = json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": "a"}});
+        let data = json!({"manifest": manifest, "configOption": config});
+        decode_spec(Form::Manifest, data.to_string().as_bytes())
+    }
+
+    #[test]
+    fn a_config_option_that_is_not_an_object_is_rejected() {
+        for config in [json!("text"), json!([]), json!(1), json!(true)] {
+            assert!(decode_manifest("Pod", &config).is_err(), "{config}");
+        }
+    }
 }
