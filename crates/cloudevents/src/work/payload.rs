@@ -206,8 +206,22 @@ pub(super) fn decode_spec(form: Form, data: &[u8]) -> Result<ManifestWorkSpec, C
     })
 }
 
-/// Names the object of a manifest, as far as its text tells: Kubernetes makes the plural of a kind
-/// by its lower case and an `s` unless somebody says otherwise, which only discovery knows.
+/// Guesses the resource name of a lowercase kind. Irregular plurals would require discovery.
+fn plural(kind: &str) -> String {
+    if kind == "endpoints" {
+        kind.to_owned()
+    } else if kind.ends_with(['s', 'x', 'z']) || kind.ends_with("ch") || kind.ends_with("sh") {
+        format!("{kind}es")
+    } else if let Some(stem) = kind.strip_suffix('y')
+        && !stem.ends_with(['a', 'e', 'i', 'o', 'u'])
+    {
+        format!("{stem}ies")
+    } else {
+        format!("{kind}s")
+    }
+}
+
+/// Builds the resource identifier of a manifest's object.
 fn identifier_of(manifest: &Manifest) -> Result<Value, CodecError> {
     let object = manifest.to_value().map_err(malformed)?;
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
@@ -216,7 +230,7 @@ fn identifier_of(manifest: &Manifest) -> Result<Value, CodecError> {
     let kind = text(&object["kind"]).to_ascii_lowercase();
     Ok(serde_json::json!({
         "group": group,
-        "resource": format!("{kind}s"),
+        "resource": plural(&kind),
         "namespace": text(&object["metadata"]["namespace"]),
         "name": text(&object["metadata"]["name"]),
     }))
@@ -422,6 +436,23 @@ mod tests {
     fn a_config_option_that_is_not_an_object_is_rejected() {
         for config in [json!("text"), json!([]), json!(1), json!(true)] {
             assert!(decode_manifest("Pod", &config).is_err(), "{config}");
+        }
+    }
+
+    #[test]
+    fn a_config_option_names_the_resource_of_its_manifest() {
+        for (kind, resource) in [
+            ("Deployment", "deployments"),
+            ("Ingress", "ingresses"),
+            ("NetworkPolicy", "networkpolicies"),
+            ("Gateway", "gateways"),
+            ("Endpoints", "endpoints"),
+        ] {
+            let spec = decode_manifest(kind, &json!({})).unwrap();
+            assert_eq!(
+                spec.manifest_configs[0].resource_identifier.resource,
+                resource
+            );
         }
     }
 }
