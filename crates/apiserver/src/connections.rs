@@ -11,7 +11,7 @@
 
 use std::collections::HashMap;
 use std::convert::Infallible;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -47,7 +47,7 @@ const PING_TIMEOUT: Duration = Duration::from_secs(20);
 pub struct ConnectionLimits {
     /// Most connections at one time.
     pub total: usize,
-    /// Most connections from one address that is not of this host.
+    /// Most connections from one remote IPv4 address or IPv6 /64.
     pub per_peer: usize,
     /// Longest TLS handshake.
     pub handshake: Duration,
@@ -88,6 +88,16 @@ fn open_files() -> usize {
         .find_map(|l| l.strip_prefix("Max open files"));
     let soft = line.and_then(|line| line.split_whitespace().next());
     soft.map_or(USUAL, |soft| soft.parse().unwrap_or(usize::MAX))
+}
+
+/// The peer that an address counts as. An IPv6 host can use any address in its /64.
+fn network(address: IpAddr) -> IpAddr {
+    match address.to_canonical() {
+        IpAddr::V6(address) if !address.is_loopback() => {
+            Ipv6Addr::from(u128::from(address) & !u128::from(u64::MAX)).into()
+        }
+        other => other,
+    }
 }
 
 /// What has happened to connections since the start.
@@ -304,6 +314,7 @@ impl Connections {
 
     /// A place for a connection, if there is one or one can be made.
     fn admit(&self, peer: IpAddr) -> Option<Visitor> {
+        let peer = network(peer);
         let limits = &self.limits;
         let seat = self.with(|places| {
             let from_here = places.peers.get(&peer).copied().unwrap_or_default();
@@ -603,5 +614,22 @@ mod tests {
         let probes = [HERE, HERE].map(|peer| connections.admit(peer).unwrap());
         assert!(stalled.iter().all(is_displaced));
         assert!(!probes.iter().any(is_displaced));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_ipv6_network_counts_as_one_peer() {
+        let cases = [
+            (["2001:db8::1", "2001:db8::ffff:0:0:2"], 1),
+            (["2001:db8::1", "2001:db8:0:1::1"], 2),
+            (["::ffff:192.0.2.1", "192.0.2.1"], 1),
+            (["::ffff:192.0.2.1", "::ffff:192.0.2.2"], 2),
+            (["::1", "::1"], 2),
+            (["::ffff:127.0.0.1", "::ffff:127.0.0.1"], 2),
+        ];
+        for (peers, open) in cases {
+            let connections = connections(10, 1);
+            let _visitors = peers.map(|peer| connections.admit(peer.parse().unwrap()));
+            assert_eq!(connections.counts().open, open, "{peers:?}");
+        }
     }
 }
