@@ -15,7 +15,6 @@ mod validate;
 
 use std::sync::{Arc, OnceLock};
 
-use regex::Regex;
 use serde_json::Value;
 
 #[cfg(test)]
@@ -145,7 +144,7 @@ pub(crate) struct Schema {
     pub(crate) required: Vec<String>,
     pub(crate) allowed: Vec<Value>,
     /// The pattern as written, and compiled.
-    pub(crate) pattern: Option<(String, Regex)>,
+    pub(crate) pattern: Option<(String, patterns::Pattern)>,
     pub(crate) format: Option<String>,
     pub(crate) bounds: Bounds,
     pub(crate) length: Counts,

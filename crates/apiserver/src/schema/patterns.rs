@@ -11,10 +11,31 @@ const SIZES: [usize; 4] = [4 << 10, 32 << 10, 256 << 10, 2 << 20];
 const MAX_BYTES: usize = 16 << 20;
 /// What searching with a pattern may take beside it.
 const SEARCH_BYTES: usize = 256 << 10;
+/// Each byte of text costs one validation step per this many bytes of compiled pattern.
+const PATTERN_BYTES_PER_STEP: usize = 2 << 10;
+
+/// A compiled pattern.
+#[derive(Clone, Debug)]
+pub(crate) struct Pattern {
+    regex: Regex,
+    /// One of [`SIZES`].
+    size: usize,
+}
+
+impl Pattern {
+    /// The cost of a search, which at worst visits every state for every byte of the text.
+    pub(super) fn steps(&self, text: &str) -> usize {
+        (text.len() + 1).saturating_mul(self.size / PATTERN_BYTES_PER_STEP)
+    }
+
+    pub(super) fn is_match(&self, text: &str) -> bool {
+        self.regex.is_match(text)
+    }
+}
 
 /// The patterns of all versions of one type.
 pub(crate) struct Patterns {
-    known: HashMap<String, Regex>,
+    known: HashMap<String, Pattern>,
     left: usize,
 }
 
@@ -33,7 +54,7 @@ impl Patterns {
     /// # Errors
     ///
     /// Says what is wrong with it.
-    pub(super) fn get(&mut self, text: &str) -> Result<Regex, String> {
+    pub(super) fn get(&mut self, text: &str) -> Result<Pattern, String> {
         if let Some(known) = self.known.get(text) {
             return Ok(known.clone());
         }
@@ -51,8 +72,9 @@ impl Patterns {
             {
                 Ok(regex) => {
                     self.left = left;
-                    self.known.insert(text.to_owned(), regex.clone());
-                    return Ok(regex);
+                    let pattern = Pattern { regex, size };
+                    self.known.insert(text.to_owned(), pattern.clone());
+                    return Ok(pattern);
                 }
                 // Counts as tried: the next size takes more time than all before it.
                 Err(Error::CompiledTooBig(_)) => {}

@@ -178,7 +178,10 @@ fn check_string(schema: &Schema, text: &str, path: Path<'_>, errors: &mut Errors
             &format!("should be at least {min} chars long"),
         ));
     }
-    if let Some((pattern, _)) = schema.pattern.as_ref().filter(|(_, p)| !p.is_match(text)) {
+    if let Some((pattern, compiled)) = &schema.pattern
+        && errors.step(compiled.steps(text), path)
+        && !compiled.is_match(text)
+    {
         errors.push(invalid(
             path,
             &value(),
@@ -702,5 +705,18 @@ mod tests {
         check(&schema, &json!({"f": "a_1"}), &[]);
         let error = r#"f: Invalid value: "é": f in body should match '^\w{1,253}$'"#;
         check(&schema, &json!({"f": "é"}), &[error]);
+    }
+
+    #[test]
+    fn matching_is_charged_by_the_size_of_the_pattern() {
+        let schema = |pattern: &str| json!({"properties": {"f": {"pattern": pattern}}});
+        let text = |bytes: usize| json!({"f": "a".repeat(bytes)});
+        check(&schema("^[a-z]"), &text(3 << 20), &[]);
+        let large = schema("^a|([ab]{1000}){10}");
+        check(&large, &text(10_000), &[]);
+        let mut errors = Vec::new();
+        validate(&compile(&large).unwrap(), &text(200_000), &mut errors);
+        assert_eq!(errors.len(), 1);
+        assert!(errors[0].message.contains("cost budget"));
     }
 }
