@@ -47,6 +47,18 @@ impl<'a> Evaluation<'a> {
         }
     }
 
+    /// Reuses the patterns of earlier evaluations that draw on the same budget.
+    #[must_use]
+    pub fn with_patterns(mut self, patterns: Patterns) -> Self {
+        self.patterns = patterns;
+        self
+    }
+
+    /// Ends the evaluation and returns its patterns for the next one.
+    pub fn into_patterns(self) -> Patterns {
+        self.patterns
+    }
+
     /// What has been spent.
     pub fn used(&self) -> u64 {
         self.meter.used()

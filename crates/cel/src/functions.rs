@@ -330,9 +330,9 @@ pub fn with_ascii_classes(pattern: &str) -> String {
     rewritten
 }
 
-/// Regular expressions of an evaluation, each compiled once.
+/// A cache of compiled regular expressions. Only its first compilation is free.
 #[derive(Debug, Default)]
-pub(crate) struct Patterns {
+pub struct Patterns {
     known: Vec<(Arc<String>, regex::Regex, usize)>,
     /// Whether one has been compiled, or could not be.
     tried: bool,
@@ -344,6 +344,8 @@ pub(crate) struct Patterns {
 const PATTERN_SIZES: [(usize, usize); 3] = [(4 << 10, 2), (16 << 10, 16), (64 << 10, 256)];
 /// Cost of compiling the smallest; others cost more by the same factor.
 const COMPILE: usize = 500;
+/// Bounds the memory of a cache and the time of a lookup.
+const MAX_CACHED_PATTERNS: usize = 64;
 
 impl Patterns {
     /// A pattern, paid for searching `text`.
@@ -375,6 +377,8 @@ impl Patterns {
                 .build()
             {
                 Ok(regex) => {
+                    // A full cache replaces its newest entry, so a loop still finds the others.
+                    self.known.truncate(MAX_CACHED_PATTERNS - 1);
                     self.known.push((Arc::clone(pattern), regex, price));
                     return Ok(self.known.len() - 1);
                 }

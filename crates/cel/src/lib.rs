@@ -23,7 +23,7 @@ mod value;
 pub use estimate::{Declared, Kind, MAX_REQUEST_BYTES};
 pub use eval::Evaluation;
 pub use failure::Failure;
-pub use functions::with_ascii_classes;
+pub use functions::{Patterns, with_ascii_classes};
 pub use kube_cel::cel::Value;
 pub use program::{Environment, Program};
 pub use value::{

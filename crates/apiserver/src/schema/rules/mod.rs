@@ -11,7 +11,7 @@ mod declared;
 mod tests;
 mod values;
 
-use muster_cel::{Environment, Evaluation, Failure, Program, Value};
+use muster_cel::{Environment, Evaluation, Failure, Patterns, Program, Value};
 use serde_json::{Value as Json, json};
 
 use super::{ListType, MAX_ERRORS, Path, Schema};
@@ -376,6 +376,7 @@ impl Rules {
         let mut check = Check {
             errors,
             left: budget,
+            patterns: Patterns::default(),
         };
         let seen = Seen {
             json: object,
@@ -418,9 +419,25 @@ struct Check<'a> {
     errors: &'a mut Vec<FieldError>,
     /// What is left of the budget.
     left: u64,
+    /// Shared by all evaluations, so that a rule on list items compiles its pattern once.
+    patterns: Patterns,
 }
 
 impl Check<'_> {
+    /// Runs one evaluation and returns its outcome and its cost.
+    fn evaluate<T>(
+        &mut self,
+        variables: &[Value],
+        run: impl FnOnce(&mut Evaluation<'_>) -> T,
+    ) -> (T, u64) {
+        let mut evaluation = Evaluation::new(variables, self.left.min(CALL_BUDGET))
+            .with_patterns(std::mem::take(&mut self.patterns));
+        let outcome = run(&mut evaluation);
+        let spent = evaluation.used().max(LEAST_COST);
+        self.patterns = evaluation.into_patterns();
+        (outcome, spent)
+    }
+
     /// As deep as the object.
     fn level(
         &mut self,
@@ -490,10 +507,7 @@ impl Check<'_> {
             (None, false) => Value::Null,
         };
         let variables = [seen.value.clone(), old];
-        let limit = self.left.min(CALL_BUDGET);
-        let mut evaluation = Evaluation::new(&variables, limit);
-        let outcome = evaluation.truth(program);
-        let spent = evaluation.used().max(LEAST_COST);
+        let (outcome, spent) = self.evaluate(&variables, |e| e.truth(program));
         if spent > self.left {
             return self.run_out(path, seen);
         }
@@ -534,9 +548,7 @@ impl Check<'_> {
     ) -> Result<(), GaveUp> {
         let mut message = None;
         if let Some(program) = &rule.message_program {
-            let mut evaluation = Evaluation::new(variables, self.left.min(CALL_BUDGET));
-            let text = evaluation.text(program);
-            let spent = evaluation.used().max(LEAST_COST);
+            let (text, spent) = self.evaluate(variables, |e| e.text(program));
             if spent > self.left {
                 return self.run_out(path, seen);
             }

@@ -409,3 +409,19 @@ fn cancellation_stops_admission_and_leaves_cached_rules_intact() {
     rules.validate(&cached, &json!({}), None, &mut errors);
     assert!(errors.is_empty());
 }
+
+#[test]
+fn each_distinct_pattern_is_charged_once_per_object() {
+    let document = json!({"type": "object", "properties": {"l": {"type": "array", "items":
+        {"type": "string", "x-kubernetes-validations": [{"rule": "self.matches(self)"}]},
+    }}});
+    let cost = |distinct: usize| {
+        let items: Json = (0..100).map(|at| format!("a{}", at % distinct)).collect();
+        let (errors, cost) = outcome(&document, &json!({"l": items}), None);
+        assert_eq!(errors, [""; 0]);
+        cost
+    };
+    assert!(cost(1) < 1000);
+    assert!((1000..2000).contains(&cost(2)));
+    assert!(cost(100) > 99_000);
+}
