@@ -3,23 +3,75 @@
 
 use serde_json::Value;
 
-/// The first value at a path; a path that does not parse has none.
-pub(super) fn first<'a>(path: &str, object: &'a Value) -> Option<&'a Value> {
-    let path = path
-        .strip_prefix('{')
-        .and_then(|p| p.strip_suffix('}'))
-        .unwrap_or(path);
-    let mut rest = path.trim_start_matches('$');
-    let mut found = vec![object];
-    while !rest.is_empty() {
-        let (step, after) = step(rest)?;
-        rest = after;
-        found = found
-            .into_iter()
-            .flat_map(|value| step.apply(value))
-            .collect();
+/// Steps that every row may take, plus more for each byte of its object.
+const ROW_STEPS: usize = 16 << 10;
+const STEPS_PER_OBJECT_BYTE: usize = 4;
+/// Bytes of a field name or a filter's text that count as one step.
+const STEP_BYTES: usize = 16;
+
+/// A row has used up its budget.
+#[derive(Debug)]
+pub(super) struct TooExpensive;
+
+/// The steps left for the cells of one row: one per value visited and one per byte copied.
+pub(super) struct Budget(usize);
+
+impl Budget {
+    pub(super) fn for_row(object_bytes: usize) -> Self {
+        Self(ROW_STEPS + object_bytes * STEPS_PER_OBJECT_BYTE)
     }
-    found.into_iter().next()
+
+    /// Once a charge has failed, all later ones fail too.
+    pub(super) fn charge(&mut self, steps: usize) -> Result<(), TooExpensive> {
+        self.0 = self.0.saturating_sub(steps);
+        if self.0 == 0 {
+            Err(TooExpensive)
+        } else {
+            Ok(())
+        }
+    }
+}
+
+/// A parsed path.
+pub(super) struct Path(Vec<Step>);
+
+impl Path {
+    /// Filters nest at most twice, because a filter's path cannot contain its own operator.
+    pub(super) fn parse(path: &str) -> Option<Self> {
+        let path = path
+            .strip_prefix('{')
+            .and_then(|p| p.strip_suffix('}'))
+            .unwrap_or(path);
+        let mut rest = path.trim_start_matches('$');
+        let mut steps = Vec::new();
+        while !rest.is_empty() {
+            let (next, after) = step(rest)?;
+            steps.push(next);
+            rest = after;
+        }
+        Some(Self(steps))
+    }
+
+    /// The first value at this path.
+    pub(super) fn first<'a>(
+        &self,
+        object: &'a Value,
+        budget: &mut Budget,
+    ) -> Result<Option<&'a Value>, TooExpensive> {
+        budget.charge(1)?;
+        let mut found = vec![object];
+        for step in &self.0 {
+            for value in std::mem::take(&mut found) {
+                let children = step.apply(value, budget)?;
+                budget.charge(children.len())?;
+                found.extend(children);
+            }
+            if found.is_empty() {
+                break;
+            }
+        }
+        Ok(found.first().copied())
+    }
 }
 
 enum Step {
@@ -27,13 +79,20 @@ enum Step {
     Index(i64),
     All,
     /// Path below the item, operator is `==` or (true) `!=`, text.
-    Filter(String, bool, String),
+    Filter(Path, bool, String),
 }
 
 impl Step {
-    fn apply<'a>(&self, value: &'a Value) -> Vec<&'a Value> {
-        match self {
-            Self::Field(name) => value.get(name).into_iter().collect(),
+    fn apply<'a>(
+        &self,
+        value: &'a Value,
+        budget: &mut Budget,
+    ) -> Result<Vec<&'a Value>, TooExpensive> {
+        Ok(match self {
+            Self::Field(name) => {
+                budget.charge(name.len() / STEP_BYTES)?;
+                value.get(name).into_iter().collect()
+            }
             Self::Index(index) => {
                 let items = value.as_array().map_or(&[][..], Vec::as_slice);
                 let at = if *index < 0 {
@@ -50,23 +109,24 @@ impl Step {
                 Value::Object(fields) => fields.values().collect(),
                 _ => Vec::new(),
             },
-            Self::Filter(path, negate, text) => value
-                .as_array()
-                .into_iter()
-                .flatten()
-                .filter(|item| {
-                    first(path, item).is_some_and(|v| {
-                        let equal = match v {
-                            Value::String(s) => s == text,
-                            Value::Bool(flag) => text.parse() == Ok(*flag),
-                            Value::Number(number) => text.parse::<f64>().ok() == number.as_f64(),
-                            _ => false,
-                        };
-                        equal != *negate
-                    })
-                })
-                .collect(),
-        }
+            Self::Filter(path, negate, text) => {
+                let mut matching = Vec::new();
+                for item in value.as_array().into_iter().flatten() {
+                    budget.charge(text.len() / STEP_BYTES)?;
+                    let equal = match path.first(item, budget)? {
+                        Some(Value::String(s)) => s == text,
+                        Some(Value::Bool(flag)) => text.parse() == Ok(*flag),
+                        Some(Value::Number(number)) => text.parse::<f64>().ok() == number.as_f64(),
+                        Some(_) => false,
+                        None => continue,
+                    };
+                    if equal != *negate {
+                        matching.push(item);
+                    }
+                }
+                matching
+            }
+        })
     }
 }
 
@@ -124,7 +184,7 @@ fn bracket(text: &str) -> Option<Step> {
         };
         let path = left.trim().strip_prefix('@')?;
         let text = right.trim().trim_matches(['"', '\'']);
-        return Some(Step::Filter(path.to_owned(), negate, text.to_owned()));
+        return Some(Step::Filter(Path::parse(path)?, negate, text.to_owned()));
     }
     if let Some(name) = text.strip_prefix('\'').and_then(|t| t.strip_suffix('\'')) {
         return Some(Step::Field(name.replace("\\.", ".")));
@@ -179,7 +239,9 @@ mod tests {
             ("metadata", None),
         ];
         for (path, want) in cases {
-            assert_eq!(first(path, &object).cloned(), want, "{path}");
+            let found = Path::parse(path)
+                .and_then(|path| path.first(&object, &mut Budget::for_row(0)).unwrap());
+            assert_eq!(found.cloned(), want, "{path}");
         }
     }
 }

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use crate::builtin_schema;
 use crate::store::Stored;
 use crate::verbs::call::Call;
+use jsonpath::{Budget, Path, TooExpensive};
 
 pub use duration::age;
 
@@ -59,6 +60,8 @@ pub(crate) fn render(
 ) -> Value {
     let columns = &call.version().columns;
     let printer = builtin::printer(&call.def);
+    let fallback = (printer.is_none() && columns.is_empty()).then(Column::age);
+    let columns = || columns.iter().chain(&fallback);
     let definitions = if !with_columns {
         Vec::new()
     } else if let Some(printer) = printer {
@@ -66,12 +69,13 @@ pub(crate) fn render(
             json!({"name": name, "type": "string", "format": "", "description": "", "priority": priority})
         })).collect()
     } else {
-        let age = [Column::age()];
-        let columns: &[Column] = if columns.is_empty() { &age } else { columns };
         std::iter::once(name_column())
-            .chain(columns.iter().map(definition))
+            .chain(columns().map(definition))
             .collect()
     };
+    let paths: Vec<_> = columns()
+        .map(|c| (c.kind.as_str(), Path::parse(&c.path)))
+        .collect();
     let now = Timestamp::now();
     let include = call.query.get("includeObject").unwrap_or("Metadata");
     let rows: Vec<Value> = objects
@@ -81,8 +85,7 @@ pub(crate) fn render(
             let mut cells = vec![json!(stored.key.name)];
             match printer {
                 Some(printer) => cells.extend((printer.cells)(&object, now)),
-                None if columns.is_empty() => cells.push(cell(&Column::age(), &object, now)),
-                None => cells.extend(columns.iter().map(|c| cell(c, &object, now))),
+                None => cells.extend(row(&paths, &object, stored.bytes().len(), now)),
             }
             match include {
                 "None" => json!({"cells": cells}),
@@ -107,12 +110,37 @@ fn definition(column: &Column) -> Value {
     })
 }
 
+/// The cells of one object, given each column's type and path. They share one budget.
+fn row(
+    columns: &[(&str, Option<Path>)],
+    object: &Value,
+    object_bytes: usize,
+    now: Timestamp,
+) -> Vec<Value> {
+    let mut budget = Budget::for_row(object_bytes);
+    columns
+        .iter()
+        .map(|(kind, path)| match path {
+            Some(path) => cell(kind, path, object, now, &mut budget)
+                .unwrap_or_else(|_| json!("<too expensive>")),
+            None => Value::Null,
+        })
+        .collect()
+}
+
 /// The value of a custom type's column in a row.
-fn cell(column: &Column, object: &Value, now: Timestamp) -> Value {
-    let Some(found) = jsonpath::first(&column.path, object) else {
-        return Value::Null;
+fn cell(
+    kind: &str,
+    path: &Path,
+    object: &Value,
+    now: Timestamp,
+    budget: &mut Budget,
+) -> Result<Value, TooExpensive> {
+    let Some(found) = path.first(object, budget)? else {
+        return Ok(Value::Null);
     };
-    match column.kind.as_str() {
+    budget.charge(found.to_string().len())?;
+    Ok(match kind {
         "date" => match found.as_str().and_then(|t| t.parse::<Timestamp>().ok()) {
             Some(time) => json!(age(time, now)),
             None => json!("<invalid>"),
@@ -123,7 +151,7 @@ fn cell(column: &Column, object: &Value, now: Timestamp) -> Value {
             Value::String(_) => found.clone(),
             other => json!(other.to_string()),
         },
-    }
+    })
 }
 
 #[cfg(test)]
@@ -134,11 +162,6 @@ mod tests {
     fn cells_follow_their_columns_type() {
         let now: Timestamp = "2026-01-02T00:00:00Z".parse().unwrap();
         let object = json!({"a": {"n": 3, "b": true, "t": "2026-01-01T00:00:00Z", "l": ["x"]}});
-        let column = |kind: &str, path: &str| Column {
-            kind: kind.to_owned(),
-            path: path.to_owned(),
-            ..Column::age()
-        };
         let cases = [
             ("integer", ".a.n", json!(3)),
             ("integer", ".a.b", json!(null)),
@@ -151,10 +174,22 @@ mod tests {
         ];
         for (kind, path, want) in cases {
             assert_eq!(
-                cell(&column(kind, path), &object, now),
-                want,
+                row(&[(kind, Path::parse(path))], &object, 0, now),
+                [want],
                 "{kind} {path}"
             );
+        }
+    }
+
+    #[test]
+    fn the_cells_of_a_row_share_a_budget() {
+        let object = json!({"list": vec![json!({"a": 1}); 1000], "text": "x".repeat(10_000)});
+        let bytes = object.to_string().len();
+        for path in [".list[*].a", ".list[?(@.b==2)]", ".text"] {
+            let columns: Vec<_> = (0..200).map(|_| ("string", Path::parse(path))).collect();
+            let cells = row(&columns, &object, bytes, Timestamp::UNIX_EPOCH);
+            assert_ne!(cells[3], "<too expensive>", "{path}");
+            assert_eq!(cells[199], "<too expensive>", "{path}");
         }
     }
 }
