@@ -24,6 +24,10 @@ const GENERATE_NAME_ATTEMPTS: usize = 8;
 /// How often a patch is applied anew when the object changes under it.
 const PATCH_ATTEMPTS: usize = 5;
 
+/// The size as JSON up to which clients can grow an object. It leaves room for a mirrored work of
+/// 4 MiB, a status as large as a request, and metadata.
+const MAX_OBJECT_BYTES: usize = 8 << 20;
+
 /// An object and what a write of it came to.
 pub(crate) enum Written {
     Stored(Arc<Stored>),
@@ -119,6 +123,7 @@ pub(super) async fn create_object(call: &Call, mut object: Value) -> ApiResult<W
     }
     authz::escalation::check(call, &object, None)?;
     strategy::prepare_create(&call.def, call.version(), &mut object);
+    check_size(&object, None)?;
     let mut errors = Vec::new();
     validation::validate_metadata(&object, call.def.name_rule, &mut errors);
     strategy::validate(&call.def, call.version(), &object, None, &mut errors);
@@ -299,6 +304,10 @@ pub(super) async fn change_object(
         json!(current.revision.to_string()),
     );
     managed::keep_times(&old, &mut new);
+    let gone = is_finished(&call.def.key, &new);
+    if !gone {
+        fit_update(&mut new, &old)?;
+    }
     let mut errors = Vec::new();
     validation::validate_metadata(&new, call.def.name_rule, &mut errors);
     validation::validate_metadata_update(&old, &new, &mut errors);
@@ -313,7 +322,6 @@ pub(super) async fn change_object(
         return Err(ApiError::invalid(&call.kind_subject(name), &errors));
     }
     call.admit(Operation::Update, name, &new, Some(&old))?;
-    let gone = is_finished(&call.def.key, &new);
     if call.dry_run() {
         return Ok(Written::DryRun(new));
     }
@@ -339,6 +347,31 @@ pub(super) async fn change_object(
         WriteError::Missing => ApiError::not_found(&call.subject(name)),
         other => call.write_error(name, other),
     })
+}
+
+/// Rejects growth beyond the limit. An object that is already too large can still be cleaned up.
+fn check_size(new: &Value, old: Option<&Value>) -> ApiResult<()> {
+    let size = |object: &Value| object.to_string().len();
+    let bytes = size(new);
+    if bytes <= MAX_OBJECT_BYTES || old.is_some_and(|old| bytes <= size(old)) {
+        return Ok(());
+    }
+    Err(ApiError::too_large_because(&format!(
+        "object {:?} would be {bytes} bytes, limit is {MAX_OBJECT_BYTES}",
+        object::meta_str(new, "name")
+    )))
+}
+
+/// Checks the size of an update. Removing a finalizer can add a field manager, so an object that is
+/// being deleted loses its managers rather than getting stuck.
+fn fit_update(new: &mut Value, old: &Value) -> ApiResult<()> {
+    match check_size(new, Some(old)) {
+        Err(_) if object::is_deleting(old) => {
+            object::set_meta(new, "managedFields", Value::Null);
+            check_size(new, Some(old))
+        }
+        other => other,
+    }
 }
 
 fn check_preconditions(call: &Call, current: &Stored, new: &Value) -> ApiResult<()> {
@@ -406,4 +439,84 @@ pub(crate) fn is_finished(resource: &str, object: &Value) -> bool {
         && grace == 0
         && object::finalizers(object).is_empty()
         && !namespace_holds
+}
+
+#[cfg(test)]
+mod tests {
+    use k8s_openapi::api::core::v1::Node;
+    use kube::Api;
+    use kube::api::{DeleteParams, Patch, PatchParams};
+
+    use super::*;
+    use crate::server::ApiServer;
+
+    async fn mirrored(bytes: usize) -> (ApiServer, Api<Node>) {
+        let server = ApiServer::builder().build().await.unwrap();
+        let node = json!({
+            "metadata": {
+                "name": "big", "uid": "u-1", "creationTimestamp": "2026-01-01T00:00:00Z",
+                "finalizers": ["example.org/a", "example.org/b"],
+            },
+            "spec": {"providerID": "x".repeat(bytes)},
+            "status": {"phase": "Running"},
+        });
+        let mirror = server.mirror::<Node>().unwrap();
+        mirror
+            .update("", "big", |_| Some(node.clone()))
+            .await
+            .unwrap();
+        let api = Api::all(server.client());
+        (server, api)
+    }
+
+    /// Sends a merge patch and returns the status code.
+    async fn merge(api: &Api<Node>, change: Value) -> u16 {
+        match api
+            .patch("big", &PatchParams::default(), &Patch::Merge(change))
+            .await
+        {
+            Ok(_) => 200,
+            Err(kube::Error::Api(status)) => status.code,
+            Err(error) => panic!("{error}"),
+        }
+    }
+
+    fn finalizers(names: &[&str]) -> Value {
+        json!({"metadata": {"finalizers": names}})
+    }
+
+    #[tokio::test]
+    async fn a_large_mirrored_object_grows_up_to_the_limit() {
+        let (_server, api) = mirrored(4 << 20).await;
+        let more = finalizers(&["example.org/a", "example.org/b", "example.org/c"]);
+        assert_eq!(merge(&api, more).await, 200);
+        let text = "x".repeat(2 << 20);
+        let status = Patch::Merge(json!({"status": {"phase": text}}));
+        api.patch_status("big", &PatchParams::default(), &status)
+            .await
+            .unwrap();
+        let spec = json!({"spec": {"externalID": text}});
+        assert_eq!(merge(&api, spec).await, 413);
+    }
+
+    #[tokio::test]
+    async fn an_oversized_object_can_shrink_and_be_deleted() {
+        let (_server, api) = mirrored(MAX_OBJECT_BYTES).await;
+        api.delete("big", &DeleteParams::default()).await.unwrap();
+        assert_eq!(merge(&api, finalizers(&["example.org/a"])).await, 200);
+        assert_eq!(merge(&api, finalizers(&[])).await, 200);
+        assert!(api.get_opt("big").await.unwrap().is_none());
+    }
+
+    #[test]
+    fn field_managers_do_not_block_a_deletion() {
+        let old = json!({
+            "metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z"},
+            "spec": "x".repeat(MAX_OBJECT_BYTES),
+        });
+        let mut new = old.clone();
+        new["metadata"]["managedFields"] = json!([{"manager": "cleanup"}]);
+        assert!(fit_update(&mut new, &old).is_ok());
+        assert_eq!(new["metadata"], old["metadata"]);
+    }
 }
