@@ -10,14 +10,15 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use muster_api::work::{AppliedManifestResourceMeta, ManifestResourceMeta};
 
 use super::spoke::Target;
+use super::work::Work;
 
-/// What is known of one work.
+/// What is known about the latest spec of one work.
 #[derive(Debug)]
-enum Claim {
-    /// It has not been looked at in this state.
-    Unknown,
-    /// It has, and these objects could not be applied.
-    Unsettled(Vec<ManifestResourceMeta>),
+struct Claim {
+    uid: Arc<str>,
+    generation: i64,
+    /// The objects that could not be applied; `None` until the spec has been tried.
+    unsettled: Option<Vec<ManifestResourceMeta>>,
 }
 
 /// The works of one cluster.
@@ -29,15 +30,24 @@ impl Claims {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A work is to be looked at.
-    pub(super) fn expect(&self, work: &Arc<str>) {
-        self.lock().insert(Arc::clone(work), Claim::Unknown);
+    /// Claims every object for a work until this spec of it is settled.
+    pub(super) fn expect(&self, work: &Work) {
+        let claim = Claim {
+            uid: Arc::clone(&work.uid),
+            generation: work.generation,
+            unsettled: None,
+        };
+        self.lock().insert(Arc::clone(&work.name), claim);
     }
 
-    /// A work has been looked at; these objects of it could not be applied.
-    pub(super) fn settle(&self, work: &Arc<str>, unsettled: Vec<ManifestResourceMeta>) {
-        self.lock()
-            .insert(Arc::clone(work), Claim::Unsettled(unsettled));
+    /// Narrows the claim to the objects that could not be applied, unless the spec has changed since.
+    pub(super) fn settle(&self, work: &Work, unsettled: Vec<ManifestResourceMeta>) {
+        if let Some(claim) = self.lock().get_mut(&work.name)
+            && claim.uid == work.uid
+            && claim.generation == work.generation
+        {
+            claim.unsettled = Some(unsettled);
+        }
     }
 
     /// A work is gone.
@@ -50,18 +60,23 @@ impl Claims {
         if objects.is_empty() {
             return None;
         }
-        self.lock().iter().find_map(|(work, claim)| match claim {
-            Claim::Unknown => Some(format!("work {work}, which has not been applied yet")),
-            Claim::Unsettled(unsettled) => {
-                let wanted = |object: &&AppliedManifestResourceMeta| {
-                    unsettled.iter().any(|meta| is(meta, object))
-                };
-                objects.iter().find(wanted).map(|object| {
-                    let object = Target::from(object);
-                    format!("work {work}, which has {object} and could not apply it yet")
-                })
-            }
-        })
+        self.lock()
+            .iter()
+            .find_map(|(work, claim)| match &claim.unsettled {
+                None => Some(format!("work {work}, which has not been applied yet")),
+                Some(unsettled) if unsettled.iter().any(|meta| meta.kind.is_empty()) => {
+                    Some(format!("work {work}, which has an unreadable manifest"))
+                }
+                Some(unsettled) => {
+                    let wanted = |object: &&AppliedManifestResourceMeta| {
+                        unsettled.iter().any(|meta| is(meta, object))
+                    };
+                    objects.iter().find(wanted).map(|object| {
+                        let object = Target::from(object);
+                        format!("work {work}, which has {object} and could not apply it yet")
+                    })
+                }
+            })
     }
 }
 
@@ -76,7 +91,16 @@ fn is(meta: &ManifestResourceMeta, object: &AppliedManifestResourceMeta) -> bool
 
 #[cfg(test)]
 mod tests {
+    use muster_api::work::RawManifestWork;
+    use serde_json::json;
+
     use super::*;
+
+    fn work_at(uid: &str, generation: i64) -> Work {
+        let work = json!({"metadata": {"name": "w", "uid": uid, "generation": generation}});
+        let raw: RawManifestWork = serde_json::from_str(&work.to_string()).unwrap();
+        raw.into()
+    }
 
     fn meta(resource: &str, name: &str) -> ManifestResourceMeta {
         ManifestResourceMeta {
@@ -103,7 +127,7 @@ mod tests {
         let objects = [object("a"), object("b")];
         let hold = || claims.hold(&objects);
         assert_eq!(hold(), None);
-        let work = "w".into();
+        let work = work_at("1", 1);
         claims.expect(&work);
         assert_eq!(hold().unwrap(), "work w, which has not been applied yet");
         assert_eq!(claims.hold(&[]), None, "nothing to lose");
@@ -122,5 +146,29 @@ mod tests {
         claims.expect(&work);
         claims.forget("w");
         assert_eq!(hold(), None);
+    }
+
+    #[test]
+    fn a_pass_over_an_outdated_spec_settles_nothing() {
+        for latest in [work_at("1", 2), work_at("2", 1)] {
+            let claims = Claims::default();
+            claims.expect(&latest);
+            claims.settle(&work_at("1", 1), Vec::new());
+            assert!(claims.hold(&[object("a")]).is_some());
+            claims.settle(&latest, Vec::new());
+            assert_eq!(claims.hold(&[object("a")]), None);
+        }
+    }
+
+    #[test]
+    fn an_unreadable_manifest_may_be_for_any_object() {
+        let claims = Claims::default();
+        let work = work_at("1", 1);
+        claims.expect(&work);
+        claims.settle(&work, vec![ManifestResourceMeta::default()]);
+        assert_eq!(
+            claims.hold(&[object("a")]).unwrap(),
+            "work w, which has an unreadable manifest"
+        );
     }
 }

@@ -168,7 +168,7 @@ impl ClusterAgent {
 
     fn start_child(&mut self, work: Work, ctx: &mut Context<Self>) {
         let name = Arc::clone(&work.name);
-        self.env.claims.expect(&name);
+        self.env.claims.expect(&work);
         let (env, io) = (Arc::clone(&self.env), self.deps.io.clone());
         let actor = ManifestWork::new(env, io, work, ctx.address().recipient());
         let label = format!("{}/{name}", self.deps.cluster);

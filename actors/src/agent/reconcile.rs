@@ -275,7 +275,7 @@ pub(super) async fn reconcile(
 ) -> Outcome {
     let mut memory = memory.for_work(&work);
     if work.deleting {
-        env.claims.settle(&work.name, Vec::new());
+        env.claims.settle(&work, Vec::new());
         return deletion::run(env, work, memory).await;
     }
     let work = if work.has_finalizer() {
@@ -296,7 +296,7 @@ pub(super) async fn reconcile(
         Ok(spec) => look(env, work, &spec, memory, inbox).await,
         Err(error) => {
             memory.watched.clear();
-            env.claims.settle(&work.name, Vec::new());
+            // The claim stays unsettled: a rejected spec may want any object.
             reject(env, work, memory, &error).await
         }
     }
@@ -389,7 +389,7 @@ async fn look(
     };
     let owner = record.as_ref().map(Record::owner);
     let (reports, tracked) = pass.manifests(owner).await;
-    env.claims.settle(&work.name, unsettled(&reports));
+    env.claims.settle(&work, unsettled(&reports));
     let mut error = None;
     if let Ok(record) = record {
         let left = pass.clean_up(record, tracked).await;

@@ -373,3 +373,30 @@ async fn a_record_stays_while_a_work_could_not_be_looked_at() {
         .await;
     world.end().await;
 }
+
+#[actix::test]
+async fn a_record_stays_while_a_spec_is_unreadable() {
+    let world = World::lenient().await;
+    world
+        .create_work("w", workload([config_map("other", json!({}))]))
+        .await;
+    world.settled("w").await;
+    let unreadable = json!({"spec": {"workload": {"manifests": 7}}});
+    world.patch_raw_work("w", unreadable).await;
+    let old = record_of("https://other-hub:6443", &hub_hash(HUB_ID), "w");
+    leave_behind(&world, &old, "cm1").await;
+    let target = record_target(name(&old));
+    world
+        .object(target, |record| start_of(record).is_some())
+        .await;
+    age(&world, &old, world.deps.settings.eviction_grace * 2).await;
+    world.polls(5).await;
+    assert!(world.get(cm("cm1")).await.is_some());
+
+    let spec = workload([config_map("other", json!({}))]);
+    world.patch_raw_work("w", json!({ "spec": spec })).await;
+    world
+        .object_within(Duration::from_secs(120), target, |record| record.is_none())
+        .await;
+    world.end().await;
+}
