@@ -25,13 +25,10 @@ pub fn take_over_updates(live: &Value, manager: &str) -> Option<Value> {
         let Some((moved, kept)) = updated(entry) else {
             continue;
         };
-        let version = entry.get("apiVersion").cloned();
         let applied = taken.iter().position(|entry| is(entry, manager, "Apply"));
         if let Some(applied) = applied {
-            // Of another version the fields have other names.
-            if taken[applied].get("apiVersion") != version.as_ref() {
-                continue;
-            }
+            // The entries may be of different API versions. Most paths are the same in both, and
+            // one that the applied version lacks matches nothing.
             if let Some(Value::Object(fields)) = taken[applied].get_mut("fieldsV1") {
                 unite(fields, moved);
             }
@@ -151,8 +148,6 @@ mod tests {
         let fields = json!({"f:data": {"f:k": {}}});
         let mut status = entry("work-agent", "Update", &fields);
         status["subresource"] = "status".into();
-        let mut other_version = entry("work-agent", "Update", &fields);
-        other_version["apiVersion"] = "v1beta1".into();
         for entries in [
             vec![],
             vec![entry("kubectl", "Update", &fields)],
@@ -160,7 +155,6 @@ mod tests {
             vec![entry("work-agent", "Apply", &fields)],
             vec![entry("work-agent", "Update", &owners())],
             vec![status],
-            vec![entry("work-agent", "Apply", &fields), other_version],
         ] {
             assert_eq!(taken(&entries), None, "{entries:?}");
         }
@@ -189,6 +183,20 @@ mod tests {
             ];
             assert_eq!(
                 taken(&entries),
+                Some(json!([entry("work-agent", "Apply", &both)]))
+            );
+        }
+    }
+
+    #[test]
+    fn updates_in_another_api_version_are_taken_over() {
+        let mut beta = entry("work-agent", "Update", &json!({"f:data": {"f:old": {}}}));
+        beta["apiVersion"] = "v1beta1".into();
+        let both = json!({"f:data": {"f:k": {}, "f:old": {}}});
+        for operation in ["Apply", "Update"] {
+            let stable = entry("work-agent", operation, &json!({"f:data": {"f:k": {}}}));
+            assert_eq!(
+                taken(&[stable, beta.clone()]),
                 Some(json!([entry("work-agent", "Apply", &both)]))
             );
         }
