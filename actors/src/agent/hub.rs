@@ -5,7 +5,7 @@ use kube::api::{GetParams, Patch, PatchParams};
 use kube::core::Request;
 use muster_api::constants::{DEFAULT_FIELD_MANAGER, MANIFEST_WORK_FINALIZER};
 use muster_api::work::{ManifestWorkStatus, RawManifestWork};
-use muster_core::feedback::RefusedValues;
+use muster_core::feedback::{RefusedValues, StatusBudget};
 use serde_json::{Value, json};
 
 use super::calls::{ApiError, Calls, if_found};
@@ -14,6 +14,13 @@ use super::work::Work;
 
 /// Tries of a patch when others change the work at the same time.
 const TRIES: usize = 4;
+
+/// What the hub has refused of the status of one work.
+#[derive(Debug, Default)]
+pub(super) struct Refused {
+    values: RefusedValues,
+    budget: StatusBudget,
+}
 
 /// The works of one cluster on the hub. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -94,7 +101,7 @@ impl Hub {
         work: &Work,
         compose: impl Fn(&ManifestWorkStatus) -> ManifestWorkStatus,
     ) -> Result<Option<Work>, ApiError> {
-        let mut refused = RefusedValues::default();
+        let mut refused = Refused::default();
         self.patch_feedback(work, &mut refused, compose).await
     }
 
@@ -103,18 +110,20 @@ impl Hub {
     pub(super) async fn patch_feedback(
         &self,
         work: &Work,
-        refused: &mut RefusedValues,
+        refused: &mut Refused,
         compose: impl Fn(&ManifestWorkStatus) -> ManifestWorkStatus,
     ) -> Result<Option<Work>, ApiError> {
         let mut work = work.clone();
         for attempt in 1.. {
             let present = work.status();
             let mut wanted = compose(&present);
-            refused.take_out(
+            let now = Timestamp::now();
+            refused.values.take_out(
                 &mut wanted.resource_status.manifests,
                 &present.resource_status.manifests,
-                Timestamp::now(),
+                now,
             );
+            refused.budget.truncate(&mut wanted, &present, now);
             let Some(patch) = status_patch(&work, &present, &wanted) else {
                 return Ok(Some(work));
             };
@@ -139,9 +148,11 @@ impl Hub {
                     metrics::status_patched(PatchResult::Failed);
                     let sent = &wanted.resource_status.manifests;
                     let learned = if error.is_too_large() {
-                        refused.learn_too_large(sent)
+                        // Large values go first, whole entries only if that does not help.
+                        (attempt < TRIES && refused.values.learn_too_large(sent))
+                            || refused.budget.halve(sent)
                     } else {
-                        refused.learn(sent, error.fields())
+                        refused.values.learn(sent, error.fields())
                     };
                     if attempt >= TRIES || !learned {
                         return Err(error);

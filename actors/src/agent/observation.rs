@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use jiff::Timestamp;
+use muster_core::feedback::is_truncated;
 use muster_watchdog::working_on;
 
 use super::evaluation::derive_conditions;
@@ -73,6 +74,8 @@ pub(super) async fn observe(
     let refused = &mut memory.refused;
     let written = hub.patch_feedback(&work, refused, compose).await;
     let mut outcome = Outcome::new(Some(work), memory, ReconcileResult::Ok);
+    // Only a full pass can update a truncated status.
+    outcome.again = is_truncated(&before);
     match written {
         Ok(work) => {
             for (_, sighting) in sightings {

@@ -28,7 +28,7 @@ use muster_core::apply::apply_order;
 use muster_core::apply::server_side::IgnoreFields;
 use muster_core::condition_rules::RulePlan;
 use muster_core::executor::{Executor, ExecutorError};
-use muster_core::feedback::{FeedbackLimits, FeedbackPlan, RefusedValues};
+use muster_core::feedback::{FeedbackLimits, FeedbackPlan};
 use muster_core::manifest::{ManifestObjects, ParsedManifest};
 use muster_core::manifest_config::ManifestConfigs;
 use muster_core::ownership::{Orphans, Owner, untracked};
@@ -41,7 +41,7 @@ use super::apply::{ApplyError, Last};
 use super::calls::ApiError;
 use super::claims::Claims;
 use super::deletion::{self, Progress};
-use super::hub::Hub;
+use super::hub::{Hub, Refused};
 use super::manifest::{Object, RulesOfKind, Tracked, key_of};
 use super::metrics::ReconcileResult;
 use super::observer::Inbox;
@@ -163,7 +163,7 @@ pub(super) struct Memory {
     /// Compiled fields to ignore by ordinal.
     pub(super) ignore_fields: HashMap<usize, Arc<IgnoreFields>>,
     /// Values that the hub does not take.
-    pub(super) refused: RefusedValues,
+    pub(super) refused: Refused,
     /// What is watched, by object.
     pub(super) watched: HashMap<Arc<str>, Watched>,
     /// Nothing is, since the work is ready (`watch.stop_when_ready`).
@@ -188,7 +188,7 @@ impl Memory {
             self.generation = work.generation;
             self.plans.clear();
             self.ignore_fields.clear();
-            self.refused = RefusedValues::default();
+            self.refused = Refused::default();
             self.resting = false;
             self.quiet_since = None;
         }

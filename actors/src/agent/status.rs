@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use muster_api::conditions as read;
-use muster_api::constants::MANIFEST_COMPLETE;
+use muster_api::constants::{MANIFEST_COMPLETE, STATUS_FEEDBACK_SYNCED};
 use muster_api::work::{
     ManifestCondition, ManifestResourceMeta, ManifestWorkStatus, StatusFeedbackResult,
 };
@@ -103,6 +103,10 @@ pub(super) fn observe(
     generation: i64,
     now: Timestamp,
 ) -> ManifestWorkStatus {
+    if feedback::is_truncated(before) {
+        // The conditions of the work cannot be derived from only some of its manifests.
+        return before.clone();
+    }
     let mut manifests = before.resource_status.manifests.clone();
     let mut positions = HashMap::with_capacity(manifests.len());
     for (position, manifest) in before.resource_status.manifests.iter().enumerate() {
@@ -170,6 +174,10 @@ fn of_manifests(
     now: Timestamp,
 ) -> ManifestWorkStatus {
     let mut status = before.clone();
+    // All manifests are here, so the status is no longer truncated.
+    status
+        .conditions
+        .retain(|it| it.type_ != STATUS_FEEDBACK_SYNCED);
     for condition in applied_of_work(&manifests, generation, now)
         .into_iter()
         .chain(aggregate(&manifests, generation, now))

@@ -112,6 +112,7 @@ impl ManifestWork {
         ctx: &mut Context<Self>,
     ) {
         self.running = None;
+        let needs_pass = drifted || outcome.as_ref().is_ok_and(|outcome| outcome.again);
         match outcome {
             // What could not be reported, a pass finds for itself.
             Ok(outcome) if outcome.result == ReconcileResult::Ok => {
@@ -141,7 +142,7 @@ impl ManifestWork {
             self.report_the_last(ctx);
         } else if std::mem::take(&mut self.again) || self.record_has_moved() {
             self.run(ctx);
-        } else if drifted {
+        } else if needs_pass {
             self.repair(ctx);
         }
         self.look_at_inbox(ctx);

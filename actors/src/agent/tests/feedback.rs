@@ -1,6 +1,7 @@
 //! Values that come back.
 
 use muster_api::constants::{STATUS_FEEDBACK_SYNCED, WORK_APPLIED, WORK_AVAILABLE};
+use muster_core::feedback::is_truncated;
 use serde_json::{Value, json};
 
 use super::*;
@@ -409,5 +410,57 @@ async fn secret_data_stays_on_the_cluster() {
         !text.contains("hunter2") && !text.contains("aHVudGVyMg"),
         "{text}"
     );
+    world.end().await;
+}
+
+fn refuse_the_next_status_as_too_large(world: &World) {
+    let mut fault = Some(tap::Fault::Refused(
+        413,
+        "RequestEntityTooLarge",
+        "too large",
+    ));
+    world
+        .hub_tap
+        .fail(move |_, path| fault.take_if(|_| path.ends_with("/status")));
+}
+
+#[actix::test]
+async fn an_oversized_status_is_sent_again_without_its_large_values() {
+    let world = World::start().await;
+    refuse_the_next_status_as_too_large(&world);
+    let object = config_map("cm", json!({"large": "x".repeat(500), "small": "x"}));
+    let rules = paths(&[("large", ".data.large"), ("small", ".data.small")]);
+    let configs = [config("", "configmaps", "cm", rules)];
+    world
+        .create_work("w", with_configs([object], configs))
+        .await;
+    let work = world.settled("w").await;
+    assert_eq!(values(&work, 0), [("small", json!("x"))]);
+    assert_eq!(manifests(&work, STATUS_FEEDBACK_SYNCED), ["False"]);
+    assert!(!is_truncated(status(&work)));
+    world.end().await;
+}
+
+#[actix::test]
+async fn an_oversized_status_without_large_values_is_truncated() {
+    let world = World::start().await;
+    refuse_the_next_status_as_too_large(&world);
+    let objects = ["a", "b", "c", "d", "e"].map(|name| config_map(name, json!({"k": "v"})));
+    world.create_work("w", workload(objects.clone())).await;
+    let work = world.settled("w").await;
+    assert_eq!(manifests(&work, WORK_APPLIED), ["True"; 2]);
+    assert!(is_truncated(status(&work)));
+    world.polls(1).await;
+    world.hub_tap.clear();
+    world.polls(3).await;
+    assert_eq!(world.hub_tap.writes(), []);
+
+    let observed = crate::agent::status::observe(status(&work), &[], 1, jiff::Timestamp::MAX);
+    assert_eq!(&observed, status(&work), "a watch event changes nothing");
+
+    world.edit_work("w", workload(&objects[..4])).await;
+    let work = world.settled("w").await;
+    assert_eq!(manifests(&work, WORK_APPLIED), ["True"; 4]);
+    assert!(!is_truncated(status(&work)));
     world.end().await;
 }

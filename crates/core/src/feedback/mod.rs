@@ -12,6 +12,7 @@
 
 mod refused;
 mod secret;
+mod truncation;
 mod well_known;
 
 use std::collections::HashSet;
@@ -31,6 +32,7 @@ use crate::jsonpath::{Found, JsonPath, MAX_VISITS, Matches};
 use crate::manifest::Gvk;
 pub use refused::RefusedValues;
 use secret::SecretGuard;
+pub use truncation::{StatusBudget, is_truncated};
 
 /// Most values that all paths of one manifest together may visit in one object: some 40 ms of
 /// work. The paths that come after are errors.
