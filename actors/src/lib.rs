@@ -68,5 +68,7 @@ pub mod lease;
 pub mod rules;
 pub mod sinks;
 pub mod supervision;
+#[cfg(test)]
+mod warnings;
 pub mod watch;
 pub mod watching;

@@ -13,6 +13,7 @@ use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork, Applied
 use muster_core::applied_work::applied_work_name;
 use muster_core::ownership::{Owner, Removal, plan_removal};
 use serde_json::{Value, json};
+use tracing::warn;
 
 use super::calls::{ApiError, Lookup};
 use super::metrics::{self, Write};
@@ -332,6 +333,14 @@ async fn locate(
     }
     match spoke.served(&resource.group, &resource.resource).await? {
         Served::Gone => return Ok(Located::Gone),
+        // Most likely the CRD was deleted, and then waiting would never end.
+        Served::Unknown => {
+            warn!(
+                cluster = spoke.cluster(), object = %Target::from(&resource),
+                "assuming the object is gone: its type is not served and reading the CRD is forbidden"
+            );
+            return Ok(Located::Gone);
+        }
         Served::Nowhere => return Ok(Located::OutOfReach),
         Served::In(version) => resource.version = version,
     }

@@ -16,6 +16,8 @@ pub(super) enum Served {
     Nowhere,
     /// The type is gone, and its objects with it.
     Gone,
+    /// In none, and the agent may not check whether the type still exists.
+    Unknown,
 }
 
 /// Asks the server which versions of a group have a resource, the preferred one first.
@@ -37,8 +39,7 @@ pub(super) async fn served(calls: &Calls, group: &str, resource: &str) -> Result
     match get::<IgnoredAny>(calls, definitions, &name).await {
         Ok(Some(_)) => Ok(Served::Nowhere),
         Ok(None) => Ok(Served::Gone),
-        // Who may not read definitions goes by what is served.
-        Err(error) if error.is_forbidden() => Ok(Served::Gone),
+        Err(error) if error.is_forbidden() => Ok(Served::Unknown),
         Err(error) => Err(error),
     }
 }

@@ -206,6 +206,11 @@ impl Spoke {
         Lookup::of(self.noted(self.calls.send(request).await))
     }
 
+    /// The name of the cluster.
+    pub(super) fn cluster(&self) -> &str {
+        &self.reachability.cluster
+    }
+
     /// In which versions the cluster serves a type.
     pub(super) async fn served(&self, group: &str, resource: &str) -> Result<Served, ApiError> {
         self.noted(served(&self.calls, group, resource).await)

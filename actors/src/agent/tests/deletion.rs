@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use super::apply::{CRD, crd_and_object};
 use super::*;
+use crate::warnings::Warnings;
 
 async fn hold(world: &World, target: Target<'_>) {
     world
@@ -471,5 +472,22 @@ async fn an_object_whose_definition_is_gone_is_gone() {
     world.delete_work("w").await;
     world.work_gone("w").await;
     assert!(world.record("w").await.is_none());
+    world.end().await;
+}
+
+#[actix::test]
+async fn an_unserved_object_with_a_forbidden_crd_is_given_up_with_a_warning() {
+    let warnings = Warnings::listen();
+    let world = with_a_gear().await;
+    serve(&world, false, false).await;
+    world.spoke_tap.fail(|_, path| {
+        let forbidden = tap::Fault::Refused(403, "Forbidden", "no");
+        path.contains("/customresourcedefinitions/")
+            .then_some(forbidden)
+    });
+    world.delete_work("w").await;
+    world.work_gone("w").await;
+    let logged = warnings.of("assuming the object is gone").concat();
+    assert!(logged.contains("gears.example.org ns1/g"), "{logged}");
     world.end().await;
 }

@@ -8,7 +8,6 @@ mod lives;
 mod scale;
 mod trouble;
 mod types;
-mod warnings;
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};

@@ -7,7 +7,7 @@ use tokio::time::{Instant, sleep};
 
 use super::cluster::{HISTORY, MAPS_OF_A, Ruled, Start, item};
 use super::eventually;
-use super::warnings::Warnings;
+use crate::warnings::Warnings;
 use crate::watch::RestartAreas;
 use crate::watch::tests::{Fault, Gate, Trouble};
 

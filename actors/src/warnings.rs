@@ -8,13 +8,13 @@ use tracing::subscriber::DefaultGuard;
 use tracing::{Event, Level, Metadata, Subscriber, span};
 
 /// Hears warnings for as long as it lives.
-pub(super) struct Warnings {
+pub(crate) struct Warnings {
     heard: Arc<Mutex<Vec<String>>>,
     _guard: DefaultGuard,
 }
 
 impl Warnings {
-    pub(super) fn listen() -> Self {
+    pub(crate) fn listen() -> Self {
         let heard = Arc::default();
         let guard = tracing::subscriber::set_default(Ear(Arc::clone(&heard)));
         Self {
@@ -24,7 +24,7 @@ impl Warnings {
     }
 
     /// Those with this text in them.
-    pub(super) fn of(&self, text: &str) -> Vec<String> {
+    pub(crate) fn of(&self, text: &str) -> Vec<String> {
         let heard = self.heard.lock().unwrap();
         let of = heard.iter().filter(|warning| warning.contains(text));
         of.cloned().collect()
