@@ -8,7 +8,7 @@ use std::fmt::Display;
 use std::io::{self, ErrorKind, Write as _};
 use std::process::ExitCode;
 
-use crate::exit::FAILED;
+use crate::exit::{FAILED, NOT_THERE};
 
 /// Prints a line to standard output.
 pub(crate) fn line(text: impl Display) -> io::Result<()> {
@@ -56,6 +56,15 @@ pub(crate) fn failed(error: &io::Error) -> ExitCode {
     }
     note(format_args!("failed to print: {error}"));
     ExitCode::from(FAILED)
+}
+
+/// Like [`failed`], for a command whose exit code 0 would claim that an unfinished rollout succeeded.
+pub(crate) fn unfinished(error: &io::Error) -> ExitCode {
+    if is_closed(error) {
+        ExitCode::from(NOT_THERE)
+    } else {
+        failed(error)
+    }
 }
 
 #[cfg(test)]

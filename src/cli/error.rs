@@ -48,6 +48,9 @@ pub(super) enum CommandError {
     /// Standard output takes nothing (more).
     #[error("failed to print: {0}")]
     Print(#[from] std::io::Error),
+    /// Printing failed before the rollout succeeded.
+    #[error("failed to print: {0}")]
+    Unfinished(std::io::Error),
 }
 
 impl CommandError {
@@ -66,6 +69,7 @@ pub(super) fn finish(result: Result<(), CommandError>) -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(CommandError::Print(error)) => print::failed(&error),
+        Err(CommandError::Unfinished(error)) => print::unfinished(&error),
         Err(error) => fail(error.code(), &error),
     }
 }

@@ -59,8 +59,9 @@ impl StatusArgs {
             {
                 return Err(error);
             }
-            board.show(&report, &notes)?;
-            verdict(&report)
+            let shown = board.show(&report, &notes);
+            // A closed pipe must not hide a failure.
+            verdict(&report).and(shown)
         }))
     }
 }

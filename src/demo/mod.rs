@@ -64,7 +64,11 @@ pub fn run(options: DemoOptions) -> ExitCode {
         };
         let code = tokio::select! {
             code = show(&running, &options, documents) => {
-                code.unwrap_or_else(|error| print::failed(&error))
+                match code {
+                    Ok(code) => code,
+                    Err(error) if options.once => print::unfinished(&error),
+                    Err(error) => print::failed(&error),
+                }
             }
             _ = stop => ExitCode::SUCCESS,
         };

@@ -226,6 +226,11 @@ async fn who_reads_may_have_enough_before_the_end(_: Arc<Servers>) -> Result<()>
             "{command}: {ended:?}"
         );
     }
+    let ended = closed("demo --once").await?;
+    ensure!(
+        ended.code == Some(3) && ended.stderr.is_empty(),
+        "{ended:?}"
+    );
     Ok(())
 }
 

@@ -37,8 +37,23 @@ pub(super) async fn run(args: &StatusArgs) -> Result<(), CommandError> {
             )))
         })
     };
-    board.close()?;
+    let progress = board.set.as_ref().map_or(Progress::Unseen, Progress::of);
     result
+        .and(board.close())
+        .map_err(|error| keep_verdict(error, progress, args.watch))
+}
+
+/// Keeps a closed pipe from turning a failed or awaited rollout into exit code 0.
+fn keep_verdict(error: CommandError, progress: Progress, watch: bool) -> CommandError {
+    let success = match progress {
+        Progress::Ready => true,
+        Progress::Failed => false,
+        Progress::Unseen | Progress::UnderWay => !watch,
+    };
+    match error {
+        CommandError::Print(error) if !success => CommandError::Unfinished(error),
+        other => other,
+    }
 }
 
 async fn follow(target: &Target, watch: bool, board: &mut Board) -> Result<(), CommandError> {
@@ -143,6 +158,8 @@ impl Board {
             None | Some(Output::Wide) => line.clone(),
             Some(output) => document(&set, output)?,
         };
+        self.line = Some(line);
+        self.set = Some(set);
         if self.printed.as_ref() != Some(&printed) {
             if self.output == Some(Output::Yaml) && self.printed.is_some() {
                 say("---")?;
@@ -150,8 +167,6 @@ impl Board {
             say(&printed)?;
             self.printed = Some(printed);
         }
-        self.line = Some(line);
-        self.set = Some(set);
         Ok(progress)
     }
 
@@ -209,7 +224,12 @@ fn placements(set: &ManifestWorkReplicaSet) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::io::ErrorKind;
+    use std::process::ExitCode;
+
     use super::*;
+    use crate::cli::error::finish;
+    use crate::exit::NOT_THERE;
     use serde_json::{Value, json};
 
     fn set() -> ManifestWorkReplicaSet {
@@ -223,6 +243,21 @@ mod tests {
             "status": {"message": "so and so", "summary": summary,
                 "placementSummary": [{"name": "all", "summary": summary}]}}))
         .unwrap()
+    }
+
+    #[test]
+    fn a_closed_pipe_does_not_claim_success() {
+        for (progress, watch, code) in [
+            (Progress::Unseen, true, NOT_THERE),
+            (Progress::UnderWay, true, NOT_THERE),
+            (Progress::UnderWay, false, 0),
+            (Progress::Failed, false, NOT_THERE),
+            (Progress::Ready, true, 0),
+        ] {
+            let closed = CommandError::Print(ErrorKind::BrokenPipe.into());
+            let exit = finish(Err(keep_verdict(closed, progress, watch)));
+            assert_eq!(exit, ExitCode::from(code), "{progress:?}, watch: {watch}");
+        }
     }
 
     #[test]
