@@ -67,11 +67,19 @@ fn rests(
         return false; // the end of a soak or of a deadline
     }
     let counts = &status.summary;
-    if !paused && counts.updated < counts.desired_total {
-        return false;
-    }
-    // What could not be applied is tried again.
-    if counts.applied < counts.updated {
+    let expected = if paused {
+        counts.updated
+    } else {
+        counts.desired_total.max(counts.updated)
+    };
+    // Wait for works that are not applied, unless they timed out and the rollout has halted.
+    let halted = paused || progressing.reason == names::REASON_CLUSTERS_FAILED;
+    let overdue = if halted {
+        timed_out(&status.message)
+    } else {
+        0
+    };
+    if expected - counts.applied > overdue {
         return false;
     }
     let may_get_there = set.spec.placement_refs.iter().any(|reference| {
@@ -358,6 +366,27 @@ mod tests {
             Progress::Failed,
             &format!("failed; 2 of 3 clusters updated, 1 available, 1 degraded; {why}"),
         );
+    }
+
+    #[test]
+    fn a_cluster_that_never_applies_fails_at_its_deadline() {
+        // Rejected, rejected with the old objects still available, no answer, no work.
+        for letters in [Some("a"), Some("aV"), Some(""), None] {
+            let strategy = json!({"type": "All", "all": {"progressDeadline": "30s"}});
+            let mut hub = Hub::new(&["c1", "c2"], strategy);
+            if let Some(letters) = letters {
+                hub.says("c1", letters);
+            }
+            hub.says("c2", "AVp");
+            hub.after(29);
+            assert_eq!(
+                Progress::of(&hub.object()),
+                Progress::UnderWay,
+                "{letters:?}"
+            );
+            hub.after(1);
+            assert_eq!(Progress::of(&hub.object()), Progress::Failed, "{letters:?}");
+        }
     }
 
     #[test]
