@@ -139,13 +139,25 @@ pub fn of_set(
             all.push(Happening::normal(reasons::ROLLOUT_PAUSED, &*now.message));
         }
     }
-    if is_new(progressing, names::REASON_AGENT_AWAY) {
-        all.push(Happening::warning(reasons::AGENT_AWAY, says));
+    if let Some((count, note)) = offline_agents(now)
+        && offline_agents(before).is_none_or(|(known, _)| count > known)
+    {
+        all.push(Happening::warning(reasons::AGENT_AWAY, note));
     }
     if is_ready && before.phase != Some(ReplicaSetPhase::Ready) {
         all.push(Happening::normal(reasons::ROLLED_OUT, &*now.message));
     }
     all
+}
+
+/// The number of offline agents in the `Progressing` message, and the part that reports them.
+fn offline_agents(status: &ManifestWorkReplicaSetStatus) -> Option<(u32, &str)> {
+    let type_ = names::MANIFEST_WORK_REPLICA_SET_CONDITION_PROGRESSING;
+    let progressing = conditions::find(&status.conditions, type_)?;
+    progressing.message.split("; ").find_map(|part| {
+        let count = part.strip_prefix("unknown in ")?.split(':').next()?;
+        Some((count.parse().ok()?, part))
+    })
 }
 
 /// What has happened to a rule between two of its statuses: whether it is served as it asks for.
@@ -338,6 +350,29 @@ mod tests {
         );
         let last = &history[8];
         assert!(of_set(last, last).is_empty());
+    }
+
+    #[test]
+    fn each_agent_that_goes_offline_mid_rollout_is_reported_once() {
+        let rolling = |message| status("Progressing", "RollingOutToClusters", 3, message);
+        let history = [
+            rolling("m"),
+            rolling("m; unknown in 1: c1; x"),
+            rolling("m; unknown in 2: c1 and 1 more"),
+            rolling("m; unknown in 1: c2"),
+            status("Progressing", "AgentAway", 3, "unknown in 1: c2"),
+        ];
+        let events: Vec<String> = history
+            .windows(2)
+            .flat_map(|pair| lines(&of_set(&pair[0], &pair[1])))
+            .collect();
+        assert_eq!(
+            events,
+            [
+                "Warning AgentAway: unknown in 1: c1",
+                "Warning AgentAway: unknown in 2: c1 and 1 more"
+            ]
+        );
     }
 
     #[test]

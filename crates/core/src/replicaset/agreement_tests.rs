@@ -286,6 +286,19 @@ fn what_the_hub_cannot_write_is_in_the_conditions_too() {
 }
 
 #[test]
+fn progressing_names_an_agent_that_goes_offline_mid_rollout() {
+    let mut set = set(&["c1"], &RolloutPlan::default());
+    set.set_work(key("c1"), work(NEW, "A"));
+    let away = BTreeMap::from([("c1".to_owned(), Timestamp::UNIX_EPOCH)]);
+    set.set_away(Arc::new(away));
+    assert_eq!(
+        story(&set).0[3],
+        "Progressing=true RollingOutToClusters 1 of 1 clusters reporting progressing state; \
+         unknown in 1: the agent of c1 is away since 1970-01-01T00:00:00Z"
+    );
+}
+
+#[test]
 fn a_missing_placement_does_not_hide_failed_clusters() {
     let all = RolloutPlan::default();
     let mut set = set(&["c1"], &all);
@@ -342,6 +355,11 @@ fn agrees(status: &StatusDraft) {
     };
     assert!(reasons.contains(&progressing.reason), "{status:?}");
     assert_eq!(ready.status, status.phase == Some(Ready), "{status:?}");
+    assert_eq!(
+        progressing.message.contains("unknown in "),
+        status.message.contains("unknown in "),
+        "{status:?}"
+    );
     match &status.phase {
         None => {
             assert!(nothing.contains(&progressing.reason), "{status:?}");

@@ -313,9 +313,17 @@ impl Verdict<'_> {
         self.with_hindrances(text)
     }
 
+    /// Adds offline agents, the first cluster with each kind of trouble, and hindrances.
+    fn with_causes(&self, mut text: String) -> String {
+        if let Some(away) = self.away() {
+            let _ = write!(text, "; {away}");
+        }
+        self.with_hindrances(text + &self.named())
+    }
+
     /// Adds what is wrong in the clusters, which a missing placement must not hide.
     fn with_failures(&self, text: &str) -> String {
-        self.with_hindrances(format!("{text}{}{}", self.wrong(), self.named()))
+        self.with_causes(format!("{text}{}", self.wrong()))
     }
 
     fn with_hindrances(&self, mut text: String) -> String {
@@ -439,19 +447,13 @@ impl Verdict<'_> {
         if self.phase() == Some(ReplicaSetPhase::Failed) && self.turns.is_over() {
             let completed = succeeded - spoiled;
             let text = format!(
-                "{completed} of {desired} clusters reporting Completed state{wrong}{}{}",
-                self.turns.timed_out(),
-                self.named()
+                "{completed} of {desired} clusters reporting Completed state{wrong}{}",
+                self.turns.timed_out()
             );
-            return (
-                false,
-                names::REASON_CLUSTERS_FAILED,
-                self.with_hindrances(text),
-            );
+            return (false, names::REASON_CLUSTERS_FAILED, self.with_causes(text));
         }
         if let Some(why) = self.problem.clone().or_else(|| self.turns.why_paused()) {
-            let why = self.with_hindrances(why + &self.named());
-            return (true, names::REASON_PAUSED, why);
+            return (true, names::REASON_PAUSED, self.with_causes(why));
         }
         if self.rolled_out() && degraded == 0 {
             // All of them have got there; what is missing is not the rollout's.
@@ -465,14 +467,11 @@ impl Verdict<'_> {
             );
         }
         let number = updated.saturating_sub(failed + degraded);
-        let text = format!(
-            "{number} of {desired} clusters reporting progressing state{wrong}{}",
-            self.named()
-        );
+        let text = format!("{number} of {desired} clusters reporting progressing state{wrong}");
         (
             true,
             names::REASON_ROLLING_OUT_TO_CLUSTERS,
-            self.with_hindrances(text),
+            self.with_causes(text),
         )
     }
 
