@@ -299,6 +299,22 @@ fn progressing_names_an_agent_that_goes_offline_mid_rollout() {
 }
 
 #[test]
+fn huge_selected_counts_do_not_overflow() {
+    let all = RolloutPlan::default();
+    let mut set = set(&["c1"], &all);
+    set.set_template(template(&[("p", &all), ("q", &all), ("r", &all)]));
+    for name in ["q", "r"] {
+        let facts = PlacementFacts {
+            selected: 1 << 31,
+            ..PlacementFacts::default()
+        };
+        set.set_placement(name, Some(Arc::new(facts)));
+    }
+    set.set_work(key("c1"), work(NEW, "AV"));
+    assert_eq!(set.status().phase, Some(ReplicaSetPhase::Progressing));
+}
+
+#[test]
 fn a_missing_placement_does_not_hide_failed_clusters() {
     let all = RolloutPlan::default();
     let mut set = set(&["c1"], &all);

@@ -104,7 +104,7 @@ impl ReplicaSet {
                 missing.push(name.as_str());
                 continue;
             };
-            selected += facts.selected;
+            selected = selected.saturating_add(facts.selected);
             in_placements += facts.clusters.len();
             if let (None, Some(Err(error))) = (&problem, &placement.rollout) {
                 problem = Some(format!("placement {name}: {error}"));
