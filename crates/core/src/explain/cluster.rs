@@ -262,13 +262,18 @@ fn listed(clusters: &[&str]) -> String {
 }
 
 /// What the message of a set says that the hub's API refuses in a cluster. The text is the hub's
-/// (`replica_set_aggregator/status.rs` in `actors`); a story holds both together.
+/// (`replicaset/hindrances.rs`); a story holds both together.
 fn refusal<'a>(message: &'a str, cluster: &str) -> Option<&'a str> {
     let (_, text) = message.split_once(&format!("; cluster {cluster}: "))?;
-    // What may come after it.
-    let ends = [", and ", ", revisions are not kept"].map(|end| text.find(end));
-    let end = ends.into_iter().flatten().min();
-    Some(&text[..end.unwrap_or(text.len())])
+    let text = text.split("; ").next()?;
+    // Drop the count of other rejected works.
+    let counted = text
+        .strip_suffix(" more")
+        .and_then(|rest| rest.rsplit_once(", and "));
+    match counted {
+        Some((error, count)) if count.parse::<usize>().is_ok() => Some(error),
+        _ => Some(text),
+    }
 }
 
 /// Since when the agent of a cluster is away, as the message of a set tells of one of them.
@@ -287,7 +292,7 @@ mod tests {
     fn what_the_message_of_a_set_says_of_a_cluster_is_found() {
         let message = "ManifestWorks available in 0/3 clusters, unknown in 2: the agent of c3 and 1 \
                        more is away since 2026-01-02T03:04:05Z; cluster c1: namespaces \"c1\" not \
-                       found, and 2 more, revisions are not kept: x";
+                       found, and 2 more; revisions are not kept: x";
         assert_eq!(refusal(message, "c1"), Some("namespaces \"c1\" not found"));
         assert_eq!(refusal(message, "c"), None);
         assert_eq!(refusal("m; cluster c1: x, y", "c1"), Some("x, y"));
@@ -296,6 +301,15 @@ mod tests {
             "2026-01-02T03:04:05Z".parse().ok()
         );
         assert_eq!(away_since(message, "c1"), None);
+    }
+
+    #[test]
+    fn an_api_error_is_quoted_in_full() {
+        let error = "needs a, b, and c, and nothing more";
+        for rest in ["", ", and 2 more", "; feedback is too large"] {
+            let message = format!("m; cluster c1: {error}{rest}");
+            assert_eq!(refusal(&message, "c1"), Some(error));
+        }
     }
 
     #[test]

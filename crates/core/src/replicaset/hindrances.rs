@@ -20,12 +20,14 @@ impl Hindrances {
     pub(super) fn text(&self) -> Option<String> {
         let mut all = Vec::new();
         if let Some((cluster, text)) = &self.first_refused {
-            all.push(format!("cluster {cluster}: {}", one_line(text)));
-        }
-        if self.refused > 1 {
-            all.push(format!("and {} more", self.refused - 1));
+            let more = if self.refused > 1 {
+                format!(", and {} more", self.refused - 1)
+            } else {
+                String::new()
+            };
+            all.push(format!("cluster {cluster}: {}{more}", one_line(text)));
         }
         all.extend(self.revisions.iter().cloned());
-        (!all.is_empty()).then(|| all.join(", "))
+        (!all.is_empty()).then(|| all.join("; "))
     }
 }
