@@ -104,7 +104,7 @@ async fn two_clusters_go_through_the_steps_of_the_design(world: World) -> Result
         table.len() == 2
             && table[0] == header
             && table[1].starts_with(line)
-            && table[1].ends_with("Z, when simulated has been well for minSuccessTime"),
+            && table[1].ends_with("Z, when simulated has been healthy for minSuccessTime"),
         "{table:#?}"
     );
     ensure!(fleet.data("west").await?.is_none(), "too soon");
@@ -309,7 +309,7 @@ async fn a_deletion_that_waits_names_cluster_and_object(world: World) -> Result<
     eventually(LIMIT, "the line to say what for", || async {
         let line = fleet.table(&["--no-headers"]).await?.join("");
         let parts = [
-            "deletion waits for 1 ManifestWorks, first edge/web-",
+            "deletion waits for 1 ManifestWork, first edge/web-",
             "app",
             "example.org/hold",
         ];

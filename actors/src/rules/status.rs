@@ -195,7 +195,7 @@ fn verdict<'a>(
             format!("{} is being listed", Area::from(stream)),
         ),
         None if facts.part.is_none() => {
-            (false, names::REASON_SYNCING, "not looked at yet".to_owned())
+            (false, names::REASON_SYNCING, "not processed yet".to_owned())
         }
         None => {
             let watches = part

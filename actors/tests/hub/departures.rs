@@ -81,7 +81,7 @@ async fn a_cluster_that_is_annotated_as_abandoned_lets_its_works_go() {
     says(&hub, "AgentAway", "the agent of cluster c1 is away since").await;
     eventually("the set says so, too, everywhere", || async {
         let status = hub.status("web").await;
-        let text = "deletion waits for 1 ManifestWorks, first c1/web-";
+        let text = "deletion waits for 1 ManifestWork, first c1/web-";
         let told = status.message.contains(text) && status.message.contains("agent of cluster c1");
         let progressing = condition(&status, "Progressing");
         if told && progressing == "True Deleting" && condition(&status, "Ready") == "False Deleting"

@@ -57,7 +57,7 @@ impl WorkLine {
                 }
             }
             Err(error) => {
-                let message = format!("its status does not read: {error}");
+                let message = format!("failed to parse its status: {error}");
                 Self {
                     owner,
                     verdict: Verdict::new(State::Unknown, reasons::NOT_READ, message),
@@ -305,7 +305,7 @@ impl SetLine {
             State::Waiting
         };
         let message = match self.progress {
-            Progress::Unseen => "no hub has looked at it as it is now".to_owned(),
+            Progress::Unseen => "no hub has processed this generation".to_owned(),
             _ => self.message.clone(),
         };
         SetRow {
@@ -458,7 +458,7 @@ mod tests {
         let report = fleet.report(None);
         assert_eq!(
             (report.state, &*report.sets[0].message),
-            (State::Waiting, "no hub has looked at it as it is now")
+            (State::Waiting, "no hub has processed this generation")
         );
     }
 
@@ -493,7 +493,7 @@ mod tests {
         assert!(
             report.works[0]
                 .message
-                .starts_with("its status does not read")
+                .starts_with("failed to parse its status")
         );
     }
 }

@@ -20,7 +20,7 @@ pub(super) struct Turns<'a> {
     timed_out: Option<&'a str>,
     /// The cluster that has been under way longest, and since when.
     longest: Option<(Timestamp, &'a str)>,
-    /// The next cluster that has been well for long enough, and when that will be.
+    /// The next cluster that has been healthy for long enough, and when that will be.
     proven: Option<(Timestamp, &'a str)>,
     /// Clusters that were told to begin and could not apply the template.
     refused: u32,
@@ -145,7 +145,7 @@ impl Turns<'_> {
         }
         if let Some((until, cluster)) = self.soak() {
             all.push(format!(
-                "paused until {}, when {cluster} has been well for minSuccessTime",
+                "paused until {}, when {cluster} has been healthy for minSuccessTime",
                 second(until)
             ));
         }
@@ -172,8 +172,9 @@ impl ReplicaSet {
             // The first that says why; else one whose agent is away, which is why.
             (!says, !self.away.contains_key(&key.cluster), *key)
         })?;
+        let s = if self.works.len() == 1 { "" } else { "s" };
         let mut text = format!(
-            "deletion waits for {} ManifestWorks, first {}/{}",
+            "deletion waits for {} ManifestWork{s}, first {}/{}",
             self.works.len(),
             first.cluster,
             first.name

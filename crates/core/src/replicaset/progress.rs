@@ -398,7 +398,7 @@ mod tests {
         hub.is(
             Progress::UnderWay,
             "1 of 2 clusters updated, 1 available; paused until 1970-01-12T13:47:40Z, when c1 has \
-             been well for minSuccessTime",
+             been healthy for minSuccessTime",
         );
     }
 

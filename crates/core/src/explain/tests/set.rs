@@ -351,7 +351,7 @@ fn what_failed_comes_before_all_else_and_of_equals_the_oldest() {
 
 #[test]
 fn a_set_on_its_way_out_says_what_it_waits_for() {
-    let waits = "deletion waits for 1 ManifestWorks, first c1/web-1: ManifestWork is being deleted";
+    let waits = "deletion waits for 1 ManifestWork, first c1/web-1: ManifestWork is being deleted";
     let message = format!("ManifestWorks available in 0/1 clusters; {waits}");
     let mut fleet = Fleet::over(&["c1"], &message).with(work("c1", &well()));
     fleet.set["metadata"]["deletionTimestamp"] = json!(SINCE);
