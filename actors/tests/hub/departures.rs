@@ -245,6 +245,14 @@ async fn what_happens_is_told_as_events_of_set_and_works() {
         .await;
     told("ManifestWork", &name, &["Normal Applied"]).await;
     told(set, "web", &["Normal RolledOut"]).await;
+    hold(&hub, &[names::MANIFEST_WORK_FINALIZER]).await;
+    hub.sets()
+        .delete("web", &DeleteParams::default())
+        .await
+        .unwrap();
+    told("ManifestWork", &name, &["Normal Deleting"]).await;
+    hold(&hub, &[]).await;
+    told("ManifestWork", &name, &["Normal Deleted"]).await;
     assert!(stop(&sets, Duration::from_secs(10)).await);
     assert!(stop(&hub.resolver, Duration::from_secs(10)).await);
     assert_eq!(hub.registry.ended(Duration::from_secs(10)).await, Ok(()));
