@@ -362,7 +362,7 @@ pub fn explain_set(seen: &SetSeen) -> Node {
         namespace,
         meta.name.clone().unwrap_or_default(),
     );
-    let parts = message.split("; ").flat_map(|part| part.split(", "));
+    let parts = message.split("; ");
     let revisions = parts.filter(|part| part.starts_with("revisions are not kept"));
     node.warnings = revisions.map(ToOwned::to_owned).collect();
     if verdict.is_ok() && own_pause.all {

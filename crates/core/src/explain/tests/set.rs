@@ -425,9 +425,9 @@ fn what_may_not_be_read_is_no_failure() {
 
 #[test]
 fn revisions_that_are_not_kept_are_a_warning() {
-    let message = "ManifestWorks available in 1/1 clusters; revisions are not kept: forbidden";
+    let message = "ManifestWorks available in 1/1 clusters; revisions are not kept: no, sorry";
     let fleet = Fleet::over(&["c1"], message).with(work("c1", &well()));
     let tree = fleet.explain();
-    assert_eq!(tree.warnings, ["revisions are not kept: forbidden"]);
+    assert_eq!(tree.warnings, ["revisions are not kept: no, sorry"]);
     assert_eq!(cause(&tree), "none");
 }
