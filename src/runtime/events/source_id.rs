@@ -47,7 +47,8 @@ pub(super) fn of(settings: &Settings) -> Result<String, SourceIdError> {
             shown(std::env::current_dir().ok()),
         ],
         HubApi::Kubeconfig => vec![
-            settings.hub.context.clone().unwrap_or_default(),
+            // Part of the hash: removing it would change the ids of existing hubs.
+            String::new(),
             server(settings, || Kubeconfig::read().ok()).unwrap_or_default(),
         ],
     };
@@ -222,5 +223,23 @@ mod tests {
         let kubeconfig = Kubeconfig::from_yaml(text).unwrap();
         let address = server(&settings(&[]), || Some(kubeconfig));
         assert_eq!(address.as_deref(), Some("https://one:6443"));
+    }
+
+    #[test]
+    fn the_id_does_not_depend_on_the_context_name() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let text = "current-context: old\n\
+                    contexts:\n\
+                    - {name: old, context: {cluster: k, user: u}}\n\
+                    - {name: new, context: {cluster: k, user: u}}\n\
+                    clusters: [{name: k, cluster: {server: 'https://one:6443'}}]\n";
+        fs::write(file.path(), text).unwrap();
+        let api = ("hub.api", "kubeconfig");
+        let kubeconfig = ("hub.kubeconfig", file.path().to_str().unwrap());
+        let id = of(&settings(&[api, kubeconfig])).unwrap();
+        for context in ["old", "new"] {
+            let set = settings(&[api, kubeconfig, ("hub.context", context)]);
+            assert_eq!(of(&set).unwrap(), id, "{context}");
+        }
     }
 }
