@@ -130,7 +130,7 @@ fn kept_in(dir: &Path, login: Option<&str>) -> Result<String, SourceIdError> {
     } else {
         format!("{NAME}-{:010x}", rand::random::<u64>() & 0xFF_FFFF_FFFF)
     };
-    fs::create_dir_all(dir).map_err(failed)?;
+    muster_privatefiles::create_dir_all(dir).map_err(failed)?;
     // Whole or not at all: half an id would be another one.
     let mut file = tempfile::NamedTempFile::new_in(dir).map_err(failed)?;
     file.write_all(id.as_bytes()).map_err(failed)?;
@@ -241,5 +241,17 @@ mod tests {
             let set = settings(&[api, kubeconfig, ("hub.context", context)]);
             assert_eq!(of(&set).unwrap(), id, "{context}");
         }
+    }
+
+    #[test]
+    fn the_data_directory_and_its_new_parents_are_private() {
+        use std::os::unix::fs::PermissionsExt as _;
+
+        let root = tempfile::tempdir().unwrap();
+        let parent = root.path().join("muster");
+        let dir = parent.join("hub");
+        kept_in(&dir, None).unwrap();
+        let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
+        assert_eq!((mode(&parent), mode(&dir)), (0o700, 0o700));
     }
 }
