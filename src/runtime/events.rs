@@ -127,7 +127,10 @@ impl Links {
     pub(super) async fn start(settings: &Settings) -> Result<Self, LinkError> {
         let mut links = Self::read(settings)?;
         // At a broker elsewhere there may be other hubs.
-        if settings.transport.driver == settings::Driver::Mqtt && !links.is_own_broker() {
+        if settings.transport.driver == settings::Driver::Mqtt
+            && !links.is_own_broker()
+            && links.configured_source().is_none()
+        {
             links.own_source = source_id::of(settings)?;
         }
         if let Some(listen) = settings.broker.listen {
@@ -235,15 +238,19 @@ impl Links {
 
     /// The id of the hub among sources.
     fn source(&self) -> String {
+        self.configured_source()
+            .unwrap_or_else(|| self.own_source.clone())
+    }
+
+    /// The source id from `mqtt.source` or from the topics in `mqtt.config_file`.
+    fn configured_source(&self) -> Option<String> {
         let named = self.settings.mqtt.source.clone();
         let of_topics = || {
             let topics = self.config.as_ref()?.topics.clone();
             let dialect = Dialect::SdkGo(topics);
             dialect.only_source().map(ToOwned::to_owned)
         };
-        named
-            .or_else(of_topics)
-            .unwrap_or_else(|| self.own_source.clone())
+        named.or_else(of_topics)
     }
 
     /// Topics of this source, or of any.
@@ -700,5 +707,16 @@ mod tests {
             events.options.resync_interval,
             Some(Duration::from_secs(600))
         );
+    }
+
+    #[tokio::test]
+    async fn a_configured_source_ignores_the_saved_id() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join("source-id"), "not/an/id").unwrap();
+        let data_dir = ("hub.data_dir", dir.path().to_str().unwrap());
+        let message = error(&[MQTT, BROKER, data_dir]).await;
+        assert!(message.contains("is not a source id"), "{message}");
+        let set = settings(&[MQTT, BROKER, data_dir, ("mqtt.source", "mine")]);
+        assert_eq!(Links::start(&set).await.unwrap().source(), "mine");
     }
 }
