@@ -76,19 +76,20 @@ impl ClientIds {
         let Some(rest) = client_id.strip_prefix(name) else {
             return false;
         };
-        match rest.chars().next() {
+        let fits = match rest.chars().next() {
             None => true,
             // Another name may go on like this: `edge-2-agent` is of `edge-2`, not of `edge`.
-            Some('-') => !self.open && !self.has_longer_name(name, principal, client_id),
+            Some('-') => !self.open,
             Some(next) => !is_part_of_name(next),
-        }
+        };
+        fits && !self.is_contested(name, principal, client_id)
     }
 
-    /// Whether somebody else has a name that says more of the id.
-    fn has_longer_name(&self, name: &str, principal: &Principal, client_id: &str) -> bool {
+    /// Whether another principal has a name that matches at least as much of the id.
+    fn is_contested(&self, name: &str, principal: &Principal, client_id: &str) -> bool {
         let ends = client_id
             .char_indices()
-            .filter(|(at, next)| *at > name.len() && (*next == '-' || !is_part_of_name(*next)))
+            .filter(|(at, next)| *at >= name.len() && (*next == '-' || !is_part_of_name(*next)))
             .map(|(at, _)| at)
             .chain([client_id.len()]);
         ends.filter_map(|end| self.names.get(&client_id[..end]))
@@ -224,5 +225,36 @@ mod tests {
         assert!(ids.may_use(&agent("edge-7"), None, "edge-7"));
         assert!(ids.may_use(&agent("edge"), None, "edge-work-agent"));
         assert!(ids.may_use(&agent("edge"), None, "edge:7"));
+    }
+
+    #[test]
+    fn ids_derived_from_a_shared_name_must_be_listed() {
+        let mut ids = known();
+        ids.name("hub1", &agent("hub1"));
+        assert!(ids.list("hub1-listed", &source("hub1")));
+        for (client_id, owner) in [
+            ("hub1", None),
+            ("hub1:a", None),
+            ("hub1-client-0", None),
+            ("hub1-work-agent", Some(agent("hub1"))),
+            ("hub1-source", Some(source("hub1"))),
+            ("hub1-listed", Some(source("hub1"))),
+        ] {
+            for principal in [agent("hub1"), source("hub1")] {
+                let allowed = ids.may_use(&principal, None, client_id);
+                assert_eq!(allowed, owner.as_ref() == Some(&principal), "{client_id}");
+            }
+        }
+    }
+
+    #[test]
+    fn an_unlisted_cluster_cannot_take_the_ids_of_a_source() {
+        let mut ids = known();
+        ids.name("source.hub1", &source("hub1"));
+        ids.open();
+        for (cluster, client_id) in [("hub1", "hub1:a"), ("source", "source.hub1")] {
+            assert!(!ids.may_use(&agent(cluster), None, client_id));
+            assert!(ids.may_use(&source("hub1"), Some("source.hub1"), client_id));
+        }
     }
 }
