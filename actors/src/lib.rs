@@ -60,7 +60,6 @@
 //! `docs/architecture.md` follows a spec change and a status change through all of it.
 
 pub mod agent;
-pub mod api_text;
 mod event_link;
 pub mod events;
 pub mod hub;
@@ -72,3 +71,5 @@ pub mod supervision;
 mod warnings;
 pub mod watch;
 pub mod watching;
+
+pub use muster_workclient::api_text;

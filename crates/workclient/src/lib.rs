@@ -11,6 +11,7 @@
 //! Beside the client goes the [hub id](WorkClient::hub_id): the text that the names of
 //! AppliedManifestWorks are derived from.
 
+pub mod api_text;
 pub mod events;
 mod hub;
 

@@ -18,6 +18,7 @@ use tracing::{info, warn};
 
 use super::super::metrics;
 use super::super::views::{FinishView, ObjectName};
+use crate::api_text::text;
 use crate::events::{Recorder, reference};
 
 /// Works in one answer.
@@ -45,7 +46,11 @@ pub(super) struct Look {
 pub(super) async fn look(look: Look) -> Vec<String> {
     for say in &look.clusters_say {
         if let Err(error) = look.say_of_cluster(say).await {
-            warn!(cluster = say.cluster, %error, "failed to update cluster availability, retrying");
+            warn!(
+                cluster = say.cluster,
+                error = text(&error),
+                "failed to update cluster availability, retrying"
+            );
         }
     }
     for name in &look.labelled {
@@ -56,7 +61,9 @@ pub(super) async fn look(look: Look) -> Vec<String> {
                 look.take_step(&work, departure).await;
             }
             Ok(None) => {}
-            Err(error) => warn!(work = %name, %error, "failed to read a work, retrying"),
+            Err(error) => {
+                warn!(work = %name, error = text(&error), "failed to read a work, retrying");
+            }
         }
     }
     let mut empty = Vec::new();
@@ -64,7 +71,11 @@ pub(super) async fn look(look: Look) -> Vec<String> {
         match look.look_at_cluster(cluster, *departure).await {
             Ok(0) => empty.push(cluster.clone()),
             Ok(_) => {}
-            Err(error) => warn!(cluster, %error, "failed to list works, retrying"),
+            Err(error) => warn!(
+                cluster,
+                error = text(&error),
+                "failed to list works, retrying"
+            ),
         }
     }
     empty
@@ -123,7 +134,7 @@ impl Look {
         };
         if let Err(error) = done {
             let work = ObjectName::of(&work.metadata);
-            warn!(%work, %error, "failed to process a work waiting for its agent, retrying");
+            warn!(%work, error = text(&error), "failed to process a work waiting for its agent, retrying");
         }
     }
 

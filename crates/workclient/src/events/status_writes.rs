@@ -113,7 +113,8 @@ async fn write(works: Weak<HubWorks>, uid: String, pause: Duration) {
         Err(error) => {
             let pause = (pause * 2).clamp(FIRST_PAUSE, LONGEST_PAUSE);
             let (cluster, name) = (&pending.cluster, &pending.name);
-            warn!(%cluster, name, %error, ?pause, "failed to write work status, retrying");
+            let error = crate::api_text::text(&error);
+            warn!(%cluster, name, error, ?pause, "failed to write work status, retrying");
             metrics::counter!(FAILED.name).increment(1);
             let works = Arc::downgrade(&works);
             // It does not keep others waiting.

@@ -11,7 +11,7 @@ pub fn text(error: &kube::Error) -> String {
 }
 
 /// The error, and its first cause where that says more.
-pub(crate) fn with_cause(error: &dyn std::error::Error) -> String {
+pub fn with_cause(error: &dyn std::error::Error) -> String {
     let mut cause = error;
     while let Some(source) = cause.source() {
         cause = source;
