@@ -267,6 +267,7 @@ impl Actor for ClusterAgent {
                 Self::await_stop(Arc::clone(name), addr.clone(), ctx);
             }
         }
+        metrics::works(&self.deps.cluster, self.children.len());
         self.start_watches();
         self.follow_link(ctx);
         self.watch_works(ctx);

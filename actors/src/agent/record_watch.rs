@@ -96,6 +96,7 @@ impl RecordBook {
 
 impl ClusterAgent {
     pub(super) fn watch_records(&mut self, ctx: &mut Context<Self>) {
+        metrics::evicting(&self.deps.cluster, self.book.endings.len());
         // After a restart nobody waits any more for those that were being stopped.
         let stopping = self
             .book

@@ -4,6 +4,7 @@
 //! structs would drop the fields they do not know.
 
 use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use http::HeaderValue;
@@ -134,17 +135,20 @@ struct Reachability {
     cluster: String,
     health: Health,
     failing: Mutex<Option<StreamHealth>>,
+    /// Whether the gauge has been set. It is absent until the first request.
+    reported: AtomicBool,
 }
 
 impl Reachability {
     fn note(&self, error: Option<&ApiError>) {
         let mut failing = self.failing.lock().unwrap_or_else(PoisonError::into_inner);
+        let first = !self.reported.swap(true, Ordering::Relaxed);
         if let Some(error) = error {
             failing
                 .get_or_insert_with(|| self.health.stream(format!("{} spoke", self.cluster)))
                 .failing(error);
             metrics::spoke_reachable(&self.cluster, false);
-        } else if failing.take().is_some() {
+        } else if failing.take().is_some() || first {
             metrics::spoke_reachable(&self.cluster, true);
         }
     }
@@ -179,6 +183,7 @@ impl Spoke {
                 cluster: cluster.to_owned(),
                 health,
                 failing: Mutex::default(),
+                reported: AtomicBool::new(false),
             }),
         }
     }

@@ -503,3 +503,24 @@ async fn many_objects_of_one_work_share_a_watch() {
     );
     world.end().await;
 }
+
+#[actix::test]
+async fn a_healthy_agent_exports_its_gauges() {
+    let recorder = metrics_exporter_prometheus::PrometheusBuilder::new().build_recorder();
+    let _recording = ::metrics::set_default_local_recorder(&recorder);
+    let value = |name: &str| {
+        let page = recorder.handle().render();
+        let series = format!("{name}{{cluster=\"{CLUSTER}\"}} ");
+        page.lines()
+            .find_map(|line| line.strip_prefix(&series))
+            .map(str::to_owned)
+    };
+    let world = world(|_| {}).await;
+    tokio::time::sleep(SOON).await;
+    assert_eq!(value("muster_agent_works").as_deref(), Some("0"));
+    assert_eq!(value("muster_agent_evicting_works").as_deref(), Some("0"));
+    world.create_work("w", deployed("web")).await;
+    at_rest(&world, "w").await;
+    assert_eq!(value("muster_agent_spoke_reachable").as_deref(), Some("1"));
+    world.end().await;
+}
