@@ -973,3 +973,31 @@ async fn agree(seed: u64) {
         assert_eq!(edge.works.link().waiting(), 0, "seed {seed}, {cluster}");
     }
 }
+
+/// A bus that never reports a subscription.
+struct Unreachable;
+
+impl Bus for Unreachable {
+    fn open(&self, session: Session) -> Connection {
+        let (_, events) = tokio::sync::mpsc::channel(1);
+        Connection {
+            publisher: Loopback::new().open(session).publisher,
+            events,
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn unsent_works_are_counted_while_the_broker_is_unreachable() {
+    let recorder = PrometheusBuilder::new().build_recorder();
+    let _guard = metrics::set_default_local_recorder(&recorder);
+    let api = hub_api().await;
+    let _hub = Hub::start(&Unreachable, api.client()).await;
+    for count in 1..=3 {
+        create(&on_hub(&api, "edge-a"), &format!("work-{count}"), "first").await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let page = recorder.handle().render();
+        let series = r#"muster_event_client_waiting{side="source",client="hub"}"#;
+        assert!(page.contains(&format!("{series} {count}\n")), "{page}");
+    }
+}

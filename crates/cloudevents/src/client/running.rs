@@ -454,7 +454,8 @@ impl<S: Side> Core<S> {
                     }
                 }
                 () = at(no_use_until) => no_use_until = None,
-                () = self.outbox.more(), if room && publisher.is_some() => {}
+                // Wake up even if nothing can be sent, to keep the gauge current.
+                () = self.outbox.more() => {}
                 changed = sessions.changed() => {
                     if changed.is_err() {
                         return;
