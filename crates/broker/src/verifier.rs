@@ -113,6 +113,7 @@ impl Verifier {
             };
             // Dropping the one that has to go tells whoever waits for it.
             drop(state.queue.push(network(from), job));
+            metrics::logins_waiting(state.queue.len());
             if state.running < self.at_once {
                 state.running += 1;
                 let shared = Arc::clone(&self.shared);
@@ -416,5 +417,20 @@ mod tests {
         }
         assert_eq!((queue.of.len(), queue.turns.len()), (WAITING, WAITING));
         assert_eq!(std::iter::from_fn(|| queue.pop()).count(), WAITING);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_login_is_counted_as_soon_as_it_waits() {
+        let recorder = metrics_exporter_prometheus::PrometheusBuilder::new().build_recorder();
+        let _recording = ::metrics::set_default_local_recorder(&recorder);
+        let verifier = Verifier {
+            at_once: 0,
+            ..Verifier::default()
+        };
+        let hash = Hash::parse(&hash_password("secret")).unwrap();
+        let login = verifier.verify(peer(1), "one", &hash, b"secret");
+        assert!(tokio::time::timeout(SLOWEST, login).await.is_err());
+        let page = recorder.handle().render();
+        assert!(page.contains("muster_broker_logins_waiting 1\n"), "{page}");
     }
 }
