@@ -79,7 +79,7 @@ const SIGNALS: Metric = Metric::counter("muster_rule_signals_total", "Effective 
     )]);
 const SIGNAL_DEPTH: Metric = Metric::gauge(
     "muster_rule_signal_depth",
-    "Pending rule change signals; at most 1.",
+    "Pending rule change signals; at most 1 per cluster.",
 );
 const GVRS: Metric = Metric::gauge(
     "muster_watch_manager_gvrs_active",
@@ -201,15 +201,16 @@ pub(super) fn delivery(outlet: &Outlet, oldest: Option<Timestamp>, delivered: bo
     }
 }
 
-pub(super) fn signal(sent: bool, depth: usize) {
+pub(super) fn signal(sent: bool) {
     let result = if sent { "sent" } else { "coalesced" };
     counter!(SIGNALS.name, "result" => result).increment(1);
-    signal_depth(depth);
+    if sent {
+        gauge!(SIGNAL_DEPTH.name).increment(1.0);
+    }
 }
 
-#[allow(clippy::cast_precision_loss, reason = "0 or 1")]
-pub(super) fn signal_depth(depth: usize) {
-    gauge!(SIGNAL_DEPTH.name).set(depth as f64);
+pub(super) fn signal_taken() {
+    gauge!(SIGNAL_DEPTH.name).decrement(1.0);
 }
 
 /// Types that are watched for rules, and resources that nothing watches, by reason.

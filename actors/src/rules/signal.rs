@@ -118,7 +118,7 @@ impl RuleSender {
             Ok(()) => true,
             Err(TrySendError::Full(()) | TrySendError::Disconnected(())) => false,
         };
-        metrics::signal(sent, self.signals.len());
+        metrics::signal(sent);
         sent
     }
 }
@@ -127,7 +127,9 @@ impl RuleReceiver {
     /// Takes the signal that waits, if one does.
     pub fn take(&self) -> bool {
         let taken = self.signals.try_recv().is_ok();
-        metrics::signal_depth(self.signals.len());
+        if taken {
+            metrics::signal_taken();
+        }
         taken
     }
 
@@ -271,5 +273,16 @@ mod tests {
             }
         });
         assert_eq!(read, 8 * 200);
+    }
+
+    #[test]
+    fn one_cluster_does_not_hide_the_pending_signal_of_another() {
+        let recorder = metrics_exporter_prometheus::PrometheusBuilder::new().build_recorder();
+        let _recording = ::metrics::set_default_local_recorder(&recorder);
+        let (sender, _receiver) = listed();
+        assert!(sender.change(|table| see(table, rule("a"))));
+        let _other = listed();
+        let page = recorder.handle().render();
+        assert!(page.contains("muster_rule_signal_depth 1\n"), "{page}");
     }
 }
