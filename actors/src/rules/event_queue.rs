@@ -39,6 +39,8 @@ const BATCH: (usize, usize) = (200, 1 << 20);
 const DELIVERY_LIMIT: Duration = Duration::from_secs(120);
 /// What is left to a sink when the agent ends.
 const FLUSH_LIMIT: Duration = Duration::from_secs(3);
+/// How often the queue gauges are refreshed: events age even while nothing happens.
+const MEASURE_INTERVAL: Duration = Duration::from_secs(5);
 /// Pause before an area is looked at once more that could not be listed, or had more than there was
 /// room for.
 const LOOK_AGAIN: BackoffPolicy = BackoffPolicy {
@@ -326,6 +328,7 @@ impl Actor for EventQueue {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
+        ctx.run_interval(MEASURE_INTERVAL, |actor, _| actor.outlet.measure());
         self.listen(ctx);
         self.advance(ctx);
     }

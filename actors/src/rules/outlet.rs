@@ -588,6 +588,11 @@ impl Outlet {
         self.work.notify_one();
     }
 
+    /// Updates the queue gauges.
+    pub(super) fn measure(&self) {
+        metrics::queue(self, &self.lock().pending);
+    }
+
     /// Events that wait.
     pub(super) fn waiting(&self) -> usize {
         self.lock().pending.len()

@@ -519,3 +519,25 @@ async fn a_sink_that_is_stuck_holds_up_the_end_only_for_a_while() {
     world.end().await;
     assert_eq!(outlet.waiting(), 1);
 }
+
+#[actix::test]
+async fn the_queue_age_is_refreshed_while_a_sink_hangs() {
+    const AGE: &str = "muster_rule_queue_age_seconds";
+    let recorder = metrics_exporter_prometheus::PrometheusBuilder::new().build_recorder();
+    let _recording = ::metrics::set_default_local_recorder(&recorder);
+    let ear = Ear {
+        permits: Arc::new(Semaphore::new(0)),
+        ..Ear::new()
+    };
+    let world = World::start(Room::default(), ear);
+    show(&world.outlet, "a", 1, 1);
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    // Ages follow the wall clock, which cannot be advanced: check that a marker is overwritten.
+    ::metrics::gauge!(AGE, "cluster" => "c1", "sink" => "log").set(-1.0);
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    let page = recorder.handle().render();
+    assert!(!page.contains("} -1\n"), "{page}");
+    world.ear.permits.add_permits(1);
+    world.hears(&["CREATE a"]).await;
+    world.end().await;
+}
