@@ -21,7 +21,7 @@ pub mod tls;
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use axum::extract::State;
@@ -59,6 +59,8 @@ pub struct Probes {
     pub allowed_hosts: Arc<[String]>,
     /// Limits on the connections of each port.
     pub limits: ConnectionLimits,
+    /// The ports that serve these probes. Starts empty; each port adds itself.
+    pub ports: Arc<Mutex<Vec<(&'static str, Connections)>>>,
 }
 
 impl fmt::Debug for Probes {
@@ -87,11 +89,17 @@ pub async fn serve(
     start(listen, connections, None, routes.layer(guard), shutdown).await
 }
 
-/// The probes, whose metrics have the connections of a port as well.
+/// Registers a port, and returns probes whose metrics include the connections of all ports.
 fn counted(probes: Probes, port: &'static str, connections: &Connections) -> Probes {
-    let (metrics, connections) = (probes.metrics, connections.clone());
+    let (metrics, ports) = (probes.metrics, Arc::clone(&probes.ports));
+    ports
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner)
+        .push((port, connections.clone()));
     let metrics = move || {
-        metrics::record(port, &connections.counts());
+        for (port, connections) in &*ports.lock().unwrap_or_else(PoisonError::into_inner) {
+            metrics::record(port, &connections.counts());
+        }
         metrics()
     };
     Probes {
@@ -197,6 +205,7 @@ mod tests {
 
     pub(super) fn probes(reasons: &'static [&'static str]) -> Probes {
         Probes {
+            ports: Arc::default(),
             metrics: Arc::new(|| "muster_up 1\n".to_owned()),
             readiness: Arc::new(|| reasons.iter().map(|reason| (*reason).to_owned()).collect()),
             actors: Arc::new(|| Box::pin(async { json!([{"actor": "WorkSource", "mailbox": 0}]) })),
@@ -318,5 +327,21 @@ mod tests {
             .unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::AddrInUse);
         assert!(error.to_string().contains(&address.to_string()), "{error}");
+    }
+
+    #[tokio::test]
+    async fn a_scrape_of_one_port_reports_the_connections_of_all() {
+        let recorder = metrics_exporter_prometheus::PrometheusBuilder::new().build_recorder();
+        let _recording = ::metrics::set_default_local_recorder(&recorder);
+        let probes = probes(&[]);
+        let connections = Connections::new(probes.limits.clone());
+        let scraped = counted(probes.clone(), "telemetry", &connections);
+        counted(probes, "https", &connections);
+        (scraped.metrics)();
+        let page = recorder.handle().render();
+        assert!(
+            page.contains(r#"muster_http_connections{port="https"} 0"#),
+            "{page}"
+        );
     }
 }

@@ -510,6 +510,7 @@ impl Runtime {
         };
         let hub = self.hub.as_ref().and_then(hub::Hub::connections);
         let probes = Probes {
+            ports: Arc::default(),
             allowed_hosts: settings.telemetry.allowed_hosts.clone().into(),
             limits: hub::connection_limits(settings.telemetry.max_connections),
             metrics: Arc::new(move || {
