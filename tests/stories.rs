@@ -46,6 +46,7 @@ mod stories {
     pub(crate) mod events;
     pub(crate) mod explain_command;
     pub(crate) mod full_disk;
+    pub(crate) mod gauges;
     pub(crate) mod hub_lease;
     pub(crate) mod image;
     pub(crate) mod kubectl;
@@ -83,6 +84,7 @@ fn main() -> anyhow::Result<ExitCode> {
         stories::events::stories(),
         stories::explain_command::stories(),
         stories::full_disk::stories(),
+        stories::gauges::stories(),
         stories::hub_lease::stories(),
         stories::image::stories(),
         stories::kubectl::stories(),

@@ -618,6 +618,15 @@ async fn probes_and_metrics_tell_how_it_goes(servers: Arc<Servers>) -> Result<()
     ] {
         ensure!(metrics.contains(metric), "no {metric}:\n{metrics}");
     }
+    let muster = &fleet.muster;
+    muster.metric_is("muster_mwrs_sets", "Ready", 1.0).await?;
+    muster.metric_is("muster_mwrs_sets", "", 1.0).await?;
+    super::gauges::actors_match(muster).await?;
+    fleet
+        .kubectl(&["delete", "mwrs", "web", "--timeout=60s"])
+        .await?;
+    muster.metric_is("muster_mwrs_sets", "", 0.0).await?;
+    super::gauges::actors_match(muster).await?;
     fleet.muster.kill().await
 }
 

@@ -379,4 +379,10 @@ impl Agent {
         let muster = self.muster.as_ref().context("the agent does not run")?;
         muster.metric(name, label).await
     }
+
+    /// Waits until the series of a metric add up to this value.
+    pub(crate) async fn metric_is(&self, name: &str, expected: f64) -> Result<()> {
+        let muster = self.muster.as_ref().context("the agent does not run")?;
+        muster.metric_is(name, "", expected).await
+    }
 }

@@ -9,8 +9,10 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::process::Command;
 
+use super::live::LIMIT;
 use super::ports::on_free_ports;
 use super::process::Process;
+use super::waiting::eventually;
 
 /// The binary that cargo built for this run.
 pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_muster");
@@ -101,6 +103,17 @@ impl Muster {
         });
         let values = lines.filter_map(|line| line.rsplit_once(' ')?.1.parse::<f64>().ok());
         Ok(values.sum())
+    }
+
+    /// Waits until [`Self::metric`] has this value.
+    pub(crate) async fn metric_is(&self, name: &str, label: &str, expected: f64) -> Result<()> {
+        let what = format!("{name}{{{label}}} to be {expected}");
+        eventually(LIMIT, &what, || async {
+            let value = self.metric(name, label).await?;
+            ensure!((value - expected).abs() < 1e-6, "{value}");
+            Ok(())
+        })
+        .await
     }
 
     /// Kills it as a power cut would.

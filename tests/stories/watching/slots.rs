@@ -146,7 +146,7 @@ async fn c048_what_does_not_fit_is_polled_until_a_slot_is_free(world: World) -> 
                 other objects",
         "{why}"
     );
-    ensure!(agent.metric("muster_watches_waiting", "").await? > 0.5);
+    agent.metric_is("muster_watches_waiting", 1.0).await?;
     // The two go on.
     let zone = json!({"metadata": {"labels": {"zone": "z1"}}});
     agent
@@ -163,6 +163,7 @@ async fn c048_what_does_not_fit_is_polled_until_a_slot_is_free(world: World) -> 
     agent.work("first").delete().await?;
     agent.work("first").disappears().await?;
     says(&agent, "third", str::is_empty).await?;
+    agent.metric_is("muster_watches_waiting", 0.0).await?;
     agent.object("services", "svc1").merge(zone).await?;
     reports(&agent, "third", &[string("zone", "z1")]).await?;
     counted.are(&agent, 2).await?;

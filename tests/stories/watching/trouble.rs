@@ -257,13 +257,14 @@ async fn rights_to_watch_come_and_go(world: World) -> Result<()> {
             && why.contains("cannot list resource"),
         "{why}"
     );
-    ensure!(agent.metric("muster_watches_refused", "").await? > 0.5);
+    agent.metric_is("muster_watches_refused", 1.0).await?;
     agent.says_ready(true).await?;
 
     rights.change(&["list", "watch"]).await?;
     says(agent, "work", str::is_empty).await?;
     agent.cm("cm1").merge(json!({"data": {"v": "2"}})).await?;
     reports(agent, "work", &[string("v", "2")]).await?;
+    agent.metric_is("muster_watches_refused", 0.0).await?;
 
     // Taken back, the open watch goes on: a server asks for rights when a watch begins. The next
     // one is refused, and told.
