@@ -54,7 +54,7 @@ const STOP_LIMIT: Duration = Duration::from_secs(5);
 
 /// How long the API server may take to see that a request has been dropped: the connection is closed
 /// by a task of its own. Only then is the slot free.
-const LINGERS: Duration = Duration::from_millis(250);
+pub(super) const LINGERS: Duration = Duration::from_millis(250);
 
 /// How often it is looked whether watches fail.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
@@ -142,6 +142,8 @@ struct Live {
 struct Refusal {
     denial: Denial,
     why: Arc<str>,
+    /// It was refused after a successful list, so another list does not prove that it is allowed.
+    after_list: bool,
     until: Instant,
     backoff: Backoff,
 }
@@ -356,7 +358,9 @@ impl WatchSupervisor {
         let slot = Arc::new(closed.clone().drop_guard());
         let owner = ctx.address().recipient();
         let label = format!("{} {key}", self.deps.cluster);
-        let actor = WatchedResource::new(self.deps.clone(), id, key.clone(), slot, owner);
+        let probe_first = self.refused.get(&key).is_some_and(|it| it.after_list);
+        let actor =
+            WatchedResource::new(self.deps.clone(), id, key.clone(), slot, owner, probe_first);
         let addr = self.registry.start("WatchedResource", label, actor);
         metrics::opened();
         self.live.insert(
@@ -482,6 +486,7 @@ impl WatchSupervisor {
             Refusal {
                 denial,
                 why: why.into(),
+                after_list: live.synced,
                 until: Instant::now(),
                 backoff: Backoff::new(pace_of(denial)),
             }

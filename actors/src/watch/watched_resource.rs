@@ -13,10 +13,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use actix::{
-    Actor, ActorContext, AsyncContext, Context, Handler, Message, MessageResult, Recipient,
-    SpawnHandle, StreamHandler, Supervised,
+    Actor, ActorContext, ActorFutureExt, AsyncContext, Context, Handler, Message, MessageResult,
+    Recipient, SpawnHandle, StreamHandler, Supervised, fut::wrap_future,
 };
-use kube::core::ApiResource;
+use kube::api::WatchParams;
+use kube::core::{ApiResource, Status};
 use kube::runtime::watcher;
 use kube::{Api, Client};
 use muster_core::watch_plan::{Resource, Scope, WatchKey};
@@ -26,6 +27,7 @@ use tokio_util::sync::DropGuard;
 use super::metrics;
 use super::object::WatchedObject;
 use super::table::{Denial, Listed, Watches};
+use super::watch_supervisor::LINGERS;
 use crate::supervision::{Health, Io, Snapshot, Stop};
 use crate::watching::{ANEW_AFTER, answer_of, watch_some};
 
@@ -49,6 +51,16 @@ pub(super) enum News {
     Synced,
     /// The API server does not allow it, or does not have the type.
     Refused { denial: Denial, why: String },
+}
+
+impl News {
+    /// The refusal in an answer of the API server, if it is one.
+    fn refusal(answer: &Status) -> Option<Self> {
+        Denial::of(answer.code).map(|denial| Self::Refused {
+            denial,
+            why: answer.message.clone(),
+        })
+    }
 }
 
 /// What an open watch shows of itself.
@@ -97,6 +109,8 @@ pub struct WatchedResource {
     key: WatchKey,
     slot: Slot,
     owner: Recipient<WatchNews>,
+    /// Whether to check that watching is allowed before listing.
+    probe_first: bool,
     stream: Option<SpawnHandle>,
     synced: bool,
     counts: Arc<Counts>,
@@ -118,6 +132,7 @@ impl WatchedResource {
         key: WatchKey,
         slot: Slot,
         owner: Recipient<WatchNews>,
+        probe_first: bool,
     ) -> Self {
         Self {
             deps,
@@ -125,10 +140,36 @@ impl WatchedResource {
             key,
             slot,
             owner,
+            probe_first,
             stream: None,
             synced: false,
             counts: Arc::default(),
         }
+    }
+
+    /// Sends a watch request on its own, and opens the watch unless that request is refused.
+    fn probe(&mut self, ctx: &mut Context<Self>) {
+        let (api, config) = request(self.deps.client.clone(), &self.key);
+        let params = WatchParams {
+            field_selector: config.field_selector,
+            ..WatchParams::default()
+        };
+        let slot = Arc::clone(&self.slot);
+        let refusal = self.deps.io.run(async move {
+            let _taken = slot;
+            let error = api.watch(&params, "0").await.err();
+            if let Some(kube::Error::Api(answer)) = error {
+                return News::refusal(&answer);
+            }
+            // The real watch uses the same slot.
+            tokio::time::sleep(LINGERS).await;
+            None
+        });
+        let probe = wrap_future::<_, Self>(refusal).map(|refusal, actor, ctx| match refusal {
+            Ok(Some(refusal)) => actor.tell(refusal, ctx),
+            Ok(None) | Err(_) => actor.open(ctx),
+        });
+        self.stream = Some(ctx.spawn(probe));
     }
 
     fn open(&mut self, ctx: &mut Context<Self>) {
@@ -180,13 +221,7 @@ impl WatchedResource {
                 Ok(watcher::Event::Delete(object)) => {
                     counts.count(watches.gone(&key.resource, object));
                 }
-                Err(error) => {
-                    let answer = answer_of(error)?;
-                    return Denial::of(answer.code).map(|denial| News::Refused {
-                        denial,
-                        why: answer.message.clone(),
-                    });
-                }
+                Err(error) => return News::refusal(answer_of(error)?),
             }
             None
         });
@@ -259,7 +294,11 @@ impl Actor for WatchedResource {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
-        self.open(ctx);
+        if self.probe_first {
+            self.probe(ctx);
+        } else {
+            self.open(ctx);
+        }
     }
 }
 

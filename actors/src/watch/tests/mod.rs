@@ -67,6 +67,8 @@ struct GateState {
     opened: usize,
     /// Parts of a path and query, with the status code of the answer.
     refused: Vec<(String, u16)>,
+    /// Whether lists are exempt from `refused`.
+    lists_allowed: bool,
     refusals: usize,
     /// Parts of a URI, with what becomes of the next request that has it.
     faults: Vec<(String, Fault)>,
@@ -135,7 +137,8 @@ impl Gate {
         }
         let refused = self.lock().refused.clone();
         let refused = refused.iter().find(|(part, _)| path.ends_with(&**part));
-        let refused = refused.map(|(_, code)| *code);
+        let exempt = self.lock().lists_allowed && !query.contains("watch=true");
+        let refused = refused.filter(|_| !exempt).map(|(_, code)| *code);
         if let Some(code) = refused.or(fault.map(|_| 500)) {
             self.lock().refusals += 1;
             let status = json!({"kind": "Status", "apiVersion": "v1", "status": "Failure",
@@ -947,5 +950,24 @@ async fn a_server_that_is_away_shows_in_readiness_until_it_is_back() {
     world.gate.allow();
     y.watched().await;
     eventually(|| world.health.not_ready(), Vec::is_empty).await;
+    world.end().await;
+}
+
+#[actix::test]
+async fn a_forbidden_watch_stays_refused_when_listing_is_allowed() {
+    let world = World::start(5).await;
+    world.gate.lock().lists_allowed = true;
+    world.gate.refuse(&of_object(MAPS_OF_A, "x"), 403);
+    let x = world.config_map("a", "x");
+    x.is(|coverage| matches!(coverage, Coverage::Polled(_)))
+        .await;
+    tokio::time::sleep(EVENTUALLY).await;
+    assert_eq!(x.ear.heard().coverage_changes, 1);
+    assert_eq!(world.gate.asked(MAPS_OF_A, false).len(), 1);
+    world.gate.allow();
+    let granted = Instant::now();
+    x.watched().await;
+    assert!(granted.elapsed() <= Duration::from_secs(5));
+    assert_eq!(world.gate.most(), 1);
     world.end().await;
 }
