@@ -4,8 +4,12 @@
 //! an arbiter. What arrives at the actor is already reduced to what it needs, through a bounded
 //! channel, so that a slow actor slows the watch and nothing else.
 
+mod accepted;
+
 use std::fmt::Debug;
 use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::{FutureExt, Stream, StreamExt};
@@ -19,6 +23,7 @@ use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tracing::{debug, error, warn};
 
+use self::accepted::tracked_watcher;
 use crate::api_text::{text, with_cause};
 use crate::supervision::{Io, StreamHealth, metrics, panic_text};
 
@@ -26,9 +31,8 @@ use crate::supervision::{Io, StreamHealth, metrics, panic_text};
 /// keep the decoder busy while the actor works through one.
 const BUFFER: usize = 1_000;
 
-/// How long a watch that was tried again may be silent before it counts as open. The client tells
-/// nothing when it opens one, and a quiet stream has no event that would. One that cannot be opened
-/// fails sooner than this.
+/// How long a retried watch must go without an error to count as recovered, provided the server has
+/// accepted its request. A quiet stream has no event that would show it.
 const SILENCE: Duration = Duration::from_secs(5);
 
 /// How long a request for a watch lasts, in seconds, before the server ends it and the next one goes
@@ -173,7 +177,9 @@ async fn follow<K, T>(
 ) where
     K: Resource + Clone + Debug + DeserializeOwned + Send + 'static,
 {
-    let mut watch = std::pin::pin!(watcher(api.clone(), config.clone()));
+    let accepted = Arc::new(AtomicBool::new(false));
+    let watch = tracked_watcher(api.clone(), config.clone(), Arc::clone(&accepted));
+    let mut watch = std::pin::pin!(watch);
     let mut backoff = watcher::DefaultBackoff::default();
     let mut failed = false;
     // What has been told already: a right that is missing is missing at each try.
@@ -181,9 +187,11 @@ async fn follow<K, T>(
     loop {
         let event = if failed {
             let Ok(event) = timeout(SILENCE, watch.next()).await else {
-                health.alive();
-                failed = false;
-                told = None;
+                if accepted.load(Ordering::Relaxed) {
+                    health.alive();
+                    failed = false;
+                    told = None;
+                }
                 continue;
             };
             event

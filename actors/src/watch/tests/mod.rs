@@ -971,3 +971,26 @@ async fn a_forbidden_watch_stays_refused_when_listing_is_allowed() {
     assert_eq!(world.gate.most(), 1);
     world.end().await;
 }
+
+#[actix::test]
+async fn a_watch_whose_requests_fail_slowly_is_not_open() {
+    let world = World::start(5).await;
+    let of_x = of_object(MAPS_OF_A, "x");
+    let x = world.config_map("a", "x");
+    x.watched().await;
+    world.open(&[&of_x]).await;
+    world.gate.slow_down(&of_x, Duration::from_secs(8));
+    world.gate.refuse(&of_x, 503);
+    world.gate.trouble(Trouble::Cut);
+    x.is(|coverage| matches!(coverage, Coverage::Polled(_)))
+        .await;
+    for _ in 0..30 {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        assert_eq!(world.state().await["connected"], 0);
+    }
+    world.gate.allow();
+    tokio::time::sleep(EVENTUALLY).await;
+    x.watched().await;
+    assert_eq!(x.ear.heard().coverage_changes, 2);
+    world.end().await;
+}
