@@ -14,6 +14,9 @@ use tokio::time::Instant;
 use super::metrics;
 use super::stalls::stalled;
 
+/// The name of a stream, and a number that distinguishes streams with the same name.
+type Key = (String, u64);
+
 #[derive(Debug, Clone)]
 enum State {
     Starting,
@@ -55,7 +58,7 @@ pub enum StreamState {
 /// The streams of this process by name. Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub struct Health {
-    streams: Arc<Mutex<BTreeMap<String, State>>>,
+    streams: Arc<Mutex<BTreeMap<Key, State>>>,
 }
 
 impl Health {
@@ -67,11 +70,11 @@ impl Health {
     /// Registers a stream, not ready until its owner reports [`StreamHealth::alive`].
     /// The stream leaves the list when the returned handle is dropped.
     pub fn stream(&self, name: impl Into<String>) -> StreamHealth {
-        let name = name.into();
-        self.lock().insert(name.clone(), State::Starting);
+        let key: Key = (name.into(), 0);
+        self.lock().insert(key.clone(), State::Starting);
         StreamHealth {
             health: self.clone(),
-            name,
+            key,
             optional: false,
         }
     }
@@ -79,9 +82,14 @@ impl Health {
     /// A stream that others can do without while it starts, as what polls instead: it is in the
     /// list only while it fails.
     pub fn optional_stream(&self, name: impl Into<String>) -> StreamHealth {
+        self.optional_instance(name, 0)
+    }
+
+    /// Like [`Health::optional_stream`], for one of several streams that share a name.
+    pub fn optional_instance(&self, name: impl Into<String>, instance: u64) -> StreamHealth {
         StreamHealth {
             health: self.clone(),
-            name: name.into(),
+            key: (name.into(), instance),
             optional: true,
         }
     }
@@ -90,7 +98,7 @@ impl Health {
     pub fn not_ready(&self) -> Vec<String> {
         self.lock()
             .iter()
-            .filter_map(|(name, state)| match state {
+            .filter_map(|((name, _), state)| match state {
                 State::Alive => None,
                 State::Starting => Some(format!("{name}: not synced yet")),
                 State::Failing { since, error, .. } => {
@@ -103,7 +111,7 @@ impl Health {
     /// Every stream, by name.
     pub fn streams(&self) -> Vec<StreamReport> {
         let streams = self.lock();
-        let all = streams.iter().map(|(name, state)| StreamReport {
+        let all = streams.iter().map(|((name, _), state)| StreamReport {
             name: name.clone(),
             state: match state {
                 State::Starting => StreamState::Starting,
@@ -124,8 +132,8 @@ impl Health {
     }
 
     /// Why a stream fails, if it has for at least this long.
-    pub fn failing_for(&self, name: &str, at_least: Duration) -> Option<String> {
-        match self.lock().get(name)? {
+    pub fn failing_for(&self, name: &str, instance: u64, at_least: Duration) -> Option<String> {
+        match self.lock().get(&(name.to_owned(), instance))? {
             State::Failing { began, error, .. } if began.elapsed() >= at_least => {
                 Some(error.clone())
             }
@@ -133,7 +141,7 @@ impl Health {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, State>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Key, State>> {
         // A panic while holding the lock leaves a map of plain values, which is still usable.
         self.streams.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -143,28 +151,28 @@ impl Health {
 #[derive(Debug)]
 pub struct StreamHealth {
     health: Health,
-    name: String,
+    key: Key,
     optional: bool,
 }
 
 impl StreamHealth {
     /// The name it is registered under.
     pub fn name(&self) -> &str {
-        &self.name
+        &self.key.0
     }
 
     /// The stream works.
     pub fn alive(&self) {
         let mut streams = self.health.lock();
         if self.optional {
-            streams.remove(&self.name);
+            streams.remove(&self.key);
             return;
         }
-        match streams.get_mut(&self.name) {
+        match streams.get_mut(&self.key) {
             Some(State::Alive) => {}
             Some(state) => *state = State::Alive,
             None => {
-                streams.insert(self.name.clone(), State::Alive);
+                streams.insert(self.key.clone(), State::Alive);
             }
         }
     }
@@ -172,7 +180,7 @@ impl StreamHealth {
     /// The stream failed and is being retried; the time of the first failure in a row is kept.
     pub fn failing(&self, error: impl std::fmt::Display) {
         let mut streams = self.health.lock();
-        let (since, began) = match streams.get(&self.name) {
+        let (since, began) = match streams.get(&self.key) {
             Some(State::Failing { since, began, .. }) => (*since, *began),
             _ => (Timestamp::now(), Instant::now()),
         };
@@ -181,13 +189,13 @@ impl StreamHealth {
             began,
             error: error.to_string(),
         };
-        streams.insert(self.name.clone(), failing);
+        streams.insert(self.key.clone(), failing);
     }
 }
 
 impl Drop for StreamHealth {
     fn drop(&mut self) {
-        self.health.lock().remove(&self.name);
+        self.health.lock().remove(&self.key);
     }
 }
 

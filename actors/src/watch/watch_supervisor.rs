@@ -448,9 +448,9 @@ impl WatchSupervisor {
     /// Looks at which watches fail, as their streams tell.
     fn look(&mut self) {
         let (deps, mut changed) = (&self.deps, false);
-        for live in self.live.values_mut() {
+        for (id, live) in &mut self.live {
             let stream = stream_name(&deps.cluster, &live.key);
-            let error = |at_least| deps.health.failing_for(&stream, at_least);
+            let error = |at_least| deps.health.failing_for(&stream, *id, at_least);
             let broken = error(Duration::ZERO).is_some();
             // The first error stays: texts that differ would have their readers look at each.
             let failing =

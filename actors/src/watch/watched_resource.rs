@@ -180,7 +180,7 @@ impl WatchedResource {
             health,
             watches,
         } = self.deps.clone();
-        let health = health.optional_stream(stream_name(&cluster, &self.key));
+        let health = health.optional_instance(stream_name(&cluster, &self.key), self.id);
         let (api, mut config) = request(client, &self.key);
         if watches.serves_area(&self.key) {
             // Objects are polled, too, which finds out about a connection that was forgotten on its

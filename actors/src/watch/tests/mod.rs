@@ -994,3 +994,22 @@ async fn a_watch_whose_requests_fail_slowly_is_not_open() {
     assert_eq!(x.ear.heard().coverage_changes, 2);
     world.end().await;
 }
+
+#[actix::test]
+async fn a_watch_and_its_replacement_have_separate_health() {
+    let world = World::start(5).await;
+    let of_x = of_object(MAPS_OF_A, "x");
+    let x = world.config_map("a", "x");
+    x.watched().await;
+    world.open(&[&of_x]).await;
+    world.gate.refuse(&of_x, 503);
+    world.supervisor.send(RestartWatches).await.unwrap();
+    tokio::time::sleep(EVENTUALLY).await;
+    assert_eq!(world.state().await["connected"], 1);
+    assert_eq!(x.subscription.coverage(), Coverage::Watched);
+    // An event on the old watch does not clear the failure of the new one.
+    world.write("a", "x", "1").await;
+    x.hears(Some("1")).await;
+    assert_eq!(world.health.not_ready().len(), 1);
+    world.end().await;
+}
