@@ -574,10 +574,13 @@ impl<'a> Pass<'a> {
             self.failed(request);
         }
         let known = self.known.at(meta.ordinal).filter(|known| {
-            known.group == meta.group
-                && known.version == meta.version
-                && known.kind == meta.kind
-                && known.name == meta.name
+            let same_spec = self.known.get(known).is_some_and(|entry| {
+                entry.conditions.iter().any(|condition| {
+                    condition.type_ == MANIFEST_APPLIED
+                        && condition.observed_generation == Some(self.work.generation)
+                })
+            });
+            is_entry_for(known, &meta, same_spec)
         });
         if let Some(known) = known {
             meta = known.clone();
@@ -615,6 +618,22 @@ impl<'a> Pass<'a> {
             tracked,
         }
     }
+}
+
+/// Whether a status entry describes the object of a manifest whose scope is unknown.
+///
+/// Entries of cluster-scoped objects have no namespace even if the manifest has one. After a spec
+/// change, the same difference may instead mean that a missing namespace was added.
+fn is_entry_for(
+    known: &ManifestResourceMeta,
+    meta: &ManifestResourceMeta,
+    same_spec: bool,
+) -> bool {
+    known.group == meta.group
+        && known.version == meta.version
+        && known.kind == meta.kind
+        && known.name == meta.name
+        && (known.namespace == meta.namespace || same_spec && known.namespace.is_empty())
 }
 
 fn id_of(meta: &ManifestResourceMeta) -> ObjectId<'_> {
@@ -658,5 +677,23 @@ fn record_of(meta: &ManifestResourceMeta, object: &Value) -> AppliedManifestReso
             .as_str()
             .unwrap_or_default()
             .to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_status_entry_is_not_reused_for_another_namespace() {
+        let meta = |namespace: &str| ManifestResourceMeta {
+            namespace: namespace.to_owned(),
+            name: "x".to_owned(),
+            ..ManifestResourceMeta::default()
+        };
+        assert!(is_entry_for(&meta("a"), &meta("a"), false));
+        assert!(!is_entry_for(&meta("a"), &meta("b"), false));
+        assert!(!is_entry_for(&meta(""), &meta("b"), false));
+        assert!(is_entry_for(&meta(""), &meta("b"), true), "cluster-scoped");
     }
 }
