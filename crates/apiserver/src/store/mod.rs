@@ -12,11 +12,17 @@ mod stored;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 
 pub(crate) use stored::{Event, EventKind, ObjectKey, Stored, watch_line};
 
 use durable::{DurableHandle, Record};
+
+/// The maximum total [`Event::size`] of a resource's history, and of a watcher's queue.
+const MAX_EVENT_BYTES: usize = 64 << 20;
+
+/// An event in a watcher's queue, with its share of the queue's byte budget.
+pub(crate) type QueuedEvent = (Arc<Event>, OwnedSemaphorePermit);
 
 /// Why a write was refused.
 #[derive(Debug, thiserror::Error)]
@@ -65,7 +71,7 @@ pub(crate) struct Subscription {
     /// Events between the requested revision and now, oldest first.
     pub(crate) backlog: Vec<Arc<Event>>,
     /// Events from now on. It ends when the watcher is too slow or its resource goes away.
-    pub(crate) events: mpsc::Receiver<Arc<Event>>,
+    pub(crate) events: mpsc::Receiver<QueuedEvent>,
     /// The revision of the state at the start.
     pub(crate) revision: u64,
 }
@@ -79,13 +85,26 @@ pub(crate) struct TooOld {
 struct Watcher {
     /// Events up to this revision are not for this watcher.
     after: u64,
-    events: mpsc::Sender<Arc<Event>>,
+    events: mpsc::Sender<QueuedEvent>,
+    /// One permit for each byte that still fits into the queue.
+    budget: Arc<Semaphore>,
+}
+
+impl Watcher {
+    /// Queues an event. Returns false if the queue is full or closed.
+    fn offer(&self, event: &Arc<Event>) -> bool {
+        let bytes = u32::try_from(event.size()).unwrap_or(u32::MAX);
+        let permit = self.budget.clone().try_acquire_many_owned(bytes);
+        permit.is_ok_and(|permit| self.events.try_send((event.clone(), permit)).is_ok())
+    }
 }
 
 #[derive(Default)]
 struct Collection {
     objects: BTreeMap<ObjectKey, Arc<Stored>>,
     history: VecDeque<Arc<Event>>,
+    /// The total size of the events in `history`.
+    history_bytes: usize,
     /// Events up to this revision are no longer in the history.
     floor: u64,
     /// Counts changes of `objects`, those taken back too.
@@ -293,6 +312,7 @@ impl Store {
         watchers.push(Watcher {
             after,
             events: sender,
+            budget: Arc::new(Semaphore::new(MAX_EVENT_BYTES)),
         });
         Ok(Subscription {
             backlog,
@@ -393,6 +413,7 @@ impl Store {
         if let Some(collection) = state.collections.get_mut(resource) {
             collection.watchers.clear();
             collection.history.clear();
+            collection.history_bytes = 0;
             collection.floor = revision;
         }
     }
@@ -492,10 +513,13 @@ impl State {
         self.published = event.revision();
         let collection = self.collection_mut(&change.resource);
         collection.history.push_back(event.clone());
-        while collection.history.len() > limits.history_events {
-            if let Some(dropped) = collection.history.pop_front() {
-                collection.floor = dropped.revision();
-            }
+        collection.history_bytes += event.size();
+        while (collection.history.len() > limits.history_events
+            || collection.history_bytes > MAX_EVENT_BYTES)
+            && let Some(dropped) = collection.history.pop_front()
+        {
+            collection.history_bytes -= dropped.size();
+            collection.floor = dropped.revision();
         }
         let key = &event.object.key;
         let scopes = [
@@ -509,9 +533,7 @@ impl State {
             };
             // A full queue means a reader that cannot keep up: as the real server does, its
             // stream ends and it starts again from a list.
-            watchers.retain(|watcher| {
-                event.revision() <= watcher.after || watcher.events.try_send(event.clone()).is_ok()
-            });
+            watchers.retain(|watcher| event.revision() <= watcher.after || watcher.offer(&event));
             if watchers.is_empty() {
                 collection.watchers.remove(&scope);
             }
@@ -551,10 +573,55 @@ impl Publisher {
             if let Some(collection) = state.collections.get_mut(&record.change.resource) {
                 collection.watchers.clear();
                 collection.history.clear();
+                collection.history_bytes = 0;
                 collection.floor = revision;
             }
         }
         state.published = revision;
         batch
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn history_and_watcher_queues_are_bounded_in_bytes() {
+        let store = Store::in_memory(Limits {
+            history_events: 4096,
+            watcher_queue_events: 4096,
+        });
+        let maps: Arc<str> = Arc::from("configmaps");
+        let large = Arc::new(Stored::new(json!({"data": "x".repeat(1 << 20)}), &[]));
+        let publish = |revision: u64| {
+            let object = json!({"metadata": {"resourceVersion": revision.to_string()}});
+            let change = Change {
+                resource: maps.clone(),
+                previous: Some(large.clone()),
+                object: Arc::new(Stored::new(object, &[])),
+                removed: false,
+            };
+            store.lock().publish(change, store.limits);
+        };
+        let watch_from = |revision| store.watch(&maps, Scope::All, Some(revision));
+        let stalled = watch_from(1).unwrap();
+        let mut reading = watch_from(1).unwrap();
+        for revision in 2..=100 {
+            publish(revision);
+            assert_eq!(reading.events.try_recv().unwrap().0.revision(), revision);
+        }
+        // Each event is just over 1 MiB, so 63 of them fit.
+        assert!(stalled.events.is_closed());
+        assert_eq!(stalled.events.len(), 63);
+        assert_eq!(watch_from(37).unwrap().backlog.len(), 63);
+        assert!(watch_from(36).is_err());
+
+        // Clearing the history frees its budget.
+        store.close_resource(&maps);
+        publish(101);
+        assert_eq!(watch_from(100).unwrap().backlog.len(), 1);
     }
 }

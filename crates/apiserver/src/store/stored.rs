@@ -286,6 +286,11 @@ impl Event {
         self.object.revision
     }
 
+    /// The bytes of JSON that this event keeps alive: the object before and after the change.
+    pub(crate) fn size(&self) -> usize {
+        self.object.bytes.len() + self.previous.as_ref().map_or(0, |old| old.bytes.len())
+    }
+
     /// The line that a watch sends for this event when it appears as `kind` to it. All watches
     /// that take the object unchanged share the same bytes.
     pub(crate) fn line(&self, kind: EventKind, metadata_only: bool) -> Bytes {

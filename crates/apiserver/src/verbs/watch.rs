@@ -16,7 +16,7 @@ use crate::http::negotiate::Form;
 use crate::object;
 use crate::stats::OpenWatch;
 use crate::status::{ApiError, ApiResult, FieldError};
-use crate::store::{Event, EventKind, Stored};
+use crate::store::{Event, EventKind, QueuedEvent, Stored};
 use crate::table;
 
 /// How often a quiet watch tells its client how far it has seen, as the real server does.
@@ -34,7 +34,7 @@ struct Watch {
     backlog: VecDeque<Arc<Event>>,
     /// Sent when the backlog is through.
     after_backlog: Option<Bytes>,
-    events: mpsc::Receiver<Arc<Event>>,
+    events: mpsc::Receiver<QueuedEvent>,
     bookmarks: Option<Interval>,
     /// Highest revision sent.
     seen: u64,
@@ -137,7 +137,7 @@ async fn next(mut watch: Watch) -> Option<(Bytes, Watch)> {
         let event = tokio::select! {
             biased;
             () = server.stopping.cancelled() => return None,
-            event = watch.events.recv() => event?,
+            queued = watch.events.recv() => queued?.0,
             () = tokio::time::sleep_until(watch.deadline) => return None,
             () = tick(&mut watch.bookmarks) => {
                 // Read before the queue is looked at: what was published by then is in it.
