@@ -17,6 +17,9 @@ pub(crate) const CLEANUP_FINALIZER: &str = "customresourcecleanup.apiextensions.
 /// The maximum number of versions in a CRD. Their schemas are compared pairwise.
 const MAX_VERSIONS: usize = 100;
 
+/// The maximum number of printer columns in a version. Each adds a cell to every row of a table.
+const MAX_PRINTER_COLUMNS: usize = 100;
+
 fn text<'a>(value: &'a Value, pointer: &str) -> &'a str {
     value
         .pointer(pointer)
@@ -182,6 +185,16 @@ fn validate_versions(crd: &Value, old: Option<&Value>, errors: &mut Vec<FieldErr
                 "spec.versions",
                 crd.pointer("/spec/versions").unwrap_or(&Value::Null),
                 "must contain unique version names",
+            ));
+        }
+        let column_count = version["additionalPrinterColumns"]
+            .as_array()
+            .map_or(0, Vec::len);
+        if column_count > MAX_PRINTER_COLUMNS {
+            errors.push(FieldError::too_many(
+                format!("{path}.additionalPrinterColumns"),
+                column_count,
+                MAX_PRINTER_COLUMNS as u64,
             ));
         }
         let path = format!("{path}.schema.openAPIV3Schema");
@@ -556,5 +569,21 @@ mod tests {
         });
         assert_eq!(errors.len(), 1);
         assert!(errors[0].message.contains("16777216"), "{errors:?}");
+    }
+
+    #[test]
+    fn printer_columns_are_limited() {
+        let errors = |count: usize| {
+            errors_with_versions(1, |_, version| {
+                let column = json!({"name": "A", "type": "string", "jsonPath": ".a"});
+                version["additionalPrinterColumns"] = Value::Array(vec![column; count]);
+            })
+        };
+        assert_eq!(errors(MAX_PRINTER_COLUMNS), []);
+        let field = "spec.versions[0].additionalPrinterColumns";
+        assert_eq!(
+            errors(MAX_PRINTER_COLUMNS + 1),
+            [FieldError::too_many(field, 101, 100)]
+        );
     }
 }
