@@ -20,7 +20,7 @@ use serde_json::Value as Json;
 
 use crate::conditions::{self, Status};
 use crate::manifest::Gvk;
-use muster_cel::{Environment, Evaluation, Failure, Program, Value};
+use muster_cel::{Environment, Evaluation, Failure, Patterns, Program, Value};
 
 /// What one expression may cost, in units of cel-go.
 pub const EXPRESSION_BUDGET: u64 = 1_000_000;
@@ -195,6 +195,7 @@ impl RulePlan {
         let mut purse = Purse {
             rules: budget,
             messages: MANIFEST_BUDGET,
+            patterns: Patterns::default(),
         };
         let rules = self.rules.iter().map(|rule| {
             let verdict = rule.judge(&object, &mut purse);
@@ -270,6 +271,8 @@ fn objection(condition: &str) -> Option<String> {
 struct Purse {
     rules: u64,
     messages: u64,
+    /// Shared by all expressions, so that a manifest gets only one free compilation.
+    patterns: Patterns,
 }
 
 /// A condition but for its type, generation and time.
@@ -378,10 +381,12 @@ impl Rule {
                 Err(failure) => return Verdict::failed(failure),
             };
             let limit = purse.rules.min(EXPRESSION_BUDGET);
-            let mut evaluation = Evaluation::new(std::slice::from_ref(object), limit);
+            let mut evaluation = Evaluation::new(std::slice::from_ref(object), limit)
+                .with_patterns(std::mem::take(&mut purse.patterns));
             let outcome = evaluation.truth(node);
             // Differs from upstream, where an expression that fails costs nothing.
             purse.rules = purse.rules.saturating_sub(evaluation.used());
+            purse.patterns = evaluation.into_patterns();
             holds = match outcome {
                 Ok(holds) => holds,
                 Err(Failure::TooExpensive) if limit < EXPRESSION_BUDGET => {
@@ -406,9 +411,11 @@ impl Rule {
             Some(Ok(node)) => {
                 let limit = purse.messages.min(EXPRESSION_BUDGET);
                 let variables = [object.clone(), Value::Bool(holds)];
-                let mut evaluation = Evaluation::new(&variables, limit);
+                let mut evaluation = Evaluation::new(&variables, limit)
+                    .with_patterns(std::mem::take(&mut purse.patterns));
                 let text = evaluation.text(node);
                 purse.messages = purse.messages.saturating_sub(evaluation.used());
+                purse.patterns = evaluation.into_patterns();
                 text
             }
             Some(Err(failure)) => Err(failure.clone()),

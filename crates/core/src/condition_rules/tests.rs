@@ -493,3 +493,21 @@ fn plans_can_go_to_another_thread() {
     fn check<T: Send + Sync + Clone + 'static>(_: &T) {}
     check(&plan(&[]));
 }
+
+#[test]
+fn a_manifest_gets_only_one_free_pattern_compilation() {
+    let second_outcome = |expression: &str| {
+        let first = ConditionRule {
+            message_expression: "'ok'".into(),
+            ..rule("First", &["'ab'.matches('a')"])
+        };
+        let rules = plan(&[first, rule("Ready", &[expression])]);
+        // Compiling a pattern costs at least 1,000.
+        outcome(&rules.evaluate_within(500, &json!({}), 1, NOW)[1])
+    };
+    assert_eq!(second_outcome("'ab'.matches('a')"), HOLDS);
+    assert_eq!(
+        second_outcome("'ab'.matches('b')"),
+        "False ConditionRuleExpressionError: CEL evaluation budget exceeded"
+    );
+}
