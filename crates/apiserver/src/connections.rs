@@ -91,7 +91,7 @@ fn open_files() -> usize {
 }
 
 /// The peer that an address counts as. An IPv6 host can use any address in its /64.
-fn network(address: IpAddr) -> IpAddr {
+pub(crate) fn network(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) if !address.is_loopback() => {
             Ipv6Addr::from(u128::from(address) & !u128::from(u64::MAX)).into()

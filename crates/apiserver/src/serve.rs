@@ -24,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 use tower::Service;
 
 use crate::authz::{Authorization, UserInfo};
-use crate::connections::{ConnectionLimits, Connections, Visitor};
+use crate::connections::{ConnectionLimits, Connections, Visitor, network};
 use crate::http::body::ApiBody;
 use crate::http::service::{ApiService, error_response};
 use crate::server::ApiServer;
@@ -171,13 +171,14 @@ const NOTED_PEERS: usize = 1024;
 /// How often the log names an address with wrong tokens.
 const NOTE_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Requests with wrong tokens by address, so that the log has a line a minute and not one for each.
+/// Counts wrong tokens per IPv4 address or IPv6 /64, so that each is logged once a minute.
 #[derive(Debug, Default)]
 struct Intruders(Mutex<HashMap<IpAddr, (Instant, u64)>>);
 
 impl Intruders {
     /// Notes one, and says how many there were since the last line if there is to be one now.
     fn note(&self, peer: IpAddr) -> Option<u64> {
+        let peer = network(peer);
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let now = Instant::now();
         if known.len() >= NOTED_PEERS && !known.contains_key(&peer) {
@@ -320,5 +321,16 @@ mod tests {
         assert!(!same(b"abc", b"abd"));
         assert!(!same(b"abc", b"ab"));
         assert!(!same(b"", b"a"));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn wrong_tokens_from_one_ipv6_network_are_counted_together() {
+        let intruders = Intruders::default();
+        let note = |address: &str| intruders.note(address.parse().unwrap());
+        assert_eq!(note("2001:db8::1"), Some(1));
+        assert_eq!(note("2001:db8::2"), None);
+        assert_eq!(note("2001:db8:0:1::1"), Some(1));
+        tokio::time::advance(NOTE_INTERVAL).await;
+        assert_eq!(note("2001:db8::3"), Some(2));
     }
 }
