@@ -33,8 +33,15 @@ struct Broker {
     large: Arc<AtomicUsize>,
 }
 
+/// How the broker ends a connection on an oversized message.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Close {
+    WithReason,
+    Silently,
+}
+
 /// Sends so many messages to whoever subscribes, whatever it may have ahead.
-async fn broker(most: usize, sends: usize) -> Broker {
+async fn broker(most: usize, sends: usize, close: Close) -> Broker {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let broker = Broker {
         address: listener.local_addr().unwrap().to_string(),
@@ -46,13 +53,19 @@ async fn broker(most: usize, sends: usize) -> Broker {
         loop {
             let (stream, _) = listener.accept().await.unwrap();
             connections.fetch_add(1, Ordering::SeqCst);
-            tokio::spawn(serve(stream, most, sends, Arc::clone(&large)));
+            tokio::spawn(serve(stream, most, sends, close, Arc::clone(&large)));
         }
     });
     broker
 }
 
-async fn serve(mut stream: TcpStream, most: usize, sends: usize, large: Arc<AtomicUsize>) {
+async fn serve(
+    mut stream: TcpStream,
+    most: usize,
+    sends: usize,
+    close: Close,
+    large: Arc<AtomicUsize>,
+) {
     let mut buffer = BytesMut::new();
     loop {
         let Some((bytes, packet)) = take(&mut buffer) else {
@@ -79,6 +92,9 @@ async fn serve(mut stream: TcpStream, most: usize, sends: usize, large: Arc<Atom
             }
             Packet::Publish(_) if bytes > most => {
                 large.fetch_add(1, Ordering::SeqCst);
+                if close == Close::Silently {
+                    return;
+                }
                 DisconnectPacket::new(ReasonCode::PacketTooLarge)
                     .encode(&mut out)
                     .unwrap();
@@ -143,7 +159,7 @@ async fn subscribed(connection: &mut Connection) {
 /// A broker that ends the connection for the size of a message: it is sent once, and never again.
 #[tokio::test]
 async fn a_message_that_ends_its_connection_is_refused_and_not_sent_again() {
-    let broker = broker(10_000, 0).await;
+    let broker = broker(10_000, 0, Close::WithReason).await;
     let mut connection = open(&broker, &[]);
     subscribed(&mut connection).await;
     let publisher = connection.publisher.clone();
@@ -185,7 +201,7 @@ async fn a_message_that_ends_its_connection_is_refused_and_not_sent_again() {
 /// A broker that sends more ahead than it may: acknowledgements are read all the same.
 #[tokio::test]
 async fn acknowledgements_do_not_wait_behind_messages_that_nobody_takes() {
-    let broker = broker(10_000, 1_000).await;
+    let broker = broker(10_000, 1_000, Close::WithReason).await;
     let mut connection = open(&broker, &["things"]);
     subscribed(&mut connection).await;
     for _ in 0..300 {
@@ -199,4 +215,30 @@ async fn acknowledgements_do_not_wait_behind_messages_that_nobody_takes() {
         assert_eq!(delivery.message.payload, id.to_string());
     }
     assert_eq!(broker.connections.load(Ordering::SeqCst), 1);
+}
+
+#[tokio::test]
+async fn a_large_message_is_refused_after_five_silent_closes() {
+    let broker = broker(10_000, 0, Close::Silently).await;
+    let mut connection = open(&broker, &[]);
+    let publisher = connection.publisher.clone();
+    for _ in 0..4 {
+        subscribed(&mut connection).await;
+        assert_eq!(
+            publisher.publish(message(20_000)).await,
+            Err(PublishError::Lost)
+        );
+    }
+    // The fifth close is blamed on the size, so the sixth attempt never reaches the broker.
+    for _ in 0..2 {
+        subscribed(&mut connection).await;
+        let refused = publisher.publish(message(20_000)).await.unwrap_err();
+        assert!(
+            matches!(refused, PublishError::TooLarge { .. }),
+            "{refused}"
+        );
+    }
+    publisher.publish(message(9_000)).await.unwrap();
+    assert_eq!(broker.large.load(Ordering::SeqCst), 5);
+    assert_eq!(broker.connections.load(Ordering::SeqCst), 6);
 }

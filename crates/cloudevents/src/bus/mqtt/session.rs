@@ -157,7 +157,7 @@ enum Nack {
 }
 
 /// The largest message that a broker takes, as it has shown by ending a connection.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Learned {
     limit: Option<(usize, Instant)>,
     /// The largest packet that the broker has acknowledged recently.
@@ -342,12 +342,10 @@ pub(super) async fn run(
         last_id: 0,
         acknowledged: options.acknowledged,
         retains: retains && wire::can_retain(&connack),
-        most_bytes: connack
-            .maximum_packet_size()
-            .map_or(usize::MAX, |most| {
-                usize::try_from(most).unwrap_or(usize::MAX)
-            })
-            .min(learned.most()),
+        most_bytes: connack.maximum_packet_size().map_or(usize::MAX, |most| {
+            usize::try_from(most).unwrap_or(usize::MAX)
+        }),
+        learned: learned.clone(),
         keep_alive,
         patience: options.ack_timeout,
     };
@@ -663,7 +661,10 @@ struct Writer {
     acknowledged: bool,
     /// Whether the broker keeps what is to be retained; else it goes to those who listen now.
     retains: bool,
+    /// The packet size limit that the broker announced.
     most_bytes: usize,
+    /// What earlier connections revealed. Its limit can expire during this one.
+    learned: Learned,
     keep_alive: Duration,
     /// Longest time in which nothing can be written.
     patience: Duration,
@@ -750,13 +751,14 @@ impl Writer {
         };
         let topic = outgoing.topic.clone();
         let id = self.acknowledged.then(|| self.next_id());
+        let most = self.most_bytes.min(self.learned.most());
         let packet = match wire::publish(outgoing, id, retain && self.retains) {
-            Ok(packet) if packet.len() <= self.most_bytes => packet,
+            Ok(packet) if packet.len() <= most => packet,
             Ok(packet) => {
                 let error = PublishError::TooLarge {
                     topic,
                     bytes: packet.len(),
-                    most: self.most_bytes,
+                    most,
                 };
                 written.push((sent, Sent::Failed(error)));
                 return Ok(());
@@ -946,5 +948,47 @@ mod tests {
         assert!(never_blamed(|n| (Ended::Hung, 0, (n % 2) * 200_000)));
         // A frozen link.
         assert!(never_blamed(|_| (Ended::Silent(GOODBYE), 0, 200_000)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_learned_limit_expires_while_the_connection_stays_up() {
+        let mut learned = Learned::default();
+        learned.learn(1_000);
+        let stream: Box<dyn Stream> = Box::new(tokio::io::duplex(1).0);
+        let mut writer = Writer {
+            io: tokio::io::split(stream).1,
+            queue: mpsc::unbounded_channel().1,
+            in_flight: InFlight::default(),
+            last_id: 0,
+            acknowledged: false,
+            retains: false,
+            most_bytes: 3_000,
+            learned,
+            keep_alive: Duration::ZERO,
+            patience: GOODBYE,
+        };
+        let mut accepts = |bytes: usize| {
+            let command = Command::Publish {
+                outgoing: Outgoing {
+                    topic: "t".to_owned(),
+                    message: Message {
+                        payload: vec![0_u8; bytes].into(),
+                        ..Message::default()
+                    },
+                },
+                retain: false,
+                sent: oneshot::channel().0,
+                permit: Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap(),
+            };
+            let mut buffer = BytesMut::new();
+            writer
+                .encode(command, &mut buffer, &mut Vec::new())
+                .unwrap();
+            !buffer.is_empty()
+        };
+        assert!(!accepts(2_000));
+        tokio::time::advance(LEARNED_FOR).await;
+        assert!(accepts(2_000));
+        assert!(!accepts(4_000), "the announced limit still applies");
     }
 }
