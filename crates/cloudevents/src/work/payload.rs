@@ -1,6 +1,8 @@
 //! The data of events about works, in each form, with fields in the order in which Go writes them.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use muster_api::conditions::{FALSE, find};
+use muster_api::constants::STATUS_FEEDBACK_SYNCED;
 use muster_api::work::{
     DeleteOption, FeedbackValue, FieldValue, Manifest, ManifestCondition, ManifestConfigOption,
     ManifestResourceMeta, ManifestResourceStatus, ManifestWorkExecutor, ManifestWorkSpec,
@@ -327,8 +329,17 @@ pub(super) fn encode_status(
     let mut values = values.unwrap_or_default().iter();
     let content = values.find(|value| value.name == CONTENT);
     let content = content.and_then(|value| value.value.json_raw.as_deref());
+    // This form has no per-manifest conditions, so the work's must say why content is missing.
+    let mut conditions = status.conditions.clone();
+    if let Some(manifest) = manifest
+        && let Some(feedback) = find(&manifest.conditions, STATUS_FEEDBACK_SYNCED)
+        && feedback.status == FALSE
+        && find(&conditions, STATUS_FEEDBACK_SYNCED).is_none()
+    {
+        conditions.push(feedback.clone());
+    }
     let single = SingleStatus {
-        reconcile_status: conditions_of(&status.conditions),
+        reconcile_status: conditions_of(&conditions),
         resource_meta: manifest.map(|manifest| &manifest.resource_meta),
         content_status: content
             .map(serde_json::from_str)
@@ -454,5 +465,36 @@ mod tests {
                 resource
             );
         }
+    }
+
+    #[test]
+    fn the_manifest_form_reports_failed_feedback() {
+        let feedback = |status: &str, message: &str| {
+            vec![Condition {
+                type_: STATUS_FEEDBACK_SYNCED.to_owned(),
+                status: status.to_owned(),
+                reason: "Reason".to_owned(),
+                message: message.to_owned(),
+                observed_generation: None,
+                last_transition_time: Time(jiff::Timestamp::UNIX_EPOCH),
+            }]
+        };
+        let received = |of_work: &[Condition], of_manifest: &[Condition]| {
+            let manifests = vec![ManifestCondition {
+                conditions: of_manifest.to_vec(),
+                ..ManifestCondition::default()
+            }];
+            let status = ManifestWorkStatus {
+                conditions: of_work.to_vec(),
+                resource_status: ManifestResourceStatus { manifests },
+            };
+            let data = encode_status(Form::Manifest, "u", &status).unwrap();
+            decode_status(Form::Manifest, &data).unwrap().1.conditions
+        };
+        let failed = feedback(FALSE, "too large");
+        assert_eq!(received(&[], &failed), failed);
+        assert_eq!(received(&[], &feedback("True", "")), []);
+        let truncated = feedback(FALSE, "truncated");
+        assert_eq!(received(&truncated, &failed), truncated);
     }
 }
