@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use muster_api::conditions as read;
-use muster_api::constants::{MANIFEST_COMPLETE, STATUS_FEEDBACK_SYNCED};
+use muster_api::constants::{MANIFEST_COMPLETE, STATUS_TRUNCATED};
 use muster_api::work::{
     ManifestCondition, ManifestResourceMeta, ManifestWorkStatus, StatusFeedbackResult,
 };
@@ -175,9 +175,7 @@ fn of_manifests(
 ) -> ManifestWorkStatus {
     let mut status = before.clone();
     // All manifests are here, so the status is no longer truncated.
-    status
-        .conditions
-        .retain(|it| it.type_ != STATUS_FEEDBACK_SYNCED);
+    status.conditions.retain(|it| it.type_ != STATUS_TRUNCATED);
     for condition in applied_of_work(&manifests, generation, now)
         .into_iter()
         .chain(aggregate(&manifests, generation, now))

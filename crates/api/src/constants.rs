@@ -42,6 +42,8 @@ pub const MANIFEST_COMPLETE: &str = "Complete";
 /// Manifest condition: feedback values are up to date. A bare string in Go
 /// (`pkg/work/spoke/controllers/statuscontroller`).
 pub const STATUS_FEEDBACK_SYNCED: &str = "StatusFeedbackSynced";
+/// Work condition: some or all manifests are left out of the status. Not in upstream.
+pub const STATUS_TRUNCATED: &str = "StatusTruncated";
 /// Condition an agent sends over events once the work is gone. Go: `ManifestsDeleted` of
 /// `sdk-go/pkg/cloudevents/clients/common`.
 pub const MANIFESTS_DELETED: &str = "Deleted";
@@ -94,6 +96,8 @@ pub const NO_STATUS_FEEDBACK_SYNCED: &str = "NoStatusFeedbackSynced";
 pub const STATUS_FEEDBACK_SYNCED_REASON: &str = "StatusFeedbackSynced";
 /// StatusFeedbackSynced is False. A bare string in Go.
 pub const STATUS_FEEDBACK_SYNC_FAILED: &str = "StatusFeedbackSyncFailed";
+/// `StatusTruncated` is True: the full status could not be delivered. Not in upstream.
+pub const STATUS_NOT_SENDABLE: &str = "StatusNotSendable";
 /// The rule was evaluated. Go: `ConditionRuleEvaluated`.
 pub const CONDITION_RULE_EVALUATED: &str = "ConditionRuleEvaluated";
 /// The rule is of an unknown type. Go: `ConditionRuleInvalid`.

@@ -12,7 +12,9 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta};
-use muster_api::constants::{MANIFEST_WORK_FINALIZER, MANIFESTS_DELETED};
+use muster_api::constants::{
+    MANIFEST_WORK_FINALIZER, MANIFESTS_DELETED, STATUS_NOT_SENDABLE, STATUS_TRUNCATED,
+};
 use muster_api::work::{ManifestWork, ManifestWorkSpec, ManifestWorkStatus};
 
 pub use check::{MOST_MANIFEST_BYTES, check_manifests, check_size};
@@ -37,8 +39,6 @@ const TRACE: [(&str, &str); 2] = [
 /// Longest value of these: `tracestate` has at most so many, and no other is longer.
 const MOST_TRACE_BYTES: usize = 512;
 
-/// Type of the condition that marks a reduced status.
-const STATUS_TRUNCATED: &str = "StatusTruncated";
 /// Maximum length of a condition message in a reduced status.
 const MAX_REDUCED_MESSAGE_CHARS: usize = 512;
 
@@ -272,7 +272,7 @@ impl Codec for WorkCodec {
         conditions.push(Condition {
             type_: STATUS_TRUNCATED.to_owned(),
             status: "True".to_owned(),
-            reason: "StatusNotSendable".to_owned(),
+            reason: STATUS_NOT_SENDABLE.to_owned(),
             message: format!("Manifest statuses and feedback values are omitted: {why}"),
             last_transition_time: metadata::time(latest.unwrap_or(Timestamp::UNIX_EPOCH)),
             observed_generation: work.metadata.generation,

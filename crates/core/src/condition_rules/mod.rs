@@ -61,10 +61,11 @@ const OF_MESSAGES: Environment = Environment {
 pub const CONDITION_RULES_REFUSED: &str = "ConditionRulesRefused";
 
 /// Conditions that the agent sets, on a manifest or on the work that sums it up.
-const OWN_CONDITIONS: [&str; 5] = [
+const OWN_CONDITIONS: [&str; 6] = [
     names::MANIFEST_APPLIED,
     names::WORK_AVAILABLE,
     names::STATUS_FEEDBACK_SYNCED,
+    names::STATUS_TRUNCATED,
     names::WORK_DELETING,
     CONDITION_RULES_REFUSED,
 ];

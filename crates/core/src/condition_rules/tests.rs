@@ -353,7 +353,12 @@ fn conditions_of_the_agent_are_refused() {
         "True ConditionRuleInvalid: conditionRules.condition: Available is set by the agent; \
          conditionRules.condition: \"not a type\" is no type of a condition"
     );
-    for own in ["Applied", "StatusFeedbackSynced", "Deleting"] {
+    for own in [
+        "Applied",
+        "StatusFeedbackSynced",
+        "StatusTruncated",
+        "Deleting",
+    ] {
         assert!(objection(own).is_some(), "{own}");
     }
     for fine in [

@@ -164,6 +164,10 @@ fn manifest_verdict(all: &[Condition]) -> Verdict {
     }
 }
 
+fn warning(condition: &Condition) -> String {
+    format!("{}: {}", condition.type_, condition.message)
+}
+
 /// The object of a manifest.
 fn manifest_node(manifest: &ManifestCondition) -> Node {
     let meta = &manifest.resource_meta;
@@ -187,16 +191,14 @@ fn manifest_node(manifest: &ManifestCondition) -> Node {
             .contains(&condition.reason.as_str())
     };
     let warnings = manifest.conditions.iter().filter(warns);
-    node.warnings = warnings
-        .map(|condition| format!("{}: {}", condition.type_, condition.message))
-        .collect();
+    node.warnings = warnings.map(warning).collect();
     node
 }
 
 /// Explains a work and what it puts on its cluster.
 pub(super) fn explain_work(work: &WorkSeen) -> Node {
     let name = work.metadata.name.clone().unwrap_or_default();
-    let node = Node::new("ManifestWork", work.cluster(), name);
+    let mut node = Node::new("ManifestWork", work.cluster(), name);
     if let Some(error) = &work.unreadable {
         let message = format!("failed to parse its status: {error}");
         return node.with(Verdict::new(State::Unknown, reasons::NOT_READ, message));
@@ -207,6 +209,11 @@ pub(super) fn explain_work(work: &WorkSeen) -> Node {
     // What was said of another generation, or of what is being deleted, explains nothing.
     if [reasons::NOT_SEEN, reasons::DELETING].contains(&verdict.reason.as_str()) {
         children.clear();
+    } else if let Some(truncated) =
+        conditions::find(&work.status.conditions, names::STATUS_TRUNCATED)
+        && truncated.status == TRUE
+    {
+        node.warnings.push(warning(truncated));
     }
     node.with(verdict).over(children)
 }

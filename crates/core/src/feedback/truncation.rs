@@ -1,12 +1,12 @@
 //! The last resort for a status that is too large for the hub even without its large values.
 //!
 //! Manifest entries are left out so that the conditions of the work, which still cover every
-//! manifest, get through. The work then has the condition `StatusFeedbackSynced=False`.
+//! manifest, get through. The work then has the condition `StatusTruncated=True`.
 
 use jiff::Timestamp;
 use muster_api::conditions as read;
 use muster_api::constants::{
-    MANIFEST_COMPLETE, STATUS_FEEDBACK_SYNC_FAILED, STATUS_FEEDBACK_SYNCED,
+    MANIFEST_COMPLETE, STATUS_FEEDBACK_SYNCED, STATUS_NOT_SENDABLE, STATUS_TRUNCATED,
 };
 use muster_api::work::{ManifestCondition, ManifestWorkStatus};
 
@@ -17,7 +17,7 @@ const MESSAGE: &str = "The status is too large for the hub, so some manifests ar
 
 /// Whether manifests were left out of a status.
 pub fn is_truncated(status: &ManifestWorkStatus) -> bool {
-    read::find(&status.conditions, STATUS_FEEDBACK_SYNCED).is_some()
+    read::find(&status.conditions, STATUS_TRUNCATED).is_some()
 }
 
 /// How many bytes the manifest entries of one status may take. Unlimited at first.
@@ -56,12 +56,12 @@ impl StatusBudget {
             read::find(&manifest.conditions, MANIFEST_COMPLETE).is_some()
         });
         if truncated {
-            let since = read::find(&present.conditions, STATUS_FEEDBACK_SYNCED)
+            let since = read::find(&present.conditions, STATUS_TRUNCATED)
                 .map_or(now, |known| known.last_transition_time.0);
             let condition = conditions::new(
-                STATUS_FEEDBACK_SYNCED,
-                Status::False,
-                STATUS_FEEDBACK_SYNC_FAILED,
+                STATUS_TRUNCATED,
+                Status::True,
+                STATUS_NOT_SENDABLE,
                 MESSAGE,
                 None,
                 since,
@@ -96,6 +96,8 @@ mod tests {
         let mut first = full.clone();
         budget.truncate(&mut first, &full, start);
         assert!(is_truncated(&first));
+        let condition = read::find(&first.conditions, "StatusTruncated").unwrap();
+        assert_eq!(condition.status, "True");
         assert_eq!(first.resource_status.manifests, [entry(MANIFEST_COMPLETE)]);
         budget.truncate(&mut full, &first, Timestamp::MAX);
         assert_eq!(full, first);

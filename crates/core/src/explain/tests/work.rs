@@ -174,6 +174,15 @@ fn a_work_on_its_way_out_says_what_it_waits_for() {
 }
 
 #[test]
+fn a_truncated_status_is_a_warning() {
+    let mut conditions = well();
+    conditions.push(condition("StatusTruncated", "True", 1, "R", "too large"));
+    let tree = work_of(&conditions, &[]);
+    assert_eq!(tree.warnings, ["StatusTruncated: too large"]);
+    assert_eq!(tree.state, State::Ok);
+}
+
+#[test]
 fn what_holds_nothing_up_is_a_warning() {
     let feedback = condition("StatusFeedbackSynced", "False", 1, "R", "no value");
     let rule = condition(
