@@ -70,7 +70,7 @@ pub fn run(options: DemoOptions) -> ExitCode {
                     Err(error) => print::failed(&error),
                 }
             }
-            _ = stop => ExitCode::SUCCESS,
+            _ = stop => interrupted(options.once),
         };
         let left = running.stop_within(stop_limit(options.clusters)).await;
         if left.is_empty() {
@@ -79,6 +79,15 @@ pub fn run(options: DemoOptions) -> ExitCode {
             fail(FAILED, &format!("failed to stop: {left:?}"))
         }
     })
+}
+
+/// The exit code after a signal. With `once`, a finished rollout would already have ended the demo.
+fn interrupted(once: bool) -> ExitCode {
+    if once {
+        fail(NOT_THERE, &"interrupted before the rollout finished")
+    } else {
+        ExitCode::SUCCESS
+    }
 }
 
 /// How long each group of actors may take to stop. All agents share a thread, which a thousand of them
@@ -341,5 +350,11 @@ mod tests {
     fn one_cluster_is_not_clusters() {
         assert_eq!(clusters(1), "1 cluster");
         assert_eq!(clusters(0), "0 clusters");
+    }
+
+    #[test]
+    fn an_interrupt_fails_only_with_once() {
+        assert_eq!(interrupted(true), ExitCode::from(NOT_THERE));
+        assert_eq!(interrupted(false), ExitCode::SUCCESS);
     }
 }
