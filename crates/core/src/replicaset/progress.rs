@@ -72,8 +72,9 @@ fn rests(
     } else {
         counts.desired_total.max(counts.updated)
     };
+    let over = progressing.reason == names::REASON_CLUSTERS_FAILED;
     // Wait for works that are not applied, unless they timed out and the rollout has halted.
-    let halted = paused || progressing.reason == names::REASON_CLUSTERS_FAILED;
+    let halted = paused || over;
     let overdue = if halted {
         timed_out(&status.message)
     } else {
@@ -81,6 +82,10 @@ fn rests(
     };
     if expected - counts.applied > overdue {
         return false;
+    }
+    // Trust the hub: in the counts, a cluster that finished and then went offline looks unfinished.
+    if over {
+        return true;
     }
     let may_get_there = set.spec.placement_refs.iter().any(|reference| {
         let strategy = Strategy::read(&reference.rollout_strategy);
@@ -146,6 +151,7 @@ pub fn progress_line(set: &ManifestWorkReplicaSet) -> String {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
+    use std::sync::Arc;
 
     use jiff::{SignedDuration, Timestamp};
     use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -443,5 +449,21 @@ mod tests {
             "failed; 2 of 2 clusters updated, 1 available, 1 degraded; paused by annotation \
              muster.dev/paused",
         );
+    }
+
+    #[test]
+    fn a_finished_cluster_that_goes_offline_does_not_delay_failure() {
+        for letters in ["AP", "APD", "a"] {
+            let strategy = json!({"type": "All", "all": {"progressDeadline": "30s"}});
+            let mut hub = Hub::new(&["c1", "c2"], strategy);
+            hub.says("c1", letters);
+            hub.says("c2", "AVp");
+            let away = BTreeMap::from([("c2".to_owned(), hub.now)]);
+            hub.set.set_away(Arc::new(away));
+            hub.after(29);
+            assert_eq!(Progress::of(&hub.object()), Progress::UnderWay, "{letters}");
+            hub.after(1);
+            assert_eq!(Progress::of(&hub.object()), Progress::Failed, "{letters}");
+        }
     }
 }
