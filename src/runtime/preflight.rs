@@ -105,12 +105,20 @@ impl Found {
             }
         }
         for (index, sink) in settings.sinks.iter().enumerate() {
-            if let SinkKind::Git(git) = &sink.kind
-                && let Some((_, file)) = &git.login
+            let SinkKind::Git(git) = &sink.kind else {
+                continue;
+            };
+            if let Some((_, file)) = &git.login
                 && let Err(error) = read("sinks.password_file", file)
             {
                 let message = format_args!("sink {}: {error}", sink.name);
                 self.add(format!("sinks[{index}].password_file"), &message);
+            }
+            if let Some(file) = &git.ca_file
+                && let Err(error) = muster_gitfiles::check_authorities(file)
+            {
+                let message = format_args!("sink {}: ca_file: {error}", sink.name);
+                self.add(format!("sinks[{index}].ca_file"), &message);
             }
         }
     }
@@ -225,5 +233,23 @@ password_file = \"/no/password\"
             );
         }
         assert_eq!(told_of(mqtt, Roles::HubAndAgents).await, [""; 0]);
+    }
+
+    #[tokio::test]
+    async fn an_unusable_ca_file_of_a_git_sink_is_reported() {
+        let empty = tempfile::NamedTempFile::new().unwrap();
+        for file in ["/no/ca", empty.path().to_str().unwrap()] {
+            let text = format!(
+                "[[sinks]]\nname = \"git\"\nkind = \"git\"\nurl = \"https://example.org/r\"\n\
+                 work_dir = \"/tmp\"\nca_file = \"{file}\"\n"
+            );
+            let problems = told_of(&text, Roles::HubAndAgents).await;
+            assert_eq!(problems.len(), 1, "{problems:?}");
+            let start = "muster.toml:6: sink git: ca_file: ";
+            assert!(
+                problems[0].starts_with(start) && problems[0].contains(file),
+                "{problems:?}"
+            );
+        }
     }
 }

@@ -56,3 +56,4 @@ pub use layout::ObjectName;
 pub use message::{Operation, message};
 pub use pace::{Pace, SystemPace};
 pub use path::{FilePath, PathError};
+pub use wire::check_authorities;

@@ -329,6 +329,15 @@ impl Read for Body {
     }
 }
 
+/// Checks that a file can be used as [`crate::Config::authorities`].
+///
+/// # Errors
+///
+/// The file cannot be read, has no certificate, or has an invalid one.
+pub fn check_authorities(path: &Path) -> Result<(), GitErrorKind> {
+    tls(Some(path)).map(drop)
+}
+
 fn tls(authorities: Option<&Path>) -> Result<ClientConfig> {
     let setting = |reason: String| GitErrorKind::Setting {
         field: "authorities",

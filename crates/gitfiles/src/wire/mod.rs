@@ -12,6 +12,7 @@ use std::io::{self, BufReader, Read};
 use gix_hash::ObjectId;
 
 use self::advertisement::{Advertisement, broken};
+pub use self::http::check_authorities;
 use self::packet::{Packet, SideBand};
 use crate::config::Config;
 use crate::error::{GitErrorKind, Result};
