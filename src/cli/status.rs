@@ -46,12 +46,11 @@ impl StatusArgs {
     pub(super) fn run(&self) -> ExitCode {
         finish(runtime::block_on(async {
             let (client, namespace) = (self.hub.client().await?, self.namespace.as_deref());
-            let apis = Apis::of(client.clone(), namespace);
             let mut board = Board::new(self.output, self.namespace.clone());
             if self.watch {
-                return follow::follow(&apis, namespace, &mut board).await;
+                return follow::follow(client, namespace, &mut board).await;
             }
-            let (fleet, notes) = apis.read().await?;
+            let (fleet, notes) = Apis::of(client.clone(), namespace).read().await?;
             let report = fleet.report(namespace);
             if let Some(namespace) = namespace
                 && report.sets.is_empty()

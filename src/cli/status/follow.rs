@@ -5,14 +5,15 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures::{Stream, StreamExt, stream};
-use kube::ResourceExt;
 use kube::runtime::watcher::{self, Event};
 use kube::runtime::{WatchStreamExt, watcher as watch};
+use kube::{Client, ResourceExt};
 use muster_core::explain::{Verdict, agent_verdict};
 use muster_core::fleet::{Fleet, Id, SetLine, WorkLine};
 
 use super::board::Board;
 use super::{Apis, set_line, work_line};
+use crate::cli::access::lacks_namespace;
 use crate::cli::error::{CommandError, watch_error, watch_refusal};
 use crate::cli::pages::{Notes, PAGE, optional};
 use crate::print;
@@ -69,11 +70,17 @@ impl<K: Ord, V> Mirror<K, V> {
 
 /// Shows the fleet whenever it changes. Ends only with an error.
 pub(super) async fn follow(
-    apis: &Apis,
+    client: Client,
     namespace: Option<&str>,
     board: &mut Board,
 ) -> Result<(), CommandError> {
-    let mut events = pin!(events(apis));
+    if let Some(namespace) = namespace
+        && let Some(error) = lacks_namespace(&client, namespace).await
+    {
+        return Err(error);
+    }
+    let apis = Apis::of(client, namespace);
+    let mut events = pin!(events(&apis));
     let mut sets = Mirror::default();
     let mut works = Mirror::default();
     let mut clusters = Mirror::default();
@@ -178,6 +185,8 @@ impl Trouble {
 
 #[cfg(test)]
 mod tests {
+    use muster_apiserver::{ApiServer, Storage};
+
     use super::*;
 
     #[test]
@@ -203,5 +212,15 @@ mod tests {
         assert_eq!(keys(&mirror), [2, 3]);
         mirror.take(Event::InitDone);
         assert_eq!(keys(&mirror), [3]);
+    }
+
+    #[tokio::test]
+    async fn a_missing_namespace_is_reported() {
+        let server = ApiServer::builder().storage(Storage::Memory);
+        let server = server.build().await.unwrap();
+        let mut board = Board::new(None, Some("nope".to_owned()));
+        let result = follow(server.client(), Some("nope"), &mut board).await;
+        assert_eq!(result.unwrap_err().to_string(), "namespace nope not found");
+        server.shutdown().await;
     }
 }
