@@ -25,7 +25,7 @@ use crate::settings::{self, EventDialect, Settings};
 use tracing::warn;
 use users::UsersError;
 
-mod source_id;
+pub(super) mod source_id;
 mod users;
 
 /// The id of a hub among sources that has been given none, at the broker of its own process.

@@ -12,6 +12,7 @@ use tokio::sync::watch;
 use tracing::info;
 
 use super::admission::WorkAdmission;
+use super::events::source_id;
 use super::process::{self, RuntimeKubeconfig};
 use crate::settings::{HubApi, Settings};
 
@@ -137,10 +138,12 @@ impl Hub {
     async fn embedded(settings: &Settings) -> Result<Self, HubError> {
         let data_dir = settings.hub.data_dir.clone();
         if let Some(path) = &data_dir {
-            muster_privatefiles::create_dir_all(path).map_err(|source| HubError::DataDir {
-                path: path.clone(),
-                source,
-            })?;
+            muster_privatefiles::create_dir_all(path)
+                .and_then(|()| source_id::mark_if_new(path))
+                .map_err(|source| HubError::DataDir {
+                    path: path.clone(),
+                    source,
+                })?;
         }
         let storage = data_dir
             .as_ref()

@@ -14,7 +14,9 @@ use crate::settings::{HubApi, Settings};
 const NAME: &str = "hub";
 /// File in the hub's data directory that keeps its id.
 const FILE: &str = "source-id";
-/// The hub's objects there; with them and without the file it is a hub of before.
+/// Empty file that distinguishes a new data directory from one that predates unique ids.
+const MARKER: &str = "unique-source-id";
+/// The hub's objects. A directory with a store and neither file belongs to a legacy hub.
 const STORE: &str = "hub.redb";
 /// What EMQX's rules in `deploy/` put before the names of sources.
 const LOGIN_PREFIX: &str = "source.";
@@ -123,25 +125,42 @@ fn kept_in(dir: &Path, login: Option<&str>) -> Result<String, SourceIdError> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(error) => return Err(failed(error)),
     }
-    let id = if dir.join(STORE).exists() {
+    let id = if dir.join(STORE).exists() && !dir.join(MARKER).exists() {
         NAME.to_owned()
     } else if let Some(login) = login {
         login.to_owned()
     } else {
         format!("{NAME}-{:010x}", rand::random::<u64>() & 0xFF_FFFF_FFFF)
     };
-    muster_privatefiles::create_dir_all(dir).map_err(failed)?;
-    // Whole or not at all: half an id would be another one.
-    let mut file = tempfile::NamedTempFile::new_in(dir).map_err(failed)?;
-    file.write_all(id.as_bytes()).map_err(failed)?;
-    file.as_file().sync_all().map_err(failed)?;
-    file.persist(&path).map_err(|error| failed(error.error))?;
+    write(dir, FILE, &id).map_err(failed)?;
     Ok(id)
+}
+
+/// Marks a data directory as new unless it has a store. Call this before creating the store.
+///
+/// The id itself is chosen at the first external broker, because it depends on the login there.
+pub(in crate::runtime) fn mark_if_new(dir: &Path) -> io::Result<()> {
+    if dir.join(STORE).try_exists()? {
+        return Ok(());
+    }
+    write(dir, MARKER, "")
+}
+
+/// Writes a private file atomically: half an id would be a different id.
+fn write(dir: &Path, name: &str, text: &str) -> io::Result<()> {
+    muster_privatefiles::create_dir_all(dir)?;
+    let mut file = tempfile::NamedTempFile::new_in(dir)?;
+    file.write_all(text.as_bytes())?;
+    file.as_file().sync_all()?;
+    file.persist(dir.join(name))?;
+    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::runtime::events::Links;
+    use crate::runtime::hub::Hub;
     use crate::settings::Sources;
 
     fn settings(set: &[(&str, &str)]) -> Settings {
@@ -205,6 +224,7 @@ mod tests {
     fn a_hub_of_before_keeps_its_name() {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join(STORE), "").unwrap();
+        mark_if_new(dir.path()).unwrap();
         let set = settings(&[
             ("hub.data_dir", dir.path().to_str().unwrap()),
             ("mqtt.username", "operator"),
@@ -253,5 +273,26 @@ mod tests {
         kept_in(&dir, None).unwrap();
         let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
         assert_eq!((mode(&parent), mode(&dir)), (0o700, 0o700));
+    }
+
+    #[tokio::test]
+    async fn a_new_hub_that_first_ran_without_a_broker_is_not_legacy() {
+        for (login, prefix) in [(None, "hub-"), (Some("east"), "east")] {
+            let dir = tempfile::tempdir().unwrap();
+            let data_dir = ("hub.data_dir", dir.path().to_str().unwrap());
+            let alone = settings(&[data_dir, ("hub.listen", "127.0.0.1:0")]);
+            Hub::start(&alone).await.unwrap().stop().await;
+            let id = kept_in(dir.path(), login).unwrap();
+            assert!(id.starts_with(prefix), "{id}");
+
+            let own_broker = settings(&[
+                data_dir,
+                ("transport.driver", "mqtt"),
+                ("broker.listen", "127.0.0.1:0"),
+            ]);
+            let links = Links::start(&own_broker).await.unwrap();
+            assert_eq!(links.source(), "hub");
+            links.stop().await;
+        }
     }
 }
