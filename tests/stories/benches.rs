@@ -56,7 +56,7 @@ async fn types(line: &str) -> Result<String> {
     command
         .args(["-c", line])
         .current_dir(root())
-        .env("MUSTER_BENCH_PROFILE", "dev");
+        .env("MUSTER_BENCH_PROFILE", "test");
     typed(&mut command, line).await
 }
 
