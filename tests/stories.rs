@@ -69,9 +69,11 @@ mod stories {
 
 fn main() -> anyhow::Result<ExitCode> {
     let subjects = [
+        // These have the longest stories, which would keep the run waiting at its end.
+        stories::benches::stories(),
+        stories::watching::stories(),
         stories::agent_flags::stories(),
         stories::api_semantics::stories(),
-        stories::benches::stories(),
         stories::bundles::stories(),
         stories::chart::stories(),
         stories::commands::stories(),
@@ -101,7 +103,6 @@ fn main() -> anyhow::Result<ExitCode> {
         stories::strategies::stories(),
         stories::systemd::stories(),
         stories::watch_rules::stories(),
-        stories::watching::stories(),
         stories::works::stories(),
     ];
     support::run(subjects.into_iter().flatten().collect())

@@ -4,36 +4,29 @@
 //! without a write, goes with the works, and is taken over when it was there before. After each step
 //! the agent is ready: nothing else may be held up by such objects.
 
-use std::time::Duration;
-
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 use crate::support::agent::Agent;
+use crate::support::live::LIMIT;
 use crate::support::parts::Part;
 use crate::support::works::manifests;
 use crate::support::{Story, World, eventually};
 
 pub(crate) fn stories() -> Vec<Story> {
-    let stories = on_each_backend![
+    on_each_backend![
         the_definitions_of_cert_manager_are_delivered,
         the_definitions_of_the_gateway_api_are_delivered,
         the_definitions_of_argo_cd_are_delivered,
         the_definitions_of_the_prometheus_operator_are_delivered,
-    ];
-    let limited = stories.into_iter().map(|story| story.within(LIMIT));
-    limited.collect()
+    ]
 }
 
 /// Bytes of manifests in one work. A hub takes 512,000.
 const WORK_BYTES: usize = 400_000;
 
-/// A server takes its time to clean up definitions, and the agent looks at a deletion that waits a minute
-/// apart at most. Under load a real server needs minutes for a dozen of them.
-const GONE_WITHIN: Duration = Duration::from_secs(600);
-
-/// The definitions come, go and come again.
-const LIMIT: Duration = Duration::from_secs(900);
+/// Each poll reads megabytes of definitions. At the usual pace of stories that starves the server.
+const POLL: &str = "--status-sync-interval=10s";
 
 async fn the_definitions_of_cert_manager_are_delivered(world: World) -> Result<()> {
     deliver(world, "cert-manager", 6).await
@@ -116,7 +109,8 @@ impl Delivery {
         self.agent.kill().await?;
         self.agent.run().await?;
         for (work, _) in self.works() {
-            self.agent.looks_again(&work, 2).await?;
+            // The first pass adopts the objects, the second compares with what that remembered.
+            self.agent.has_passes(&work, 2).await?;
             self.agent.settled(&work).await?;
         }
         self.agent.says_ready(true).await
@@ -143,7 +137,7 @@ impl Delivery {
         }
         for (work, _) in self.works() {
             let work = self.agent.work(&work);
-            eventually(GONE_WITHIN, &format!("{} to go", work.path()), || async {
+            eventually(LIMIT, &format!("{} to go", work.path()), || async {
                 ensure!(work.find().await?.is_none(), "it is there");
                 Ok(())
             })
@@ -160,7 +154,7 @@ async fn deliver(world: World, bundle: &str, count: usize) -> Result<()> {
     let definitions = definitions(&world, bundle)?;
     ensure!(definitions.len() == count, "{}", definitions.len());
     let (hub, own) = tokio::try_join!(world.hub(), world.own_cluster())?;
-    let mut agent = Agent::between(&world, hub, own.cluster().clone(), &[]).await?;
+    let mut agent = Agent::between(&world, hub, own.cluster().clone(), &[POLL]).await?;
     agent.run().await?;
     let mut delivery = Delivery {
         agent,

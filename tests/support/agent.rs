@@ -347,7 +347,11 @@ impl Agent {
     pub(crate) async fn looks_again(&self, work: &str, count: u64) -> Result<()> {
         let until = eventually(LIMIT, "the agent to tell its passes", || self.passes(work)).await?;
         // The pass that is under way may have seen an older state.
-        let until = until + 1 + count;
+        self.has_passes(work, until + 1 + count).await
+    }
+
+    /// Waits until this agent process has finished `until` passes over a work.
+    pub(crate) async fn has_passes(&self, work: &str, until: u64) -> Result<()> {
         eventually(LIMIT, &format!("pass {until} over work {work}"), || async {
             let passes = self.passes(work).await?;
             ensure!(passes >= until, "{passes} passes");

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use anyhow::{Context, Result, ensure};
@@ -13,6 +14,7 @@ use kube::{Client, Config};
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
+use tokio::sync::OnceCell;
 
 use super::parts::{MissingPart, Part, Parts};
 use super::rest::Rest;
@@ -25,6 +27,8 @@ pub(crate) struct Cluster {
     rest: Rest,
     kubeconfig: PathBuf,
     kubectl: Option<PathBuf>,
+    /// Our CRDs, once a story has installed them.
+    pub(super) definitions: Arc<OnceCell<Vec<Value>>>,
 }
 
 impl Cluster {
@@ -37,6 +41,7 @@ impl Cluster {
             rest,
             kubeconfig,
             kubectl,
+            definitions: Arc::default(),
         }
     }
 

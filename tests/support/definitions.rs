@@ -26,9 +26,14 @@ fn definitions() -> Result<Vec<Value>> {
     Ok(definitions)
 }
 
-/// Creates what is missing and waits until all are established. Stories share the server, so
-/// another may have been first.
+/// Installs our CRDs once for each cluster, and returns them as established.
 pub(crate) async fn install_definitions(cluster: &Cluster) -> Result<Vec<Value>> {
+    let installed = cluster.definitions.get_or_try_init(|| install(cluster));
+    installed.await.cloned()
+}
+
+/// Creates those that are missing: a muster process may have been first.
+async fn install(cluster: &Cluster) -> Result<Vec<Value>> {
     let mut installed = Vec::new();
     for definition in definitions()? {
         let name = definition["metadata"]["name"]

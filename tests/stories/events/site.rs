@@ -218,7 +218,7 @@ impl Site {
         };
         Ok(format!(
             "{}[agent]\nleader_election = false\n[simulator]\npace = \"20ms\"\n[feedback]\n\
-             poll_interval = \"300ms\"\n[[clusters]]\nname = \"{cluster}\"\n{access}\n",
+             poll_interval = \"3s\"\n[[clusters]]\nname = \"{cluster}\"\n{access}\n",
             self.transport(user, password)?
         ))
     }
