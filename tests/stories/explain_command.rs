@@ -209,8 +209,8 @@ async fn a_cluster_without_an_agent_holds_up_the_next(world: World) -> Result<()
     );
     ensure!(
         unseen.contains(
-            "ManagedCluster simulated  waiting, WaitsForTurn: it has no work, and waits until \
-             lonely is done"
+            "ManagedCluster simulated  waiting, WaitsForTurn: it has no work, and it is waiting \
+             until lonely is done"
         ),
         "{unseen}"
     );

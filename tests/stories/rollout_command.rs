@@ -553,7 +553,7 @@ async fn what_is_not_there_is_named(world: World) -> Result<()> {
         (
             &["--set", "hub.listen=127.0.0.1:0"],
             2,
-            "muster: hub.data_dir is not set",
+            "hub.listen has port 0 and hub.data_dir is not set",
         ),
         (&["--set", "hub.nothing=1"], 2, "hub.nothing"),
     ] {

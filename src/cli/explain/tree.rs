@@ -88,11 +88,11 @@ fn owner(explained: &Explained) -> String {
     text
 }
 
-/// `, since 12m (2026-01-02T00:00:00Z)`
+/// `, since 2026-01-02T00:00:00Z (12m ago)`
 fn since(node: &Node, now: Timestamp) -> String {
     node.since.map_or_else(String::new, |since| {
         let at = since.strftime("%Y-%m-%dT%H:%M:%SZ");
-        format!(", since {} ({at})", age(since, now))
+        format!(", since {at} ({} ago)", age(since, now))
     })
 }
 
@@ -327,8 +327,8 @@ mod tests {
 
     #[test]
     fn a_hundred_clusters_stay_readable() {
-        let since = "Why, since 12m (2026-01-02T00:00:00Z)";
-        let sentence = "(Why), since 12m (2026-01-02T00:00:00Z)";
+        let since = "Why, since 2026-01-02T00:00:00Z (12m ago)";
+        let sentence = "(Why), since 2026-01-02T00:00:00Z (12m ago)";
         let bad = |name: &str| {
             format!(
                 "   ├─ ManagedCluster {name}  failed
