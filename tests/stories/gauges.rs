@@ -131,9 +131,9 @@ async fn broker_gauges_match_its_clients(servers: Arc<Servers>) -> Result<()> {
     ensure!(subscribed.status.success(), "{subscribed:?}");
     eventually(LIMIT, "one queue to be full", || async {
         let mut publisher = servers.publisher(port)?;
-        let published = publisher.args(topic).args(["-m", "x"]).output().await?;
+        let sent = publisher.args(topic).args(["-m", "x"]).output().await?;
         let full = hub.metric("muster_broker_full_queues", "").await?;
-        ensure!((full - 1.0).abs() < 0.5, "{full} after {published:?}");
+        ensure!((full - 1.0).abs() < 0.5, "{full} after {sent:?}");
         Ok(())
     })
     .await?;

@@ -286,7 +286,7 @@ impl StreamHandler<Event> for Departures {
             Event::Cluster(event) => self.cluster_changed(event),
             Event::Work(Seen::Listing) => self.known_works.begin(),
             Event::Work(Seen::Item((work, why)) | Seen::Changed((work, why))) => {
-                self.work_changed(work, why)
+                self.work_changed(work, why);
             }
             Event::Work(Seen::Gone((work, _))) => self.known_works.gone(&work),
             Event::Work(Seen::Listed) => {

@@ -27,7 +27,7 @@ pub fn watch_threads() -> std::io::Result<Watchdog> {
             error!(%stall, "thread stalled");
         }
         Report::Ended(stall) => {
-            info!(task = %stall.task, thread = stall.thread, "stalled thread resumed")
+            info!(task = %stall.task, thread = stall.thread, "stalled thread resumed");
         }
     })
 }

@@ -42,7 +42,7 @@ impl ReplicaSetAggregator {
                 Ok(listed) => actor.compare(&listed, ctx),
                 // The next one is not far.
                 Err(error) => {
-                    debug!(replica_set = %actor.id, error = error.text(), "periodic sweep failed")
+                    debug!(replica_set = %actor.id, error = error.text(), "periodic sweep failed");
                 }
             }
             actor.listing = Listing::Not;

@@ -384,7 +384,7 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> Side for SourceSide<C, S>
             {
                 Ok(more) => requests.extend(more),
                 Err(error) => {
-                    warn!(cluster, %error, "failed to build a resync request, skipping the cluster")
+                    warn!(cluster, %error, "failed to build a resync request, skipping the cluster");
                 }
             }
         }
