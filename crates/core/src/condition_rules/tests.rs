@@ -322,11 +322,9 @@ fn a_message_has_its_own_limit() {
 fn a_panic_of_the_library_is_an_internal_error() {
     // Adding them would need more digits than there are.
     let hostile = "quantity('1e38').add(quantity('1e-38')).isInteger()";
-    let ours = ready(hostile, &json!({}));
-    assert!(
-        ours == "Unknown ConditionRuleInternalError: internal error in function add"
-            || !cfg!(debug_assertions),
-        "{ours}"
+    assert_eq!(
+        ready(hostile, &json!({})),
+        "Unknown ConditionRuleInternalError: internal error in function add"
     );
 }
 
