@@ -63,13 +63,19 @@ pub fn stop_signal() -> impl Future<Output = &'static str> {
 }
 
 fn stop_signal_within(limit: Duration) -> impl Future<Output = &'static str> {
+    let stop = signalled();
+    let (subscribing, subscribed) = mpsc::channel::<()>();
     let guard = move || {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build();
         match runtime {
             Ok(runtime) => {
-                runtime.block_on(async { signalled().await });
+                runtime.block_on(async {
+                    let signal = signalled();
+                    drop(subscribing);
+                    signal.await
+                });
                 exit_after(limit);
             }
             Err(error) => error!(%error, "failed to set up the shutdown timeout"),
@@ -79,7 +85,9 @@ fn stop_signal_within(limit: Duration) -> impl Future<Output = &'static str> {
     if let Err(error) = thread.spawn(guard) {
         error!(%error, "failed to set up the shutdown timeout");
     }
-    signalled()
+    // The guard would miss a signal that came before it has subscribed.
+    let _ = subscribed.recv();
+    stop
 }
 
 /// The name of the next SIGINT or SIGTERM, from this call on.
@@ -276,7 +284,8 @@ mod tests {
                 let _stop = stop_signal_within(Duration::from_millis(100));
                 println!("held");
                 let (_never, released) = mpsc::channel::<()>();
-                let _ = released.recv();
+                // Exits with 0 if the signal is lost, which fails the test instead of hanging it.
+                let _ = released.recv_timeout(Duration::from_secs(60));
             });
             return;
         }
