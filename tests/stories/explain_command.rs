@@ -152,7 +152,7 @@ async fn a_set_waits_for_its_placement_and_for_who_paused_it(world: World) -> Re
         )
         .await?;
     let line = missing.lines().next().unwrap_or_default();
-    ensure!(line.ends_with("Z)"), "{missing}");
+    ensure!(line.ends_with(" ago)"), "{missing}");
     let mut nothing = placement();
     nothing["spec"] = json!({"predicates": [{"requiredClusterSelector":
         {"labelSelector": {"matchLabels": {"no": "such"}}}}]});
@@ -171,17 +171,22 @@ async fn a_set_waits_for_its_placement_and_for_who_paused_it(world: World) -> Re
     fleet
         .kubectl(&["patch", "placement", "all", "--type=merge", "-p", &every])
         .await?;
-    let paused = fleet
+    // The pause shows before the placement has selected the cluster.
+    eventually(LIMIT, "the cluster to be paused", || async {
+        let paused = fleet
         .finds(
             &["mwrs", "web"],
             "waiting: ManifestWorkReplicaSet default/web: paused by annotation muster.dev/paused \
              (Paused",
         )
         .await?;
-    ensure!(
-        paused.contains("ManagedCluster simulated  waiting, Paused: it has no work"),
-        "{paused}"
-    );
+        ensure!(
+            paused.contains("ManagedCluster simulated  waiting, Paused: it has no work"),
+            "{paused}"
+        );
+        Ok(())
+    })
+    .await?;
     fleet
         .kubectl(&["annotate", "mwrs", "web", "muster.dev/paused-"])
         .await?;
