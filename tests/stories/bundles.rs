@@ -4,6 +4,8 @@
 //! without a write, goes with the works, and is taken over when it was there before. After each step
 //! the agent is ready: nothing else may be held up by such objects.
 
+use std::time::Duration;
+
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
@@ -11,16 +13,21 @@ use crate::support::agent::Agent;
 use crate::support::live::LIMIT;
 use crate::support::parts::Part;
 use crate::support::works::manifests;
-use crate::support::{Story, World, eventually};
+use crate::support::{Story, World, eventually, initialize_storage};
 
 pub(crate) fn stories() -> Vec<Story> {
-    on_each_backend![
+    let stories = on_each_backend![
         the_definitions_of_cert_manager_are_delivered,
         the_definitions_of_the_gateway_api_are_delivered,
         the_definitions_of_argo_cd_are_delivered,
         the_definitions_of_the_prometheus_operator_are_delivered,
-    ]
+    ];
+    let limited = stories.into_iter().map(|story| story.within(STORY_LIMIT));
+    limited.collect()
 }
+
+/// The definitions come, go and come again, and each step has a limit of its own.
+const STORY_LIMIT: Duration = Duration::from_secs(900);
 
 /// Bytes of manifests in one work. A hub takes 512,000.
 const WORK_BYTES: usize = 400_000;
@@ -167,6 +174,9 @@ async fn deliver(world: World, bundle: &str, count: usize) -> Result<()> {
     delivery.restart().await?;
     let later = delivery.generations().await?;
     ensure!(later == generations, "{generations:?} {later:?}");
+    for definition in &delivery.definitions {
+        initialize_storage(own.cluster(), definition).await?;
+    }
     delivery.delete().await?;
 
     for definition in &delivery.definitions {

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use crate::support::agent::Agent;
 use crate::support::live::{Live, owners};
 use crate::support::works::{manifest_condition, manifests, work_condition};
-use crate::support::{Story, World, unique_name};
+use crate::support::{Story, World, initialize_storage, unique_name};
 
 pub(crate) fn stories() -> Vec<Story> {
     on_each_backend![
@@ -82,6 +82,7 @@ async fn a_deep_definition_is_applied_and_found_again(world: World) -> Result<()
     agent.says_ready(true).await?;
     let live = of.live(&agent).get().await?;
     ensure!(live["metadata"]["generation"] == 1, "{}", live["metadata"]);
+    initialize_storage(agent.spoke(), &live).await?;
     agent.work("work").delete().await?;
     agent.work("work").disappears().await?;
     of.live(&agent).is_absent().await

@@ -1,15 +1,14 @@
 //! Our own types, as `deploy/crds/` defines them for people.
 
 use std::path::Path;
-use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 use super::cluster::Cluster;
+use super::live::LIMIT;
 use super::waiting::eventually;
 
-const LIMIT: Duration = Duration::from_secs(20);
 const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 
 /// The files of `deploy/crds/`.
@@ -54,4 +53,23 @@ async fn install(cluster: &Cluster) -> Result<Vec<Value>> {
         installed.push(established);
     }
     Ok(installed)
+}
+
+/// Lists the objects of a CRD, which makes kube-apiserver initialize their storage. Call this before
+/// deleting a CRD that was never used.
+///
+/// Otherwise the server's first attempt to finalize the CRD fails. If its retry then meets a stale
+/// cache, it drops the CRD from its queue until a resync five minutes later.
+pub(crate) async fn initialize_storage(cluster: &Cluster, definition: &Value) -> Result<()> {
+    let name = definition["metadata"]["name"].as_str().unwrap_or_default();
+    let (plural, group) = name.split_once('.').context("no group")?;
+    let versions = definition["spec"]["versions"].as_array();
+    let stored = versions
+        .into_iter()
+        .flatten()
+        .find(|version| version["storage"] == true);
+    let version = stored.and_then(|version| version["name"].as_str());
+    let path = format!("/apis/{group}/{}/{plural}", version.context("no version")?);
+    let list = || async { cluster.rest().get(&path).await?.ok().map(drop) };
+    eventually(LIMIT, &format!("{path} to be served"), list).await
 }

@@ -37,7 +37,7 @@ mod world;
 
 pub(crate) use api_server::RealApiServer;
 pub(crate) use cluster::{Cluster, client_of, kubectl_at, unique_name};
-pub(crate) use definitions::install_definitions;
+pub(crate) use definitions::{initialize_storage, install_definitions};
 pub(crate) use embedded::EmbeddedApiServer;
 pub(crate) use harness::{Story, run};
 pub(crate) use mosquitto::{Mosquitto, MosquittoConf};
