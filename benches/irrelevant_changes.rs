@@ -217,8 +217,13 @@ impl World {
             measured.agent.push(millis_for_1000(used, IRRELEVANT));
             let used = self.bare.usage().await?.nanos_since(&bare);
             measured.bare.push(millis_for_1000(used, IRRELEVANT));
+            // On a busy machine the agent lags. Asking costs it CPU, so this follows the measurement.
+            until(LOAD_LIMIT, "the agent to see every change", async || {
+                measured.shown = self.agent.sightings().await?.saturating_sub(shown);
+                Ok(measured.shown >= measured.changes as u64)
+            })
+            .await?;
         }
-        measured.shown = self.agent.sightings().await? - shown;
         // Else "no writes" would only mean that the agent does not watch.
         ensure!(
             measured.shown == measured.changes as u64,
