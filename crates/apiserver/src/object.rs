@@ -16,6 +16,36 @@ pub(crate) fn depth(value: &Value) -> usize {
     }
 }
 
+/// The size of a value as JSON, in bytes. Does not allocate.
+pub(crate) fn size(value: &Value) -> usize {
+    size_within(value, usize::MAX).unwrap_or(usize::MAX)
+}
+
+/// Like [`size`], but stops counting and returns `None` beyond `limit`.
+pub(crate) fn size_within(value: &Value, limit: usize) -> Option<usize> {
+    struct Counter {
+        left: usize,
+    }
+    impl std::io::Write for Counter {
+        fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
+            match self.left.checked_sub(bytes.len()) {
+                Some(left) => {
+                    self.left = left;
+                    Ok(bytes.len())
+                }
+                None => Err(std::io::ErrorKind::FileTooLarge.into()),
+            }
+        }
+
+        fn flush(&mut self) -> std::io::Result<()> {
+            Ok(())
+        }
+    }
+    let mut counter = Counter { left: limit };
+    serde_json::to_writer(&mut counter, value).ok()?;
+    Some(limit - counter.left)
+}
+
 /// The object's `metadata`, made an object if it is not one.
 pub(crate) fn metadata_mut(object: &mut Value) -> &mut Map<String, Value> {
     let root = as_object_mut(object);

@@ -6,7 +6,7 @@
 use json_patch::{Patch, PatchOperation};
 use serde_json::Value;
 
-use crate::object::{MAX_DEPTH, depth};
+use crate::object::{MAX_DEPTH, depth, size, size_within};
 use crate::status::{ApiError, ApiResult};
 
 /// Most operations in one patch, as in the real server.
@@ -93,7 +93,7 @@ impl Bounds {
             PatchOperation::Copy(copy) => {
                 self.shift(target, copy.path.as_str())?;
                 if let Some(value) = target.pointer(copy.from.as_str()) {
-                    let size = size(value, self.copied).ok_or(Refused::Copied)?;
+                    let size = size_within(value, self.copied).ok_or(Refused::Copied)?;
                     self.copied -= size;
                     self.place(target, copy.path.as_str(), depth(value))?;
                 }
@@ -130,7 +130,7 @@ impl Bounds {
         let levels = levels(path);
         if levels + below > MAX_DEPTH {
             // What is known may be too much, since values have left meanwhile.
-            self.step(size(target, usize::MAX).unwrap_or(usize::MAX))?;
+            self.step(size(target))?;
             self.depth = depth(target);
             if levels + below.min(self.depth) > MAX_DEPTH {
                 return Err(Refused::TooDeep);
@@ -144,31 +144,6 @@ impl Bounds {
 /// How many levels a path leads down.
 fn levels(path: &str) -> usize {
     path.matches('/').count()
-}
-
-/// Bytes of a value as JSON; none if there are more than `most`.
-fn size(value: &Value, most: usize) -> Option<usize> {
-    struct Counter {
-        left: usize,
-    }
-    impl std::io::Write for Counter {
-        fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
-            match self.left.checked_sub(bytes.len()) {
-                Some(left) => {
-                    self.left = left;
-                    Ok(bytes.len())
-                }
-                None => Err(std::io::ErrorKind::FileTooLarge.into()),
-            }
-        }
-
-        fn flush(&mut self) -> std::io::Result<()> {
-            Ok(())
-        }
-    }
-    let mut counter = Counter { left: most };
-    serde_json::to_writer(&mut counter, value).ok()?;
-    Some(most - counter.left)
 }
 
 #[cfg(test)]

@@ -351,9 +351,8 @@ pub(super) async fn change_object(
 
 /// Rejects growth beyond the limit. An object that is already too large can still be cleaned up.
 fn check_size(new: &Value, old: Option<&Value>) -> ApiResult<()> {
-    let size = |object: &Value| object.to_string().len();
-    let bytes = size(new);
-    if bytes <= MAX_OBJECT_BYTES || old.is_some_and(|old| bytes <= size(old)) {
+    let bytes = object::size(new);
+    if bytes <= MAX_OBJECT_BYTES || old.is_some_and(|old| bytes <= object::size(old)) {
         return Ok(());
     }
     Err(ApiError::too_large_because(&format!(
