@@ -74,6 +74,9 @@ async fn a_hub_reports_a_full_disk_and_recovers_without_a_restart(
     ensure!(error.contains("No space left"), "{error}");
     let reason = readiness(&hub, 503).await?;
     ensure!(reason.contains("hub/storage: failed to write"), "{reason}");
+    let api = rest.get("/readyz").await?;
+    ensure!(api.code == 503, "{api:?}");
+    rest.get("/livez").await?.ok()?;
     rest.get(&format!("{CONFIG_MAPS}/map-0")).await?.ok()?;
 
     let enlarged = Command::new("nsenter")
@@ -90,6 +93,7 @@ async fn a_hub_reports_a_full_disk_and_recovers_without_a_restart(
         .await?;
     ensure!(enlarged.success());
     readiness(&hub, 200).await?;
+    rest.get("/readyz").await?.ok()?;
     create(stored).await?;
     let list = rest.get(CONFIG_MAPS).await?.ok()?;
     ensure!(list["items"].as_array().map(Vec::len) == Some(stored + 1));
