@@ -16,7 +16,7 @@ use super::event_queue::{EventQueue, Look};
 use super::memory::{Memory, Told};
 use super::outlet::Outlet;
 use super::{RuleSettings, SinkMaker};
-use crate::supervision::{Io, Registry, stop};
+use crate::supervision::{Health, Io, Registry, stop};
 
 /// How long an actor of a sink may take to end: it gives the sink what waits.
 const STOP_LIMIT: Duration = Duration::from_secs(5);
@@ -47,6 +47,7 @@ pub(super) struct DestinationDeps {
     pub(super) makers: BTreeMap<String, Arc<dyn SinkMaker>>,
     pub(super) settings: RuleSettings,
     pub(super) io: Io,
+    pub(super) health: Health,
     pub(super) registry: Registry,
     pub(super) look: Arc<dyn Look>,
     /// Told when a sink begins to fail, and when it ends that.
@@ -146,6 +147,7 @@ impl Destinations {
             self.deps.io.clone(),
             memory,
             maker.make(&self.deps.cluster, was_told),
+            &self.deps.health,
         );
         let label = format!("{} {name}", self.deps.cluster);
         destination.queue = Some(self.deps.registry.start("EventQueue", label, queue));

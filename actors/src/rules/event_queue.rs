@@ -19,7 +19,7 @@ use actix::{
 };
 use futures::future::BoxFuture;
 use jiff::Timestamp;
-use muster_core::rule_events::Event;
+use muster_core::rule_events::{Event, Record};
 use serde::Serialize;
 use tokio::sync::{Mutex, Notify};
 use tokio::time::Instant;
@@ -29,7 +29,7 @@ use super::memory::Memory;
 use super::metrics;
 use super::outlet::{Doubt, Outlet};
 use crate::sinks::{Sink, SinkError};
-use crate::supervision::{Backoff, BackoffPolicy, Io, Snapshot, Stop};
+use crate::supervision::{Backoff, BackoffPolicy, Health, Io, Snapshot, Stop, StreamHealth};
 use crate::watch::Area;
 
 /// Most events that a sink is given at a time, and most bytes of objects in them. A batch is a
@@ -79,6 +79,17 @@ pub struct EventQueueState {
     pub failing: Option<(String, Timestamp)>,
 }
 
+/// When the sink's state file is written.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Save {
+    /// After each batch.
+    Normal,
+    /// Not now: a write failed, and records are buffered until the backoff ends.
+    BackingOff,
+    /// As soon as possible, even without a batch.
+    Retry,
+}
+
 /// The actor of one sink. See the module.
 pub(super) struct EventQueue {
     outlet: Arc<Outlet>,
@@ -86,6 +97,9 @@ pub(super) struct EventQueue {
     io: Io,
     /// `None` where nothing is kept over a restart.
     memory: Option<Arc<Memory>>,
+    save: Save,
+    save_backoff: Backoff,
+    save_health: StreamHealth,
     /// Locked while it is given a batch; one that is stuck keeps the lock.
     sink: Arc<Mutex<Box<dyn Sink>>>,
     window: Duration,
@@ -119,8 +133,13 @@ impl EventQueue {
         io: Io,
         memory: Option<Arc<Memory>>,
         sink: Box<dyn Sink>,
+        health: &Health,
     ) -> Self {
+        let storage = format!("agent/{}/sink/{}/storage", outlet.cluster(), outlet.sink());
         Self {
+            save: Save::Normal,
+            save_backoff: Backoff::new(RETRY),
+            save_health: health.optional_stream(storage),
             window: sink.window(),
             collecting: None,
             outlet,
@@ -164,7 +183,7 @@ impl EventQueue {
         }
         self.collecting = None;
         let batch = self.outlet.take(BATCH.0, BATCH.1);
-        if batch.is_empty() && !self.outlet.has_records() {
+        if batch.is_empty() && !self.outlet.has_records() && self.save != Save::Retry {
             if self.stopping {
                 self.drained.notify_one();
             }
@@ -174,12 +193,20 @@ impl EventQueue {
         let (number, oldest) = (batch.len(), batch.first().map(|event| event.seen));
         let (sink, memory) = (Arc::clone(&self.sink), self.memory.clone());
         let outlet = Arc::clone(&self.outlet);
-        let task = self.io.run(give(sink, memory, outlet, batch));
-        let task = async move {
-            task.await
-                .unwrap_or_else(|error| Err(SinkError::new(error.to_string())))
-        };
-        ctx.spawn(task.into_actor(self).map(move |result, actor, ctx| {
+        let when = self.save;
+        let task = self.io.run(async move {
+            let result = give(&sink, &batch).await;
+            // Events are recorded only once the sink has them.
+            let last = batch.last().filter(|_| result.is_ok());
+            let records = outlet.delivered(last.map_or(0, |event| event.sequence));
+            (result, save(memory, records, when).await)
+        });
+        ctx.spawn(task.into_actor(self).map(move |outcome, actor, ctx| {
+            let (result, saved) =
+                outcome.unwrap_or_else(|error| (Err(SinkError::new(error.to_string())), None));
+            if let Some(saved) = saved {
+                actor.saved(saved, ctx);
+            }
             if number > 0 {
                 metrics::delivery(&actor.outlet, oldest, result.is_ok());
             }
@@ -231,6 +258,34 @@ impl EventQueue {
                 }
             }
         }));
+    }
+
+    /// Handles the result of a write to the state file. Delivery goes on either way.
+    fn saved(&mut self, result: Result<(), String>, ctx: &mut Context<Self>) {
+        let (sink, was_failing) = (self.outlet.sink(), self.save != Save::Normal);
+        let Err(error) = result else {
+            if was_failing {
+                info!(%sink, "state file of sink recovered");
+            }
+            self.save = Save::Normal;
+            self.save_health.alive();
+            return;
+        };
+        if !was_failing {
+            warn!(%sink, error, "failed to record delivered events, a restart may resend them");
+        }
+        self.save = Save::BackingOff;
+        self.save_health.failing(format!("failed to write {error}"));
+        ctx.run_later(self.save_backoff.failed(), |actor, ctx| {
+            actor.end_save_backoff();
+            actor.deliver(ctx);
+        });
+    }
+
+    fn end_save_backoff(&mut self) {
+        if self.save == Save::BackingOff {
+            self.save = Save::Retry;
+        }
     }
 
     /// Whether what waits is to wait for more; if it is the first, its time begins.
@@ -286,42 +341,30 @@ impl EventQueue {
     }
 }
 
-/// Gives the sink a batch, and remembers that it has it: not before it does, and in order.
-async fn give(
-    sink: Arc<Mutex<Box<dyn Sink>>>,
-    memory: Option<Arc<Memory>>,
-    outlet: Arc<Outlet>,
-    batch: Vec<Event>,
-) -> Result<(), SinkError> {
-    let given = async {
-        if batch.is_empty() {
-            return Ok(());
-        }
-        sink.lock().await.deliver(&batch).await
-    };
-    let given = tokio::time::timeout(DELIVERY_LIMIT, given)
-        .await
-        .unwrap_or_else(|_| {
-            Err(SinkError::new(format!(
-                "no answer within {DELIVERY_LIMIT:?}"
-            )))
-        });
-    let last = batch.last().filter(|_| given.is_ok());
-    let records = outlet.delivered(last.map_or(0, |event| event.sequence));
-    let (Some(memory), false) = (memory, records.is_empty()) else {
-        return given;
-    };
-    let recorded = tokio::task::spawn_blocking(move || memory.record(&records)).await;
-    // The sink has the events all the same; at worst it is told of them once more in another life.
-    match recorded {
-        Ok(Ok(())) => {}
-        Ok(Err(error)) => warn!(
-            error,
-            "failed to record delivered events, a restart may resend them"
-        ),
-        Err(error) => warn!(%error, "failed to record delivered events, a restart may resend them"),
+/// Gives the sink a batch.
+async fn give(sink: &Mutex<Box<dyn Sink>>, batch: &[Event]) -> Result<(), SinkError> {
+    if batch.is_empty() {
+        return Ok(());
     }
-    given
+    let given = async { sink.lock().await.deliver(batch).await };
+    tokio::time::timeout(DELIVERY_LIMIT, given)
+        .await
+        .map_err(|_| SinkError::new(format!("no answer within {DELIVERY_LIMIT:?}")))?
+}
+
+/// Writes or buffers the records. Returns `None` if no write was attempted.
+async fn save(
+    memory: Option<Arc<Memory>>,
+    records: Vec<Record>,
+    when: Save,
+) -> Option<Result<(), String>> {
+    let memory = memory.filter(|_| !records.is_empty() || when == Save::Retry)?;
+    if when == Save::BackingOff {
+        memory.buffer(&records);
+        return None;
+    }
+    let written = tokio::task::spawn_blocking(move || memory.record(&records)).await;
+    Some(written.unwrap_or_else(|error| Err(error.to_string())))
 }
 
 impl Actor for EventQueue {
@@ -346,6 +389,7 @@ impl Supervised for EventQueue {
         (self.delivering, self.looking, self.listening) = (false, false, None);
         self.collecting = None;
         self.stopping = false;
+        self.end_save_backoff();
     }
 }
 
@@ -371,6 +415,7 @@ impl Handler<Stop> for EventQueue {
 
     fn handle(&mut self, _: Stop, ctx: &mut Self::Context) -> Self::Result {
         self.stopping = true;
+        self.end_save_backoff();
         if let Some(listening) = self.listening.take() {
             ctx.cancel_future(listening);
         }

@@ -45,6 +45,14 @@ impl File {
         self.database.take().map_or_else(|| open(&self.path), Ok)
     }
 
+    fn buffer(&mut self, records: &[Record]) {
+        for Record { key, has } in records {
+            if self.unwritten.len() < MAX_UNWRITTEN || self.unwritten.contains_key(key) {
+                self.unwritten.insert(key.clone(), has.clone());
+            }
+        }
+    }
+
     fn write(&mut self, records: &[Record]) -> Result<(), String> {
         let database = self.take()?;
         let record = || -> Result<(), redb::Error> {
@@ -164,14 +172,19 @@ impl Memory {
     /// Writes these records, and those of earlier calls that failed.
     pub(super) fn record(&self, records: &[Record]) -> Result<(), String> {
         let mut file = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_full = file.unwritten.len() >= MAX_UNWRITTEN;
-        let written = file.write(records);
-        for Record { key, has } in records.iter().filter(|_| written.is_err()) {
-            if !is_full || file.unwritten.contains_key(key) {
-                file.unwritten.insert(key.clone(), has.clone());
-            }
-        }
-        written
+        file.write(records).inspect_err(|_| file.buffer(records))
+    }
+
+    /// Keeps these records for the next write, without touching the file.
+    pub(super) fn buffer(&self, records: &[Record]) {
+        let mut file = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        file.buffer(records);
+    }
+
+    /// Makes writes fail until the result is dropped: its lock keeps the file from being reopened.
+    #[cfg(test)]
+    pub(super) fn block_writes(&self) -> Database {
+        self.0.lock().unwrap().take().unwrap()
     }
 }
 
@@ -241,11 +254,8 @@ mod tests {
         assert!(error.contains("below/it"), "{error}");
     }
 
-    #[test]
-    fn records_of_a_failed_write_go_with_the_next() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("sink.redb");
-        let record = |name: &str| Record {
+    fn record(name: &str) -> Record {
+        Record {
             key: key("", "a", name),
             has: Some(State {
                 uid: name.into(),
@@ -253,13 +263,34 @@ mod tests {
                 hash: [0; 32],
                 on_delete: std::iter::empty().collect(),
             }),
-        };
-        let memory = Memory::open(&path).unwrap();
-        // As after an I/O error, and the lock of this handle makes the reopening fail.
-        let held = memory.0.lock().unwrap().take().unwrap();
+        }
+    }
+
+    #[test]
+    fn records_of_a_failed_write_go_with_the_next() {
+        let folder = tempfile::tempdir().unwrap();
+        let memory = Memory::open(&folder.path().join("sink.redb")).unwrap();
+        let blocked = memory.block_writes();
         memory.record(&[record("first")]).unwrap_err();
-        drop(held);
+        drop(blocked);
         memory.record(&[record("second")]).unwrap();
         assert_eq!(memory.load().unwrap().len(), 2);
+    }
+
+    #[test]
+    fn a_full_record_buffer_accepts_only_updates() {
+        let folder = tempfile::tempdir().unwrap();
+        let memory = Memory::open(&folder.path().join("sink.redb")).unwrap();
+        let records: Vec<_> = (0..=MAX_UNWRITTEN)
+            .map(|n| record(&n.to_string()))
+            .collect();
+        memory.buffer(&records);
+        memory.buffer(&[Record {
+            has: None,
+            ..record("0")
+        }]);
+        let file = memory.0.lock().unwrap();
+        assert_eq!(file.unwritten.len(), MAX_UNWRITTEN);
+        assert_eq!(file.unwritten[&records[0].key], None);
     }
 }

@@ -177,6 +177,7 @@ impl RuleSupervisor {
             Arc::clone(&changed),
         );
         let destinations = Destinations::new(DestinationDeps {
+            health: deps.health.clone(),
             cluster: deps.cluster.clone(),
             makers: deps.sinks.clone(),
             settings: deps.settings.clone(),

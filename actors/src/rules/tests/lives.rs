@@ -168,3 +168,40 @@ async fn a_sink_that_has_lost_all_is_told_everything_anew() {
     world.hears(&["CREATE b"]).await;
     world.end().await;
 }
+
+/// A queue that has delivered "a" and failed to record it. The file is writable again.
+async fn after_a_failed_write(lives: &Lives) -> (World, Arc<Memory>) {
+    let memory = lives.memory();
+    let world = World::start_with(Room::default(), Ear::new(), Some(Arc::clone(&memory)));
+    let _blocked = memory.block_writes();
+    show(&world.outlet, "a", 1, 1);
+    let reasons = eventually(|| world.health.not_ready(), |all| !all.is_empty()).await;
+    assert!(
+        reasons[0].starts_with("agent/c1/sink/log/storage: failed to write"),
+        "{reasons:?}"
+    );
+    (world, memory)
+}
+
+#[actix::test]
+async fn a_failing_state_file_is_reported_and_retried_after_a_backoff() {
+    let lives = Lives::new();
+    let (world, memory) = after_a_failed_write(&lives).await;
+    show(&world.outlet, "b", 2, 1);
+    world.hears(&["CREATE a", "CREATE b"]).await;
+    assert!(
+        memory.load().unwrap().is_empty(),
+        "written during the backoff"
+    );
+    eventually(|| world.health.not_ready(), Vec::is_empty).await;
+    assert_eq!(memory.load().unwrap().len(), 2);
+    world.end().await;
+}
+
+#[actix::test]
+async fn buffered_records_are_written_at_shutdown() {
+    let lives = Lives::new();
+    let (world, memory) = after_a_failed_write(&lives).await;
+    world.end().await;
+    assert_eq!(memory.load().unwrap().len(), 1);
+}

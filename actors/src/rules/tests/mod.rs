@@ -27,7 +27,7 @@ use super::event_queue::{EventQueue, Look};
 use super::memory::Memory;
 use super::outlet::{Doubt, Outlet, Shown};
 use crate::sinks::{Sink, SinkError};
-use crate::supervision::{Io, Registry, Snapshot, stop};
+use crate::supervision::{Health, Io, Registry, Snapshot, stop};
 use crate::watch::{Area, Listed};
 
 /// Takes what it is given, once there is a permit for the batch, or fails as it is told.
@@ -193,6 +193,7 @@ struct World {
     cluster: Arc<Cluster>,
     queue: Addr<EventQueue>,
     registry: Registry,
+    health: Health,
 }
 
 impl World {
@@ -208,12 +209,14 @@ impl World {
         }
         outlet.join(&area());
         let (registry, cluster) = (Registry::new(), Arc::new(Cluster::default()));
+        let health = Health::new();
         let queue = EventQueue::new(
             Arc::clone(&outlet),
             Arc::clone(&cluster) as _,
             Io::current(),
             memory,
             Box::new(ear.clone()),
+            &health,
         );
         Self {
             queue: registry.start("EventQueue", "log", queue),
@@ -221,6 +224,7 @@ impl World {
             ear,
             cluster,
             registry,
+            health,
         }
     }
 
