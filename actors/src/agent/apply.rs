@@ -259,12 +259,17 @@ async fn update(
 
 /// Applies a manifest by server-side apply, at most once: who meets a conflict with another
 /// manager would only meet it again.
+///
+/// Fields from the agent's earlier updates are taken over before every apply. With `first_pass`,
+/// they are taken over even if the applied fields already match, because another strategy may have
+/// added fields in the meantime.
 pub(super) async fn apply_on_server(
     spoke: &Spoke,
     target: Target<'_>,
     intent: Intent,
     owner: &OwnerChange,
     last: Option<LastIntent>,
+    first_pass: bool,
     completion: &Completion,
 ) -> Result<Applied, ApplyError> {
     let live: Option<Value> = spoke.get(target).await?;
@@ -275,7 +280,8 @@ pub(super) async fn apply_on_server(
     let (mut intent, mut live, mut plan) = planned(intent, live, last).await;
     let mut taken_over = false;
     let mut tries = CONFLICT_TRIES;
-    while let (Ok(IntentPlan::Apply(_)), Some(object)) = (&plan, &live)
+    while let (Ok(next), Some(object)) = (&plan, &live)
+        && (first_pass || matches!(next, IntentPlan::Apply(_)))
         && tries > 0
         && let Some(patch) = takeover_patch(object, intent.manager())
     {

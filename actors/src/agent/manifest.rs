@@ -491,7 +491,8 @@ impl<'a> Pass<'a> {
             }
             Wanted::ServerSideApply(intent) => {
                 let last = last.and_then(Last::intent).cloned();
-                apply_on_server(spoke, target, *intent, &owner, last, completion).await
+                let first_pass = last.is_none() && history != History::AppliedBefore;
+                apply_on_server(spoke, target, *intent, &owner, last, first_pass, completion).await
             }
         };
         match outcome {

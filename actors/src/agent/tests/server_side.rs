@@ -220,3 +220,13 @@ async fn what_a_server_side_apply_wrote_goes_when_an_update_drops_it() {
     ];
     follow(&steps).await;
 }
+
+#[actix::test]
+async fn returning_to_an_applied_manifest_removes_keys_added_by_an_update() {
+    let steps = [
+        ("ServerSideApply", json!({"k": "1"})),
+        ("Update", json!({"k": "1", "new": "1"})),
+        ("ServerSideApply", json!({"k": "1"})),
+    ];
+    follow(&steps).await;
+}
