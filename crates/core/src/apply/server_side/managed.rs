@@ -13,12 +13,12 @@ use serde_json::{Map, Value};
 
 use super::removal::entries;
 
-/// The fields that `manager` applied to an object in the version of `api_version`; `None` if it
-/// applied nothing.
+/// The fields that `manager` applied to an object in `api_version`, or in any version if none is
+/// given; `None` if it applied nothing.
 pub(super) fn applied_fields<'a>(
     live: &'a Value,
     manager: &str,
-    api_version: &str,
+    api_version: Option<&str>,
 ) -> Option<&'a Map<String, Value>> {
     let entries = live.pointer("/metadata/managedFields")?.as_array()?;
     let ours = entries.iter().find(|entry| {
@@ -26,7 +26,7 @@ pub(super) fn applied_fields<'a>(
         text("manager") == manager
             && text("operation") == "Apply"
             && text("subresource").is_empty()
-            && text("apiVersion") == api_version
+            && api_version.is_none_or(|version| text("apiVersion") == version)
     });
     ours?.get("fieldsV1")?.as_object()
 }
@@ -457,7 +457,8 @@ mod tests {
             (json!(null), false),
         ] {
             let live = json!({"metadata": {"managedFields": managed}});
-            assert_eq!(applied_fields(&live, "a", "v1").is_some(), found, "{live}");
+            let applied = applied_fields(&live, "a", Some("v1"));
+            assert_eq!(applied.is_some(), found, "{live}");
         }
     }
 

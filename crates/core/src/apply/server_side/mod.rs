@@ -175,7 +175,7 @@ impl Intent {
 
     fn fields<'a>(&self, live: &'a Value) -> Option<&'a Map<String, Value>> {
         let api_version = self.object.get("apiVersion").and_then(Value::as_str);
-        applied_fields(live, &self.manager, api_version.unwrap_or_default())
+        applied_fields(live, &self.manager, api_version)
     }
 
     fn owned_hash(&self, live: &Value) -> [u8; 32] {
@@ -206,7 +206,8 @@ impl Intent {
         };
         let mut wanted = self.object.clone();
         self.ignore.remove(&mut wanted, ignored)?;
-        if let Some(fields) = self.fields(live) {
+        // An apply replaces the manager's field set, whichever API version that was recorded in.
+        if let Some(fields) = applied_fields(live, &self.manager, None) {
             let mut left = live.clone();
             self.ignore.remove_from_live(&mut left, ignored)?;
             keep(fields, live, &left, Some(&self.object), &mut wanted);

@@ -385,3 +385,15 @@ fn there_may_be_so_many_fields_to_ignore_and_no_more() {
     assert!(compiled(1, 0).unwrap().is_costly() && compiled(0, 11).unwrap().is_costly());
     assert!(!compiled(0, 10).unwrap().is_costly());
 }
+
+#[test]
+fn ignored_fields_survive_a_change_of_api_version() {
+    let mut beta = manifest(2);
+    beta["apiVersion"] = "apps/v1beta2".into();
+    let mut live = taken(&sent(&ignoring(beta, "OnSpokePresent"), None), both());
+    // The server converts the object, but not its managed fields.
+    live["apiVersion"] = "apps/v1".into();
+    live["metadata"]["managedFields"][0]["apiVersion"] = "apps/v1beta2".into();
+    let object = sent(&ignoring(manifest(3), "OnSpokePresent"), Some(&live));
+    assert_eq!(object["spec"], json!({"paused": false, "replicas": 2}));
+}
