@@ -9,7 +9,8 @@
 //!   only where no slot is free they go first. Either way nothing is lost: what a list shows is
 //!   compared with what was seen before.
 //! - A watch that the API server refuses is closed and tried again with a back-off; meanwhile
-//!   narrower ones are tried, and what stays unwatched is polled.
+//!   narrower ones are tried, and what stays unwatched is polled. When one recovers, the other
+//!   refused watches of its type are retried at once.
 //! - A watch that fails in any other way is retried by itself. It is not open meanwhile, and after a
 //!   while those who wait for it are told.
 //! - A watch that has missed what a poll has found is replaced: its connection may be dead without
@@ -34,7 +35,7 @@ use actix::{
 };
 use futures::future::join_all;
 use kube::Client;
-use muster_core::watch_plan::{WatchKey, WatchLimits, WatchPlan, plan};
+use muster_core::watch_plan::{Resource, WatchKey, WatchLimits, WatchPlan, plan};
 use serde::Serialize;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -80,7 +81,8 @@ const NOT_SERVED: BackoffPolicy = BackoffPolicy {
 };
 
 /// Time between two tries of refused watches, all of a cluster taken together: one that refuses
-/// thousands of them is not asked more often than this.
+/// thousands of them is not asked more often than this. The early retries that each type gets (see
+/// `refused_again`) have a separate budget of the same size.
 const BETWEEN_TRIES: Duration = Duration::from_millis(100);
 
 /// Longest pause between two tries of one of them.
@@ -144,6 +146,8 @@ struct Refusal {
     why: Arc<str>,
     /// It was refused after a successful list, so another list does not prove that it is allowed.
     after_list: bool,
+    /// Its back-off was ended by the recovery of another watch.
+    woken: bool,
     until: Instant,
     backoff: Backoff,
 }
@@ -468,11 +472,30 @@ impl WatchSupervisor {
             return;
         };
         live.synced = true;
-        if self.refused.remove(&live.key).is_some() {
+        if let Some(recovered) = self.refused.remove(&live.key) {
             let cluster = &self.deps.cluster;
             info!(cluster, watch = %live.key, "refused watch recovered");
+            // Wake the others only once, or a partial grant would retry every watch that is still
+            // refused for each one that recovers.
+            if !recovered.woken {
+                let resource = live.key.resource.clone();
+                self.wake_refused(&resource);
+                self.plan_anew(ctx);
+                return;
+            }
         }
         self.advance(ctx);
+    }
+
+    /// Ends the back-off of all refused watches of a type.
+    fn wake_refused(&mut self, resource: &Resource) {
+        let now = Instant::now();
+        for (key, refusal) in &mut self.refused {
+            if key.resource == *resource {
+                refusal.until = now;
+                refusal.woken = true;
+            }
+        }
     }
 
     fn refuse(&mut self, id: u64, denial: Denial, why: &str, ctx: &mut Context<Self>) {
@@ -487,6 +510,7 @@ impl WatchSupervisor {
                 denial,
                 why: why.into(),
                 after_list: live.synced,
+                woken: false,
                 until: Instant::now(),
                 backoff: Backoff::new(pace_of(denial)),
             }
@@ -502,12 +526,32 @@ impl WatchSupervisor {
     }
 
     /// Puts off the next try of a refused watch.
+    ///
+    /// The delay grows with the number of refused watches. If no other watch of the type is due
+    /// soon, it only grows with the number of types, so that a grant is still noticed quickly.
     fn refused_again(&mut self, key: &WatchKey) {
-        let count = u32::try_from(self.refused.len()).unwrap_or(u32::MAX);
-        let share = BETWEEN_TRIES.saturating_mul(count).min(LONGEST_PAUSE);
-        if let Some(refusal) = self.refused.get_mut(key) {
-            refusal.until = Instant::now() + refusal.backoff.failed().max(share);
-        }
+        let Some((key, mut refusal)) = self.refused.remove_entry(key) else {
+            return;
+        };
+        let (now, delay) = (Instant::now(), refusal.backoff.failed());
+        let shared_by = |count: usize| {
+            let count = u32::try_from(count).unwrap_or(u32::MAX);
+            let share = BETWEEN_TRIES.saturating_mul(count).min(LONGEST_PAUSE);
+            now + delay.max(share)
+        };
+        let keys = self.refused.keys().chain([&key]);
+        let types: BTreeSet<_> = keys.map(|key| &key.resource).collect();
+        let soon = shared_by(types.len());
+        let another_is_due = self.refused.iter().any(|(other, waiting)| {
+            other.resource == key.resource && now < waiting.until && waiting.until <= soon
+        });
+        refusal.until = if another_is_due {
+            shared_by(self.refused.len() + 1)
+        } else {
+            soon
+        };
+        refusal.woken = false;
+        self.refused.insert(key, refusal);
     }
 
     /// Plans anew when the next refusal is over.

@@ -705,6 +705,37 @@ async fn a_right_that_is_given_is_used_within_seconds() {
     world.end().await;
 }
 
+/// Subscribes to a forbidden object in each of 100 namespaces, and waits until all are polled.
+async fn forbid_many(world: &World, plural: &str) -> Vec<Listener> {
+    world.gate.refuse(&of_object(plural, "x"), 403);
+    let resource = Resource::new("", "v1", plural);
+    let listeners: Vec<_> = (0..100)
+        .map(|n| world.listen(&resource, &format!("n{n}"), "x"))
+        .collect();
+    for listener in &listeners {
+        let polled = |coverage: &Coverage| matches!(coverage, Coverage::Polled(_));
+        listener.is(polled).await;
+    }
+    listeners
+}
+
+#[actix::test]
+async fn granting_a_type_opens_all_its_watches_within_seconds() {
+    let world = World::start(500).await;
+    let _secrets = forbid_many(&world, "secrets").await;
+    let maps = forbid_many(&world, "configmaps").await;
+    world.gate.allow();
+    world.gate.refuse(&of_object("secrets", "x"), 403);
+    let (granted, before) = (Instant::now(), world.gate.refusals());
+    for listener in &maps {
+        listener.watched().await;
+    }
+    assert!(granted.elapsed() <= Duration::from_secs(4));
+    let retries = world.gate.refusals() - before;
+    assert!(retries < 100, "{retries} retries of the other type");
+    world.end().await;
+}
+
 #[actix::test]
 async fn many_refused_watches_share_a_pace() {
     let world = World::start(500).await;
