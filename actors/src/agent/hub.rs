@@ -150,7 +150,7 @@ impl Hub {
                     let learned = if error.is_too_large() {
                         // Large values go first, whole entries only if that does not help.
                         (attempt < TRIES && refused.values.learn_too_large(sent))
-                            || refused.budget.halve(sent)
+                            || refused.budget.shrink(&wanted)
                     } else {
                         refused.values.learn(sent, error.fields())
                     };

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use muster_api::conditions as read;
-use muster_api::constants::MANIFEST_APPLIED;
+use muster_api::constants::{MANIFEST_APPLIED, MANIFEST_COMPLETE};
 use muster_api::work::{AppliedManifestResourceMeta, FeedbackScrapeType, ManifestResourceMeta};
 use muster_core::apply::server_side;
 use muster_core::apply::{Desired, History};
@@ -577,7 +577,8 @@ impl<'a> Pass<'a> {
         let known = self.known.at(meta.ordinal).filter(|known| {
             let same_spec = self.known.get(known).is_some_and(|entry| {
                 entry.conditions.iter().any(|condition| {
-                    condition.type_ == MANIFEST_APPLIED
+                    // A truncated entry has only `Complete`.
+                    [MANIFEST_APPLIED, MANIFEST_COMPLETE].contains(&condition.type_.as_str())
                         && condition.observed_generation == Some(self.work.generation)
                 })
             });

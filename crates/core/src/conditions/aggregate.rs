@@ -138,7 +138,8 @@ pub fn prune_rule_conditions(conditions: &mut Vec<Condition>, generation: i64) {
     });
 }
 
-fn is_rule_made(condition: &Condition) -> bool {
+/// Whether a condition comes from condition rules.
+pub(crate) fn is_rule_made(condition: &Condition) -> bool {
     condition.reason.starts_with(RULE_REASON_PREFIX)
 }
 

@@ -7,6 +7,7 @@ mod merge;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
+pub(crate) use aggregate::is_rule_made;
 pub use aggregate::{aggregate, applied_of_work, deleting_of_work, prune_rule_conditions};
 pub use manifest::{ApplyFailure, applied_of_manifest};
 pub use merge::merge_manifest_conditions;

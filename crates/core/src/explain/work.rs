@@ -148,7 +148,8 @@ fn manifest_verdict(all: &[Condition]) -> Verdict {
     {
         return Verdict::of(State::Failed, failed);
     }
-    if find(names::MANIFEST_APPLIED).is_none() {
+    // A truncated status may keep only `Complete`.
+    if find(names::MANIFEST_APPLIED).is_none() && with(names::MANIFEST_COMPLETE, TRUE).is_none() {
         let message = "its agent has not tried to apply it";
         return Verdict::new(State::Waiting, reasons::NOT_SEEN, message);
     }

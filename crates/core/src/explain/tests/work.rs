@@ -177,7 +177,9 @@ fn a_work_on_its_way_out_says_what_it_waits_for() {
 fn a_truncated_status_is_a_warning() {
     let mut conditions = well();
     conditions.push(condition("StatusTruncated", "True", 1, "R", "too large"));
-    let tree = work_of(&conditions, &[]);
+    let job = manifest("Job", "done", &[is("Complete", "True", "R")]);
+    let tree = work_of(&conditions, &[job]);
+    assert_eq!(tree.children[0].state, State::Ok);
     assert_eq!(tree.warnings, ["StatusTruncated: too large"]);
     assert_eq!(tree.state, State::Ok);
 }
