@@ -16,6 +16,7 @@ use muster_api::replicaset::{
 use muster_api::work::{FieldValue, ManifestWork, ManifestWorkStatus};
 pub(super) use muster_core::apply::raw_spec_hash as spec_hash;
 use muster_core::explain::trouble;
+use muster_core::feedback::is_truncated;
 use muster_core::replicaset::{Report, ResourceKey, Value, WorkFacts, WorkKey};
 use muster_core::rollout::WorkConditions;
 use serde::Deserialize;
@@ -258,6 +259,7 @@ fn waits_for(all: &[Condition]) -> Option<Box<str>> {
 }
 
 fn report(status: ManifestWorkStatus) -> Report {
+    let truncated = is_truncated(&status);
     let value = |value: FieldValue| -> Option<Value> {
         let text = value.string.or(value.json_raw).map(Value::Text);
         value
@@ -288,12 +290,14 @@ fn report(status: ManifestWorkStatus) -> Report {
                     .collect(),
             )
         })
-        .collect()
+        .collect::<Report>()
+        .with_truncated(truncated)
 }
 
 #[cfg(test)]
 mod tests {
-    use muster_core::rollout::Truth;
+    use muster_core::replicaset::{Decision, PlacementFacts, PlacementRef, ReplicaSet, Template};
+    use muster_core::rollout::{Strategy, Truth};
     use serde_json::json;
 
     use super::*;
@@ -386,5 +390,40 @@ mod tests {
             reducer.reduce(view).unwrap().facts.spec_hash
         };
         assert_ne!(hash("first", "A"), hash("second", "B"));
+    }
+
+    #[test]
+    fn a_set_reports_works_with_a_truncated_status() {
+        let mut view = work(2, &json!({}));
+        let whole = WorkReducer::default().reduce(view.clone()).unwrap();
+        let mut condition = view.status.conditions[0].clone();
+        condition.type_ = names::STATUS_TRUNCATED.into();
+        view.status.conditions.push(condition);
+        let truncated = WorkReducer::default().reduce(view).unwrap();
+
+        let mut set = ReplicaSet::new("default", "web");
+        set.set_template(Template {
+            generation: 1,
+            spec_hash: whole.facts.spec_hash,
+            labels: BTreeMap::new(),
+            placements: vec![PlacementRef {
+                name: "all".into(),
+                strategy: Ok(Strategy::default()),
+            }],
+        });
+        let decision = Decision {
+            clusters: vec!["c1".into()],
+            ..Decision::default()
+        };
+        set.set_placement("all", Some(Arc::new(PlacementFacts::of(1, 1, [&decision]))));
+
+        let note = "; feedback may be incomplete, clusters with StatusTruncated: 1, first c1";
+        for (owned, noted) in [(&truncated, true), (&whole, false), (&truncated, true)] {
+            set.set_work(owned.key.clone(), owned.facts.clone());
+            let message = set.status().message;
+            assert_eq!(message.ends_with(note), noted, "{message}");
+        }
+        set.remove_work(&truncated.key);
+        assert!(!set.status().message.contains("StatusTruncated"));
     }
 }

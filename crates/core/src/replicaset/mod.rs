@@ -144,6 +144,8 @@ pub struct ReplicaSet {
     placements: BTreeMap<String, Placement>,
     works: HashMap<WorkKey, Work>,
     sums: FeedbackSums,
+    /// The works in `sums` whose status is truncated.
+    truncated: BTreeSet<WorkKey>,
     shapes: Shapes,
     overlap: Overlap,
     troubles: Troubles,
@@ -190,6 +192,7 @@ impl ReplicaSet {
             placements: BTreeMap::new(),
             works: HashMap::new(),
             sums: FeedbackSums::default(),
+            truncated: BTreeSet::new(),
             shapes: Shapes::default(),
             overlap: Overlap::default(),
             troubles: Troubles::default(),
@@ -349,6 +352,11 @@ impl ReplicaSet {
         }
         if *reported {
             self.sums.replace(&known.report, &facts.report);
+            if facts.report.truncated {
+                self.truncated.insert(key.clone());
+            } else {
+                self.truncated.remove(key);
+            }
         }
         // The text that was read with the event is freed while it is still in the CPU's cache.
         std::mem::swap(&mut known.placement, &mut facts.placement);
@@ -569,6 +577,7 @@ impl ReplicaSet {
         let work = self.works.remove(key)?;
         if work.reported {
             self.sums.remove(&work.facts.report);
+            self.truncated.remove(key);
         }
         if work.is_current() {
             self.troubles
@@ -640,8 +649,12 @@ impl ReplicaSet {
                 if reports != work.reported {
                     if reports {
                         self.sums.add(&work.facts.report);
+                        if work.facts.report.truncated {
+                            self.truncated.insert(key);
+                        }
                     } else {
                         self.sums.remove(&work.facts.report);
+                        self.truncated.remove(&key);
                     }
                     work.reported = reports;
                 }
@@ -659,6 +672,7 @@ impl ReplicaSet {
     /// Builds every index and counter again and marks every cluster; for a changed template.
     fn rebuild(&mut self, spec_changed: bool) {
         self.sums = FeedbackSums::default();
+        self.truncated.clear();
         self.overlap.clear();
         self.troubles.clear();
         self.count_desired();

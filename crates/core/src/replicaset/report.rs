@@ -51,9 +51,16 @@ pub struct Report {
     shape: Arc<Shape>,
     /// In the order of the names in `shape`, of all objects.
     values: Box<[Value]>,
+    pub(super) truncated: bool,
 }
 
 impl Report {
+    /// Sets whether the work's status was truncated, so that values may be missing.
+    #[must_use]
+    pub fn with_truncated(self, truncated: bool) -> Self {
+        Self { truncated, ..self }
+    }
+
     /// Each object with its values.
     pub fn resources(
         &self,
@@ -89,6 +96,7 @@ impl FromIterator<(ResourceKey, Vec<(String, Value)>)> for Report {
         Self {
             shape: Arc::new(shape),
             values: values.into(),
+            truncated: false,
         }
     }
 }

@@ -148,6 +148,14 @@ impl ReplicaSet {
                 "; feedback is too large, values omitted: {omitted}"
             );
         }
+        if let Some(first) = self.truncated.first() {
+            let _ = write!(
+                message,
+                "; feedback may be incomplete, clusters with StatusTruncated: {}, first {}",
+                self.truncated.len(),
+                first.cluster
+            );
+        }
         StatusDraft {
             generation: self
                 .template
