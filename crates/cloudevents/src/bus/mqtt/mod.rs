@@ -7,6 +7,7 @@
 mod config;
 mod options;
 mod session;
+mod size_limit;
 mod tls;
 mod wire;
 
@@ -26,7 +27,8 @@ pub use config::{ConfigError, DriverConfig};
 pub use options::{MqttOptions, Pem, Tls};
 pub use tls::TlsError;
 
-use self::session::{Ended, Learned, Link};
+use self::session::{Ended, Link};
+use self::size_limit::InferredSizeLimit;
 use self::tls::TlsSource;
 use super::{AHEAD, Bus, BusEvent, Connection, Publish, PublishError, Publisher, Session};
 use crate::Outgoing;
@@ -119,7 +121,7 @@ impl Driver {
             .without_max_times();
         let mut pause = pauses.build();
         let mut retains = true;
-        let mut learned = Learned::default();
+        let mut size_limit = InferredSizeLimit::default();
         // A connection that has lasted this long was a good one: the next pause is a short one again.
         // Two clients that throw each other out do not get there.
         let steady = 3 * self.options.longest_pause;
@@ -130,7 +132,7 @@ impl Driver {
                 tls.as_mut(),
                 &self.session,
                 retains,
-                &mut learned,
+                &mut size_limit,
                 &self.door,
                 &self.events,
             )

@@ -21,6 +21,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::TlsConnector;
 use tracing::info;
 
+use super::size_limit::InferredSizeLimit;
 use super::tls::{TlsError, TlsSource};
 use super::wire::{self, WireError};
 use super::{Door, MqttOptions};
@@ -38,16 +39,6 @@ const WRITE_BYTES: usize = 64 * 1024;
 /// by our receive maximum; one that does not, or messages without acknowledgement, fill this. Beyond
 /// it nothing is read.
 const MOST_BACKLOG_BYTES: usize = 64 * 1024 * 1024;
-
-/// How long a size is too large that a broker has refused: its limits may have been raised. It is
-/// less than the time after which what was refused is tried again.
-const LEARNED_FOR: Duration = Duration::from_secs(20 * 60);
-
-/// How many connections in a row must close on a large message before its size is blamed.
-const SUSPICIOUS_CLOSES: u32 = 5;
-
-/// Packets up to this size are never blamed for a connection that closes without a reason.
-const ORDINARY_BYTES: usize = 16 * 1024;
 
 /// Time for the last bytes of a connection.
 const GOODBYE: Duration = Duration::from_secs(2);
@@ -156,57 +147,6 @@ enum Nack {
     TooLarge { bytes: usize },
 }
 
-/// The largest message that a broker takes, as it has shown by ending a connection.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Learned {
-    limit: Option<(usize, Instant)>,
-    /// The largest packet that the broker has acknowledged recently.
-    accepted: Option<(usize, Instant)>,
-    /// The packet size that the last connection closed on, and the number of such closes in a row.
-    suspect: Option<(usize, u32)>,
-}
-
-impl Learned {
-    fn most(&self) -> usize {
-        match self.limit {
-            Some((most, since)) if since.elapsed() < LEARNED_FOR => most,
-            _ => usize::MAX,
-        }
-    }
-
-    fn learn(&mut self, most: usize) {
-        self.limit = Some((most.min(self.most()), Instant::now()));
-    }
-
-    fn accepted(&self) -> usize {
-        match self.accepted {
-            Some((bytes, since)) if since.elapsed() < LEARNED_FOR => bytes,
-            _ => 0,
-        }
-    }
-
-    /// Decides why a connection ended, given its largest acknowledged and pending packets.
-    ///
-    /// Some brokers just close on an oversized packet, which looks like a crash or a cut link. So
-    /// size is blamed only if that keeps happening and nothing as large gets through.
-    fn diagnose(&mut self, ended: Ended, acked: usize, pending: usize) -> Ended {
-        if acked >= self.accepted() {
-            self.accepted = Some((acked, Instant::now()));
-        }
-        let harmless = self.accepted().max(ORDINARY_BYTES);
-        let suspect = self.suspect.take().filter(|(bytes, _)| *bytes > harmless);
-        if pending <= harmless || !matches!(ended, Ended::Hung | Ended::Io(_)) {
-            return ended;
-        }
-        let closes = suspect.map_or(1, |(_, closes)| closes + 1);
-        if closes == SUSPICIOUS_CLOSES {
-            return Ended::Oversized(pending);
-        }
-        self.suspect = Some((pending, closes));
-        ended
-    }
-}
-
 /// A message that waits for its acknowledgement.
 struct Waiting {
     done: oneshot::Sender<Result<(), Nack>>,
@@ -291,7 +231,7 @@ pub(super) async fn run(
     mut tls: Option<&mut TlsSource>,
     session: &Session,
     retains: bool,
-    learned: &mut Learned,
+    size_limit: &mut InferredSizeLimit,
     door: &Door,
     events: &mpsc::Sender<BusEvent>,
 ) -> Ended {
@@ -302,8 +242,7 @@ pub(super) async fn run(
         dialled = timeout(options.dial_timeout, dial) => dialled,
     };
     if !matches!(dialled, Ok(Ok(_))) {
-        // An outage explains the last close better than a message does.
-        learned.suspect = None;
+        size_limit.record_outage();
     }
     let (mut reader, writer, connack) = match dialled {
         Ok(Ok(parts)) => parts,
@@ -345,7 +284,7 @@ pub(super) async fn run(
         most_bytes: connack.maximum_packet_size().map_or(usize::MAX, |most| {
             usize::try_from(most).unwrap_or(usize::MAX)
         }),
-        learned: learned.clone(),
+        size_limit: size_limit.clone(),
         keep_alive,
         patience: options.ack_timeout,
     };
@@ -379,9 +318,9 @@ pub(super) async fn run(
     link.window.close();
     let pending = lock(&in_flight).values().map(|waiting| waiting.bytes).max();
     let acked = largest_acked.load(Ordering::Relaxed);
-    let ended = learned.diagnose(ended, acked, pending.unwrap_or(0));
+    let ended = size_limit.diagnose(ended, acked, pending.unwrap_or(0));
     if ended.is_size() {
-        refuse_largest(&in_flight, learned);
+        refuse_largest(&in_flight, size_limit);
     }
     lock(&in_flight).clear();
     writer.goodbye(&ended, session.will.is_some()).await;
@@ -390,14 +329,14 @@ pub(super) async fn run(
 
 /// A broker that ends a connection for the size of a message does not say of which: it was too large
 /// for the largest on its way in any case.
-fn refuse_largest(in_flight: &InFlight, learned: &mut Learned) {
+fn refuse_largest(in_flight: &InFlight, size_limit: &mut InferredSizeLimit) {
     let mut in_flight = lock(in_flight);
     let largest = in_flight.iter().max_by_key(|(_, waiting)| waiting.bytes);
     let Some(id) = largest.map(|(id, _)| *id) else {
         return;
     };
     if let Some(Waiting { done, bytes, .. }) = in_flight.remove(&id) {
-        learned.learn(bytes - 1);
+        size_limit.learn(bytes - 1);
         let _ = done.send(Err(Nack::TooLarge { bytes }));
     }
 }
@@ -664,7 +603,7 @@ struct Writer {
     /// The packet size limit that the broker announced.
     most_bytes: usize,
     /// What earlier connections revealed. Its limit can expire during this one.
-    learned: Learned,
+    size_limit: InferredSizeLimit,
     keep_alive: Duration,
     /// Longest time in which nothing can be written.
     patience: Duration,
@@ -751,7 +690,7 @@ impl Writer {
         };
         let topic = outgoing.topic.clone();
         let id = self.acknowledged.then(|| self.next_id());
-        let most = self.most_bytes.min(self.learned.most());
+        let most = self.most_bytes.min(self.size_limit.most());
         let packet = match wire::publish(outgoing, id, retain && self.retains) {
             Ok(packet) if packet.len() <= most => packet,
             Ok(packet) => {
@@ -821,6 +760,7 @@ impl Writer {
 mod tests {
     use super::*;
     use crate::Message;
+    use crate::bus::mqtt::size_limit::LEARNED_FOR;
 
     /// A command that nobody takes out any more, as where a thread was held up while it sent it and
     /// the connection ended meanwhile.
@@ -912,48 +852,10 @@ mod tests {
         assert!(delivered.is_empty());
     }
 
-    #[test]
-    fn repeated_closes_on_a_large_message_are_blamed_on_its_size() {
-        let mut learned = Learned::default();
-        for _ in 1..SUSPICIOUS_CLOSES {
-            assert!(!learned.diagnose(Ended::Hung, 500, 200_000).is_size());
-        }
-        assert!(learned.diagnose(Ended::Hung, 500, 200_000).is_size());
-        assert!(!learned.diagnose(Ended::Hung, 500, 100_000).is_size());
-    }
-
-    #[test]
-    fn outages_are_not_blamed_on_message_size() {
-        let never_blamed = |connection: fn(usize) -> (Ended, usize, usize)| {
-            let mut learned = Learned::default();
-            (0..50)
-                .map(connection)
-                .all(|(ended, acked, pending)| !learned.diagnose(ended, acked, pending).is_size())
-        };
-        // Small messages.
-        assert!(never_blamed(|_| (Ended::Hung, 0, ORDINARY_BYTES)));
-        // A size that got through once.
-        assert!(never_blamed(|n| (
-            Ended::Hung,
-            if n == 0 { 200_000 } else { 0 },
-            200_000
-        )));
-        // Growing messages that each get through on the next connection.
-        assert!(never_blamed(|n| (
-            Ended::Hung,
-            n * 20_000,
-            (n + 1) * 20_000
-        )));
-        // Connections that also close while idle.
-        assert!(never_blamed(|n| (Ended::Hung, 0, (n % 2) * 200_000)));
-        // A frozen link.
-        assert!(never_blamed(|_| (Ended::Silent(GOODBYE), 0, 200_000)));
-    }
-
     #[tokio::test(start_paused = true)]
     async fn a_learned_limit_expires_while_the_connection_stays_up() {
-        let mut learned = Learned::default();
-        learned.learn(1_000);
+        let mut size_limit = InferredSizeLimit::default();
+        size_limit.learn(1_000);
         let stream: Box<dyn Stream> = Box::new(tokio::io::duplex(1).0);
         let mut writer = Writer {
             io: tokio::io::split(stream).1,
@@ -963,7 +865,7 @@ mod tests {
             acknowledged: false,
             retains: false,
             most_bytes: 3_000,
-            learned,
+            size_limit,
             keep_alive: Duration::ZERO,
             patience: GOODBYE,
         };
