@@ -326,7 +326,7 @@ fn report(mut outcome: Outcome, written: Result<Option<Work>, ApiError>) -> Outc
 /// The settings that a work is looked at with: where its source wants the whole status of its object,
 /// that is reported as JSON whatever the agent does elsewhere.
 fn settings_for(work: &Work, settings: Arc<AgentSettings>) -> Arc<AgentSettings> {
-    if !work.carries_content {
+    if !work.is_single_manifest {
         return settings;
     }
     let feedback = FeedbackLimits {
@@ -337,6 +337,16 @@ fn settings_for(work: &Work, settings: Arc<AgentSettings>) -> Arc<AgentSettings>
         feedback,
         ..(*settings).clone()
     })
+}
+
+/// The options of a work. Those from a `manifest` event name no object, since there is only one.
+fn configs_for<'a>(work: &Work, spec: &'a ManifestWorkSpec) -> ManifestConfigs<'a> {
+    // Anyone can set the annotation, so do not rely on it alone.
+    if work.is_single_manifest && spec.workload.manifests.len() == 1 {
+        ManifestConfigs::for_any_object(&spec.manifest_configs)
+    } else {
+        ManifestConfigs::new(&spec.manifest_configs)
+    }
 }
 
 /// Applies the work and reports.
@@ -383,7 +393,7 @@ async fn look(
         inbox,
         compiled: HashMap::new(),
         ignore_fields: HashMap::new(),
-        configs: ManifestConfigs::new(&spec.manifest_configs),
+        configs: configs_for(&work, spec),
         orphans: Orphans::of(spec.delete_option.as_ref()),
         known: KnownManifests::of(&before.resource_status.manifests),
     };

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use muster_api::constants::MANIFEST_WORK_FINALIZER;
 use muster_api::work::{ManifestWorkSpec, ManifestWorkStatus, RawManifestWork};
-use muster_cloudevents::work::{SOURCE_LABEL, carries_content, check_size};
+use muster_cloudevents::work::{SOURCE_LABEL, check_size, is_single_manifest};
 use serde_json::value::RawValue;
 
 /// One state of a work. Cheap to clone.
@@ -30,9 +30,9 @@ pub struct Work {
     pub finalizers: Arc<[String]>,
     /// Whether it is being deleted.
     pub deleting: bool,
-    /// Whether its source wants the whole status of its object; see
-    /// [`carries_content`](muster_cloudevents::work::carries_content).
-    pub carries_content: bool,
+    /// Whether it arrived as a `manifest` event; see
+    /// [`is_single_manifest`](muster_cloudevents::work::is_single_manifest).
+    pub is_single_manifest: bool,
     /// The spec as JSON; `{}` if there is none.
     spec: Arc<str>,
     /// The status as JSON; `{}` if there is none.
@@ -64,7 +64,7 @@ impl From<RawManifestWork> for Work {
             labels: Arc::new(meta.labels.unwrap_or_default()),
             finalizers: meta.finalizers.unwrap_or_default().into(),
             deleting: meta.deletion_timestamp.is_some(),
-            carries_content: carries_content(meta.annotations.as_ref()),
+            is_single_manifest: is_single_manifest(meta.annotations.as_ref()),
             spec: json(raw.spec),
             status: json(raw.status),
         }

@@ -52,9 +52,9 @@ pub const DATA_TYPE_ANNOTATION: &str = "cloudevents.open-cluster-management.io/d
 /// Most bytes of the status of an object that a manifest event carries, as JSON.
 pub const MOST_CONTENT_BYTES: usize = 64 * 1024;
 
-/// Whether a work came in the form of the design text that carries the whole status of its object
-/// back, as `contentStatus`.
-pub fn carries_content(annotations: Option<&BTreeMap<String, String>>) -> bool {
+/// Whether a work arrived as a `manifest` event. Its options then have an empty resource identifier
+/// and apply to its only manifest, and its status carries the object's status as `contentStatus`.
+pub fn is_single_manifest(annotations: Option<&BTreeMap<String, String>>) -> bool {
     let came = annotations.and_then(|annotations| annotations.get(DATA_TYPE_ANNOTATION));
     came.is_some_and(|came| *came == Form::Manifest.data_type().to_string())
 }

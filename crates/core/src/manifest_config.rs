@@ -67,6 +67,8 @@ pub struct ManifestConfigs<'a> {
     exact: HashMap<ObjectId<'a>, Vec<usize>>,
     /// Positions of the entries with wildcards, by group and resource.
     wildcards: HashMap<(&'a str, &'a str), Vec<usize>>,
+    /// Positions of the entries that apply to any object.
+    unconditional: Vec<usize>,
     steps_left: usize,
 }
 
@@ -96,7 +98,17 @@ impl<'a> ManifestConfigs<'a> {
             entries,
             exact,
             wildcards,
+            unconditional: Vec::new(),
             steps_left: MAX_WILDCARD_STEPS,
+        }
+    }
+
+    /// Options that apply to any object, regardless of their resource identifiers.
+    pub fn for_any_object(entries: &'a [ManifestConfigOption]) -> Self {
+        Self {
+            entries,
+            unconditional: (0..entries.len()).collect(),
+            ..Self::new(&[])
         }
     }
 
@@ -113,6 +125,7 @@ impl<'a> ManifestConfigs<'a> {
     /// All objects of the pass together take more than [`MAX_WILDCARD_STEPS`].
     pub fn find(&mut self, object: ObjectId<'_>) -> Result<EffectiveConfig<'a>, TooManyWildcards> {
         let mut matching = self.exact.get(&object).cloned().unwrap_or_default();
+        matching.extend_from_slice(&self.unconditional);
         let of_type = self.wildcards.get(&(object.group, object.resource));
         for position in of_type.into_iter().flatten() {
             let identifier = &self.entries[*position].resource_identifier;

@@ -21,7 +21,7 @@ use muster_cloudevents::bus::{
     Bus, BusEvent, Connection, Loopback, Publish, PublishError, Publisher, Session,
 };
 use muster_cloudevents::client::{ClientOptions, ConnectionState};
-use muster_cloudevents::work::{Form, WorkCodec, carries_content};
+use muster_cloudevents::work::{Form, WorkCodec, is_single_manifest};
 use muster_cloudevents::{Action, Dialect, Outgoing, Source, Topics};
 use muster_workclient::events::{AgentEvents, AgentWorks, EventLink, HubEvents, SourceEvents};
 use rand::rngs::StdRng;
@@ -846,7 +846,7 @@ async fn a_manifest_event_is_answered_with_the_status_of_its_object() {
     let outgoing = source.send(Action::CreateRequest, &work.unwrap()).unwrap();
     wire.publisher.publish(outgoing).await.unwrap();
     let there = until(&here, "u", |works| works.contains_key("u")).await;
-    assert!(carries_content(there["u"].metadata.annotations.as_ref()));
+    assert!(is_single_manifest(there["u"].metadata.annotations.as_ref()));
     // Longer than the hub's API would take.
     let content = json!({"conditions": [{"type": "Progressing", "message": "x".repeat(5_000)}]});
     let value = json!({"name": "status", "fieldValue": {"type": "JsonRaw", "jsonRaw": content.to_string()}});

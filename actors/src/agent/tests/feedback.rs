@@ -139,6 +139,27 @@ async fn a_work_that_came_as_one_manifest_reports_the_status_of_its_object() {
     world.end().await;
 }
 
+/// A `manifest` event does not name the resource, and an irregular plural cannot be guessed.
+#[actix::test]
+async fn options_of_a_single_manifest_work_apply_without_a_resource_name() {
+    let world = World::start().await;
+    world.create_work("w", workload([deployment("web")])).await;
+    world.settled("w").await;
+    let form = "io.open-cluster-management.works.v1alpha1.manifest";
+    let option = json!({
+        "resourceIdentifier": {"resource": "", "name": ""},
+        "feedbackRules": paths(&[("name", ".metadata.name")]),
+    });
+    let patch = json!({
+        "metadata": {"annotations": {"cloudevents.open-cluster-management.io/datatype": form}},
+        "spec": {"manifestConfigs": [option]},
+    });
+    world.patch_work("w", patch).await;
+    let work = world.work("w", |work| !values(work, 0).is_empty()).await;
+    assert_eq!(values(&work, 0), [("name", json!("web"))]);
+    world.end().await;
+}
+
 #[actix::test]
 async fn a_kind_without_well_known_status_says_so() {
     let world = World::start().await;

@@ -194,8 +194,8 @@ pub(super) fn decode_spec(form: Form, data: &[u8]) -> Result<ManifestWorkSpec, C
                 "configOption must be an object",
             ));
         }
-        // An option of its one manifest, whatever that is: everything of its name.
-        config["resourceIdentifier"] = identifier_of(&manifest)?;
+        // Only discovery knows the resource name. The agent ignores the identifier in this form.
+        config["resourceIdentifier"] = serde_json::json!({"resource": "", "name": ""});
         manifest_configs.push(ManifestConfigOption::deserialize(config).map_err(malformed)?);
     }
     Ok(ManifestWorkSpec {
@@ -206,36 +206,6 @@ pub(super) fn decode_spec(form: Form, data: &[u8]) -> Result<ManifestWorkSpec, C
         manifest_configs,
         executor: None,
     })
-}
-
-/// Guesses the resource name of a lowercase kind. Irregular plurals would require discovery.
-fn plural(kind: &str) -> String {
-    if kind == "endpoints" {
-        kind.to_owned()
-    } else if kind.ends_with(['s', 'x', 'z']) || kind.ends_with("ch") || kind.ends_with("sh") {
-        format!("{kind}es")
-    } else if let Some(stem) = kind.strip_suffix('y')
-        && !stem.ends_with(['a', 'e', 'i', 'o', 'u'])
-    {
-        format!("{stem}ies")
-    } else {
-        format!("{kind}s")
-    }
-}
-
-/// Builds the resource identifier of a manifest's object.
-fn identifier_of(manifest: &Manifest) -> Result<Value, CodecError> {
-    let object = manifest.to_value().map_err(malformed)?;
-    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let api_version = text(&object["apiVersion"]);
-    let group = api_version.split_once('/').map_or("", |(group, _)| group);
-    let kind = text(&object["kind"]).to_ascii_lowercase();
-    Ok(serde_json::json!({
-        "group": group,
-        "resource": plural(&kind),
-        "namespace": text(&object["metadata"]["namespace"]),
-        "name": text(&object["metadata"]["name"]),
-    }))
 }
 
 /// A condition with its fields in Go's order.
@@ -451,20 +421,12 @@ mod tests {
     }
 
     #[test]
-    fn a_config_option_names_the_resource_of_its_manifest() {
-        for (kind, resource) in [
-            ("Deployment", "deployments"),
-            ("Ingress", "ingresses"),
-            ("NetworkPolicy", "networkpolicies"),
-            ("Gateway", "gateways"),
-            ("Endpoints", "endpoints"),
-        ] {
-            let spec = decode_manifest(kind, &json!({})).unwrap();
-            assert_eq!(
-                spec.manifest_configs[0].resource_identifier.resource,
-                resource
-            );
-        }
+    fn a_config_option_is_decoded_without_guessing_a_resource_name() {
+        let config = json!({"updateStrategy": {"type": "CreateOnly"}});
+        let spec = decode_manifest("Mouse", &config).unwrap();
+        let option = &spec.manifest_configs[0];
+        assert!(option.update_strategy.is_some());
+        assert_eq!(option.resource_identifier.resource, "");
     }
 
     #[test]
