@@ -242,6 +242,13 @@ impl Links {
             .unwrap_or_else(|| self.own_source.clone())
     }
 
+    /// Whether the source id defaulted to the login, which other hubs may share.
+    fn source_is_login(&self) -> bool {
+        let username = self.settings.mqtt.username.as_deref();
+        self.configured_source().is_none()
+            && username.and_then(source_id::of_login) == Some(self.own_source.as_str())
+    }
+
     /// The source id from `mqtt.source` or from the topics in `mqtt.config_file`.
     fn configured_source(&self) -> Option<String> {
         let named = self.settings.mqtt.source.clone();
@@ -338,6 +345,14 @@ impl Links {
         let source = self.source();
         let alone = self.settings.clusters.is_empty();
         let client_id = self.settings.mqtt.client_id.clone().filter(|_| alone);
+        // With the default client id, the broker exposes a collision by disconnecting one hub.
+        if client_id.is_some() && self.source_is_login() {
+            warn!(
+                source,
+                "the source ID comes from mqtt.username: hubs that share this login delete each \
+                 other's works, unnoticed if mqtt.client_id differs; set a unique mqtt.source"
+            );
+        }
         let client_id = client_id.unwrap_or_else(|| format!("{source}-source"));
         let bus = self.bus(&client_id, &Principal::Source(source.clone()))?;
         Ok((HubEvents::new(self.source_events(source), hub)?, bus))
@@ -707,6 +722,19 @@ mod tests {
             events.options.resync_interval,
             Some(Duration::from_secs(600))
         );
+    }
+
+    #[tokio::test]
+    async fn a_source_id_taken_from_the_login_is_recognized() {
+        let login = ("mqtt.username", "source.east");
+        for (set, expected) in [
+            (&[MQTT, BROKER, login][..], true),
+            (&[MQTT, BROKER, login, ("mqtt.source", "east")][..], false),
+            (&[MQTT, BROKER][..], false),
+        ] {
+            let links = Links::start(&settings(set)).await.unwrap();
+            assert_eq!(links.source_is_login(), expected, "{set:?}");
+        }
     }
 
     #[tokio::test]

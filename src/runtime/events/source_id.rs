@@ -59,7 +59,7 @@ pub(super) fn of(settings: &Settings) -> Result<String, SourceIdError> {
 
 /// The id that a login stands for: its name, as the rules for mosquitto have it, or what follows
 /// `source.`, as those for EMQX.
-fn of_login(user: &str) -> Option<&str> {
+pub(super) fn of_login(user: &str) -> Option<&str> {
     let name = user.strip_prefix(LOGIN_PREFIX).unwrap_or(user);
     let is_name = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     (!name.is_empty() && name.bytes().all(is_name)).then_some(name)
