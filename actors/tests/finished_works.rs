@@ -23,7 +23,7 @@ use jiff::{SignedDuration, Timestamp};
 use kube::api::{DeleteParams, Patch, PatchParams, PostParams};
 use kube::client::Body;
 use kube::{Api, Client, ResourceExt};
-use muster_actors::hub::{FinishedWorks, HubDeps, HubSettings, register_cluster};
+use muster_actors::hub::{FinishedWorks, HubDeps, HubSettings, PendingDeletions, register_cluster};
 use muster_actors::supervision::{Health, Io, Registry, stop};
 use muster_api::work::ManifestWork;
 use muster_apiserver::{ApiServer, Storage};
@@ -153,6 +153,7 @@ impl Hub {
             registry: self.registry.clone(),
             health: self.health.clone(),
             agents: None,
+            deletions: PendingDeletions::default(),
             events: None,
             settings: HubSettings::default(),
         }));

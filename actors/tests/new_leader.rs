@@ -21,7 +21,9 @@ use http::{Method, Request, Response};
 use kube::api::{ListParams, Patch, PatchParams, PostParams};
 use kube::client::Body;
 use kube::{Api, Client, ResourceExt};
-use muster_actors::hub::{HubDeps, HubSettings, PlacementResolver, ReplicaSets, register_cluster};
+use muster_actors::hub::{
+    HubDeps, HubSettings, PendingDeletions, PlacementResolver, ReplicaSets, register_cluster,
+};
 use muster_actors::supervision::{Health, Io, Registry, stop};
 use muster_api::constants as names;
 use muster_api::placement::Placement;
@@ -113,6 +115,7 @@ impl Hub {
             registry: registry.clone(),
             health: Health::new(),
             agents: None,
+            deletions: PendingDeletions::default(),
             events: None,
             settings: HubSettings::default(),
         };

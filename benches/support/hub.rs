@@ -8,7 +8,9 @@ use anyhow::{Context, Result};
 use futures::StreamExt;
 use kube::api::{ListParams, PostParams, WatchEvent, WatchParams};
 use kube::{Api, Client, ResourceExt};
-use muster_actors::hub::{HubDeps, HubSettings, PlacementResolver, ReplicaSets, register_cluster};
+use muster_actors::hub::{
+    HubDeps, HubSettings, PendingDeletions, PlacementResolver, ReplicaSets, register_cluster,
+};
 use muster_actors::supervision::{Health, Io, Registry};
 use muster_api::placement::Placement;
 use muster_api::replicaset::{AggregatedValue, ManifestWorkReplicaSet};
@@ -54,6 +56,7 @@ impl Hub {
             registry: Registry::new(),
             health: Health::new(),
             agents: None,
+            deletions: PendingDeletions::default(),
             events: None,
             settings: HubSettings::default(),
         };

@@ -49,7 +49,7 @@ use kube::config::Kubeconfig;
 use muster_actors::agent::{self, AgentDeps, AgentSettings, ChangeSettings, ClusterAgent};
 use muster_actors::api_text;
 use muster_actors::events::{Recorder, Reporter};
-use muster_actors::hub::{HubDeps, HubSettings, register_cluster};
+use muster_actors::hub::{HubDeps, HubSettings, PendingDeletions, register_cluster};
 use muster_actors::supervision::{
     Backoff, BackoffPolicy, Health, Io, Registry, stalled, stop, watch_threads,
 };
@@ -332,6 +332,7 @@ impl Runtime {
                 )),
                 client,
                 agents: source.as_ref().map(|(events, _)| events.agents()),
+                deletions: PendingDeletions::default(),
                 io: io.clone(),
                 registry: self.registry.clone(),
                 health: self.health.clone(),

@@ -7,8 +7,8 @@
 //! ```
 //!
 //! Works are read only where there is something to look for: in the namespaces of clusters that are
-//! away or given up, now and then, some at a time. The grace of a work that was given up is kept in
-//! its own condition, so a restart does not begin it anew.
+//! away, given up, or have pending deletions but no ManagedCluster; now and then, some at a time. The
+//! grace of a work that was given up is kept in its own condition, so a restart does not begin it anew.
 
 mod look;
 
@@ -135,6 +135,13 @@ impl Departures {
         }
         for name in self.gone.iter().filter(|name| !connected(name)) {
             all.insert(name.clone(), Departure::GivenUp(GivenUp::Deleted));
+        }
+        let report_after = self.deps.settings.away_after;
+        for name in self.deps.deletions.clusters() {
+            if !self.clusters.contains_key(&name) && !connected(&name) {
+                all.entry(name)
+                    .or_insert(Departure::Unregistered { report_after });
+            }
         }
         all
     }
@@ -304,7 +311,7 @@ impl Handler<Snapshot> for Departures {
 
     fn handle(&mut self, _: Snapshot, _: &mut Self::Context) -> Self::Result {
         let all = self.departures();
-        let is_away = |departure: &&Departure| matches!(departure, Departure::Away(_));
+        let is_away = |departure: &&Departure| !matches!(departure, Departure::GivenUp(_));
         let away = all.values().filter(is_away).count();
         Snapshot::of(&State {
             away,

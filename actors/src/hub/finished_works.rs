@@ -205,6 +205,7 @@ impl FinishedWorks {
         let of_no_set = watcher::Config::default().labels(&format!("!{label}"));
         let stream = health.stream("finished/manifestworks");
         let mut events = WorkEvents::new(self.deps.events.clone());
+        let deletions = self.deps.deletions.standalone.clone();
         ctx.add_stream(watch_steps(
             io,
             works,
@@ -212,6 +213,7 @@ impl FinishedWorks {
             stream,
             move |seen: Seen<FinishView>| {
                 events.follow(&seen, FinishView::conditions);
+                deletions.follow(&seen, FinishView::conditions);
                 seen.map(end_of)
             },
         ));

@@ -16,6 +16,7 @@ mod facts;
 mod finished_works;
 mod known;
 mod metrics;
+mod pending_deletions;
 mod placement_resolver;
 mod replica_set_aggregator;
 mod replica_sets;
@@ -35,6 +36,7 @@ use tokio::sync::watch;
 pub use departures::Departures;
 pub use finished_works::FinishedWorks;
 pub use metrics::METRICS;
+pub use pending_deletions::PendingDeletions;
 pub use placement_resolver::{PlacementResolver, register_cluster};
 pub use replica_set_aggregator::ReplicaSetAggregator;
 pub use replica_sets::ReplicaSets;
@@ -58,6 +60,8 @@ pub struct HubDeps {
     pub events: Option<Recorder>,
     /// Which agents are connected, as far as they say; `None` where works do not travel as events.
     pub agents: Option<watch::Receiver<Agents>>,
+    /// Written by the watches of works and read by [`Departures`].
+    pub deletions: PendingDeletions,
     /// What can be tuned.
     pub settings: HubSettings,
 }

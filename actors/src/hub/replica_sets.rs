@@ -191,6 +191,7 @@ impl ReplicaSets {
         let owned = all().labels(names::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY);
         let mut reducer = WorkReducer::default();
         let mut events = WorkEvents::new(self.deps.events.clone());
+        let deletions = self.deps.deletions.of_sets.clone();
         let stream = |name: &str| health.stream(format!("hub/{name}"));
         ctx.add_stream(
             watch(io, sets, all(), stream("manifestworkreplicasets"), |set| {
@@ -212,6 +213,7 @@ impl ReplicaSets {
                 stream("manifestworks"),
                 move |seen: Seen<WorkView>| {
                     events.follow(&seen, |work| work.status.conditions.as_slice());
+                    deletions.follow(&seen, |work| work.status.conditions.as_slice());
                     let seen = seen.map(|work| reducer.reduce(work));
                     if let Seen::Gone(Ok(OwnedWork { key, .. }) | Err(key)) = &seen {
                         reducer.forget(key);

@@ -182,6 +182,32 @@ async fn the_grace_period_of_a_deleted_cluster_survives_a_restart() {
 }
 
 #[actix::test]
+async fn a_work_whose_cluster_was_deleted_unnoticed_names_the_way_out() {
+    let (hub, departures) = with_a_dying_work().await;
+    assert!(stop(&departures, Duration::from_secs(10)).await);
+    let clusters: Api<ManagedCluster> = Api::all(hub.client.clone());
+    clusters
+        .delete("c1", &DeleteParams::default())
+        .await
+        .unwrap();
+
+    let mut deps = hub.deps.clone();
+    deps.settings.away_after = Duration::ZERO;
+    let departures = Departures::start(deps);
+    says(&hub, "AgentAway", "sees no ManagedCluster c1").await;
+    says(&hub, "AgentAway", "muster.dev/abandoned=true").await;
+
+    let name = hub.all_works().await[0].name_any();
+    let label = Patch::Merge(json!({"metadata": {"labels": {names::ABANDONED: "true"}}}));
+    hub.works("c1")
+        .patch(&name, &PatchParams::default(), &label)
+        .await
+        .unwrap();
+    all_is_gone(&hub).await;
+    stop_all(hub, departures).await;
+}
+
+#[actix::test]
 async fn an_agent_that_comes_back_in_time_cleans_up_itself() {
     let (hub, departures) = with_a_dying_work().await;
     agent_is(&hub, "c1", "False").await;

@@ -33,7 +33,9 @@ use std::time::Duration;
 use actix::Addr;
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams};
 use kube::{Api, Client, ResourceExt};
-use muster_actors::hub::{HubDeps, HubSettings, PlacementResolver, ReplicaSets, register_cluster};
+use muster_actors::hub::{
+    HubDeps, HubSettings, PendingDeletions, PlacementResolver, ReplicaSets, register_cluster,
+};
 use muster_actors::supervision::{Health, Io, Registry, stop};
 use muster_api::cluster::ManagedCluster;
 use muster_api::placement::{Placement, PlacementDecision};
@@ -88,6 +90,7 @@ impl Hub {
             registry: registry.clone(),
             health: health.clone(),
             agents: None,
+            deletions: PendingDeletions::default(),
             events: None,
             settings,
         };

@@ -45,6 +45,12 @@ pub enum Departure {
     Away(Timestamp),
     /// It will not come back.
     GivenUp(GivenUp),
+    /// It has no ManagedCluster and may never have had one. Its agent may be alive, so its works are
+    /// reported but not released.
+    Unregistered {
+        /// How long the agent has to respond to a deletion.
+        report_after: Duration,
+    },
 }
 
 /// What to do about a work.
@@ -58,6 +64,21 @@ pub enum Step {
     LetGo,
 }
 
+/// Whether a work is terminating and still has the agent's finalizer.
+fn awaits_cleanup(metadata: &ObjectMeta) -> bool {
+    let mut finalizers = metadata.finalizers.iter().flatten();
+    metadata.deletion_timestamp.is_some()
+        && finalizers.any(|name| name == names::MANIFEST_WORK_FINALIZER)
+}
+
+/// Whether a deleted work waits for an agent that has not reported on the deletion.
+pub fn is_unanswered(metadata: &ObjectMeta, conditions: &[Condition]) -> bool {
+    let hub_reasons = [names::REASON_AGENT_AWAY, names::REASON_CLUSTER_ABANDONED];
+    awaits_cleanup(metadata)
+        && read::find(conditions, names::WORK_DELETING)
+            .is_none_or(|deleting| hub_reasons.contains(&&*deleting.reason))
+}
+
 /// Decides about a work in a cluster that stands like this. `grace`: how long after a cluster was
 /// given up its agent may still come and clean up.
 pub fn decide(
@@ -67,11 +88,7 @@ pub fn decide(
     grace: Duration,
     now: Timestamp,
 ) -> Step {
-    let finalizers = metadata.finalizers.iter().flatten();
-    let held = finalizers
-        .into_iter()
-        .any(|name| name == names::MANIFEST_WORK_FINALIZER);
-    if metadata.deletion_timestamp.is_none() || !held {
+    if !awaits_cleanup(metadata) {
         return Step::Leave;
     }
     let known = read::find(conditions, names::WORK_DELETING);
@@ -108,6 +125,23 @@ pub fn decide(
             ),
             now,
         ),
+        Departure::Unregistered { report_after } => {
+            let overdue = metadata.deletion_timestamp.as_ref().is_some_and(|deleted| {
+                Duration::try_from(now.duration_since(deleted.0))
+                    .is_ok_and(|waited| waited >= report_after)
+            });
+            // The condition of an abandoned work holds the start of its grace period.
+            let abandoned = GivenUp::by_label(metadata).is_some();
+            if !overdue || abandoned || !is_unanswered(metadata, conditions) {
+                return Step::Leave;
+            }
+            let message = format!(
+                "no agent has responded and the hub sees no ManagedCluster {cluster}; if the \
+                 cluster is gone for good, label this work with {}=true",
+                names::ABANDONED
+            );
+            say(names::REASON_AGENT_AWAY, message, now)
+        }
         Departure::GivenUp(why) => {
             let given_up = known
                 .filter(|known| known.reason == names::REASON_CLUSTER_ABANDONED)
@@ -244,6 +278,32 @@ mod tests {
             assert_eq!(step(&conditions, 309), Step::Leave);
             assert_eq!(step(&conditions, 310), Step::LetGo);
         }
+    }
+
+    #[test]
+    fn a_work_of_an_unregistered_cluster_is_reported_but_never_released() {
+        let departure = Departure::Unregistered {
+            report_after: Duration::from_secs(30),
+        };
+        let deleted = dying().deletion_timestamp.unwrap().0;
+        let step = |metadata: &ObjectMeta, conditions: &[Condition], seconds| {
+            let now = deleted + SignedDuration::from_secs(seconds);
+            decide(metadata, conditions, departure, GRACE, now)
+        };
+        let mut work = dying();
+        assert_eq!(step(&work, &[], 29), Step::Leave);
+        let mut conditions = [said(step(&work, &[], 30))];
+        assert_eq!(conditions[0].reason, "AgentAway");
+        assert_eq!(step(&work, &conditions, 1_000_000), Step::Leave);
+
+        // A live agent's report is kept.
+        conditions[0].reason = names::WORK_DELETING_REASON.into();
+        assert_eq!(step(&work, &conditions, 30), Step::Leave);
+
+        // So is a running grace period.
+        conditions[0].reason = names::REASON_CLUSTER_ABANDONED.into();
+        work.labels = Some([(names::ABANDONED.to_owned(), "cluster-deleted".to_owned())].into());
+        assert_eq!(step(&work, &conditions, 30), Step::Leave);
     }
 
     #[test]
