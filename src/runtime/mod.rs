@@ -51,7 +51,7 @@ use muster_actors::api_text;
 use muster_actors::events::{Recorder, Reporter};
 use muster_actors::hub::{HubDeps, HubSettings, PendingDeletions, register_cluster};
 use muster_actors::supervision::{
-    Backoff, BackoffPolicy, Health, Io, Registry, stalled, stop, watch_threads,
+    Backoff, BackoffPolicy, Health, Io, Registry, STALL_LIMIT, stalled, stop, watch_threads,
 };
 use muster_core::feedback::FeedbackLimits;
 use muster_core::watch_plan::WatchLimits;
@@ -515,7 +515,7 @@ impl Runtime {
             allowed_hosts: settings.telemetry.allowed_hosts.clone().into(),
             limits: hub::connection_limits(settings.telemetry.max_connections),
             metrics: Arc::new(move || {
-                measured.measure();
+                measured.measure(STALL_LIMIT);
                 if let Some(hub) = &hub {
                     http::record_connections("hub", &hub.counts());
                 }

@@ -1,4 +1,14 @@
 //! Compares gauges with independent counts. Other gauges are checked in the stories of their feature.
+//!
+//! `Agent::says_ready` compares `muster_streams_not_ready` with `/readyz` during outages. Four gauges
+//! are zero in stories, and are checked at other values in their crates:
+//!
+//! | Gauge | Test |
+//! |---|---|
+//! | `muster_broker_logins_waiting` | `a_login_is_counted_as_soon_as_it_waits` |
+//! | `muster_event_client_waiting` | `unsent_works_are_counted_while_the_broker_is_unreachable` |
+//! | `muster_rule_signal_depth` | `one_cluster_does_not_hide_the_pending_signal_of_another` |
+//! | `muster_threads_stalled` | `the_gauge_counts_threads_blocked_beyond_the_limit` |
 
 use std::fs;
 use std::future::{Ready, ready};

@@ -12,7 +12,6 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 use super::metrics;
-use super::stalls::stalled;
 
 /// The name of a stream, and a number that distinguishes streams with the same name.
 type Key = (String, u64);
@@ -125,10 +124,11 @@ impl Health {
         all.collect()
     }
 
-    /// Records how many streams are not ready and how many threads stalled, before metrics are read.
-    pub fn measure(&self) {
+    /// Records how many streams are not ready and how many threads have been blocked for at least
+    /// `stall_limit`. Call it before metrics are read.
+    pub fn measure(&self, stall_limit: Duration) {
         metrics::not_ready(self.not_ready().len());
-        metrics::threads_stalled(stalled().len());
+        metrics::threads_stalled(muster_watchdog::stalls(stall_limit).len());
     }
 
     /// Why a stream fails, if it has for at least this long.
