@@ -22,8 +22,9 @@ pub(crate) fn stories() -> Vec<Story> {
     limited.collect()
 }
 
-/// Two and three minutes, where nothing else runs.
-const LIMIT: Duration = Duration::from_secs(900);
+/// Alone, these stories take two and three minutes. Next to the others they last for most of the run,
+/// which is a quarter of an hour on two cores that are shared with a compiler.
+const LIMIT: Duration = Duration::from_secs(2400);
 
 /// What cargo tells its tests of themselves. Build scripts ask for some of it, and would run anew.
 const OF_TESTS: [&str; 4] = [
