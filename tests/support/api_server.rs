@@ -55,6 +55,7 @@ impl RealApiServer {
         let tokens = dir.join("tokens.csv");
         std::fs::write(&tokens, format!("{TOKEN},admin,admin,\"system:masters\"\n"))?;
         let cert_dir = dir.join("certs");
+        write_serving_certificate(&cert_dir)?;
         let log = dir.join("kube-apiserver.log");
         let kubeconfig = dir.join("kubeconfig");
         let audit = dir.join("audit.log");
@@ -210,6 +211,16 @@ fn sum(metrics: &str, name: &str, labels: &[(&str, &str)]) -> Result<u64> {
         }
     }
     Ok(sum)
+}
+
+/// Provides an ECDSA certificate. Without one, each server spends CPU generating two RSA keys.
+fn write_serving_certificate(dir: &Path) -> Result<()> {
+    let names = ["127.0.0.1", "localhost"].map(String::from);
+    let issued = rcgen::generate_simple_self_signed(names)?;
+    let key = issued.signing_key.serialize_pem();
+    std::fs::create_dir_all(dir)?;
+    std::fs::write(dir.join("apiserver.crt"), issued.cert.pem())?;
+    Ok(std::fs::write(dir.join("apiserver.key"), key)?)
 }
 
 /// Writes a kubeconfig (JSON is YAML) for the administrator of the server on `port`.
