@@ -5,7 +5,7 @@ metadata:
   name: muster-hub
 rules:
   # ManifestWorkReplicaSets. list, watch: actors/src/hub/replica_sets.rs, open_watches. patch: the
-  # finalizer, actors/src/hub/replica_set_aggregator.rs, write_finalizer.
+  # finalizer, actors/src/hub/replica_set_aggregator/mod.rs, write_finalizer.
   - apiGroups: [work.open-cluster-management.io]
     resources: [manifestworkreplicasets]
     verbs: [list, watch, patch]

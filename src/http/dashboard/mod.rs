@@ -71,21 +71,21 @@ pub(super) fn router(look: Look, shutdown: CancellationToken) -> Router {
             "/",
             asset(
                 "text/html; charset=utf-8",
-                include_str!("dashboard/index.html"),
+                include_str!("index.html"),
             ),
         )
         .route(
             "/dashboard/look.css",
             asset(
                 "text/css; charset=utf-8",
-                include_str!("dashboard/look.css"),
+                include_str!("look.css"),
             ),
         )
         .route(
             "/dashboard/page.js",
             asset(
                 "text/javascript; charset=utf-8",
-                include_str!("dashboard/page.js"),
+                include_str!("page.js"),
             ),
         )
         .route("/dashboard/overview", get(overview))
@@ -245,11 +245,11 @@ mod tests {
             );
         }
         assert_eq!(looks.load(Ordering::SeqCst), 0, "nobody has looked");
-        let page = include_str!("dashboard/index.html");
+        let page = include_str!("index.html");
         let all = [
             page,
-            include_str!("dashboard/look.css"),
-            include_str!("dashboard/page.js"),
+            include_str!("look.css"),
+            include_str!("page.js"),
         ];
         for part in all {
             let outside = part.matches("http://").count() + part.matches("https://").count();
