@@ -10,9 +10,9 @@ use std::hint::black_box;
 use std::sync::Arc;
 
 use anyhow::{Result, ensure};
-use muster_actors::agent::WatchedGroup;
-use muster_actors::watch::{WatchedObject, Watches};
+use muster_agent::WatchedGroup;
 use muster_core::feedback::{FeedbackLimits, FeedbackPlan};
+use muster_informers::{WatchedObject, Watches};
 use serde_json::{Value, json};
 use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
 

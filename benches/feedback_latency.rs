@@ -17,7 +17,7 @@ use futures::{FutureExt, StreamExt, TryStreamExt};
 use k8s_openapi::api::apps::v1::Deployment;
 use kube::api::{ListParams, Patch, PatchParams, PostParams, WatchEvent, WatchParams};
 use kube::{Api, Client, Resource};
-use muster_actors::agent::{self, AgentDeps, AgentSettings, ClusterAgent};
+use muster_agent::{AgentDeps, AgentSettings, ClusterAgent};
 use muster_api::replicaset::ManifestWorkReplicaSet;
 use muster_api::work::ManifestWork;
 use serde::de::DeserializeOwned;
@@ -89,7 +89,7 @@ impl System {
         for index in 0..clusters {
             let spoke = servers::spoke_api().await?.client();
             deployments.push(Api::namespaced(spoke.clone(), "default"));
-            agents.push(agent::start(AgentDeps {
+            agents.push(muster_agent::start(AgentDeps {
                 cluster: cluster(index),
                 hub: hub.client.clone(),
                 hub_link: None,

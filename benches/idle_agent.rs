@@ -9,7 +9,7 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use muster_actors::hub::register_cluster;
+use muster_hub::register_cluster;
 use serde_json::json;
 
 use crate::support::agent::{CLUSTER, KUBECONFIGS};

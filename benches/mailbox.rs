@@ -9,7 +9,7 @@ use std::future::Future;
 
 use actix::{Actor, Addr, Context, Handler, Message, MessageResult, Supervised};
 use anyhow::Result;
-use muster_actors::supervision::{Io, Registry, Snapshot};
+use muster_runtime::supervision::{Io, Registry, Snapshot};
 use serde_json::json;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;

@@ -11,7 +11,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use muster_actors::hub::register_cluster;
+use muster_hub::register_cluster;
 use serde_json::{Value, json};
 
 use crate::support::agent::{CLUSTER, KUBECONFIGS};

@@ -19,14 +19,14 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use futures::{StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
-use muster_actors::rules::SinkMaker;
-use muster_actors::sinks::{GitSinks, LogSinks, LogTarget, MqttSinks, Sink};
 use muster_cloudevents::Outgoing;
 use muster_cloudevents::bus::{Bus, BusEvent, Connection, Loopback, Session};
 use muster_core::rule_events::{Event, ObjectKey, Operation, State};
 use muster_core::watch_plan::Resource;
 use muster_core::watch_rules::Ordered;
 use muster_gitfiles::{Branches, Config};
+use muster_rules::SinkMaker;
+use muster_rules::sinks::{GitSinks, LogSinks, LogTarget, MqttSinks, Sink};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 

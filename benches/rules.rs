@@ -29,11 +29,11 @@ use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{ListParams, Patch, PatchParams, PostParams, WatchParams};
 use kube::{Api, Client};
-use muster_actors::hub::register_cluster;
-use muster_actors::rules::{SeenRule, rule_channel};
 use muster_api::rules::{WatchRule, WatchRuleStatus};
 use muster_apiserver::ApiServer;
 use muster_core::watch_rules::{CompiledRule, RuleKind, RuleName, compile_watch_rule};
+use muster_hub::register_cluster;
+use muster_rules::{SeenRule, rule_channel};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 

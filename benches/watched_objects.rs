@@ -23,8 +23,8 @@ use k8s_openapi::api::core::v1::Namespace;
 use kube::api::{DynamicObject, Patch, PatchParams, PostParams, WatchEvent};
 use kube::core::ApiResource;
 use kube::{Api, Client};
-use muster_actors::agent::WatchedGroup;
-use muster_actors::watch::{WatchedObject, Watches};
+use muster_agent::WatchedGroup;
+use muster_informers::{WatchedObject, Watches};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 

@@ -2,7 +2,6 @@
 
 use std::fmt::Write as _;
 
-use muster_actors::{agent, events, hub, lease, rules, sinks, supervision, watch};
 use muster_metrics::{Kind, Metric, Unit, Values};
 
 use crate::{http, runtime, telemetry};
@@ -14,14 +13,20 @@ pub const METRICS: &[(&str, &[&[Metric]])] = &[
         &[
             runtime::METRICS,
             runtime::STORAGE_METRICS,
-            lease::METRICS,
-            supervision::METRICS,
+            muster_runtime::lease::METRICS,
+            muster_runtime::supervision::METRICS,
             telemetry::METRICS,
             http::METRICS,
         ],
     ),
-    ("The hub", &[hub::METRICS, events::METRICS]),
-    ("Agents", &[agent::METRICS, watch::METRICS]),
+    (
+        "The hub",
+        &[muster_hub::METRICS, muster_runtime::events::METRICS],
+    ),
+    (
+        "Agents",
+        &[muster_agent::METRICS, muster_informers::METRICS],
+    ),
     (
         "Works over MQTT",
         &[
@@ -30,7 +35,10 @@ pub const METRICS: &[(&str, &[&[Metric]])] = &[
             muster_broker::METRICS,
         ],
     ),
-    ("Watch rules", &[rules::METRICS, sinks::METRICS]),
+    (
+        "Watch rules",
+        &[muster_rules::METRICS, muster_rules::sinks::METRICS],
+    ),
 ];
 
 /// Each metric that the program records.

@@ -5,7 +5,7 @@ use muster_workclient::events::ConnectionState;
 use crate::supervision::StreamHealth;
 
 /// Says it.
-pub(crate) fn say(health: &StreamHealth, state: &ConnectionState) {
+pub fn say(health: &StreamHealth, state: &ConnectionState) {
     match state {
         ConnectionState::Connecting => {}
         ConnectionState::Subscribed => health.alive(),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use metrics_exporter_prometheus::PrometheusBuilder;
-use muster_actors::supervision::Health;
+use muster_runtime::supervision::Health;
 use muster_watchdog::Task;
 
 #[test]

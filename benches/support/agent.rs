@@ -9,11 +9,11 @@ use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{ListParams, Patch, PatchParams};
 use kube::config::Kubeconfig;
 use kube::{Api, Client, ResourceExt};
-use muster_actors::agent::{self, AgentDeps, AgentSettings, ChangeSettings};
-use muster_actors::rules::RulesDeps;
-use muster_actors::sinks::{LogSinks, LogTarget};
-use muster_actors::supervision::{Health, Io, Registry};
+use muster_agent::{AgentDeps, AgentSettings, ChangeSettings};
 use muster_api::work::ManifestWork;
+use muster_rules::RulesDeps;
+use muster_rules::sinks::{LogSinks, LogTarget};
+use muster_runtime::supervision::{Health, Io, Registry};
 use serde_json::json;
 use tokio::time::sleep;
 
@@ -86,7 +86,7 @@ async fn obey(dir: &Path, begin_with: AgentSettings, rules: Option<RulesDeps>) -
         tokio::spawn(waste(hub.clone(), spoke.clone()));
     }
     let registry = Registry::new();
-    let agent = agent::start(AgentDeps {
+    let agent = muster_agent::start(AgentDeps {
         cluster: CLUSTER.to_owned(),
         hub,
         hub_link: None,

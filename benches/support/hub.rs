@@ -8,14 +8,14 @@ use anyhow::{Context, Result};
 use futures::StreamExt;
 use kube::api::{ListParams, PostParams, WatchEvent, WatchParams};
 use kube::{Api, Client, ResourceExt};
-use muster_actors::hub::{
-    HubDeps, HubSettings, PendingDeletions, PlacementResolver, ReplicaSets, register_cluster,
-};
-use muster_actors::supervision::{Health, Io, Registry};
 use muster_api::placement::Placement;
 use muster_api::replicaset::{AggregatedValue, ManifestWorkReplicaSet};
 use muster_api::work::ManifestWork;
 use muster_apiserver::ApiServer;
+use muster_hub::{
+    HubDeps, HubSettings, PendingDeletions, PlacementResolver, ReplicaSets, register_cluster,
+};
+use muster_runtime::supervision::{Health, Io, Registry};
 use serde_json::{Value, json};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::time::Instant;

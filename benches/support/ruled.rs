@@ -12,16 +12,16 @@ use futures::future::BoxFuture;
 use kube::api::{DeleteParams, DynamicObject, Patch, PatchParams, PostParams};
 use kube::core::{ApiResource, GroupVersionKind};
 use kube::{Api, Client};
-use muster_actors::agent::{self, AgentDeps, AgentSettings, ClusterAgent};
-use muster_actors::hub::register_cluster;
-use muster_actors::rules::{RuleSettings, RulesDeps, SinkMaker};
-use muster_actors::sinks::{Sink, SinkError};
-use muster_actors::supervision::{Health, Io, Registry, stop};
+use muster_agent::{AgentDeps, AgentSettings, ClusterAgent};
 use muster_api::rules::WatchRule;
 use muster_apiserver::{ApiServer, Storage};
 use muster_core::rule_events::{Event, Room};
 use muster_core::watch_plan::WatchLimits;
 use muster_core::watch_rules::Exclusions;
+use muster_hub::register_cluster;
+use muster_rules::sinks::{Sink, SinkError};
+use muster_rules::{RuleSettings, RulesDeps, SinkMaker};
+use muster_runtime::supervision::{Health, Io, Registry, stop};
 use serde_json::json;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
@@ -195,7 +195,7 @@ impl Ruled {
         register_cluster(&hub.client(), CLUSTER, &[].into()).await?;
         let (client, registry) = (api.client(), Registry::new());
         let (ear, heard) = unbounded_channel();
-        let agent = agent::start(AgentDeps {
+        let agent = muster_agent::start(AgentDeps {
             cluster: CLUSTER.to_owned(),
             hub: hub.client(),
             hub_link: None,

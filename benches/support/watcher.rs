@@ -16,10 +16,10 @@ use kube::core::{ApiResource, Request};
 use kube::runtime::reflector::{self, Store, reflector};
 use kube::runtime::watcher::{self, watcher};
 use kube::{Api, Client};
-use muster_actors::agent::{Sighted, WatchedGroup};
-use muster_actors::supervision::{Health, Io, Registry};
-use muster_actors::watch::{WatchSupervisor, Watches};
+use muster_agent::{Sighted, WatchedGroup};
 use muster_core::watch_plan::WatchLimits;
+use muster_informers::{WatchSupervisor, Watches};
+use muster_runtime::supervision::{Health, Io, Registry};
 use serde_json::Value;
 use tokio::sync::watch;
 

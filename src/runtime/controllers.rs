@@ -6,10 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::Addr;
-use muster_actors::hub::{
-    Departures, FinishedWorks, HubDeps, PlacementResolver, ReplicaSets, WorkSource,
-};
-use muster_actors::supervision::stop;
+use muster_hub::{Departures, FinishedWorks, HubDeps, PlacementResolver, ReplicaSets, WorkSource};
+use muster_runtime::supervision::stop;
 use muster_workclient::Bus;
 use muster_workclient::events::HubEvents;
 

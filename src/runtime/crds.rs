@@ -7,8 +7,8 @@ use kube::api::PostParams;
 use kube::runtime::wait::Condition;
 use kube::runtime::wait::conditions::is_crd_established;
 use kube::{Api, Client, ResourceExt};
-use muster_actors::api_text;
-use muster_actors::supervision::{Backoff, BackoffPolicy};
+use muster_runtime::supervision::{Backoff, BackoffPolicy};
+use muster_workclient::api_text;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 

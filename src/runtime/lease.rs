@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use actix::Addr;
 use kube::Client;
-use muster_actors::lease::{LeaseDeps, LeaseHolder, LeaseSettings, Standing};
-use muster_actors::supervision::{Health, Io, Registry, stop};
+use muster_runtime::lease::{LeaseDeps, LeaseHolder, LeaseSettings, Standing};
+use muster_runtime::supervision::{Health, Io, Registry, stop};
 use sha2::{Digest, Sha256};
 use tokio::sync::watch;
 use tracing::info;
@@ -265,7 +265,7 @@ impl Lease {
             "waiting for the lease"
         );
         let grace = settings.duration.saturating_sub(settings.renew_deadline);
-        let (holder, standing) = muster_actors::lease::start(LeaseDeps {
+        let (holder, standing) = muster_runtime::lease::start(LeaseDeps {
             client,
             settings,
             io,

@@ -46,16 +46,16 @@ use actix::Addr;
 use jiff::Timestamp;
 use kube::Client;
 use kube::config::Kubeconfig;
-use muster_actors::agent::{self, AgentDeps, AgentSettings, ChangeSettings, ClusterAgent};
-use muster_actors::api_text;
-use muster_actors::events::{Recorder, Reporter};
-use muster_actors::hub::{HubDeps, HubSettings, PendingDeletions, register_cluster};
-use muster_actors::supervision::{
-    Backoff, BackoffPolicy, Health, Io, Registry, STALL_LIMIT, stalled, stop, watch_threads,
-};
+use muster_agent::{AgentDeps, AgentSettings, ChangeSettings, ClusterAgent};
 use muster_core::feedback::FeedbackLimits;
 use muster_core::watch_plan::WatchLimits;
+use muster_hub::{HubDeps, HubSettings, PendingDeletions, register_cluster};
+use muster_runtime::events::{Recorder, Reporter};
+use muster_runtime::supervision::{
+    Backoff, BackoffPolicy, Health, Io, Registry, STALL_LIMIT, stalled, stop, watch_threads,
+};
 use muster_watchdog::Watchdog;
+use muster_workclient::api_text;
 use muster_workclient::{Bus, Driver as WorkDriver, HubConfig, WorkClient, WorkClientBuilder};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -446,7 +446,7 @@ impl Runtime {
             } else {
                 shared.insert(self.hub_works(settings).await?).clone()
             };
-            let agent = agent::start(AgentDeps {
+            let agent = muster_agent::start(AgentDeps {
                 cluster: cluster.name.clone(),
                 hub,
                 hub_link: works.link(),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use muster_actors::supervision::{ActorReport, Health, Registry, StreamReport};
+use muster_runtime::supervision::{ActorReport, Health, Registry, StreamReport};
 use serde::Serialize;
 
 use super::Roles;

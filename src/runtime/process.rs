@@ -10,7 +10,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use kube::config::Kubeconfig;
-use muster_actors::supervision::stalled;
+use muster_runtime::supervision::stalled;
 use tracing::error;
 
 use crate::exit::FAILED;

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use muster_actors::rules::{RuleSettings, RulesDeps, SinkMaker};
-use muster_actors::sinks::{GitSinks, LogSinks, LogTarget, MqttSinks};
 use muster_core::rule_events::Room;
 use muster_core::watch_rules::Exclusions;
+use muster_rules::sinks::{GitSinks, LogSinks, LogTarget, MqttSinks};
+use muster_rules::{RuleSettings, RulesDeps, SinkMaker};
 
 use muster_gitfiles::{Author, Branches, Config, Credentials};
 use muster_workclient::Bus;

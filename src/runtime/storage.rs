@@ -1,7 +1,7 @@
 //! Reports a store that rejects writes, in readiness and in a metric.
 
-use muster_actors::supervision::Health;
 use muster_metrics::{Label, Metric};
+use muster_runtime::supervision::Health;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 

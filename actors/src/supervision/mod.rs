@@ -32,5 +32,5 @@ pub use io::{Io, IoError, Running};
 pub use metrics::METRICS;
 pub use registry::{ActorReport, Registry, Snapshot};
 pub use stalls::{STALL_LIMIT, stalled, watch_threads};
-pub(crate) use supervise::panic_text;
+pub use supervise::panic_text;
 pub use tell::{Outbox, Refused, Stop, stop, tell};

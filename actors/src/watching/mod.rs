@@ -24,8 +24,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tracing::{debug, error, warn};
 
 use self::accepted::tracked_watcher;
-use crate::api_text::{text, with_cause};
 use crate::supervision::{Io, StreamHealth, metrics, panic_text};
+use muster_workclient::api_text::{text, with_cause};
 
 /// Events that may wait between the watch and its actor. A list comes in pages of 500; two pages
 /// keep the decoder busy while the actor works through one.
@@ -39,7 +39,7 @@ const SILENCE: Duration = Duration::from_secs(5);
 /// on from there. A connection that was forgotten on its way tells of nothing, not even of its end:
 /// it is given up 5 s after this, and not 5 s after the five minutes of the default. Bookmarks would
 /// tell sooner, but a quiet type need not have any.
-pub(crate) const ANEW_AFTER: u32 = 80;
+pub const ANEW_AFTER: u32 = 80;
 
 /// Pause after a panic: most likely the same object is there again.
 const AFTER_PANIC: Duration = Duration::from_secs(1);
@@ -61,7 +61,7 @@ pub enum Seen<T> {
 
 impl<T> Seen<T> {
     /// Converts the object of this step, if it has one.
-    pub(crate) fn map<U>(self, convert: impl FnOnce(T) -> U) -> Seen<U> {
+    pub fn map<U>(self, convert: impl FnOnce(T) -> U) -> Seen<U> {
         match self {
             Self::Listing => Seen::Listing,
             Self::Item(object) => Seen::Item(convert(object)),
@@ -95,7 +95,7 @@ where
 }
 
 /// Like [`watch`], for a `reduce` that needs to know what happened to each object.
-pub(crate) fn watch_steps<K, T>(
+pub fn watch_steps<K, T>(
     io: &Io,
     api: Api<K>,
     config: watcher::Config,

@@ -2,9 +2,9 @@
 # ClusterRole that carries one of these labels. The agent needs, for each type that works hold,
 #
 #   get, create, update, patch, delete   to apply and to clean up, and to read feedback:
-#                                        actors/src/agent/spoke.rs, with apply.rs and applied_work.rs
+#                                        actors/agent/src/spoke.rs, with apply.rs and applied_work.rs
 #   list, watch                          for feedbackScrapeType: Watch only:
-#                                        actors/src/watch/watched_resource.rs
+#                                        actors/informers/src/watched_resource.rs
 #
 # and, for Roles and bindings in works, either all that they give, or escalate and bind. Whoever may
 # write works on the hub has all of this on the cluster.

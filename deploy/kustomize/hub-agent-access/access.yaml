@@ -9,12 +9,12 @@ kind: Role
 metadata:
   name: muster-agent
 rules:
-  # Its works. list, watch: actors/src/agent/cluster_agent.rs. get, patch: the finalizer, and once more
-  # after a conflict, actors/src/agent/hub.rs, set_finalizers and get.
+  # Its works. list, watch: actors/agent/src/cluster_agent.rs. get, patch: the finalizer, and once more
+  # after a conflict, actors/agent/src/hub.rs, set_finalizers and get.
   - apiGroups: [work.open-cluster-management.io]
     resources: [manifestworks]
     verbs: [get, list, watch, patch]
-  # What became of them: actors/src/agent/hub.rs, patch_status.
+  # What became of them: actors/agent/src/hub.rs, patch_status.
   - apiGroups: [work.open-cluster-management.io]
     resources: [manifestworks/status]
     verbs: [patch]

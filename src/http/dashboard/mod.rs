@@ -69,24 +69,15 @@ pub(super) fn router(look: Look, shutdown: CancellationToken) -> Router {
     Router::new()
         .route(
             "/",
-            asset(
-                "text/html; charset=utf-8",
-                include_str!("index.html"),
-            ),
+            asset("text/html; charset=utf-8", include_str!("index.html")),
         )
         .route(
             "/dashboard/look.css",
-            asset(
-                "text/css; charset=utf-8",
-                include_str!("look.css"),
-            ),
+            asset("text/css; charset=utf-8", include_str!("look.css")),
         )
         .route(
             "/dashboard/page.js",
-            asset(
-                "text/javascript; charset=utf-8",
-                include_str!("page.js"),
-            ),
+            asset("text/javascript; charset=utf-8", include_str!("page.js")),
         )
         .route("/dashboard/overview", get(overview))
         .route("/dashboard/events", get(events))
@@ -246,11 +237,7 @@ mod tests {
         }
         assert_eq!(looks.load(Ordering::SeqCst), 0, "nobody has looked");
         let page = include_str!("index.html");
-        let all = [
-            page,
-            include_str!("look.css"),
-            include_str!("page.js"),
-        ];
+        let all = [page, include_str!("look.css"), include_str!("page.js")];
         for part in all {
             let outside = part.matches("http://").count() + part.matches("https://").count();
             assert_eq!(outside, part.matches("http://www.w3.org/2000/svg").count());

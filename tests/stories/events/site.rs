@@ -286,7 +286,7 @@ impl Site {
     async fn register(&self) -> Result<()> {
         let client = self.client().await?;
         for cluster in [EDGE, SIMULATED] {
-            muster_actors::hub::register_cluster(&client, cluster, &BTreeMap::new()).await?;
+            muster_hub::register_cluster(&client, cluster, &BTreeMap::new()).await?;
         }
         Ok(())
     }

@@ -4,17 +4,17 @@ kind: ClusterRole
 metadata:
   name: muster-agent-executors
 rules:
-  # Whether the executor could do it: actors/src/agent/access.rs, may.
+  # Whether the executor could do it: actors/agent/src/access.rs, may.
   - apiGroups: [authorization.k8s.io]
     resources: [subjectaccessreviews]
     verbs: [create]
-  # When that may have changed: actors/src/agent/access_watch.rs. Without it the cluster is asked at
+  # When that may have changed: actors/agent/src/access_watch.rs. Without it the cluster is asked at
   # every pass, and the agent is not ready.
   - apiGroups: [rbac.authorization.k8s.io]
     resources: [roles, rolebindings, clusterroles, clusterrolebindings]
     verbs: [list, watch]
   # Whether the executor could give the rights that a Role or a binding in a work gives: a dry run in
-  # its name, actors/src/agent/spoke.rs, try_create_as.
+  # its name, actors/agent/src/spoke.rs, try_create_as.
   - apiGroups: [""]
     resources: [serviceaccounts]
     verbs: [impersonate]

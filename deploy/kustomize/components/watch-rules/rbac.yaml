@@ -4,20 +4,20 @@ kind: ClusterRole
 metadata:
   name: muster-agent-watch-rules
 rules:
-  # actors/src/rules/rule_store.rs, started.
+  # actors/rules/src/rule_store.rs, started.
   - apiGroups: [rules.muster.dev]
     resources: [watchrules, clusterwatchrules]
     verbs: [list, watch]
-  # actors/src/rules/statuses.rs, write.
+  # actors/rules/src/statuses.rs, write.
   - apiGroups: [rules.muster.dev]
     resources: [watchrules/status, clusterwatchrules/status]
     verbs: [patch]
-  # What becomes of rules, as Events: actors/src/rules/statuses.rs, write. Without them nothing else is
+  # What becomes of rules, as Events: actors/rules/src/statuses.rs, write. Without them nothing else is
   # missing.
   - apiGroups: [""]
     resources: [events]
     verbs: [create, patch]
-  # Types that come and go: actors/src/rules/rule_supervisor.rs, watch_crds. Without it they are found
+  # Types that come and go: actors/rules/src/rule_supervisor.rs, watch_crds. Without it they are found
   # within watch.heartbeat.
   - apiGroups: [apiextensions.k8s.io]
     resources: [customresourcedefinitions]
@@ -46,7 +46,7 @@ subjects:
 ---
 # What rules may name. This role is empty by itself: Kubernetes fills it with the rules of every
 # ClusterRole that carries the label. The agent needs, for each type that rules name, get, list and
-# watch: actors/src/rules/feed.rs and actors/src/watch/watched_resource.rs. Whoever may write rules sees
+# watch: actors/rules/src/feed.rs and actors/informers/src/watched_resource.rs. Whoever may write rules sees
 # all of this at their sinks.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
