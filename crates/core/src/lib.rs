@@ -17,8 +17,6 @@ pub mod feedback;
 pub mod finished_works;
 pub mod fleet;
 pub mod go_duration;
-mod go_format;
-pub mod jsonpath;
 pub mod labels;
 pub mod manifest;
 pub mod manifest_config;

@@ -5,10 +5,9 @@ use std::collections::hash_map::Entry;
 use std::fmt;
 
 use muster_api::work::{Manifest, ManifestResourceMeta};
+use muster_apimachinery::go_format::prefix;
 use serde_json::Value;
 use thiserror::Error;
-
-use crate::go_format::prefix;
 
 /// Most bytes of a manifest that an error shows. A condition's message holds 32 KiB.
 const MAX_SHOWN_BYTES: usize = 1024;

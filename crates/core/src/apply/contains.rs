@@ -1,8 +1,7 @@
 //! Whether a live object has everything that a manifest asks for.
 
+use muster_apimachinery::go_format::Numeric;
 use serde_json::{Number, Value};
-
-use crate::go_format::Numeric;
 
 /// Fields whose texts and numbers are quantities, as are those of everything below them.
 const QUANTITIES: [&str; 6] = [

@@ -24,11 +24,11 @@ use muster_api::constants::{
     STATUS_FEEDBACK_SYNCED_REASON,
 };
 use muster_api::work::{FeedBackType, FeedbackRule, FeedbackValue, FieldValue, ManifestCondition};
+use muster_apimachinery::go_format::{NotExact, Numeric, write_exact_json};
+use muster_apimachinery::jsonpath::{Found, JsonPath, MAX_VISITS, Matches};
 use serde_json::Value;
 
 use crate::conditions::{self, Status};
-use crate::go_format::{NotExact, Numeric, write_exact_json};
-use crate::jsonpath::{Found, JsonPath, MAX_VISITS, Matches};
 use crate::manifest::Gvk;
 pub use refused::RefusedValues;
 use secret::SecretGuard;

@@ -10,9 +10,9 @@ use jiff::Timestamp;
 use muster_api::conditions as read;
 use muster_api::constants::{STATUS_FEEDBACK_SYNC_FAILED, STATUS_FEEDBACK_SYNCED};
 use muster_api::work::{FeedbackValue, ManifestCondition, ManifestResourceMeta};
+use muster_apimachinery::go_format::prefix;
 
 use crate::conditions::{self, Status};
-use crate::go_format::prefix;
 
 /// Bytes of a refusal that are shown: it may quote the value.
 const MAX_SHOWN_BYTES: usize = 200;

@@ -1,8 +1,8 @@
 //! Keeps the data of Secrets out of feedback.
 
+use muster_apimachinery::jsonpath::{EvalError, Few, JsonPath, Matches};
 use serde_json::Value;
 
-use crate::jsonpath::{EvalError, Few, JsonPath, Matches};
 use crate::manifest::Gvk;
 
 /// Where `kubectl apply` keeps a copy of what was applied, data included.

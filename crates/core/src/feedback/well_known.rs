@@ -2,10 +2,10 @@
 
 use std::sync::LazyLock;
 
+use muster_apimachinery::jsonpath::JsonPath;
 use serde_json::Value;
 
 use super::Wanted;
-use crate::jsonpath::JsonPath;
 use crate::manifest::Gvk;
 
 struct Kind {

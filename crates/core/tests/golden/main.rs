@@ -10,7 +10,6 @@
 mod condition_rules;
 mod conditions;
 mod feedback;
-mod jsonpath;
 mod names;
 mod rollout;
 

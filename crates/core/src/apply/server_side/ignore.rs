@@ -2,13 +2,13 @@
 
 use md5::{Digest, Md5};
 use muster_api::work::{IgnoreField, IgnoreFieldsCondition, ServerSideApplyConfig};
+use muster_apimachinery::go_format::write_value;
 use serde_json::Value;
 use thiserror::Error;
 
 use super::jq::{JqError, JqPath};
 use super::removal::{PathToKey, PointerError, remove_pointer, round_trip_doubles};
 use crate::apply::hash::strip_empty;
-use crate::go_format::write_value;
 
 /// Most jq expressions of a strategy, each of which may take as many steps as one alone.
 pub const MAX_JQ_EXPRESSIONS: usize = 20;

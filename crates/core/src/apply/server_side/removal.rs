@@ -3,10 +3,9 @@
 use std::collections::{BTreeMap, HashSet};
 use std::ptr;
 
+use muster_apimachinery::jsonpath::JsonPath;
 use serde_json::{Map, Value};
 use thiserror::Error;
-
-use crate::jsonpath::JsonPath;
 
 /// One step from a value to a part of it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -253,7 +252,7 @@ pub(super) fn round_trip_doubles(value: &mut Value) {
     match value {
         Value::Number(number) if number.is_f64() => {
             let mut text = String::new();
-            crate::go_format::write_json(&mut text, value);
+            muster_apimachinery::go_format::write_json(&mut text, value);
             if let Ok(integer) = text.parse::<i64>() {
                 *value = integer.into();
             }

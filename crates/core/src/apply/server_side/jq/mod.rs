@@ -21,13 +21,13 @@ use jaq_core::load::parse::{Def, Term};
 use jaq_core::load::{Arena, File, Lexer, Loader, Parser};
 use jaq_core::{Compiler, Ctx, Filter, Lut, Vars, unwrap_valr};
 use jaq_json::Val;
+use muster_apimachinery::go_format::prefix;
 use serde_json::{Number, Value};
 use thiserror::Error;
 
 use guard::Guard;
 
 use super::removal::{Place, Step, TooManyPlaces, remove_places};
-use crate::go_format::prefix;
 
 /// Longest expression.
 pub(super) const MAX_JQ_BYTES: usize = 1024;

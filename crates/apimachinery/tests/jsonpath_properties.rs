@@ -6,7 +6,7 @@
     reason = "all of this is test code; the exemption in clippy.toml covers test functions only"
 )]
 
-use muster_core::jsonpath::{EvalError, JsonPath, MAX_PATH_BYTES, MAX_RANGES};
+use muster_apimachinery::jsonpath::{EvalError, JsonPath, MAX_PATH_BYTES, MAX_RANGES};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
@@ -403,4 +403,13 @@ fn every_step_and_every_compared_text_is_paid_for() {
         path.eval_within(&wide, &mut visits).unwrap_err(),
         EvalError::TooManyVisits
     );
+}
+
+#[test]
+fn formatting_an_error_counts_against_the_budget() {
+    let path = JsonPath::parse(".text[?(@.a)]").unwrap();
+    let object = json!({"text": "x".repeat(4_000)});
+    let error = |mut visits| path.eval_within(&object, &mut visits).unwrap_err();
+    assert!(matches!(error(1_000), EvalError::NotFilterable(_)));
+    assert_eq!(error(100), EvalError::TooManyVisits);
 }

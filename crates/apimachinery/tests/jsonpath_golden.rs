@@ -1,9 +1,13 @@
-//! `jsonpath.json`: one expression against one object.
+//! Compares results with those of the Go implementation, recorded in `tests/golden/jsonpath.json`.
 
-use muster_core::jsonpath::{Found, JsonPath};
+#![allow(
+    clippy::unwrap_used,
+    clippy::unwrap_in_result,
+    reason = "all of this is test code; the exemption in clippy.toml covers test functions only"
+)]
+
+use muster_apimachinery::jsonpath::{Found, JsonPath};
 use serde_json::{Value, json};
-
-use crate::{check_all, expect_same, load, section, text};
 
 const DATA: &str = include_str!(concat!(
     env!("CARGO_MANIFEST_DIR"),
@@ -50,25 +54,24 @@ fn departure(id: &str) -> Option<Value> {
 
 #[test]
 fn every_expression_gives_what_the_reference_gives() {
-    let data = load(DATA);
-    check_all(section(&data, "records"), 898, |record| {
+    let data: Value = serde_json::from_str(DATA).unwrap();
+    let records = data["records"].as_array().unwrap();
+    assert!(records.len() >= 898, "only {} records found", records.len());
+    for record in records {
+        let id = text(record, "id");
         let object = &data["objects"][text(record, "object")];
         let outcome = run(text(record, "expr"), object);
-        if let Some(expected) = departure(text(record, "id")) {
-            let expected = typed(&expected, None);
-            return match outcome {
-                Ok(outcome) => expect_same(&strip(&expected), &strip(&outcome)),
-                Err(_) => Err(format!("expected {expected:?}, got {outcome:?}")),
-            };
+        if let Some(expected) = departure(id) {
+            let (expected, outcome) = (typed(&expected, None), outcome.expect(id));
+            assert_eq!(strip(&expected), strip(&outcome), "{id}");
+            continue;
         }
         // Where the reference departs from its own rules, the corrected outcome holds; where it
         // crashes, any evaluation error.
         let (expected, outcome) = match record {
             _ if !record["panic"].is_null() => {
-                return match outcome {
-                    Err((false, _)) => Ok(()),
-                    other => Err(format!("expected an evaluation error, got {other:?}")),
-                };
+                assert!(matches!(outcome, Err((false, _))), "{id}: {outcome:?}");
+                continue;
             }
             _ if !record["parseError"].is_null() => {
                 (Err((true, text(record, "parseError").to_owned())), outcome)
@@ -95,11 +98,15 @@ fn every_expression_gives_what_the_reference_gives() {
         match (&expected, &outcome) {
             // The corrected results come without types.
             (Ok(expected), Ok(outcome)) if record.get("suggested").is_some() => {
-                expect_same(&strip(expected), &strip(outcome))
+                assert_eq!(strip(expected), strip(outcome), "{id}");
             }
-            _ => expect_same(&expected, &outcome),
+            _ => assert_eq!(expected, outcome, "{id}"),
         }
-    });
+    }
+}
+
+fn text<'a>(record: &'a Value, field: &str) -> &'a str {
+    record[field].as_str().expect("the field is a string")
 }
 
 type Typed = Vec<Vec<(String, Value)>>;

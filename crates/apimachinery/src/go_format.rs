@@ -5,11 +5,12 @@ use std::convert::Infallible;
 use std::fmt::Write as _; // Writing to a String cannot fail.
 
 use serde_json::{Number, Value};
+use thiserror::Error;
 
 /// A JSON number as the reference reads it: a signed 64-bit integer if its literal is one, a
 /// double otherwise.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(crate) enum Numeric {
+pub enum Numeric {
     /// An integer literal that fits.
     Integer(i64),
     /// Everything else, among it integers above `i64::MAX`.
@@ -17,6 +18,7 @@ pub(crate) enum Numeric {
 }
 
 impl From<&Number> for Numeric {
+    #[inline]
     fn from(number: &Number) -> Self {
         // A number without an integer form always has a double form: `arbitrary_precision` of
         // serde_json is off.
@@ -39,7 +41,7 @@ pub(crate) fn is_rounded(number: &Number) -> bool {
 
 /// Appends `value` as Go's `%v` prints it, until `out` is `limit` bytes long; what is cut off is
 /// marked by `…`.
-pub(crate) fn write_value(out: &mut String, value: &Value, limit: usize) {
+pub fn write_value(out: &mut String, value: &Value, limit: usize) {
     if out.len() >= limit {
         if !out.ends_with('…') {
             out.push('…');
@@ -97,7 +99,8 @@ fn is_cut(out: &str, limit: usize) -> bool {
 }
 
 /// The longest beginning of `text` that takes at most `bytes` and ends with a whole character.
-pub(crate) fn prefix(text: &str, bytes: usize) -> &str {
+#[inline]
+pub fn prefix(text: &str, bytes: usize) -> &str {
     let mut end = text.len().min(bytes);
     while !text.is_char_boundary(end) {
         end -= 1;
@@ -108,7 +111,7 @@ pub(crate) fn prefix(text: &str, bytes: usize) -> &str {
 /// Appends `value` as Go's `encoding/json` encodes it: compact, keys sorted, characters that mean
 /// something to HTML escaped, doubles without an empty fraction, and integers above `i64::MAX` as
 /// the double that Go reads them as.
-pub(crate) fn write_json(out: &mut String, value: &Value) {
+pub fn write_json(out: &mut String, value: &Value) {
     let number = |out: &mut String, number: &Number| {
         match Numeric::from(number) {
             Numeric::Integer(integer) => out.push_str(&integer.to_string()),
@@ -120,21 +123,19 @@ pub(crate) fn write_json(out: &mut String, value: &Value) {
 }
 
 /// Why a value is not written by [`write_exact_json`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum NotExact {
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
+pub enum NotExact {
     /// It takes more bytes than allowed.
+    #[error("the value is too long")]
     TooLong,
     /// It holds a number that was rounded when it was read.
+    #[error("the value contains a rounded number")]
     Rounded,
 }
 
 /// As [`write_json`], with all digits of integers, for at most `limit` bytes in `out`; writes
 /// little more than that.
-pub(crate) fn write_exact_json(
-    out: &mut String,
-    value: &Value,
-    limit: usize,
-) -> Result<(), NotExact> {
+pub fn write_exact_json(out: &mut String, value: &Value, limit: usize) -> Result<(), NotExact> {
     let number = |out: &mut String, number: &Number| {
         match (number.as_u64(), Numeric::from(number)) {
             (Some(integer), _) => out.push_str(&integer.to_string()),

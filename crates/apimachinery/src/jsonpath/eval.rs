@@ -5,7 +5,9 @@ use std::cmp::Ordering;
 use serde_json::{Number, Value};
 use thiserror::Error;
 
-use super::{Few, Found, Matches, Operator, Part, Slice, Step};
+use super::ast::{Operator, Part, Slice, Step};
+use super::few::Few;
+use super::found::{Found, Matches};
 use crate::go_format::{is_rounded, write_value};
 
 /// Most values that one evaluation may visit: some 20 ms of work, and far above what a path over
@@ -15,6 +17,10 @@ pub const MAX_VISITS: usize = 1_000_000;
 
 /// Bytes of two texts that are compared at the price of one visit.
 const COMPARED_PER_VISIT: usize = 1024;
+
+/// Bytes of an error message that are formatted at the price of one visit. An existence filter
+/// discards errors, so one path can produce many.
+const FORMATTED_PER_VISIT: usize = 16;
 
 /// How deep `range` may nest; bounds the depth of the stack.
 pub const MAX_RANGES: usize = 16;
@@ -329,6 +335,7 @@ impl Evaluation {
                 other => {
                     let mut shown = String::new();
                     write_value(&mut shown, other, MAX_SHOWN_BYTES);
+                    self.charge(shown.len() / FORMATTED_PER_VISIT)?;
                     return Err(EvalError::NotFilterable(shown));
                 }
             };

@@ -5,7 +5,7 @@ use std::str::Chars;
 use serde_json::{Number, Value};
 use thiserror::Error;
 
-use super::{Operator, Part, Slice, Step};
+use super::ast::{Operator, Part, Slice, Step};
 use crate::go_format::unicode_point;
 
 /// Longest path, in bytes. Paths that people write have some dozen; a longer one costs time at each

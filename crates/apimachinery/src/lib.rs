@@ -1,0 +1,6 @@
+//! The small languages and text formats of the Kubernetes API, shared by clients and servers.
+//!
+//! This crate does no I/O and depends on no other crate of the workspace.
+
+pub mod go_format;
+pub mod jsonpath;
