@@ -3,31 +3,15 @@
 use std::time::Duration;
 
 use jiff::SignedDuration;
+use muster_apimachinery::go_duration;
 use serde::{Deserialize, Deserializer, de};
 
-/// Reads a duration; `None` if the text is none, or negative.
+/// Parses a duration in Go's syntax or in one of jiff's (`PT10M`, `10 min`). Returns `None` if it
+/// is invalid or negative.
 pub fn parse(text: &str) -> Option<Duration> {
-    if let Ok(signed) = text.parse::<SignedDuration>() {
-        return signed.try_into().ok();
-    }
-    // Go takes a zero without unit, and fractions of any unit: `1.5h30m`.
-    if text == "0" {
-        return Some(Duration::ZERO);
-    }
-    if !text.is_ascii() {
-        return None;
-    }
-    let mut sum = Duration::ZERO;
-    let mut rest = text;
-    while !rest.is_empty() {
-        let unit = rest.find(|c: char| c.is_ascii_alphabetic())?;
-        let after = rest[unit..].find(|c: char| !c.is_ascii_alphabetic());
-        let (part, others) = rest.split_at(after.map_or(rest.len(), |after| unit + after));
-        let part: SignedDuration = part.parse().ok()?;
-        sum = sum.checked_add(part.try_into().ok()?)?;
-        rest = others;
-    }
-    (!text.is_empty()).then_some(sum)
+    go_duration::parse(text)
+        .ok()
+        .or_else(|| text.parse::<SignedDuration>().ok()?.try_into().ok())
 }
 
 /// For fields of settings.

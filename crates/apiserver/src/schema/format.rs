@@ -3,6 +3,7 @@
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 use base64::Engine;
+use muster_apimachinery::go_duration;
 
 /// True when the text has the format, or when the format is not checked.
 pub(super) fn matches(format: &str, text: &str) -> bool {
@@ -27,7 +28,7 @@ pub(super) fn matches(format: &str, text: &str) -> bool {
         "hostname" => {
             text.len() <= 255 && crate::validation::is_dns_subdomain(&text.to_ascii_lowercase())
         }
-        "duration" => is_go_duration(text),
+        "duration" => go_duration::is_well_formed(text),
         _ => true,
     }
 }
@@ -48,40 +49,6 @@ fn is_cidr(text: &str) -> bool {
 fn is_uuid(text: &str) -> bool {
     let digits = text.replace('-', "");
     digits.len() == 32 && digits.bytes().all(|b| b.is_ascii_hexdigit())
-}
-
-/// `1h30m`, `1.5s`, `-2us`, `0`.
-fn is_go_duration(text: &str) -> bool {
-    let mut rest = text.strip_prefix(['-', '+']).unwrap_or(text);
-    if rest == "0" {
-        return true;
-    }
-    if rest.is_empty() {
-        return false;
-    }
-    while !rest.is_empty() {
-        let number = rest
-            .find(|c: char| !c.is_ascii_digit() && c != '.')
-            .unwrap_or(rest.len());
-        let (digits, after) = rest.split_at(number);
-        let unit = ["ns", "us", "µs", "ms", "s", "m", "h"]
-            .iter()
-            .find_map(|u| {
-                let tail = after.strip_prefix(u)?;
-                // `m` must not be taken for the start of `ms`.
-                tail.chars()
-                    .next()
-                    .is_none_or(|c| c.is_ascii_digit() || c == '.')
-                    .then_some(tail)
-            });
-        let valid = digits.bytes().any(|b| b.is_ascii_digit())
-            && digits.bytes().filter(|b| *b == b'.').count() <= 1;
-        match unit {
-            Some(tail) if valid => rest = tail,
-            _ => return false,
-        }
-    }
-    true
 }
 
 #[cfg(test)]

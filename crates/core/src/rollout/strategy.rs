@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use muster_api::rollout::{MandatoryDecisionGroup, RolloutConfig, RolloutStrategy, RolloutType};
-
-use crate::go_duration;
+use muster_apimachinery::go_duration;
 
 /// Why a strategy cannot be carried out. The text begins with the field.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use muster_apimachinery::go_duration;
 use serde::Deserialize;
 
 use super::options::{CHECK_INTERVAL, MqttOptions, Pem, Tls};
@@ -121,45 +122,13 @@ impl GoDuration {
     fn read(self) -> Result<Duration, ConfigError> {
         match self {
             Self::Nanoseconds(nanoseconds) => Ok(Duration::from_nanos(nanoseconds)),
-            Self::Text(text) => go_duration(&text).ok_or(ConfigError::Value {
+            Self::Text(text) => go_duration::parse(&text).map_err(|_| ConfigError::Value {
                 key: "dialTimeout",
                 value: text,
                 expected: "is no duration as in 1m30s",
             }),
         }
     }
-}
-
-/// A duration as Go writes it: `1m30s`, `500ms`, `1.5h`.
-fn go_duration(text: &str) -> Option<Duration> {
-    if text == "0" {
-        return Some(Duration::ZERO);
-    }
-    let mut rest = text.strip_prefix('+').unwrap_or(text);
-    let mut seconds = 0.0;
-    if rest.is_empty() {
-        return None;
-    }
-    while !rest.is_empty() {
-        let digits = rest.find(|c: char| !c.is_ascii_digit() && c != '.')?;
-        let number: f64 = rest[..digits].parse().ok()?;
-        rest = &rest[digits..];
-        let unit = rest
-            .find(|c: char| c.is_ascii_digit() || c == '.')
-            .unwrap_or(rest.len());
-        seconds += number
-            * match &rest[..unit] {
-                "ns" => 1e-9,
-                "us" | "µs" => 1e-6,
-                "ms" => 1e-3,
-                "s" => 1.0,
-                "m" => 60.0,
-                "h" => 3600.0,
-                _ => return None,
-            };
-        rest = &rest[unit..];
-    }
-    Duration::try_from_secs_f64(seconds).ok()
 }
 
 fn pem(key: &'static str, file: &str, data: &str) -> Result<Option<Pem>, ConfigError> {
@@ -346,16 +315,17 @@ clientKeyFile: /ignored",
 
     #[test]
     fn durations_are_gos() {
+        let read = |text: &str| GoDuration::Text(text.to_owned()).read().ok();
         for (text, millis) in [
             ("1h", 3_600_000),
             ("1m30s", 90_000),
             ("1.5s", 1_500),
             ("0", 0),
         ] {
-            assert_eq!(go_duration(text), Some(Duration::from_millis(millis)));
+            assert_eq!(read(text), Some(Duration::from_millis(millis)));
         }
         for text in ["", "5", "s", "1d", "-1s", "1s5"] {
-            assert_eq!(go_duration(text), None, "{text}");
+            assert_eq!(read(text), None, "{text}");
         }
     }
 }

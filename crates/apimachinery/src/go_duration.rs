@@ -1,42 +1,60 @@
 //! Durations as Go writes and reads them: `10s`, `1h30m`, `1.5h`.
 
-use std::fmt;
 use std::time::Duration;
 
-/// Why a text is no duration, in the words of Go's `time.ParseDuration`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct GoDurationError(String);
+use thiserror::Error;
 
-impl fmt::Display for GoDurationError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
+/// An invalid duration. The messages follow Go's `time.ParseDuration`.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+pub enum ParseError {
+    /// A number is missing or malformed, or the total is out of range.
+    #[error("time: invalid duration \"{0}\"")]
+    Invalid(String),
+    /// The input starts with a minus sign.
+    #[error("time: negative duration \"{0}\"")]
+    Negative(String),
+    /// A number has no unit.
+    #[error("time: missing unit in duration \"{0}\"")]
+    MissingUnit(String),
+    /// A unit is not one of `ns`, `us`, `µs`, `ms`, `s`, `m` and `h`.
+    #[error("time: unknown unit \"{unit}\" in duration \"{text}\"")]
+    UnknownUnit {
+        /// The unknown unit.
+        unit: String,
+        /// The whole input.
+        text: String,
+    },
 }
 
-impl std::error::Error for GoDurationError {}
-
-/// Reads a duration; a sequence of numbers, each with a unit. Only a lone `0` needs none.
+/// Parses a sequence of numbers, each with a unit. A lone `0` needs no unit.
 ///
 /// # Errors
 ///
-/// [`GoDurationError`] for a malformed text, for a negative duration, which nothing here has a use
-/// for, and beyond 292 years, where Go's type ends.
-pub fn parse(text: &str) -> Result<Duration, GoDurationError> {
-    let invalid = || GoDurationError(format!("time: invalid duration \"{text}\""));
-    let rest = text.strip_prefix('+').unwrap_or(text);
-    if rest.starts_with('-') {
-        return Err(GoDurationError(format!(
-            "time: negative duration \"{text}\""
-        )));
+/// Fails if the duration is malformed, negative, or longer than Go's limit of 292 years.
+pub fn parse(text: &str) -> Result<Duration, ParseError> {
+    let unsigned = text.strip_prefix('+').unwrap_or(text);
+    if unsigned.starts_with('-') {
+        return Err(ParseError::Negative(text.to_owned()));
     }
+    magnitude(text, i64::MAX.unsigned_abs()).map(Duration::from_nanos)
+}
+
+/// Returns whether `text` has the syntax of a duration, whatever its sign and size.
+pub fn is_well_formed(text: &str) -> bool {
+    magnitude(text, u64::MAX).is_ok()
+}
+
+/// Returns the absolute value in nanoseconds, which saturates and must not exceed `max`.
+fn magnitude(text: &str, max: u64) -> Result<u64, ParseError> {
+    let invalid = || ParseError::Invalid(text.to_owned());
+    let mut rest = text.strip_prefix(['+', '-']).unwrap_or(text);
     if rest == "0" {
-        return Ok(Duration::ZERO);
+        return Ok(0);
     }
     if rest.is_empty() {
         return Err(invalid());
     }
-    let mut nanoseconds: u128 = 0;
-    let mut rest = rest;
+    let mut nanoseconds: u64 = 0;
     while !rest.is_empty() {
         let number_end = rest
             .find(|c: char| !c.is_ascii_digit() && c != '.')
@@ -57,29 +75,26 @@ pub fn parse(text: &str) -> Result<Duration, GoDurationError> {
             "s" => 1_000_000_000,
             "m" => 60 * 1_000_000_000,
             "h" => 3_600 * 1_000_000_000,
-            "" => {
-                let text = format!("time: missing unit in duration \"{text}\"");
-                return Err(GoDurationError(text));
-            }
+            "" => return Err(ParseError::MissingUnit(text.to_owned())),
             _ => {
-                let text = format!("time: unknown unit \"{unit}\" in duration \"{text}\"");
-                return Err(GoDurationError(text));
+                return Err(ParseError::UnknownUnit {
+                    unit: unit.to_owned(),
+                    text: text.to_owned(),
+                });
             }
         };
-        let whole: u128 = match whole {
+        let whole: u64 = match whole {
             "" => 0,
-            digits => digits.parse().map_err(|_| invalid())?,
+            digits => digits.parse().unwrap_or(u64::MAX),
         };
-        nanoseconds = whole
-            .checked_mul(scale)
-            .and_then(|part| part.checked_add(part_of(fraction, scale)))
-            .and_then(|part| part.checked_add(nanoseconds))
-            .filter(|sum| *sum <= i64::MAX.unsigned_abs().into())
-            .ok_or_else(invalid)?;
+        let sum = u128::from(nanoseconds) + u128::from(whole) * scale + part_of(fraction, scale);
+        nanoseconds = u64::try_from(sum).unwrap_or(u64::MAX);
+        if nanoseconds > max {
+            return Err(invalid());
+        }
         rest = next;
     }
-    let nanoseconds = u64::try_from(nanoseconds).map_err(|_| invalid())?;
-    Ok(Duration::from_nanos(nanoseconds))
+    Ok(nanoseconds)
 }
 
 /// So many nanoseconds as the decimal places `fraction` are of `scale`, cut off.
@@ -132,6 +147,16 @@ mod tests {
             ("99999999h", "time: invalid duration \"99999999h\""),
         ] {
             assert_eq!(parse(text).unwrap_err().to_string(), error, "{text:?}");
+        }
+    }
+
+    #[test]
+    fn the_syntax_check_ignores_sign_and_size() {
+        for text in ["-0", "-2us", "+1h30m", "99999999999999999999999h1s"] {
+            assert!(is_well_formed(text), "{text:?}");
+        }
+        for text in ["", "-", "+-1s", "-+1s", "-5", "99999999h1d"] {
+            assert!(!is_well_formed(text), "{text:?}");
         }
     }
 }
