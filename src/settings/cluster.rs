@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use muster_apimachinery::validation::{MAX_DNS_LABEL, is_dns_label};
 use serde::Deserialize;
 
 use super::check::Entry;
@@ -94,7 +95,7 @@ impl TryFrom<Raw> for Cluster {
 
 /// Whether a cluster can have this name; if not, the rest of a sentence about it.
 pub(crate) fn check_name(name: &str) -> Result<(), String> {
-    if is_namespace(name) {
+    if name.len() <= MAX_DNS_LABEL && is_dns_label(name) {
         return Ok(());
     }
     Err(
@@ -102,14 +103,4 @@ pub(crate) fn check_name(name: &str) -> Result<(), String> {
          ending with a letter or digit"
             .to_owned(),
     )
-}
-
-/// RFC 1123 label, which the names of namespaces are.
-fn is_namespace(name: &str) -> bool {
-    let inside = |c: u8| c.is_ascii_lowercase() || c.is_ascii_digit() || c == b'-';
-    name.len() <= 63
-        && name.bytes().all(inside)
-        && !name.is_empty()
-        && !name.starts_with('-')
-        && !name.ends_with('-')
 }

@@ -5,3 +5,4 @@
 pub mod go_duration;
 pub mod go_format;
 pub mod jsonpath;
+pub mod validation;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use muster_apimachinery::validation::{is_dns_label, is_dns_subdomain};
 use serde_json::{Value, json};
 
 use crate::object;
@@ -9,7 +10,7 @@ use crate::registry::{ResourceDef, Scale, SchemaSource, Types, VersionDef, resou
 use crate::schema;
 use crate::status::FieldError;
 use crate::table::Column;
-use crate::validation::{NameRule, is_dns_label, is_dns_subdomain};
+use crate::validation::NameRule;
 
 /// Holds a CRD until its objects are gone.
 pub(crate) const CLEANUP_FINALIZER: &str = "customresourcecleanup.apiextensions.k8s.io";

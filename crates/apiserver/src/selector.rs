@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use muster_apimachinery::validation::{is_label_value, is_qualified_name};
+
 /// One requirement on a label or field.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Requirement {
@@ -128,7 +130,7 @@ fn parse_requirement(text: &str) -> Result<Requirement, String> {
 fn label_key(text: &str) -> Result<String, String> {
     let key = text.trim();
     let name = key.rsplit('/').next().unwrap_or_default();
-    if crate::validation::is_qualified_name(key) {
+    if is_qualified_name(key) {
         Ok(key.to_owned())
     } else {
         Err(format!(
@@ -142,7 +144,7 @@ fn label_value(text: &str) -> Result<String, String> {
     if value.starts_with('=') {
         return Err("unable to parse requirement: found '=', expected: identifier".to_owned());
     }
-    if crate::validation::is_label_value(value) {
+    if is_label_value(value) {
         Ok(value.to_owned())
     } else {
         Err(format!(

@@ -1,5 +1,9 @@
 //! Rules for names, labels and other metadata, the same for every type.
 
+use muster_apimachinery::validation::{
+    MAX_DNS_LABEL, MAX_DNS_SUBDOMAIN, MAX_LABEL_VALUE, is_dns_label, is_dns_subdomain,
+    is_label_value, is_qualified_name,
+};
 use serde_json::Value;
 
 use crate::status::FieldError;
@@ -30,10 +34,10 @@ impl NameRule {
     /// What is wrong with the name, if anything.
     pub(crate) fn check(self, name: &str) -> Vec<String> {
         let (max, valid, text) = match self {
-            Self::Subdomain => (253, is_dns_subdomain(name), SUBDOMAIN),
-            Self::Label => (63, is_dns_label(name), LABEL),
+            Self::Subdomain => (MAX_DNS_SUBDOMAIN, is_dns_subdomain(name), SUBDOMAIN),
+            Self::Label => (MAX_DNS_LABEL, is_dns_label(name), LABEL),
             Self::ServiceLabel => (
-                63,
+                MAX_DNS_LABEL,
                 is_dns_label(name) && name.starts_with(|c: char| c.is_ascii_lowercase()),
                 SERVICE_LABEL,
             ),
@@ -59,42 +63,6 @@ fn path_segment_problems(name: &str) -> Vec<String> {
         .filter(|part| name.contains(part))
         .map(|part| format!("may not contain '{part}'"))
         .collect()
-}
-
-/// True for `a`, `a-b`, `1a`.
-pub(crate) fn is_dns_label(text: &str) -> bool {
-    let inner = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-';
-    !text.is_empty() && text.bytes().all(inner) && !text.starts_with('-') && !text.ends_with('-')
-}
-
-/// True for `a`, `a.b-c.d`.
-pub(crate) fn is_dns_subdomain(text: &str) -> bool {
-    text.split('.').all(is_dns_label)
-}
-
-fn is_name_part(text: &str) -> bool {
-    let inner = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'_' | b'.');
-    let edge = |b: Option<&u8>| b.is_some_and(u8::is_ascii_alphanumeric);
-    let bytes = text.as_bytes();
-    text.len() <= 63
-        && bytes.iter().copied().all(inner)
-        && edge(bytes.first())
-        && edge(bytes.last())
-}
-
-/// True for label and annotation keys: `name` or `dns.domain/name`.
-pub(crate) fn is_qualified_name(text: &str) -> bool {
-    match text.split_once('/') {
-        Some((prefix, name)) => {
-            is_dns_subdomain(prefix) && prefix.len() <= 253 && is_name_part(name)
-        }
-        None => is_name_part(text),
-    }
-}
-
-/// True for label values.
-pub(crate) fn is_label_value(text: &str) -> bool {
-    text.is_empty() || is_name_part(text)
 }
 
 /// Checks `metadata` of an object that is about to be stored.
@@ -129,7 +97,7 @@ pub(crate) fn validate_metadata(object: &Value, rule: NameRule, errors: &mut Vec
                 QUALIFIED_NAME,
             ));
         }
-        if value.len() > 63 {
+        if value.len() > MAX_LABEL_VALUE {
             errors.push(FieldError::invalid_text(
                 "metadata.labels",
                 &format!("{value:?}"),

@@ -160,7 +160,7 @@ async fn owner(
 
 /// Whether a label may be the cut form of a longer one.
 fn is_cut(label: &str) -> bool {
-    label.len() == muster_core::replicaset::MAX_LABEL_VALUE
+    label.len() == muster_apimachinery::validation::MAX_LABEL_VALUE
 }
 
 /// Reads a rule of the kind that was asked for, or of the one that there is.

@@ -5,6 +5,7 @@
 //! `impersonate-on:MODE:VERB` on what the request asks for, and `impersonate:MODE` on each part.
 
 use http::HeaderMap;
+use muster_apimachinery::validation::is_dns_subdomain;
 
 use super::attributes::{Attributes, ResourceAccess};
 use super::user::{MASTERS, UserInfo, service_account_groups, split_service_account};
@@ -148,7 +149,7 @@ fn constrained(
 fn node_name(username: &str) -> Option<&str> {
     username
         .strip_prefix(NODE_PREFIX)
-        .filter(|name| crate::validation::is_dns_subdomain(name))
+        .filter(|name| is_dns_subdomain(name))
 }
 
 fn authorize(
@@ -222,9 +223,8 @@ fn authorize(
 }
 
 fn is_domain_prefixed(key: &str) -> bool {
-    key.split_once('/').is_some_and(|(domain, path)| {
-        crate::validation::is_dns_subdomain(domain) && !path.is_empty()
-    })
+    key.split_once('/')
+        .is_some_and(|(domain, path)| is_dns_subdomain(domain) && !path.is_empty())
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use muster_apimachinery::validation::{is_dns_label, is_dns_subdomain};
 use serde::Serialize;
 
 /// Members may do everything; no rule is looked at for them.
@@ -111,8 +112,7 @@ pub(crate) fn split_service_account(username: &str) -> Option<(&str, &str)> {
     let (namespace, name) = username
         .strip_prefix(SERVICE_ACCOUNT_PREFIX)?
         .split_once(':')?;
-    let valid =
-        crate::validation::is_dns_label(namespace) && crate::validation::is_dns_subdomain(name);
+    let valid = is_dns_label(namespace) && is_dns_subdomain(name);
     valid.then_some((namespace, name))
 }
 

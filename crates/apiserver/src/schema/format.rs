@@ -4,6 +4,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 use base64::Engine;
 use muster_apimachinery::go_duration;
+use muster_apimachinery::validation::is_dns_subdomain;
 
 /// True when the text has the format, or when the format is not checked.
 pub(super) fn matches(format: &str, text: &str) -> bool {
@@ -25,9 +26,7 @@ pub(super) fn matches(format: &str, text: &str) -> bool {
         "email" => text
             .split_once('@')
             .is_some_and(|(a, b)| !a.is_empty() && !b.is_empty()),
-        "hostname" => {
-            text.len() <= 255 && crate::validation::is_dns_subdomain(&text.to_ascii_lowercase())
-        }
+        "hostname" => text.len() <= 255 && is_dns_subdomain(&text.to_ascii_lowercase()),
         "duration" => go_duration::is_well_formed(text),
         _ => true,
     }

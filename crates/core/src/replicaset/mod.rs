@@ -40,9 +40,7 @@ pub use facts::{
     Decision, Pause, PlacementFacts, PlacementRef, Template, WorkFacts, WorkKey, is_paused,
 };
 pub use hindrances::Hindrances;
-pub use naming::{
-    MAX_LABEL_VALUE, MAX_WORK_NAME, owner_label, placement_label, revision_name, work_name,
-};
+pub use naming::{MAX_WORK_NAME, owner_label, placement_label, revision_name, work_name};
 pub use progress::{Progress, progress_line};
 pub use report::{Report, ResourceKey, Value};
 pub use revisions::{

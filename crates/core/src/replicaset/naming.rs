@@ -2,10 +2,8 @@
 
 use std::fmt::Write as _;
 
+use muster_apimachinery::validation::{MAX_DNS_SUBDOMAIN, MAX_LABEL_VALUE};
 use sha2::{Digest, Sha256};
-
-/// Longest label value that Kubernetes takes.
-pub const MAX_LABEL_VALUE: usize = 63;
 
 /// Hex digits of the hash in names: 40 bits. Names must only differ within one cluster namespace,
 /// where 1,000 replica sets of one name prefix collide with a chance of 1 in 2 million.
@@ -14,9 +12,6 @@ const HASH_DIGITS: usize = 10;
 /// Longest ManifestWork name for which the AppliedManifestWork name, which puts a 64-digit hub hash
 /// and a dash in front, still fits into 253 characters.
 pub const MAX_WORK_NAME: usize = 188;
-
-/// Longest name of an object whose name is a DNS subdomain.
-const MAX_NAME: usize = 253;
 
 fn hash<P: AsRef<[u8]>>(parts: &[P]) -> String {
     let mut digest = Sha256::new();
@@ -70,7 +65,7 @@ pub fn work_name(namespace: &str, name: &str, placement: &str) -> String {
 /// under an old name does not meet what is left of the old one.
 pub fn revision_name(name: &str, uid: &str, template: &[u8; 32]) -> String {
     let hash = hash(&[uid.as_bytes(), template]);
-    format!("{}-{hash}", cut(name, MAX_NAME - HASH_DIGITS - 1))
+    format!("{}-{hash}", cut(name, MAX_DNS_SUBDOMAIN - HASH_DIGITS - 1))
 }
 
 /// Value of the placement label on a work: the placement's name, hashed where it is too long.

@@ -9,6 +9,7 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use muster_api::constants::MANIFEST_WORK_FINALIZER;
 use muster_api::work::{ManifestWork, ManifestWorkSpec, RawManifestWork};
+use muster_apimachinery::validation::{MAX_DNS_SUBDOMAIN, is_dns_subdomain};
 use muster_apiserver::Mirror;
 use muster_cloudevents::client::{AgentStore, Held, Taken};
 use muster_cloudevents::protocol::Codec;
@@ -18,8 +19,6 @@ use serde_json::{Value, json};
 
 /// Annotation with the name that a work has at its source, where it has another one here.
 const NAME_ANNOTATION: &str = "muster.dev/name-at-source";
-/// Longest name of an object.
-const LONGEST_NAME: usize = 253;
 /// Letters of a uid that tell one work from another of its name.
 const UID_LETTERS: usize = 8;
 
@@ -437,15 +436,7 @@ pub(super) fn digest(text: &str) -> u64 {
 
 /// Whether an object can have this name.
 fn is_name(name: &str) -> bool {
-    let end = |byte: Option<&u8>| byte.is_some_and(u8::is_ascii_alphanumeric);
-    let allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
-    name.len() <= LONGEST_NAME
-        && name.split('.').all(|label| {
-            let bytes = label.as_bytes();
-            end(bytes.first())
-                && end(bytes.last())
-                && bytes.iter().all(|byte| allowed(*byte) || *byte == b'-')
-        })
+    name.len() <= MAX_DNS_SUBDOMAIN && is_dns_subdomain(name)
 }
 
 /// The name of a work whose source gives it none that an object can have.
@@ -460,7 +451,7 @@ fn with_uid(name: &str, uid: &str) -> String {
     let letters = uid.bytes().filter(u8::is_ascii_alphanumeric);
     let letters: Vec<u8> = letters.take(UID_LETTERS).collect();
     let letters = String::from_utf8_lossy(&letters).to_ascii_lowercase();
-    let most = LONGEST_NAME - UID_LETTERS - 1;
+    let most = MAX_DNS_SUBDOMAIN - UID_LETTERS - 1;
     let name = name.get(..most).unwrap_or(name);
     format!("{}-{letters}", name.trim_end_matches(['-', '.']))
 }
