@@ -5,4 +5,5 @@
 pub mod go_duration;
 pub mod go_format;
 pub mod jsonpath;
+pub mod labels;
 pub mod validation;

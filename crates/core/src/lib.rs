@@ -16,7 +16,6 @@ pub mod explain;
 pub mod feedback;
 pub mod finished_works;
 pub mod fleet;
-pub mod labels;
 pub mod manifest;
 pub mod manifest_config;
 pub mod ownership;

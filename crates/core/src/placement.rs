@@ -2,13 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kube::core::{Selector, SelectorExt};
 use muster_api::cluster::{ManagedClusterClaim, Taint, TaintEffect};
 use muster_api::placement::{
     ClusterPredicate, PlacementDecisionStatus, PlacementSpec, Toleration, TolerationOperator,
 };
-
-use crate::labels::{self, SelectorError};
+use muster_apimachinery::labels::{Selector, SelectorError};
 
 /// Label that says which cluster set a cluster belongs to.
 pub const CLUSTER_SET_LABEL: &str = "cluster.open-cluster-management.io/clusterset";
@@ -217,12 +215,11 @@ impl Predicate {
         }
         if let Some(labels) = &selector.label_selector {
             let field = format!("{base}.labelSelector");
-            compiled.labels = labels::compile(&field, labels)?.into_iter().collect();
+            compiled.labels = Selector::compile(&field, labels)?;
         }
         if let Some(claims) = &selector.claim_selector {
             let field = format!("{base}.claimSelector.matchExpressions");
-            let claims = labels::compile_expressions(&field, &claims.match_expressions)?;
-            compiled.claims = claims.into_iter().collect();
+            compiled.claims = Selector::compile_expressions(&field, &claims.match_expressions)?;
         }
         Ok(compiled)
     }
@@ -231,7 +228,7 @@ impl Predicate {
         if !self.labels.matches(&cluster.labels) {
             return false;
         }
-        if self.claims.selects_all() {
+        if self.claims.is_empty() {
             return true;
         }
         let claims = cluster

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use k8s_openapi::api::rbac::v1::{
     ClusterRole, ClusterRoleBinding, PolicyRule, Role, RoleBinding, RoleRef, Subject,
 };
+use muster_apimachinery::labels::{Selector, selector_text};
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use super::attributes::Attributes;
 use super::rule;
 use super::user::UserInfo;
-use crate::selector::LabelSelector;
 use crate::store::Stored;
 
 /// Roles and bindings of one moment.
@@ -286,8 +286,8 @@ fn gather<'a>(
         return;
     };
     for selector in selectors {
-        let text = crate::verbs::scale::selector_text(&json!(selector));
-        let Ok(selector) = LabelSelector::parse(&text) else {
+        let text = selector_text(&json!(selector));
+        let Ok(selector) = Selector::parse(&text) else {
             continue;
         };
         for other in all {

@@ -2,6 +2,7 @@
 //!
 //! A subset of `k8s.io/kubernetes/pkg/apis/*/validation`; what is not here is accepted.
 
+use muster_apimachinery::labels::{Selector, selector_text};
 use serde_json::{Value, json};
 
 use super::{access, job};
@@ -196,8 +197,8 @@ fn selector_matches_template(object: &Value, errors: &mut Vec<FieldError>) {
         ));
         return;
     }
-    let text = crate::verbs::scale::selector_text(selector);
-    let matches = crate::selector::LabelSelector::parse(&text).is_ok_and(|selector| {
+    let text = selector_text(selector);
+    let matches = Selector::parse(&text).is_ok_and(|selector| {
         let labels = labels
             .as_object()
             .into_iter()

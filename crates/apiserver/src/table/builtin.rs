@@ -2,11 +2,11 @@
 //! them.
 
 use jiff::Timestamp;
+use muster_apimachinery::labels::selector_text;
 use serde_json::{Value, json};
 
 use super::age;
 use crate::registry::ResourceDef;
-use crate::verbs::scale::selector_text;
 
 /// Columns beside the name, with their priority, and the cells under them.
 pub(super) struct Printer {

@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use http::StatusCode;
+use muster_apimachinery::labels::Selector;
 use serde_json::{Value, json};
 
 use super::call::{Answer, Call, Outcome};
 use super::pages::Pages;
 use crate::http::negotiate::Form;
 use crate::registry::ResourceDef;
-use crate::selector::{FieldSelector, LabelSelector};
+use crate::selector::FieldSelector;
 use crate::status::{ApiError, ApiResult, FieldError, Subject};
 use crate::store::{ObjectKey, Scope, Stored};
 use crate::table;
@@ -18,15 +19,15 @@ use crate::table;
 /// Which objects a list or a watch selects.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Selection {
-    pub(crate) labels: LabelSelector,
+    pub(crate) labels: Selector,
     pub(crate) fields: FieldSelector,
 }
 
 impl Selection {
     /// Reads and checks both selectors of a request.
     pub(crate) fn of(call: &Call) -> ApiResult<Self> {
-        let labels = LabelSelector::parse(call.query.get("labelSelector").unwrap_or_default())
-            .map_err(ApiError::bad_request)?;
+        let labels = Selector::parse(call.query.get("labelSelector").unwrap_or_default())
+            .map_err(|error| ApiError::bad_request(error.to_string()))?;
         let fields = FieldSelector::parse(call.query.get("fieldSelector").unwrap_or_default())
             .map_err(ApiError::bad_request)?;
         for field in fields.fields() {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use http::StatusCode;
+use muster_apimachinery::labels::selector_text;
 use serde_json::{Value, json};
 
 use super::apply;
@@ -162,42 +163,6 @@ fn view(paths: &Scale, object: &Value) -> Value {
         scale["status"]["selector"] = json!(selector);
     }
     scale
-}
-
-/// A label selector in its query form.
-pub(crate) fn selector_text(selector: &Value) -> String {
-    let mut terms = Vec::new();
-    // ReplicationControllers have a plain map.
-    let labels = match selector.get("matchLabels") {
-        Some(labels) => Some(labels),
-        None if selector.get("matchExpressions").is_none() => Some(selector),
-        None => None,
-    };
-    for (key, value) in labels.and_then(Value::as_object).into_iter().flatten() {
-        terms.push(format!("{key}={}", value.as_str().unwrap_or_default()));
-    }
-    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    for expression in selector
-        .get("matchExpressions")
-        .and_then(Value::as_array)
-        .into_iter()
-        .flatten()
-    {
-        let key = text(&expression["key"]);
-        let values: Vec<String> = expression["values"]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .map(text)
-            .collect();
-        terms.push(match expression["operator"].as_str().unwrap_or_default() {
-            "In" => format!("{key} in ({})", values.join(",")),
-            "NotIn" => format!("{key} notin ({})", values.join(",")),
-            "DoesNotExist" => format!("!{key}"),
-            _ => key,
-        });
-    }
-    terms.join(",")
 }
 
 #[cfg(test)]

@@ -1,14 +1,13 @@
 //! Rules as they are worked with: checked, and in one form for all ways to write the same.
 
-use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
 use muster_api::rules::{ClusterWatchRule, WatchOperation, WatchRule, WatchRuleItem, WatchScope};
+use muster_apimachinery::labels::Selector;
 use thiserror::Error;
 
 use super::selector::{Facet, ItemSelector, Operation, Operations, Reach, ResourcePattern};
-use crate::labels;
 
 /// Which of the two kinds a rule is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -228,10 +227,11 @@ impl Compiler<'_> {
         }
         let selector_field = format!("{field}.labelSelector");
         let selector = item.label_selector.as_ref().map_or_else(
-            || Ok(BTreeSet::new()),
-            |selector| labels::compile(&selector_field, selector),
+            || Ok(Selector::default()),
+            |selector| Selector::compile(&selector_field, selector),
         );
-        let selector = selector.map_err(|error| self.fault(error.field, error.reason))?;
+        let selector =
+            selector.map_err(|error| self.fault(error.field, error.reason.to_string()))?;
         if selector.len() > MAX_ENTRIES {
             return Err(self.fault(selector_field, too_many()));
         }

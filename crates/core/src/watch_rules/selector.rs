@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-use kube::core::{Expression, SelectorExt};
+use muster_apimachinery::labels::Selector;
 
 /// A kind of change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -213,7 +213,7 @@ pub struct ItemSelector {
     /// Kinds of change.
     pub operations: Operations,
     /// Requirements on labels, all of which have to hold.
-    pub labels: BTreeSet<Expression>,
+    pub labels: Selector,
 }
 
 impl ItemSelector {
@@ -233,7 +233,7 @@ impl ItemSelector {
     /// Whether an object of a type that is meant is itself. The namespace is asked of every object,
     /// whatever the watch that brought it shows.
     pub fn takes_object(&self, namespace: Option<&str>, labels: &BTreeMap<String, String>) -> bool {
-        self.reach.takes(namespace) && self.labels.iter().all(|own| own.matches(labels))
+        self.reach.takes(namespace) && self.labels.matches(labels)
     }
 
     /// Whether an event is meant.

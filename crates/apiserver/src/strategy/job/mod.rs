@@ -4,13 +4,12 @@
 //! The rules are those that a kube-apiserver 1.36 answers with. It validates the new object twice
 //! when one is changed, once as an object and once as a change, and tells the causes twice.
 
+use muster_apimachinery::labels::{Selector, selector_text};
 use serde_json::{Map, Value, json};
 
 use super::rules::immutable;
 use crate::object;
-use crate::selector::LabelSelector;
 use crate::status::FieldError;
-use crate::verbs::scale::selector_text;
 
 const UID_LABEL: &str = "batch.kubernetes.io/controller-uid";
 
@@ -192,7 +191,7 @@ fn selects(selector: &Value, labels: Option<&Value>) -> bool {
     let labels = labels
         .map(|(key, value)| (key.clone(), value.as_str().unwrap_or_default().to_owned()))
         .collect();
-    LabelSelector::parse(&selector_text(selector)).is_ok_and(|selector| selector.matches(&labels))
+    Selector::parse(&selector_text(selector)).is_ok_and(|selector| selector.matches(&labels))
 }
 
 /// Checks that the Pods end some time.
