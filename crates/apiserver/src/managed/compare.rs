@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use muster_apimachinery::fieldpath::{Element, FieldSet, same};
 use serde_json::{Map, Value};
 
-use super::element::{Element, same};
-use super::set::FieldSet;
 use super::shape::{Form, ListForm, MapForm, Place};
 
 /// The paths that came, changed and went.

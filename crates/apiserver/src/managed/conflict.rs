@@ -1,10 +1,9 @@
 //! Fields that an apply would take from others.
 
+use muster_apimachinery::fieldpath::{Element, FieldSet, path_text};
 use serde_json::{Value, json};
 
-use super::element::{Element, path_text};
 use super::entries::Manager;
-use super::set::FieldSet;
 
 /// One field that somebody else owns with another value.
 #[derive(Clone, Debug, PartialEq, Eq)]

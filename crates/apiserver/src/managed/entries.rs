@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use muster_apimachinery::fieldpath::FieldSet;
 use serde_json::{Value, json};
-
-use super::set::FieldSet;
 
 /// Update managers that an object keeps apart. Beyond that the oldest are put together, as in
 /// the real server.
@@ -114,7 +113,7 @@ pub(super) fn read(list: &Value) -> Result<Managers, String> {
         }
         let fields = match entry.get("fieldsV1") {
             None | Some(Value::Null) => FieldSet::default(),
-            Some(fields) => FieldSet::from_json(fields)?,
+            Some(fields) => FieldSet::from_json(fields).map_err(|error| error.to_string())?,
         };
         let manager = Manager {
             name: text("manager"),

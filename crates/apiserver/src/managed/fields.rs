@@ -2,10 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use muster_apimachinery::fieldpath::{Element, FieldSet, path_text};
 use serde_json::{Map, Value};
 
-use super::element::{Element, path_text};
-use super::set::FieldSet;
 use super::shape::{Form, Place};
 
 /// Every path of an object: its leaves, the items of its lists, and the keys of its free maps.

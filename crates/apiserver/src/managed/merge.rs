@@ -2,10 +2,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use muster_apimachinery::fieldpath::{Element, FieldSet};
 use serde_json::{Map, Value};
 
-use super::element::Element;
-use super::set::FieldSet;
 use super::shape::{Form, ListForm, Place};
 
 /// The live object with everything that `applied` mentions set as it says. Nothing goes.

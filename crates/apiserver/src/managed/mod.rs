@@ -7,19 +7,18 @@
 
 mod compare;
 mod conflict;
-mod element;
 mod entries;
 mod fields;
 mod last_applied;
 mod merge;
 mod ownership;
-mod set;
 mod shape;
 #[cfg(test)]
 mod tests;
 
 use std::borrow::Cow;
 
+use muster_apimachinery::fieldpath::FieldSet;
 use serde_json::{Value, json};
 
 use crate::object;
@@ -28,7 +27,6 @@ use crate::schema::{Additional, Schema};
 use conflict::Conflict;
 use entries::{Manager, Managers, Operation};
 use ownership::{Typing, Write};
-use set::FieldSet;
 use shape::Place;
 
 /// Who writes what kind of change, as far as field management goes.

@@ -4,15 +4,14 @@
 use std::borrow::Cow;
 use std::sync::LazyLock;
 
+use muster_apimachinery::fieldpath::{FieldSet, same};
 use serde_json::Value;
 
 use super::compare::Comparison;
 use super::conflict::{self, Conflict};
-use super::element::same;
 use super::entries::{Manager, Managers, Operation, Owned};
 use super::fields::fields_of;
 use super::merge::{merge, remove, under_schema, with_named_fields};
-use super::set::FieldSet;
 use super::shape::Place;
 
 /// The type of an object as ownership sees it.

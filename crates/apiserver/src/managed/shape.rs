@@ -5,9 +5,9 @@
 
 use std::sync::LazyLock;
 
+use muster_apimachinery::fieldpath::{Element, Ordered};
 use serde_json::{Map, Value};
 
-use super::element::{Element, Ordered};
 use crate::builtin_schema;
 use crate::schema::{Additional, ListType, MapType, Schema, Type};
 

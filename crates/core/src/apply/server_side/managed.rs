@@ -1,7 +1,7 @@
 //! Who owns which fields: `metadata.managedFields`, read as it is.
 //!
-//! `fieldsV1` is a tree whose keys are `f:<field>`, `k:<keys of a list item>`, `v:<item of a
-//! set>`, `i:<index>` and `.` for the thing itself. A key with nothing below owns all there is.
+//! The `fieldsV1` tree is walked in place, next to the object. A key without children owns the
+//! whole value.
 //!
 //! Others write both the fields and the lists, and either may be long. So a list is indexed once by
 //! the keys of its items, and every function here takes time in proportion to the fields and the
@@ -9,6 +9,7 @@
 
 use std::collections::{HashMap, HashSet};
 
+use muster_apimachinery::fieldpath::Element;
 use serde_json::{Map, Value};
 
 use super::removal::entries;
@@ -35,45 +36,26 @@ pub(super) fn applied_fields<'a>(
 /// others write could name as many as there are items. Items of further sets are not found.
 pub(super) const MAX_KEY_SETS: usize = 8;
 
-/// A key of `fieldsV1`.
-enum Element<'a> {
-    Field(&'a str),
-    Item(Map<String, Value>),
-    Member(Value),
+/// Returns the element that a key names. Skips `.`, malformed keys, and indexes, which are
+/// meaningless once a list has changed.
+fn element_of(key: &str) -> Option<Element> {
+    // Very common, so avoid building an error for it.
+    if key == "." {
+        return None;
+    }
+    Element::parse(key)
+        .ok()?
+        .filter(|element| !matches!(element, Element::Index(_)))
 }
 
-impl<'a> Element<'a> {
-    /// `None` for what names no part: `.`, and indexes, which mean nothing once a list changed.
-    fn parse(key: &'a str) -> Option<Self> {
-        match key.split_at_checked(2)? {
-            ("f:", field) => Some(Self::Field(field)),
-            ("k:", keys) => serde_json::from_str(keys).ok().map(Self::Item),
-            ("v:", value) => serde_json::from_str(value).ok().map(Self::Member),
-            _ => None,
-        }
-    }
-
-    /// What an item of a list has to be called to be this one; `None` for a field.
-    fn identity(&self) -> Option<String> {
-        match self {
-            Self::Field(_) => None,
-            Self::Item(keys) => Some(item_identity(keys.iter())),
-            Self::Member(value) => Some(member_identity(value)),
-        }
-    }
-
-    fn find<'v>(&self, value: &'v Value, index: &Index) -> Option<&'v Value> {
-        match self {
-            Self::Field(field) => value.as_object()?.get(*field),
-            _ => value.as_array()?.get(index.position(self)?),
-        }
-    }
-
-    fn find_mut<'v>(&self, value: &'v mut Value, index: &Index) -> Option<&'v mut Value> {
-        match self {
-            Self::Field(field) => value.as_object_mut()?.get_mut(*field),
-            _ => value.as_array_mut()?.get_mut(index.position(self)?),
-        }
+/// Returns the key of a list item in an [`Index`].
+fn identity_of(element: &Element) -> Option<String> {
+    match element {
+        Element::Field(_) | Element::Index(_) => None,
+        Element::Key(keys) => Some(item_identity(
+            keys.iter().map(|(name, value)| (name, &value.0)),
+        )),
+        Element::Value(value) => Some(member_identity(&value.0)),
     }
 }
 
@@ -93,10 +75,10 @@ fn member_identity(value: &Value) -> String {
 }
 
 /// The elements among the keys of a node of `fieldsV1`, with what is below them.
-fn elements(fields: &Map<String, Value>) -> Vec<(Element<'_>, &Map<String, Value>)> {
+fn elements(fields: &Map<String, Value>) -> Vec<(Element, &Map<String, Value>)> {
     fields
         .iter()
-        .filter_map(|(key, below)| Some((Element::parse(key)?, below.as_object()?)))
+        .filter_map(|(key, below)| Some((element_of(key)?, below.as_object()?)))
         .collect()
 }
 
@@ -108,16 +90,17 @@ struct Ways {
 }
 
 impl Ways {
-    fn of<'e>(elements: impl Iterator<Item = &'e Element<'e>>) -> Self {
+    fn of<'e>(elements: impl Iterator<Item = &'e Element>) -> Self {
         let mut ways = Self::default();
         for element in elements {
             match element {
-                Element::Field(_) => {}
-                Element::Member(_) => ways.members = true,
-                Element::Item(keys) => {
-                    let known = |set: &Vec<String>| set.iter().eq(keys.keys());
+                Element::Field(_) | Element::Index(_) => {}
+                Element::Value(_) => ways.members = true,
+                Element::Key(keys) => {
+                    let names = keys.iter().map(|(name, _)| name);
+                    let known = |set: &Vec<String>| set.iter().eq(names.clone());
                     if ways.key_sets.len() < MAX_KEY_SETS && !ways.key_sets.iter().any(known) {
-                        ways.key_sets.push(keys.keys().cloned().collect());
+                        ways.key_sets.push(names.cloned().collect());
                     }
                 }
             }
@@ -158,8 +141,23 @@ impl Ways {
 struct Index(HashMap<String, usize>);
 
 impl Index {
-    fn position(&self, element: &Element<'_>) -> Option<usize> {
-        self.0.get(&element.identity()?).copied()
+    fn position(&self, element: &Element) -> Option<usize> {
+        self.0.get(&identity_of(element)?).copied()
+    }
+
+    /// Returns the field or item of the indexed `value` that `element` names.
+    fn find<'v>(&self, element: &Element, value: &'v Value) -> Option<&'v Value> {
+        match element {
+            Element::Field(field) => value.as_object()?.get(field),
+            _ => value.as_array()?.get(self.position(element)?),
+        }
+    }
+
+    fn find_mut<'v>(&self, element: &Element, value: &'v mut Value) -> Option<&'v mut Value> {
+        match element {
+            Element::Field(field) => value.as_object_mut()?.get_mut(field),
+            _ => value.as_array_mut()?.get_mut(self.position(element)?),
+        }
     }
 }
 
@@ -170,11 +168,11 @@ pub(super) fn extract(fields: &Map<String, Value>, value: &Value) -> Value {
     }
     let elements: Vec<_> = fields
         .iter()
-        .filter_map(|(key, below)| Some((key, Element::parse(key)?, below.as_object())))
+        .filter_map(|(key, below)| Some((key, element_of(key)?, below.as_object())))
         .collect();
     let index = Ways::of(elements.iter().map(|(_, element, _)| element)).index(value);
-    let part = |(key, element, below): &(&String, Element<'_>, Option<&Map<String, Value>>)| {
-        let found = element.find(value, &index)?;
+    let part = |(key, element, below): &(&String, Element, Option<&Map<String, Value>>)| {
+        let found = index.find(element, value)?;
         let part = below.map_or_else(|| found.clone(), |below| extract(below, found));
         Some(((*key).clone(), part))
     };
@@ -189,7 +187,7 @@ pub(super) fn covers(fields: &Map<String, Value>, applied: &Value) -> bool {
     object.iter().all(|(field, value)| match field.as_str() {
         "apiVersion" | "kind" => true,
         "metadata" => entries(Some(value)).is_some_and(|metadata| {
-            let below = entries(fields.get("f:metadata"));
+            let below = entries(fields.get(&Element::field(field).text()));
             metadata.iter().all(|(field, value)| {
                 field == "name"
                     || field == "namespace"
@@ -202,7 +200,7 @@ pub(super) fn covers(fields: &Map<String, Value>, applied: &Value) -> bool {
 
 fn covers_field(fields: &Map<String, Value>, field: &str, value: &Value) -> bool {
     fields
-        .get(&format!("f:{field}"))
+        .get(&Element::field(field).text())
         .and_then(Value::as_object)
         .is_some_and(|below| covers_value(below, value))
 }
@@ -228,7 +226,7 @@ fn covers_value(fields: &Map<String, Value>, value: &Value) -> bool {
 
 /// The fields of a list, to be found by its items.
 struct ListFields<'f> {
-    elements: Vec<(Element<'f>, &'f Map<String, Value>)>,
+    elements: Vec<(Element, &'f Map<String, Value>)>,
     ways: Ways,
     index: Index,
 }
@@ -238,7 +236,7 @@ impl<'f> ListFields<'f> {
         let elements = elements(fields);
         let ways = Ways::of(elements.iter().map(|(element, _)| element));
         let named = elements.iter().enumerate();
-        let index = named.filter_map(|(at, (element, _))| Some((element.identity()?, at)));
+        let index = named.filter_map(|(at, (element, _))| Some((identity_of(element)?, at)));
         Self {
             index: Index(index.collect()),
             ways,
@@ -247,7 +245,7 @@ impl<'f> ListFields<'f> {
     }
 
     /// The element that an item is, and what is below it.
-    fn find(&self, item: &Value) -> Option<&(Element<'f>, &'f Map<String, Value>)> {
+    fn find(&self, item: &Value) -> Option<&(Element, &'f Map<String, Value>)> {
         self.elements.get(self.ways.position(item, &self.index)?)
     }
 }
@@ -270,20 +268,20 @@ pub(super) fn keep(
     let in_target = ways.index(target);
     let mut missing = Vec::new();
     for (element, below) in &elements {
-        let Some(value) = element.find(live, &in_live) else {
+        let Some(value) = in_live.find(element, live) else {
             continue;
         };
-        match element.find(left, &in_left) {
+        match in_left.find(element, left) {
             None => missing.push((element, owned(below, value))),
             Some(rest) if rest == value => {}
             Some(rest) if below.is_empty() => {
-                if let Some(target) = element.find_mut(target, &in_target) {
+                if let Some(target) = in_target.find_mut(element, target) {
                     restore(value, rest, target);
                 }
             }
             Some(rest) => {
-                let original = original.and_then(|original| element.find(original, &in_original));
-                if let Some(target) = element.find_mut(target, &in_target) {
+                let original = original.and_then(|original| in_original.find(element, original));
+                if let Some(target) = in_target.find_mut(element, target) {
                     keep(below, value, rest, original, target);
                 } else {
                     let mut fresh = Value::Null;
@@ -311,7 +309,8 @@ fn owned(fields: &Map<String, Value>, value: &Value) -> Value {
         Value::Object(entries) => {
             let part = |(element, below)| match element {
                 Element::Field(field) => {
-                    Some((field.to_owned(), owned(below, entries.get(field)?)))
+                    let part = owned(below, entries.get(&field)?);
+                    Some((field, part))
                 }
                 _ => None,
             };
@@ -330,15 +329,18 @@ fn owned(fields: &Map<String, Value>, value: &Value) -> Value {
 }
 
 /// A part of a list with the keys that name it.
-fn with_keys(element: &Element<'_>, mut part: Value) -> Value {
-    if let (Element::Item(keys), Some(part)) = (element, part.as_object_mut()) {
-        part.extend(keys.clone());
+fn with_keys(element: &Element, mut part: Value) -> Value {
+    if let (Element::Key(keys), Some(part)) = (element, part.as_object_mut()) {
+        part.extend(
+            keys.iter()
+                .map(|(name, value)| (name.clone(), value.0.clone())),
+        );
     }
     part
 }
 
 /// Puts fields where they belong, unless they are there: the manifest's own count.
-fn put_fields(fields: Vec<(&Element<'_>, Value)>, target: &mut Value) {
+fn put_fields(fields: Vec<(&Element, Value)>, target: &mut Value) {
     if !fields.is_empty() && target.is_null() {
         *target = Value::Object(Map::new());
     }
@@ -347,14 +349,14 @@ fn put_fields(fields: Vec<(&Element<'_>, Value)>, target: &mut Value) {
     };
     for (element, part) in fields {
         if let Element::Field(field) = element {
-            target.entry(*field).or_insert(part);
+            target.entry(field.as_str()).or_insert(part);
         }
     }
 }
 
 /// Puts items into a list, unless they are there, in the order that the original has them.
 fn put_items(
-    items: Vec<(&Element<'_>, Value)>,
+    items: Vec<(&Element, Value)>,
     ways: &Ways,
     in_original: &Index,
     in_target: Index,
@@ -374,7 +376,7 @@ fn put_items(
     let mut others = Vec::new();
     for (element, part) in items {
         let known = |identity: &String| present.contains(identity);
-        if element.identity().as_ref().is_none_or(known) {
+        if identity_of(element).as_ref().is_none_or(known) {
             continue;
         }
         let part = with_keys(element, part);

@@ -8,10 +8,8 @@
 //! Owner references stay where they are: the agent goes on writing those by updates.
 
 use muster_api::constants::DEFAULT_FIELD_MANAGER;
-use serde_json::{Map, Value, json};
-
-const OWNERS: &str = "f:ownerReferences";
-const METADATA: &str = "f:metadata";
+use muster_apimachinery::fieldpath::{Element, FieldSet};
+use serde_json::Value;
 
 /// The managed fields of an object after the agent's updates have become part of what `manager` has
 /// applied; `None` if there is nothing to take over.
@@ -29,22 +27,22 @@ pub fn take_over_updates(live: &Value, manager: &str) -> Option<Value> {
         if let Some(applied) = applied {
             // The entries may be of different API versions. Most paths are the same in both, and
             // one that the applied version lacks matches nothing.
-            if let Some(Value::Object(fields)) = taken[applied].get_mut("fieldsV1") {
-                unite(fields, moved);
+            if let Ok(fields) = FieldSet::from_json(&taken[applied]["fieldsV1"]) {
+                taken[applied]["fieldsV1"] = fields.union(&moved).to_json();
             }
         } else {
             let mut entry = taken[at - 1].clone();
             entry["manager"] = manager.into();
             entry["operation"] = "Apply".into();
-            entry["fieldsV1"] = Value::Object(moved);
+            entry["fieldsV1"] = moved.to_json();
             taken.push(entry);
         }
         changed = true;
-        if let Some(kept) = kept {
-            taken[at - 1]["fieldsV1"] = kept;
-        } else {
+        if kept.is_empty() {
             at -= 1;
             taken.remove(at);
+        } else {
+            taken[at - 1]["fieldsV1"] = kept.to_json();
         }
     }
     changed.then_some(Value::Array(taken))
@@ -56,43 +54,25 @@ fn is(entry: &Value, manager: &str, operation: &str) -> bool {
 }
 
 /// The fields of an entry of the agent's updates that are to be taken over, and those that stay.
-fn updated(entry: &Value) -> Option<(Map<String, Value>, Option<Value>)> {
+fn updated(entry: &Value) -> Option<(FieldSet, FieldSet)> {
     if !is(entry, DEFAULT_FIELD_MANAGER, "Update") {
         return None;
     }
-    let mut fields = entry.get("fieldsV1")?.as_object()?.clone();
-    let mut owners = None;
-    if let Some(Value::Object(metadata)) = fields.get_mut(METADATA) {
-        owners = metadata.remove(OWNERS);
-        // What is left may be no more than the sign of the map itself.
-        if metadata.keys().all(|key| key == ".") {
-            fields.remove(METADATA);
-        }
+    let fields = FieldSet::from_json(&entry["fieldsV1"]).ok()?;
+    let owners = FieldSet::of_fields(&[&["metadata", "ownerReferences"]]);
+    let mut moved = fields.recursive_difference(&owners);
+    let kept = fields.difference(&moved);
+    // Owning `metadata` but none of its fields is not worth a write.
+    if moved.child(&Element::field("metadata")).is_none() {
+        moved = moved.difference(&FieldSet::of_fields(&[&["metadata"]]));
     }
-    let kept = owners.map(|owners| json!({ METADATA: { OWNERS: owners } }));
-    (!fields.is_empty()).then_some((fields, kept))
-}
-
-/// Merges two field sets. An empty entry owns only the field itself, which is written as `.` once
-/// the entry has children.
-fn unite(fields: &mut Map<String, Value>, more: Map<String, Value>) {
-    for (key, more) in more {
-        match (fields.get_mut(&key), more) {
-            (Some(Value::Object(below)), Value::Object(more)) => {
-                if below.is_empty() != more.is_empty() {
-                    below.insert(".".to_owned(), json!({}));
-                }
-                unite(below, more);
-            }
-            (_, more) => {
-                fields.insert(key, more);
-            }
-        }
-    }
+    (!moved.is_empty()).then_some((moved, kept))
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     fn entry(manager: &str, operation: &str, fields: &Value) -> Value {

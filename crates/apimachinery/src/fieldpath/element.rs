@@ -1,85 +1,15 @@
 //! One step of a field's path, in the forms and the order that `FieldsV1` has.
 
-use std::cmp::Ordering;
 use std::fmt;
 
-use serde_json::{Map, Number, Value};
+use serde_json::{Map, Value};
 
-/// A JSON value with the total order of field sets, in which 1 and 1.0 are equal.
-#[derive(Clone, Debug)]
-pub(super) struct Ordered(pub(super) Value);
-
-impl PartialEq for Ordered {
-    fn eq(&self, other: &Self) -> bool {
-        self.cmp(other) == Ordering::Equal
-    }
-}
-
-impl Eq for Ordered {}
-
-impl PartialOrd for Ordered {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl Ord for Ordered {
-    fn cmp(&self, other: &Self) -> Ordering {
-        compare_values(&self.0, &other.0)
-    }
-}
-
-/// Numbers, then strings, booleans, lists, maps, null.
-fn compare_values(a: &Value, b: &Value) -> Ordering {
-    let rank = |value: &Value| match value {
-        Value::Number(_) => 0,
-        Value::String(_) => 1,
-        Value::Bool(_) => 2,
-        Value::Array(_) => 3,
-        Value::Object(_) => 4,
-        Value::Null => 5,
-    };
-    match (a, b) {
-        (Value::Number(a), Value::Number(b)) => compare_numbers(a, b),
-        (Value::String(a), Value::String(b)) => a.cmp(b),
-        (Value::Bool(a), Value::Bool(b)) => a.cmp(b),
-        (Value::Array(a), Value::Array(b)) => {
-            let pairs = a.iter().zip(b).map(|(a, b)| compare_values(a, b));
-            first_difference(pairs).then(a.len().cmp(&b.len()))
-        }
-        (Value::Object(a), Value::Object(b)) => {
-            let pairs = a.iter().zip(b).map(|((k, v), (l, w))| {
-                let names = k.cmp(l);
-                names.then_with(|| compare_values(v, w))
-            });
-            first_difference(pairs).then(a.len().cmp(&b.len()))
-        }
-        _ => rank(a).cmp(&rank(b)),
-    }
-}
-
-fn compare_numbers(a: &Number, b: &Number) -> Ordering {
-    if let (Some(a), Some(b)) = (a.as_i64(), b.as_i64()) {
-        return a.cmp(&b);
-    }
-    let (a, b) = (a.as_f64(), b.as_f64());
-    a.partial_cmp(&b).unwrap_or(Ordering::Equal)
-}
-
-fn first_difference(mut orders: impl Iterator<Item = Ordering>) -> Ordering {
-    orders
-        .find(|o| *o != Ordering::Equal)
-        .unwrap_or(Ordering::Equal)
-}
-
-/// True when two values are the same to field management.
-pub(super) fn same(a: &Value, b: &Value) -> bool {
-    compare_values(a, b) == Ordering::Equal
-}
+use super::error::ParseError;
+use super::ordered::Ordered;
 
 /// One step of a path. Variants are in the order in which sets list them.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Element {
+pub enum Element {
     /// A field of a map: `f:name`.
     Field(String),
     /// The item of a list that has these values in its key fields, sorted by name:
@@ -92,7 +22,8 @@ pub(super) enum Element {
 }
 
 impl Element {
-    pub(super) fn field(name: &str) -> Self {
+    /// Returns the element for the field `name` of a map.
+    pub fn field(name: &str) -> Self {
         Self::Field(name.to_owned())
     }
 
@@ -101,40 +32,34 @@ impl Element {
     ///
     /// # Errors
     ///
-    /// Fails on what is no step.
-    pub(super) fn parse(text: &str) -> Result<Option<Self>, String> {
+    /// Fails if the key is malformed.
+    pub fn parse(text: &str) -> Result<Option<Self>, ParseError> {
         let (kind, rest) = text
             .split_once(':')
             .filter(|(kind, _)| kind.len() == 1)
-            .ok_or_else(|| format!("{text:?} is no path element"))?;
-        let json = || {
-            serde_json::from_str::<Value>(rest)
-                .map_err(|e| format!("path element {text:?} is invalid: {e}"))
-        };
+            .ok_or_else(|| ParseError::MissingPrefix(text.to_owned()))?;
+        let invalid = |error| ParseError::InvalidJson(text.to_owned(), error);
         Ok(Some(match kind {
-            "f" => Self::Field(rest.to_owned()),
-            "v" => Self::Value(Ordered(json()?)),
-            "k" => match json()? {
-                Value::Object(fields) => Self::key(fields),
-                _ => return Err(format!("path element {text:?} is no object")),
-            },
+            "f" => Self::field(rest),
+            "v" => Self::Value(Ordered(serde_json::from_str(rest).map_err(invalid)?)),
+            "k" => Self::key(serde_json::from_str(rest).map_err(invalid)?),
             "i" => Self::Index(
                 rest.parse()
-                    .map_err(|_| format!("path element {text:?} is no index"))?,
+                    .map_err(|_| ParseError::InvalidIndex(text.to_owned()))?,
             ),
             _ => return Ok(None),
         }))
     }
 
     /// The step to the item with these key fields.
-    pub(super) fn key(fields: Map<String, Value>) -> Self {
+    pub fn key(fields: Map<String, Value>) -> Self {
         let mut key: Vec<_> = fields.into_iter().map(|(k, v)| (k, Ordered(v))).collect();
         key.sort_by(|(a, _), (b, _)| a.cmp(b));
         Self::Key(key)
     }
 
     /// The step as a key of `FieldsV1`.
-    pub(super) fn text(&self) -> String {
+    pub fn text(&self) -> String {
         match self {
             Self::Field(name) => format!("f:{name}"),
             Self::Key(fields) => {
@@ -180,14 +105,13 @@ impl fmt::Display for Element {
 }
 
 /// A path as conflicts tell it.
-pub(super) fn path_text(path: &[Element]) -> String {
+pub fn path_text(path: &[Element]) -> String {
     path.iter().map(ToString::to_string).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
     #[test]
     fn steps_survive_a_round_trip_and_read_well() {
@@ -250,22 +174,5 @@ mod tests {
                 "i:0"
             ]
         );
-    }
-
-    #[test]
-    fn values_are_compared_as_what_they_mean() {
-        assert!(same(&json!(1), &json!(1.0)));
-        assert!(same(&json!({"a": [1, null]}), &json!({"a": [1.0, null]})));
-        for (a, b) in [
-            (json!(1), json!("1")),
-            (json!("a"), json!(true)),
-            (json!([1]), json!([1, 2])),
-            (json!({"a": 1}), json!({"b": 1})),
-            (json!({"a": 1}), json!({"a": 1, "b": 1})),
-            (json!({}), json!(null)),
-        ] {
-            assert_eq!(compare_values(&a, &b), Ordering::Less, "{a} {b}");
-            assert_eq!(compare_values(&b, &a), Ordering::Greater, "{a} {b}");
-        }
     }
 }

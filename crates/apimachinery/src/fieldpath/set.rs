@@ -5,11 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Map, Value, json};
 
 use super::element::Element;
+use super::error::ParseError;
 
 /// A tree of paths. A path is in the set when its last step is a member of the node that the
 /// steps before it lead to; that its children are in the set does not make it a member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct FieldSet {
+pub struct FieldSet {
     members: BTreeSet<Element>,
     /// No child is empty.
     children: BTreeMap<Element, Self>,
@@ -17,7 +18,7 @@ pub(super) struct FieldSet {
 
 impl FieldSet {
     /// A set of paths of plain fields.
-    pub(super) fn of_fields(paths: &[&[&str]]) -> Self {
+    pub fn of_fields(paths: &[&[&str]]) -> Self {
         let mut set = Self::default();
         for path in paths {
             let path: Vec<Element> = path.iter().map(|name| Element::field(name)).collect();
@@ -26,12 +27,13 @@ impl FieldSet {
         set
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    /// Returns whether the set has no paths.
+    pub fn is_empty(&self) -> bool {
         self.members.is_empty() && self.children.is_empty()
     }
 
     /// Adds a path. The empty path, the whole object, is nobody's.
-    pub(super) fn insert(&mut self, path: &[Element]) {
+    pub fn insert(&mut self, path: &[Element]) {
         match path {
             [] => {}
             [last] => {
@@ -42,7 +44,7 @@ impl FieldSet {
     }
 
     /// Adds a step as a member, and all paths below it.
-    pub(super) fn put(&mut self, step: Element, member: bool, below: Self) {
+    pub fn put(&mut self, step: Element, member: bool, below: Self) {
         if !below.is_empty() {
             self.children.insert(step.clone(), below);
         }
@@ -51,7 +53,8 @@ impl FieldSet {
         }
     }
 
-    pub(super) fn has(&self, path: &[Element]) -> bool {
+    /// Returns whether `path` is in the set.
+    pub fn has(&self, path: &[Element]) -> bool {
         match path {
             [] => false,
             [last] => self.members.contains(last),
@@ -59,24 +62,28 @@ impl FieldSet {
         }
     }
 
-    pub(super) fn has_member(&self, step: &Element) -> bool {
+    /// Returns whether the path that consists of `step` alone is in the set.
+    pub fn has_member(&self, step: &Element) -> bool {
         self.members.contains(step)
     }
 
-    pub(super) fn child(&self, step: &Element) -> Option<&Self> {
+    /// Returns the paths below `step`, if there are any.
+    pub fn child(&self, step: &Element) -> Option<&Self> {
         self.children.get(step)
     }
 
-    pub(super) fn members(&self) -> impl Iterator<Item = &Element> {
+    /// Returns the paths that have a single element.
+    pub fn members(&self) -> impl Iterator<Item = &Element> {
         self.members.iter()
     }
 
-    pub(super) fn children(&self) -> impl Iterator<Item = (&Element, &Self)> {
+    /// Returns each element that has paths below it, with those paths.
+    pub fn children(&self) -> impl Iterator<Item = (&Element, &Self)> {
         self.children.iter()
     }
 
     /// Every path: at each level the members first, then what is below.
-    pub(super) fn paths(&self) -> Vec<Vec<Element>> {
+    pub fn paths(&self) -> Vec<Vec<Element>> {
         let mut paths = Vec::new();
         self.collect(&mut Vec::new(), &mut paths);
         paths
@@ -95,7 +102,9 @@ impl FieldSet {
         }
     }
 
-    pub(super) fn union(&self, other: &Self) -> Self {
+    /// Returns the paths that are in either set.
+    #[must_use]
+    pub fn union(&self, other: &Self) -> Self {
         let mut children = self.children.clone();
         for (step, theirs) in &other.children {
             let ours = children.entry(step.clone()).or_default();
@@ -107,7 +116,9 @@ impl FieldSet {
         }
     }
 
-    pub(super) fn intersection(&self, other: &Self) -> Self {
+    /// Returns the paths that are in both sets.
+    #[must_use]
+    pub fn intersection(&self, other: &Self) -> Self {
         let children = self.children.iter().filter_map(|(step, ours)| {
             let both = ours.intersection(other.child(step)?);
             (!both.is_empty()).then(|| (step.clone(), both))
@@ -120,12 +131,14 @@ impl FieldSet {
 
     /// What is in this set and not in the other. A path in the other does not take along what
     /// is below it.
-    pub(super) fn difference(&self, other: &Self) -> Self {
+    #[must_use]
+    pub fn difference(&self, other: &Self) -> Self {
         self.without(other, false)
     }
 
     /// The same, where a path in the other takes along all that is below it.
-    pub(super) fn recursive_difference(&self, other: &Self) -> Self {
+    #[must_use]
+    pub fn recursive_difference(&self, other: &Self) -> Self {
         self.without(other, true)
     }
 
@@ -147,7 +160,7 @@ impl FieldSet {
     }
 
     /// The set as `FieldsV1`.
-    pub(super) fn to_json(&self) -> Value {
+    pub fn to_json(&self) -> Value {
         let mut fields = Map::new();
         for member in &self.members {
             fields.insert(member.text(), json!({}));
@@ -167,7 +180,7 @@ impl FieldSet {
     /// # Errors
     ///
     /// Fails on keys that are no steps and on values that are no objects.
-    pub(super) fn from_json(fields: &Value) -> Result<Self, String> {
+    pub fn from_json(fields: &Value) -> Result<Self, ParseError> {
         let mut set = Self::default();
         for (key, below) in object(fields)? {
             if key == "." {
@@ -184,10 +197,10 @@ impl FieldSet {
     }
 }
 
-fn object(fields: &Value) -> Result<&Map<String, Value>, String> {
+fn object(fields: &Value) -> Result<&Map<String, Value>, ParseError> {
     fields
         .as_object()
-        .ok_or_else(|| format!("{fields} is no set of fields"))
+        .ok_or_else(|| ParseError::NotAnObject(fields.clone()))
 }
 
 #[cfg(test)]
