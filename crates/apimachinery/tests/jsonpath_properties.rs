@@ -413,3 +413,10 @@ fn formatting_an_error_counts_against_the_budget() {
     assert!(matches!(error(1_000), EvalError::NotFilterable(_)));
     assert_eq!(error(100), EvalError::TooManyVisits);
 }
+
+#[test]
+fn steps_after_a_missing_field_count_against_the_budget() {
+    let path = JsonPath::parse(&format!(".items[?(@{})]", ".a".repeat(2000))).unwrap();
+    let object = json!({"items": vec![0; 1000]});
+    assert_eq!(path.eval(&object).unwrap_err(), EvalError::TooManyVisits);
+}

@@ -181,7 +181,8 @@ impl Evaluation {
     }
 
     fn step<'a>(&mut self, input: Matches<'a>, step: &'a Step) -> Result<Matches<'a>, EvalError> {
-        self.charge(input.len())?;
+        // A step without input takes time too, and a filter repeats it for every element.
+        self.charge(input.len().max(1))?;
         match step {
             Step::Text(text) => Ok(Matches::One(Found::Literal(text))),
             Step::Constant(value) => Ok(each(input, |_| Some(Found::Literal(value)))),
@@ -251,7 +252,7 @@ impl Evaluation {
             Step::Union(members) => {
                 let mut output = Matches::None;
                 for member in members {
-                    self.charge(input.len())?;
+                    self.charge(input.len().max(1))?;
                     for &found in self.steps(input.clone(), member)?.iter() {
                         self.emit(&mut output, found)?;
                     }
