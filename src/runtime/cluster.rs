@@ -6,7 +6,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomRe
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Client, Config};
 use muster_apiserver::{ApiServer, Storage};
-use muster_apiserver::{SimulatorOptions, WorkloadSimulator};
+use muster_simulator::{SimulatorOptions, WorkloadSimulator};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use kube::Client;
-use muster_apiserver::{SimulatorOptions, WorkloadSimulator};
+use muster_simulator::{SimulatorOptions, WorkloadSimulator};
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use muster_apiserver::{SimulatorOptions, WorkloadSimulator};
+use muster_simulator::{SimulatorOptions, WorkloadSimulator};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;

@@ -1,4 +1,4 @@
-//! An embedded Kubernetes API server and a workload simulator.
+//! An embedded Kubernetes API server.
 //!
 //! The server speaks the Kubernetes API well enough that controllers, `kube` and kubectl do not
 //! notice a difference for what it serves; it runs in process behind a [`kube::Client`], without
@@ -24,7 +24,6 @@ mod schema;
 mod selector;
 mod serve;
 mod server;
-mod simulator;
 mod stats;
 mod status;
 mod store;
@@ -40,7 +39,6 @@ pub use connections::{ConnectionCounts, ConnectionLimits, Connections, Visitor};
 pub use mirror::{Mirror, MirrorError};
 pub use serve::{ServeError, ServeOptions, Serving};
 pub use server::{ApiServer, ApiServerBuilder, BuildError, Storage};
-pub use simulator::{Failure, FailureRule, SimulatorOptions, WorkloadSimulator};
 pub use stats::Stats;
 pub use store::durable::OpenError;
 pub use table::age;

@@ -7,8 +7,6 @@
     reason = "helpers of tests fail by panicking and take what reads best"
 )]
 
-mod support;
-
 use std::pin::pin;
 use std::time::Duration;
 
@@ -20,11 +18,27 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::api::{DeleteParams, Patch, PatchParams, PostParams, WatchEvent, WatchParams};
 use kube::runtime::wait::await_condition;
 use kube::{Api, Resource, ResourceExt};
-use muster_apiserver::{ApiServer, Failure, FailureRule, SimulatorOptions, WorkloadSimulator};
+use muster_apiserver::ApiServer;
+use muster_simulator::{Failure, FailureRule, SimulatorOptions, WorkloadSimulator};
 use serde::de::DeserializeOwned;
 use serde_json::json;
-use support::{config_map, create_namespace, server};
 use tokio_util::sync::{CancellationToken, DropGuard};
+
+async fn server() -> ApiServer {
+    ApiServer::builder().build().await.unwrap()
+}
+
+fn config_map(name: &str, value: &str) -> ConfigMap {
+    serde_json::from_value(json!({"metadata": {"name": name}, "data": {"k": value}})).unwrap()
+}
+
+async fn create_namespace(client: &kube::Client, name: &str) {
+    let namespace = serde_json::from_value(json!({"metadata": {"name": name}})).unwrap();
+    Api::<Namespace>::all(client.clone())
+        .create(&PostParams::default(), &namespace)
+        .await
+        .unwrap();
+}
 
 fn simulate(server: &ApiServer, failures: Vec<FailureRule>) -> DropGuard {
     let options = SimulatorOptions {

@@ -1,11 +1,12 @@
 //! Serves an empty cluster with a workload simulator and writes a kubeconfig:
-//! `cargo run -p muster-apiserver --example serve -- KUBECONFIG_FILE`, then
+//! `cargo run -p muster-simulator --example serve -- KUBECONFIG_FILE`, then
 //! `kubectl --kubeconfig KUBECONFIG_FILE get all -A`.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use muster_apiserver::{ApiServer, ServeOptions, SimulatorOptions, WorkloadSimulator};
+use muster_apiserver::{ApiServer, ServeOptions};
+use muster_simulator::{SimulatorOptions, WorkloadSimulator};
 use tokio_util::sync::CancellationToken;
 
 #[tokio::main]

@@ -12,15 +12,15 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::SimulatorOptions;
-use super::failure::{self, Failure};
+use crate::failure::{self, Failure};
+use crate::options::SimulatorOptions;
 
 /// Pause before a failed status write is tried again.
 const RETRY: Duration = Duration::from_millis(500);
 
 /// What a workload does next.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Next {
+pub(crate) enum Next {
     /// Nothing until it changes.
     Settled,
     /// Gets this status at once.
@@ -32,29 +32,29 @@ pub(super) enum Next {
 }
 
 /// What a step looks at.
-pub(super) struct Look<'a> {
-    pub(super) object: &'a Value,
+pub(crate) struct Look<'a> {
+    pub(crate) object: &'a Value,
     /// The template differs from the one seen last.
-    pub(super) new_template: bool,
+    pub(crate) new_template: bool,
     /// A short hash of the template, as in names of `ReplicaSet`s.
-    pub(super) template_hash: &'a str,
-    pub(super) failure: Option<Failure>,
+    pub(crate) template_hash: &'a str,
+    pub(crate) failure: Option<Failure>,
 }
 
 /// A kind of workload.
 #[derive(Clone, Copy)]
-pub(super) struct Kind {
-    pub(super) group: &'static str,
-    pub(super) name: &'static str,
-    pub(super) plural: &'static str,
-    pub(super) step: fn(&Look<'_>) -> Next,
+pub(crate) struct Kind {
+    pub(crate) group: &'static str,
+    pub(crate) name: &'static str,
+    pub(crate) plural: &'static str,
+    pub(crate) step: fn(&Look<'_>) -> Next,
 }
 
 /// A controller for one kind.
-pub(super) struct Driver {
-    pub(super) client: Client,
-    pub(super) options: SimulatorOptions,
-    pub(super) kind: Kind,
+pub(crate) struct Driver {
+    pub(crate) client: Client,
+    pub(crate) options: SimulatorOptions,
+    pub(crate) kind: Kind,
 }
 
 type Key = (String, String);
@@ -66,7 +66,7 @@ impl Driver {
     }
 
     /// Follows all objects of the kind, for ever.
-    pub(super) async fn run(self) {
+    pub(crate) async fn run(self) {
         let api: Api<DynamicObject> = Api::all_with(self.client.clone(), &self.resource());
         let mut events = watcher(api, watcher::Config::default())
             .default_backoff()

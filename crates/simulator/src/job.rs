@@ -2,12 +2,11 @@
 
 use serde_json::{Value, json};
 
-use super::conditions::{number, set, set_number};
-use super::driver::{Look, Next};
-use crate::object;
+use crate::driver::{Look, Next};
+use crate::status_fields::{now, number, set, set_number};
 
 /// The next status of a Job.
-pub(super) fn step(look: &Look<'_>) -> Next {
+pub(crate) fn step(look: &Look<'_>) -> Next {
     let spec = &look.object["spec"];
     let mut status = look
         .object
@@ -32,7 +31,7 @@ pub(super) fn step(look: &Look<'_>) -> Next {
     let wanted = int(&spec["completions"], parallel);
     let succeeded = number(&status, "succeeded");
     if status.get("startTime").is_none() {
-        status["startTime"] = json!(object::now());
+        status["startTime"] = json!(now());
         active(&mut status, parallel.min(wanted));
         return Next::Now(status);
     }
@@ -49,7 +48,7 @@ pub(super) fn step(look: &Look<'_>) -> Next {
             "CompletionsReached",
             "Reached expected number of succeeded pods",
         );
-        status["completionTime"] = json!(object::now());
+        status["completionTime"] = json!(now());
         active(&mut status, 0);
         return Next::Now(status);
     }
@@ -93,8 +92,8 @@ fn set_with_probe(status: &mut Value, kind: &str, reason: &str, message: &str) {
 
 #[cfg(test)]
 mod tests {
-    use super::super::failure::Failure;
     use super::*;
+    use crate::failure::Failure;
 
     fn run(failure: Option<Failure>) -> Value {
         let mut object = json!({"spec": {"parallelism": 2, "completions": 3, "backoffLimit": 1}});

@@ -1,49 +1,11 @@
-//! Makes a bare API server behave like a cluster: workloads progress, namespaces finish their
-//! deletion, orphans are collected.
-//!
-//! The simulator works through any [`kube::Client`], so it brings life to the embedded server
-//! and to a real kube-apiserver without controllers alike. It creates no pods and no
-//! `ReplicaSet`s: the statuses of the workloads tell what pods would do.
-
-mod conditions;
-mod daemon_set;
-mod deployment;
-mod driver;
-mod failure;
-mod garbage;
-mod job;
-mod namespace;
-mod stateful_set;
-
-use std::time::Duration;
+//! Runs all simulated controllers of one cluster.
 
 use kube::Client;
 use tokio_util::sync::CancellationToken;
 
-pub use failure::{Failure, FailureRule};
-
-use driver::{Driver, Kind};
-
-/// How simulated workloads behave.
-#[derive(Clone, Debug)]
-pub struct SimulatorOptions {
-    /// Time that one replica takes to become ready.
-    pub pace: Duration,
-    /// Workloads that fail; the first rule that fits counts.
-    pub failures: Vec<FailureRule>,
-    /// Spreads the steps of different workloads: equal seeds give equal spreads.
-    pub seed: u64,
-}
-
-impl Default for SimulatorOptions {
-    fn default() -> Self {
-        Self {
-            pace: Duration::from_millis(200),
-            failures: Vec::new(),
-            seed: 0,
-        }
-    }
-}
+use crate::driver::{Driver, Kind};
+use crate::options::SimulatorOptions;
+use crate::{daemon_set, deployment, garbage_collector, job, namespace, stateful_set};
 
 /// Controllers for a cluster that has none.
 #[derive(Clone)]
@@ -107,7 +69,7 @@ impl WorkloadSimulator {
             () = stop.cancelled() => {}
             _ = futures::future::join_all(drivers) => {}
             () = namespace::run(self.client.clone()) => {}
-            () = garbage::run(self.client) => {}
+            () = garbage_collector::run(self.client) => {}
         }
     }
 }

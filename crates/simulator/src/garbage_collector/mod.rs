@@ -30,6 +30,8 @@ const REDISCOVER: Duration = Duration::from_secs(30);
 /// Types that own nothing and are owned by nothing worth the traffic.
 const IGNORED: [&str; 2] = ["events", "events.events.k8s.io"];
 
+const CRDS: &str = "customresourcedefinitions.apiextensions.k8s.io";
+
 type Metadata = PartialObjectMeta<DynamicObject>;
 
 struct Seen {
@@ -45,7 +47,7 @@ struct Followed {
 }
 
 /// Runs for ever.
-pub(super) async fn run(client: Client) {
+pub(crate) async fn run(client: Client) {
     let (sender, mut events) = mpsc::channel(QUEUE);
     let mut collector = Collector {
         client,
@@ -61,7 +63,7 @@ pub(super) async fn run(client: Client) {
         tokio::select! {
             _ = discover.tick() => collector.discover().await,
             Some(seen) = events.recv() => {
-                let is_crd = seen.resource == crate::builtin::CRDS;
+                let is_crd = seen.resource == CRDS;
                 let initial = matches!(
                     seen.event,
                     watcher::Event::Init | watcher::Event::InitApply(_) | watcher::Event::InitDone
@@ -106,8 +108,7 @@ impl Collector {
                 let usable = [verbs::LIST, verbs::WATCH, verbs::DELETE]
                     .into_iter()
                     .all(|verb| capabilities.supports_operation(verb));
-                let key =
-                    crate::registry::resource_key(&resource.group, &resource.plural).to_string();
+                let key = resource_key(&resource);
                 if !usable || IGNORED.contains(&key.as_str()) {
                     continue;
                 }
@@ -326,5 +327,14 @@ fn node(resource: String, object: &Metadata) -> Node {
         owners,
         deleting: object.metadata.deletion_timestamp.is_some(),
         finalizers: object.finalizers().to_vec(),
+    }
+}
+
+/// Returns a name such as `deployments.apps`, or `pods` for the core group.
+fn resource_key(resource: &ApiResource) -> String {
+    if resource.group.is_empty() {
+        resource.plural.clone()
+    } else {
+        format!("{}.{}", resource.plural, resource.group)
     }
 }

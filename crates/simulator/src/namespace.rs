@@ -17,7 +17,7 @@ const FINALIZER: &str = "kubernetes";
 const RETRY: Duration = Duration::from_millis(200);
 
 /// Follows all namespaces, for ever.
-pub(super) async fn run(client: Client) {
+pub(crate) async fn run(client: Client) {
     let api: Api<Namespace> = Api::all(client.clone());
     let mut events = watcher(api, watcher::Config::default())
         .default_backoff()

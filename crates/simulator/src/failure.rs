@@ -11,7 +11,7 @@ pub enum Failure {
 
 impl Failure {
     /// Replicas that can be ready at most.
-    pub(super) fn ready_at_most(self) -> i32 {
+    pub(crate) fn ready_at_most(self) -> i32 {
         match self {
             Self::NeverReady => 0,
             Self::CrashAfter(replicas) => i32::try_from(replicas).unwrap_or(i32::MAX),
@@ -50,7 +50,7 @@ impl FailureRule {
 }
 
 /// The failure of a workload, if any.
-pub(super) fn of(rules: &[FailureRule], name: &str) -> Option<Failure> {
+pub(crate) fn of(rules: &[FailureRule], name: &str) -> Option<Failure> {
     rules
         .iter()
         .find(|rule| rule.fits(name))

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::conditions::{number, reason, set, set_number};
-use super::driver::{Look, Next};
+use crate::driver::{Look, Next};
+use crate::status_fields::{number, reason, set, set_number};
 
 /// The next status of a Deployment.
-pub(super) fn step(look: &Look<'_>) -> Next {
+pub(crate) fn step(look: &Look<'_>) -> Next {
     let object = look.object;
     if object["metadata"]
         .get("deletionTimestamp")
@@ -192,8 +192,8 @@ fn stuck(object: &Value, mut status: Value, before: &Value, set_name: &str) -> N
 
 #[cfg(test)]
 mod tests {
-    use super::super::failure::Failure;
     use super::*;
+    use crate::failure::Failure;
 
     fn deployment(replicas: i32) -> Value {
         json!({

@@ -2,14 +2,14 @@
 
 use serde_json::json;
 
-use super::conditions::{number, set_number};
-use super::driver::{Look, Next};
+use crate::driver::{Look, Next};
+use crate::status_fields::{number, set_number};
 
 /// Nodes of the simulated cluster.
 const NODES: i32 = 1;
 
 /// The next status of a `DaemonSet`.
-pub(super) fn step(look: &Look<'_>) -> Next {
+pub(crate) fn step(look: &Look<'_>) -> Next {
     let object = look.object;
     let mut status = object.get("status").cloned().unwrap_or_else(|| json!({}));
     if status["observedGeneration"] != object["metadata"]["generation"] {
@@ -39,8 +39,8 @@ pub(super) fn step(look: &Look<'_>) -> Next {
 
 #[cfg(test)]
 mod tests {
-    use super::super::failure::Failure;
     use super::*;
+    use crate::failure::Failure;
 
     #[test]
     fn the_pod_becomes_ready_unless_it_fails() {

@@ -2,11 +2,11 @@
 
 use serde_json::json;
 
-use super::conditions::{number, set_number};
-use super::driver::{Look, Next};
+use crate::driver::{Look, Next};
+use crate::status_fields::{number, set_number};
 
 /// The next status of a `StatefulSet`.
-pub(super) fn step(look: &Look<'_>) -> Next {
+pub(crate) fn step(look: &Look<'_>) -> Next {
     let object = look.object;
     let mut status = object.get("status").cloned().unwrap_or_else(|| json!({}));
     let wanted = object["spec"]["replicas"]
