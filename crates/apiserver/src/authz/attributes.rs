@@ -4,10 +4,10 @@ use http::Method;
 use k8s_openapi::api::authorization::v1::{NonResourceAttributes, ResourceAttributes};
 
 use super::user::UserInfo;
-use crate::http::path::Target;
-use crate::http::query::Query;
-use crate::selector::FieldSelector;
-use crate::status::{ApiError, Subject};
+use crate::model::api_error::{ApiError, Subject};
+use crate::model::selector::FieldSelector;
+use crate::wire::path::Target;
+use crate::wire::query::Query;
 
 /// Something that a user wants to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -157,7 +157,7 @@ impl From<&NonResourceAttributes> for Attributes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::http::path;
+    use crate::wire::path;
 
     fn of(method: &Method, path: &str, query: &str) -> Attributes {
         Attributes::of(method, path, &path::parse(path), &Query::parse(Some(query)))

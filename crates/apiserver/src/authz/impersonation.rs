@@ -9,9 +9,9 @@ use muster_apimachinery::validation::is_dns_subdomain;
 
 use super::attributes::{Attributes, ResourceAccess};
 use super::user::{MASTERS, UserInfo, service_account_groups, split_service_account};
-use crate::http::query::decode_percent;
-use crate::server::Inner;
-use crate::status::{ApiError, ApiResult};
+use crate::model::api_error::{ApiError, ApiResult};
+use crate::server::api_server::Inner;
+use crate::wire::query::decode_percent;
 
 const EXTRA_PREFIX: &str = "impersonate-extra-";
 const AUTHENTICATION: &str = "authentication.k8s.io";

@@ -1,12 +1,11 @@
 //! Who may do what: users, impersonation, RBAC, access reviews.
 
-mod attributes;
+pub(crate) mod admission;
+pub(crate) mod attributes;
 mod bootstrap;
-pub(crate) mod escalation;
 mod impersonation;
-mod policy;
-pub(crate) mod review;
-mod rule;
+pub(crate) mod policy;
+pub(crate) mod rule;
 mod user;
 
 use std::fmt;
@@ -21,12 +20,12 @@ pub use user::UserInfo;
 use attributes::{Attributes, ResourceAccess};
 use policy::Policy;
 
-use crate::http::path::Target;
-use crate::http::query::Query;
-use crate::server::Inner;
-use crate::status::ApiResult;
+use crate::model::api_error::ApiResult;
+use crate::server::api_server::Inner;
 use crate::store::{Scope, Store};
 use crate::verbs::call::Call;
+use crate::wire::path::Target;
+use crate::wire::query::Query;
 
 pub(crate) const ROLES: &str = "roles.rbac.authorization.k8s.io";
 pub(crate) const CLUSTER_ROLES: &str = "clusterroles.rbac.authorization.k8s.io";
@@ -104,12 +103,12 @@ impl Authorizer {
 }
 
 impl Inner {
-    fn policy(&self) -> Arc<Policy> {
+    pub(crate) fn policy(&self) -> Arc<Policy> {
         self.authorizer.policy(&self.store)
     }
 
     /// Decides whether the user may do it.
-    fn decide(&self, user: &UserInfo, asked: &Attributes) -> Decision {
+    pub(crate) fn decide(&self, user: &UserInfo, asked: &Attributes) -> Decision {
         let (allowed, reason) = match self.authorizer.mode {
             Authorization::AlwaysAllow => (true, String::new()),
             Authorization::Rbac if user.is_master() => (true, String::new()),

@@ -1,8 +1,5 @@
-//! From HTTP requests to verbs and back.
+//! Routes HTTP requests to verbs and non-resource endpoints, and encodes the responses.
 
-pub(crate) mod body;
-pub(crate) mod heavy;
-pub(crate) mod negotiate;
-pub(crate) mod path;
-pub(crate) mod query;
+mod discovery;
+mod openapi;
 pub(crate) mod service;

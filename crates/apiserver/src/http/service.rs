@@ -14,21 +14,21 @@ use http_body_util::{BodyExt, LengthLimitError, Limited};
 use muster_watchdog::Task;
 use serde_json::{Value, json};
 
-use super::body::ApiBody;
-use super::heavy;
-use super::negotiate::{self, Form};
-use super::path::{self, ResourcePath, Target};
-use super::query::Query;
+use super::discovery;
+use super::openapi;
 use crate::authz::UserInfo;
-use crate::discovery;
-use crate::openapi;
-use crate::registry::Types;
-use crate::server::Inner;
-use crate::status::{ApiError, ApiResult, NO_SUCH_PAGE};
-use crate::strategy::Part;
-use crate::table;
+use crate::model::api_error::{ApiError, ApiResult, NO_SUCH_PAGE};
+use crate::resources::registry::Types;
+use crate::resources::strategy::Part;
+use crate::server::api_server::Inner;
+use crate::verbs::blocking_pool;
 use crate::verbs::call::{Answer, Call, Outcome};
-use crate::verbs::{delete, manager, read, scale, watch, write};
+use crate::verbs::table;
+use crate::verbs::{delete, field_manager, read, scale, watch, write};
+use crate::wire::body::ApiBody;
+use crate::wire::negotiate::{self, Form};
+use crate::wire::path::{self, ResourcePath, Target};
+use crate::wire::query::Query;
 
 /// Largest request body, as in the real server.
 const MAX_BODY_BYTES: usize = 3 * 1024 * 1024;
@@ -110,7 +110,7 @@ impl ApiService {
         let call = Call {
             server,
             def,
-            manager: manager::of(&parts.headers, &query),
+            manager: field_manager::of(&parts.headers, &query),
             query,
             form,
             content_type: negotiate::content_type(&parts.headers).to_owned(),
@@ -125,7 +125,10 @@ impl ApiService {
         }
         call.check_dry_run(verb.options())?;
         call.check_manager(verb.options())?;
-        let heavy = verb.is_write().then(|| heavy::shares(&call)).flatten();
+        let heavy = verb
+            .is_write()
+            .then(|| blocking_pool::shares(&call))
+            .flatten();
         match heavy {
             Some(shares) => {
                 let server = call.server.clone();
@@ -206,7 +209,7 @@ impl Verb {
             None => {}
             Some("status") if version.status => {}
             Some("scale") if version.scale.is_some() => {}
-            Some("finalize") if &*call.def.key == crate::builtin::NAMESPACES => {}
+            Some("finalize") if &*call.def.key == crate::resources::builtin::NAMESPACES => {}
             Some(_) if call.def.builtin.is_none() => {
                 return Err(ApiError::not_found(&call.subject(call.name())));
             }

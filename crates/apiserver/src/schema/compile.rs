@@ -5,8 +5,8 @@ use std::sync::{Arc, OnceLock};
 
 use serde_json::{Map, Value};
 
+use super::cel::Rules;
 use super::patterns::Patterns;
-use super::rules::Rules;
 use super::{
     Additional, Bounds, Child, Counts, ListType, MapType, PatchMerge, Schema, Type, child_path,
 };

@@ -4,19 +4,20 @@
 //! The same engine serves custom types (the schema is in the CRD) and built-in ones (derived
 //! from the Rust types), so it knows `$ref`s beside the structural subset.
 
+mod cel;
 mod compile;
 mod defaulting;
 mod format;
 mod path;
 mod patterns;
 mod pruning;
-mod rules;
 mod validate;
 
 use std::sync::{Arc, OnceLock};
 
 use serde_json::Value;
 
+pub(crate) use cel::problems as rule_problems;
 #[cfg(test)]
 pub(crate) use compile::compile;
 pub(crate) use compile::{CompileError, MAP_TYPE, ZEROS, compile_builtin, compile_version};
@@ -24,7 +25,6 @@ pub(crate) use defaulting::{Nulls, apply_defaults};
 pub(crate) use path::Path;
 pub(crate) use patterns::Patterns;
 pub(crate) use pruning::{add_nulls, drop_empty, prune};
-pub(crate) use rules::problems as rule_problems;
 pub(crate) use validate::{type_problem, validate};
 
 /// Most errors that are collected about one object.
@@ -161,7 +161,7 @@ pub(crate) struct Schema {
     pub(crate) one_of: Vec<Child>,
     pub(crate) not: Option<Child>,
     /// Rules in CEL of this schema and all below it; at the root only.
-    pub(crate) rules: Option<rules::Rules>,
+    pub(crate) rules: Option<cel::Rules>,
     /// Name of the Go type that a built-in schema stands for.
     pub(crate) name: Option<String>,
 }

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{Additional, ListType, MAX_ERRORS, Path, Schema, Type, child_path, format};
-use crate::status::FieldError;
+use crate::model::api_error::FieldError;
 
 /// Fields of an object that are checked elsewhere.
 const OBJECT_FIELDS: [&str; 3] = ["apiVersion", "kind", "metadata"];
@@ -458,7 +458,7 @@ fn find_wrong_type(schema: &Schema, value: &Value, path: &str, owner: &str) -> O
         };
         return Some(format!(
             "json: cannot unmarshal {} into Go struct field {owner}.{path} of type {wanted}",
-            crate::validation::go_kind(value)
+            crate::model::validation::go_kind(value)
         ));
     }
     let owner = schema.name.as_deref().unwrap_or(owner);

@@ -74,7 +74,7 @@ impl Stored {
             .map(|f| (f.clone(), field_text(&object, f)))
             .collect();
         let text = |v: Option<Value>| v.and_then(|v| v.as_str().map(str::to_owned));
-        let root = crate::object::as_object_mut(&mut object);
+        let root = crate::model::object::as_object_mut(&mut object);
         let kind = text(root.remove("kind")).unwrap_or_default();
         let api_version = text(root.remove("apiVersion")).unwrap_or_default();
         let labels = root
@@ -86,13 +86,13 @@ impl Stored {
             .map(|(k, v)| (k.clone(), v.as_str().unwrap_or_default().to_owned()))
             .collect();
         let key = ObjectKey::new(
-            crate::object::meta_str(&object, "namespace"),
-            crate::object::meta_str(&object, "name"),
+            crate::model::object::meta_str(&object, "namespace"),
+            crate::model::object::meta_str(&object, "name"),
         );
-        let revision = crate::object::meta_str(&object, "resourceVersion")
+        let revision = crate::model::object::meta_str(&object, "resourceVersion")
             .parse()
             .unwrap_or_default();
-        let uid = crate::object::meta_str(&object, "uid").to_owned();
+        let uid = crate::model::object::meta_str(&object, "uid").to_owned();
         let mut bytes = head(&kind, &api_version);
         let rest_at = bytes.len();
         let rest = serde_json::to_vec(&object).expect("a JSON tree serialises");

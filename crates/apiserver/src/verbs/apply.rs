@@ -4,12 +4,12 @@ use http::StatusCode;
 use serde_json::Value;
 
 use super::call::{Call, Outcome};
+use super::decode::{self, FieldValidation};
 use super::write::{self, Written};
-use crate::decode::{self, FieldValidation};
-use crate::managed::ApplyError;
-use crate::object;
-use crate::status::{ApiError, ApiResult};
-use crate::strategy::Part;
+use crate::model::api_error::{ApiError, ApiResult};
+use crate::model::object;
+use crate::resources::managed::ApplyError;
+use crate::resources::strategy::Part;
 
 /// The content type of an applied object, in YAML or JSON.
 pub(crate) const CONTENT_TYPE: &str = "application/apply-patch+yaml";
@@ -166,7 +166,7 @@ fn parse_here(body: &[u8]) -> ApiResult<(Value, Option<String>)> {
     }
     Err(invalid(&format!(
         "error unmarshaling JSON: while decoding JSON: json: cannot unmarshal {} into Go value of type map[string]interface {{}}",
-        crate::validation::go_kind(&value)
+        crate::model::validation::go_kind(&value)
     )))
 }
 

@@ -6,16 +6,16 @@ use bytes::Bytes;
 use http::StatusCode;
 use serde_json::{Value, json};
 
-use crate::admission::{AdmissionRequest, Operation};
 use crate::authz::UserInfo;
-use crate::http::body::Lines;
-use crate::http::negotiate::Form;
-use crate::http::path::ResourcePath;
-use crate::http::query::Query;
-use crate::registry::{ResourceDef, VersionDef, api_version};
-use crate::server::Inner;
-use crate::status::{ApiError, ApiResult, FieldError, Subject};
+use crate::authz::admission::{AdmissionRequest, Operation};
+use crate::model::api_error::{ApiError, ApiResult, FieldError, Subject};
+use crate::resources::registry::{ResourceDef, VersionDef, api_version};
+use crate::server::api_server::Inner;
 use crate::store::{ObjectKey, Scope, Stored, WriteError};
+use crate::wire::body::Lines;
+use crate::wire::negotiate::Form;
+use crate::wire::path::ResourcePath;
+use crate::wire::query::Query;
 
 /// One request for objects.
 pub(crate) struct Call {

@@ -11,17 +11,17 @@ use serde_json::{Value, json};
 use super::call::{Answer, Call, Outcome};
 use super::read::Selection;
 use super::write::is_finished;
-use crate::admission::Operation;
 use crate::authz::UserInfo;
-use crate::builtin::NAMESPACES;
-use crate::http::negotiate::Form;
-use crate::http::path::ResourcePath;
-use crate::http::query::Query;
-use crate::object;
-use crate::registry::ResourceDef;
-use crate::server::Inner;
-use crate::status::{ApiError, ApiResult, Subject};
+use crate::authz::admission::Operation;
+use crate::model::api_error::{ApiError, ApiResult, Subject};
+use crate::model::object;
+use crate::resources::builtin::NAMESPACES;
+use crate::resources::registry::ResourceDef;
+use crate::server::api_server::Inner;
 use crate::store::{Expect, Stored, WriteError};
+use crate::wire::negotiate::Form;
+use crate::wire::path::ResourcePath;
+use crate::wire::query::Query;
 
 /// Seconds that a running pod gets to end when nothing else is said.
 const DEFAULT_POD_GRACE_SECONDS: i64 = 30;
@@ -72,7 +72,7 @@ impl DeleteOptions {
         {
             return Err(ApiError::invalid(
                 &Subject::new("meta.k8s.io", "DeleteOptions", ""),
-                &[crate::status::FieldError::not_supported(
+                &[crate::model::api_error::FieldError::not_supported(
                     "propagationPolicy",
                     &json!(policy),
                     &["Foreground", "Background", "Orphan"].map(str::to_owned),

@@ -1,11 +1,21 @@
-//! The verbs on objects, one file a family.
+//! The API verbs and the state they share.
+//!
+//! A verb takes a [`call::Call`] and returns a [`call::Outcome`]. The verbs are in [`read`],
+//! [`watch`], [`mod@write`], [`patch`], [`apply`], [`scale`] and [`delete`].
 
+mod access_review;
 pub(crate) mod apply;
+pub(crate) mod blocking_pool;
 pub(crate) mod call;
+pub(crate) mod crd_lifecycle;
+pub(crate) mod decode;
 pub(crate) mod delete;
-pub(crate) mod manager;
+mod escalation;
+pub(crate) mod field_manager;
 pub(crate) mod pages;
 pub(crate) mod read;
 pub(crate) mod scale;
+pub(crate) mod stats;
+pub(crate) mod table;
 pub(crate) mod watch;
 pub(crate) mod write;

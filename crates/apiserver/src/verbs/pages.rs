@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
-use crate::status::{ApiError, ApiResult};
+use crate::model::api_error::{ApiError, ApiResult};
 use crate::store::Stored;
 
 /// Paged lists that can be in progress at one time.

@@ -9,12 +9,12 @@ use serde_json::{Value, json};
 
 use super::call::{Answer, Call, Outcome};
 use super::pages::Pages;
-use crate::http::negotiate::Form;
-use crate::registry::ResourceDef;
-use crate::selector::FieldSelector;
-use crate::status::{ApiError, ApiResult, FieldError, Subject};
+use super::table;
+use crate::model::api_error::{ApiError, ApiResult, FieldError, Subject};
+use crate::model::selector::FieldSelector;
+use crate::resources::registry::ResourceDef;
 use crate::store::{ObjectKey, Scope, Stored};
-use crate::table;
+use crate::wire::negotiate::Form;
 
 /// Which objects a list or a watch selects.
 #[derive(Clone, Debug, Default)]

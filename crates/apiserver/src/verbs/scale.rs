@@ -9,12 +9,12 @@ use serde_json::{Value, json};
 use super::apply;
 use super::call::{Answer, Call, Outcome};
 use super::write::{Written, update_object};
-use crate::object;
-use crate::patch::{Patch, PatchKind};
-use crate::registry::Scale;
-use crate::status::{ApiError, ApiResult, FieldError, Subject};
+use crate::model::api_error::{ApiError, ApiResult, FieldError, Subject};
+use crate::model::object;
+use crate::resources::patch::{Patch, PatchKind};
+use crate::resources::registry::Scale;
+use crate::resources::strategy::Part;
 use crate::store::Stored;
-use crate::strategy::Part;
 
 pub(crate) fn get(call: &Call) -> ApiResult<Outcome> {
     let stored = call.stored()?;
@@ -33,7 +33,7 @@ pub(crate) async fn change(call: &Call, is_patch: bool) -> ApiResult<Outcome> {
         let kind = PatchKind::of(&call.content_type, true)?;
         Patch::parse(kind, &call.body)?.apply(&mut scale, None)?;
     } else {
-        scale = crate::decode::body(call)?;
+        scale = crate::verbs::decode::body(call)?;
     }
     let written = set_replicas(call, paths, &current, &scale).await?;
     finish(call, paths, &written).await
@@ -100,7 +100,7 @@ fn replicas(scale: &Value) -> ApiResult<i64> {
         Some(value) => value.as_i64().ok_or_else(|| {
             ApiError::bad_request(format!(
                 "Scale in version \"v1\" cannot be handled as a Scale: json: cannot unmarshal {} into Go struct field ScaleSpec.spec.replicas of type int32",
-                crate::validation::go_kind(value)
+                crate::model::validation::go_kind(value)
             ))
         })?,
     };

@@ -12,12 +12,12 @@ use tokio::time::{Instant, Interval, MissedTickBehavior};
 
 use super::call::{Answer, Call, Outcome};
 use super::read::{Selection, list_options_error, revision_parameter};
-use crate::http::negotiate::Form;
-use crate::object;
-use crate::stats::OpenWatch;
-use crate::status::{ApiError, ApiResult, FieldError};
+use super::stats::OpenWatch;
+use super::table;
+use crate::model::api_error::{ApiError, ApiResult, FieldError};
+use crate::model::object;
 use crate::store::{Event, EventKind, QueuedEvent, Stored};
-use crate::table;
+use crate::wire::negotiate::Form;
 
 /// How often a quiet watch tells its client how far it has seen, as the real server does.
 const BOOKMARK_INTERVAL: Duration = Duration::from_secs(60);

@@ -5,18 +5,18 @@ use std::sync::Arc;
 use http::StatusCode;
 use serde_json::{Value, json};
 
-use super::apply;
 use super::call::{Answer, Call, Outcome};
-use crate::admission::Operation;
+use super::decode::{self, FieldValidation};
+use super::{access_review, apply, escalation};
 use crate::authz;
-use crate::decode::{self, FieldValidation};
-use crate::managed;
-use crate::object;
-use crate::patch::{self, PatchKind};
-use crate::status::{ApiError, ApiResult, FieldError};
+use crate::authz::admission::Operation;
+use crate::model::api_error::{ApiError, ApiResult, FieldError};
+use crate::model::object;
+use crate::model::validation;
+use crate::resources::managed;
+use crate::resources::patch::{self, PatchKind};
+use crate::resources::strategy::{self, Part};
 use crate::store::{Expect, ObjectKey, Stored, WriteError};
-use crate::strategy::{self, Part};
-use crate::validation;
 
 /// Names tried for one `generateName` before the collision is reported.
 const GENERATE_NAME_ATTEMPTS: usize = 8;
@@ -57,7 +57,7 @@ pub(crate) async fn create(call: &Call) -> ApiResult<Outcome> {
     let body = decode::body(call)?;
     let mut decoded = decode::object(call, body, FieldValidation::of(call)?)?;
     if call.def.builtin.is_some_and(|b| b.review) {
-        return Ok(authz::review::answer(call, decoded.object)?.into());
+        return Ok(access_review::answer(call, decoded.object)?.into());
     }
     set_namespace(call, &mut decoded.object)?;
     call.tracker().update(None, &mut decoded.object);
@@ -121,7 +121,7 @@ pub(super) async fn create_object(call: &Call, mut object: Value) -> ApiResult<W
             "create not allowed while custom resource definition is terminating",
         ));
     }
-    authz::escalation::check(call, &object, None)?;
+    escalation::check(call, &object, None)?;
     strategy::prepare_create(&call.def, call.version(), &mut object);
     check_size(&object, None)?;
     let mut errors = Vec::new();
@@ -157,8 +157,12 @@ fn check_namespace(call: &Call, name: &str) -> ApiResult<()> {
         return Ok(());
     };
     let key = ObjectKey::new("", namespace);
-    let Some(found) = call.server.store.get(crate::builtin::NAMESPACES, &key) else {
-        return Err(ApiError::not_found(&crate::status::Subject::new(
+    let Some(found) = call
+        .server
+        .store
+        .get(crate::resources::builtin::NAMESPACES, &key)
+    else {
+        return Err(ApiError::not_found(&crate::model::api_error::Subject::new(
             "",
             "namespaces",
             namespace,
@@ -256,7 +260,7 @@ pub(super) async fn finish(
     if let Written::Stored(stored) | Written::Gone(stored, _) = &answer {
         call.server.after_write(&call.def, stored).await?;
         if matches!(answer, Written::Stored(_))
-            && &*call.def.key == crate::builtin::CRDS
+            && &*call.def.key == crate::resources::builtin::CRDS
             && let Some(fresh) = call.server.store.get(&call.def.key, &stored.key)
         {
             // A CRD's status is set by the server in the same request.
@@ -294,7 +298,7 @@ pub(super) async fn change_object(
     let mut old = current.value();
     old["apiVersion"] = json!(call.api_version());
     check_preconditions(call, current, &new)?;
-    authz::escalation::check(call, &new, Some(&old))?;
+    escalation::check(call, &new, Some(&old))?;
     let managers = managed::take(&mut new);
     strategy::prepare_update(&call.def, call.version(), part, &old, &mut new);
     managed::put(&mut new, managers);
@@ -429,7 +433,7 @@ pub(crate) fn is_finished(resource: &str, object: &Value) -> bool {
         .pointer("/metadata/deletionGracePeriodSeconds")
         .and_then(Value::as_i64)
         .unwrap_or_default();
-    let namespace_holds = resource == crate::builtin::NAMESPACES
+    let namespace_holds = resource == crate::resources::builtin::NAMESPACES
         && object
             .pointer("/spec/finalizers")
             .and_then(Value::as_array)
@@ -447,7 +451,7 @@ mod tests {
     use kube::api::{DeleteParams, Patch, PatchParams};
 
     use super::*;
-    use crate::server::ApiServer;
+    use crate::server::api_server::ApiServer;
 
     async fn mirrored(bytes: usize) -> (ApiServer, Api<Node>) {
         let server = ApiServer::builder().build().await.unwrap();

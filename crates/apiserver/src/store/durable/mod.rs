@@ -11,8 +11,8 @@ use redb::backends::FileBackend;
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
 use tokio::sync::{oneshot, watch};
 
-use self::recovery::Recovery;
 use super::{Change, Publisher, Stored, WriteError};
+use recovery::Recovery;
 
 /// Resource, namespace, name to JSON.
 const OBJECTS: TableDefinition<'_, (&str, &str, &str), &[u8]> = TableDefinition::new("objects");

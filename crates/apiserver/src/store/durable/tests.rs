@@ -9,8 +9,8 @@ use redb::StorageBackend;
 use redb::backends::InMemoryBackend;
 use serde_json::json;
 
-use super::super::{Expect, Limits, ObjectKey, Publisher, Scope, State, Store};
 use super::*;
+use crate::store::{Expect, Limits, ObjectKey, Publisher, Scope, State, Store};
 
 /// A disk that can be broken.
 #[derive(Debug, Clone, Default)]

@@ -1,0 +1,6 @@
+//! Basics shared by all resource types: JSON objects, metadata validation, selectors and errors.
+
+pub(crate) mod api_error;
+pub(crate) mod object;
+pub(crate) mod selector;
+pub(crate) mod validation;

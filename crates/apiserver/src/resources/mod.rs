@@ -1,0 +1,11 @@
+//! The served resource types, and how their objects are defaulted, validated, patched and merged.
+//!
+//! Nothing here reads the store or depends on a request.
+
+pub(crate) mod builtin;
+pub(crate) mod builtin_schema;
+pub(crate) mod crd;
+pub(crate) mod managed;
+pub(crate) mod patch;
+pub(crate) mod registry;
+pub(crate) mod strategy;
