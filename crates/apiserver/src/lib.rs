@@ -2,7 +2,31 @@
 //!
 //! The server speaks the Kubernetes API well enough that controllers, `kube` and kubectl do not
 //! notice a difference for what it serves; it runs in process behind a [`kube::Client`], without
-//! a socket, and over HTTPS when asked.
+//! a socket, and over HTTPS when asked. It runs no controllers; `muster-simulator` provides some.
+//!
+//! # Layers
+//!
+//! Each folder uses only the folders below it.
+//!
+//! ```text
+//! server      the public handle and its builder, the HTTPS listener, mirrors
+//!   ↓
+//! http        routing, discovery, OpenAPI, responses
+//!   ↓
+//! verbs       get, list, watch, create, update, patch, apply, delete; their shared state
+//!   ↓
+//! authz       users, impersonation, RBAC, the admission hook
+//!   ↓
+//! store       revisions, watch history, the database file
+//!   ↓
+//! resources   built-in types and CRDs; their defaults, validation, patches and managed fields
+//!   ↓
+//! schema      structural schemas and their CEL rules
+//!   ↓
+//! wire        paths, query parameters, media types, response bodies
+//!   ↓
+//! model       JSON objects, metadata validation, selectors, errors
+//! ```
 
 mod authz;
 mod http;

@@ -5,8 +5,8 @@
 
 use serde_json::{Value, json};
 
+use super::policy::{CLUSTER_BINDINGS, CLUSTER_ROLES};
 use super::user::MASTERS;
-use super::{CLUSTER_BINDINGS, CLUSTER_ROLES};
 
 const AUTHORIZATION: &str = "authorization.k8s.io";
 const RBAC: &str = "rbac.authorization.k8s.io";

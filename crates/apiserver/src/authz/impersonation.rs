@@ -8,9 +8,9 @@ use http::HeaderMap;
 use muster_apimachinery::validation::is_dns_subdomain;
 
 use super::attributes::{Attributes, ResourceAccess};
+use super::authorizer::Authorizer;
 use super::user::{MASTERS, UserInfo, service_account_groups, split_service_account};
 use crate::model::api_error::{ApiError, ApiResult};
-use crate::server::api_server::Inner;
 use crate::wire::query::decode_percent;
 
 const EXTRA_PREFIX: &str = "impersonate-extra-";
@@ -112,20 +112,20 @@ impl Mode {
 /// Differs from the real server: that one tries first what it allowed this user last time, so
 /// its refusal may be about the other of the two ways.
 pub(crate) fn impersonate(
-    server: &Inner,
+    authorizer: &Authorizer,
     requestor: &UserInfo,
     wanted: &UserInfo,
     asked: &Attributes,
 ) -> ApiResult<UserInfo> {
-    constrained(server, requestor, wanted, asked).or_else(|refusal| {
-        authorize(server, requestor, wanted, Mode::Legacy)
+    constrained(authorizer, requestor, wanted, asked).or_else(|refusal| {
+        authorize(authorizer, requestor, wanted, Mode::Legacy)
             .map_err(|legacy| refusal.unwrap_or(legacy))
     })
 }
 
 /// Tries the way that depends on the request; no error when there is none to this identity.
 fn constrained(
-    server: &Inner,
+    authorizer: &Authorizer,
     requestor: &UserInfo,
     wanted: &UserInfo,
     asked: &Attributes,
@@ -142,8 +142,8 @@ fn constrained(
         None => "user-info",
     };
     let on = asked.with_verb(|verb| format!("impersonate-on:{mode}:{verb}"));
-    server.require(requestor, &on).map_err(Some)?;
-    authorize(server, requestor, wanted, Mode::Constrained(mode)).map_err(Some)
+    authorizer.require(requestor, &on).map_err(Some)?;
+    authorize(authorizer, requestor, wanted, Mode::Constrained(mode)).map_err(Some)
 }
 
 fn node_name(username: &str) -> Option<&str> {
@@ -153,7 +153,7 @@ fn node_name(username: &str) -> Option<&str> {
 }
 
 fn authorize(
-    server: &Inner,
+    authorizer: &Authorizer,
     requestor: &UserInfo,
     wanted: &UserInfo,
     mode: Mode,
@@ -165,7 +165,8 @@ fn authorize(
         name: name.to_owned(),
         ..ResourceAccess::default()
     };
-    let require = |access: ResourceAccess| server.require(requestor, &Attributes::Resource(access));
+    let require =
+        |access: ResourceAccess| authorizer.require(requestor, &Attributes::Resource(access));
     let refuse = |access: ResourceAccess, why: &str| {
         Err(Attributes::Resource(access).forbidden(requestor, why))
     };

@@ -16,6 +16,11 @@ use super::rule;
 use super::user::UserInfo;
 use crate::store::Stored;
 
+pub(crate) const ROLES: &str = "roles.rbac.authorization.k8s.io";
+pub(crate) const CLUSTER_ROLES: &str = "clusterroles.rbac.authorization.k8s.io";
+pub(crate) const BINDINGS: &str = "rolebindings.rbac.authorization.k8s.io";
+pub(crate) const CLUSTER_BINDINGS: &str = "clusterrolebindings.rbac.authorization.k8s.io";
+
 /// Roles and bindings of one moment.
 #[derive(Debug, Default)]
 pub(crate) struct Policy {

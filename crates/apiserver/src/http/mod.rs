@@ -1,5 +1,8 @@
 //! Routes HTTP requests to verbs and non-resource endpoints, and encodes the responses.
 
 mod discovery;
+mod dispatch;
+mod non_resource;
 mod openapi;
+pub(crate) mod response;
 pub(crate) mod service;

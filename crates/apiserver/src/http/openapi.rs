@@ -5,8 +5,8 @@ use serde_json::{Map, Value, json};
 
 use crate::resources::builtin_schema;
 use crate::resources::registry::{ResourceDef, Types, api_version};
-use crate::server::api_server::Inner;
 use crate::store::{ObjectKey, Store};
+use crate::verbs::state::ServerState;
 
 /// `/openapi/v3`: where the document of each group version is.
 pub(crate) fn index(types: &Types) -> Value {
@@ -27,7 +27,7 @@ pub(crate) fn index(types: &Types) -> Value {
 }
 
 /// `/openapi/v3/<path>`: the types of one group version.
-pub(crate) fn document(server: &Inner, path: &str) -> Option<Value> {
+pub(crate) fn document(server: &ServerState, path: &str) -> Option<Value> {
     let parts: Vec<&str> = path.split('/').collect();
     let (group, version) = match parts.as_slice() {
         ["api", version] => ("", *version),

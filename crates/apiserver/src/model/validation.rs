@@ -6,7 +6,7 @@ use muster_apimachinery::validation::{
 };
 use serde_json::Value;
 
-use super::api_error::FieldError;
+use super::field_error::FieldError;
 
 /// Which rule an object's name obeys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -276,6 +276,24 @@ pub(crate) fn go_kind(value: &Value) -> &'static str {
         Value::String(_) => "string",
         Value::Array(_) => "array",
         Value::Object(_) => "object",
+    }
+}
+
+/// Reports `field` if the value at `pointer` has changed.
+pub(crate) fn immutable(
+    object: &Value,
+    old: &Value,
+    pointer: &str,
+    field: &str,
+    errors: &mut Vec<FieldError>,
+) {
+    let (new, old) = (object.pointer(pointer), old.pointer(pointer));
+    if new != old {
+        errors.push(FieldError::invalid(
+            field,
+            new.unwrap_or(&Value::Null),
+            "field is immutable",
+        ));
     }
 }
 

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use muster_apimachinery::validation::{is_dns_label, is_dns_subdomain};
 use serde_json::{Value, json};
 
+use super::column::Column;
 use super::registry::{ResourceDef, Scale, SchemaSource, Types, VersionDef, resource_key};
-use crate::model::api_error::FieldError;
+use crate::model::field_error::FieldError;
 use crate::model::object;
 use crate::model::validation::NameRule;
 use crate::schema;
-use crate::verbs::table::Column;
 
 /// Holds a CRD until its objects are gone.
 pub(crate) const CLEANUP_FINALIZER: &str = "customresourcecleanup.apiextensions.k8s.io";

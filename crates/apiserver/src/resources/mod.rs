@@ -4,6 +4,7 @@
 
 pub(crate) mod builtin;
 pub(crate) mod builtin_schema;
+pub(crate) mod column;
 pub(crate) mod crd;
 pub(crate) mod managed;
 pub(crate) mod patch;

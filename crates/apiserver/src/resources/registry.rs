@@ -4,9 +4,9 @@ use std::collections::HashMap;
 use std::sync::{Arc, LazyLock, OnceLock, PoisonError, RwLock};
 
 use super::builtin::{BUILTINS, Builtin};
+use super::column::Column;
 use crate::model::validation::NameRule;
 use crate::schema::Schema;
-use crate::verbs::table::Column;
 
 /// The `scale` subresource's paths, without the leading dot.
 #[derive(Clone, Debug, PartialEq, Eq)]

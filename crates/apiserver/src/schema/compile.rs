@@ -6,9 +6,10 @@ use std::sync::{Arc, OnceLock};
 use serde_json::{Map, Value};
 
 use super::cel::Rules;
+use super::path::child_path;
 use super::patterns::Patterns;
-use super::{
-    Additional, Bounds, Child, Counts, ListType, MapType, PatchMerge, Schema, Type, child_path,
+use super::structural::{
+    Additional, Bounds, Child, Counts, ListType, MapType, PatchMerge, Schema, Type,
 };
 
 /// A schema that cannot be used.

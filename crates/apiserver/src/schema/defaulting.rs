@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{Additional, Schema};
+use super::structural::{Additional, Schema};
 
 /// What to do about nulls where null is not allowed and nothing is the default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

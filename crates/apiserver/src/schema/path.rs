@@ -85,6 +85,15 @@ impl From<Path<'_>> for String {
     }
 }
 
+/// `parent.child`, or `child` at the root.
+pub(super) fn child_path(path: &str, name: &str) -> String {
+    if path.is_empty() {
+        name.to_owned()
+    } else {
+        format!("{path}.{name}")
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -2,7 +2,11 @@
 
 use serde_json::Value;
 
-use super::{Additional, MAX_UNKNOWN, Path, Schema};
+use super::Path;
+use super::structural::{Additional, Schema};
+
+/// Most unknown fields that are named, as in the real server.
+const MAX_UNKNOWN: usize = 100;
 
 /// Fields that every object has, at the root and in embedded resources.
 const OBJECT_FIELDS: [&str; 3] = ["apiVersion", "kind", "metadata"];

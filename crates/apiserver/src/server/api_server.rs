@@ -5,23 +5,23 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
-use kube::Api;
 use kube::api::PostParams;
+use kube::{Api, Resource};
 use serde_json::{Value, json};
 use tokio::sync::watch;
-use tokio_util::sync::CancellationToken;
 
+use super::mirror::{Mirror, MirrorError};
 use crate::authz::admission::Admission;
-use crate::authz::{self, Authorization, Authorizer, UserInfo};
+use crate::authz::{self, Authorization, UserInfo};
 use crate::http::service::ApiService;
 use crate::model::object;
 use crate::resources::builtin::NAMESPACES;
-use crate::resources::registry::{Registry, ResourceDef};
+use crate::resources::registry::{Registry, resource_key};
 use crate::store::durable::OpenError;
-use crate::store::{Expect, Limits, ObjectKey, Store, Stored, WriteError};
-use crate::verbs::blocking_pool::Heavy;
-use crate::verbs::pages::Pages;
-use crate::verbs::stats::{Meter, Stats};
+use crate::store::{Expect, Limits, ObjectKey, Store};
+use crate::verbs::crd_lifecycle;
+use crate::verbs::state::ServerState;
+use crate::verbs::stats::Stats;
 
 /// Namespaces that every cluster has.
 const FIRST_NAMESPACES: [&str; 4] = ["default", "kube-node-lease", "kube-public", "kube-system"];
@@ -133,21 +133,19 @@ impl ApiServerBuilder {
                     .unwrap_or_default()
             })?,
         };
-        let inner = Arc::new(Inner {
+        let inner = Arc::new(ServerState::new(
             store,
             registry,
-            admission: self.admission,
-            authorizer: Authorizer::new(self.authorization),
-            meter: Meter::default(),
-            pages: Pages::default(),
-            heavy: Heavy::default(),
-            stopping: CancellationToken::new(),
-        });
-        inner.load_crds().await.map_err(|e| BuildError::Write {
-            what: "custom resource definitions".to_owned(),
-            why: e.message,
-        })?;
-        inner.create_first_objects().await?;
+            self.admission,
+            self.authorization,
+        ));
+        crd_lifecycle::load_crds(&inner)
+            .await
+            .map_err(|e| BuildError::Write {
+                what: "custom resource definitions".to_owned(),
+                why: e.message,
+            })?;
+        create_first_objects(&inner).await?;
         let server = ApiServer { inner };
         for crd in self.crds {
             install(&server, crd).await?;
@@ -186,7 +184,7 @@ async fn install(server: &ApiServer, mut crd: CustomResourceDefinition) -> Resul
 /// A running server; clones are handles to the same one.
 #[derive(Clone)]
 pub struct ApiServer {
-    pub(crate) inner: Arc<Inner>,
+    pub(crate) inner: Arc<ServerState>,
 }
 
 impl fmt::Debug for ApiServer {
@@ -254,6 +252,16 @@ impl ApiServer {
         )
     }
 
+    /// Mirrors objects of this type, which has to be served.
+    ///
+    /// # Errors
+    ///
+    /// [`MirrorError::Unknown`].
+    pub fn mirror<K: Resource<DynamicType = ()>>(&self) -> Result<Mirror, MirrorError> {
+        let resource = resource_key(&K::group(&()), &K::plural(&()));
+        Mirror::new(self.inner.clone(), resource)
+    }
+
     /// Counts requests and watches.
     pub fn stats(&self) -> Stats {
         self.inner.meter.snapshot()
@@ -272,90 +280,42 @@ impl ApiServer {
     }
 }
 
-/// The server itself.
-pub(crate) struct Inner {
-    pub(crate) store: Store,
-    pub(crate) registry: Registry,
-    pub(crate) admission: Option<Arc<dyn Admission>>,
-    pub(crate) authorizer: Authorizer,
-    pub(crate) meter: Meter,
-    pub(crate) pages: Pages,
-    /// Where writes run that can compute for a while.
-    pub(crate) heavy: Heavy,
-    pub(crate) stopping: CancellationToken,
+/// Creates what every cluster has, unless it is there.
+async fn create_first_objects(server: &ServerState) -> Result<(), BuildError> {
+    for name in FIRST_NAMESPACES {
+        let namespace = json!({
+            "metadata": {"name": name, "labels": {"kubernetes.io/metadata.name": name}},
+            "spec": {"finalizers": ["kubernetes"]},
+            "status": {"phase": "Active"},
+        });
+        create_first(server, NAMESPACES, namespace).await?;
+    }
+    if server.authorizer.mode == Authorization::Rbac {
+        for (resource, object) in authz::first_objects() {
+            create_first(server, resource, object).await?;
+        }
+    }
+    Ok(())
 }
 
-impl Inner {
-    /// Stores an object of a type under the type's storage version.
-    pub(crate) async fn put(
-        &self,
-        def: &ResourceDef,
-        key: &ObjectKey,
-        expect: Expect,
-        object: Value,
-    ) -> Result<Arc<Stored>, WriteError> {
-        self.store
-            .put(&def.key, key, expect, |revision| {
-                sealed(def, object, revision)
-            })
-            .await
+async fn create_first(
+    server: &ServerState,
+    resource: &str,
+    mut object: Value,
+) -> Result<(), BuildError> {
+    let types = server.registry.types();
+    let def = types.by_key(resource).expect("it is a built-in type");
+    let key = ObjectKey::new("", object::meta_str(&object, "name"));
+    if server.store.get(&def.key, &key).is_some() {
+        return Ok(());
     }
-
-    /// Removes an object of a type; `object` is its last state.
-    pub(crate) async fn remove(
-        &self,
-        def: &ResourceDef,
-        key: &ObjectKey,
-        revision: u64,
-        object: Value,
-    ) -> Result<Arc<Stored>, WriteError> {
-        self.store
-            .remove(&def.key, key, revision, |revision| {
-                sealed(def, object, revision)
-            })
-            .await
-    }
-
-    /// Creates what every cluster has, unless it is there.
-    async fn create_first_objects(&self) -> Result<(), BuildError> {
-        for name in FIRST_NAMESPACES {
-            let namespace = json!({
-                "metadata": {"name": name, "labels": {"kubernetes.io/metadata.name": name}},
-                "spec": {"finalizers": ["kubernetes"]},
-                "status": {"phase": "Active"},
-            });
-            self.create_first(NAMESPACES, namespace).await?;
-        }
-        if self.authorizer.mode == Authorization::Rbac {
-            for (resource, object) in authz::first_objects() {
-                self.create_first(resource, object).await?;
-            }
-        }
-        Ok(())
-    }
-
-    async fn create_first(&self, resource: &str, mut object: Value) -> Result<(), BuildError> {
-        let types = self.registry.types();
-        let def = types.by_key(resource).expect("it is a built-in type");
-        let key = ObjectKey::new("", object::meta_str(&object, "name"));
-        if self.store.get(&def.key, &key).is_some() {
-            return Ok(());
-        }
-        crate::resources::strategy::prepare_create_metadata(def, &mut object);
-        self.put(def, &key, Expect::Absent, object)
-            .await
-            .map(|_| ())
-            .map_err(|e| BuildError::Write {
-                what: format!("{} {}", def.singular, key.name),
-                why: e.to_string(),
-            })
-    }
-}
-
-/// The object with its revision, as it is stored.
-fn sealed(def: &ResourceDef, mut object: Value, revision: u64) -> Stored {
-    object["kind"] = json!(def.kind);
-    object["apiVersion"] = json!(def.storage_api_version());
-    object::set_meta(&mut object, "resourceVersion", json!(revision.to_string()));
-    Stored::new(object, &def.selectable)
+    crate::resources::strategy::prepare_create_metadata(def, &mut object);
+    server
+        .put(def, &key, Expect::Absent, object)
+        .await
+        .map(|_| ())
+        .map_err(|e| BuildError::Write {
+            what: format!("{} {}", def.singular, key.name),
+            why: e.to_string(),
+        })
 }

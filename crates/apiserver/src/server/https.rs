@@ -27,7 +27,8 @@ use super::api_server::ApiServer;
 use super::connections::{ConnectionLimits, Connections, Visitor, network};
 use super::tls::{Identity, IdentityError};
 use crate::authz::{Authorization, UserInfo};
-use crate::http::service::{ApiService, error_response};
+use crate::http::response::error_response;
+use crate::http::service::ApiService;
 use crate::model::api_error::ApiError;
 use crate::wire::body::ApiBody;
 

@@ -7,14 +7,13 @@
 use std::fmt;
 use std::sync::Arc;
 
-use kube::Resource;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::api_server::{ApiServer, Inner};
 use crate::model::object;
-use crate::resources::registry::{ResourceDef, resource_key};
+use crate::resources::registry::ResourceDef;
 use crate::store::{Expect, ObjectKey, Scope, Stored, WriteError};
+use crate::verbs::state::ServerState;
 
 /// Why an object could not be mirrored.
 #[derive(Debug, thiserror::Error)]
@@ -43,7 +42,7 @@ pub enum MirrorError {
 /// Writes objects of one type as another server has them.
 #[derive(Clone)]
 pub struct Mirror {
-    server: Arc<Inner>,
+    server: Arc<ServerState>,
     resource: Arc<str>,
 }
 
@@ -53,23 +52,13 @@ impl fmt::Debug for Mirror {
     }
 }
 
-impl ApiServer {
-    /// Mirrors objects of this type, which has to be served.
-    ///
-    /// # Errors
-    ///
-    /// [`MirrorError::Unknown`].
-    pub fn mirror<K: Resource<DynamicType = ()>>(&self) -> Result<Mirror, MirrorError> {
-        let resource = resource_key(&K::group(&()), &K::plural(&()));
-        let mirror = Mirror {
-            server: Arc::clone(&self.inner),
-            resource,
-        };
-        mirror.def().map(|_| mirror.clone())
-    }
-}
-
 impl Mirror {
+    pub(super) fn new(server: Arc<ServerState>, resource: Arc<str>) -> Result<Self, MirrorError> {
+        let mirror = Self { server, resource };
+        mirror.def()?;
+        Ok(mirror)
+    }
+
     fn def(&self) -> Result<Arc<ResourceDef>, MirrorError> {
         let types = self.server.registry.types();
         let def = types.by_key(&self.resource).cloned();
@@ -178,9 +167,10 @@ mod tests {
     use futures::StreamExt;
     use k8s_openapi::api::core::v1::{ConfigMap, Secret};
     use kube::api::{Patch, PatchParams, WatchEvent, WatchParams};
-    use kube::{Api, ResourceExt};
+    use kube::{Api, Resource, ResourceExt};
 
     use super::*;
+    use crate::server::api_server::ApiServer;
 
     fn map(text: &str) -> Value {
         json!({

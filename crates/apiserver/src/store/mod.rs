@@ -6,38 +6,23 @@
 //! With a durable mirror a write becomes visible to watches, and is acknowledged, after the
 //! mirror has committed it; if the mirror fails, the write is taken back.
 
+mod cache;
+mod change;
 pub(crate) mod durable;
 mod stored;
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
+use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
+use cache::{MAX_EVENT_BYTES, Publisher, State, Watcher};
+use change::{Change, Record};
+use durable::DurableHandle;
+
+pub(crate) use cache::{Limits, QueuedEvent, Scope};
+pub(crate) use change::WriteError;
 pub(crate) use stored::{Event, EventKind, ObjectKey, Stored, watch_line};
-
-use durable::{DurableHandle, Record};
-
-/// The maximum total [`Event::size`] of a resource's history, and of a watcher's queue.
-const MAX_EVENT_BYTES: usize = 64 << 20;
-
-/// An event in a watcher's queue, with its share of the queue's byte budget.
-pub(crate) type QueuedEvent = (Arc<Event>, OwnedSemaphorePermit);
-
-/// Why a write was refused.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum WriteError {
-    #[error("object already exists")]
-    Exists,
-    #[error("object does not exist")]
-    Missing,
-    #[error("object is at another revision")]
-    Modified,
-    #[error("write queue is full")]
-    Busy,
-    #[error("storage failed: {0}")]
-    Failed(String),
-}
 
 /// What a write expects to find.
 #[derive(Clone, Copy, Debug)]
@@ -46,24 +31,6 @@ pub(crate) enum Expect {
     Absent,
     /// The object at exactly this revision.
     Revision(u64),
-}
-
-/// Which objects of a resource.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Scope {
-    All,
-    Namespace(String),
-    Object(ObjectKey),
-}
-
-impl Scope {
-    pub(crate) fn contains(&self, key: &ObjectKey) -> bool {
-        match self {
-            Self::All => true,
-            Self::Namespace(namespace) => key.namespace == *namespace,
-            Self::Object(only) => key == only,
-        }
-    }
 }
 
 /// The start of a watch.
@@ -80,55 +47,6 @@ pub(crate) struct Subscription {
 #[derive(Debug)]
 pub(crate) struct TooOld {
     pub(crate) oldest: u64,
-}
-
-struct Watcher {
-    /// Events up to this revision are not for this watcher.
-    after: u64,
-    events: mpsc::Sender<QueuedEvent>,
-    /// One permit for each byte that still fits into the queue.
-    budget: Arc<Semaphore>,
-}
-
-impl Watcher {
-    /// Queues an event. Returns false if the queue is full or closed.
-    fn offer(&self, event: &Arc<Event>) -> bool {
-        let bytes = u32::try_from(event.size()).unwrap_or(u32::MAX);
-        let permit = self.budget.clone().try_acquire_many_owned(bytes);
-        permit.is_ok_and(|permit| self.events.try_send((event.clone(), permit)).is_ok())
-    }
-}
-
-#[derive(Default)]
-struct Collection {
-    objects: BTreeMap<ObjectKey, Arc<Stored>>,
-    history: VecDeque<Arc<Event>>,
-    /// The total size of the events in `history`.
-    history_bytes: usize,
-    /// Events up to this revision are no longer in the history.
-    floor: u64,
-    /// Counts changes of `objects`, those taken back too.
-    changes: u64,
-    watchers: HashMap<Scope, Vec<Watcher>>,
-}
-
-struct State {
-    /// Of the last write.
-    revision: u64,
-    /// Of the last write that watches have seen; behind `revision` while a commit is under way.
-    published: u64,
-    /// Of the start; there is no history before it.
-    base: u64,
-    collections: HashMap<Arc<str>, Collection>,
-}
-
-/// Sizes that bound the store's memory.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Limits {
-    /// Past events kept per resource for watches that resume.
-    pub(crate) history_events: usize,
-    /// Events queued per watch before it is closed as too slow.
-    pub(crate) watcher_queue_events: usize,
 }
 
 /// The revisioned state of one server.
@@ -436,149 +354,6 @@ async fn wait_for_commit(
         Ok(Ok(())) => Ok(()),
         Ok(Err(why)) => Err(WriteError::Failed(why)),
         Err(_) => Err(WriteError::Failed("the writer has stopped".to_owned())),
-    }
-}
-
-/// One write, as memory and mirror carry it out.
-#[derive(Clone)]
-pub(crate) struct Change {
-    pub(crate) resource: Arc<str>,
-    pub(crate) previous: Option<Arc<Stored>>,
-    pub(crate) object: Arc<Stored>,
-    pub(crate) removed: bool,
-}
-
-impl State {
-    fn collection_mut(&mut self, resource: &Arc<str>) -> &mut Collection {
-        let floor = self.base;
-        self.collections
-            .entry(resource.clone())
-            .or_insert_with(|| Collection {
-                floor,
-                ..Collection::default()
-            })
-    }
-
-    fn select(&self, resource: &str, scope: &Scope) -> Vec<Arc<Stored>> {
-        let Some(collection) = self.collections.get(resource) else {
-            return Vec::new();
-        };
-        match scope {
-            Scope::All => collection.objects.values().cloned().collect(),
-            Scope::Object(key) => collection.objects.get(key).cloned().into_iter().collect(),
-            Scope::Namespace(namespace) => {
-                let first = ObjectKey {
-                    namespace: namespace.clone(),
-                    name: String::new(),
-                };
-                collection
-                    .objects
-                    .range(first..)
-                    .take_while(|(key, _)| key.namespace == *namespace)
-                    .map(|(_, object)| object.clone())
-                    .collect()
-            }
-        }
-    }
-
-    fn apply(&mut self, change: &Change) {
-        let collection = self.collection_mut(&change.resource);
-        collection.changes += 1;
-        let objects = &mut collection.objects;
-        if change.removed {
-            objects.remove(&change.object.key);
-        } else {
-            objects.insert(change.object.key.clone(), change.object.clone());
-        }
-    }
-
-    fn undo(&mut self, change: &Change) {
-        let collection = self.collection_mut(&change.resource);
-        collection.changes += 1;
-        let objects = &mut collection.objects;
-        match &change.previous {
-            Some(previous) => objects.insert(previous.key.clone(), previous.clone()),
-            None => objects.remove(&change.object.key),
-        };
-    }
-
-    /// Adds the change to the history and hands it to the watches that it concerns.
-    fn publish(&mut self, change: Change, limits: Limits) {
-        let kind = match (&change.previous, change.removed) {
-            (_, true) => EventKind::Deleted,
-            (None, false) => EventKind::Added,
-            (Some(_), false) => EventKind::Modified,
-        };
-        let event = Arc::new(Event::new(kind, change.object, change.previous));
-        self.published = event.revision();
-        let collection = self.collection_mut(&change.resource);
-        collection.history.push_back(event.clone());
-        collection.history_bytes += event.size();
-        while (collection.history.len() > limits.history_events
-            || collection.history_bytes > MAX_EVENT_BYTES)
-            && let Some(dropped) = collection.history.pop_front()
-        {
-            collection.history_bytes -= dropped.size();
-            collection.floor = dropped.revision();
-        }
-        let key = &event.object.key;
-        let scopes = [
-            Scope::All,
-            Scope::Namespace(key.namespace.clone()),
-            Scope::Object(key.clone()),
-        ];
-        for scope in scopes {
-            let Some(watchers) = collection.watchers.get_mut(&scope) else {
-                continue;
-            };
-            // A full queue means a reader that cannot keep up: as the real server does, its
-            // stream ends and it starts again from a list.
-            watchers.retain(|watcher| event.revision() <= watcher.after || watcher.offer(&event));
-            if watchers.is_empty() {
-                collection.watchers.remove(&scope);
-            }
-        }
-    }
-}
-
-/// What the mirror's writer does to the state after a commit or a failure.
-#[derive(Clone)]
-pub(crate) struct Publisher {
-    state: Arc<Mutex<State>>,
-    limits: Limits,
-}
-
-impl Publisher {
-    /// Makes committed changes visible to watches.
-    pub(crate) fn committed(&self, changes: impl IntoIterator<Item = Change>) {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        for change in changes {
-            state.publish(change, self.limits);
-        }
-    }
-
-    /// Takes back changes that could not be committed, and those queued behind them, which
-    /// were made on top. `queued` runs while no further change can be queued.
-    pub(crate) fn failed(
-        &self,
-        mut batch: Vec<Record>,
-        queued: impl FnOnce() -> Vec<Record>,
-    ) -> Vec<Record> {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        batch.extend(queued());
-        let revision = state.revision;
-        for record in batch.iter().rev() {
-            state.undo(&record.change);
-            // Lists may have shown what is taken back: their clients have to list again.
-            if let Some(collection) = state.collections.get_mut(&record.change.resource) {
-                collection.watchers.clear();
-                collection.history.clear();
-                collection.history_bytes = 0;
-                collection.floor = revision;
-            }
-        }
-        state.published = revision;
-        batch
     }
 }
 

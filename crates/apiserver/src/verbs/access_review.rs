@@ -10,7 +10,8 @@ use super::call::{Answer, Call};
 use super::decode;
 use crate::authz::policy::joined;
 use crate::authz::{Authorization, Authorize};
-use crate::model::api_error::{ApiError, ApiResult, FieldError, Subject};
+use crate::model::api_error::{ApiError, ApiResult, Subject};
+use crate::model::field_error::FieldError;
 use crate::model::object;
 
 /// The review with its verdict.
@@ -64,7 +65,7 @@ fn spec<T: DeserializeOwned>(call: &Call, review: &Value) -> ApiResult<T> {
 }
 
 fn verdict(call: &Call, asked: &SubjectAccessReviewSpec) -> Value {
-    let decision = call.server.review(asked);
+    let decision = call.server.authorizer.review(asked);
     let mut status = json!({"allowed": decision.allowed});
     if !decision.reason.is_empty() {
         status["reason"] = json!(decision.reason);
@@ -165,7 +166,7 @@ fn rules(call: &Call, asked: &SelfSubjectRulesReviewSpec) -> ApiResult<Value> {
             "incomplete": false,
         }));
     }
-    let policy = call.server.policy();
+    let policy = call.server.authorizer.policy();
     let (rules, errors) = policy.rules_for(&call.user, namespace);
     let of = |part: fn(&PolicyRule) -> &Option<Vec<String>>| -> Vec<&PolicyRule> {
         let named = |rule: &PolicyRule| part(rule).as_ref().is_some_and(|p| !p.is_empty());

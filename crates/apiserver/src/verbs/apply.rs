@@ -11,9 +11,6 @@ use crate::model::object;
 use crate::resources::managed::ApplyError;
 use crate::resources::strategy::Part;
 
-/// The content type of an applied object, in YAML or JSON.
-pub(crate) const CONTENT_TYPE: &str = "application/apply-patch+yaml";
-
 /// How often an object is applied anew when the live one changes under it.
 const ATTEMPTS: usize = 5;
 

@@ -6,11 +6,13 @@ use bytes::Bytes;
 use http::StatusCode;
 use serde_json::{Value, json};
 
+use super::state::ServerState;
 use crate::authz::UserInfo;
 use crate::authz::admission::{AdmissionRequest, Operation};
-use crate::model::api_error::{ApiError, ApiResult, FieldError, Subject};
+use crate::model::api_error::{ApiError, ApiResult, Subject};
+use crate::model::field_error::FieldError;
+use crate::resources::managed::Tracker;
 use crate::resources::registry::{ResourceDef, VersionDef, api_version};
-use crate::server::api_server::Inner;
 use crate::store::{ObjectKey, Scope, Stored, WriteError};
 use crate::wire::body::Lines;
 use crate::wire::negotiate::Form;
@@ -19,7 +21,7 @@ use crate::wire::query::Query;
 
 /// One request for objects.
 pub(crate) struct Call {
-    pub(crate) server: Arc<Inner>,
+    pub(crate) server: Arc<ServerState>,
     pub(crate) def: Arc<ResourceDef>,
     pub(crate) path: ResourcePath,
     pub(crate) query: Query,
@@ -89,6 +91,21 @@ impl Call {
         api_version(&self.path.group, &self.path.version)
     }
 
+    /// Whether the body is an object for server-side apply.
+    pub(crate) fn is_apply(&self) -> bool {
+        self.content_type == "application/apply-patch+yaml"
+    }
+
+    /// Whose change this is, for field management.
+    pub(crate) fn tracker(&self) -> Tracker<'_> {
+        Tracker {
+            def: &self.def,
+            api_version: self.api_version(),
+            manager: &self.manager,
+            subresource: self.subresource().unwrap_or_default(),
+        }
+    }
+
     pub(crate) fn dry_run(&self) -> bool {
         self.query.get("dryRun").is_some()
     }
@@ -154,7 +171,7 @@ impl Call {
             object,
             old,
             user: &self.user,
-            authorizer: &*self.server,
+            authorizer: &self.server.authorizer,
         };
         admission.admit(&request).map_err(|why| {
             ApiError::bad_request(format!(

@@ -3,9 +3,11 @@
 use serde_json::Value;
 
 use super::call::Call;
-use crate::model::api_error::{ApiError, ApiResult};
-use crate::model::object;
-use crate::model::validation;
+use crate::model::api_error::{ApiError, ApiResult, Subject};
+use crate::model::field_error::FieldError;
+use crate::model::{object, validation};
+use crate::resources::strategy;
+use crate::schema::Nulls;
 
 /// What to do about unknown fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,8 +25,8 @@ impl FieldValidation {
             Some("Ignore") => Ok(Self::Ignore),
             Some("Strict") => Ok(Self::Strict),
             Some(other) => Err(ApiError::invalid(
-                &crate::model::api_error::Subject::new("meta.k8s.io", "CreateOptions", ""),
-                &[crate::model::api_error::FieldError::not_supported(
+                &Subject::new("meta.k8s.io", "CreateOptions", ""),
+                &[FieldError::not_supported(
                     "fieldValidation",
                     &Value::String(other.to_owned()),
                     &["", "Ignore", "Strict", "Warn"].map(str::to_owned),
@@ -110,7 +112,12 @@ pub(crate) fn object(call: &Call, mut value: Value, mode: FieldValidation) -> Ap
         return Err(cannot_be_handled(call, &problem));
     }
     object::metadata_mut(&mut value);
-    let unknown = crate::resources::strategy::shape(call, &mut value)?;
+    let nulls = if call.is_apply() {
+        Nulls::Keep
+    } else {
+        Nulls::Drop
+    };
+    let unknown = strategy::shape(&call.def, call.version(), nulls, &mut value)?;
     let warnings = match mode {
         FieldValidation::Ignore => Vec::new(),
         FieldValidation::Warn => unknown
@@ -135,15 +142,6 @@ pub(crate) fn object(call: &Call, mut value: Value, mode: FieldValidation) -> Ap
     })
 }
 
-/// The refusal of a body that does not decode as the request's type.
-pub(crate) fn cannot_be_handled(call: &Call, why: &str) -> ApiError {
-    let kind = &call.def.kind;
-    ApiError::bad_request(format!(
-        "{kind} in version {:?} cannot be handled as a {kind}: {why}",
-        call.path.version
-    ))
-}
-
 fn shorten(value: &Value) -> String {
     let text = value.to_string();
     if text.chars().count() <= 200 {
@@ -151,4 +149,9 @@ fn shorten(value: &Value) -> String {
     } else {
         text.chars().take(200).collect()
     }
+}
+
+/// The error for a body that does not decode as the request's type.
+pub(super) fn cannot_be_handled(call: &Call, why: &str) -> ApiError {
+    ApiError::cannot_be_handled(&call.def.kind, &call.path.version, why)
 }

@@ -6,10 +6,10 @@ use serde_json::Value;
 
 use super::call::Call;
 use crate::authz::attributes::{Attributes, ResourceAccess};
-use crate::authz::policy::{Policy, RoleError, joined};
-use crate::authz::{
-    Authorization, BINDINGS, CLUSTER_BINDINGS, CLUSTER_ROLES, ROLES, UserInfo, rule,
+use crate::authz::policy::{
+    BINDINGS, CLUSTER_BINDINGS, CLUSTER_ROLES, Policy, ROLES, RoleError, joined,
 };
+use crate::authz::{Authorization, UserInfo, rule};
 use crate::model::api_error::{ApiError, ApiResult};
 use crate::model::object;
 
@@ -65,7 +65,7 @@ fn may(call: &Call, verb: &str, resource: &str, name: &str) -> bool {
         name: name.to_owned(),
         subresource: String::new(),
     });
-    call.server.decide(&call.user, &asked).allowed
+    call.server.authorizer.decide(&call.user, &asked).allowed
 }
 
 fn role(call: &Call, object: &Value, old: Option<&Value>) -> ApiResult<()> {
@@ -74,7 +74,7 @@ fn role(call: &Call, object: &Value, old: Option<&Value>) -> ApiResult<()> {
         return Ok(());
     }
     let subject = call.subject(object::meta_str(object, "name"));
-    let policy = call.server.policy();
+    let policy = call.server.authorizer.policy();
     let held = |rules: &[PolicyRule]| held(&policy, &call.user, call.namespace(), rules);
     held(&parsed::<Vec<PolicyRule>>(object, "rules"))
         .map_err(|why| ApiError::forbidden(&subject, &why))?;
@@ -123,7 +123,7 @@ fn binding(call: &Call, object: &Value) -> ApiResult<()> {
     if resource.is_some_and(|resource| may(call, "bind", resource, &bound.name)) {
         return Ok(());
     }
-    let policy = call.server.policy();
+    let policy = call.server.authorizer.policy();
     let rules = policy
         .rules_of(&bound, call.namespace())
         .map_err(|error| match error {

@@ -1,12 +1,12 @@
 //! Who writes: the request's field manager.
 
-use super::apply;
-use super::call::Call;
-use crate::model::api_error::{ApiError, ApiResult, FieldError, Subject};
-use crate::resources::managed::Tracker;
-use crate::wire::query::Query;
 use http::HeaderMap;
 use http::header::USER_AGENT;
+
+use super::call::Call;
+use crate::model::api_error::{ApiError, ApiResult, Subject};
+use crate::model::field_error::FieldError;
+use crate::wire::query::Query;
 
 /// Longest name of a manager, as in the real server.
 const MAX_BYTES: usize = 128;
@@ -31,38 +31,26 @@ pub(crate) fn of(headers: &HeaderMap, query: &Query) -> String {
     manager
 }
 
-impl Call {
-    /// Whose change this is, for field management.
-    pub(crate) fn tracker(&self) -> Tracker<'_> {
-        Tracker {
-            def: &self.def,
-            api_version: self.api_version(),
-            manager: &self.manager,
-            subresource: self.subresource().unwrap_or_default(),
-        }
-    }
-
-    /// Refuses options about field management that make no sense; `options` is the kind that
-    /// errors name.
-    pub(crate) fn check_manager(&self, options: &str) -> ApiResult<()> {
-        let given = self.query.get("fieldManager");
-        let error = match given {
-            _ if options == "PatchOptions" && self.content_type == apply::CONTENT_TYPE => given
-                .is_none()
-                .then(|| FieldError::required("fieldManager", "is required for apply patch")),
-            _ if options == "PatchOptions" && self.query.get("force").is_some() => Some(
-                FieldError::forbidden("force", "may not be specified for non-apply patch"),
-            ),
-            _ => None,
-        };
-        let error = error.or_else(|| given.and_then(problem));
-        match error {
-            None => Ok(()),
-            Some(error) => Err(ApiError::invalid(
-                &Subject::new("meta.k8s.io", options, ""),
-                &[error],
-            )),
-        }
+/// Refuses options about field management that make no sense; `options` is the kind that
+/// errors name.
+pub(crate) fn check_options(call: &Call, options: &str) -> ApiResult<()> {
+    let given = call.query.get("fieldManager");
+    let error = match given {
+        _ if options == "PatchOptions" && call.is_apply() => given
+            .is_none()
+            .then(|| FieldError::required("fieldManager", "is required for apply patch")),
+        _ if options == "PatchOptions" && call.query.get("force").is_some() => Some(
+            FieldError::forbidden("force", "may not be specified for non-apply patch"),
+        ),
+        _ => None,
+    };
+    let error = error.or_else(|| given.and_then(problem));
+    match error {
+        None => Ok(()),
+        Some(error) => Err(ApiError::invalid(
+            &Subject::new("meta.k8s.io", options, ""),
+            &[error],
+        )),
     }
 }
 

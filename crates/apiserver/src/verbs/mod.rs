@@ -4,17 +4,20 @@
 //! [`watch`], [`mod@write`], [`patch`], [`apply`], [`scale`] and [`delete`].
 
 mod access_review;
-pub(crate) mod apply;
-pub(crate) mod blocking_pool;
+mod apply;
+mod blocking_pool;
 pub(crate) mod call;
 pub(crate) mod crd_lifecycle;
-pub(crate) mod decode;
+mod decode;
 pub(crate) mod delete;
 mod escalation;
 pub(crate) mod field_manager;
-pub(crate) mod pages;
+mod graceful_deletion;
+mod pages;
+pub(crate) mod patch;
 pub(crate) mod read;
 pub(crate) mod scale;
+pub(crate) mod state;
 pub(crate) mod stats;
 pub(crate) mod table;
 pub(crate) mod watch;

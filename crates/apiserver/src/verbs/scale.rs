@@ -6,10 +6,11 @@ use http::StatusCode;
 use muster_apimachinery::labels::selector_text;
 use serde_json::{Value, json};
 
-use super::apply;
 use super::call::{Answer, Call, Outcome};
 use super::write::{Written, update_object};
-use crate::model::api_error::{ApiError, ApiResult, FieldError, Subject};
+use super::{apply, crd_lifecycle};
+use crate::model::api_error::{ApiError, ApiResult, Subject};
+use crate::model::field_error::FieldError;
 use crate::model::object;
 use crate::resources::patch::{Patch, PatchKind};
 use crate::resources::registry::Scale;
@@ -26,7 +27,7 @@ pub(crate) async fn change(call: &Call, is_patch: bool) -> ApiResult<Outcome> {
     let paths = paths(call)?;
     let current = call.stored()?;
     let mut scale = view(paths, &current.value());
-    if is_patch && call.content_type == apply::CONTENT_TYPE {
+    if is_patch && call.is_apply() {
         return apply_scale(call, paths).await;
     }
     if is_patch {
@@ -55,7 +56,7 @@ async fn apply_scale(call: &Call, paths: &Scale) -> ApiResult<Outcome> {
 
 async fn finish(call: &Call, paths: &Scale, written: &Written) -> ApiResult<Outcome> {
     if let Written::Stored(stored) = written {
-        call.server.after_write(&call.def, stored).await?;
+        crd_lifecycle::after_write(&call.server, &call.def, stored).await?;
     }
     Ok(Answer::Value(StatusCode::OK, view(paths, &written.value())).into())
 }

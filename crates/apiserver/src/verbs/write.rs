@@ -1,4 +1,4 @@
-//! create, update and patch.
+//! The create and update verbs, and the steps that patch and apply share with them.
 
 use std::sync::Arc;
 
@@ -7,22 +7,19 @@ use serde_json::{Value, json};
 
 use super::call::{Answer, Call, Outcome};
 use super::decode::{self, FieldValidation};
-use super::{access_review, apply, escalation};
-use crate::authz;
+use super::graceful_deletion::is_finished;
+use super::{access_review, crd_lifecycle, escalation};
 use crate::authz::admission::Operation;
-use crate::model::api_error::{ApiError, ApiResult, FieldError};
-use crate::model::object;
-use crate::model::validation;
+use crate::authz::attributes::{Attributes, ResourceAccess};
+use crate::model::api_error::{ApiError, ApiResult};
+use crate::model::field_error::FieldError;
+use crate::model::{object, validation};
 use crate::resources::managed;
-use crate::resources::patch::{self, PatchKind};
 use crate::resources::strategy::{self, Part};
 use crate::store::{Expect, ObjectKey, Stored, WriteError};
 
 /// Names tried for one `generateName` before the collision is reported.
 const GENERATE_NAME_ATTEMPTS: usize = 8;
-
-/// How often a patch is applied anew when the object changes under it.
-const PATCH_ATTEMPTS: usize = 5;
 
 /// The size as JSON up to which clients can grow an object. It leaves room for a mirrored work of
 /// 4 MiB, a status as large as a request, and metadata.
@@ -130,7 +127,7 @@ pub(super) async fn create_object(call: &Call, mut object: Value) -> ApiResult<W
     if !errors.is_empty() {
         return Err(ApiError::invalid(&call.kind_subject(&name), &errors));
     }
-    authz::require_create(call)?;
+    require_create(call)?;
     call.admit(Operation::Create, &name, &object, None)?;
     let key = ObjectKey::new(call.namespace(), &name);
     if let Some(existing) = call.server.store.get(&call.def.key, &key) {
@@ -211,34 +208,6 @@ pub(super) fn check_name(call: &Call, object: &Value) -> ApiResult<()> {
     Ok(())
 }
 
-pub(crate) async fn patch(call: &Call, part: Part) -> ApiResult<Outcome> {
-    if call.content_type == apply::CONTENT_TYPE {
-        return apply::apply(call, part).await;
-    }
-    let kind = PatchKind::of(&call.content_type, call.def.builtin.is_some())?;
-    let patch = patch::Patch::parse(kind, &call.body)?;
-    let mode = FieldValidation::of(call)?;
-    let mut attempts = PATCH_ATTEMPTS;
-    loop {
-        attempts -= 1;
-        let current = call.stored()?;
-        let mut target = current.value();
-        target["apiVersion"] = json!(call.api_version());
-        let base = target.clone();
-        patch.apply(&mut target, call.version().schema.merging())?;
-        if target == base {
-            return Ok(Answer::Object(StatusCode::OK, current).into());
-        }
-        check_name(call, &target)?;
-        check_uid(call, &current, &target)?;
-        let decoded = decode::object(call, target, mode)?;
-        match update_object(call, part, &current, decoded.object).await {
-            Err(error) if error.reason == "Conflict" && attempts > 0 && !patch.sets_revision() => {}
-            other => return finish(call, other?, StatusCode::OK, decoded.warnings).await,
-        }
-    }
-}
-
 /// A patch cannot give an object another identity.
 pub(super) fn check_uid(call: &Call, current: &Stored, target: &Value) -> ApiResult<()> {
     let uid = object::meta_str(target, "uid");
@@ -258,7 +227,7 @@ pub(super) async fn finish(
 ) -> ApiResult<Outcome> {
     let mut answer = written;
     if let Written::Stored(stored) | Written::Gone(stored, _) = &answer {
-        call.server.after_write(&call.def, stored).await?;
+        crd_lifecycle::after_write(&call.server, &call.def, stored).await?;
         if matches!(answer, Written::Stored(_))
             && &*call.def.key == crate::resources::builtin::CRDS
             && let Some(fresh) = call.server.store.get(&call.def.key, &stored.key)
@@ -427,21 +396,20 @@ fn registry_path(call: &Call) -> String {
     format!("/registry/{}", parts.join("/"))
 }
 
-/// True when a deletion has nothing left to wait for.
-pub(crate) fn is_finished(resource: &str, object: &Value) -> bool {
-    let grace = object
-        .pointer("/metadata/deletionGracePeriodSeconds")
-        .and_then(Value::as_i64)
-        .unwrap_or_default();
-    let namespace_holds = resource == crate::resources::builtin::NAMESPACES
-        && object
-            .pointer("/spec/finalizers")
-            .and_then(Value::as_array)
-            .is_some_and(|f| !f.is_empty());
-    object::is_deleting(object)
-        && grace == 0
-        && object::finalizers(object).is_empty()
-        && !namespace_holds
+/// Requires the right to create from whoever creates by applying, which was allowed as a patch.
+fn require_create(call: &Call) -> ApiResult<()> {
+    if call.name().is_empty() {
+        return Ok(());
+    }
+    let asked = Attributes::Resource(ResourceAccess {
+        verb: "create".to_owned(),
+        group: call.def.group.clone(),
+        resource: call.def.plural.clone(),
+        namespace: call.namespace().to_owned(),
+        name: call.name().to_owned(),
+        ..ResourceAccess::default()
+    });
+    call.server.authorizer.require(&call.user, &asked)
 }
 
 #[cfg(test)]

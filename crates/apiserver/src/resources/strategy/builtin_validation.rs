@@ -6,7 +6,8 @@ use muster_apimachinery::labels::{Selector, selector_text};
 use serde_json::{Value, json};
 
 use super::{job, rbac};
-use crate::model::api_error::FieldError;
+use crate::model::field_error::FieldError;
+use crate::model::validation::immutable;
 use crate::resources::registry::ResourceDef;
 use crate::schema::{Additional, Schema};
 
@@ -108,23 +109,6 @@ fn required(schema: &Schema, value: &Value, path: &str, errors: &mut Vec<FieldEr
             }
         }
         _ => {}
-    }
-}
-
-pub(super) fn immutable(
-    object: &Value,
-    old: &Value,
-    pointer: &str,
-    field: &str,
-    errors: &mut Vec<FieldError>,
-) {
-    let (new, old) = (object.pointer(pointer), old.pointer(pointer));
-    if new != old {
-        errors.push(FieldError::invalid(
-            field,
-            new.unwrap_or(&Value::Null),
-            "field is immutable",
-        ));
     }
 }
 

@@ -7,18 +7,16 @@ mod job;
 mod metadata;
 mod rbac;
 
-pub(crate) use metadata::{prepare_create_metadata, prepare_update_metadata};
-
 use serde_json::Value;
 
 use super::crd;
 use super::registry::{ResourceDef, VersionDef};
-use crate::model::api_error::{ApiError, ApiResult, FieldError};
+use crate::model::api_error::{ApiError, ApiResult};
+use crate::model::field_error::FieldError;
 use crate::model::object;
 use crate::schema::{self, Nulls};
-use crate::verbs::apply;
-use crate::verbs::call::Call;
-use crate::verbs::decode;
+
+pub(crate) use metadata::{prepare_create_metadata, prepare_update_metadata};
 
 /// Which part of an object a write is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -131,14 +129,18 @@ fn spec_changed(def: &ResourceDef, old: &Value, new: &Value) -> bool {
 }
 
 /// Brings a decoded object into its type's shape: names and removes the fields that the type
-/// does not have, and sets defaults.
+/// does not have, and sets defaults. `nulls` applies to custom types only.
 ///
 /// # Errors
 ///
 /// Built-in types refuse values of a wrong type here, custom ones while validating.
-pub(crate) fn shape(call: &Call, object: &mut Value) -> ApiResult<Vec<String>> {
-    let def = &call.def;
-    let Some(schema) = call.version().schema.get() else {
+pub(crate) fn shape(
+    def: &ResourceDef,
+    version: &VersionDef,
+    nulls: Nulls,
+    object: &mut Value,
+) -> ApiResult<Vec<String>> {
+    let Some(schema) = version.schema.get() else {
         if &*def.key == crate::resources::builtin::CRDS {
             crd::set_defaults(object);
         }
@@ -156,7 +158,11 @@ pub(crate) fn shape(call: &Call, object: &mut Value) -> ApiResult<Vec<String>> {
             object["metadata"] = given;
         }
         if let Some(problem) = schema::type_problem(schema, object, "") {
-            return Err(decode::cannot_be_handled(call, &problem));
+            return Err(ApiError::cannot_be_handled(
+                &def.kind,
+                &version.name,
+                &problem,
+            ));
         }
         unknown.extend(schema::prune(schema, object, true));
         // An empty list of managers asks to forget them; metadata is pruned on its own.
@@ -173,10 +179,6 @@ pub(crate) fn shape(call: &Call, object: &mut Value) -> ApiResult<Vec<String>> {
         }
     } else {
         unknown.extend(schema::prune(schema, object, true));
-        let nulls = match call.content_type.as_str() {
-            apply::CONTENT_TYPE => Nulls::Keep,
-            _ => Nulls::Drop,
-        };
         schema::apply_defaults(schema, object, nulls)
             .map_err(|e| ApiError::too_large_because(&e.to_string()))?;
     }
@@ -196,7 +198,7 @@ pub(crate) fn validate(
             schema::validate(schema, object, errors);
             // Rules may rely on the types of what they look at.
             if let Some(rules) = schema.rules.as_ref().filter(|_| errors.is_empty()) {
-                rules.validate(schema, object, old.map(|(_, old)| old), errors);
+                schema::validate_rules(rules, schema, object, old.map(|(_, old)| old), errors);
             }
         }
         return;

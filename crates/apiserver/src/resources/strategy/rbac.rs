@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::model::api_error::FieldError;
+use crate::model::field_error::FieldError;
 use crate::model::validation::NameRule;
 
 const RBAC: &str = "rbac.authorization.k8s.io";

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use muster_cel::{Declared, Kind, MAX_REQUEST_BYTES};
 use serde_json::Value;
 
-use super::values::escape;
+use super::identifiers::escape;
 
 /// A declaration, and the fewest bytes that a value of it takes in JSON.
 #[derive(Clone, Debug)]

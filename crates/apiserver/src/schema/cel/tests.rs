@@ -1,6 +1,10 @@
-use super::*;
+use serde_json::{Value as Json, json};
+
+use super::compiler::MAX_RULE_CHARACTERS;
+use super::evaluate::{CALL_BUDGET, OBJECT_BUDGET, validate_within};
+use super::{Rules, rule_problems, validate_rules};
+use crate::model::field_error::MAX_ERRORS;
 use crate::schema::compile;
-use serde_json::json;
 
 fn check(rules: &Json, object: &Json, old: Option<&Json>) -> Vec<String> {
     let schema = json!({"type": "object", "properties": {"spec": {
@@ -10,7 +14,7 @@ fn check(rules: &Json, object: &Json, old: Option<&Json>) -> Vec<String> {
     let mut errors = Vec::new();
     let schema = compile(&schema).unwrap();
     let rules = schema.rules.as_ref().unwrap();
-    rules.validate(&schema, object, old, &mut errors);
+    validate_rules(rules, &schema, object, old, &mut errors);
     errors.iter().map(ToString::to_string).collect()
 }
 
@@ -43,7 +47,7 @@ fn a_plain_value_that_is_refused_is_told() {
     let rules = schema.rules.as_ref().unwrap();
     let object = json!({"list": ["y", "x"], "map": {"k": 7}, "named": {"a": 8}});
     let mut errors = Vec::new();
-    rules.validate(&schema, &object, None, &mut errors);
+    validate_rules(rules, &schema, &object, None, &mut errors);
     let mut errors: Vec<String> = errors.iter().map(ToString::to_string).collect();
     errors.sort();
     let expected = [
@@ -69,7 +73,7 @@ fn transition_rules_need_an_old_object() {
 #[test]
 fn rules_that_do_not_parse_are_refused_with_the_schema() {
     let document = spec("self.a <=", json!({"a": {"type": "integer"}}));
-    let [problem] = &problems(&document, "s")[..] else {
+    let [problem] = &rule_problems(&document, "s")[..] else {
         panic!("one problem");
     };
     assert_eq!(
@@ -95,7 +99,7 @@ fn outcome(document: &Json, object: &Json, old: Option<&Json>) -> (Vec<String>, 
     let schema = compile(document).unwrap();
     let rules = schema.rules.as_ref().unwrap();
     let mut errors = Vec::new();
-    let cost = rules.validate_within(OBJECT_BUDGET, &schema, object, old, &mut errors);
+    let cost = validate_within(rules, OBJECT_BUDGET, &schema, object, old, &mut errors);
     (errors.iter().map(ToString::to_string).collect(), cost)
 }
 
@@ -201,7 +205,7 @@ fn estimates_are_those_of_the_reference() {
         ("self.o.map(x, x.b).all(y, y == y)", many, Some("4.8x")),
     ];
     for (rule, properties, factor) in cases {
-        let found = problems(&spec(rule, properties), "s");
+        let found = rule_problems(&spec(rule, properties), "s");
         let first = found.first().map(|problem| problem.message.as_str());
         let expected = factor.map(|factor| {
             format!(
@@ -220,21 +224,21 @@ fn how_often_a_rule_can_be_evaluated_counts() {
     let mut short = items.clone();
     short["maxLength"] = json!(253);
     let unbounded = of(json!({"type": "array", "items": items}));
-    let fields: Vec<String> = problems(&unbounded, "s")
+    let fields: Vec<String> = rule_problems(&unbounded, "s")
         .into_iter()
         .map(|e| e.field)
         .collect();
     let path = "s.properties[l].items.x-kubernetes-validations[0].rule";
     assert_eq!(fields, [path, path, "s"]);
     let bounded = of(json!({"type": "array", "maxItems": 1000, "items": short}));
-    assert_eq!(problems(&bounded, "s"), []);
+    assert_eq!(rule_problems(&bounded, "s"), []);
 }
 
 #[test]
 fn rules_below_alternatives_are_refused() {
     let document = json!({"type": "object", "anyOf": [{"properties": {"a": {
         "x-kubernetes-validations": [{"rule": "true"}]}}}]});
-    let [problem] = &problems(&document, "s")[..] else {
+    let [problem] = &rule_problems(&document, "s")[..] else {
         panic!("one problem");
     };
     assert_eq!(problem.message, "Forbidden: must be empty to be structural");
@@ -255,7 +259,7 @@ fn texts_of_rules_are_bounded_alone_and_together() {
     ] {
         let rules: Vec<Json> = rules.iter().map(|rule| json!({"rule": rule})).collect();
         let document = json!({"type": "object", "x-kubernetes-validations": rules});
-        let found = problems(&document, "s");
+        let found = rule_problems(&document, "s");
         let [problem] = &found[..] else {
             panic!("{} problems", found.len());
         };
@@ -399,14 +403,15 @@ fn transitions_are_followed_by_key() {
 #[test]
 fn cancellation_stops_admission_and_leaves_cached_rules_intact() {
     let schema = json!({"type": "object", "x-kubernetes-validations": [{"rule": "true"}]});
-    let (guard, job) =
-        muster_watchdog::cancellable(|| (problems(&schema, "schema"), compile(&schema).unwrap()));
+    let (guard, job) = muster_watchdog::cancellable(|| {
+        (rule_problems(&schema, "schema"), compile(&schema).unwrap())
+    });
     drop(guard);
     let (problems, cached) = job();
     assert!(problems[0].to_string().ends_with("operation interrupted"));
     let mut errors = Vec::new();
     let rules = cached.rules.as_ref().unwrap();
-    rules.validate(&cached, &json!({}), None, &mut errors);
+    validate_rules(rules, &cached, &json!({}), None, &mut errors);
     assert!(errors.is_empty());
 }
 

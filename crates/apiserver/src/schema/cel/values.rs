@@ -7,46 +7,8 @@ use base64::engine::general_purpose::STANDARD;
 use muster_cel::Value;
 use serde_json::Value as Json;
 
-use crate::schema::{Additional, Schema, Type};
-
-/// Words of CEL that cannot be the name of a field.
-const RESERVED: [&str; 21] = [
-    "as",
-    "break",
-    "const",
-    "continue",
-    "else",
-    "false",
-    "for",
-    "function",
-    "if",
-    "import",
-    "in",
-    "let",
-    "loop",
-    "namespace",
-    "null",
-    "package",
-    "return",
-    "true",
-    "var",
-    "void",
-    "while",
-];
-
-/// The name by which rules know a declared field.
-pub(super) fn escape(name: &str) -> String {
-    if RESERVED.contains(&name) {
-        return format!("__{name}__");
-    }
-    if !name.contains("__") && !name.contains(['.', '-', '/']) {
-        return name.to_owned();
-    }
-    name.replace("__", "__underscores__")
-        .replace('.', "__dot__")
-        .replace('-', "__dash__")
-        .replace('/', "__slash__")
-}
+use super::identifiers::escape;
+use crate::schema::structural::{Additional, Schema, Type};
 
 /// The value of a document of that schema; without one, as it is.
 pub(super) fn value_of(schema: Option<&Schema>, json: &Json) -> Value {
@@ -93,25 +55,4 @@ fn text_of(schema: &Schema, text: &str) -> Value {
     };
     // One that does not fit its format is refused by the schema.
     converted.unwrap_or_else(|| muster_cel::text(text))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn names_are_escaped_as_rules_write_them() {
-        let cases = [
-            ("plain", "plain"),
-            ("one_underscore", "one_underscore"),
-            ("two__underscores", "two__underscores__underscores"),
-            ("a-b.c/d", "a__dash__b__dot__c__slash__d"),
-            ("in", "__in__"),
-            ("namespace", "__namespace__"),
-            ("inner", "inner"),
-        ];
-        for (name, expected) in cases {
-            assert_eq!(escape(name), expected);
-        }
-    }
 }

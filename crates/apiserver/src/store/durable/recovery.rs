@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use redb::{Database, DatabaseError, TableDefinition};
 
-use super::{Change, META, OBJECTS};
+use super::file::{META, OBJECTS};
+use crate::store::change::Change;
 
 /// Holds filler while the free space is probed.
 const PROBE: TableDefinition<'_, u8, &[u8]> = TableDefinition::new("probe");

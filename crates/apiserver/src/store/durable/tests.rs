@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -9,8 +10,11 @@ use redb::StorageBackend;
 use redb::backends::InMemoryBackend;
 use serde_json::json;
 
+use super::file::{initialise, load};
 use super::*;
-use crate::store::{Expect, Limits, ObjectKey, Publisher, Scope, State, Store};
+use crate::store::cache::State;
+use crate::store::change::Change;
+use crate::store::{Expect, Limits, ObjectKey, Scope, Store, Stored};
 
 /// A disk that can be broken.
 #[derive(Debug, Clone, Default)]

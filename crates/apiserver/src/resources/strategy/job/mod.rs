@@ -7,9 +7,9 @@
 use muster_apimachinery::labels::{Selector, selector_text};
 use serde_json::{Map, Value, json};
 
-use super::builtin_validation::immutable;
-use crate::model::api_error::FieldError;
+use crate::model::field_error::FieldError;
 use crate::model::object;
+use crate::model::validation::immutable;
 
 const UID_LABEL: &str = "batch.kubernetes.io/controller-uid";
 

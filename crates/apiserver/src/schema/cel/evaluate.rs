@@ -1,0 +1,321 @@
+//! Evaluates compiled rules against an object, within a cost budget.
+
+use muster_cel::{Evaluation, Failure, Patterns, Value};
+use serde_json::Value as Json;
+
+use super::compiler::{Level, Rule, Rules};
+use super::identifiers::escape;
+use super::values::value_of;
+use crate::model::field_error::{FieldError, MAX_ERRORS, go_value};
+use crate::schema::Path;
+use crate::schema::structural::{Additional, ListType, Schema};
+
+/// What one evaluation may cost.
+pub(super) const CALL_BUDGET: u64 = 1_000_000;
+/// What all evaluations for one object may cost together.
+pub(super) const OBJECT_BUDGET: u64 = 10_000_000;
+/// Least that an evaluation counts for, so that rules which cost nothing come to an end as well.
+const LEAST_COST: u64 = 5;
+/// Longest message that an expression gives, in bytes.
+const MAX_MESSAGE_BYTES: usize = 5120;
+
+/// Checks an object against the rules of its schema. Transition rules compare it with the
+/// stored one.
+pub(crate) fn validate_rules(
+    rules: &Rules,
+    schema: &Schema,
+    object: &Json,
+    old: Option<&Json>,
+    errors: &mut Vec<FieldError>,
+) {
+    validate_within(rules, OBJECT_BUDGET, schema, object, old, errors);
+}
+
+pub(super) fn validate_within(
+    rules: &Rules,
+    budget: u64,
+    schema: &Schema,
+    object: &Json,
+    old: Option<&Json>,
+    errors: &mut Vec<FieldError>,
+) -> u64 {
+    let value = value_of(Some(schema), object);
+    let old_value = old.map(|old| value_of(Some(schema), old));
+    let mut check = Check {
+        errors,
+        left: budget,
+        patterns: Patterns::default(),
+    };
+    let seen = Seen {
+        json: object,
+        value: &value,
+    };
+    let old = old.zip(old_value.as_ref());
+    let old = old.map(|(json, value)| Seen { json, value });
+    // Whoever gave up has reported why.
+    let _ = check.level(&rules.root, schema, seen, old, Path::ROOT);
+    budget - check.left
+}
+
+/// A part of an object, in both forms.
+#[derive(Clone, Copy)]
+struct Seen<'a> {
+    json: &'a Json,
+    value: &'a Value,
+}
+
+impl<'a> Seen<'a> {
+    fn field(self, name: &str, known_as: &str) -> Option<Self> {
+        Some(Self {
+            json: self.json.get(name)?,
+            value: muster_cel::field(self.value, known_as)?,
+        })
+    }
+
+    fn items(self) -> impl Iterator<Item = Self> + 'a {
+        let json = self.json.as_array().map(Vec::as_slice).unwrap_or_default();
+        let pairs = json.iter().zip(muster_cel::items(self.value));
+        pairs.map(|(json, value)| Self { json, value })
+    }
+}
+
+/// No rules are evaluated any more, for a reason that has been reported.
+struct GaveUp;
+
+struct Check<'a> {
+    errors: &'a mut Vec<FieldError>,
+    /// What is left of the budget.
+    left: u64,
+    /// Shared by all evaluations, so that a rule on list items compiles its pattern once.
+    patterns: Patterns,
+}
+
+impl Check<'_> {
+    /// Runs one evaluation and returns its outcome and its cost.
+    fn evaluate<T>(
+        &mut self,
+        variables: &[Value],
+        run: impl FnOnce(&mut Evaluation<'_>) -> T,
+    ) -> (T, u64) {
+        let mut evaluation = Evaluation::new(variables, self.left.min(CALL_BUDGET))
+            .with_patterns(std::mem::take(&mut self.patterns));
+        let outcome = run(&mut evaluation);
+        let spent = evaluation.used().max(LEAST_COST);
+        self.patterns = evaluation.into_patterns();
+        (outcome, spent)
+    }
+
+    /// As deep as the object.
+    fn level(
+        &mut self,
+        level: &Level,
+        schema: &Schema,
+        seen: Seen<'_>,
+        old: Option<Seen<'_>>,
+        path: Path<'_>,
+    ) -> Result<(), GaveUp> {
+        if seen.json.is_null() {
+            return Ok(());
+        }
+        for rule in &level.rules {
+            self.rule(rule, seen, old, path)?;
+        }
+        for (name, below) in &level.properties {
+            let Some(property) = schema.property(name) else {
+                continue;
+            };
+            let known_as = escape(name);
+            if let Some(field) = seen.field(name, &known_as) {
+                let old = old.and_then(|old| old.field(name, &known_as));
+                self.level(below, property, field, old, path.field(name))?;
+            }
+        }
+        if let (Some(below), Additional::Schema(values)) = (&level.additional, &schema.additional)
+            && let Some(fields) = seen.json.as_object()
+        {
+            for name in fields.keys() {
+                if let Some(field) = seen.field(name, name) {
+                    let old = old.and_then(|old| old.field(name, name));
+                    self.level(below, values, field, old, path.key(name))?;
+                }
+            }
+        }
+        if let (Some(below), Some(of)) = (&level.items, &schema.items) {
+            let known = Correlated::new(&schema.list_type, old);
+            for (at, item) in seen.items().enumerate() {
+                let old = known.get(item.json);
+                self.level(below, of, item, old, path.item(at))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn rule(
+        &mut self,
+        rule: &Rule,
+        seen: Seen<'_>,
+        old: Option<Seen<'_>>,
+        path: Path<'_>,
+    ) -> Result<(), GaveUp> {
+        let program = match &rule.program {
+            Ok(program) => program,
+            Err(failure) => {
+                return self.fail(path, seen, &format!("rule compile error: {failure}"));
+            }
+        };
+        if old.is_none() && rule.needs_old() {
+            return Ok(());
+        }
+        let old = match (old, rule.optional_old) {
+            (Some(old), true) => muster_cel::some(old.value.clone()),
+            (None, true) => muster_cel::none(),
+            (Some(old), false) => old.value.clone(),
+            (None, false) => Value::Null,
+        };
+        let variables = [seen.value.clone(), old];
+        let (outcome, spent) = self.evaluate(&variables, |e| e.truth(program));
+        if spent > self.left {
+            return self.run_out(path, seen);
+        }
+        self.left -= spent;
+        match outcome {
+            Ok(true) => Ok(()),
+            Ok(false) => self.refuse(rule, &variables, seen, path),
+            Err(failure @ Failure::TooExpensive) => {
+                let name = rule.name();
+                let why = format!(
+                    "'{failure}': no further validation rules will be run due to call cost exceeds limit for rule: {name}"
+                );
+                self.fail(path, seen, &why)?;
+                Err(GaveUp)
+            }
+            Err(Failure::Error(why)) if why.starts_with("no such overload") => {
+                let name = rule.name();
+                let why = format!(
+                    "'{why}': call arguments did not match a supported operator, function or macro signature for rule: {name}"
+                );
+                self.fail(path, seen, &why)
+            }
+            Err(failure) => self.fail(
+                path,
+                seen,
+                &format!("{failure} evaluating rule: {}", rule.name()),
+            ),
+        }
+    }
+
+    /// Reports that a rule does not hold.
+    fn refuse(
+        &mut self,
+        rule: &Rule,
+        variables: &[Value],
+        seen: Seen<'_>,
+        path: Path<'_>,
+    ) -> Result<(), GaveUp> {
+        let mut message = None;
+        if let Some(program) = &rule.message_program {
+            let (text, spent) = self.evaluate(variables, |e| e.text(program));
+            if spent > self.left {
+                return self.run_out(path, seen);
+            }
+            self.left -= spent;
+            let text = text.unwrap_or_default();
+            let text = text.trim();
+            let is_fine =
+                !text.is_empty() && text.len() <= MAX_MESSAGE_BYTES && !text.contains('\n');
+            message = is_fine.then(|| text.to_owned());
+        }
+        let detail = message
+            .or_else(|| rule.message.clone())
+            .unwrap_or_else(|| format!("failed rule: {}", rule.text.trim()));
+        let (reason, prefix) = match rule.reason.as_deref() {
+            Some("FieldValueForbidden") => ("FieldValueForbidden", "Forbidden"),
+            Some("FieldValueRequired") => ("FieldValueRequired", "Required value"),
+            Some("FieldValueDuplicate") => ("FieldValueDuplicate", "Duplicate value"),
+            _ => ("FieldValueInvalid", "Invalid value"),
+        };
+        // A value with fields or items is left out, and so is that of another field.
+        let is_plain = !seen.json.is_object() && !seen.json.is_array();
+        let is_told = reason == "FieldValueInvalid" && is_plain && rule.field_path.is_none();
+        let value = if is_told {
+            format!(" {}:", go_value(seen.json))
+        } else {
+            String::new()
+        };
+        let field = match rule.field_path.as_deref() {
+            Some(below) => format!("{path}{below}").trim_start_matches('.').to_owned(),
+            None => path.to_string(),
+        };
+        self.push(FieldError {
+            reason,
+            message: format!("{prefix}:{value} {detail}"),
+            field,
+        })
+    }
+
+    fn run_out(&mut self, path: Path<'_>, seen: Seen<'_>) -> Result<(), GaveUp> {
+        self.left = 0;
+        let why = "validation failed due to running out of cost budget, no further validation rules will be run";
+        self.fail(path, seen, why)?;
+        Err(GaveUp)
+    }
+
+    /// Reports a rule that gave no answer, with the type of the value.
+    fn fail(&mut self, path: Path<'_>, seen: Seen<'_>, why: &str) -> Result<(), GaveUp> {
+        let kind = match seen.json {
+            Json::Object(_) => "object",
+            Json::Array(_) => "array",
+            Json::String(_) => "string",
+            Json::Bool(_) => "boolean",
+            Json::Number(number) if number.is_f64() => "number",
+            Json::Number(_) => "integer",
+            Json::Null => "null",
+        };
+        self.push(FieldError::invalid_text(
+            path.to_string(),
+            &format!("{kind:?}"),
+            why,
+        ))
+    }
+
+    fn push(&mut self, error: FieldError) -> Result<(), GaveUp> {
+        self.errors.push(error);
+        if self.errors.len() < MAX_ERRORS {
+            Ok(())
+        } else {
+            Err(GaveUp)
+        }
+    }
+}
+
+/// The items of a stored list, found by their keys.
+struct Correlated<'a> {
+    keys: &'a [String],
+    known: std::collections::HashMap<String, Seen<'a>>,
+}
+
+impl<'a> Correlated<'a> {
+    fn new(list_type: &'a ListType, old: Option<Seen<'a>>) -> Self {
+        let keys: &[String] = match list_type {
+            ListType::Map(keys) => keys,
+            // Items that cannot be told apart have no past.
+            ListType::Atomic | ListType::Set => &[],
+        };
+        let old = old.filter(|_| !keys.is_empty());
+        let items = old.into_iter().flat_map(Seen::items);
+        let known = items.map(|item| (key_of(keys, item.json), item)).collect();
+        Self { keys, known }
+    }
+
+    fn get(&self, item: &Json) -> Option<Seen<'a>> {
+        if self.known.is_empty() {
+            return None;
+        }
+        self.known.get(&key_of(self.keys, item)).copied()
+    }
+}
+
+fn key_of(keys: &[String], item: &Json) -> String {
+    let parts = keys.iter().map(|key| item.get(key).unwrap_or(&Json::Null));
+    Json::Array(parts.cloned().collect()).to_string()
+}
