@@ -8,6 +8,7 @@
 //! | 3 | `demo --once`: not every cluster got there in time; `rollout status`: the same, or the rollout failed; `status`: something has failed |
 
 use std::fmt::Display;
+use std::io::{self, ErrorKind};
 use std::process::ExitCode;
 
 use crate::print;
@@ -23,4 +24,27 @@ pub const NOT_THERE: u8 = 3;
 pub(crate) fn fail(code: u8, error: &dyn Display) -> ExitCode {
     print::note(error);
     ExitCode::from(code)
+}
+
+/// Whether the reader closed the pipe.
+fn is_closed(error: &io::Error) -> bool {
+    error.kind() == ErrorKind::BrokenPipe
+}
+
+/// Ends a command whose output could not be printed.
+pub(crate) fn print_failed(error: &io::Error) -> ExitCode {
+    if is_closed(error) {
+        return ExitCode::SUCCESS;
+    }
+    print::note(format_args!("failed to print: {error}"));
+    ExitCode::from(FAILED)
+}
+
+/// Like [`print_failed`], for a command whose exit code 0 would claim that an unfinished rollout succeeded.
+pub(crate) fn print_unfinished(error: &io::Error) -> ExitCode {
+    if is_closed(error) {
+        ExitCode::from(NOT_THERE)
+    } else {
+        print_failed(error)
+    }
 }

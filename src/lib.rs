@@ -15,6 +15,7 @@ pub mod cli;
 pub mod demo;
 pub mod exit;
 pub mod http;
+mod log_level;
 mod print;
 pub mod reference;
 pub mod runtime;

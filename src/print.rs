@@ -1,14 +1,10 @@
 //! Printing for people and scripts, who may stop reading before the end, as `head` does.
 //!
-//! The macros of the standard library panic then, and are refused by the linter in this crate. Whoever
-//! prints through here gets an error instead; [`failed`] makes the exit code of it: a closed pipe is
-//! not a failure, and nothing is said about it.
+//! The standard macros panic on a closed pipe, so the linter rejects them in this crate. These
+//! functions return an error instead, which `exit::print_failed` turns into an exit code.
 
 use std::fmt::Display;
-use std::io::{self, ErrorKind, Write as _};
-use std::process::ExitCode;
-
-use crate::exit::{FAILED, NOT_THERE};
+use std::io::{self, Write as _};
 
 /// Prints a line to standard output.
 pub(crate) fn line(text: impl Display) -> io::Result<()> {
@@ -42,29 +38,6 @@ pub(crate) fn escaped(text: impl Display) -> String {
         }
     }
     out
-}
-
-/// Whether nobody reads any more.
-pub(crate) fn is_closed(error: &io::Error) -> bool {
-    error.kind() == ErrorKind::BrokenPipe
-}
-
-/// Ends a command whose output could not be printed.
-pub(crate) fn failed(error: &io::Error) -> ExitCode {
-    if is_closed(error) {
-        return ExitCode::SUCCESS;
-    }
-    note(format_args!("failed to print: {error}"));
-    ExitCode::from(FAILED)
-}
-
-/// Like [`failed`], for a command whose exit code 0 would claim that an unfinished rollout succeeded.
-pub(crate) fn unfinished(error: &io::Error) -> ExitCode {
-    if is_closed(error) {
-        ExitCode::from(NOT_THERE)
-    } else {
-        failed(error)
-    }
 }
 
 #[cfg(test)]

@@ -12,12 +12,12 @@ use muster_metrics::Metric;
 use thiserror::Error;
 use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
-use tracing_subscriber::filter::{LevelFilter, ParseError};
+use tracing_subscriber::filter::ParseError;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::{SubscriberInitExt, TryInitError};
 use tracing_subscriber::{EnvFilter, Layer, Registry, fmt, reload};
 
-use crate::reference;
+use crate::log_level;
 use crate::settings::{LogFormat, Telemetry as Settings};
 
 /// Bounds of every histogram of durations, in seconds.
@@ -121,12 +121,16 @@ impl std::fmt::Debug for Telemetry {
     }
 }
 
-/// Sends logs to stderr and metrics into a recorder, for the whole process.
+/// Sends logs to stderr and metrics into a recorder, for the whole process. `catalog` provides the
+/// help texts of the metrics.
 ///
 /// # Errors
 ///
 /// Fails if the log level is none, or if the process has a logger or recorder already.
-pub fn init(settings: &Settings) -> Result<Telemetry, TelemetryError> {
+pub fn init(
+    settings: &Settings,
+    catalog: impl Iterator<Item = &'static Metric>,
+) -> Result<Telemetry, TelemetryError> {
     let (filter, handle) = reload::Layer::new(log_filter(&settings.log_level)?);
     // Where nobody reads the log any more, there is nobody to tell so either.
     let lines = fmt::layer()
@@ -150,7 +154,7 @@ pub fn init(settings: &Settings) -> Result<Telemetry, TelemetryError> {
     let metrics = recorder.handle();
     metrics::set_global_recorder(recorder)
         .map_err(|error| TelemetryError::Metrics(error.into()))?;
-    reference::metrics().for_each(Metric::describe);
+    catalog.for_each(Metric::describe);
     Ok(Telemetry {
         filter: handle,
         metrics,
@@ -185,41 +189,11 @@ impl Telemetry {
     }
 }
 
-/// Whether a text is a log level, or levels by module.
-pub fn is_log_filter(level: &str) -> bool {
-    !level.trim().is_empty() && log_filter(level).is_ok()
-}
-
-/// What the client says of each watch that fails, and the broker of each client, the program says
-/// itself, and not each time. Levels for these that are set take the place of this.
-const QUIET: &str = "kube_runtime::watcher=off,mqtt5=error";
-
-/// All crates of this program have names that begin with this.
-const OWN: &str = "muster";
-
-/// Levels by module as the filter takes them. A level without a module is that of the program; the
-/// libraries in it are one step quieter from `info` on, since their lines are about their own matters.
-fn directives(level: &str) -> String {
-    let directives = level.split(',').map(|part| {
-        let libraries = match part.trim().parse() {
-            Ok(LevelFilter::INFO) => LevelFilter::WARN,
-            Ok(LevelFilter::DEBUG) => LevelFilter::INFO,
-            Ok(LevelFilter::TRACE) => LevelFilter::DEBUG,
-            _ => return part.to_owned(),
-        };
-        format!("{},{OWN}={}", libraries, part.trim())
-    });
-    let directives: Vec<String> = directives.collect();
-    format!("{QUIET},{}", directives.join(","))
-}
-
 fn log_filter(level: &str) -> Result<EnvFilter, TelemetryError> {
-    EnvFilter::builder()
-        .parse(directives(level))
-        .map_err(|source| TelemetryError::LogLevel {
-            level: level.to_owned(),
-            source,
-        })
+    log_level::parse(level).map_err(|source| TelemetryError::LogLevel {
+        level: level.to_owned(),
+        source,
+    })
 }
 
 /// Whether lines may have colours: on a terminal, unless the user wants none (<https://no-color.org>).
@@ -242,6 +216,7 @@ fn recorder() -> Result<PrometheusRecorder, TelemetryError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::log_level::is_log_filter;
 
     #[test]
     fn durations_and_sizes_become_histograms_with_our_bounds() {
@@ -289,22 +264,6 @@ mod tests {
     }
 
     #[test]
-    fn libraries_are_quieter_than_the_program_unless_they_are_named() {
-        for (level, expected) in [
-            ("info", "warn,muster=info"),
-            ("debug", "info,muster=debug"),
-            ("trace", "debug,muster=trace"),
-            ("warn", "warn"),
-            ("off", "off"),
-            ("info,mqtt5=debug", "warn,muster=info,mqtt5=debug"),
-            ("mqtt5=info, info", "mqtt5=info,warn,muster=info"),
-        ] {
-            assert_eq!(directives(level), format!("{QUIET},{expected}"));
-            assert!(is_log_filter(level), "{level}");
-        }
-    }
-
-    #[test]
     fn colors_are_for_terminals_whose_users_want_them() {
         assert!(has_colors(true, None));
         assert!(has_colors(true, Some(OsStr::new(""))));
@@ -345,11 +304,11 @@ mod tests {
             .telemetry;
         settings.log_level = "kube=loud".to_owned();
         assert!(matches!(
-            init(&settings),
+            init(&settings, crate::reference::metrics()),
             Err(TelemetryError::LogLevel { .. })
         ));
         settings.log_level = "off".to_owned();
-        let telemetry = init(&settings).unwrap();
+        let telemetry = init(&settings, crate::reference::metrics()).unwrap();
         metrics::counter!("muster_test_installed_total").increment(1);
         let text = telemetry.render_metrics();
         assert!(text.contains("muster_test_installed_total 1"));
@@ -363,7 +322,10 @@ mod tests {
             }
         }
         settings.log_format = LogFormat::Json;
-        assert!(matches!(init(&settings), Err(TelemetryError::Logger(_))));
+        assert!(matches!(
+            init(&settings, crate::reference::metrics()),
+            Err(TelemetryError::Logger(_))
+        ));
     }
 
     #[tokio::test]

@@ -6,14 +6,14 @@ use std::path::PathBuf;
 use clap::Args;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::api::Api;
-use kube::config::{InferConfigError, KubeConfigOptions, Kubeconfig, KubeconfigError};
+use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Client, Config};
 
 use super::ConfigArgs;
-use super::error::CommandError;
+use super::error::{AccessError, CommandError};
 use super::names::namespace;
 use crate::runtime::{kubeconfig_file, read_runtime_kubeconfig, runtime_kubeconfig};
-use crate::settings::{HubApi, Settings, SettingsError};
+use crate::settings::{HubApi, Settings};
 
 /// Where an object is.
 #[derive(Debug, Args)]
@@ -38,53 +38,6 @@ pub(super) struct HubArgs {
     /// The hub's own settings say how to reach it, also an embedded one.
     #[command(flatten)]
     config: ConfigArgs,
-}
-
-/// Why there is no way to the hub.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum AccessError {
-    /// The settings are wrong.
-    #[error(transparent)]
-    Settings(#[from] SettingsError),
-    /// An embedded hub that leaves its kubeconfig nowhere.
-    #[error("cannot locate the hub: hub.listen has port 0 and hub.data_dir is not set")]
-    NoDataDir,
-    /// The kubeconfig of a running hub is not there, or may be somebody else's.
-    #[error("failed to read {}: {source} (is the hub running, as this user?)", file.display())]
-    NotRunning {
-        file: PathBuf,
-        source: std::io::Error,
-    },
-    /// A kubeconfig that is missing or wrong.
-    #[error("{}: {}{hint}", file.display(), told(source))]
-    File {
-        file: PathBuf,
-        source: Box<KubeconfigError>,
-        hint: &'static str,
-    },
-    /// A context that is not in the default kubeconfig.
-    #[error("kubeconfig: {}", told(.0))]
-    Context(Box<KubeconfigError>),
-    /// No kubeconfig and no service account.
-    #[error("no hub found: {0}; set --kubeconfig or --config")]
-    Infer(#[from] InferConfigError),
-    /// The settings do not make a client.
-    #[error("failed to create a client for the hub: {0}")]
-    Client(#[from] kube::Error),
-}
-
-/// An error with its causes, which its text leaves out.
-pub(super) fn told(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(error) = source {
-        let more = error.to_string();
-        if !text.contains(&more) {
-            text = format!("{text}: {more}");
-        }
-        source = error.source();
-    }
-    text
 }
 
 /// The hub's API, and a namespace.

@@ -2,10 +2,10 @@
 
 use std::process::ExitCode;
 
+use clap::ValueEnum;
 use tokio::sync::watch;
 use tracing::{debug, error, info, warn};
 
-use super::CrdSet;
 use super::access::running_hub;
 use super::error::finish;
 use super::output::show;
@@ -13,7 +13,7 @@ use super::table::table;
 use crate::exit::{FAILED, MISUSED, fail};
 use crate::runtime::{Hangups, Reloader, Roles, Runtime, SettingsFile, WorkError};
 use crate::settings::{Running, Settings, SettingsError, Sources, effective};
-use crate::{runtime, telemetry};
+use crate::{reference, runtime, telemetry};
 
 /// Runs `roles` until a signal asks to stop.
 pub(super) fn serve(sources: &Sources, roles: Roles) -> ExitCode {
@@ -42,7 +42,7 @@ pub(super) fn serve_with(
         Ok(loaded) => loaded,
         Err(error) => return fail(MISUSED, &error),
     };
-    let telemetry = match telemetry::init(&settings.telemetry) {
+    let telemetry = match telemetry::init(&settings.telemetry, reference::metrics()) {
         Ok(telemetry) => telemetry,
         Err(error) => return fail(FAILED, &error),
     };
@@ -111,6 +111,19 @@ pub(super) fn serve_with(
             ExitCode::from(FAILED)
         }
     })
+}
+
+/// Which CRDs to print.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum CrdSet {
+    /// CRDs for the hub.
+    Hub,
+    /// CRDs for a spoke.
+    Spoke,
+    /// Additional CRDs for watch rules.
+    Rules,
+    /// All CRDs.
+    All,
 }
 
 pub(super) fn crds(set: CrdSet) -> ExitCode {

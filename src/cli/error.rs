@@ -1,13 +1,61 @@
 //! Why a command ends without having done what it was asked for.
 
+use std::path::PathBuf;
 use std::process::ExitCode;
 
+use kube::config::{InferConfigError, KubeconfigError};
 use kube::core::Status;
 use kube::runtime::watcher;
 
-use super::access::{AccessError, told};
-use crate::exit::{FAILED, MISUSED, NOT_THERE, fail};
-use crate::print;
+use crate::exit::{FAILED, MISUSED, NOT_THERE, fail, print_failed, print_unfinished};
+use crate::settings::SettingsError;
+
+/// Why there is no way to the hub.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum AccessError {
+    /// The settings are wrong.
+    #[error(transparent)]
+    Settings(#[from] SettingsError),
+    /// An embedded hub that leaves its kubeconfig nowhere.
+    #[error("cannot locate the hub: hub.listen has port 0 and hub.data_dir is not set")]
+    NoDataDir,
+    /// The kubeconfig of a running hub is not there, or may be somebody else's.
+    #[error("failed to read {}: {source} (is the hub running, as this user?)", file.display())]
+    NotRunning {
+        file: PathBuf,
+        source: std::io::Error,
+    },
+    /// A kubeconfig that is missing or wrong.
+    #[error("{}: {}{hint}", file.display(), told(source))]
+    File {
+        file: PathBuf,
+        source: Box<KubeconfigError>,
+        hint: &'static str,
+    },
+    /// A context that is not in the default kubeconfig.
+    #[error("kubeconfig: {}", told(.0))]
+    Context(Box<KubeconfigError>),
+    /// No kubeconfig and no service account.
+    #[error("no hub found: {0}; set --kubeconfig or --config")]
+    Infer(#[from] InferConfigError),
+    /// The settings do not make a client.
+    #[error("failed to create a client for the hub: {0}")]
+    Client(#[from] kube::Error),
+}
+
+/// An error with its causes, which its text leaves out.
+fn told(error: &dyn std::error::Error) -> String {
+    let mut text = error.to_string();
+    let mut source = error.source();
+    while let Some(error) = source {
+        let more = error.to_string();
+        if !text.contains(&more) {
+            text = format!("{text}: {more}");
+        }
+        source = error.source();
+    }
+    text
+}
 
 /// What went wrong with a command that talks to an API server.
 #[derive(Debug, thiserror::Error)]
@@ -68,8 +116,8 @@ impl CommandError {
 pub(super) fn finish(result: Result<(), CommandError>) -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
-        Err(CommandError::Print(error)) => print::failed(&error),
-        Err(CommandError::Unfinished(error)) => print::unfinished(&error),
+        Err(CommandError::Print(error)) => print_failed(&error),
+        Err(CommandError::Unfinished(error)) => print_unfinished(&error),
         Err(error) => fail(error.code(), &error),
     }
 }

@@ -3,25 +3,24 @@
 use std::path::Path;
 use std::process::ExitCode;
 
-use clap::CommandFactory;
+use clap::Command;
 use clap_complete::Shell;
 use clap_mangen::Man;
 
-use super::Cli;
 use super::output::show;
 use crate::exit::{FAILED, fail};
 
 /// Prints the completions for a shell.
-pub(super) fn completions(shell: Shell) -> ExitCode {
+pub(super) fn completions(mut command: Command, shell: Shell) -> ExitCode {
     let mut script = Vec::new();
-    clap_complete::generate(shell, &mut Cli::command(), "muster", &mut script);
+    clap_complete::generate(shell, &mut command, "muster", &mut script);
     show(script)
 }
 
 /// Prints the page of the program, or writes the pages of all commands.
-pub(super) fn man(dir: Option<&Path>) -> ExitCode {
+pub(super) fn man(command: Command, dir: Option<&Path>) -> ExitCode {
     if let Some(dir) = dir {
-        return match clap_mangen::generate_to(Cli::command(), dir) {
+        return match clap_mangen::generate_to(command, dir) {
             Ok(()) => ExitCode::SUCCESS,
             Err(error) => fail(
                 FAILED,
@@ -30,7 +29,7 @@ pub(super) fn man(dir: Option<&Path>) -> ExitCode {
         };
     }
     let mut page = Vec::new();
-    match Man::new(Cli::command()).render(&mut page) {
+    match Man::new(command).render(&mut page) {
         Ok(()) => show(page),
         Err(error) => fail(FAILED, &format!("failed to render the man page: {error}")),
     }

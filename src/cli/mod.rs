@@ -3,6 +3,7 @@
 mod access;
 mod agent;
 mod commands;
+mod config_args;
 mod error;
 mod explain;
 mod flags;
@@ -14,20 +15,23 @@ mod rollout;
 mod set;
 mod status;
 mod table;
+mod value_parsers;
 mod wrap;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::{Args, CommandFactory, Parser, Subcommand, ValueEnum};
 
 use crate::demo::DemoOptions;
 use crate::reference;
 use crate::runtime::Roles;
-use crate::settings::Sources;
+use value_parsers::duration;
 
 pub use agent::AgentArgs;
+pub use commands::CrdSet;
+pub use config_args::ConfigArgs;
 
 /// Delivers Kubernetes manifests to many clusters and musters their live status back.
 #[derive(Debug, Parser)]
@@ -35,50 +39,6 @@ pub use agent::AgentArgs;
 pub struct Cli {
     #[command(subcommand)]
     command: Command,
-}
-
-/// Where settings come from.
-#[derive(Debug, Clone, Args)]
-pub struct ConfigArgs {
-    /// Settings file in TOML (env: `MUSTER_CONFIG`).
-    #[arg(long, value_name = "FILE")]
-    config: Option<PathBuf>,
-    /// Override a setting from the file or environment (example: `feedback.poll_interval=30s`).
-    #[arg(long = "set", value_name = "KEY=VALUE", value_parser = key_value)]
-    set: Vec<(String, String)>,
-}
-
-fn key_value(text: &str) -> Result<(String, String), String> {
-    text.split_once('=')
-        .map(|(key, value)| (key.trim().to_owned(), value.to_owned()))
-        .ok_or_else(|| format!("\"{text}\" is not KEY=VALUE"))
-}
-
-impl ConfigArgs {
-    /// Whether the command line names any settings.
-    pub(crate) fn is_given(&self) -> bool {
-        self.config.is_some() || !self.set.is_empty()
-    }
-
-    pub(crate) fn sources(&self) -> Sources {
-        let sources = Sources::of_process(self.config.clone());
-        self.set.iter().fold(sources, |sources, (key, value)| {
-            sources.with_flag(key, value)
-        })
-    }
-}
-
-/// Which CRDs to print.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum CrdSet {
-    /// CRDs for the hub.
-    Hub,
-    /// CRDs for a spoke.
-    Spoke,
-    /// Additional CRDs for watch rules.
-    Rules,
-    /// All CRDs.
-    All,
 }
 
 #[derive(Debug, Subcommand)]
@@ -196,12 +156,6 @@ struct DemoArgs {
     pace: Duration,
 }
 
-/// Reads a duration such as `20ms` or `1m30s`.
-pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    crate::settings::parse_duration(text)
-        .ok_or_else(|| format!("invalid duration \"{text}\" (examples: 500ms, 60s)"))
-}
-
 impl Cli {
     /// Does what was asked for.
     pub fn run(self) -> ExitCode {
@@ -222,8 +176,8 @@ impl Cli {
             Command::Rollout(command) => command.run(),
             Command::Explain(command) => command.run(),
             Command::Status(args) => args.run(),
-            Command::Completions { shell } => manual::completions(shell),
-            Command::Man { dir } => manual::man(dir.as_deref()),
+            Command::Completions { shell } => manual::completions(Self::command(), shell),
+            Command::Man { dir } => manual::man(Self::command(), dir.as_deref()),
             Command::Reference(Page::Metrics) => output::show(reference::metrics_page()),
             Command::Config(ConfigCommand::Check(args)) => {
                 let (sources, roles) = (args.config.sources(), args.command.roles());
@@ -239,7 +193,6 @@ mod tests {
 
     #[test]
     fn the_command_line_is_consistent() {
-        use clap::CommandFactory;
         Cli::command().debug_assert();
     }
 
@@ -297,19 +250,5 @@ mod tests {
             }
         }
         assert!(seen > 15, "only {seen} commands were found");
-    }
-
-    #[test]
-    fn settings_on_the_command_line_are_pairs() {
-        assert_eq!(
-            key_value("a.b=c=d"),
-            Ok(("a.b".to_owned(), "c=d".to_owned()))
-        );
-        assert_eq!(key_value("a.b"), Err("\"a.b\" is not KEY=VALUE".to_owned()));
-        assert!(
-            duration("soon")
-                .unwrap_err()
-                .contains("invalid duration \"soon\"")
-        );
     }
 }

@@ -7,6 +7,7 @@ use clap::ValueEnum;
 use serde::Serialize;
 
 use super::error::CommandError;
+use crate::exit::print_failed;
 use crate::print;
 
 /// What `-o` takes.
@@ -26,7 +27,7 @@ pub(super) fn say(text: impl Display) -> Result<(), CommandError> {
 pub(super) fn show(bytes: impl AsRef<[u8]>) -> ExitCode {
     match print::bytes(bytes) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error) => print::failed(&error),
+        Err(error) => print_failed(&error),
     }
 }
 

@@ -1,7 +1,7 @@
 //! `muster demo`: a hub, simulated clusters and a rollout in one process, told on a terminal.
 
-mod board;
 mod documents;
+mod rollout_board;
 
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal as _};
@@ -18,11 +18,11 @@ use muster_api::work::ManifestWork;
 use tempfile::NamedTempFile;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use crate::exit::{FAILED, MISUSED, NOT_THERE, fail};
+use crate::exit::{FAILED, MISUSED, NOT_THERE, fail, print_failed, print_unfinished};
 use crate::runtime::{self, Roles, Runtime};
 use crate::settings::{Cluster, ClusterAccess, Settings, Sources};
-use crate::{print, telemetry, terminal};
-use board::Board;
+use crate::{print, reference, telemetry, terminal};
+use rollout_board::Board;
 
 /// How often the board is drawn again, at most; faster than this nobody reads.
 const REDRAW: Duration = Duration::from_millis(100);
@@ -52,7 +52,7 @@ pub fn run(options: DemoOptions) -> ExitCode {
         Ok(settings) => settings,
         Err(error) => return fail(MISUSED, &error),
     };
-    let telemetry = match telemetry::init(&settings.telemetry) {
+    let telemetry = match telemetry::init(&settings.telemetry, reference::metrics()) {
         Ok(telemetry) => telemetry,
         Err(error) => return fail(FAILED, &error),
     };
@@ -66,8 +66,8 @@ pub fn run(options: DemoOptions) -> ExitCode {
             code = show(&running, &options, documents) => {
                 match code {
                     Ok(code) => code,
-                    Err(error) if options.once => print::unfinished(&error),
-                    Err(error) => print::failed(&error),
+                    Err(error) if options.once => print_unfinished(&error),
+                    Err(error) => print_failed(&error),
                 }
             }
             _ = stop => interrupted(options.once),

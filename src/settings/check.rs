@@ -5,11 +5,11 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use config::{Map, Value, ValueKind};
-use serde::de::DeserializeOwned;
 
 use super::layers::Layer;
+use super::list_entry::Entry;
 use super::{Problem, cluster, duration, list, sink};
-use crate::telemetry;
+use crate::log_level;
 
 /// What a key takes.
 #[derive(Debug, Clone, Copy)]
@@ -173,14 +173,6 @@ const SINK_KEYS: &[(&str, Expect)] = &[
     ("encrypt", Expect::Texts),
     ("window", ANY_DURATION),
 ];
-
-/// An entry of a list, as it is written.
-pub(super) trait Entry: DeserializeOwned {
-    /// Its name, by which it is known.
-    fn name(&self) -> Option<&str>;
-    /// What is wrong, as the rest of a sentence about it.
-    fn check(&self) -> Result<(), String>;
-}
 
 const CLUSTERS: &str = "clusters";
 const SINKS: &str = "sinks";
@@ -371,7 +363,7 @@ impl Expect {
             Self::Text => text.is_some_and(|text| !text.is_empty()),
             Self::MayBeEmpty => text.is_some(),
             Self::Address => text.is_some_and(|text| text.parse::<SocketAddr>().is_ok()),
-            Self::LogFilter => text.is_some_and(telemetry::is_log_filter),
+            Self::LogFilter => text.is_some_and(log_level::is_log_filter),
             Self::OneOf(choices) => text.is_some_and(|text| choices.contains(&text)),
             Self::Boolean => {
                 matches!(value.kind, ValueKind::Boolean(_))

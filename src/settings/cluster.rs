@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use muster_apimachinery::validation::{MAX_DNS_LABEL, is_dns_label};
 use serde::Deserialize;
 
-use super::check::Entry;
+use super::list_entry::Entry;
 
 /// A cluster whose agent runs in this process.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]

@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde::Deserialize;
 
 use super::problem::Conflict;
-use super::{Driver, Settings, SinkKind, duration, list};
+use super::{Driver, duration, list};
 
 /// Works as CloudEvents over MQTT.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -105,80 +105,74 @@ fn shown(path: Option<&PathBuf>) -> String {
     path.map_or_else(String::new, |path| path.display().to_string())
 }
 
-impl Settings {
-    /// Whether a sink of rules publishes to the broker.
-    pub fn has_mqtt_sinks(&self) -> bool {
-        let mut sinks = self.sinks.iter();
-        sinks.any(|sink| matches!(sink.kind, SinkKind::Mqtt { .. }))
-    }
-
-    /// What does not go together.
-    pub(super) fn event_conflicts(&self) -> Vec<Conflict> {
-        let mut conflicts = Vec::new();
-        let mut wrong = |key: &'static str, found: String, rule: &str| {
-            conflicts.push(Conflict {
-                key,
-                found,
-                rule: rule.to_owned(),
-                others: &[],
-            });
-        };
-        let (mqtt, broker) = (&self.mqtt, &self.broker);
-        if broker.listen.is_some() {
-            let both = "needs both broker.cert_file and broker.key_file to be set";
-            match (&broker.cert_file, &broker.key_file) {
-                (Some(file), None) => wrong("broker.cert_file", file.display().to_string(), both),
-                (None, Some(file)) => wrong("broker.key_file", file.display().to_string(), both),
-                (None, None) if broker.client_ca_file.is_some() => wrong(
-                    "broker.client_ca_file",
-                    shown(broker.client_ca_file.as_ref()),
-                    "needs broker.cert_file and broker.key_file",
-                ),
-                _ => {}
-            }
-        }
-        let of_sinks = self.has_mqtt_sinks();
-        if self.transport.driver != Driver::Mqtt && !of_sinks {
-            return conflicts;
-        }
-        let both = "needs both mqtt.client_cert_file and mqtt.client_key_file to be set";
-        match (&mqtt.client_cert_file, &mqtt.client_key_file) {
-            (Some(file), None) => wrong("mqtt.client_cert_file", file.display().to_string(), both),
-            (None, Some(file)) => wrong("mqtt.client_key_file", file.display().to_string(), both),
+/// Finds MQTT and broker settings that contradict each other.
+pub(super) fn conflicts(
+    mqtt: &Mqtt,
+    broker: &Broker,
+    driver: Driver,
+    has_mqtt_sinks: bool,
+) -> Vec<Conflict> {
+    let mut conflicts = Vec::new();
+    let mut wrong = |key: &'static str, found: String, rule: &str| {
+        conflicts.push(Conflict {
+            key,
+            found,
+            rule: rule.to_owned(),
+            others: &[],
+        });
+    };
+    if broker.listen.is_some() {
+        let both = "needs both broker.cert_file and broker.key_file to be set";
+        match (&broker.cert_file, &broker.key_file) {
+            (Some(file), None) => wrong("broker.cert_file", file.display().to_string(), both),
+            (None, Some(file)) => wrong("broker.key_file", file.display().to_string(), both),
+            (None, None) if broker.client_ca_file.is_some() => wrong(
+                "broker.client_ca_file",
+                shown(broker.client_ca_file.as_ref()),
+                "needs broker.cert_file and broker.key_file",
+            ),
             _ => {}
         }
-        let (named, filed) = (mqtt.broker.is_some(), mqtt.config_file.is_some());
-        if named && filed {
-            wrong(
-                "mqtt.config_file",
-                shown(mqtt.config_file.as_ref()),
-                "conflicts with mqtt.broker: set only one of them",
-            );
-        }
-        if !named && !filed && broker.listen.is_none() {
-            let key = if self.transport.driver == Driver::Mqtt {
-                "transport.driver"
-            } else {
-                "sinks"
-            };
-            let rule = "needs mqtt.broker, mqtt.config_file or broker.listen";
-            wrong(key, "\"mqtt\"".to_owned(), rule);
-        }
-        if !named && !filed && broker.listen.is_some() && broker.cert_file.is_some() {
-            wrong(
-                "broker.cert_file",
-                shown(broker.cert_file.as_ref()),
-                "needs mqtt.broker set to the address in the certificate",
-            );
-        }
-        conflicts
     }
+    if driver != Driver::Mqtt && !has_mqtt_sinks {
+        return conflicts;
+    }
+    let both = "needs both mqtt.client_cert_file and mqtt.client_key_file to be set";
+    match (&mqtt.client_cert_file, &mqtt.client_key_file) {
+        (Some(file), None) => wrong("mqtt.client_cert_file", file.display().to_string(), both),
+        (None, Some(file)) => wrong("mqtt.client_key_file", file.display().to_string(), both),
+        _ => {}
+    }
+    let (named, filed) = (mqtt.broker.is_some(), mqtt.config_file.is_some());
+    if named && filed {
+        wrong(
+            "mqtt.config_file",
+            shown(mqtt.config_file.as_ref()),
+            "conflicts with mqtt.broker: set only one of them",
+        );
+    }
+    if !named && !filed && broker.listen.is_none() {
+        let key = if driver == Driver::Mqtt {
+            "transport.driver"
+        } else {
+            "sinks"
+        };
+        let rule = "needs mqtt.broker, mqtt.config_file or broker.listen";
+        wrong(key, "\"mqtt\"".to_owned(), rule);
+    }
+    if !named && !filed && broker.listen.is_some() && broker.cert_file.is_some() {
+        wrong(
+            "broker.cert_file",
+            shown(broker.cert_file.as_ref()),
+            "needs mqtt.broker set to the address in the certificate",
+        );
+    }
+    conflicts
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::Sources;
-    use super::*;
+    use crate::settings::{Settings, Sources};
 
     fn load(set: &[(&str, &str)]) -> Result<Settings, String> {
         let with = |sources: Sources, (key, value): &(&str, &str)| sources.with_flag(*key, *value);

@@ -7,20 +7,11 @@ use config::{ConfigError, Environment, Map, Source, Value, ValueKind};
 use toml::Spanned;
 use toml::de::{DeArray, DeTable, DeValue};
 
-use super::{Problem, Sources};
+use super::problem::Problem;
+use super::sources::{SEPARATOR, Sources, VARIABLE_PREFIX};
 
 /// The lowest layer, with every key that has a default.
 const DEFAULTS: &str = include_str!("../../config/default.toml");
-
-const VARIABLE_PREFIX: &str = "MUSTER";
-const SEPARATOR: &str = "__";
-
-/// Whether an environment variable is a setting.
-pub(super) fn is_variable(name: &str) -> bool {
-    let prefix = format!("{VARIABLE_PREFIX}{SEPARATOR}");
-    name.get(..prefix.len())
-        .is_some_and(|head| head.eq_ignore_ascii_case(&prefix))
-}
 
 /// One layer. The origin of each value in it says where it was set.
 #[derive(Debug, Clone)]

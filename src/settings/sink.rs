@@ -7,8 +7,9 @@ use std::time::Duration;
 use config::Value;
 use serde::Deserialize;
 
-use super::check::Entry;
-use super::{Problem, Settings, parse_duration, set_at};
+use super::list_entry::Entry;
+use super::lookup::set_at;
+use super::{Problem, Rules, parse_duration};
 
 /// A sink, which rules name as their destination.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -219,25 +220,23 @@ impl TryFrom<Raw> for Sink {
     }
 }
 
-impl Settings {
-    /// A sink that has no place for what it keeps.
-    pub(super) fn sink_problems(&self, places: &Value) -> Vec<Problem> {
-        let homeless = |sink: &Sink| match &sink.kind {
-            SinkKind::Git(git) => git.work_dir.is_none() && self.rules.data_dir.is_none(),
-            SinkKind::Log { .. } | SinkKind::Mqtt { .. } => false,
-        };
-        let sinks = self.sinks.iter().enumerate();
-        let problem = |(index, sink): (usize, &Sink)| {
-            let entry = format!("sinks[{index}]");
-            Problem::Entry {
-                place: set_at(places, &entry).unwrap_or_default(),
-                entry: format!("{entry} ({})", sink.name),
-                message: "needs work_dir, or rules.data_dir for all sinks".to_owned(),
-            }
-        };
-        sinks
-            .filter(|(_, sink)| homeless(sink))
-            .map(problem)
-            .collect()
-    }
+/// Finds Git sinks without a working directory.
+pub(super) fn missing_work_dirs(sinks: &[Sink], rules: &Rules, places: &Value) -> Vec<Problem> {
+    let lacks_work_dir = |sink: &Sink| match &sink.kind {
+        SinkKind::Git(git) => git.work_dir.is_none() && rules.data_dir.is_none(),
+        SinkKind::Log { .. } | SinkKind::Mqtt { .. } => false,
+    };
+    let sinks = sinks.iter().enumerate();
+    let problem = |(index, sink): (usize, &Sink)| {
+        let entry = format!("sinks[{index}]");
+        Problem::Entry {
+            place: set_at(places, &entry).unwrap_or_default(),
+            entry: format!("{entry} ({})", sink.name),
+            message: "needs work_dir, or rules.data_dir for all sinks".to_owned(),
+        }
+    };
+    sinks
+        .filter(|(_, sink)| lacks_work_dir(sink))
+        .map(problem)
+        .collect()
 }

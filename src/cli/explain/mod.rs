@@ -1,24 +1,21 @@
 //! `muster explain`: why something is not done yet.
 
+mod explained;
 mod read;
+mod render;
 mod tree;
 
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
-use jiff::Timestamp;
-use muster_core::explain::{Node, first_cause};
-use serde::Serialize;
 
 use super::access::{Access, AccessArgs};
 use super::error::{CommandError, finish};
 use super::names::{RuleArg, cluster_name, rule_name, work_name};
-use super::output::{Output, document, say};
-use super::pages::Notes;
+use super::output::Output;
 use super::set::{SetArgs, Target};
-use super::wrap::wrap;
 use crate::exit::{MISUSED, fail};
-use crate::{runtime, terminal};
+use crate::runtime;
 
 /// What is to be explained.
 #[derive(Debug, Subcommand)]
@@ -133,83 +130,8 @@ impl ExplainCommand {
                 }
                 Self::Other(words) => return Err(CommandError::Refused(unknown_kind(&words))),
             };
-            explained.print(output)
+            render::print(&explained, output)
         }))
-    }
-}
-
-/// What there is to tell.
-#[derive(Debug)]
-struct Explained {
-    tree: Node,
-    /// The set that made the work which is explained.
-    owner: Option<Node>,
-    notes: Notes,
-}
-
-/// The document of `-o json` and `-o yaml`.
-#[derive(Debug, Serialize)]
-#[serde(rename_all = "camelCase")]
-struct Document<'a> {
-    /// What people read above the tree.
-    summary: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    cause: Option<CauseDocument<'a>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    owner: Option<&'a Node>,
-    notes: &'a [String],
-    tree: &'a Node,
-}
-
-/// The node to begin with.
-#[derive(Debug, Serialize)]
-#[serde(rename_all = "camelCase")]
-struct CauseDocument<'a> {
-    kind: &'a str,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    namespace: &'a str,
-    name: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    cluster: Option<&'a str>,
-    state: muster_core::explain::State,
-    reason: &'a str,
-    message: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    since: Option<Timestamp>,
-}
-
-impl Explained {
-    fn print(&self, output: Option<Output>) -> Result<(), CommandError> {
-        let now = Timestamp::now();
-        match output {
-            Some(output @ (Output::Json | Output::Yaml)) => {
-                say(document(&self.document(now), "the explanation", output)?)
-            }
-            None | Some(Output::Wide) => {
-                let text = tree::text(self, output == Some(Output::Wide), now);
-                say(wrap(text.trim_end(), terminal::width()))
-            }
-        }
-    }
-
-    fn document(&self, now: Timestamp) -> Document<'_> {
-        let cause = first_cause(&self.tree).map(|cause| CauseDocument {
-            kind: &cause.node.kind,
-            namespace: &cause.node.namespace,
-            name: &cause.node.name,
-            cluster: cause.cluster,
-            state: cause.node.own_state,
-            reason: &cause.node.reason,
-            message: &cause.node.message,
-            since: cause.node.since,
-        });
-        Document {
-            summary: tree::summary(self, now),
-            cause,
-            owner: self.owner.as_ref(),
-            notes: &self.notes,
-            tree: &self.tree,
-        }
     }
 }
 

@@ -19,7 +19,7 @@ use muster_core::explain::{
 use muster_core::replicaset::{PlacementRef, owner_label};
 use serde::de::DeserializeOwned;
 
-use super::Explained;
+use super::explained::Explained;
 use crate::cli::access::{Access, is_missing};
 use crate::cli::error::{CommandError, text};
 use crate::cli::names::RuleArg;

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use muster_apiserver::age;
 use muster_core::explain::{Node, State, first_cause};
 
-use super::Explained;
+use super::explained::Explained;
 use crate::cli::table::one_line;
 
 /// How many siblings that are alike are shown.
@@ -237,6 +237,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
+    use crate::cli::explain::render::to_document;
 
     const NOW: &str = "2026-01-02T00:12:00Z";
 
@@ -402,7 +403,7 @@ note: ManagedClusters could not be read: forbidden
     #[test]
     fn a_document_has_the_summary_the_cause_and_the_tree() {
         let explained = explained();
-        let document = serde_json::to_value(explained.document(NOW.parse().unwrap())).unwrap();
+        let document = serde_json::to_value(to_document(&explained, NOW.parse().unwrap())).unwrap();
         assert_eq!(
             document["cause"],
             json!({"kind": "ConfigMap", "namespace": "default", "name": "b", "cluster": "c007",

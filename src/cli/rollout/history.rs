@@ -12,7 +12,8 @@ use muster_core::replicaset::{
 };
 use serde_json::{Value, json};
 
-use super::{Change, HistoryArgs, UndoArgs, Write};
+use super::args::{HistoryArgs, UndoArgs};
+use super::update::{Change, Write, update_set};
 use crate::cli::error::CommandError;
 use crate::cli::output::say;
 use crate::cli::set::Target;
@@ -98,37 +99,36 @@ fn row(revision: &Revision, created: Option<Timestamp>, template: &[u8; 32]) -> 
 
 pub(super) async fn go_back(args: &UndoArgs) -> Result<(), CommandError> {
     let target = Target::of(&args.set).await?;
-    let told = target
-        .change(async |set: &ManifestWorkReplicaSet| {
-            let refused = |why: String| CommandError::Refused(format!("{target}: {why}"));
-            if is_paused(set.metadata.annotations.as_ref()) {
-                return Err(refused(format!(
-                    "cannot roll back a paused set; resume it first with muster rollout resume {}",
-                    target.name
-                )));
+    let told = update_set(&target, async |set: &ManifestWorkReplicaSet| {
+        let refused = |why: String| CommandError::Refused(format!("{target}: {why}"));
+        if is_paused(set.metadata.annotations.as_ref()) {
+            return Err(refused(format!(
+                "cannot roll back a paused set; resume it first with muster rollout resume {}",
+                target.name
+            )));
+        }
+        let found = revisions(&target, set).await?;
+        let known: Vec<Revision> = found.iter().map(|(known, _)| known.clone()).collect();
+        let template = template_of(&target, set)?;
+        let undone = undo(&known, &template, args.to_revision);
+        let to = match undone.map_err(|error| refused(error.to_string()))? {
+            Undo::To(revision) => revision,
+            Undo::Already(revision) => {
+                let number = revision.number;
+                return Ok(Change {
+                    patch: None,
+                    says: format!("{target} already has the template of revision {number}"),
+                });
             }
-            let found = revisions(&target, set).await?;
-            let known: Vec<Revision> = found.iter().map(|(known, _)| known.clone()).collect();
-            let template = template_of(&target, set)?;
-            let undone = undo(&known, &template, args.to_revision);
-            let to = match undone.map_err(|error| refused(error.to_string()))? {
-                Undo::To(revision) => revision,
-                Undo::Already(revision) => {
-                    let number = revision.number;
-                    return Ok(Change {
-                        patch: None,
-                        says: format!("{target} already has the template of revision {number}"),
-                    });
-                }
-            };
-            let object = found.iter().find(|(known, _)| known.name == to.name);
-            let object = object.and_then(|(_, object)| revised_template(object));
-            Ok(Change {
-                patch: Some(replace(set, to, object.unwrap_or(&Value::Null))),
-                says: format!("{target} rolled back to revision {}", to.number),
-            })
+        };
+        let object = found.iter().find(|(known, _)| known.name == to.name);
+        let object = object.and_then(|(_, object)| revised_template(object));
+        Ok(Change {
+            patch: Some(replace(set, to, object.unwrap_or(&Value::Null))),
+            says: format!("{target} rolled back to revision {}", to.number),
         })
-        .await?;
+    })
+    .await?;
     say(told)
 }
 

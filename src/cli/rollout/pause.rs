@@ -9,7 +9,8 @@ use muster_api::replicaset::ManifestWorkReplicaSet;
 use muster_core::replicaset::Pause;
 use serde_json::{Value, json};
 
-use super::{Change, PauseArgs, Write};
+use super::args::PauseArgs;
+use super::update::{Change, Write, update_set};
 use crate::cli::access::is_missing;
 use crate::cli::error::CommandError;
 use crate::cli::output::say;
@@ -25,20 +26,19 @@ pub(super) enum Wish {
 pub(super) async fn run(args: &PauseArgs, wish: Wish) -> Result<(), CommandError> {
     let target = Target::of(&args.set).await?;
     let set = target.to_string();
-    let told = target
-        .change(async |object: &ManifestWorkReplicaSet| {
-            if wish == Wish::Pause {
-                clusters_exist(&target, &args.clusters).await?;
-            }
-            let before = Pause::read(object.metadata.annotations.as_ref());
-            let change = if args.clusters.is_empty() {
-                Ok(whole(&before, wish, &set))
-            } else {
-                some(&before, wish, &set, &args.clusters)
-            };
-            change.map_err(CommandError::Refused)
-        })
-        .await?;
+    let told = update_set(&target, async |object: &ManifestWorkReplicaSet| {
+        if wish == Wish::Pause {
+            clusters_exist(&target, &args.clusters).await?;
+        }
+        let before = Pause::read(object.metadata.annotations.as_ref());
+        let change = if args.clusters.is_empty() {
+            Ok(whole(&before, wish, &set))
+        } else {
+            some(&before, wish, &set, &args.clusters)
+        };
+        change.map_err(CommandError::Refused)
+    })
+    .await?;
     say(told)
 }
 

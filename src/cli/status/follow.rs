@@ -11,8 +11,8 @@ use kube::{Client, ResourceExt};
 use muster_core::explain::{Verdict, agent_verdict};
 use muster_core::fleet::{Fleet, Id, SetLine, WorkLine};
 
-use super::board::Board;
-use super::{Apis, set_line, work_line};
+use super::fleet_apis::{Apis, set_line, work_line};
+use super::fleet_tables::Board;
 use crate::cli::access::lacks_namespace;
 use crate::cli::error::{CommandError, watch_error, watch_refusal};
 use crate::cli::pages::{Notes, PAGE, optional};

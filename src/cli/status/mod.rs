@@ -1,26 +1,22 @@
 //! `muster status`: how the fleet stands.
 
-mod board;
+mod fleet_apis;
+mod fleet_tables;
 mod follow;
 
 use std::process::ExitCode;
 
 use clap::Args;
-use kube::api::{Api, ListParams};
-use kube::{Client, ResourceExt};
-use muster_api::cluster::ManagedCluster;
-use muster_api::replicaset::ManifestWorkReplicaSet;
-use muster_api::work::RawManifestWork;
-use muster_core::explain::{State, agent_verdict};
-use muster_core::fleet::{Fleet, FleetReport, Id, SetLine, WorkLine};
+use muster_core::explain::State;
+use muster_core::fleet::FleetReport;
 
 use super::access::{HubArgs, lacks_namespace};
 use super::error::{CommandError, finish};
 use super::names::namespace;
 use super::output::Output;
-use super::pages::{Notes, each, optional};
 use crate::runtime;
-use board::Board;
+use fleet_apis::Apis;
+use fleet_tables::Board;
 
 /// `muster status`.
 #[derive(Debug, Args)]
@@ -84,64 +80,4 @@ fn verdict(report: &FleetReport) -> Result<(), CommandError> {
         plural(sets, "set"),
         plural(clusters, "cluster")
     )))
-}
-
-/// Where the parts of a fleet are.
-struct Apis {
-    sets: Api<ManifestWorkReplicaSet>,
-    works: Api<RawManifestWork>,
-    clusters: Api<ManagedCluster>,
-}
-
-/// A set as a line of the report.
-fn set_line(set: &ManifestWorkReplicaSet) -> (Id, SetLine) {
-    let id = (set.namespace().unwrap_or_default(), set.name_any());
-    (id, SetLine::read(set))
-}
-
-/// A work as a line of the report.
-fn work_line(work: &RawManifestWork) -> (Id, WorkLine) {
-    let id = (work.namespace().unwrap_or_default(), work.name_any());
-    (id, WorkLine::read(work))
-}
-
-impl Apis {
-    fn of(client: Client, namespace: Option<&str>) -> Self {
-        Self {
-            sets: match namespace {
-                Some(namespace) => Api::namespaced(client.clone(), namespace),
-                None => Api::all(client.clone()),
-            },
-            works: Api::all(client.clone()),
-            clusters: Api::all(client),
-        }
-    }
-
-    /// Reads the fleet once.
-    async fn read(&self) -> Result<(Fleet, Notes), CommandError> {
-        let mut fleet = Fleet::default();
-        let mut notes = Notes::new();
-        let all = ListParams::default();
-        let failed = |what: &str, source| CommandError::Api {
-            what: format!("list {what}"),
-            source,
-        };
-        each(&self.sets, &all, |set| {
-            fleet.sets.extend([set_line(&set)]);
-        })
-        .await
-        .map_err(|source| failed("ManifestWorkReplicaSets", source))?;
-        each(&self.works, &all, |work| {
-            fleet.works.extend([work_line(&work)]);
-        })
-        .await
-        .map_err(|source| failed("ManifestWorks", source))?;
-        let listed = each(&self.clusters, &all, |cluster| {
-            let agent = agent_verdict(&cluster);
-            fleet.clusters.insert(cluster.name_any(), agent);
-        })
-        .await;
-        optional(listed, "ManagedClusters", &mut notes)?;
-        Ok((fleet, notes))
-    }
 }

@@ -10,7 +10,7 @@ use muster_api::replicaset::{
 use muster_core::replicaset::{Progress, progress_line};
 use serde::Serialize;
 
-use super::StatusArgs;
+use super::args::StatusArgs;
 use crate::cli::error::{CommandError, watch_error, watch_refusal};
 use crate::cli::output::{self, Output, say};
 use crate::cli::set::Target;

@@ -1,0 +1,68 @@
+//! The effective value and origin of every key, for `muster config check`.
+
+use std::collections::BTreeMap;
+
+use config::{Value, ValueKind};
+
+use super::lookup::field;
+use super::merged::merge;
+use super::{Settings, SettingsError, Sources, check};
+
+/// A setting as it came out, for people.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Effective {
+    /// The key with its section, for example `hub.listen` or `clusters[0].name`.
+    pub key: String,
+    /// The value as text; `None` where neither a layer nor the defaults give one.
+    pub value: Option<String>,
+    /// Where the value comes from: `default`, `<file>:<line>`, a variable, or the command line.
+    pub origin: String,
+}
+
+/// Lists every setting with its origin: all known keys in the order of `config/default.toml`, then
+/// clusters and sinks.
+///
+/// # Errors
+///
+/// Fails like [`Settings::load`].
+pub fn effective(sources: &Sources) -> Result<Vec<Effective>, SettingsError> {
+    let merged = merge(sources)?;
+    Settings::read(merged.clone())?;
+    let merged = merged.cache;
+    let mut listing: Vec<_> = check::keys()
+        .map(|key| {
+            let value = key.split('.').try_fold(&merged, field);
+            value.map_or_else(
+                || Effective {
+                    key: key.to_owned(),
+                    value: None,
+                    origin: "unset".to_owned(),
+                },
+                |value| listed(key.to_owned(), value),
+            )
+        })
+        .collect();
+    for list in check::LISTS {
+        let Some(ValueKind::Array(entries)) = field(&merged, list).map(|value| &value.kind) else {
+            continue;
+        };
+        for (index, entry) in entries.iter().enumerate() {
+            if let ValueKind::Table(fields) = &entry.kind {
+                let sorted: BTreeMap<_, _> = fields.iter().collect();
+                let fields = sorted.into_iter();
+                listing.extend(
+                    fields.map(|(name, value)| listed(format!("{list}[{index}].{name}"), value)),
+                );
+            }
+        }
+    }
+    Ok(listing)
+}
+
+fn listed(key: String, value: &Value) -> Effective {
+    Effective {
+        key,
+        value: Some(value.to_string()),
+        origin: value.origin().unwrap_or_default().to_owned(),
+    }
+}
