@@ -13,15 +13,15 @@
 //!
 //! Knows no actor: what it answers comes from the closures in [`Probes`].
 
-mod dashboard;
+pub(crate) mod dashboard;
 mod hosts;
 mod metrics;
+mod probes;
 pub mod tls;
 
-use std::fmt;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use axum::extract::State;
@@ -29,45 +29,19 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
-use muster_apiserver::{ConnectionLimits, Connections};
+use muster_apiserver::Connections;
 use rustls::ServerConfig;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
-pub use dashboard::Look;
 pub use metrics::{METRICS, record as record_connections};
+pub use probes::{Look, Probes};
 
 /// How long `/debug/actors` waits. An actor that does not answer is what one wants to find out, so
 /// the page must not hang with it.
 const ACTORS_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Where the answers come from.
-#[derive(Clone)]
-pub struct Probes {
-    /// Gives the metrics in Prometheus' text format.
-    pub metrics: Arc<dyn Fn() -> String + Send + Sync>,
-    /// Gives the reasons for not being ready; none means ready.
-    pub readiness: Arc<dyn Fn() -> Vec<String> + Send + Sync>,
-    /// Asks the actors for their state.
-    pub actors: Look,
-    /// What the dashboard shows.
-    pub overview: Look,
-    /// Names that are answered to, beside addresses and `localhost`; not over HTTPS, where a
-    /// browser would not trust the certificate.
-    pub allowed_hosts: Arc<[String]>,
-    /// Limits on the connections of each port.
-    pub limits: ConnectionLimits,
-    /// The ports that serve these probes. Starts empty; each port adds itself.
-    pub ports: Arc<Mutex<Vec<(&'static str, Connections)>>>,
-}
-
-impl fmt::Debug for Probes {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Probes").finish_non_exhaustive()
-    }
-}
 
 /// Serves the end points until `shutdown`.
 ///
@@ -84,7 +58,7 @@ pub async fn serve(
 ) -> io::Result<(SocketAddr, JoinHandle<io::Result<()>>)> {
     let (allowed, limits) = (probes.allowed_hosts.clone(), probes.limits.clone());
     let connections = Connections::new(limits);
-    let routes = router(counted(probes, "telemetry", &connections), shutdown.clone());
+    let routes = router(counted(probes, "telemetry", &connections));
     let guard = axum::middleware::from_fn_with_state(allowed, hosts::guard);
     start(listen, connections, None, routes.layer(guard), shutdown).await
 }
@@ -151,8 +125,8 @@ async fn bind(listen: SocketAddr) -> io::Result<TcpListener> {
     })
 }
 
-fn router(probes: Probes, shutdown: CancellationToken) -> Router {
-    let dashboard = dashboard::router(Arc::clone(&probes.overview), shutdown);
+fn router(probes: Probes) -> Router {
+    let dashboard = probes.dashboard.clone();
     public()
         .route("/debug/actors", get(actors))
         .with_state(probes)
@@ -197,6 +171,7 @@ async fn actors(State(probes): State<Probes>) -> Response {
 
 #[cfg(test)]
 mod tests {
+    use muster_apiserver::ConnectionLimits;
     use serde_json::json;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpStream;
@@ -209,7 +184,7 @@ mod tests {
             metrics: Arc::new(|| "muster_up 1\n".to_owned()),
             readiness: Arc::new(|| reasons.iter().map(|reason| (*reason).to_owned()).collect()),
             actors: Arc::new(|| Box::pin(async { json!([{"actor": "WorkSource", "mailbox": 0}]) })),
-            overview: Arc::new(|| Box::pin(async { json!({}) })),
+            dashboard: Router::new(),
             allowed_hosts: Arc::new(["muster".to_owned()]),
             limits: ConnectionLimits::default(),
         }

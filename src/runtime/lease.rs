@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use tracing::info;
 
 use super::Roles;
-use super::cluster::{ClusterError, config_of};
+use super::agents::{ClusterError, config_of};
 use crate::settings::{ClusterAccess, HubApi, LeaseTimes, Settings};
 
 /// Where a pod finds its own namespace.

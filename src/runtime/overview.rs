@@ -1,13 +1,17 @@
 //! What the dashboard shows of a process: its streams, and what its actors publish.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
+use axum::Router;
 use jiff::Timestamp;
 use muster_runtime::supervision::{ActorReport, Health, Registry, StreamReport};
 use serde::Serialize;
 
 use super::Roles;
+use super::context::Context;
+use crate::http::{Look, dashboard};
 
 /// How long an actor has for its answer. One that is busy for longer is shown without its state.
 const ANSWER_LIMIT: Duration = Duration::from_secs(1);
@@ -31,18 +35,33 @@ const SHOWN: [&str; 9] = [
     "EventQueue",
 ];
 
+/// Returns the routes of a dashboard that shows this process.
+pub(super) fn routes(roles: Roles, context: &Context) -> Router {
+    let lookout = Lookout {
+        roles,
+        started_at: Timestamp::now(),
+        registry: context.registry.clone(),
+        health: context.health.clone(),
+    };
+    let overview: Look = Arc::new(move || {
+        let lookout = lookout.clone();
+        Box::pin(async move { serde_json::to_value(lookout.look().await).unwrap_or_default() })
+    });
+    dashboard::router(overview, context.shutdown.clone())
+}
+
 /// Looks at a process.
 #[derive(Debug, Clone)]
-pub(super) struct Lookout {
-    pub(super) roles: Roles,
-    pub(super) started_at: Timestamp,
-    pub(super) registry: Registry,
-    pub(super) health: Health,
+struct Lookout {
+    roles: Roles,
+    started_at: Timestamp,
+    registry: Registry,
+    health: Health,
 }
 
 /// What is seen.
 #[derive(Debug, Serialize)]
-pub(super) struct Overview {
+struct Overview {
     version: &'static str,
     parts: &'static str,
     started_at: Timestamp,
@@ -78,7 +97,7 @@ impl Works {
 }
 
 impl Lookout {
-    pub(super) async fn look(&self) -> Overview {
+    async fn look(&self) -> Overview {
         let wanted = |role: &str| role == WORK || SHOWN.contains(&role);
         let mut works = Works::default();
         let mut actors: BTreeMap<_, Vec<ActorReport>> = BTreeMap::new();

@@ -7,10 +7,13 @@
 
 use std::fmt::Display;
 
-use super::cluster::config_of;
-use super::events::{LinkError, Links, read};
+use muster_workclient::WorkClient;
+
+use super::Roles;
+use super::agents::work_drivers::kube_driver;
+use super::agents::{config_of, git_sink};
+use super::events::{LinkError, Links};
 use super::hub::config_of_hub;
-use super::{Roles, hub_driver};
 use crate::settings::{
     ClusterAccess, Driver, HubApi, Settings, SettingsError, SinkKind, Sources, Unusable, refuse,
 };
@@ -37,8 +40,7 @@ async fn unusable(settings: &Settings, roles: Roles) -> Vec<Unusable> {
     {
         found.add("hub.kubeconfig", &error);
     }
-    let mqtt = settings.transport.driver == Driver::Mqtt || settings.has_mqtt_sinks();
-    if (mqtt || settings.broker.listen.is_some())
+    if Links::needed(settings)
         && let Err(error) = Links::check(settings)
     {
         found.add(key_of(&error, settings), &error);
@@ -90,7 +92,7 @@ impl Found {
             }
         }
         let of_hub = settings.transport.driver == Driver::Kube && settings.hub.kubeconfig.is_some();
-        if of_hub && let Err(error) = hub_driver(settings).build().await {
+        if of_hub && let Err(error) = WorkClient::builder(kube_driver(settings)).build().await {
             let message = format_args!("hub.kubeconfig: {}", told(&error));
             self.add("hub.kubeconfig", &message);
         }
@@ -108,17 +110,9 @@ impl Found {
             let SinkKind::Git(git) = &sink.kind else {
                 continue;
             };
-            if let Some((_, file)) = &git.login
-                && let Err(error) = read("sinks.password_file", file)
-            {
+            for (key, error) in git_sink::unusable_files(git) {
                 let message = format_args!("sink {}: {error}", sink.name);
-                self.add(format!("sinks[{index}].password_file"), &message);
-            }
-            if let Some(file) = &git.ca_file
-                && let Err(error) = muster_gitfiles::check_authorities(file)
-            {
-                let message = format_args!("sink {}: ca_file: {error}", sink.name);
-                self.add(format!("sinks[{index}].ca_file"), &message);
+                self.add(format!("sinks[{index}].{key}"), &message);
             }
         }
     }

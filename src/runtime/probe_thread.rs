@@ -88,7 +88,7 @@ mod tests {
                 held.map(|stall| stall.to_string()).collect()
             }),
             actors: Arc::new(|| Box::pin(std::future::pending())),
-            overview: Arc::new(|| Box::pin(std::future::pending())),
+            dashboard: axum::Router::new(),
             allowed_hosts: Arc::new([]),
             limits: muster_apiserver::ConnectionLimits::default(),
         };

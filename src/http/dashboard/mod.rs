@@ -20,13 +20,13 @@ use axum::http::header;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get};
-use futures::future::BoxFuture;
 use futures::{Stream, StreamExt};
-use serde_json::Value;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_stream::wrappers::WatchStream;
 use tokio_util::sync::CancellationToken;
+
+use super::probes::Look;
 
 /// Time between two looks at the actors.
 const PERIOD: Duration = Duration::from_secs(1);
@@ -43,9 +43,6 @@ const KEEP_ALIVE: Duration = Duration::from_secs(10);
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src data:; \
                       connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
-/// Gives what the page shows.
-pub type Look = Arc<dyn Fn() -> BoxFuture<'static, Value> + Send + Sync>;
-
 /// What all who look share.
 #[derive(Clone)]
 struct Board {
@@ -59,7 +56,7 @@ struct Board {
 
 /// The routes of the dashboard. Open event streams end on `shutdown`, else they would hold up a
 /// graceful end.
-pub(super) fn router(look: Look, shutdown: CancellationToken) -> Router {
+pub(crate) fn router(look: Look, shutdown: CancellationToken) -> Router {
     let board = Board {
         look,
         latest: watch::Sender::new(Arc::from("")),

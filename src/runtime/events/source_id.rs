@@ -59,7 +59,7 @@ pub(super) fn of(settings: &Settings) -> Result<String, SourceIdError> {
 
 /// The id that a login stands for: its name, as the rules for mosquitto have it, or what follows
 /// `source.`, as those for EMQX.
-pub(super) fn of_login(user: &str) -> Option<&str> {
+pub(in crate::runtime) fn of_login(user: &str) -> Option<&str> {
     let name = user.strip_prefix(LOGIN_PREFIX).unwrap_or(user);
     let is_name = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     (!name.is_empty() && name.bytes().all(is_name)).then_some(name)
@@ -159,6 +159,7 @@ fn write(dir: &Path, name: &str, text: &str) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::runtime::context::Context;
     use crate::runtime::events::Links;
     use crate::runtime::hub::Hub;
     use crate::settings::Sources;
@@ -281,7 +282,8 @@ mod tests {
             let dir = tempfile::tempdir().unwrap();
             let data_dir = ("hub.data_dir", dir.path().to_str().unwrap());
             let alone = settings(&[data_dir, ("hub.listen", "127.0.0.1:0")]);
-            Hub::start(&alone).await.unwrap().stop().await;
+            let hub = Hub::start(&alone, None, &Context::new()).await.unwrap();
+            hub.stop().await;
             let id = kept_in(dir.path(), login).unwrap();
             assert!(id.starts_with(prefix), "{id}");
 
@@ -291,7 +293,7 @@ mod tests {
                 ("broker.listen", "127.0.0.1:0"),
             ]);
             let links = Links::start(&own_broker).await.unwrap();
-            assert_eq!(links.source(), "hub");
+            assert_eq!(links.config.source(), "hub");
             links.stop().await;
         }
     }

@@ -6,19 +6,29 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::Addr;
-use muster_hub::{Departures, FinishedWorks, HubDeps, PlacementResolver, ReplicaSets, WorkSource};
+use kube::Client;
+use muster_hub::{
+    Departures, FinishedWorks, HubDeps, HubSettings, PendingDeletions, PlacementResolver,
+    ReplicaSets, WorkSource,
+};
+use muster_runtime::events::{Recorder, Reporter};
 use muster_runtime::supervision::stop;
 use muster_workclient::Bus;
 use muster_workclient::events::HubEvents;
 
+use super::source_link;
+use crate::runtime::context::Context;
+use crate::runtime::events::{LinkError, Links};
+use crate::settings::{Driver, HubApi, Settings};
+
 /// What they start with.
 pub(super) struct Plan {
     /// What all of them work with.
-    pub(super) deps: HubDeps,
+    deps: HubDeps,
     /// Whether this hub decides placements.
-    pub(super) resolves_placements: bool,
+    resolves_placements: bool,
     /// The works as a source of events, and the bus, which is joined when the works are known.
-    pub(super) source: Option<(HubEvents, Arc<dyn Bus>)>,
+    source: Option<(HubEvents, Arc<dyn Bus>)>,
 }
 
 /// Without the bus, which has nothing to show.
@@ -32,6 +42,50 @@ impl fmt::Debug for Plan {
 }
 
 impl Plan {
+    /// Captures the current settings. The controllers use them even if they start later, which
+    /// [`Running`](crate::settings::Running) relies on.
+    pub(super) fn new(
+        client: Client,
+        settings: &Settings,
+        links: Option<&Links>,
+        context: &Context,
+    ) -> Result<Self, LinkError> {
+        let source = match links {
+            Some(links) if settings.transport.driver == Driver::Mqtt => {
+                let (events, bus) = source_link::connect(links, client.clone())?;
+                Some((events, bus as Arc<dyn Bus>))
+            }
+            _ => None,
+        };
+        Ok(Self {
+            deps: HubDeps {
+                events: Some(Recorder::start(
+                    &context.io,
+                    client.clone(),
+                    Reporter {
+                        component: "muster-hub",
+                        // The embedded API server keeps what it gets.
+                        prunes: settings.hub.api == HubApi::Embedded,
+                    },
+                )),
+                client,
+                agents: source.as_ref().map(|(events, _)| events.agents()),
+                deletions: PendingDeletions::default(),
+                io: context.io.clone(),
+                registry: context.registry.clone(),
+                health: context.health.clone(),
+                settings: HubSettings {
+                    coalesce: settings.feedback.coalesce,
+                    away_after: settings.mqtt.away_after,
+                    abandon_after: settings.hub.abandon_after,
+                    ..HubSettings::default()
+                },
+            },
+            resolves_placements: settings.hub.resolves_placements(),
+            source,
+        })
+    }
+
     /// Starts them on the current arbiter. Each lists what it needs before it writes.
     pub(super) fn start(self) -> Controllers {
         let Self {

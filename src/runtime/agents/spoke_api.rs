@@ -1,17 +1,13 @@
 //! The API of one cluster: real, or simulated in this process.
 
-use std::time::Duration;
-
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Client, Config};
-use muster_apiserver::{ApiServer, Storage};
-use muster_simulator::{SimulatorOptions, WorkloadSimulator};
-use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use super::crds;
+use super::simulated_cluster::SimulatedCluster;
 use super::throttle::throttled;
+use crate::runtime::crds;
 use crate::settings::{self, ClusterAccess, Settings};
 
 /// Name under which the agent shows at API servers, as OCM's does: objects that it writes carry
@@ -38,60 +34,6 @@ pub enum ClusterError {
     /// The simulated cluster cannot start.
     #[error("failed to start the simulated cluster: {0}")]
     Simulated(#[from] muster_apiserver::BuildError),
-}
-
-/// A cluster in this process: an API server and what makes workloads progress.
-#[derive(Debug)]
-pub struct SimulatedCluster {
-    api: ApiServer,
-    workloads: JoinHandle<()>,
-    stop: CancellationToken,
-}
-
-impl SimulatedCluster {
-    /// Starts an empty cluster whose workloads take `pace` for each step of a replica.
-    ///
-    /// # Errors
-    ///
-    /// The API server's.
-    pub async fn start(pace: Duration) -> Result<Self, muster_apiserver::BuildError> {
-        Self::with_crds(pace, muster_api::crds::spoke()).await
-    }
-
-    async fn with_crds(
-        pace: Duration,
-        crds: Vec<CustomResourceDefinition>,
-    ) -> Result<Self, muster_apiserver::BuildError> {
-        let mut builder = ApiServer::builder().storage(Storage::Memory);
-        for crd in crds {
-            builder = builder.crd(crd);
-        }
-        let api = builder.build().await?;
-        let stop = CancellationToken::new();
-        let options = SimulatorOptions {
-            pace,
-            ..SimulatorOptions::default()
-        };
-        let simulator = WorkloadSimulator::new(api.uncounted_client(), options);
-        let workloads = tokio::spawn(simulator.run(stop.clone()));
-        Ok(Self {
-            api,
-            workloads,
-            stop,
-        })
-    }
-
-    /// A client of the cluster.
-    pub fn client(&self) -> Client {
-        self.api.client()
-    }
-
-    /// Stops workloads and API server.
-    pub async fn stop(self) {
-        self.stop.cancel();
-        let _ = self.workloads.await; // a panic was logged where it happened
-        self.api.shutdown().await;
-    }
 }
 
 /// What an agent with these settings needs on its cluster.
@@ -173,7 +115,9 @@ impl Cluster {
 }
 
 /// How to reach a real cluster; `None` for a simulated one.
-pub(super) async fn config_of(access: &ClusterAccess) -> Result<Option<Config>, ClusterError> {
+pub(in crate::runtime) async fn config_of(
+    access: &ClusterAccess,
+) -> Result<Option<Config>, ClusterError> {
     let mut config = match access {
         ClusterAccess::Simulated => return Ok(None),
         ClusterAccess::InCluster => Config::incluster()?,

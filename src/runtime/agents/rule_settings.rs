@@ -6,14 +6,13 @@ use std::time::Duration;
 
 use muster_core::rule_events::Room;
 use muster_core::watch_rules::Exclusions;
-use muster_rules::sinks::{GitSinks, LogSinks, LogTarget, MqttSinks};
+use muster_rules::sinks::{LogSinks, LogTarget, MqttSinks};
 use muster_rules::{RuleSettings, RulesDeps, SinkMaker};
-
-use muster_gitfiles::{Author, Branches, Config, Credentials};
 use muster_workclient::Bus;
 
-use super::events::{LinkError, Links, read};
-use super::whole;
+use super::git_sink::{self, Branches};
+use crate::runtime::events::{LinkError, Links};
+use crate::runtime::limits::whole;
 use crate::settings::{Restart, Settings, Sink, SinkKind};
 
 /// How long an API server may take to tell what it serves: two requests, or one for each group.
@@ -61,35 +60,7 @@ fn maker(
     branches: &Branches,
 ) -> Result<Arc<dyn SinkMaker>, LinkError> {
     Ok(match kind {
-        SinkKind::Git(git) => {
-            let kept = settings.rules.data_dir.as_ref().map(|dir| dir.join("git"));
-            let work_dir = git.work_dir.clone().or(kept).unwrap_or_default();
-            let credentials = match &git.login {
-                None => Credentials::None,
-                Some((user, file)) => Credentials::Basic {
-                    user: user.clone(),
-                    // Editors leave a line end.
-                    password: read("sinks.password_file", file)?.trim_end().to_owned(),
-                },
-            };
-            let config = Config {
-                author: Author {
-                    name: git.author_name.clone(),
-                    email: git.author_email.clone(),
-                },
-                credentials,
-                authorities: git.ca_file.clone(),
-                ..Config::new(git.url.clone(), git.branch.clone(), work_dir)
-            };
-            let encrypt = git.encrypt.clone();
-            Arc::new(GitSinks::new(
-                config,
-                git.folder.clone(),
-                encrypt,
-                branches.clone(),
-                git.window,
-            ))
-        }
+        SinkKind::Git(git) => git_sink::maker(git, settings, branches)?,
         SinkKind::Mqtt {
             topic,
             plain_secrets,

@@ -1,19 +1,19 @@
 //! The hub's API: embedded in this process, or a Kubernetes cluster.
 
 use std::collections::BTreeMap;
-use std::num::NonZeroUsize;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use kube::Client;
 use kube::config::{KubeConfigOptions, Kubeconfig};
-use muster_apiserver::{ApiServer, ConnectionLimits, Connections, ServeOptions, Serving, Storage};
+use muster_apiserver::{ApiServer, ServeOptions, Serving, Storage};
 use tokio::sync::watch;
 use tracing::info;
 
 use super::admission::WorkAdmission;
-use super::events::source_id;
-use super::process::{self, RuntimeKubeconfig};
+use super::kubeconfig_writer::{RuntimeKubeconfig, write_kubeconfig};
+use crate::runtime::events::source_id;
+use crate::runtime::limits::connection_limits;
+use crate::runtime::{HubError, runtime_kubeconfig};
 use crate::settings::{HubApi, Settings};
 
 /// File in the data directory that holds the embedded hub's objects.
@@ -21,44 +21,8 @@ const STORE: &str = "hub.redb";
 /// Directory in the data directory that holds CA and token.
 const IDENTITY: &str = "pki";
 
-/// Why the hub's API is not there.
-#[derive(Debug, thiserror::Error)]
-pub enum HubError {
-    /// The data directory cannot be made.
-    #[error("hub.data_dir: failed to create {path}: {source}")]
-    DataDir {
-        /// The directory.
-        path: PathBuf,
-        /// What the system says.
-        source: std::io::Error,
-    },
-    /// The kubeconfig of the embedded API server cannot be left in the data directory.
-    #[error("hub.data_dir: failed to write a kubeconfig to {path}: {source}")]
-    WriteKubeconfig {
-        /// The directory.
-        path: PathBuf,
-        /// What the system says.
-        source: std::io::Error,
-    },
-    /// The embedded API server cannot start, for example over a damaged store.
-    #[error("failed to start the embedded hub API: {0}")]
-    Build(#[from] muster_apiserver::BuildError),
-    /// The embedded API server cannot be served.
-    #[error("hub.listen: {0}")]
-    Serve(#[from] muster_apiserver::ServeError),
-    /// The kubeconfig of the hub is missing or wrong.
-    #[error("hub.kubeconfig: {0}")]
-    Kubeconfig(#[from] Box<kube::config::KubeconfigError>),
-    /// Neither a kubeconfig nor a service account was found.
-    #[error("hub.api is \"kubeconfig\", but no kubeconfig was found: {0}")]
-    Infer(#[from] kube::config::InferConfigError),
-    /// The settings do not make a client.
-    #[error("failed to create a client for the hub: {0}")]
-    Client(#[from] kube::Error),
-}
-
 /// A hub's API with what keeps it up.
-pub(super) enum Hub {
+pub(super) enum Api {
     Embedded {
         api: ApiServer,
         serving: Box<Serving>,
@@ -69,7 +33,7 @@ pub(super) enum Hub {
 }
 
 /// Without the client, which has nothing to show.
-impl std::fmt::Debug for Hub {
+impl std::fmt::Debug for Api {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Self::Embedded { .. } => "Embedded",
@@ -79,7 +43,9 @@ impl std::fmt::Debug for Hub {
 }
 
 /// How to reach the hub's API on a Kubernetes cluster.
-pub(super) async fn config_of_hub(settings: &Settings) -> Result<kube::Config, HubError> {
+pub(in crate::runtime) async fn config_of_hub(
+    settings: &Settings,
+) -> Result<kube::Config, HubError> {
     let context = KubeConfigOptions {
         context: settings.hub.context.clone(),
         ..Default::default()
@@ -98,28 +64,7 @@ pub(super) async fn config_of_hub(settings: &Settings) -> Result<kube::Config, H
     })
 }
 
-/// The usual limits, with another total if that is set.
-pub(super) fn connection_limits(total: Option<NonZeroUsize>) -> ConnectionLimits {
-    let usual = ConnectionLimits::default();
-    match total.map(NonZeroUsize::get) {
-        Some(total) => ConnectionLimits {
-            total,
-            per_peer: total.div_ceil(4),
-            ..usual
-        },
-        None => usual,
-    }
-}
-
-impl Hub {
-    /// The connections of the embedded API server.
-    pub(super) fn connections(&self) -> Option<Connections> {
-        match self {
-            Self::Embedded { serving, .. } => Some(serving.connections().clone()),
-            Self::Kubernetes(_) => None,
-        }
-    }
-
+impl Api {
     /// See [`ApiServer::storage_failure`].
     pub(super) fn storage_failure(&self) -> Option<watch::Receiver<Option<String>>> {
         match self {
@@ -164,9 +109,9 @@ impl Hub {
         let serving = api.serve(options).await?;
         let mut kept = None;
         if let Some(path) = data_dir {
-            process::write_kubeconfig(&path, &serving.kubeconfig())
+            write_kubeconfig(&path, &serving.kubeconfig())
                 .map_err(|source| HubError::WriteKubeconfig { path, source })?;
-        } else if let Some(file) = process::runtime_kubeconfig(settings.hub.listen) {
+        } else if let Some(file) = runtime_kubeconfig(settings.hub.listen) {
             match RuntimeKubeconfig::write(file, &serving.kubeconfig()) {
                 Ok(written) => kept = Some(written),
                 // As on a read-only root, where nobody runs other commands either.

@@ -1,0 +1,137 @@
+//! The agent side of a process: one agent per configured cluster.
+
+mod agent_settings;
+pub(super) mod git_sink;
+mod rule_settings;
+mod simulated_cluster;
+mod spoke_api;
+mod throttle;
+pub(super) mod work_drivers;
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use actix::Addr;
+use futures::future::join_all;
+use kube::Client;
+use muster_agent::{AgentDeps, ChangeSettings, ClusterAgent};
+use muster_runtime::supervision::stop;
+use muster_workclient::WorkClient;
+use tokio::sync::watch;
+
+pub use simulated_cluster::SimulatedCluster;
+pub use spoke_api::ClusterError;
+pub(super) use spoke_api::config_of;
+
+use self::agent_settings::agent_settings;
+use self::rule_settings::rules_of;
+use self::spoke_api::Cluster;
+use self::work_drivers::{hub_works, mqtt_driver};
+use super::StartError;
+use super::context::Context;
+use super::events::Links;
+use crate::settings::{Driver, Settings};
+
+/// The running agents, with their work clients and spokes.
+#[derive(Debug, Default)]
+pub(super) struct Agents {
+    actors: Vec<Addr<ClusterAgent>>,
+    works: Vec<WorkClient>,
+    spokes: Vec<Cluster>,
+}
+
+impl Agents {
+    /// Starts an agent for each cluster. After an error, the caller must still stop the agents
+    /// that did start.
+    pub(super) async fn start(
+        &mut self,
+        settings: &Settings,
+        local_hub: Option<&Client>,
+        links: Option<&Links>,
+        context: &Context,
+    ) -> Result<(), StartError> {
+        let rules = rules_of(settings, links)?;
+        let links = links.filter(|_| settings.transport.driver == Driver::Mqtt);
+        // Without events all agents share one.
+        let mut shared: Option<(WorkClient, Client)> = None;
+        for cluster in &settings.clusters {
+            let spoke = Cluster::start(cluster, settings, &context.shutdown)
+                .await
+                .map_err(|source| StartError::Cluster {
+                    name: cluster.name.clone(),
+                    source,
+                })?;
+            let (works, hub) = if let Some(links) = links {
+                let driver = mqtt_driver(links, &cluster.name)?;
+                let works = WorkClient::builder(driver).build().await?;
+                let hub = works.client();
+                (works, hub)
+            } else if let Some(shared) = &shared {
+                shared.clone()
+            } else {
+                shared.insert(hub_works(settings, local_hub).await?).clone()
+            };
+            let agent = muster_agent::start(AgentDeps {
+                cluster: cluster.name.clone(),
+                hub,
+                hub_link: works.link(),
+                hub_id: works.hub_id().to_owned(),
+                agent_id: settings.agent.agent_id.clone(),
+                spoke: spoke.client(),
+                rules: rules.clone(),
+                settings: agent_settings(settings),
+                io: context.io.clone(),
+                registry: context.registry.clone(),
+                health: context.health.clone(),
+            });
+            let store = format!("agent/{}", cluster.name);
+            context.report_storage(store, works.storage_failure());
+            self.works.push(works);
+            self.spokes.push(spoke);
+            self.actors.push(agent);
+        }
+        Ok(())
+    }
+
+    /// Returns a client of the named spoke.
+    pub(super) fn spoke_client(&self, name: &str) -> Option<Client> {
+        let spoke = self.spokes.iter().find(|spoke| spoke.name() == name);
+        spoke.map(Cluster::client)
+    }
+
+    /// Forwards every change of the settings to all agents.
+    pub(super) async fn follow(&self, mut settings: watch::Receiver<Settings>) -> Infallible {
+        let mut changed = settings.changed().await;
+        while changed.is_ok() {
+            let new = agent_settings(&settings.borrow_and_update());
+            // Wait for room in the mailbox: no later message would make up for a dropped one.
+            let agents = self.actors.iter();
+            let sent = join_all(agents.map(|agent| agent.send(ChangeSettings(new.clone()))));
+            // Newer settings replace these instead of waiting for a slow agent.
+            changed = tokio::select! {
+                _ = sent => settings.changed().await,
+                newer = settings.changed() => newer,
+            };
+        }
+        std::future::pending().await // the sender is gone
+    }
+
+    /// Stops all agents concurrently, waiting at most `limit`.
+    pub(super) async fn stop_actors(&self, limit: Duration) {
+        join_all(self.actors.iter().map(|agent| stop(agent, limit))).await;
+    }
+
+    /// Closes the connections to the hub and the local work stores.
+    pub(super) async fn close_works(&mut self) {
+        for works in self.works.drain(..) {
+            works.close().await;
+        }
+    }
+
+    /// Stops the simulated spokes.
+    pub(super) async fn stop_spokes(&mut self) {
+        for spoke in self.spokes.drain(..) {
+            spoke.stop().await;
+        }
+    }
+}

@@ -1,0 +1,53 @@
+//! Services shared by all components of a process.
+
+use muster_runtime::supervision::{Health, Io, Registry, stalled};
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use super::storage_health;
+
+/// Handles to the shared services. Cheap to clone.
+#[derive(Debug, Clone)]
+pub(super) struct Context {
+    pub(super) io: Io,
+    pub(super) registry: Registry,
+    pub(super) health: Health,
+    /// Cancelled once the actors have stopped.
+    pub(super) shutdown: CancellationToken,
+    /// Background tasks. A stop waits for them, so each must end on `shutdown`.
+    pub(super) tasks: TaskTracker,
+}
+
+impl Context {
+    /// Creates the services on the current Tokio runtime.
+    pub(super) fn new() -> Self {
+        Self {
+            io: Io::current(),
+            registry: Registry::new(),
+            health: Health::new(),
+            shutdown: CancellationToken::new(),
+            tasks: TaskTracker::new(),
+        }
+    }
+
+    /// Returns the reasons why the process is not ready: dead streams and blocked threads.
+    pub(super) fn not_ready(&self) -> Vec<String> {
+        let mut reasons = self.health.not_ready();
+        reasons.extend(stalled());
+        reasons
+    }
+
+    /// Starts reporting the health of a store, if it is on disk.
+    pub(super) fn report_storage(
+        &self,
+        store: String,
+        failure: Option<watch::Receiver<Option<String>>>,
+    ) {
+        if let Some(failure) = failure {
+            let (health, shutdown) = (self.health.clone(), self.shutdown.clone());
+            self.tasks
+                .spawn(storage_health::report(store, failure, health, shutdown));
+        }
+    }
+}

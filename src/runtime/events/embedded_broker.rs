@@ -1,0 +1,162 @@
+//! The MQTT broker of this process.
+
+use std::net::SocketAddr;
+
+use muster_broker::{Broker, BrokerSettings, Identities, Limits, TlsFiles, hash_password};
+use muster_cloudevents::access::{Access, Principal};
+use muster_cloudevents::bus::mqtt::MqttOptions;
+
+use super::bus_config::BusConfig;
+use super::link_error::{LinkError, read};
+use super::users_file;
+use crate::runtime::limits::whole;
+use crate::settings;
+
+/// A running broker.
+#[derive(Debug)]
+pub(super) struct EmbeddedBroker {
+    broker: Broker,
+    /// The password of this process's own clients.
+    password: String,
+}
+
+impl EmbeddedBroker {
+    pub(super) async fn start(config: &BusConfig, listen: SocketAddr) -> Result<Self, LinkError> {
+        let password = random_password();
+        let broker = Broker::start(broker_settings(config, listen, &password)?).await?;
+        Ok(Self { broker, password })
+    }
+
+    /// Validates users and certificates without starting a broker.
+    pub(super) fn check(config: &BusConfig, listen: SocketAddr) -> Result<(), LinkError> {
+        Ok(broker_settings(config, listen, &random_password())?.check()?)
+    }
+
+    pub(super) fn address(&self) -> SocketAddr {
+        self.broker.address()
+    }
+
+    /// Returns the connection options for a client in this process.
+    pub(super) fn login(&self, client_id: &str, principal: &Principal) -> MqttOptions {
+        MqttOptions {
+            username: Some(own_user(principal)),
+            password: Some(self.password.clone()),
+            ..MqttOptions::new(self.address().to_string(), client_id)
+        }
+    }
+
+    pub(super) async fn stop(self) {
+        self.broker.stop().await;
+    }
+}
+
+fn random_password() -> String {
+    format!("{:032x}", rand::random::<u128>())
+}
+
+fn broker_settings(
+    config: &BusConfig,
+    listen: SocketAddr,
+    password: &str,
+) -> Result<BrokerSettings, LinkError> {
+    let broker = &config.settings.broker;
+    let mut identities = Identities::default();
+    if let Some(path) = &broker.users_file {
+        let text = read("broker.users_file", path)?;
+        let users = users_file::read(&text).map_err(|source| LinkError::Users {
+            path: path.clone(),
+            source,
+        })?;
+        for user in users {
+            identities = user.add_to(identities)?;
+        }
+    }
+    if broker.allow_anonymous {
+        identities = identities.allow_anonymous(Principal::Everything);
+    }
+    if config.is_own_broker() {
+        let clusters = config.settings.clusters.iter();
+        let mut clients: Vec<_> = clusters
+            .map(|cluster| Principal::Agent(cluster.name.clone()))
+            .collect();
+        clients.push(Principal::Source(config.source()));
+        if config.settings.has_mqtt_sinks() {
+            clients.push(Principal::Everything);
+        }
+        let hash = hash_password(password);
+        // `mqtt.client_id` belongs to the only agent, or to the hub if there are no agents.
+        if let (Some(id), Some(client)) = (&config.settings.mqtt.client_id, clients.first())
+            && config.settings.clusters.len() <= 1
+        {
+            identities = identities.client_id(id, client)?;
+        }
+        for principal in clients {
+            identities = identities.user(&own_user(&principal), &hash, principal)?;
+        }
+    }
+    let tls = broker.cert_file.as_ref().zip(broker.key_file.as_ref());
+    Ok(BrokerSettings {
+        listen,
+        tls: tls.map(|(certificate, key)| TlsFiles {
+            certificate: certificate.clone(),
+            key: key.clone(),
+            client_ca: broker.client_ca_file.clone(),
+        }),
+        identities,
+        access: Access {
+            dialect: config.dialect(None),
+        },
+        limits: limits(broker),
+    })
+}
+
+fn limits(broker: &settings::Broker) -> Limits {
+    Limits {
+        max_packet_size: broker.max_packet_bytes.get(),
+        max_connections: whole(broker.max_connections.get()),
+        max_connections_of_peer: whole(broker.max_connections_of_address.get()),
+        max_sessions: whole(broker.max_sessions.get()),
+        max_sessions_of_user: whole(broker.max_sessions_of_user.get()),
+        max_queued_messages: whole(broker.max_queued_messages.get()),
+        ..Limits::default()
+    }
+}
+
+/// The name of one of this process's own clients at its own broker. No line of a file makes one: it
+/// has a space.
+fn own_user(principal: &Principal) -> String {
+    match principal {
+        Principal::Source(source) => format!("own source {source}"),
+        Principal::Agent(cluster) => format!("own agent {cluster}"),
+        Principal::Everything => "own".to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::runtime::events::tests::settings;
+
+    #[test]
+    fn limits_of_the_broker_are_those_of_the_settings() {
+        assert_eq!(limits(&settings(&[]).broker), Limits::default());
+        let set = settings(&[
+            ("broker.max_packet_bytes", "1"),
+            ("broker.max_connections", "2"),
+            ("broker.max_sessions", "3"),
+            ("broker.max_queued_messages", "4"),
+            ("broker.max_connections_of_address", "5"),
+            ("broker.max_sessions_of_user", "6"),
+        ]);
+        let wanted = Limits {
+            max_packet_size: 1,
+            max_connections: 2,
+            max_sessions: 3,
+            max_queued_messages: 4,
+            max_connections_of_peer: 5,
+            max_sessions_of_user: 6,
+            ..Limits::default()
+        };
+        assert_eq!(limits(&set.broker), wanted);
+    }
+}

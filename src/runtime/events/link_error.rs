@@ -1,0 +1,89 @@
+//! Errors in setting up the broker, MQTT connections and sinks.
+
+use std::path::PathBuf;
+
+use muster_cloudevents::bus::mqtt::{ConfigError, TlsError};
+use muster_workclient::events::EventsError;
+
+use super::source_id;
+
+/// Why works cannot travel as events.
+#[derive(Debug, thiserror::Error)]
+pub enum LinkError {
+    /// A file cannot be read.
+    #[error("{key}: cannot read {}: {source}", path.display())]
+    Read {
+        /// The setting that names it.
+        key: &'static str,
+        /// The file.
+        path: PathBuf,
+        /// What the system says.
+        source: std::io::Error,
+    },
+    /// OCM's file is none.
+    #[error("mqtt.config_file: {}: {source}", path.display())]
+    Config {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong in it.
+        source: ConfigError,
+    },
+    /// The file of users is none.
+    #[error("broker.users_file: {}: {source}", path.display())]
+    Users {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong in it.
+        source: super::users_file::UsersError,
+    },
+    /// A user of the broker is there twice, or its hash is none.
+    #[error("broker.users_file: {0}")]
+    Identity(#[from] muster_broker::IdentityError),
+    /// The hub has no id among sources.
+    #[error(transparent)]
+    SourceId(#[from] source_id::SourceIdError),
+    /// The broker cannot start.
+    #[error("broker: {0}")]
+    Broker(#[from] muster_broker::BrokerError),
+    /// The certificates for the broker cannot be used.
+    #[error("mqtt: {0}")]
+    Tls(#[from] TlsError),
+    /// Names and topics do not go together.
+    #[error("mqtt: {0}")]
+    Events(#[from] EventsError),
+    /// Directory for works cannot be made.
+    #[error("mqtt.data_dir: failed to create {}: {source}", path.display())]
+    DataDir {
+        /// The directory.
+        path: PathBuf,
+        /// What the system says.
+        source: std::io::Error,
+    },
+}
+
+impl LinkError {
+    /// The setting, or the section, that it is about.
+    pub(in crate::runtime) const fn key(&self) -> &'static str {
+        match self {
+            Self::Read { key, .. } => key,
+            Self::Config { .. } => "mqtt.config_file",
+            Self::Users { .. } | Self::Identity(_) => "broker.users_file",
+            Self::Broker(_) => "broker.listen",
+            Self::Tls(_) => "mqtt.broker",
+            Self::SourceId(_) | Self::Events(_) => "mqtt.source",
+            Self::DataDir { .. } => "mqtt.data_dir",
+        }
+    }
+}
+
+/// Reads the file that the setting `key` refers to.
+pub(in crate::runtime) fn read(
+    key: &'static str,
+    path: &std::path::Path,
+) -> Result<String, LinkError> {
+    std::fs::read_to_string(path).map_err(|source| LinkError::Read {
+        key,
+        path: path.to_owned(),
+        source,
+    })
+}

@@ -1,0 +1,135 @@
+//! Creates MQTT connections, to the embedded broker or to an external one.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use muster_cloudevents::Dialect;
+use muster_cloudevents::access::Principal;
+use muster_cloudevents::bus::mqtt::{Mqtt, MqttOptions, Pem, Tls};
+use muster_workclient::events::EventsError;
+use tracing::warn;
+
+use super::bus_config::BusConfig;
+use super::embedded_broker::EmbeddedBroker;
+use super::link_error::{LinkError, read};
+use crate::settings::{Driver, Settings};
+
+/// How often certificate files are checked for changes.
+const CERTIFICATE_CHECK_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The bus configuration, and the embedded broker if there is one.
+#[derive(Debug)]
+pub(in crate::runtime) struct Links {
+    pub(in crate::runtime) config: BusConfig,
+    broker: Option<EmbeddedBroker>,
+}
+
+impl Links {
+    /// Whether the settings ask for an MQTT client or a broker.
+    pub(in crate::runtime) fn needed(settings: &Settings) -> bool {
+        has_clients(settings) || settings.broker.listen.is_some()
+    }
+
+    /// Reads the configuration and starts the broker, if one is configured.
+    pub(in crate::runtime) async fn start(settings: &Settings) -> Result<Self, LinkError> {
+        let mut config = BusConfig::read(settings)?;
+        config.choose_source()?;
+        let broker = match settings.broker.listen {
+            Some(listen) => Some(EmbeddedBroker::start(&config, listen).await?),
+            None => None,
+        };
+        Ok(Self { config, broker })
+    }
+
+    /// Validates the configuration and its files without starting anything.
+    pub(in crate::runtime) fn check(settings: &Settings) -> Result<(), LinkError> {
+        let config = BusConfig::read(settings)?;
+        if let Some(listen) = settings.broker.listen {
+            EmbeddedBroker::check(&config, listen)?;
+        }
+        if has_clients(settings) {
+            let source = config.source();
+            if let Dialect::SdkGo(topics) = config.dialect(Some(&source)) {
+                topics.check().map_err(EventsError::from)?;
+            }
+            let links = Self {
+                config,
+                broker: None,
+            };
+            links.bus("check", &Principal::Source(source))?;
+        }
+        Ok(())
+    }
+
+    /// Creates a bus for one client. `principal` selects its login on the embedded broker.
+    pub(in crate::runtime) fn bus(
+        &self,
+        client_id: &str,
+        principal: &Principal,
+    ) -> Result<Arc<Mqtt>, LinkError> {
+        let mqtt = &self.config.settings.mqtt;
+        let options = if let Some(config) = &self.config.driver_file {
+            config.options(client_id)
+        } else if let Some(broker) = &mqtt.broker {
+            let password = match &mqtt.password_file {
+                // Editors leave a line end.
+                Some(path) => Some(read("mqtt.password_file", path)?.trim_end().to_owned()),
+                None => None,
+            };
+            let identity = mqtt
+                .client_cert_file
+                .clone()
+                .zip(mqtt.client_key_file.clone())
+                .map(|(certificate, key)| (Pem::File(certificate), Pem::File(key)));
+            let ca = mqtt.ca_file.clone().map(Pem::File);
+            if password.is_some() && !mqtt.uses_tls() {
+                warn!(
+                    broker,
+                    "no TLS (mqtt.tls), the password is sent in plain text"
+                );
+            }
+            MqttOptions {
+                username: mqtt.username.clone(),
+                password,
+                tls: mqtt.uses_tls().then_some(Tls {
+                    ca,
+                    identity,
+                    check_interval: CERTIFICATE_CHECK_INTERVAL,
+                }),
+                ..MqttOptions::new(broker.clone(), client_id)
+            }
+        } else if let Some(broker) = &self.broker {
+            broker.login(client_id, principal)
+        } else {
+            // Only in `check`, which starts no broker and never connects.
+            MqttOptions::new("", client_id)
+        };
+        Ok(Arc::new(Mqtt::new(options)?))
+    }
+
+    /// What a sink of rules of a cluster publishes with.
+    pub(in crate::runtime) fn sink_of(
+        &self,
+        cluster: &str,
+        sink: &str,
+    ) -> Result<Arc<Mqtt>, LinkError> {
+        let client_id = format!("{cluster}-rules-{sink}");
+        self.bus(&client_id, &Principal::Everything)
+    }
+
+    /// Where the broker of this process listens.
+    pub(in crate::runtime) fn broker_address(&self) -> Option<SocketAddr> {
+        self.broker.as_ref().map(EmbeddedBroker::address)
+    }
+
+    pub(in crate::runtime) async fn stop(self) {
+        if let Some(broker) = self.broker {
+            broker.stop().await;
+        }
+    }
+}
+
+fn has_clients(settings: &Settings) -> bool {
+    settings.transport.driver == Driver::Mqtt || settings.has_mqtt_sinks()
+}

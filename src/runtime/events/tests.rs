@@ -1,0 +1,257 @@
+use std::time::Duration;
+
+use muster_broker::hash_password;
+use muster_cloudevents::Dialect;
+use muster_workclient::events::ConnectionState;
+use muster_workclient::{Driver, LOOPBACK_HUB_ID};
+
+use super::Links;
+use crate::runtime::agents::work_drivers::mqtt_driver;
+use crate::settings::{Settings, Sources};
+
+pub(in crate::runtime) fn settings(set: &[(&str, &str)]) -> Settings {
+    let with = |sources: Sources, (key, value): &(&str, &str)| sources.with_flag(*key, *value);
+    Settings::load(&set.iter().fold(Sources::default(), with)).unwrap()
+}
+
+pub(in crate::runtime) const MQTT: (&str, &str) = ("transport.driver", "mqtt");
+const LISTEN: (&str, &str) = ("broker.listen", "127.0.0.1:0");
+pub(in crate::runtime) const BROKER: (&str, &str) = ("mqtt.broker", "broker:1883");
+
+async fn error(set: &[(&str, &str)]) -> String {
+    match Links::start(&settings(set)).await {
+        Ok(links) => mqtt_driver(&links, "edge-a").unwrap_err().to_string(),
+        Err(error) => error.to_string(),
+    }
+}
+
+#[tokio::test]
+async fn what_is_wrong_is_named_with_its_setting() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = |name: &str, text: &str| {
+        let path = dir.path().join(name);
+        std::fs::write(&path, text).unwrap();
+        path.to_str().unwrap().to_owned()
+    };
+    let junk = file("junk", "junk here");
+    let twice = file(
+        "twice",
+        "user a $argon2id$v=19$m=8,t=1,p=1$c2FsdHNhbHQ$aGFzaGhhc2hoYXNo agent a\nuser a x agent b",
+    );
+    let missing = "/no/such/file";
+    for (set, start) in [
+        (
+            &[MQTT, ("mqtt.config_file", missing)][..],
+            "mqtt.config_file: cannot read /no/such/file: ",
+        ),
+        (&[MQTT, ("mqtt.config_file", &junk)], "mqtt.config_file: "),
+        (
+            &[LISTEN, ("broker.users_file", missing)],
+            "broker.users_file: cannot read /no/such/file: ",
+        ),
+        (
+            &[LISTEN, ("broker.users_file", &junk)],
+            "broker.users_file: ",
+        ),
+        (
+            &[LISTEN, ("broker.users_file", &twice)],
+            "broker.users_file: user \"a\"",
+        ),
+        (
+            &[("broker.listen", "192.0.2.1:1")],
+            "broker: the MQTT broker cannot listen on 192.0.2.1:1: ",
+        ),
+        (
+            &[MQTT, BROKER, ("mqtt.password_file", missing)],
+            "mqtt.password_file: cannot read /no/such/file: ",
+        ),
+        (&[MQTT, BROKER, ("mqtt.ca_file", missing)], "mqtt: "),
+        (
+            &[MQTT, BROKER, ("mqtt.data_dir", &format!("{junk}/below"))],
+            "mqtt.data_dir: failed to create ",
+        ),
+    ] {
+        let error = error(set).await;
+        assert!(error.starts_with(start), "{error}");
+    }
+}
+
+/// What an agent gets: its name at the broker, what it calls its hub, and what it is told of.
+async fn agent(set: &[(&str, &str)], cluster: &str) -> (String, String, Dialect) {
+    let links = Links::start(&settings(set)).await.unwrap();
+    match mqtt_driver(&links, cluster).unwrap() {
+        Driver::Events { agent, hub_id, .. } => (agent.agent, hub_id, agent.dialect),
+        other => panic!("{other:?}"),
+    }
+}
+
+#[tokio::test]
+async fn an_agent_is_called_after_its_cluster_and_its_hub_after_the_broker() {
+    let (name, hub, dialect) = agent(&[MQTT, BROKER], "edge-a").await;
+    assert_eq!((&*name, &*hub), ("edge-a-work-agent", "broker:1883"));
+    assert_eq!(dialect.only_source(), None);
+    // One name is for one client.
+    let id = ("mqtt.client_id", "me");
+    assert_eq!(
+        agent(&[MQTT, BROKER, id], "edge-a").await.0,
+        "edge-a-work-agent"
+    );
+    let (_, hub, dialect) = agent(&[MQTT, LISTEN, ("mqtt.dialect", "enhancement")], "edge-a").await;
+    assert_eq!((&*hub, dialect), (LOOPBACK_HUB_ID, Dialect::Enhancement));
+}
+
+#[tokio::test]
+async fn a_file_of_ocm_says_it_all() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("mqtt.yaml");
+    let yaml = "brokerHost: ocm:1883\ntopics:\n  sourceEvents: sources/maestro/consumers/+/sourceevents\n  agentEvents: sources/maestro/consumers/+/agentevents\n";
+    std::fs::write(&path, yaml).unwrap();
+    let file = ("mqtt.config_file", path.to_str().unwrap());
+    let (_, hub, dialect) = agent(&[MQTT, file], "edge-a").await;
+    assert_eq!(
+        (&*hub, dialect.only_source()),
+        ("ocm:1883", Some("maestro"))
+    );
+    let links = Links::start(&settings(&[MQTT, file])).await.unwrap();
+    assert_eq!(links.config.source(), "maestro");
+    let named = settings(&[MQTT, file, ("mqtt.source", "other")]);
+    assert_eq!(Links::start(&named).await.unwrap().config.source(), "other");
+    // Without any, hubs at one broker have ids of their own, and at that of its process it is the
+    // only one.
+    let links = Links::start(&settings(&[MQTT, BROKER])).await.unwrap();
+    assert!(
+        links.config.source().starts_with("hub-"),
+        "{}",
+        links.config.source()
+    );
+    let links = Links::start(&settings(&[MQTT, LISTEN])).await.unwrap();
+    assert_eq!(links.config.source(), "hub");
+}
+
+/// A CA in a directory, and certificates for `localhost` that it has signed.
+struct Ca {
+    dir: tempfile::TempDir,
+    issuer: rcgen::CertifiedIssuer<'static, rcgen::KeyPair>,
+}
+
+impl Ca {
+    fn new() -> Self {
+        let mut params = rcgen::CertificateParams::default();
+        params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+        let key = rcgen::KeyPair::generate().unwrap();
+        let issuer = rcgen::CertifiedIssuer::self_signed(params, key).unwrap();
+        let ca = Self {
+            dir: tempfile::tempdir().unwrap(),
+            issuer,
+        };
+        ca.file("ca.crt", &ca.issuer.pem());
+        ca
+    }
+
+    fn file(&self, name: &str, text: &str) -> String {
+        let path = self.dir.path().join(name);
+        std::fs::write(&path, text).unwrap();
+        path.to_str().unwrap().to_owned()
+    }
+
+    fn path(&self, name: &str) -> String {
+        self.dir.path().join(name).to_str().unwrap().to_owned()
+    }
+
+    /// Leaves `<name>.crt` and `<name>.key`.
+    fn sign(&self, name: &str) -> (String, String) {
+        let names = ["localhost".to_owned()];
+        let mut params = rcgen::CertificateParams::new(names).unwrap();
+        params.distinguished_name = rcgen::DistinguishedName::new();
+        let subject = &mut params.distinguished_name;
+        subject.push(rcgen::DnType::CommonName, name);
+        let key = rcgen::KeyPair::generate().unwrap();
+        let certificate = params.signed_by(&key, &self.issuer).unwrap();
+        (
+            self.file(&format!("{name}.crt"), &certificate.pem()),
+            self.file(&format!("{name}.key"), &key.serialize_pem()),
+        )
+    }
+}
+
+/// How the link of an agent with these settings goes, once that is known.
+async fn link_of(set: &[(&str, &str)], cluster: &str) -> String {
+    let links = Links::start(&settings(set)).await.unwrap();
+    let driver = mqtt_driver(&links, cluster).unwrap();
+    let works = muster_workclient::WorkClient::builder(driver).build().await;
+    let mut state = works.as_ref().unwrap().link().unwrap().state;
+    let known = state.wait_for(|state| *state != ConnectionState::Connecting);
+    let known = tokio::time::timeout(Duration::from_secs(60), known).await;
+    format!("{:?}", *known.unwrap().unwrap())
+}
+
+#[tokio::test]
+async fn clients_come_by_certificate_by_password_and_not_otherwise() {
+    let ca = Ca::new();
+    let ((broker_cert, broker_key), (cert, key)) = (ca.sign("broker"), ca.sign("edge-a"));
+    let ca_file = ca.path("ca.crt");
+    let hash = hash_password("secret");
+    let users = format!("user b {hash} agent edge-b\ncertificate edge-a agent edge-a\n");
+    let users = ca.file("users", &users);
+    let broker = settings(&[
+        LISTEN,
+        ("broker.users_file", &users),
+        ("broker.cert_file", &broker_cert),
+        ("broker.key_file", &broker_key),
+        ("broker.client_ca_file", &ca_file),
+    ]);
+    let broker = Links::start(&broker).await.unwrap();
+    let address = format!("localhost:{}", broker.broker_address().unwrap().port());
+    let there = [MQTT, ("mqtt.broker", &*address), ("mqtt.ca_file", &ca_file)];
+
+    let by_certificate = [
+        ("mqtt.client_cert_file", &*cert),
+        ("mqtt.client_key_file", &*key),
+    ];
+    let set = [&there[..], &by_certificate].concat();
+    assert_eq!(link_of(&set, "edge-a").await, "Subscribed");
+    // It is nobody else.
+    let lost = link_of(&set, "edge-c").await;
+    assert!(lost.contains("ClientIdentifierNotValid"), "{lost}");
+
+    let password = ca.file("password", "secret\n");
+    let by_password = [
+        ("mqtt.username", "b"),
+        ("mqtt.password_file", password.as_str()),
+    ];
+    let set = [&there[..], &by_password].concat();
+    assert_eq!(link_of(&set, "edge-b").await, "Subscribed");
+    ca.file("password", "wrong");
+    let lost = link_of(&set, "edge-b").await;
+    assert!(lost.contains("BadUsernameOrPassword"), "{lost}");
+    let lost = link_of(&there, "edge-b").await;
+    assert!(lost.contains("NotAuthorized"), "{lost}");
+    // Without TLS it does not even get to that.
+    let set = [&there[..], &by_password, &[("mqtt.tls", "false")]].concat();
+    let lost = link_of(&set, "edge-b").await;
+    assert!(lost.starts_with("Lost"), "{lost}");
+    broker.stop().await;
+}
+
+#[tokio::test]
+async fn whoever_says_nothing_is_let_in_if_told_so() {
+    for (allow, begins) in [("true", "Subscribed"), ("false", "Lost")] {
+        let set = settings(&[LISTEN, ("broker.allow_anonymous", allow)]);
+        let broker = Links::start(&set).await.unwrap();
+        let address = broker.broker_address().unwrap().to_string();
+        let state = link_of(&[MQTT, ("mqtt.broker", &address)], "edge-a").await;
+        assert!(state.starts_with(begins), "{allow}: {state}");
+        broker.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn a_configured_source_ignores_the_saved_id() {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("source-id"), "not/an/id").unwrap();
+    let data_dir = ("hub.data_dir", dir.path().to_str().unwrap());
+    let message = error(&[MQTT, BROKER, data_dir]).await;
+    assert!(message.contains("is not a source id"), "{message}");
+    let set = settings(&[MQTT, BROKER, data_dir, ("mqtt.source", "mine")]);
+    assert_eq!(Links::start(&set).await.unwrap().config.source(), "mine");
+}

@@ -1,0 +1,54 @@
+//! Prepares the hub's API: CRDs and the configured clusters.
+
+use kube::Client;
+use muster_hub::register_cluster;
+use muster_runtime::supervision::{Backoff, BackoffPolicy};
+use muster_workclient::api_text;
+use tracing::warn;
+
+use crate::runtime::context::Context;
+use crate::runtime::crds;
+use crate::settings::{HubApi, Settings};
+
+/// Installs CRDs and registers the clusters. Retries, because the API server may be unreachable at
+/// first. The process is not ready from this call until the future completes.
+pub(super) fn prepare(
+    client: Client,
+    settings: &Settings,
+    context: &Context,
+) -> impl Future<Output = ()> + Send + use<> {
+    let crds = settings.hub.api == HubApi::Kubeconfig && settings.hub.install_crds;
+    let clusters = if settings.hub.resolves_placements() {
+        settings.clusters.clone()
+    } else {
+        Vec::new()
+    };
+    let (health, shutdown) = (
+        context.health.stream("hub/clusters"),
+        context.shutdown.clone(),
+    );
+    async move {
+        if crds {
+            let (crds, whose) = (muster_api::crds::hub(), "hub".to_owned());
+            crds::ensure(client.clone(), crds, whose, shutdown.clone()).await;
+        }
+        let mut backoff = Backoff::new(BackoffPolicy::REQUEST);
+        for cluster in clusters {
+            while let Err(error) = register_cluster(&client, &cluster.name, &cluster.labels).await {
+                let error = api_text::text(&error);
+                health.failing(format_args!("failed to register {}: {error}", cluster.name));
+                let delay = backoff.failed();
+                warn!(
+                    cluster = cluster.name,
+                    error,
+                    ?delay,
+                    "failed to register, retrying"
+                );
+                let pause = tokio::time::sleep(delay);
+                if shutdown.run_until_cancelled(pause).await.is_none() {
+                    return;
+                }
+            }
+        }
+    }
+}

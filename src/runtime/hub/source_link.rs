@@ -1,0 +1,90 @@
+//! The hub as a CloudEvents source.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use kube::Client;
+use muster_cloudevents::access::Principal;
+use muster_cloudevents::bus::mqtt::Mqtt;
+use muster_workclient::events::{HubEvents, SourceEvents};
+use tracing::warn;
+
+use crate::runtime::events::{LinkError, Links, source_id};
+
+/// Creates the source for the hub's works, and the bus that it will join.
+pub(super) fn connect(links: &Links, hub: Client) -> Result<(HubEvents, Arc<Mqtt>), LinkError> {
+    let source = links.config.source();
+    let alone = links.config.settings.clusters.is_empty();
+    let client_id = links
+        .config
+        .settings
+        .mqtt
+        .client_id
+        .clone()
+        .filter(|_| alone);
+    // With the default client id, the broker exposes a collision by disconnecting one hub.
+    if client_id.is_some() && source_is_login(links) {
+        warn!(
+            source,
+            "the source ID comes from mqtt.username: hubs that share this login delete each \
+                 other's works, unnoticed if mqtt.client_id differs; set a unique mqtt.source"
+        );
+    }
+    let client_id = client_id.unwrap_or_else(|| format!("{source}-source"));
+    let bus = links.bus(&client_id, &Principal::Source(source.clone()))?;
+    Ok((HubEvents::new(source_events(links, source), hub)?, bus))
+}
+
+fn source_events(links: &Links, source: String) -> SourceEvents {
+    let except = links.config.settings.mqtt.except_clusters.iter().cloned();
+    SourceEvents {
+        dialect: links.config.dialect(Some(&source)),
+        source,
+        form: links.config.form(),
+        others: except.collect::<BTreeSet<_>>(),
+        options: links.config.client_options(),
+    }
+}
+
+/// Whether the source id defaulted to the login, which other hubs may share.
+fn source_is_login(links: &Links) -> bool {
+    let username = links.config.settings.mqtt.username.as_deref();
+    links.config.configured_source().is_none()
+        && username.and_then(source_id::of_login) == Some(links.config.source().as_str())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::runtime::events::tests::{BROKER, MQTT, settings};
+
+    #[tokio::test]
+    async fn clusters_that_read_the_hubs_api_are_sent_nothing() {
+        let set = settings(&[MQTT, BROKER, ("mqtt.except_clusters", "edge-a,edge-b")]);
+        let links = Links::start(&set).await.unwrap();
+        let events = source_events(&links, links.config.source());
+        assert_eq!(
+            events.others,
+            ["edge-a".to_owned(), "edge-b".to_owned()].into()
+        );
+        assert_eq!(
+            events.options.resync_interval,
+            Some(Duration::from_secs(600))
+        );
+    }
+
+    #[tokio::test]
+    async fn a_source_id_taken_from_the_login_is_recognized() {
+        let login = ("mqtt.username", "source.east");
+        for (set, expected) in [
+            (&[MQTT, BROKER, login][..], true),
+            (&[MQTT, BROKER, login, ("mqtt.source", "east")][..], false),
+            (&[MQTT, BROKER][..], false),
+        ] {
+            let links = Links::start(&settings(set)).await.unwrap();
+            assert_eq!(source_is_login(&links), expected, "{set:?}");
+        }
+    }
+}
