@@ -4,6 +4,10 @@
 check:
     .ci/run
 
+# Lints the feature sets and checks the dependencies of the edge build.
+features:
+    .ci/features
+
 # Every test; arguments go to `cargo test`.
 test *args:
     tests/run {{args}}

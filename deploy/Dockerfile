@@ -19,6 +19,8 @@ RUN apt-get update \
  && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY . .
+# Comma-separated Cargo features; empty for the edge agent. See docs/features.md.
+ARG FEATURES=default
 # Programs for musl are static. TARGET_CC is for what is compiled for the image, not for build
 # scripts, which run here. The caches stay out of the image; they make the next build a short one.
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
@@ -26,6 +28,7 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
     target=$(uname -m)-unknown-linux-musl \
  && rustup target add "$target" \
  && TARGET_CC=musl-gcc cargo build --release --locked --bin muster --target "$target" \
+      --no-default-features --features "$FEATURES" \
  && install -m 755 "target/$target/release/muster" /muster
 
 FROM scratch AS image

@@ -5,15 +5,18 @@
 //! | [`cli`], [`exit`] | the command line and its exit codes |
 //! | [`settings`] | the configuration file, environment and flags |
 //! | [`runtime`] | what runs in a process, and in which order it starts and stops |
-//! | [`demo`] | `muster demo` |
+//! | `demo` | `muster demo` |
+//! | [`features`] | the optional components of this build |
 //! | [`http`], [`telemetry`] | metrics, probes, logs |
 //! | [`reference`](mod@reference) | pages of the manual that are made from code |
 
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))] // see `print`
 
 pub mod cli;
+#[cfg(feature = "demo")]
 pub mod demo;
 pub mod exit;
+pub mod features;
 pub mod http;
 mod log_level;
 mod print;

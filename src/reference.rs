@@ -21,7 +21,11 @@ pub const METRICS: &[(&str, &[&[Metric]])] = &[
     ),
     (
         "The hub",
-        &[muster_hub::METRICS, muster_runtime::events::METRICS],
+        &[
+            #[cfg(feature = "hub")]
+            muster_hub::METRICS,
+            muster_runtime::events::METRICS,
+        ],
     ),
     (
         "Agents",
@@ -32,6 +36,7 @@ pub const METRICS: &[(&str, &[&[Metric]])] = &[
         &[
             muster_cloudevents::client::METRICS,
             muster_workclient::events::METRICS,
+            #[cfg(feature = "broker")]
             muster_broker::METRICS,
         ],
     ),

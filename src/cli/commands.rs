@@ -11,6 +11,7 @@ use super::error::finish;
 use super::output::show;
 use super::table::table;
 use crate::exit::{FAILED, MISUSED, fail};
+use crate::features::ENABLED;
 use crate::runtime::{Hangups, Reloader, Roles, Runtime, SettingsFile, WorkError};
 use crate::settings::{Running, Settings, SettingsError, Sources, effective};
 use crate::{reference, runtime, telemetry};
@@ -139,23 +140,6 @@ pub(super) fn crds(set: CrdSet) -> ExitCode {
     }
 }
 
-/// Reads one line, so that it is the same from a terminal and from a file.
-pub(super) fn hash_password() -> ExitCode {
-    let mut line = String::new();
-    if let Err(error) = std::io::stdin().read_line(&mut line) {
-        return fail(FAILED, &error);
-    }
-    let password = line.trim_end_matches(['\n', '\r']);
-    if password.is_empty() {
-        return fail(MISUSED, &NoPassword);
-    }
-    show(format!("{}\n", muster_broker::hash_password(password)))
-}
-
-#[derive(Debug, thiserror::Error)]
-#[error("no password on standard input")]
-struct NoPassword;
-
 pub(super) fn kubeconfig(sources: &Sources) -> ExitCode {
     let settings = match Settings::load(sources) {
         Ok(settings) => settings,
@@ -183,9 +167,11 @@ pub(super) fn kubeconfig(sources: &Sources) -> ExitCode {
 /// Checks the settings as a start of `roles` does; `files`: those that they name, too.
 pub(super) fn config_check(sources: &Sources, roles: Roles, files: bool) -> ExitCode {
     let checked = effective(sources).and_then(|listing| {
+        let settings = Settings::load(sources)?;
         if files {
-            let settings = Settings::load(sources)?;
             runtime::block_on(runtime::preflight(sources, &settings, roles))?;
+        } else {
+            runtime::check_features(sources, &settings, roles, ENABLED)?;
         }
         Ok(listing)
     });

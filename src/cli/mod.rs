@@ -7,6 +7,8 @@ mod config_args;
 mod error;
 mod explain;
 mod flags;
+#[cfg(feature = "broker")]
+mod hash_password;
 mod manual;
 mod names;
 mod output;
@@ -24,7 +26,8 @@ use std::time::Duration;
 
 use clap::{Args, CommandFactory, Parser, Subcommand, ValueEnum};
 
-use crate::demo::DemoOptions;
+use crate::exit::{MISUSED, fail};
+use crate::features::{ENABLED, Feature, MissingFeature};
 use crate::reference;
 use crate::runtime::Roles;
 use value_parsers::duration;
@@ -89,6 +92,23 @@ enum Command {
     Reference(Page),
 }
 
+impl Command {
+    /// Fails if the command needs a feature that is not in `enabled`.
+    fn check_features(&self, enabled: &[Feature]) -> Result<(), MissingFeature> {
+        let (name, feature) = match self {
+            Self::Run(_) => ("muster run", Feature::Hub),
+            Self::Hub(_) => ("muster hub", Feature::Hub),
+            Self::Demo(_) => ("muster demo", Feature::Demo),
+            Self::HashPassword => ("muster hash-password", Feature::Broker),
+            Self::Config(ConfigCommand::Check(args)) if args.command.roles().hub() => {
+                ("muster config check --for run|hub", Feature::Hub)
+            }
+            _ => return Ok(()),
+        };
+        feature.require(name, enabled)
+    }
+}
+
 /// A page that is made from code.
 #[derive(Debug, Subcommand)]
 enum Page {
@@ -102,6 +122,13 @@ enum ConfigCommand {
     Check(CheckArgs),
 }
 
+/// The command that `config check` validates for by default.
+const DEFAULT_CHECK: &str = if cfg!(feature = "hub") {
+    "run"
+} else {
+    "agent"
+};
+
 #[derive(Debug, Args)]
 struct CheckArgs {
     #[command(flatten)]
@@ -111,7 +138,7 @@ struct CheckArgs {
         long = "for",
         value_enum,
         value_name = "COMMAND",
-        default_value = "run"
+        default_value = DEFAULT_CHECK
     )]
     command: Starts,
     /// Skip reading the files that the settings refer to (useful for another machine's settings).
@@ -159,11 +186,17 @@ struct DemoArgs {
 impl Cli {
     /// Does what was asked for.
     pub fn run(self) -> ExitCode {
+        if let Err(error) = self.command.check_features(ENABLED) {
+            return fail(MISUSED, &error);
+        }
         match self.command {
             Command::Run(config) => commands::serve(&config.sources(), Roles::HubAndAgents),
             Command::Hub(config) => commands::serve(&config.sources(), Roles::Hub),
             Command::Agent(agent) => agent.run(),
-            Command::Demo(demo) => crate::demo::run(DemoOptions {
+            #[cfg(not(feature = "demo"))]
+            Command::Demo(_) => unreachable!("demo is rejected above"),
+            #[cfg(feature = "demo")]
+            Command::Demo(demo) => crate::demo::run(crate::demo::DemoOptions {
                 clusters: demo.clusters,
                 file: demo.file,
                 once: demo.once,
@@ -172,7 +205,10 @@ impl Cli {
             }),
             Command::Crds { set } => commands::crds(set),
             Command::Kubeconfig(config) => commands::kubeconfig(&config.sources()),
-            Command::HashPassword => commands::hash_password(),
+            #[cfg(not(feature = "broker"))]
+            Command::HashPassword => unreachable!("hash-password is rejected above"),
+            #[cfg(feature = "broker")]
+            Command::HashPassword => hash_password::run(),
             Command::Rollout(command) => command.run(),
             Command::Explain(command) => command.run(),
             Command::Status(args) => args.run(),
@@ -194,6 +230,40 @@ mod tests {
     #[test]
     fn the_command_line_is_consistent() {
         Cli::command().debug_assert();
+    }
+
+    fn command(line: &str) -> Command {
+        Cli::try_parse_from(line.split(' ')).unwrap().command
+    }
+
+    #[test]
+    fn a_command_that_needs_a_missing_feature_names_it() {
+        for (line, feature, name) in [
+            ("muster run", Feature::Hub, "hub"),
+            ("muster hub", Feature::Hub, "hub"),
+            ("muster config check --for run", Feature::Hub, "hub"),
+            ("muster demo", Feature::Demo, "demo"),
+            ("muster hash-password", Feature::Broker, "broker"),
+        ] {
+            assert_eq!(command(line).check_features(&[feature]), Ok(()));
+            let error = command(line).check_features(&[Feature::Git]).unwrap_err();
+            let error = error.to_string();
+            assert!(error.starts_with(line), "{error}");
+            assert!(error.contains(&format!("feature \"{name}\"")), "{error}");
+        }
+    }
+
+    #[test]
+    fn agent_and_client_commands_need_no_feature() {
+        for line in [
+            "muster agent",
+            "muster config check --for agent",
+            "muster crds",
+            "muster status",
+            "muster explain rule audit",
+        ] {
+            assert_eq!(command(line).check_features(&[]), Ok(()), "{line}");
+        }
     }
 
     /// Those between backticks, too, unless they show a choice.

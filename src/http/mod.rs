@@ -13,6 +13,7 @@
 //!
 //! Knows no actor: what it answers comes from the closures in [`Probes`].
 
+#[cfg(feature = "dashboard")]
 pub(crate) mod dashboard;
 mod hosts;
 mod metrics;

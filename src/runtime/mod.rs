@@ -9,37 +9,46 @@
 //! | `telemetry_server` | metrics, probes and the dashboard |
 //! | `lease` | leader election |
 //! | `preflight`, `reload` | checking settings before a start, and applying changes after it |
+//!
+//! If a Cargo feature is off, a `no_*.rs` stub with the same interface replaces its module. The stub
+//! fails to start, so callers need no `cfg`.
 
 mod agents;
 mod context;
 mod crds;
 mod events;
 mod file_changes;
+#[cfg_attr(not(feature = "hub"), path = "no_hub.rs")]
 mod hub;
 mod kubeconfig_files;
 mod lease;
 mod lifecycle;
 mod limits;
+#[cfg_attr(not(feature = "dashboard"), path = "no_dashboard.rs")]
 mod overview;
 mod preflight;
 mod probe_thread;
 mod process;
 mod reload;
+mod required_features;
 mod roles;
 mod start_error;
 mod storage_health;
 mod telemetry_server;
 
 pub use agents::ClusterError;
+#[cfg(feature = "demo")]
 pub use agents::SimulatedCluster;
 pub use events::LinkError;
 pub use file_changes::change_of;
+#[cfg(feature = "hub")]
 pub use hub::temporary_kubeconfig;
 pub use kubeconfig_files::{kubeconfig_file, read_runtime_kubeconfig, runtime_kubeconfig};
 pub use lifecycle::{Runtime, WorkError};
 pub use preflight::preflight;
 pub use process::{EXIT_LIMIT, block_on, exit_after, stop_signal};
 pub use reload::{Hangups, METRICS, Reloader, SettingsFile};
+pub use required_features::check_features;
 pub use roles::Roles;
 pub use start_error::{HubError, StartError};
 pub use storage_health::METRICS as STORAGE_METRICS;

@@ -9,11 +9,12 @@ use std::fmt::Display;
 
 use muster_workclient::WorkClient;
 
-use super::Roles;
 use super::agents::work_drivers::kube_driver;
 use super::agents::{config_of, git_sink};
 use super::events::{LinkError, Links};
 use super::hub::config_of_hub;
+use super::{Roles, check_features};
+use crate::features::ENABLED;
 use crate::settings::{
     ClusterAccess, Driver, HubApi, Settings, SettingsError, SinkKind, Sources, Unusable, refuse,
 };
@@ -28,6 +29,7 @@ pub async fn preflight(
     settings: &Settings,
     roles: Roles,
 ) -> Result<(), SettingsError> {
+    check_features(sources, settings, roles, ENABLED)?;
     refuse(sources, unusable(settings, roles).await)
 }
 

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use super::agents::ClusterError;
 use super::events::LinkError;
+use crate::features::MissingFeature;
 
 /// Why a process could not start. Each text names the part at fault.
 #[derive(Debug, thiserror::Error)]
@@ -34,6 +35,9 @@ pub enum StartError {
     /// The cluster that has the lease cannot be reached.
     #[error("lease: {0}")]
     Lease(ClusterError),
+    /// This build lacks the hub.
+    #[error(transparent)]
+    Feature(#[from] MissingFeature),
     /// Agents alone, without a cluster or a way to the hub.
     #[error("{0}")]
     Nothing(&'static str),

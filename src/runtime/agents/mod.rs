@@ -1,8 +1,10 @@
 //! The agent side of a process: one agent per configured cluster.
 
 mod agent_settings;
+#[cfg_attr(not(feature = "git"), path = "no_git_sink.rs")]
 pub(super) mod git_sink;
 mod rule_settings;
+#[cfg_attr(not(feature = "demo"), path = "no_simulator.rs")]
 mod simulated_cluster;
 mod spoke_api;
 mod throttle;
@@ -19,6 +21,7 @@ use muster_runtime::supervision::stop;
 use muster_workclient::WorkClient;
 use tokio::sync::watch;
 
+#[cfg(feature = "demo")]
 pub use simulated_cluster::SimulatedCluster;
 pub use spoke_api::ClusterError;
 pub(super) use spoke_api::config_of;

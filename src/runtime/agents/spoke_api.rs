@@ -7,6 +7,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::simulated_cluster::SimulatedCluster;
 use super::throttle::throttled;
+use crate::features::MissingFeature;
 use crate::runtime::crds;
 use crate::settings::{self, ClusterAccess, Settings};
 
@@ -31,6 +32,9 @@ pub enum ClusterError {
         "agent.leader_election: cannot choose a cluster for the lease; set agent.lease_kubeconfig"
     )]
     Lease,
+    /// This build lacks simulated clusters.
+    #[error(transparent)]
+    Feature(#[from] MissingFeature),
     /// The simulated cluster cannot start.
     #[error("failed to start the simulated cluster: {0}")]
     Simulated(#[from] muster_apiserver::BuildError),

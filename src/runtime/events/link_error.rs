@@ -6,6 +6,7 @@ use muster_cloudevents::bus::mqtt::{ConfigError, TlsError};
 use muster_workclient::events::EventsError;
 
 use super::source_id;
+use crate::features::MissingFeature;
 
 /// Why works cannot travel as events.
 #[derive(Debug, thiserror::Error)]
@@ -29,6 +30,7 @@ pub enum LinkError {
         source: ConfigError,
     },
     /// The file of users is none.
+    #[cfg(feature = "broker")]
     #[error("broker.users_file: {}: {source}", path.display())]
     Users {
         /// The file.
@@ -37,12 +39,14 @@ pub enum LinkError {
         source: super::users_file::UsersError,
     },
     /// A user of the broker is there twice, or its hash is none.
+    #[cfg(feature = "broker")]
     #[error("broker.users_file: {0}")]
     Identity(#[from] muster_broker::IdentityError),
     /// The hub has no id among sources.
     #[error(transparent)]
     SourceId(#[from] source_id::SourceIdError),
     /// The broker cannot start.
+    #[cfg(feature = "broker")]
     #[error("broker: {0}")]
     Broker(#[from] muster_broker::BrokerError),
     /// The certificates for the broker cannot be used.
@@ -51,6 +55,9 @@ pub enum LinkError {
     /// Names and topics do not go together.
     #[error("mqtt: {0}")]
     Events(#[from] EventsError),
+    /// This build lacks the broker or Git sinks.
+    #[error(transparent)]
+    Feature(#[from] MissingFeature),
     /// Directory for works cannot be made.
     #[error("mqtt.data_dir: failed to create {}: {source}", path.display())]
     DataDir {
@@ -67,8 +74,11 @@ impl LinkError {
         match self {
             Self::Read { key, .. } => key,
             Self::Config { .. } => "mqtt.config_file",
+            #[cfg(feature = "broker")]
             Self::Users { .. } | Self::Identity(_) => "broker.users_file",
+            #[cfg(feature = "broker")]
             Self::Broker(_) => "broker.listen",
+            Self::Feature(_) => "", // the message names the setting
             Self::Tls(_) => "mqtt.broker",
             Self::SourceId(_) | Self::Events(_) => "mqtt.source",
             Self::DataDir { .. } => "mqtt.data_dir",

@@ -14,20 +14,15 @@ use crate::runtime::events::{LinkError, Links, source_id};
 /// Creates the source for the hub's works, and the bus that it will join.
 pub(super) fn connect(links: &Links, hub: Client) -> Result<(HubEvents, Arc<Mqtt>), LinkError> {
     let source = links.config.source();
-    let alone = links.config.settings.clusters.is_empty();
-    let client_id = links
-        .config
-        .settings
-        .mqtt
-        .client_id
-        .clone()
-        .filter(|_| alone);
+    let settings = &links.config.settings;
+    let alone = settings.clusters.is_empty();
+    let client_id = settings.mqtt.client_id.clone().filter(|_| alone);
     // With the default client id, the broker exposes a collision by disconnecting one hub.
     if client_id.is_some() && source_is_login(links) {
         warn!(
             source,
             "the source ID comes from mqtt.username: hubs that share this login delete each \
-                 other's works, unnoticed if mqtt.client_id differs; set a unique mqtt.source"
+             other's works, unnoticed if mqtt.client_id differs; set a unique mqtt.source"
         );
     }
     let client_id = client_id.unwrap_or_else(|| format!("{source}-source"));

@@ -6,6 +6,7 @@
 //! never on an arbiter.
 
 mod body;
+#[cfg(feature = "git")]
 mod git;
 mod log;
 mod mqtt;
@@ -16,12 +17,17 @@ use futures::future::BoxFuture;
 use muster_core::rule_events::Event;
 use muster_metrics::Metric;
 
+#[cfg(feature = "git")]
 pub use git::GitSinks;
 pub use log::{LogSinks, LogTarget};
 pub use mqtt::MqttSinks;
 
 /// What is recorded of sinks.
+#[cfg(feature = "git")]
 pub const METRICS: &[Metric] = git::METRICS;
+/// Empty: only Git sinks have metrics of their own.
+#[cfg(not(feature = "git"))]
+pub const METRICS: &[Metric] = &[];
 
 /// A Secret, as group and resource.
 const SECRETS: (&str, &str) = ("", "secrets");

@@ -1,0 +1,72 @@
+//! The Cargo features of this build. See `docs/features.md`.
+
+use std::fmt;
+
+/// An optional component of the program.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Feature {
+    /// The hub's API and controllers.
+    Hub,
+    /// The embedded MQTT broker.
+    Broker,
+    /// Git sinks.
+    Git,
+    /// `muster demo` and simulated clusters.
+    Demo,
+    /// The web dashboard.
+    Dashboard,
+}
+
+/// The features that this build has.
+pub const ENABLED: &[Feature] = &[
+    #[cfg(feature = "hub")]
+    Feature::Hub,
+    #[cfg(feature = "broker")]
+    Feature::Broker,
+    #[cfg(feature = "git")]
+    Feature::Git,
+    #[cfg(feature = "demo")]
+    Feature::Demo,
+    #[cfg(feature = "dashboard")]
+    Feature::Dashboard,
+];
+
+impl Feature {
+    /// Fails if this feature is not in `enabled`. `needed_by` names a setting or command.
+    pub fn require(self, needed_by: &str, enabled: &[Self]) -> Result<(), MissingFeature> {
+        if enabled.contains(&self) {
+            Ok(())
+        } else {
+            Err(self.missing(needed_by))
+        }
+    }
+
+    /// Returns the error for a setting or command that needs this feature.
+    pub fn missing(self, needed_by: &str) -> MissingFeature {
+        MissingFeature {
+            needed_by: needed_by.to_owned(),
+            feature: self,
+        }
+    }
+}
+
+/// The name in `Cargo.toml`.
+impl fmt::Display for Feature {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Hub => "hub",
+            Self::Broker => "broker",
+            Self::Git => "git",
+            Self::Demo => "demo",
+            Self::Dashboard => "dashboard",
+        })
+    }
+}
+
+/// A setting or command needs a feature that this build lacks.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{needed_by} needs the Cargo feature \"{feature}\", which this build lacks")]
+pub struct MissingFeature {
+    needed_by: String,
+    feature: Feature,
+}

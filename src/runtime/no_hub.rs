@@ -1,0 +1,51 @@
+//! Replaces `hub` in builds without the `hub` feature.
+
+use std::convert::Infallible;
+use std::future::{Ready, ready};
+use std::time::Duration;
+
+use kube::config::Kubeconfig;
+use kube::{Client, Config};
+
+use super::context::Context;
+use super::events::Links;
+use crate::features::{Feature, MissingFeature};
+use crate::settings::Settings;
+
+/// Cannot be constructed.
+#[derive(Debug)]
+pub(super) struct Hub(Infallible);
+
+impl Hub {
+    pub(super) fn start(
+        _: &Settings,
+        _: Option<&Links>,
+        _: &Context,
+    ) -> Ready<Result<Self, MissingFeature>> {
+        ready(Err(Feature::Hub.missing("running a hub")))
+    }
+
+    pub(super) fn start_controllers(&mut self) {
+        match self.0 {}
+    }
+
+    pub(super) fn client(&self) -> Client {
+        match self.0 {}
+    }
+
+    pub(super) fn kubeconfig(&self) -> Option<Kubeconfig> {
+        match self.0 {}
+    }
+
+    pub(super) fn stop_controllers(&self, _: Duration) -> Ready<()> {
+        match self.0 {}
+    }
+
+    pub(super) fn stop(self) -> Ready<()> {
+        match self.0 {}
+    }
+}
+
+pub(super) fn config_of_hub(_: &Settings) -> Ready<Result<Config, MissingFeature>> {
+    ready(Err(Feature::Hub.missing("running a hub")))
+}
