@@ -15,7 +15,6 @@
 //! | [`watch_threads`] | who holds a thread for too long |
 //! | [`Backoff`] | one retry policy for restarts and streams |
 
-mod backoff;
 mod health;
 mod io;
 pub(crate) mod metrics;
@@ -26,10 +25,10 @@ mod tell;
 #[cfg(test)]
 mod tests;
 
-pub use backoff::{Backoff, BackoffPolicy};
 pub use health::{Health, StreamHealth, StreamReport, StreamState};
 pub use io::{Io, IoError, Running};
 pub use metrics::METRICS;
+pub use muster_workqueue::{Backoff, BackoffPolicy};
 pub use registry::{ActorReport, Registry, Snapshot};
 pub use stalls::{STALL_LIMIT, stalled, watch_threads};
 pub use supervise::panic_text;

@@ -1,7 +1,9 @@
 //! Building blocks of a controller's work queue. They do no I/O and take no locks.
 
+mod backoff;
 mod coalescer;
 mod retry;
 
+pub use backoff::{Backoff, BackoffPolicy};
 pub use coalescer::Coalescer;
 pub use retry::Retry;

@@ -1,5 +1,6 @@
-//! One retry policy: exponential with jitter, forgotten after a quiet time.
+//! Exponential backoff with jitter.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use rand::Rng;
@@ -30,6 +31,25 @@ impl BackoffPolicy {
         max: Duration::from_secs(30),
         reset_after: Duration::from_secs(120),
     };
+
+    /// A policy whose failures never expire: only a success resets the delay.
+    pub const fn new(first: Duration, max: Duration) -> Self {
+        Self {
+            first,
+            max,
+            reset_after: Duration::MAX,
+        }
+    }
+
+    /// The delay after `failures` consecutive failures, without jitter: zero for none, `first` for
+    /// one, then doubling up to `max`.
+    pub fn delay(&self, failures: u32) -> Duration {
+        let Some(doublings) = failures.checked_sub(1) else {
+            return Duration::ZERO;
+        };
+        let factor = 2_u32.saturating_pow(doublings);
+        self.first.saturating_mul(factor).min(self.max)
+    }
 }
 
 /// Counts failures and says how long to wait after each.
@@ -53,6 +73,21 @@ impl Backoff {
     /// Records a failure and returns the delay before the next try: the exponential value, less
     /// up to a quarter of it at random, so that many failing clients spread out.
     pub fn failed(&mut self) -> Duration {
+        self.failed_with_jitter(0.75..=1.0)
+    }
+
+    /// Records a failure and returns the delay, multiplied by a random factor from `jitter`.
+    ///
+    /// # Panics
+    ///
+    /// Panics if `jitter` is empty or yields a negative factor.
+    pub fn failed_with_jitter(&mut self, jitter: RangeInclusive<f64>) -> Duration {
+        let factor = rand::rng().random_range(jitter);
+        self.failed_without_jitter().mul_f64(factor)
+    }
+
+    /// Records a failure and returns the exact [`BackoffPolicy::delay`].
+    pub fn failed_without_jitter(&mut self) -> Duration {
         let now = Instant::now();
         if self
             .last_failure
@@ -61,13 +96,8 @@ impl Backoff {
             self.failures = 0;
         }
         self.last_failure = Some(now);
-        let full = self
-            .policy
-            .first
-            .saturating_mul(2_u32.saturating_pow(self.failures))
-            .min(self.policy.max);
         self.failures = self.failures.saturating_add(1);
-        full.mul_f64(1.0 - rand::rng().random_range(0.0..0.25))
+        self.policy.delay(self.failures)
     }
 
     /// Forgets past failures: the thing works, or its input changed.
@@ -107,6 +137,27 @@ mod tests {
             assert_within(backoff.failed(), full);
         }
         assert_eq!(backoff.failures(), 5);
+    }
+
+    #[test]
+    fn the_delay_follows_from_the_failure_count() {
+        let delays = [0, 1, 2, 3, 4, 5, u32::MAX].map(|failures| POLICY.delay(failures));
+        assert_eq!(delays, [0, 1, 2, 4, 8, 8, 8].map(Duration::from_secs));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn jitter_does_not_affect_later_delays() {
+        let mut backoff = Backoff::new(POLICY);
+        assert_within(backoff.failed_with_jitter(3.0..=4.0), 4.0);
+        assert_eq!(backoff.failed_without_jitter(), Duration::from_secs(2));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn failures_do_not_expire_by_default() {
+        let mut backoff = Backoff::new(BackoffPolicy::new(POLICY.first, POLICY.max));
+        backoff.failed();
+        tokio::time::advance(Duration::from_secs(86_400)).await;
+        assert_within(backoff.failed(), 2.0);
     }
 
     #[tokio::test(start_paused = true)]
