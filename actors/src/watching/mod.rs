@@ -14,9 +14,9 @@ use std::time::Duration;
 
 use futures::{FutureExt, Stream, StreamExt};
 use kube::core::Status;
-use kube::runtime::utils::Backoff;
 use kube::runtime::watcher;
 use kube::{Api, Resource};
+use muster_workqueue::{Backoff, BackoffPolicy};
 use serde::de::DeserializeOwned;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
@@ -180,7 +180,7 @@ async fn follow<K, T>(
     let accepted = Arc::new(AtomicBool::new(false));
     let watch = tracked_watcher(api.clone(), config.clone(), Arc::clone(&accepted));
     let mut watch = std::pin::pin!(watch);
-    let mut backoff = watcher::DefaultBackoff::default();
+    let mut backoff = Backoff::new(BackoffPolicy::REQUEST);
     let mut failed = false;
     // What has been told already: a right that is missing is missing at each try.
     let mut told = None;
@@ -205,7 +205,7 @@ async fn follow<K, T>(
                 // A list under way proves nothing yet; its end and every later event do.
                 if !matches!(event, watcher::Event::Init | watcher::Event::InitApply(_)) {
                     health.alive();
-                    backoff.reset();
+                    backoff.succeeded();
                     failed = false;
                     told = None;
                 }
@@ -226,8 +226,8 @@ async fn follow<K, T>(
                     told = Some(text);
                 }
                 failed = true;
-                // It never runs out.
-                (picked, Some(backoff.next().unwrap_or(SILENCE)))
+                // The same jitter as client-go's reflector.
+                (picked, Some(backoff.failed_with_jitter(1.0..=2.0)))
             }
         };
         if let Some(picked) = picked

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::time::{Duration, SystemTime};
 
+use muster_workqueue::BackoffPolicy;
 use rand::Rng as _;
 
 /// What a writer asks for time and chance.
@@ -40,9 +41,8 @@ impl Pace for SystemPace {
 /// The wait after try number `tried`, from 1 on: between half and all of `first`, doubled with
 /// each try, 30 s at most.
 pub(crate) fn back_off(first: Duration, tried: u32, chance: f64) -> Duration {
-    let doubled = first.saturating_mul(1_u32 << tried.saturating_sub(1).min(20));
-    doubled
-        .min(Duration::from_secs(30))
+    BackoffPolicy::new(first, Duration::from_secs(30))
+        .delay(tried)
         .mul_f64(0.5 + chance / 2.0)
 }
 

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use muster_workqueue::{Backoff, BackoffPolicy};
 use redb::{Database, DatabaseError, TableDefinition};
 
 use super::file::{META, OBJECTS};
@@ -17,8 +18,8 @@ const MIN_PROBE_BYTES: usize = 1 << 20;
 const MAX_PROBE_BYTES: usize = 4 << 20;
 
 /// Delays between attempts. Each attempt reads the whole file.
-const FIRST_DELAY: Duration = Duration::from_millis(100);
-const MAX_DELAY: Duration = Duration::from_secs(10);
+const RETRY: BackoffPolicy =
+    BackoffPolicy::new(Duration::from_millis(100), Duration::from_secs(10));
 
 /// A database whose last commit failed.
 pub(super) struct Recovery {
@@ -26,7 +27,7 @@ pub(super) struct Recovery {
     broken: Option<Database>,
     /// The writes that were rejected, oldest first.
     rejected: Vec<Change>,
-    delay: Duration,
+    backoff: Backoff,
 }
 
 impl Recovery {
@@ -34,15 +35,13 @@ impl Recovery {
         Self {
             broken: Some(broken),
             rejected,
-            delay: FIRST_DELAY,
+            backoff: Backoff::new(RETRY),
         }
     }
 
     /// Returns how long to wait before the next attempt.
     pub(super) fn next_delay(&mut self) -> Duration {
-        let delay = self.delay;
-        self.delay = (2 * delay).min(MAX_DELAY);
-        delay
+        self.backoff.failed_without_jitter()
     }
 
     /// Returns the database once it matches the state in memory and has room again.

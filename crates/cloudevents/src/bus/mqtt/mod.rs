@@ -14,10 +14,10 @@ mod wire;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use backon::{BackoffBuilder, ExponentialBuilder};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use muster_watchdog::Task;
+use muster_workqueue::{Backoff, BackoffPolicy};
 use rand::Rng;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -115,11 +115,8 @@ struct Driver {
 impl Driver {
     async fn run(self) {
         let mut tls = self.options.tls.clone().map(TlsSource::new);
-        let pauses = ExponentialBuilder::new()
-            .with_min_delay(self.options.first_pause)
-            .with_max_delay(self.options.longest_pause)
-            .without_max_times();
-        let mut pause = pauses.build();
+        let policy = BackoffPolicy::new(self.options.first_pause, self.options.longest_pause);
+        let mut backoff = Backoff::new(policy);
         let mut retains = true;
         let mut size_limit = InferredSizeLimit::default();
         // A connection that has lasted this long was a good one: the next pause is a short one again.
@@ -146,9 +143,9 @@ impl Driver {
             retains &= !matches!(ended, Ended::RetainsNothing);
             // A message that is too large is not sent again: the next connection is a better one.
             if begun.elapsed() > steady || ended.is_size() {
-                pause = pauses.build();
+                backoff.succeeded();
             }
-            let mut retry_in = pause.next().unwrap_or(self.options.longest_pause);
+            let mut retry_in = backoff.failed_without_jitter();
             if ended.is_takeover() {
                 retry_in = retry_in.max(AFTER_TAKEOVER);
             }
