@@ -6,10 +6,10 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use muster_net::pem;
+use rustls::ServerConfig;
+use rustls::pki_types::CertificateDer;
 use rustls::server::WebPkiClientVerifier;
-use rustls::{RootCertStore, ServerConfig};
 use tokio_rustls::TlsAcceptor;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
@@ -61,15 +61,10 @@ fn read(file: &Path) -> Result<Vec<u8>, TlsError> {
 }
 
 fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let pem = read(file)?;
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).collect();
-    match found {
-        Ok(found) if !found.is_empty() => Ok(found),
-        _ => Err(TlsError::Pem {
-            file: file.to_owned(),
-            what: "certificates",
-        }),
-    }
+    pem::certificates(&read(file)?).map_err(|_| TlsError::Pem {
+        file: file.to_owned(),
+        what: "certificates",
+    })
 }
 
 fn unusable<E: std::fmt::Display>(file: &Path) -> impl FnOnce(E) -> TlsError {
@@ -83,7 +78,7 @@ fn unusable<E: std::fmt::Display>(file: &Path) -> impl FnOnce(E) -> TlsError {
 impl TlsFiles {
     pub(crate) fn acceptor(&self) -> Result<TlsAcceptor, TlsError> {
         let chain = certificates(&self.certificate)?;
-        let key = PrivateKeyDer::from_pem_slice(&read(&self.key)?);
+        let key = pem::private_key(&read(&self.key)?);
         let key = key.map_err(|_| TlsError::Pem {
             file: self.key.clone(),
             what: "a private key",
@@ -95,10 +90,7 @@ impl TlsFiles {
         let builder = match &self.client_ca {
             None => builder.with_no_client_auth(),
             Some(file) => {
-                let mut roots = RootCertStore::empty();
-                for root in certificates(file)? {
-                    roots.add(root).map_err(unusable(file))?;
-                }
+                let roots = pem::roots(certificates(file)?).map_err(unusable(file))?;
                 let verifier =
                     WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider)
                         .allow_unauthenticated()

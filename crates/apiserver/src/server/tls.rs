@@ -5,13 +5,13 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use muster_net::pem;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, SanType,
 };
 use rustls::ServerConfig;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
+use rustls::pki_types::PrivatePkcs8KeyDer;
 
 /// Files in the identity's directory.
 const CA_CERTIFICATE: &str = "ca.crt";
@@ -76,14 +76,16 @@ impl Identity {
             }
         }
         let ca_pem = read(&certificate)?;
-        CertificateDer::from_pem_slice(ca_pem.as_bytes()).map_err(|e| IdentityError::Read {
+        pem::certificates(ca_pem.as_bytes()).map_err(|e| IdentityError::Read {
             path: certificate,
-            why: format!("it holds no certificate: {e}"),
+            why: e.to_string(),
         })?;
-        let ca_key = KeyPair::from_pem(&read(&key)?).map_err(|e| IdentityError::Read {
-            path: key,
-            why: format!("it holds no private key: {e}"),
-        })?;
+        let no_key = |error: String| IdentityError::Read {
+            path: key.clone(),
+            why: format!("it holds no private key: {error}"),
+        };
+        let der = pem::private_key(read(&key)?.as_bytes()).map_err(|e| no_key(e.to_string()))?;
+        let ca_key = KeyPair::try_from(&der).map_err(|e| no_key(e.to_string()))?;
         let text = read(&token)?.trim().to_owned();
         if text.is_empty() {
             return Err(IdentityError::Read {

@@ -10,9 +10,9 @@ use http::{HeaderValue, Method, Request, StatusCode, header};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::{ClientConfig, RootCertStore};
+use muster_net::pem;
+use rustls::ClientConfig;
+use rustls::pki_types::ServerName;
 use url::Url;
 
 use super::advertisement::broken;
@@ -343,28 +343,19 @@ fn tls(authorities: Option<&Path>) -> Result<ClientConfig> {
         field: "authorities",
         reason,
     };
-    let mut roots = RootCertStore::empty();
-    if let Some(path) = authorities {
+    let roots = if let Some(path) = authorities {
         let unusable = |error: String| setting(format!("{}: {error}", path.display()));
-        let certificates = CertificateDer::pem_file_iter(path)
-            .and_then(Iterator::collect::<Result<Vec<_>, _>>)
-            .map_err(|error| unusable(error.to_string()))?;
-        for certificate in certificates {
-            roots
-                .add(certificate)
-                .map_err(|error| unusable(error.to_string()))?;
-        }
-        if roots.is_empty() {
-            return Err(unusable("it has no certificate".to_owned()));
-        }
+        let data = std::fs::read(path).map_err(|error| unusable(format!("I/O error: {error}")))?;
+        let certificates = pem::certificates(&data).map_err(|error| unusable(error.to_string()))?;
+        pem::roots(certificates).map_err(|error| unusable(error.to_string()))?
     } else {
-        // Single odd certificates of a system are no reason to trust none.
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        let roots = pem::system_roots();
         if roots.is_empty() {
             let none = "the system has no certificates; name a file";
             return Err(setting(none.to_owned()));
         }
-    }
+        roots
+    };
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     Ok(ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()

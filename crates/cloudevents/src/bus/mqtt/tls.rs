@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::{ClientConfig, RootCertStore};
+use muster_net::pem;
+use rustls::ClientConfig;
+use rustls::pki_types::CertificateDer;
 use sha2::{Digest, Sha256};
 use tracing::warn;
 
@@ -61,18 +61,19 @@ fn bytes(what: &'static str, pem: &Pem) -> Result<Vec<u8>, TlsError> {
     }
 }
 
-fn certificates(what: &'static str, pem: &Pem) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let malformed = |error: String| TlsError::Malformed {
+fn malformed(what: &'static str, source: &Pem, error: impl std::fmt::Display) -> TlsError {
+    TlsError::Malformed {
         what,
-        path: path(pem),
-        error,
-    };
-    let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&bytes(what, pem)?).collect();
-    let read = read.map_err(|error| malformed(error.to_string()))?;
-    if read.is_empty() {
-        return Err(malformed("it has no certificate".to_owned()));
+        path: path(source),
+        error: error.to_string(),
     }
-    Ok(read)
+}
+
+fn certificates(
+    what: &'static str,
+    source: &Pem,
+) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    pem::certificates(&bytes(what, source)?).map_err(|error| malformed(what, source, error))
 }
 
 /// What a connection is secured with, read anew for each.
@@ -124,30 +125,24 @@ impl TlsSource {
 
     fn read(&self) -> Result<(Fingerprint, Arc<ClientConfig>), TlsError> {
         let mut digest = Sha256::new();
-        let mut roots = RootCertStore::empty();
-        // Roots that cannot be read are none: the certificate of the broker tells.
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        let mut roots = pem::system_roots();
         if let Some(ca) = &self.tls.ca {
-            for certificate in certificates("the CA", ca)? {
-                digest.update(&certificate);
-                roots
-                    .add(certificate)
-                    .map_err(|error| TlsError::Malformed {
-                        what: "the CA",
-                        path: path(ca),
-                        error: error.to_string(),
-                    })?;
+            let authorities = certificates("the CA", ca)?;
+            for certificate in &authorities {
+                digest.update(certificate);
             }
+            let extra = pem::roots(authorities).map_err(|error| malformed("the CA", ca, error))?;
+            roots.extend(extra.roots);
         }
         let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let malformed = |error: rustls::Error| TlsError::Malformed {
+        let unsupported = |error: rustls::Error| TlsError::Malformed {
             what: "TLS",
             path: String::new(),
             error: error.to_string(),
         };
         let config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
-            .map_err(malformed)?
+            .map_err(unsupported)?
             .with_root_certificates(roots);
         let Some((certificate, key)) = &self.tls.identity else {
             let config = config.with_no_client_auth();
@@ -160,11 +155,7 @@ impl TlsSource {
         let bytes = bytes("the client key", key)?;
         digest.update(&bytes);
         let parsed =
-            PrivateKeyDer::from_pem_slice(&bytes).map_err(|error| TlsError::Malformed {
-                what: "the client key",
-                path: path(key),
-                error: error.to_string(),
-            })?;
+            pem::private_key(&bytes).map_err(|error| malformed("the client key", key, error))?;
         let config = config
             .with_client_auth_cert(chain, parsed)
             .map_err(|error| TlsError::Pair {
