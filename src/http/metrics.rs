@@ -1,8 +1,8 @@
 //! Metrics of connections, of all ports that speak HTTP.
 
 use metrics::{counter, gauge};
-use muster_apiserver::ConnectionCounts;
 use muster_metrics::{Label, Metric};
+use muster_net::http::ConnectionCounts;
 
 const PORTS: Label = Label::one_of(
     "port",

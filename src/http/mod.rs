@@ -30,11 +30,10 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
-use muster_apiserver::Connections;
+use muster_net::http::Connections;
 use rustls::ServerConfig;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
-use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
 pub use metrics::{METRICS, record as record_connections};
@@ -86,7 +85,7 @@ fn counted(probes: Probes, port: &'static str, connections: &Connections) -> Pro
 async fn start(
     listen: SocketAddr,
     connections: Connections,
-    tls: Option<TlsAcceptor>,
+    tls: Option<Arc<ServerConfig>>,
     routes: Router,
     shutdown: CancellationToken,
 ) -> io::Result<(SocketAddr, JoinHandle<io::Result<()>>)> {
@@ -113,8 +112,7 @@ pub async fn serve_tls(
 ) -> io::Result<(SocketAddr, JoinHandle<io::Result<()>>)> {
     let connections = Connections::new(probes.limits.clone());
     let routes = public().with_state(counted(probes, "https", &connections));
-    let tls = TlsAcceptor::from(Arc::new(tls));
-    start(listen, connections, Some(tls), routes, shutdown).await
+    start(listen, connections, Some(Arc::new(tls)), routes, shutdown).await
 }
 
 async fn bind(listen: SocketAddr) -> io::Result<TcpListener> {

@@ -90,7 +90,7 @@ mod tests {
             actors: Arc::new(|| Box::pin(std::future::pending())),
             dashboard: axum::Router::new(),
             allowed_hosts: Arc::new([]),
-            limits: muster_apiserver::ConnectionLimits::default(),
+            limits: muster_net::http::ConnectionLimits::default(),
         };
         let thread = ProbeThread::start().unwrap();
         let any_port = ([127, 0, 0, 1], 0).into();

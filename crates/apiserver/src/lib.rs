@@ -40,8 +40,8 @@ mod wire;
 
 pub use authz::admission::{Admission, AdmissionRequest, Operation};
 pub use authz::{Authorization, Authorize, Decision, UserInfo};
+pub use muster_net::http::ConnectionLimits;
 pub use server::api_server::{ApiServer, ApiServerBuilder, BuildError, Storage};
-pub use server::connections::{ConnectionCounts, ConnectionLimits, Connections, Visitor};
 pub use server::https::{ServeError, ServeOptions, Serving};
 pub use server::mirror::{Mirror, MirrorError};
 pub use server::tls::IdentityError;

@@ -15,16 +15,16 @@ use http::header::AUTHORIZATION;
 use http::{HeaderMap, Request, Response};
 use hyper::body::Incoming;
 use kube::config::Kubeconfig;
+use muster_net::http::{ConnectionLimits, Connections, Visitor};
+use muster_net::network;
 use serde_json::json;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
-use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tower::Service;
 
 use super::api_server::ApiServer;
-use super::connections::{ConnectionLimits, Connections, Visitor, network};
 use super::tls::{Identity, IdentityError};
 use crate::authz::{Authorization, UserInfo};
 use crate::http::response::error_response;
@@ -146,7 +146,7 @@ impl ApiServer {
             intruders: Intruders::default(),
         });
         let connections = Connections::new(options.limits);
-        let tls = TlsAcceptor::from(Arc::new(config));
+        let tls = Arc::new(config);
         let entrance = move |peer, visitor| Entrance {
             door: door.clone(),
             peer,
@@ -231,7 +231,7 @@ impl Service<Request<Incoming>> for Entrance {
 
     fn call(&mut self, request: Request<Incoming>) -> Self::Future {
         let Some(user) = self.door.users.of(request.headers()) else {
-            self.visitor.is_unauthorized();
+            self.visitor.count_unauthorized();
             if let Some(count) = self.door.intruders.note(self.peer.ip()) {
                 let peer = self.peer;
                 tracing::warn!(%peer, count, "refused requests without a valid token");
@@ -240,7 +240,7 @@ impl Service<Request<Incoming>> for Entrance {
             return Box::pin(std::future::ready(Ok(refused)));
         };
         if request.headers().contains_key(AUTHORIZATION) {
-            self.visitor.is_known();
+            self.visitor.mark_authenticated();
         }
         let mut service = ApiService {
             server: self.door.server.inner.clone(),

@@ -1,7 +1,6 @@
 //! The public handle to a server, its HTTPS listener and its mirrors.
 
 pub(crate) mod api_server;
-pub(crate) mod connections;
 pub(crate) mod https;
 pub(crate) mod mirror;
 pub(crate) mod tls;

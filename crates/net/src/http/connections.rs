@@ -1,0 +1,403 @@
+//! Serves and counts the HTTP connections of one port.
+
+use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{Request, Response};
+use http_body::Body;
+use hyper::body::Incoming;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::server::conn::auto;
+use rustls::ServerConfig;
+use tokio::net::TcpListener;
+use tokio::time::{Instant, sleep, sleep_until};
+use tokio_util::sync::CancellationToken;
+use tower::Service;
+use tracing::{debug, warn};
+
+use super::activity::{Activity, RequestGuard};
+use super::eviction::LongestIdle;
+use super::limits::ConnectionLimits;
+use crate::accept::{AcceptError, AcceptLoop};
+use crate::handshake::{Handshake, HandshakeError, Stream};
+use crate::limiter::{Limiter, Slot};
+
+/// Pause after a failed accept (out of file descriptors), so that the loop does not spin.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+/// How long requests may take to finish on shutdown. Watches never end by themselves.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
+/// HTTP/2 pings keep a vanished peer from holding its watches open.
+const PING_INTERVAL: Duration = Duration::from_secs(30);
+const PING_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Connection statistics of one port.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ConnectionCounts {
+    /// Open now.
+    pub open: usize,
+    /// Accepted.
+    pub accepted: u64,
+    /// Closed at once: all slots are taken by connections with an authenticated request.
+    pub refused: u64,
+    /// Closed while idle or anonymous, to make room for another.
+    pub displaced: u64,
+    /// Closed because the handshake, the first request or the next one took too long.
+    pub timed_out: u64,
+    /// Requests without a valid token.
+    pub unauthorized: u64,
+}
+
+#[derive(Debug, Default)]
+struct Counters {
+    accepted: AtomicU64,
+    refused: AtomicU64,
+    timed_out: AtomicU64,
+    unauthorized: AtomicU64,
+}
+
+fn count(counter: &AtomicU64) {
+    counter.fetch_add(1, Ordering::Relaxed);
+}
+
+/// A service's handle to its connection. Dropping the last clone frees the slot.
+#[derive(Clone, Debug)]
+pub struct Visitor {
+    slot: Arc<Slot<LongestIdle>>,
+    counters: Arc<Counters>,
+}
+
+impl Visitor {
+    /// Marks the connection as authenticated. It is then evicted last, and only while idle.
+    pub fn mark_authenticated(&self) {
+        self.slot.state().mark_authenticated();
+    }
+
+    /// Counts a request without a valid token.
+    pub fn count_unauthorized(&self) {
+        count(&self.counters.unauthorized);
+    }
+
+    fn begin(&self) -> RequestGuard {
+        self.slot.state().begin_request()
+    }
+}
+
+/// The connections of one port. Clones share their state.
+#[derive(Clone, Debug)]
+pub struct Connections {
+    limiter: Arc<Limiter<LongestIdle>>,
+    limits: Arc<ConnectionLimits>,
+    counters: Arc<Counters>,
+}
+
+impl Connections {
+    /// Creates an empty set of connections.
+    pub fn new(limits: ConnectionLimits) -> Self {
+        Self {
+            limiter: Limiter::new(limits.total, limits.per_peer, LongestIdle::default()),
+            limits: Arc::new(limits),
+            counters: Arc::default(),
+        }
+    }
+
+    /// The current statistics.
+    pub fn counts(&self) -> ConnectionCounts {
+        let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+        ConnectionCounts {
+            open: self.limiter.connections(),
+            accepted: read(&self.counters.accepted),
+            refused: read(&self.counters.refused),
+            displaced: self.limiter.with_policy(|policy| policy.evictions),
+            timed_out: read(&self.counters.timed_out),
+            unauthorized: read(&self.counters.unauthorized),
+        }
+    }
+
+    /// Serves HTTP until `stop`, then gives requests in flight a moment to finish.
+    /// `service` creates the service for each connection.
+    pub async fn serve<F, S, B>(
+        self,
+        listener: TcpListener,
+        tls: Option<Arc<ServerConfig>>,
+        stop: CancellationToken,
+        service: F,
+    ) where
+        F: Fn(SocketAddr, Visitor) -> S + Send + 'static,
+        S: Service<Request<Incoming>, Response = Response<B>, Error = Infallible>
+            + Clone
+            + Send
+            + 'static,
+        S::Future: Send,
+        B: Body<Data = Bytes> + Send + Unpin + 'static,
+        B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
+    {
+        let accept = AcceptLoop {
+            listener,
+            limiter: Arc::clone(&self.limiter),
+            tls,
+            handshake_timeout: self.limits.handshake,
+            error_pause: ACCEPT_PAUSE,
+            drain_timeout: DRAIN_TIMEOUT,
+        };
+        let (this, shutdown) = (self.clone(), stop.clone().cancelled_owned());
+        let serve = move |handshake: Handshake, slot| {
+            let visitor = this.accepted(slot);
+            let service = service(handshake.address(), visitor.clone());
+            this.clone()
+                .connection(handshake, visitor, stop.clone(), service)
+        };
+        let on_error = move |error| self.accept_failed(error);
+        accept.run(shutdown, serve, on_error).await;
+    }
+
+    fn accepted(&self, slot: Slot<LongestIdle>) -> Visitor {
+        count(&self.counters.accepted);
+        Visitor {
+            slot: Arc::new(slot),
+            counters: Arc::clone(&self.counters),
+        }
+    }
+
+    fn accept_failed(&self, error: AcceptError) {
+        match error {
+            AcceptError::Io(error) => {
+                warn!(%error, "failed to accept a connection");
+                // Free a file descriptor for the next attempt.
+                self.limiter.evict();
+            }
+            AcceptError::Refused(peer, _) => {
+                debug!(%peer, "too many connections");
+                count(&self.counters.refused);
+            }
+        }
+    }
+
+    async fn connection<S, B>(
+        self,
+        handshake: Handshake,
+        visitor: Visitor,
+        stop: CancellationToken,
+        service: S,
+    ) where
+        S: Service<Request<Incoming>, Response = Response<B>, Error = Infallible>
+            + Clone
+            + Send
+            + 'static,
+        S::Future: Send,
+        B: Body<Data = Bytes> + Send + Unpin + 'static,
+        B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
+    {
+        let peer = handshake.address();
+        let stream = tokio::select! {
+            () = stop.cancelled() => return,
+            stream = handshake.complete(visitor.slot.as_ref()) => stream,
+        };
+        match stream {
+            Ok(stream) => self.requests(stream, peer, visitor, stop, service).await,
+            Err(HandshakeError::Io(error)) => debug!(%peer, %error, "TLS handshake failed"),
+            Err(HandshakeError::TimedOut) => count(&self.counters.timed_out),
+            Err(HandshakeError::Evicted) => {}
+        }
+    }
+
+    async fn requests<S, B>(
+        self,
+        stream: Stream,
+        peer: SocketAddr,
+        visitor: Visitor,
+        stop: CancellationToken,
+        service: S,
+    ) where
+        S: Service<Request<Incoming>, Response = Response<B>, Error = Infallible>
+            + Clone
+            + Send
+            + 'static,
+        S::Future: Send,
+        B: Body<Data = Bytes> + Send + Unpin + 'static,
+        B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
+    {
+        let slot = Arc::clone(&visitor.slot);
+        let counted = service_fn(move |request: Request<Incoming>| {
+            let (guard, mut service) = (visitor.begin(), service.clone());
+            async move {
+                let result = service.call(request).await;
+                result.map(|response| response.map(|body| guard.attach(body)))
+            }
+        });
+        let mut builder = auto::Builder::new(TokioExecutor::new());
+        // `timed_out` covers slow headers in both protocols.
+        builder
+            .http1()
+            .timer(TokioTimer::new())
+            .header_read_timeout(None);
+        builder
+            .http2()
+            .timer(TokioTimer::new())
+            .keep_alive_interval(PING_INTERVAL)
+            .keep_alive_timeout(PING_TIMEOUT);
+        let serving = builder.serve_connection(TokioIo::new(stream), counted);
+        let mut serving = std::pin::pin!(serving);
+        tokio::select! {
+            result = serving.as_mut() => {
+                if let Err(error) = result {
+                    debug!(%peer, %error, "connection ended");
+                }
+                return;
+            }
+            () = slot.evicted() => return,
+            () = self.timed_out(slot.state()) => {
+                count(&self.counters.timed_out);
+                return;
+            }
+            () = stop.cancelled() => serving.as_mut().graceful_shutdown(),
+        }
+        // The accept loop aborts this task after the drain timeout.
+        let _ = serving.await;
+    }
+
+    /// Completes once the connection has gone too long without a request.
+    async fn timed_out(&self, activity: &Activity) {
+        loop {
+            match activity.deadline(&self.limits) {
+                Some(deadline) if deadline <= Instant::now() => return,
+                Some(deadline) => sleep_until(deadline).await,
+                None => sleep(self.limits.idle).await,
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::IpAddr;
+
+    use super::*;
+
+    impl Connections {
+        /// Admits a connection as the accept loop does, without a socket.
+        fn admit(&self, peer: IpAddr) -> Option<Visitor> {
+            match self.limiter.admit(peer) {
+                Ok(slot) => Some(self.accepted(slot)),
+                Err(limit) => {
+                    self.accept_failed(AcceptError::Refused((peer, 0).into(), limit));
+                    None
+                }
+            }
+        }
+    }
+
+    fn connections(total: usize, per_peer: usize) -> Connections {
+        Connections::new(ConnectionLimits {
+            total,
+            per_peer,
+            ..ConnectionLimits::default()
+        })
+    }
+
+    const HERE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
+
+    fn far(host: u8) -> IpAddr {
+        [192, 0, 2, host].into()
+    }
+
+    fn is_displaced(visitor: &Visitor) -> bool {
+        visitor.slot.is_evicted()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_idle_timeout_starts_when_the_last_response_ends() {
+        let connections = connections(1, 1);
+        let visitor = connections.admit(HERE).unwrap();
+        let (start, idle) = (Instant::now(), connections.limits.idle);
+        let request = visitor.begin();
+        let respond = async {
+            sleep(3 * idle).await;
+            drop(request);
+        };
+        tokio::join!(connections.timed_out(visitor.slot.state()), respond);
+        assert_eq!(start.elapsed(), 4 * idle);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn one_that_says_nothing_gives_way_and_the_known_go_last() {
+        let connections = connections(3, 3);
+        let first = connections.admit(HERE).unwrap();
+        first.mark_authenticated();
+        tokio::time::advance(Duration::from_secs(1)).await;
+        let silent = connections.admit(HERE).unwrap();
+        tokio::time::advance(Duration::from_secs(1)).await;
+        let later = connections.admit(HERE).unwrap();
+        let fourth = connections.admit(HERE).unwrap();
+        let displaced = [&first, &silent, &later, &fourth].map(is_displaced);
+        assert_eq!(displaced, [false, true, false, false]);
+        drop(silent);
+        let counts = connections.counts();
+        assert_eq!((counts.open, counts.accepted, counts.displaced), (3, 4, 1));
+        drop((first, later, fourth));
+        assert_eq!(connections.counts().open, 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn whoever_has_a_request_keeps_the_place() {
+        let connections = connections(2, 2);
+        let visitors = [connections.admit(HERE), connections.admit(HERE)];
+        let visitors = visitors.map(Option::unwrap);
+        for visitor in &visitors {
+            visitor.mark_authenticated();
+        }
+        let requests = [visitors[0].begin(), visitors[1].begin()];
+        assert!(connections.admit(HERE).is_none());
+        assert_eq!(connections.counts().refused, 1);
+        drop(requests);
+        assert!(connections.admit(HERE).is_some());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn one_address_takes_its_own_places_only() {
+        let connections = connections(10, 2);
+        let other = connections.admit(far(2)).unwrap();
+        let mut crowd: Vec<Visitor> = Vec::new();
+        for _ in 0..50 {
+            crowd.push(connections.admit(far(1)).unwrap());
+            tokio::time::advance(Duration::from_millis(1)).await;
+        }
+        assert_eq!(connections.counts().open, 3);
+        assert!(!is_displaced(&other));
+        assert_eq!(crowd.iter().filter(|v| !is_displaced(v)).count(), 2);
+        // Whoever asks from this host shares its address with all others here.
+        let local: Vec<_> = (0..5).map(|_| connections.admit(HERE).unwrap()).collect();
+        assert!(local.iter().all(|visitor| !is_displaced(visitor)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn unfinished_anonymous_requests_keep_nobody_out() {
+        let connections = connections(2, 2);
+        let stalled = [far(1), far(2)].map(|peer| connections.admit(peer).unwrap());
+        let _requests = stalled.each_ref().map(Visitor::begin);
+        let probes = [HERE, HERE].map(|peer| connections.admit(peer).unwrap());
+        assert!(stalled.iter().all(is_displaced));
+        assert!(!probes.iter().any(is_displaced));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_ipv6_network_counts_as_one_peer() {
+        let cases = [
+            (["2001:db8::1", "2001:db8::ffff:0:0:2"], 1),
+            (["2001:db8::1", "2001:db8:0:1::1"], 2),
+            (["::ffff:192.0.2.1", "192.0.2.1"], 1),
+            (["::ffff:192.0.2.1", "::ffff:192.0.2.2"], 2),
+            (["::1", "::1"], 2),
+            (["::ffff:127.0.0.1", "::ffff:127.0.0.1"], 2),
+        ];
+        for (peers, open) in cases {
+            let connections = connections(10, 1);
+            let _visitors = peers.map(|peer| connections.admit(peer.parse().unwrap()));
+            assert_eq!(connections.counts().open, open, "{peers:?}");
+        }
+    }
+}

@@ -1,0 +1,13 @@
+//! An HTTP/1 and HTTP/2 server with connection limits and timeouts.
+//!
+//! The handshake, the first request and the pauses between requests each have a timeout. At a
+//! connection limit, a new connection replaces the one that has been idle longest, anonymous ones
+//! first. Holding connections open therefore locks nobody out.
+
+mod activity;
+mod connections;
+mod eviction;
+mod limits;
+
+pub use connections::{ConnectionCounts, Connections, Visitor};
+pub use limits::ConnectionLimits;
