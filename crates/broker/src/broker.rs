@@ -19,8 +19,7 @@ use tracing::{error, info, warn};
 use crate::door::{self, Counted, House};
 use crate::gate::Rules;
 use crate::identity::Identities;
-use crate::limits::{Limits, open_files};
-use crate::peers::Peers;
+use crate::limits::Limits;
 use crate::refusals::Refusals;
 use crate::retained::Retained;
 use crate::sessions::Sessions;
@@ -86,7 +85,7 @@ impl BrokerSettings {
     ///
     /// The settings cannot work.
     pub fn check(&self) -> Result<(), BrokerError> {
-        self.tls.as_ref().map(TlsFiles::acceptor).transpose()?;
+        self.tls.as_ref().map(TlsFiles::server_config).transpose()?;
         if let Some(limit) = self.limits.zero() {
             return Err(BrokerError::Limit(limit));
         }
@@ -122,7 +121,11 @@ impl Broker {
         {
             settings.identities.expect_unlisted();
         }
-        let tls = settings.tls.as_ref().map(TlsFiles::acceptor).transpose()?;
+        let tls = settings
+            .tls
+            .as_ref()
+            .map(TlsFiles::server_config)
+            .transpose()?;
         let listen = |source| BrokerError::Listen {
             address: settings.listen,
             source,
@@ -133,12 +136,9 @@ impl Broker {
             warn!(%address, "MQTT broker has no TLS, passwords are sent in plain text");
         }
         let limits = settings.limits;
-        let house = House {
-            tls,
-            ..house(&limits, settings.access, settings.identities)
-        };
+        let house = house(&limits, settings.access, settings.identities);
         let (stop, stopped) = broadcast::channel(1);
-        let files = open_files();
+        let files = muster_net::open_file_limit();
         let places = limits.places(files);
         if places.total < limits.max_connections {
             let (wanted, most) = (limits.max_connections, places.total);
@@ -147,8 +147,7 @@ impl Broker {
                 wanted, most, "lowered the MQTT connection limit to fit the open file limit"
             );
         }
-        let peers = Peers::new(places);
-        let door = door::serve(Arc::new(house), listener, peers, stopped);
+        let door = door::serve(Arc::new(house), listener, tls, places, stopped);
         let door = tokio::spawn(Task::new("Broker", "listener").watch(door));
         info!(%address, "MQTT broker started");
         Ok(Self {
@@ -213,7 +212,6 @@ fn house(limits: &Limits, access: Access, identities: Identities) -> House {
             retained: Retained::new(limits.max_retained_of_user),
             refusals: Refusals::default(),
         }),
-        tls: None,
         config: Arc::new(limits.config()),
         router: Arc::new(router),
         storage,

@@ -16,33 +16,32 @@ use mqtt5::broker::storage::{DynamicStorage, StorageBackend};
 use mqtt5::broker::sys_topics::BrokerStats;
 use mqtt5::broker::transport::BrokerTransport;
 use mqtt5::protocol::v5::reason_codes::ReasonCode;
+use muster_net::{AcceptError, AcceptLoop, Handshake, HandshakeError, Slot, peer_certificate};
 use muster_watchdog::Task;
-use tokio::net::{TcpListener, TcpStream};
+use rustls::ServerConfig;
+use tokio::net::TcpListener;
 use tokio::sync::broadcast;
-use tokio::task::JoinSet;
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until, timeout};
-use tokio_rustls::TlsAcceptor;
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 use tracing::{debug, error, warn};
 
 use crate::gate::{Gate, Rules};
 use crate::metrics::{self, Reason};
-use crate::peers::{Peers, Seat};
-use crate::stream::{Duplex, Inspected, Refusal, Wire, end};
+use crate::peers::{self, HalfOpen, Places, Seat};
+use crate::stream::{Inspected, Refusal, Wire, end};
 use crate::tls::common_name;
 
 /// How long a client may take until it has logged in, with the TLS handshake.
 const LOGIN: Duration = Duration::from_secs(10);
 /// How long the clients have to take their DISCONNECT when the broker stops.
-const FAREWELL: Duration = Duration::from_secs(2);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long to wait when there is no file descriptor for a connection.
-const BREATH: Duration = Duration::from_millis(100);
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// How often to drop what has expired, and to count.
 const HOUSEKEEPING: Duration = Duration::from_secs(5);
 
 /// The parts of mqtt5's broker that all connections share.
 pub(crate) struct House {
     pub(crate) rules: Arc<Rules>,
-    pub(crate) tls: Option<TlsAcceptor>,
     pub(crate) config: Arc<BrokerConfig>,
     pub(crate) router: Arc<MessageRouter>,
     pub(crate) storage: Arc<DynamicStorage>,
@@ -64,40 +63,37 @@ pub(crate) struct Counted {
 pub(crate) async fn serve(
     house: Arc<House>,
     listener: TcpListener,
-    peers: Peers,
+    tls: Option<Arc<ServerConfig>>,
+    places: Places,
     mut stop: broadcast::Receiver<()>,
 ) {
-    let mut clients = JoinSet::new();
-    let mut housekeeping = interval(HOUSEKEEPING);
-    housekeeping.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        tokio::select! {
-            accepted = listener.accept() => match accepted {
-                Ok((stream, from)) => match peers.arrive(from.ip()) {
-                    Ok(seat) => {
-                        let stop = stop.resubscribe();
-                        let client = welcome(Arc::clone(&house), stream, from, stop, seat);
-                        clients.spawn(Task::new("BrokerClient", from.to_string()).watch(client));
-                    }
-                    Err(reason) => {
-                        let refusals = &house.rules.refusals;
-                        refusals.note(reason, from.ip(), "", "no place for one more connection");
-                    }
-                },
-                Err(error) => {
-                    warn!(%error, "failed to accept an MQTT connection");
-                    sleep(BREATH).await;
-                }
-            },
-            Some(_) = clients.join_next() => {}
-            _ = housekeeping.tick() => house.keep().await,
-            _ = stop.recv() => break,
+    let accept = AcceptLoop {
+        listener,
+        limiter: places.limiter(),
+        tls,
+        handshake_timeout: LOGIN,
+        error_pause: ACCEPT_PAUSE,
+        drain_timeout: DRAIN_TIMEOUT,
+    };
+    let client_stop = stop.resubscribe();
+    let shutdown = async move {
+        let _ = stop.recv().await;
+    };
+    let client = |handshake: Handshake, slot| {
+        let task = Task::new("BrokerClient", handshake.address().to_string());
+        let stop = client_stop.resubscribe();
+        task.watch(welcome(Arc::clone(&house), handshake, slot, stop))
+    };
+    let on_error = |error| match error {
+        AcceptError::Io(error) => warn!(%error, "failed to accept an MQTT connection"),
+        AcceptError::Refused(from, limit) => {
+            let reason = peers::reason(limit);
+            house.refuse(reason, from, "no place for one more connection");
         }
-    }
-    drop(listener);
-    let goodbyes = async { while clients.join_next().await.is_some() {} };
-    if timeout(FAREWELL, goodbyes).await.is_err() {
-        clients.shutdown().await;
+    };
+    tokio::select! {
+        () = accept.run(shutdown, client, on_error) => {}
+        () = house.housekeeping() => {}
     }
     house.count_messages();
 }
@@ -105,31 +101,24 @@ pub(crate) async fn serve(
 /// Serves a client, unless it does not log in in time, or others need its place until then.
 async fn welcome(
     house: Arc<House>,
-    stream: TcpStream,
-    from: SocketAddr,
+    handshake: Handshake,
+    slot: Slot<HalfOpen>,
     stop: broadcast::Receiver<()>,
-    seat: Seat,
 ) {
     let until = Instant::now() + LOGIN;
-    let seat = Arc::new(seat);
-    if let Err(error) = stream.set_nodelay(true) {
-        debug!(%from, %error, "failed to set TCP_NODELAY");
-    }
-    let shaking = handshake(&house, stream, from);
-    let (stream, common_name) = tokio::select! {
-        biased;
-        () = seat.closed() => return,
-        () = sleep_until(until) => {
-            house.refuse(Reason::Tls, from, "no TLS handshake in time");
+    let from = handshake.address();
+    let stream = match handshake.complete(&slot).await {
+        Ok(stream) => stream,
+        Err(HandshakeError::Evicted) => return,
+        Err(error) => {
+            house.refuse(Reason::Tls, from, &error.to_string());
             return;
         }
-        shaken = shaking => match shaken {
-            Some(shaken) => shaken,
-            None => return,
-        },
     };
+    let common_name = peer_certificate(&stream).and_then(common_name);
+    let seat = Arc::new(Seat::new(slot));
     let wire = Arc::new(Wire::default());
-    let (inspected, comes_back) = Inspected::new(stream, from, Arc::clone(&wire));
+    let (inspected, comes_back) = Inspected::new(Box::new(stream), from, Arc::clone(&wire));
     let gate = Gate::new(
         Arc::clone(&house.rules),
         common_name,
@@ -203,28 +192,6 @@ async fn welcome(
     drop(seat);
 }
 
-/// The client's stream, and the name in its certificate; nothing if it does not get that far.
-async fn handshake(
-    house: &House,
-    stream: TcpStream,
-    from: SocketAddr,
-) -> Option<(Box<dyn Duplex>, Option<String>)> {
-    let Some(acceptor) = &house.tls else {
-        return Some((Box::new(stream), None));
-    };
-    match acceptor.accept(stream).await {
-        Ok(stream) => {
-            let chain = stream.get_ref().1.peer_certificates();
-            let name = chain.and_then(<[_]>::first).and_then(common_name);
-            Some((Box::new(stream), name))
-        }
-        Err(error) => {
-            house.refuse(Reason::Tls, from, &error.to_string());
-            None
-        }
-    }
-}
-
 /// What a client has done for which its connection was closed, and what it gets to know.
 fn offence_in(error: &MqttError) -> Option<(Reason, ReasonCode)> {
     Some(match error {
@@ -253,6 +220,16 @@ const fn reason_to_count(reason: Reason, error: &MqttError) -> Option<Reason> {
 }
 
 impl House {
+    /// Cleans up periodically. Never returns.
+    async fn housekeeping(&self) {
+        let mut ticks = interval(HOUSEKEEPING);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            ticks.tick().await;
+            self.keep().await;
+        }
+    }
+
     async fn keep(&self) {
         if let Err(error) = self.storage.cleanup_expired().await {
             warn!(%error, "failed to remove expired MQTT broker state");

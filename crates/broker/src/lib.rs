@@ -13,7 +13,7 @@
 //! | `client_ids` | who may use which client id |
 //! | `verifier` | verifies passwords, with a queue that has an end |
 //! | `sessions`, `retained` | who has which sessions and retained topics, and how many |
-//! | `peers` | connections of each address, and those without a login |
+//! | `peers` | eviction of connections that have not logged in |
 //! | `gate` | one client's checks, from CONNECT on |
 //! | `frames`, `stream` | packets on their way to mqtt5, and answers on their way back |
 //! | `refusals` | log lines about refused clients |

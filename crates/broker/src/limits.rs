@@ -7,18 +7,6 @@ use mqtt5::broker::config::BrokerConfig;
 
 use crate::peers::Places;
 
-/// How many files this process may have open, where the system says so.
-pub(crate) fn open_files() -> Option<usize> {
-    files_in(&std::fs::read_to_string("/proc/self/limits").ok()?)
-}
-
-fn files_in(limits: &str) -> Option<usize> {
-    let line = limits
-        .lines()
-        .find_map(|line| line.strip_prefix("Max open files"))?;
-    line.split_whitespace().next()?.parse().ok()
-}
-
 /// The limits of a broker.
 ///
 /// The most memory that one client can hold is about
@@ -187,9 +175,6 @@ mod tests {
             half_open: 75,
         };
         assert_eq!(places(Some(200)), few);
-        let text = "Limit   Soft Limit  Hard Limit  Units\nMax open files            1024                 4096                 files\n";
-        assert_eq!(files_in(text), Some(1024));
-        let none = "Max open files            unlimited            unlimited            files\n";
-        assert_eq!((files_in(none), files_in("")), (None, None));
+        assert_eq!(places(Some(usize::MAX)), places(None));
     }
 }

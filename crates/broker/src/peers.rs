@@ -1,30 +1,16 @@
-//! How many connections there are, in all, of each peer, and of clients that have not said yet who
-//! they are.
+//! The broker's eviction policy.
 //!
-//! Anybody can open connections and say nothing. So those that have not logged in yet are few, and
-//! where there are too many the oldest of whoever has the most is closed: a client that means it
-//! logs in before its turn comes.
+//! Only half-open connections, which have not logged in yet, can be evicted. The peer with the most
+//! of them loses its oldest, so a real client logs in before its turn comes.
 
-use std::collections::{BTreeMap, HashMap};
-use std::net::{IpAddr, Ipv6Addr};
+use std::collections::{BTreeSet, HashMap};
+use std::net::IpAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use tokio_util::sync::CancellationToken;
+use muster_net::{ConnectionId, EvictionPolicy, LimitError, Limiter, Slot};
 
-use crate::metrics::Reason;
-
-/// The peer that an address stands for: of IPv6 it is the network, of which one machine has all
-/// addresses.
-pub(crate) fn network(address: IpAddr) -> IpAddr {
-    match address.to_canonical() {
-        IpAddr::V4(address) => IpAddr::V4(address),
-        IpAddr::V6(address) => {
-            let bits = u128::from(address) & !u128::from(u64::MAX);
-            IpAddr::V6(Ipv6Addr::from(bits))
-        }
-    }
-}
+use crate::metrics::{self, Reason};
 
 /// Limits of connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,163 +23,95 @@ pub(crate) struct Places {
     pub(crate) half_open: usize,
 }
 
-/// See the module. Clones are the same.
-#[derive(Debug, Clone)]
-pub(crate) struct Peers {
-    places: Places,
-    state: Arc<Mutex<State>>,
+impl Places {
+    pub(crate) fn limiter(self) -> Arc<Limiter<HalfOpen>> {
+        let policy = HalfOpen {
+            limit: self.half_open,
+            count: 0,
+            by_peer: HashMap::new(),
+        };
+        Limiter::new(self.total, self.of_peer, policy)
+    }
 }
 
-#[derive(Debug, Default)]
-struct State {
-    next: u64,
-    open: usize,
-    of: HashMap<IpAddr, Peer>,
-    half_open: usize,
-}
-
-#[derive(Debug, Default)]
-struct Peer {
-    open: usize,
-    /// Those that have not logged in, oldest first, with what closes them.
-    half_open: BTreeMap<u64, CancellationToken>,
-}
-
-/// A connection's place, until this is dropped.
+/// The connections that have not logged in.
 #[derive(Debug)]
-pub(crate) struct Seat {
-    peers: Peers,
-    peer: IpAddr,
-    number: u64,
-    closed: CancellationToken,
-    kept: AtomicBool,
+pub(crate) struct HalfOpen {
+    limit: usize,
+    count: usize,
+    by_peer: HashMap<IpAddr, BTreeSet<ConnectionId>>,
 }
 
-impl Peers {
-    pub(crate) fn new(places: Places) -> Self {
-        Self {
-            places,
-            state: Arc::default(),
-        }
+impl EvictionPolicy for HalfOpen {
+    /// Whether the client has logged in.
+    type State = AtomicBool;
+
+    fn insert(&mut self, id: ConnectionId) -> AtomicBool {
+        self.by_peer.entry(id.peer()).or_default().insert(id);
+        self.count += 1;
+        AtomicBool::new(false)
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// A client has connected. It gets a place, if need be in the place of one that has not logged in.
-    pub(crate) fn arrive(&self, address: IpAddr) -> Result<Seat, Reason> {
-        let peer = network(address);
-        let mut guard = self.state();
-        let state = &mut *guard;
-        let of_peer = state.of.get(&peer).map_or(0, |peer| peer.open);
-        if of_peer >= self.places.of_peer && !state.close_oldest_of(peer) {
-            return Err(Reason::Peer);
-        }
-        let no_room = state.open >= self.places.total || state.half_open >= self.places.half_open;
-        if no_room && !state.close_oldest() {
-            return Err(Reason::Connections);
-        }
-        let (number, closed) = (state.next, CancellationToken::new());
-        state.next += 1;
-        state.open += 1;
-        state.half_open += 1;
-        let entry = state.of.entry(peer).or_default();
-        entry.open += 1;
-        entry.half_open.insert(number, closed.clone());
-        Ok(Seat {
-            peers: self.clone(),
-            peer,
-            number,
-            closed,
-            kept: AtomicBool::new(false),
-        })
-    }
-
-    #[cfg(test)]
-    fn counts(&self) -> (usize, usize, usize) {
-        let state = self.state();
-        (state.open, state.half_open, state.of.len())
-    }
-}
-
-impl State {
-    /// Closes the oldest of the peer with the most that have not logged in. Its place is free from
-    /// now on, though it takes a moment to go.
-    fn close_oldest(&mut self) -> bool {
-        let most = self
-            .of
-            .iter()
-            .filter(|(_, peer)| !peer.half_open.is_empty())
-            .max_by_key(|(_, peer)| peer.half_open.len());
-        let Some(peer) = most.map(|(peer, _)| *peer) else {
-            return false;
+    fn remove(&mut self, id: ConnectionId) {
+        let Some(ids) = self.by_peer.get_mut(&id.peer()) else {
+            return;
         };
-        self.close_oldest_of(peer)
-    }
-
-    fn close_oldest_of(&mut self, peer: IpAddr) -> bool {
-        let Some((number, closed)) = self
-            .of
-            .get_mut(&peer)
-            .and_then(|peer| peer.half_open.pop_first())
-        else {
-            return false;
-        };
-        tracing::debug!(%peer, number, "closed an unauthenticated connection");
-        crate::metrics::refused(Reason::HalfOpen);
-        self.half_open -= 1;
-        self.gone(peer);
-        closed.cancel();
-        true
-    }
-
-    fn gone(&mut self, peer: IpAddr) {
-        self.open -= 1;
-        if let Some(entry) = self.of.get_mut(&peer) {
-            entry.open -= 1;
-            if entry.open == 0 {
-                self.of.remove(&peer);
-            }
+        if ids.remove(&id) {
+            self.count -= 1;
+        }
+        if ids.is_empty() {
+            self.by_peer.remove(&id.peer());
         }
     }
+
+    fn pick_victim(&mut self, peer: Option<IpAddr>) -> Option<ConnectionId> {
+        let candidates = match peer {
+            Some(peer) => self.by_peer.get(&peer)?,
+            None => self.by_peer.values().max_by_key(|ids| ids.len())?,
+        };
+        let oldest = *candidates.first()?;
+        tracing::debug!(peer = %oldest.peer(), "closed an unauthenticated connection");
+        metrics::refused(Reason::HalfOpen);
+        Some(oldest)
+    }
+
+    fn is_full(&self) -> bool {
+        self.count >= self.limit
+    }
 }
+
+/// A client's connection slot, which a login protects from eviction.
+#[derive(Debug)]
+pub(crate) struct Seat(Slot<HalfOpen>);
 
 impl Seat {
-    /// Done when another client needs the place.
-    pub(crate) async fn closed(&self) {
-        self.closed.cancelled().await;
+    pub(crate) fn new(slot: Slot<HalfOpen>) -> Self {
+        Self(slot)
     }
 
-    /// The client has logged in. Whether it still has its place.
+    /// Completes when the connection is evicted.
+    pub(crate) async fn closed(&self) {
+        self.0.evicted().await;
+    }
+
+    /// Records the login. Returns false if the connection has already been evicted.
     pub(crate) fn keep(&self) -> bool {
-        self.kept.store(true, Ordering::Release);
-        self.is_there()
+        self.0.state().store(true, Ordering::Release);
+        self.0.with_policy(HalfOpen::remove);
+        !self.0.is_evicted()
     }
 
     /// Whether the client has logged in.
     pub(crate) fn is_kept(&self) -> bool {
-        self.kept.load(Ordering::Acquire)
-    }
-
-    /// Takes it off the list of those without a login. Whether it still has its place.
-    fn is_there(&self) -> bool {
-        let mut state = self.peers.state();
-        let entry = state.of.get_mut(&self.peer);
-        let was_half_open = entry.is_some_and(|peer| peer.half_open.remove(&self.number).is_some());
-        if was_half_open {
-            state.half_open -= 1;
-        }
-        !self.closed.is_cancelled()
+        self.0.state().load(Ordering::Acquire)
     }
 }
 
-impl Drop for Seat {
-    fn drop(&mut self) {
-        // Whoever has taken the place has counted it already.
-        if self.is_there() {
-            self.peers.state().gone(self.peer);
-        }
+/// The reason under which a refusal at this limit is counted.
+pub(crate) const fn reason(limit: LimitError) -> Reason {
+    match limit {
+        LimitError::Total => Reason::Connections,
+        LimitError::PerPeer => Reason::Peer,
     }
 }
 
@@ -201,24 +119,30 @@ impl Drop for Seat {
 mod tests {
     use super::*;
 
+    struct Peers(Arc<Limiter<HalfOpen>>);
+
+    impl Peers {
+        fn arrive(&self, address: IpAddr) -> Result<Seat, Reason> {
+            self.0.admit(address).map(Seat::new).map_err(reason)
+        }
+
+        fn counts(&self) -> (usize, usize, usize) {
+            let half_open = self.0.with_policy(|policy| policy.count);
+            (self.0.connections(), half_open, self.0.peers())
+        }
+    }
+
     fn peer(last: u8) -> IpAddr {
         IpAddr::from([192, 0, 2, last])
     }
 
     fn peers(total: usize, of_peer: usize, half_open: usize) -> Peers {
-        Peers::new(Places {
+        let places = Places {
             total,
             of_peer,
             half_open,
-        })
-    }
-
-    #[test]
-    fn a_network_is_one_peer() {
-        let network = |text: &str| network(text.parse().unwrap()).to_string();
-        assert_eq!(network("192.0.2.1"), "192.0.2.1");
-        assert_eq!(network("::ffff:192.0.2.1"), "192.0.2.1");
-        assert_eq!(network("2001:db8:1:2:3:4:5:6"), "2001:db8:1:2::");
+        };
+        Peers(places.limiter())
     }
 
     #[tokio::test]
@@ -227,7 +151,7 @@ mod tests {
         let silent: Vec<_> = (0..3).map(|_| peers.arrive(peer(1)).unwrap()).collect();
         let logs_in = peers.arrive(peer(2)).unwrap();
         silent[0].closed().await;
-        assert!(!silent[1].closed.is_cancelled());
+        assert!(!silent[1].0.is_evicted());
         assert!(logs_in.keep());
         assert!(!silent[0].keep());
         assert_eq!(peers.counts(), (3, 2, 2));
@@ -235,7 +159,7 @@ mod tests {
         let other = peers.arrive(peer(3)).unwrap();
         let _more = peers.arrive(peer(1)).unwrap();
         silent[1].closed().await;
-        assert!(!other.closed.is_cancelled() && !logs_in.closed.is_cancelled());
+        assert!(!other.0.is_evicted() && !logs_in.0.is_evicted());
         drop((silent, other, logs_in));
         assert_eq!(peers.counts(), (1, 1, 1));
     }

@@ -10,7 +10,6 @@ use muster_net::pem;
 use rustls::ServerConfig;
 use rustls::pki_types::CertificateDer;
 use rustls::server::WebPkiClientVerifier;
-use tokio_rustls::TlsAcceptor;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 /// The files of a broker that speaks TLS.
@@ -76,7 +75,7 @@ fn unusable<E: std::fmt::Display>(file: &Path) -> impl FnOnce(E) -> TlsError {
 }
 
 impl TlsFiles {
-    pub(crate) fn acceptor(&self) -> Result<TlsAcceptor, TlsError> {
+    pub(crate) fn server_config(&self) -> Result<Arc<ServerConfig>, TlsError> {
         let chain = certificates(&self.certificate)?;
         let key = pem::private_key(&read(&self.key)?);
         let key = key.map_err(|_| TlsError::Pem {
@@ -102,7 +101,7 @@ impl TlsFiles {
         let config = builder.with_single_cert(chain, key);
         let mut config = config.map_err(unusable(&self.certificate))?;
         config.alpn_protocols = vec![b"mqtt".to_vec()];
-        Ok(TlsAcceptor::from(Arc::new(config)))
+        Ok(Arc::new(config))
     }
 }
 
@@ -137,7 +136,7 @@ mod tests {
     fn a_wrong_file_is_named() {
         let dir = tempfile::tempdir().unwrap();
         let good = files(dir.path());
-        assert!(good.acceptor().is_ok());
+        assert!(good.server_config().is_ok());
         let other = tempfile::tempdir().unwrap();
         files(other.path());
         let junk = dir.path().join("junk");
@@ -212,7 +211,7 @@ mod tests {
                 "tls.crt",
             ),
         ] {
-            let Err(error) = change.acceptor() else {
+            let Err(error) = change.server_config() else {
                 unreachable!("{change:?} is wrong");
             };
             assert!(error.to_string().contains(named), "{error}");

@@ -11,13 +11,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use argon2::Block;
+use muster_net::network;
 use sha2::{Digest, Sha256};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
 use crate::metrics;
 use crate::password::Hash;
-use crate::peers::network;
 
 /// Logins of one peer that wait. At 20 ms each it is a third of a second.
 const WAITING_OF_PEER: usize = 16;
