@@ -18,7 +18,7 @@ use anyhow::{Context, Result, ensure};
 use muster_api::work::ManifestWork;
 use muster_cloudevents::bus::Bus;
 use muster_cloudevents::client::{
-    AgentClient, AgentStore, ClientOptions, ConnectionState, Held, Known, SourceClient,
+    AgentClient, AgentStore, ClientOptions, ConnectionState, Held, Known, ReadError, SourceClient,
     SourceStore, Subscription, Taken, TakenStatus,
 };
 use muster_cloudevents::protocol::StatusMark;
@@ -84,7 +84,7 @@ impl SourceStore for Works {
         self.lock().get(uid).map(|work| known(work))
     }
 
-    async fn get(&self, uid: &str) -> Result<Option<Arc<ManifestWork>>, String> {
+    async fn get(&self, uid: &str) -> Result<Option<Arc<ManifestWork>>, ReadError> {
         slow::spin(Duration::from_millis(1));
         Ok(self.lock().get(uid).cloned())
     }

@@ -1,8 +1,35 @@
-//! How a link to a bus goes, for readiness.
+//! Support for the actors that own a side of a bus.
 
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use actix::{ActorFuture, StreamHandler};
 use muster_workclient::events::ConnectionState;
 
 use crate::supervision::StreamHealth;
+
+/// Delivers messages from a tokio channel in the actor's own state to its [`StreamHandler`].
+///
+/// Unlike a stream added to the context, the channel and its messages survive a restart. Spawn
+/// this in `started`. The channel's cooperative budget keeps it from starving other actors.
+#[derive(Debug)]
+pub struct Inbox<A, M>(pub fn(&mut A, &mut Context<'_>) -> Poll<Option<M>>);
+
+impl<A: StreamHandler<M>, M> ActorFuture<A> for Inbox<A, M> {
+    type Output = ();
+
+    fn poll(
+        self: Pin<&mut Self>,
+        actor: &mut A,
+        ctx: &mut A::Context,
+        task: &mut Context<'_>,
+    ) -> Poll<()> {
+        while let Some(message) = ready!((self.0)(actor, task)) {
+            actor.handle(message, ctx);
+        }
+        Poll::Ready(())
+    }
+}
 
 /// Says it.
 pub fn say(health: &StreamHealth, state: &ConnectionState) {

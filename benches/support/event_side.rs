@@ -18,10 +18,11 @@ use muster_api::work::{ManifestWork, RawManifestWork};
 use muster_apiserver::{ApiServer, Storage};
 use muster_cloudevents::bus::{Bus, Loopback};
 use muster_cloudevents::client::{ClientOptions, ConnectionState};
-use muster_workclient::events::{AgentEvents, AgentWorks, EventLink, HubEvents, SourceEvents};
+use muster_workclient::events::{
+    AgentEvents, AgentWorks, EventLink, SourceEvents, SourceMessage, SourceSession,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
 use super::events::{CODEC, Counted, Meter, SOURCE, Traffic, agent_of, dialect, mqtt};
@@ -170,7 +171,7 @@ async fn obey(
     Ok(())
 }
 
-fn source_events(client: Client) -> Result<HubEvents> {
+fn source_session(client: Client) -> Result<SourceSession> {
     let source = SourceEvents {
         source: SOURCE.to_owned(),
         dialect: dialect(),
@@ -178,37 +179,17 @@ fn source_events(client: Client) -> Result<HubEvents> {
         others: BTreeSet::new(),
         options: ClientOptions::default(),
     };
-    Ok(HubEvents::new(source, client)?)
+    Ok(SourceSession::new(source, client)?)
 }
 
-/// Keeps telling what the hub's API has; `listed` is told when that has been done once.
-async fn watch(
-    client: Client,
-    listed: oneshot::Sender<()>,
-    mut tell: impl FnMut(&watcher::Event<RawManifestWork>),
-) -> Result<()> {
-    let mut listed = Some(listed);
-    let api: Api<RawManifestWork> = Api::all(client);
-    let mut steps = watcher(api, watcher::Config::default())
-        .default_backoff()
-        .boxed();
-    while let Some(step) = steps.next().await {
-        let step = step?;
-        tell(&step);
-        if matches!(step, watcher::Event::InitDone) {
-            listed.take().map(|listed| listed.send(()));
-        }
-    }
-    Ok(())
-}
-
-fn tell_events(events: &HubEvents, step: &watcher::Event<RawManifestWork>) {
-    match step {
-        watcher::Event::Init => events.listing(),
-        watcher::Event::InitApply(work) | watcher::Event::Apply(work) => events.seen(work),
-        watcher::Event::InitDone => events.listed(),
-        watcher::Event::Delete(work) => events.gone(work.uid().unwrap_or_default().as_str()),
-    }
+/// Watches the hub's works until the first error.
+fn watch(client: Client) -> stream::BoxStream<'static, watcher::Event<RawManifestWork>> {
+    watcher(
+        Api::<RawManifestWork>::all(client),
+        watcher::Config::default(),
+    )
+    .scan((), |(), event| std::future::ready(event.ok()))
+    .boxed()
 }
 
 fn work_name(number: usize) -> String {
@@ -234,18 +215,17 @@ async fn hub(broker: &str, works: usize) -> Result<()> {
         .try_collect::<()>()
         .await?;
     let (meter, tally) = (Arc::new(Meter::default()), Arc::new(Tally::default()));
-    let events = source_events(client.clone())?;
-    let (listed, first) = oneshot::channel();
-    let (told, counted, at) = (events.clone(), Arc::clone(&tally), Arc::clone(&meter));
-    tokio::spawn(watch(client, listed, move |step| {
-        tell_events(&told, step);
+    let mut session = source_session(client.clone())?;
+    let (counted, at) = (Arc::clone(&tally), Arc::clone(&meter));
+    let mut events = watch(client).inspect(move |step| {
         if let watcher::Event::InitApply(work) | watcher::Event::Apply(work) = step {
             counted.seen(work, &at);
         }
-    }));
-    first.await?;
+    });
+    session.load(&mut events).await;
     let bus = Counted::new(mqtt(broker, "hub-source")?, Arc::clone(&meter));
-    let link = events.join(&bus);
+    let link = session.join(&bus);
+    tokio::spawn(session.run(events));
     let mut image = 0;
     obey(&link, &meter, &tally, async |command| {
         let count: usize = command
@@ -380,24 +360,24 @@ async fn restart(begun: Instant, file: PathBuf, broker: Option<&str>) -> Result<
     let server = durable_api(file).await?;
     let opened = begun.elapsed();
     let client = server.client();
-    let (listed, first) = oneshot::channel();
     let works = Arc::new(AtomicUsize::new(0));
-    let events = source_events(client.clone())?;
-    let (count, told) = (Arc::clone(&works), broker.map(|_| events.clone()));
-    tokio::spawn(watch(client, listed, move |step| {
+    let mut session = source_session(client.clone())?;
+    let count = Arc::clone(&works);
+    let mut events = watch(client).inspect(move |step| {
         if let watcher::Event::InitApply(_) = step {
             count.fetch_add(1, Ordering::SeqCst);
         }
-        if let Some(told) = &told {
-            tell_events(told, step);
-        }
-    }));
-    first.await?;
+    });
+    if broker.is_some() {
+        session.load(&mut events).await;
+    } else {
+        while !matches!(events.next().await, Some(watcher::Event::InitDone) | None) {}
+    }
     let listed = begun.elapsed();
     let link = match broker {
         Some(broker) => {
             slow::spin(Duration::from_secs(3));
-            let link = events.join(&mqtt(broker, "hub-source")?);
+            let link = session.join(&mqtt(broker, "hub-source")?);
             let mut state = link.state();
             let joined = state.wait_for(|state| *state == ConnectionState::Subscribed);
             joined.await?;
@@ -405,6 +385,7 @@ async fn restart(begun: Instant, file: PathBuf, broker: Option<&str>) -> Result<
         }
         None => None,
     };
+    let running = tokio::spawn(session.run(events));
     let started = Started {
         opened: opened.as_secs_f64(),
         listed: listed.as_secs_f64(),
@@ -432,7 +413,7 @@ async fn restart(begun: Instant, file: PathBuf, broker: Option<&str>) -> Result<
             other => bail!("a hub that starts does not know {other}"),
         }
     }
-    drop(link);
+    running.abort();
     server.shutdown().await;
     Ok(())
 }
@@ -440,10 +421,9 @@ async fn restart(begun: Instant, file: PathBuf, broker: Option<&str>) -> Result<
 /// Keeps an index of works that are in no API: `add COUNT` adds so many.
 async fn index() -> Result<()> {
     let server = servers::hub_api().await?;
-    let events = source_events(server.uncounted_client())?;
-    events.listing();
-    events.listed();
-    let link = events.join(&Loopback::new() as &dyn Bus);
+    let mut session = source_session(server.uncounted_client())?;
+    session.handle(SourceMessage::ListFinished);
+    let link = session.join(&Loopback::new() as &dyn Bus);
     let mut added = 0;
     let mut ballast = Vec::new();
     let mut commands = process::commands();
@@ -451,7 +431,10 @@ async fn index() -> Result<()> {
         let count: usize = command.strip_prefix("add ").context("odd")?.parse()?;
         for number in added..added + count {
             let work = settled(number)?.to_string();
-            events.seen(&serde_json::from_str(&work)?);
+            let event = watcher::Event::Apply(serde_json::from_str(&work)?);
+            if let Some(message) = session.store().summarize(event) {
+                session.handle(message);
+            }
             if slow::injected() {
                 ballast.push(vec![1_u8; 1 << 10]);
             }

@@ -1,8 +1,8 @@
 //! The order in which the components of a process start and stop.
 //!
 //! ```text
-//! start:  telemetry ► broker ► hub API ► hub's actors ► clusters ► ClusterAgents ► lease
-//! stop:   ClusterAgents ► hub's actors ► lease ► broker ► clusters ► hub API ► telemetry
+//! start:  telemetry ► broker ► hub API ► hub's actors ► clusters ► agents ► lease
+//! stop:   agents ► hub's actors ► lease ► broker ► clusters ► hub API ► telemetry
 //! ```
 //!
 //! The hub's actors are PlacementResolver, ReplicaSets, FinishedWorks and, where works travel as

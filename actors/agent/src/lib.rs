@@ -9,6 +9,7 @@
 //!
 //! | File | What |
 //! |---|---|
+//! | `work_receiver` | actor: the agent side of a bus |
 //! | `cluster_agent` | actor: which works there are |
 //! | `manifest_work` | actor: when a work is looked at |
 //! | `record_watch`, `eviction` | its records on the cluster; actor: the end of one without a work |
@@ -55,6 +56,7 @@ mod tests;
 mod watched;
 mod watched_group;
 mod work;
+mod work_receiver;
 
 pub use access_watch::{AccessChanged, AccessWatch, AccessWatchState};
 pub use cluster_agent::{ChangeSettings, ClusterAgent, ClusterAgentState};
@@ -68,6 +70,7 @@ pub use settings::AgentSettings;
 #[doc(hidden)]
 pub use watched_group::WatchedGroup;
 pub use work::Work;
+pub use work_receiver::{WorkReceiver, WorkReceiverState};
 
 use actix::Addr;
 use muster_workclient::events::HubLink;

@@ -1,14 +1,14 @@
 //! Sends the hub's works over a bus.
 //!
 //! ```text
-//!  hub API ──watch──► HubEvents ◄──► bus
-//!     ▲                   │ statuses
-//!     └───────────────────┘
+//!  hub API ──WorkObserved──► WorkSource ──specs──► bus
+//!     ▲                        │    ▲               │
+//!     └─────status patches─────┘    └StatusReceived─┘
 //! ```
 //!
-//! What is sent, and when, is decided in `muster-workclient`; this actor watches the works, joins the
-//! bus when they have been listed first, and says how that goes. It holds nothing that a restart
-//! would lose.
+//! The actor owns a [`SourceSession`]: the index of published works, the pending status writes and
+//! the connection. Worker tasks do the I/O, decoding and hashing, and send it a [`SourceMessage`] for
+//! each result. It connects after the first list. A restart relists and keeps the session.
 
 use std::fmt;
 use std::sync::Arc;
@@ -21,19 +21,15 @@ use kube::Api;
 use kube::runtime::watcher;
 use muster_api::work::RawManifestWork;
 use muster_workclient::Bus;
-use muster_workclient::events::{ConnectionState, EventLink, HubEvents};
+use muster_workclient::events::{ConnectionState, EventLink, SourceMessage, SourceSession};
 use serde::Serialize;
 use tokio_stream::wrappers::WatchStream;
 use tracing::info;
 
 use super::HubDeps;
-use muster_runtime::event_link::say;
+use muster_runtime::event_link::{Inbox, say};
 use muster_runtime::supervision::{Snapshot, Stop, StreamHealth};
 use muster_runtime::watching::{ANEW_AFTER, watch_some};
-
-/// All works have been listed.
-#[derive(Debug)]
-struct Listed;
 
 /// What the source shows of itself.
 #[derive(Debug, Serialize)]
@@ -42,14 +38,16 @@ pub struct WorkSourceState {
     pub works: usize,
     /// Works whose last state is not at the broker yet.
     pub waiting: usize,
+    /// Works with an unfinished write to the hub API.
+    pub writing: usize,
     /// How the link goes.
     pub link: String,
 }
 
-/// See the module.
+/// The actor that owns the source side of a bus.
 pub struct WorkSource {
     deps: HubDeps,
-    events: HubEvents,
+    session: SourceSession,
     bus: Arc<dyn Bus>,
     link: Option<EventLink>,
     health: StreamHealth,
@@ -59,7 +57,7 @@ pub struct WorkSource {
 impl fmt::Debug for WorkSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("WorkSource")
-            .field("events", &self.events)
+            .field("session", &self.session)
             .field("link", &self.link)
             .finish_non_exhaustive()
     }
@@ -67,12 +65,12 @@ impl fmt::Debug for WorkSource {
 
 impl WorkSource {
     /// Starts on the current arbiter.
-    pub fn start(deps: HubDeps, events: HubEvents, bus: Arc<dyn Bus>) -> Addr<Self> {
+    pub fn start(deps: HubDeps, session: SourceSession, bus: Arc<dyn Bus>) -> Addr<Self> {
         let registry = deps.registry.clone();
         let health = deps.health.stream("hub/events");
         let actor = Self {
             deps,
-            events,
+            session,
             bus,
             link: None,
             health,
@@ -82,36 +80,19 @@ impl WorkSource {
     }
 
     fn watch_works(&mut self, ctx: &mut Context<Self>) {
-        let events = self.events.clone();
+        let store = self.session.store();
         let config = watcher::Config {
             timeout: Some(ANEW_AFTER),
             ..watcher::Config::default()
         };
-        // All is done where the watch runs: works by the thousand never touch an arbiter.
-        let listed = watch_some(
+        let messages = watch_some(
             &self.deps.io,
             Api::<RawManifestWork>::all(self.deps.client.clone()),
             config,
             self.deps.health.stream("hub/event works"),
-            move |step| {
-                match step {
-                    Ok(watcher::Event::Init) => events.listing(),
-                    Ok(watcher::Event::InitApply(work) | watcher::Event::Apply(work)) => {
-                        events.seen(&work);
-                    }
-                    Ok(watcher::Event::Delete(work)) => {
-                        events.gone(work.metadata.uid.as_deref().unwrap_or_default());
-                    }
-                    Ok(watcher::Event::InitDone) => {
-                        events.listed();
-                        return Some(Listed);
-                    }
-                    Err(_) => {}
-                }
-                None
-            },
+            move |event| store.summarize(event.ok()?),
         );
-        self.streams.push(ctx.add_stream(listed));
+        self.streams.push(ctx.add_stream(messages));
     }
 
     fn follow_link(&mut self, ctx: &mut Context<Self>) {
@@ -126,27 +107,30 @@ impl Actor for WorkSource {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
+        let inbox = Inbox::<Self, _>(|actor, task| actor.session.poll_message(task));
+        self.streams.push(ctx.spawn(inbox));
         self.watch_works(ctx);
         self.follow_link(ctx);
     }
 }
 
 impl Supervised for WorkSource {
-    /// The link lives on.
+    /// The session and its queued messages are kept.
     fn restarting(&mut self, _: &mut Self::Context) {
         self.streams.clear();
     }
 }
 
-impl StreamHandler<Listed> for WorkSource {
-    fn handle(&mut self, _: Listed, ctx: &mut Self::Context) {
-        if self.link.is_none() {
+impl StreamHandler<SourceMessage> for WorkSource {
+    fn handle(&mut self, message: SourceMessage, ctx: &mut Self::Context) {
+        let listed = matches!(message, SourceMessage::ListFinished);
+        self.session.handle(message);
+        if listed && self.link.is_none() {
             info!(
-                works = self.events.works(),
+                works = self.session.works(),
                 "works listed, connecting to the broker"
             );
-            let (events, bus) = (self.events.clone(), Arc::clone(&self.bus));
-            self.link = Some(self.deps.io.enter(|| events.join(&*bus)));
+            self.link = Some(self.session.join(&*self.bus));
             self.follow_link(ctx);
         }
     }
@@ -168,8 +152,9 @@ impl Handler<Snapshot> for WorkSource {
     fn handle(&mut self, _: Snapshot, _: &mut Self::Context) -> Self::Result {
         let link = self.link.as_ref();
         Snapshot::of(&WorkSourceState {
-            works: self.events.works(),
+            works: self.session.works(),
             waiting: link.map_or(0, EventLink::waiting),
+            writing: self.session.pending_writes(),
             link: link.map_or_else(
                 || "not yet: works are being listed".to_owned(),
                 |link| format!("{:?}", *link.state().borrow()),
@@ -185,7 +170,7 @@ impl Handler<Stop> for WorkSource {
         for stream in self.streams.drain(..) {
             ctx.cancel_future(stream);
         }
-        self.link = None;
+        self.session.disconnect();
         ctx.stop();
     }
 }

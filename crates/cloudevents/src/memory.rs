@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use jiff::Timestamp;
 use tokio::sync::watch;
 
-use crate::client::{AgentStore, Held, Known, SourceStore, Taken, TakenStatus};
+use crate::client::{AgentStore, Held, Known, ReadError, SourceStore, Taken, TakenStatus};
 use crate::document::{Data, Document, DocumentCodec};
 use crate::presence::Presence;
 use crate::protocol::{Codec, StatusMark};
@@ -172,7 +172,7 @@ impl<S: Data, T: Data> SourceStore for MemoryStore<S, T> {
         Some(Self::known_of(&document))
     }
 
-    async fn get(&self, uid: &str) -> Result<Option<Arc<Document<S, T>>>, String> {
+    async fn get(&self, uid: &str) -> Result<Option<Arc<Document<S, T>>>, ReadError> {
         Ok(self.document(uid))
     }
 
@@ -224,7 +224,7 @@ impl<S: Data, T: Data> SourceStore for MemoryStore<S, T> {
         Ok(TakenStatus::Kept)
     }
 
-    fn presence(&self, presence: Presence) {
+    async fn presence(&self, presence: Presence) {
         let Presence { cluster, connected } = presence;
         self.state().connected.insert(cluster, connected);
         self.bump();
@@ -278,7 +278,7 @@ impl<S: Data, T: Data> AgentStore for MemoryStore<S, T> {
         Ok(taken)
     }
 
-    fn sent(&self, document: &Document<S, T>) {
+    async fn sent(&self, document: &Document<S, T>) {
         if document.gone {
             self.remove(&document.uid);
         }

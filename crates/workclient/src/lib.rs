@@ -12,17 +12,19 @@
 //! AppliedManifestWorks are derived from.
 
 pub mod api_text;
+mod error;
 pub mod events;
-mod hub;
+mod hub_config;
 
 use std::sync::Arc;
 
 use kube::Client;
 pub use muster_cloudevents::bus::Bus;
 
-pub use hub::HubConfig;
+pub use error::BuildError;
+pub use hub_config::HubConfig;
 
-use events::{AgentEvents, AgentWorks, EventsError, HubLink};
+use events::{AgentEvents, AgentSession, AgentWorks, HubLink};
 
 /// Hub id of the loopback driver unless the builder is told another: a hub in the same process has
 /// no address.
@@ -58,50 +60,6 @@ impl std::fmt::Debug for Driver {
     }
 }
 
-/// Why no work client could be built. Each text names the file, context or address at fault and
-/// never a credential.
-#[derive(Debug, thiserror::Error)]
-pub enum BuildError {
-    /// The kubeconfig cannot be read or does not hang together.
-    #[error("failed to read the kubeconfig {path} of the hub")]
-    Kubeconfig {
-        /// Where it was looked for.
-        path: String,
-        /// What is wrong with it.
-        #[source]
-        source: Box<kube::config::KubeconfigError>,
-    },
-    /// This process does not run in a pod of the hub.
-    #[error("failed to find the API server of the hub from inside a pod")]
-    InCluster(#[source] kube::config::InClusterError),
-    /// The context, or the cluster that it names, has no server address.
-    #[error("the kubeconfig {path} of the hub has no server for context {context}")]
-    NoServer {
-        /// The kubeconfig.
-        path: String,
-        /// The context that was asked for.
-        context: String,
-    },
-    /// The settings do not make a client, for example since a certificate cannot be read.
-    #[error("failed to set up a client for the hub {hub_id}")]
-    Client {
-        /// Address of the hub.
-        hub_id: String,
-        /// What is wrong.
-        #[source]
-        source: Box<kube::Error>,
-    },
-    /// Works cannot come as events.
-    #[error(transparent)]
-    Events(Box<EventsError>),
-}
-
-impl From<EventsError> for BuildError {
-    fn from(source: EventsError) -> Self {
-        Self::Events(Box::new(source))
-    }
-}
-
 /// Builds a [`WorkClient`].
 #[derive(Debug, Clone)]
 pub struct WorkClientBuilder {
@@ -124,13 +82,27 @@ impl WorkClientBuilder {
     ///
     /// [`BuildError`] when the settings are missing or wrong.
     pub async fn build(self) -> Result<WorkClient, BuildError> {
-        let mut works = None;
+        let (mut client, session) = self.build_parts().await?;
+        if let (Some(works), Some(session)) = (&mut client.works, session) {
+            works.spawn(session);
+        }
+        Ok(client)
+    }
+
+    /// Like [`build`](Self::build), but leaves the session of [`Driver::Events`] to the caller, who
+    /// must drive it and flush it before closing the client.
+    ///
+    /// # Errors
+    ///
+    /// [`BuildError`] when the settings are missing or wrong.
+    pub async fn build_parts(self) -> Result<(WorkClient, Option<AgentSession>), BuildError> {
+        let mut parts = None;
         let (client, hub_id) = match self.driver {
             Driver::Loopback(client) => (client, LOOPBACK_HUB_ID.to_owned()),
             Driver::Events { agent, bus, hub_id } => {
-                let started = AgentWorks::start(*agent, &*bus).await?;
-                let client = started.client();
-                works = Some(Arc::new(started));
+                let (works, session) = AgentWorks::open(*agent, &*bus).await?;
+                let client = works.client();
+                parts = Some((works, session));
                 (client, hub_id)
             }
             Driver::Kube(hub) => {
@@ -142,11 +114,13 @@ impl WorkClientBuilder {
                 (client, hub_id)
             }
         };
-        Ok(WorkClient {
+        let (works, session) = parts.unzip();
+        let client = WorkClient {
             client,
             hub_id: self.hub_id.unwrap_or(hub_id),
             works,
-        })
+        };
+        Ok((client, session))
     }
 }
 
@@ -155,7 +129,7 @@ impl WorkClientBuilder {
 pub struct WorkClient {
     client: Client,
     hub_id: String,
-    works: Option<Arc<AgentWorks>>,
+    works: Option<AgentWorks>,
 }
 
 impl std::fmt::Debug for WorkClient {
@@ -187,7 +161,7 @@ impl WorkClient {
 
     /// How the link to the bus goes, where works come as events.
     pub fn link(&self) -> Option<HubLink> {
-        self.works.as_ref().map(|works| works.hub_link())
+        self.works.as_ref().map(AgentWorks::hub_link)
     }
 
     /// Waits until what has been written is on disk, where works are kept here.

@@ -23,7 +23,9 @@ use muster_cloudevents::bus::{
 use muster_cloudevents::client::{ClientOptions, ConnectionState};
 use muster_cloudevents::work::{Form, WorkCodec, is_single_manifest};
 use muster_cloudevents::{Action, Dialect, Outgoing, Source, Topics};
-use muster_workclient::events::{AgentEvents, AgentWorks, EventLink, HubEvents, SourceEvents};
+use muster_workclient::events::{
+    AgentEvents, AgentWorks, EventLink, HubWorks, SourceEvents, SourceSession,
+};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
@@ -77,7 +79,7 @@ async fn hub_with(admission: Arc<NoBad>) -> ApiServer {
 
 /// A hub that has joined a bus, until it is dropped.
 struct Hub {
-    events: HubEvents,
+    store: std::sync::Arc<HubWorks>,
     link: EventLink,
     watch: JoinHandle<()>,
 }
@@ -91,15 +93,21 @@ impl Hub {
             others: BTreeSet::new(),
             options: options(),
         };
-        let events = HubEvents::new(source, client.clone()).unwrap();
-        let (listed, first) = tokio::sync::oneshot::channel();
-        let watch = tokio::spawn(watch(events.clone(), client, listed));
-        first.await.unwrap();
-        let link = events.join(bus);
+        Self::start_as(source, bus, client).await
+    }
+
+    async fn start_as(source: SourceEvents, bus: &dyn Bus, client: Client) -> Self {
+        let mut session = SourceSession::new(source, client.clone()).unwrap();
+        let api: Api<RawManifestWork> = Api::all(client);
+        let mut events = watcher(api, watcher::Config::default())
+            .default_backoff()
+            .map(Result::unwrap)
+            .boxed();
+        session.load(&mut events).await;
         Self {
-            events,
-            link,
-            watch,
+            store: session.store(),
+            link: session.join(bus),
+            watch: tokio::spawn(session.run(events)),
         }
     }
 }
@@ -107,25 +115,6 @@ impl Hub {
 impl Drop for Hub {
     fn drop(&mut self) {
         self.watch.abort();
-    }
-}
-
-async fn watch(events: HubEvents, client: Client, listed: tokio::sync::oneshot::Sender<()>) {
-    let api: Api<RawManifestWork> = Api::all(client);
-    let mut listed = Some(listed);
-    let mut steps = watcher(api, watcher::Config::default())
-        .default_backoff()
-        .boxed();
-    while let Some(step) = steps.next().await {
-        match step.unwrap() {
-            watcher::Event::Init => events.listing(),
-            watcher::Event::InitApply(work) | watcher::Event::Apply(work) => events.seen(&work),
-            watcher::Event::InitDone => {
-                events.listed();
-                listed.take().map(|listed| listed.send(()));
-            }
-            watcher::Event::Delete(work) => events.gone(&work.uid().unwrap()),
-        }
     }
 }
 
@@ -461,7 +450,7 @@ async fn what_was_forced_out_of_the_hub_goes_from_its_cluster() {
     delete(&there, "two").await;
     let hub = Hub::start(&bus, api.client()).await;
     until(&here, "two is gone", BTreeMap::is_empty).await;
-    assert_eq!(hub.events.works(), 0);
+    assert_eq!(hub.store.works(), 0);
 }
 
 /// A name that another source uses, too, and one that is used again.
@@ -490,11 +479,7 @@ async fn names_do_not_collide() {
             others: BTreeSet::from(["edge-b".to_owned()]),
             options: options(),
         };
-        let events = HubEvents::new(source, api.client()).unwrap();
-        let (listed, first) = tokio::sync::oneshot::channel();
-        tokio::spawn(watch(events.clone(), api.client(), listed));
-        first.await.unwrap();
-        hubs.push(events.join(&bus));
+        hubs.push(Hub::start_as(source, &bus, api.client()).await);
         // Of a cluster that is reached another way nothing is sent.
         create(&on_hub(api, "edge-b"), "elsewhere", "first").await;
     }

@@ -22,7 +22,7 @@ rules:
     verbs: [get, list, watch, create, patch, delete]
   # What works that are being deleted wait for where their agent is away:
   # actors/hub/src/departures/look.rs, say. Over MQTT also what agents report:
-  # crates/workclient/src/events/status_writes.rs, write_status.
+  # crates/workclient/src/events/source/status_patch.rs, write_status.
   - apiGroups: [work.open-cluster-management.io]
     resources: [manifestworks/status]
     verbs: [patch]

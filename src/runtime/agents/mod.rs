@@ -16,7 +16,7 @@ use std::time::Duration;
 use actix::Addr;
 use futures::future::join_all;
 use kube::Client;
-use muster_agent::{AgentDeps, ChangeSettings, ClusterAgent};
+use muster_agent::{AgentDeps, ChangeSettings, ClusterAgent, WorkReceiver};
 use muster_runtime::supervision::stop;
 use muster_workclient::WorkClient;
 use tokio::sync::watch;
@@ -39,6 +39,7 @@ use crate::settings::{Driver, Settings};
 #[derive(Debug, Default)]
 pub(super) struct Agents {
     actors: Vec<Addr<ClusterAgent>>,
+    receivers: Vec<Addr<WorkReceiver>>,
     works: Vec<WorkClient>,
     spokes: Vec<Cluster>,
 }
@@ -66,7 +67,12 @@ impl Agents {
                 })?;
             let (works, hub) = if let Some(links) = links {
                 let driver = mqtt_driver(links, &cluster.name)?;
-                let works = WorkClient::builder(driver).build().await?;
+                let (works, session) = WorkClient::builder(driver).build_parts().await?;
+                if let Some(session) = session {
+                    let receiver =
+                        WorkReceiver::start(session, context.io.clone(), &context.registry);
+                    self.receivers.push(receiver);
+                }
                 let hub = works.client();
                 (works, hub)
             } else if let Some(shared) = &shared {
@@ -119,9 +125,10 @@ impl Agents {
         std::future::pending().await // the sender is gone
     }
 
-    /// Stops all agents concurrently, waiting at most `limit`.
+    /// Stops all agents and then their receivers, waiting at most `limit` for each group.
     pub(super) async fn stop_actors(&self, limit: Duration) {
         join_all(self.actors.iter().map(|agent| stop(agent, limit))).await;
+        join_all(self.receivers.iter().map(|receiver| stop(receiver, limit))).await;
     }
 
     /// Closes the connections to the hub and the local work stores.

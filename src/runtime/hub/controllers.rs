@@ -14,7 +14,7 @@ use muster_hub::{
 use muster_runtime::events::{Recorder, Reporter};
 use muster_runtime::supervision::stop;
 use muster_workclient::Bus;
-use muster_workclient::events::HubEvents;
+use muster_workclient::events::SourceSession;
 
 use super::source_link;
 use crate::runtime::context::Context;
@@ -28,7 +28,7 @@ pub(super) struct Plan {
     /// Whether this hub decides placements.
     resolves_placements: bool,
     /// The works as a source of events, and the bus, which is joined when the works are known.
-    source: Option<(HubEvents, Arc<dyn Bus>)>,
+    source: Option<(SourceSession, Arc<dyn Bus>)>,
 }
 
 /// Without the bus, which has nothing to show.

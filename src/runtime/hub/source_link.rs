@@ -6,13 +6,13 @@ use std::sync::Arc;
 use kube::Client;
 use muster_cloudevents::access::Principal;
 use muster_cloudevents::bus::mqtt::Mqtt;
-use muster_workclient::events::{HubEvents, SourceEvents};
+use muster_workclient::events::{SourceEvents, SourceSession};
 use tracing::warn;
 
 use crate::runtime::events::{LinkError, Links, source_id};
 
 /// Creates the source for the hub's works, and the bus that it will join.
-pub(super) fn connect(links: &Links, hub: Client) -> Result<(HubEvents, Arc<Mqtt>), LinkError> {
+pub(super) fn connect(links: &Links, hub: Client) -> Result<(SourceSession, Arc<Mqtt>), LinkError> {
     let source = links.config.source();
     let settings = &links.config.settings;
     let alone = settings.clusters.is_empty();
@@ -27,7 +27,7 @@ pub(super) fn connect(links: &Links, hub: Client) -> Result<(HubEvents, Arc<Mqtt
     }
     let client_id = client_id.unwrap_or_else(|| format!("{source}-source"));
     let bus = links.bus(&client_id, &Principal::Source(source.clone()))?;
-    Ok((HubEvents::new(source_events(links, source), hub)?, bus))
+    Ok((SourceSession::new(source_events(links, source), hub)?, bus))
 }
 
 fn source_events(links: &Links, source: String) -> SourceEvents {

@@ -9,9 +9,10 @@ use jiff::Timestamp;
 use tokio::sync::watch;
 use tracing::debug;
 
+use super::connection::{Core, Subscription};
 use super::metrics::Meter;
-use super::outbox::{Outbox, What};
-use super::running::{Core, Encoded, Side, Subscription};
+use super::outbox::{Outbox, OutboxEntry};
+use super::side::{Encoded, Side};
 use super::warned::Warned;
 use super::{ClientError, ClientOptions, ConnectionState};
 use crate::bus::{Bus, Delivery, Session};
@@ -77,7 +78,13 @@ pub trait AgentStore: Send + Sync + 'static {
     /// again.
     fn take(&self, resource: Self::Resource) -> impl Future<Output = Result<Taken, String>> + Send;
     /// The broker has the status of this.
-    fn sent(&self, _resource: &Self::Resource) {}
+    fn sent(&self, _resource: &Self::Resource) -> impl Future<Output = ()> + Send {
+        async {}
+    }
+    /// Called before a resync reads the status hashes, so that the store can cache them.
+    fn cache_status_hashes(&self) -> impl Future<Output = ()> + Send {
+        async {}
+    }
 }
 
 /// The client of an agent. See [`client`](super).
@@ -143,8 +150,8 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> AgentClient<C, S> {
     /// The status of a resource in the store has changed. It is sent as it is when its turn comes, as
     /// often as it takes.
     pub fn changed(&self, uid: &str) {
-        let what = What::Change(Action::UpdateRequest);
-        self.core.outbox.add(uid, what);
+        let entry = OutboxEntry::Change(Action::UpdateRequest);
+        self.core.outbox.add(uid, entry);
     }
 
     /// How many statuses are not at the broker yet.
@@ -256,7 +263,7 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> AgentSide<C, S> {
         }
         let uid = uid.to_owned();
         if self.store.take(resource).await? == Taken::Tell {
-            outbox.add(&uid, What::Change(Action::UpdateRequest));
+            outbox.add(&uid, OutboxEntry::Change(Action::UpdateRequest));
         }
         Ok("taken")
     }
@@ -295,11 +302,12 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> Side for AgentSide<C, S> {
             Ok(ToAgent::Presence(_)) => Ok("presence"),
             Ok(ToAgent::Spec(resource)) => self.take_spec(*resource, outbox).await,
             Ok(ToAgent::Asked { source, known }) => {
+                self.store.cache_status_hashes().await;
                 let mut own = self.store.held();
                 own.retain(|held| held.source == source);
                 let hash = |held: &Held| self.store.status_hash(&held.uid);
                 for held in answer_statuses(&own, &known, hash) {
-                    outbox.add(&held.uid, What::Change(Action::ResyncResponse));
+                    outbox.add(&held.uid, OutboxEntry::Change(Action::ResyncResponse));
                 }
                 // It may have come only now, and not heard what it was asked before.
                 outbox.ask(&source);
@@ -319,8 +327,13 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> Side for AgentSide<C, S> {
         }
     }
 
-    async fn encode(&self, uid: &str, what: &What, refusal: Option<&str>) -> Encoded<C::Resource> {
-        let What::Change(action) = what else {
+    async fn encode(
+        &self,
+        uid: &str,
+        entry: &OutboxEntry,
+        refusal: Option<&str>,
+    ) -> Encoded<C::Resource> {
+        let OutboxEntry::Change(action) = entry else {
             return Encoded::Nothing;
         };
         // Before the status is read: what is read later goes out under a later id.
@@ -346,12 +359,12 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> Side for AgentSide<C, S> {
         }
     }
 
-    fn arrived(&self, resource: &C::Resource, _: &Outbox) {
-        self.store.sent(resource);
+    async fn arrived(&self, resource: &C::Resource, _: &Outbox) {
+        self.store.sent(resource).await;
     }
 
     /// The source finds out from the reduced status.
-    fn unsendable(&self, _: &str, _: &str) {}
+    async fn unsendable(&self, _: &str, _: &str) {}
 
     /// Who was there on another connection may not be on this one.
     fn connected(&self, _: bool) {

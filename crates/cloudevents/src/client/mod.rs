@@ -10,83 +10,22 @@
 //! `examples/greetings.rs` has both sides for a resource of its own.
 
 mod agent;
+mod burst;
+mod connection;
+mod connection_state;
+mod error;
 mod metrics;
+mod options;
 mod outbox;
-mod run;
-mod running;
+mod retries;
+mod side;
 mod source;
 mod warned;
 
-use std::time::Duration;
-
-use jiff::Timestamp;
-
 pub use agent::{AgentClient, AgentStore, Held, Taken};
+pub use connection::Subscription;
+pub use connection_state::ConnectionState;
+pub use error::{ClientError, ReadError};
 pub use metrics::METRICS;
-pub use running::Subscription;
+pub use options::ClientOptions;
 pub use source::{Known, SourceClient, SourceStore, TakenStatus};
-
-use crate::bus::PublishError;
-use crate::{SendError, TopicError};
-
-/// How a client behaves.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ClientOptions {
-    /// Pause between two requests for what may have been missed, a tenth more or less at random;
-    /// `None` for none beside the one after each subscription, as in sdk-go.
-    pub resync_interval: Option<Duration>,
-    /// Resources that may be on their way to the broker at a time.
-    pub most_in_flight: usize,
-    /// Whether it says that it is there, and hears it of the other side.
-    pub presence: bool,
-}
-
-impl Default for ClientOptions {
-    fn default() -> Self {
-        Self {
-            resync_interval: Some(Duration::from_secs(600)),
-            // Enough to keep a broker busy that is some milliseconds away; few enough that what
-            // is urgent is not behind much.
-            most_in_flight: 64,
-            presence: true,
-        }
-    }
-}
-
-/// Whether a client hears what is for it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ConnectionState {
-    /// It has not yet, since it began.
-    Connecting,
-    /// It does.
-    Subscribed,
-    /// It is subscribed, and may not ask for what it has missed: most likely it is taken for
-    /// somebody else. Brokers that refuse no subscription show that by this alone.
-    Refused {
-        /// Why.
-        reason: String,
-        /// Since when.
-        since: Timestamp,
-    },
-    /// It does not any more.
-    Lost {
-        /// Why.
-        reason: String,
-        /// Since when.
-        since: Timestamp,
-    },
-}
-
-/// Something was not sent.
-#[derive(Debug, thiserror::Error)]
-pub enum ClientError<E: std::error::Error + 'static> {
-    /// It cannot be put into a message.
-    #[error(transparent)]
-    Send(#[from] SendError<E>),
-    /// There is no topic for it.
-    #[error(transparent)]
-    Topic(#[from] TopicError),
-    /// It did not, or may not, get to the broker.
-    #[error(transparent)]
-    Publish(#[from] PublishError),
-}

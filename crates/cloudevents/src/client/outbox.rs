@@ -1,15 +1,16 @@
 //! What has changed and is not at the broker yet.
 
-use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use muster_workqueue::Coalescer;
 use tokio::sync::Notify;
 
 use crate::Action;
 
-/// What is to be said of a resource.
+/// The event to send for a resource.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum What {
+pub(super) enum OutboxEntry {
     /// How it is, by an event of this action.
     Change(Action),
     /// That its source does not have it.
@@ -21,7 +22,18 @@ pub(super) enum What {
     },
 }
 
-impl What {
+impl OutboxEntry {
+    /// Whether sending this entry makes a `newer` one redundant.
+    const fn covers(&self, newer: &Self) -> bool {
+        matches!(
+            (self, newer),
+            (
+                Self::Change(Action::CreateRequest),
+                Self::Change(Action::UpdateRequest)
+            ) | (Self::Change(_), Self::Change(Action::ResyncResponse))
+        )
+    }
+
     /// Answers to a request may be many: what has just changed goes first.
     const fn is_answer(&self) -> bool {
         matches!(
@@ -43,24 +55,34 @@ pub(super) struct Outbox {
 
 #[derive(Debug, Default)]
 struct State {
-    waiting: HashMap<String, What>,
-    /// Those that changed, and those that were asked for. May hold uids that wait no more, or that
-    /// have moved.
-    changed: VecDeque<String>,
-    asked: VecDeque<String>,
-    /// On their way. One that changes meanwhile waits until it has arrived, so that none overtakes
-    /// itself.
-    sending: HashSet<String>,
+    changes: Coalescer<String, OutboxEntry>,
+    /// Resync responses, which are sent after all changes.
+    answers: Coalescer<String, OutboxEntry>,
+    /// Resources being sent. A newer entry is held here, so that it cannot overtake the send.
+    in_flight: HashMap<String, Option<OutboxEntry>>,
 }
 
 impl State {
-    fn queue(&mut self, uid: &str, what: &What) {
-        let queue = if what.is_answer() {
-            &mut self.asked
+    fn waiting(&self, uid: &str) -> Option<&OutboxEntry> {
+        match self.in_flight.get(uid) {
+            Some(held) => held.as_ref(),
+            None => self.changes.get(uid).or_else(|| self.answers.get(uid)),
+        }
+    }
+
+    fn push(&mut self, uid: &str, entry: OutboxEntry) {
+        if self.waiting(uid).is_some_and(|older| older.covers(&entry)) {
+            return;
+        }
+        if let Some(held) = self.in_flight.get_mut(uid) {
+            *held = Some(entry);
+        } else if entry.is_answer() {
+            self.changes.remove(uid);
+            self.answers.push(uid.to_owned(), entry);
         } else {
-            &mut self.changed
-        };
-        queue.push_back(uid.to_owned());
+            self.answers.remove(uid);
+            self.changes.push(uid.to_owned(), entry);
+        }
     }
 }
 
@@ -69,26 +91,9 @@ impl Outbox {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Something is to be said of a resource.
-    pub(super) fn add(&self, uid: &str, what: What) {
-        let mut state = self.state();
-        match state.waiting.get(uid) {
-            // A creation that was changed before it was sent is still one.
-            Some(What::Change(Action::CreateRequest))
-                if what == What::Change(Action::UpdateRequest) => {}
-            Some(before) if before.is_answer() == what.is_answer() => {
-                state.waiting.insert(uid.to_owned(), what);
-            }
-            // An answer says the same as the change that waits.
-            Some(What::Change(_)) if what == What::Change(Action::ResyncResponse) => {}
-            _ => {
-                if !state.sending.contains(uid) {
-                    state.queue(uid, &what);
-                }
-                state.waiting.insert(uid.to_owned(), what);
-            }
-        }
-        drop(state);
+    /// Queues an event for a resource.
+    pub(super) fn add(&self, uid: &str, entry: OutboxEntry) {
+        self.state().push(uid, entry);
         self.more.notify_one();
     }
 
@@ -102,7 +107,7 @@ impl Outbox {
     }
 
     /// All who are to be asked, once there are some.
-    pub(super) async fn to_ask(&self) -> BTreeSet<String> {
+    pub(super) async fn take_resync_peers(&self) -> BTreeSet<String> {
         loop {
             let to_ask =
                 std::mem::take(&mut *self.to_ask.lock().unwrap_or_else(PoisonError::into_inner));
@@ -113,39 +118,31 @@ impl Outbox {
         }
     }
 
-    /// The next, which from now on counts as on its way.
-    pub(super) fn next(&self) -> Option<(String, What)> {
+    /// Removes the next entry and marks its resource as in flight.
+    pub(super) fn pop(&self) -> Option<(String, OutboxEntry)> {
         let mut state = self.state();
-        loop {
-            let uid = state.changed.pop_front();
-            let uid = uid.or_else(|| state.asked.pop_front())?;
-            if state.sending.contains(&uid) {
-                continue;
-            }
-            if let Some(what) = state.waiting.remove(&uid) {
-                state.sending.insert(uid.clone());
-                return Some((uid, what));
-            }
-        }
+        let (uid, entry) = state.changes.pop().or_else(|| state.answers.pop())?;
+        state.in_flight.insert(uid.clone(), None);
+        Some((uid, entry))
     }
 
-    /// It has arrived, or never will.
+    /// Ends a send that needs no retry.
     pub(super) fn done(&self, uid: &str) {
+        self.finish(uid, None);
+    }
+
+    /// Ends a failed send and queues `entry` again, unless there is a newer one.
+    pub(super) fn failed(&self, uid: &str, entry: OutboxEntry) {
+        self.finish(uid, Some(entry));
+    }
+
+    fn finish(&self, uid: &str, retry: Option<OutboxEntry>) {
         let mut state = self.state();
-        state.sending.remove(uid);
-        if let Some(what) = state.waiting.get(uid).cloned() {
-            state.queue(uid, &what);
+        if let Some(entry) = state.in_flight.remove(uid).flatten().or(retry) {
+            state.push(uid, entry);
             drop(state);
             self.more.notify_one();
         }
-    }
-
-    /// It did not arrive, and is still to be said unless there is something newer to say.
-    pub(super) fn failed(&self, uid: &str, what: What) {
-        let mut state = self.state();
-        state.waiting.entry(uid.to_owned()).or_insert(what);
-        drop(state);
-        self.done(uid);
     }
 
     /// Done when there may be more than before.
@@ -156,9 +153,7 @@ impl Outbox {
     /// How many are not at the broker yet.
     pub(super) fn len(&self) -> usize {
         let state = self.state();
-        let again = state.sending.iter();
-        let only_sending = again.filter(|uid| !state.waiting.contains_key(*uid));
-        state.waiting.len() + only_sending.count()
+        state.changes.len() + state.answers.len() + state.in_flight.len()
     }
 }
 
@@ -166,16 +161,16 @@ impl Outbox {
 mod tests {
     use super::*;
 
-    const CREATE: What = What::Change(Action::CreateRequest);
-    const UPDATE: What = What::Change(Action::UpdateRequest);
-    const ANSWER: What = What::Change(Action::ResyncResponse);
+    const CREATE: OutboxEntry = OutboxEntry::Change(Action::CreateRequest);
+    const UPDATE: OutboxEntry = OutboxEntry::Change(Action::UpdateRequest);
+    const ANSWER: OutboxEntry = OutboxEntry::Change(Action::ResyncResponse);
 
-    fn drained(outbox: &Outbox) -> Vec<(String, What)> {
-        std::iter::from_fn(|| outbox.next()).collect()
+    fn drained(outbox: &Outbox) -> Vec<(String, OutboxEntry)> {
+        std::iter::from_fn(|| outbox.pop()).collect()
     }
 
-    fn pair(uid: &str, what: What) -> (String, What) {
-        (uid.to_owned(), what)
+    fn pair(uid: &str, entry: OutboxEntry) -> (String, OutboxEntry) {
+        (uid.to_owned(), entry)
     }
 
     #[test]
@@ -195,7 +190,7 @@ mod tests {
     #[test]
     fn what_has_changed_goes_before_what_was_asked_for() {
         let outbox = Outbox::default();
-        let forget = What::Forget {
+        let forget = OutboxEntry::Forget {
             cluster: "c".to_owned(),
             version: 7,
         };
@@ -218,26 +213,26 @@ mod tests {
     fn none_overtakes_itself() {
         let outbox = Outbox::default();
         outbox.add("a", UPDATE);
-        assert_eq!(outbox.next(), Some(pair("a", UPDATE)));
+        assert_eq!(outbox.pop(), Some(pair("a", UPDATE)));
         outbox.add("a", UPDATE);
-        assert_eq!(outbox.next(), None);
+        assert_eq!(outbox.pop(), None);
         outbox.done("a");
-        assert_eq!(outbox.next(), Some(pair("a", UPDATE)));
+        assert_eq!(outbox.pop(), Some(pair("a", UPDATE)));
         outbox.done("a");
-        assert_eq!(outbox.next(), None);
+        assert_eq!(outbox.pop(), None);
     }
 
     #[test]
     fn what_failed_is_sent_again_as_it_then_is() {
         let outbox = Outbox::default();
         outbox.add("a", CREATE);
-        outbox.next();
+        outbox.pop();
         outbox.failed("a", CREATE);
-        assert_eq!(outbox.next(), Some(pair("a", CREATE)));
-        outbox.add("a", What::Change(Action::DeleteRequest));
+        assert_eq!(outbox.pop(), Some(pair("a", CREATE)));
+        outbox.add("a", OutboxEntry::Change(Action::DeleteRequest));
         outbox.failed("a", CREATE);
-        let delete = What::Change(Action::DeleteRequest);
-        assert_eq!(outbox.next(), Some(pair("a", delete)));
+        let delete = OutboxEntry::Change(Action::DeleteRequest);
+        assert_eq!(outbox.pop(), Some(pair("a", delete)));
         assert_eq!(outbox.len(), 1);
     }
 
@@ -248,7 +243,7 @@ mod tests {
             outbox.ask(name);
         }
         let both = BTreeSet::from(["a".to_owned(), "b".to_owned()]);
-        assert_eq!(outbox.to_ask().await, both);
+        assert_eq!(outbox.take_resync_peers().await, both);
         assert!(outbox.to_ask.lock().unwrap().is_empty());
     }
 

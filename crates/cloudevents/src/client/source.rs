@@ -8,11 +8,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::watch;
 use tracing::{debug, warn};
 
+use super::connection::{Core, Subscription};
 use super::metrics::Meter;
-use super::outbox::{Outbox, What};
-use super::running::{Core, Encoded, Side, Subscription};
+use super::outbox::{Outbox, OutboxEntry};
+use super::side::{Encoded, Side};
 use super::warned::Warned;
-use super::{ClientError, ClientOptions, ConnectionState};
+use super::{ClientError, ClientOptions, ConnectionState, ReadError};
 use crate::bus::{Bus, Delivery, Session};
 use crate::presence::Presence;
 use crate::protocol::{Codec, StatusMark, accepts_status};
@@ -73,11 +74,19 @@ pub trait SourceStore: Send + Sync + 'static {
     fn known(&self, cluster: &str) -> Vec<Known>;
     /// One of them.
     fn find(&self, uid: &str) -> Option<Known>;
-    /// One of them as it is now; an error if that cannot be told now.
+    /// Reads the current state of a resource, without side effects.
     fn get(
         &self,
         uid: &str,
-    ) -> impl Future<Output = Result<Option<Arc<Self::Resource>>, String>> + Send;
+    ) -> impl Future<Output = Result<Option<Arc<Self::Resource>>, ReadError>> + Send;
+    /// Ensures that a resource stays in the store until its agent has deleted it. Called before each
+    /// send. Returns the resource to send, or `None` if it no longer exists.
+    fn ensure_retained(
+        &self,
+        resource: Arc<Self::Resource>,
+    ) -> impl Future<Output = Result<Option<Arc<Self::Resource>>, ReadError>> + Send {
+        async { Ok(Some(resource)) }
+    }
     /// The clusters that it has something for.
     fn clusters(&self) -> BTreeSet<String>;
     /// The hashes of all statuses of a cluster.
@@ -89,13 +98,17 @@ pub trait SourceStore: Send + Sync + 'static {
         mark: StatusMark,
     ) -> impl Future<Output = Result<TakenStatus, String>> + Send;
     /// The broker has this. Return `true` to request a status resync from its cluster.
-    fn sent(&self, _resource: &Self::Resource) -> bool {
-        false
+    fn sent(&self, _resource: &Self::Resource) -> impl Future<Output = bool> + Send {
+        async { false }
     }
     /// This can never be sent as it is.
-    fn unsendable(&self, _uid: &str, _why: &str) {}
+    fn unsendable(&self, _uid: &str, _why: &str) -> impl Future<Output = ()> + Send {
+        async {}
+    }
     /// An agent of muster's has come or gone.
-    fn presence(&self, _presence: Presence) {}
+    fn presence(&self, _presence: Presence) -> impl Future<Output = ()> + Send {
+        async {}
+    }
 }
 
 /// The client of a source. See [`client`](super).
@@ -155,30 +168,30 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceClient<C, S> {
 
     /// A resource is new in the store.
     pub fn created(&self, uid: &str) {
-        self.say(uid, What::Change(Action::CreateRequest));
+        self.say(uid, OutboxEntry::Change(Action::CreateRequest));
     }
 
     /// A resource in the store has changed, or is to go. It is sent as it is when its turn comes, as
     /// often as it takes.
     pub fn changed(&self, uid: &str) {
-        self.say(uid, What::Change(Action::UpdateRequest));
+        self.say(uid, OutboxEntry::Change(Action::UpdateRequest));
     }
 
     /// An agent may not have a resource as it is in the store. It is sent when there is nothing more
     /// urgent.
     pub fn refresh(&self, uid: &str) {
-        self.say(uid, What::Change(Action::ResyncResponse));
+        self.say(uid, OutboxEntry::Change(Action::ResyncResponse));
     }
 
     /// A resource that is not in the store any more is to go from its cluster.
     pub fn forget(&self, cluster: &str, resource: &ResourceVersion) {
         let cluster = cluster.to_owned();
         let version = resource.version;
-        self.say(&resource.id, What::Forget { cluster, version });
+        self.say(&resource.id, OutboxEntry::Forget { cluster, version });
     }
 
-    fn say(&self, uid: &str, what: What) {
-        self.core.outbox.add(uid, what);
+    fn say(&self, uid: &str, entry: OutboxEntry) {
+        self.core.outbox.add(uid, entry);
     }
 
     /// How many resources are not at the broker yet.
@@ -280,7 +293,7 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceSide<C, S> {
             // The agent has what nobody owns; or has heard that the source does not, and says so.
             if !gone && self.store.is_complete() && !cluster.is_empty() {
                 let version = resource.version();
-                outbox.add(&uid, What::Forget { cluster, version });
+                outbox.add(&uid, OutboxEntry::Forget { cluster, version });
             }
             return Ok("unknown");
         };
@@ -320,17 +333,22 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceSide<C, S> {
             }
         }
         if self.store.take_status(resource, mark).await? == TakenStatus::SendAgain {
-            outbox.add(&uid, What::Change(Action::ResyncResponse));
+            outbox.add(&uid, OutboxEntry::Change(Action::ResyncResponse));
         }
         Ok("taken")
     }
 
     /// Says how a resource is.
     async fn encode_change(&self, uid: &str, action: &Action) -> Encoded<C::Resource> {
-        let resource = match self.store.get(uid).await {
+        let retained = match self.store.get(uid).await {
+            Ok(Some(resource)) => self.store.ensure_retained(resource).await,
+            other => other,
+        };
+        let resource = match retained {
             Ok(Some(resource)) => resource,
             Ok(None) => return Encoded::Nothing,
-            Err(error) => return Encoded::NotNow(error),
+            Err(ReadError::Unavailable(error)) => return Encoded::NotNow(error.to_string()),
+            Err(ReadError::Invalid(error)) => return Encoded::Never(error.to_string()),
         };
         let action = match action {
             Action::CreateRequest | Action::UpdateRequest if resource.is_deleting() => {
@@ -403,11 +421,11 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> Side for SourceSide<C, S>
                 for answer in answer_specs(&own, &reported, complete) {
                     match answer {
                         SpecAnswer::Send(known) => {
-                            outbox.add(&known.uid, What::Change(Action::ResyncResponse));
+                            outbox.add(&known.uid, OutboxEntry::Change(Action::ResyncResponse));
                         }
                         SpecAnswer::Forget(orphan) => {
                             let (cluster, version) = (cluster.clone(), orphan.version);
-                            outbox.add(&orphan.id, What::Forget { cluster, version });
+                            outbox.add(&orphan.id, OutboxEntry::Forget { cluster, version });
                         }
                     }
                 }
@@ -417,17 +435,15 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> Side for SourceSide<C, S>
             Ok(ToSource::Presence(presence)) => {
                 // What it has said while this side was away is gone. It says again that it is there
                 // when it is asked, which is no reason to ask again.
-                let mut present = self.present();
                 if !presence.connected {
-                    present.remove(&presence.cluster);
+                    self.present().remove(&presence.cluster);
                     // The will of a connection that died may come after the word of the next one: an
                     // agent that is there says so when it is asked.
                     outbox.ask(&presence.cluster);
-                } else if present.insert(presence.cluster.clone()) {
+                } else if self.present().insert(presence.cluster.clone()) {
                     outbox.ask(&presence.cluster);
                 }
-                drop(present);
-                self.store.presence(presence);
+                self.store.presence(presence).await;
                 Ok("presence")
             }
             Err(dropped) => {
@@ -438,13 +454,18 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> Side for SourceSide<C, S>
         }
     }
 
-    async fn encode(&self, uid: &str, what: &What, refusal: Option<&str>) -> Encoded<C::Resource> {
+    async fn encode(
+        &self,
+        uid: &str,
+        entry: &OutboxEntry,
+        refusal: Option<&str>,
+    ) -> Encoded<C::Resource> {
         // A spec cannot be reduced.
         if refusal.is_some() {
             return Encoded::Nothing;
         }
-        match what {
-            What::Forget { cluster, version } => {
+        match entry {
+            OutboxEntry::Forget { cluster, version } => {
                 // What has come meanwhile is not to go.
                 if self.store.find(uid).is_some() {
                     return Encoded::Nothing;
@@ -458,18 +479,18 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> Side for SourceSide<C, S>
                     Err(error) => Encoded::Never(error.to_string()),
                 }
             }
-            What::Change(action) => self.encode_change(uid, action).await,
+            OutboxEntry::Change(action) => self.encode_change(uid, action).await,
         }
     }
 
-    fn arrived(&self, resource: &C::Resource, outbox: &Outbox) {
-        if self.store.sent(resource) {
+    async fn arrived(&self, resource: &C::Resource, outbox: &Outbox) {
+        if self.store.sent(resource).await {
             outbox.ask(self.source.codec().cluster_of(resource));
         }
     }
 
-    fn unsendable(&self, uid: &str, why: &str) {
-        self.store.unsendable(uid, why);
+    async fn unsendable(&self, uid: &str, why: &str) {
+        self.store.unsendable(uid, why).await;
     }
 
     /// Who was there on another connection may not be on this one.

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use jiff::Timestamp;
-use muster_cloudevents::client::{ConnectionState, Subscription};
+use muster_cloudevents::client::ConnectionState;
 use tokio::sync::watch;
 
 /// How an agent's link goes.
@@ -17,12 +17,11 @@ pub struct HubLink {
     pub heard: watch::Receiver<Option<Timestamp>>,
 }
 
-/// A link to a bus, until this is dropped.
-#[must_use = "the link ends when this is dropped"]
+/// A view of a session's connection to a bus.
+#[derive(Clone)]
 pub struct EventLink {
     state: watch::Receiver<ConnectionState>,
     waiting: Arc<dyn Fn() -> usize + Send + Sync>,
-    _subscription: Subscription,
 }
 
 impl fmt::Debug for EventLink {
@@ -37,12 +36,10 @@ impl EventLink {
     pub(super) fn new(
         state: watch::Receiver<ConnectionState>,
         waiting: impl Fn() -> usize + Send + Sync + 'static,
-        subscription: Subscription,
     ) -> Self {
         Self {
             state,
             waiting: Arc::new(waiting),
-            _subscription: subscription,
         }
     }
 

@@ -5,37 +5,25 @@
 //!                     ▲─────status─────┘                                                    (a local API)
 //! ```
 //!
-//! On the hub, works stay in its API, and survive restarts there; [`HubEvents`] sends what is in
+//! On the hub, works stay in its API, and survive restarts there; [`SourceSession`] sends what is in
 //! it and writes statuses back. An agent has an API server of its own in the process, where works look
 //! as they would on the hub; [`AgentWorks`] keeps it like the sources have it.
+//!
+//! Each side has a session ([`SourceSession`], [`AgentSession`]): a state machine that owns the index
+//! of works and the connection, and changes only by handling messages. Worker tasks do the I/O,
+//! decoding and hashing. They can read the index, and send their results to the session. An actor
+//! can drive a session, and so can a plain task: see [`SourceSession::run`] and [`AgentWorks::start`].
 
 mod agent;
-mod finalizer;
-mod hub;
+mod digest;
+mod error;
 mod link;
-mod local;
-mod sequence_file;
+mod mailbox;
 mod source;
-mod status_writes;
 
 pub use muster_cloudevents::client::ConnectionState;
 
-pub use agent::{AgentEvents, AgentWorks};
-pub use hub::{AgentPresence, HubWorks};
+pub use agent::{AgentEvents, AgentMessage, AgentSession, AgentWorks};
+pub use error::EventsError;
 pub use link::{EventLink, HubLink};
-pub use source::{HubEvents, SourceEvents};
-pub use status_writes::METRICS;
-
-/// Why works cannot travel as events.
-#[derive(Debug, thiserror::Error)]
-pub enum EventsError {
-    /// The source or the agent has a name, or topics, that do not go together.
-    #[error(transparent)]
-    Topics(#[from] muster_cloudevents::TopicError),
-    /// The API server for the agent's works does not start.
-    #[error("failed to start the store of works: {0}")]
-    Store(#[from] muster_apiserver::BuildError),
-    /// The API server for the agent's works does not have them.
-    #[error("failed to start the store of works: {0}")]
-    Mirror(#[from] muster_apiserver::MirrorError),
-}
+pub use source::{AgentPresence, HubWorks, METRICS, SourceEvents, SourceMessage, SourceSession};

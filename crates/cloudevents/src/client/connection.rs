@@ -1,14 +1,11 @@
-//! What sources and agents do alike on a bus.
+//! The tasks that serve a connection: receiving, resyncing and sending.
 
-use std::collections::{BTreeSet, HashMap, VecDeque};
-use std::future::Future;
+use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use backon::{BackoffBuilder, ExponentialBuilder};
-use futures::future::BoxFuture;
+use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use futures::{FutureExt, StreamExt};
 use jiff::Timestamp;
 use muster_watchdog::{Task, working_on};
 use rand::Rng;
@@ -17,75 +14,20 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
+use super::burst::Burst;
 use super::metrics::{Meter, event_name};
-use super::outbox::{Outbox, What};
-use super::run::Run;
+use super::outbox::{Outbox, OutboxEntry};
+use super::retries::{FIRST_PAUSE, LONGEST_PAUSE, Parked, Refused, pauses};
+use super::side::{Encoded, Side};
 use super::{ClientOptions, ConnectionState};
-use crate::bus::{Bus, BusEvent, Connection, Delivery, PublishError, Publisher, Session};
+use crate::bus::{Bus, BusEvent, Connection, PublishError, Publisher};
 use crate::{Action, Outgoing};
-
-/// First pause after something failed that is not the connection.
-const FIRST_PAUSE: Duration = Duration::from_secs(1);
-/// Longest pause.
-const LONGEST_PAUSE: Duration = Duration::from_secs(60);
-
-/// After which time something is tried again that the broker has refused for good: its limits may
-/// have been raised.
-const PARKED_FOR: Duration = Duration::from_secs(30 * 60);
 
 /// How long what has arrived at the broker is said again when the connection ends: brokers deliver
 /// at once, and clients come back within [`LONGEST_PAUSE`].
 const RECENT: Duration = Duration::from_secs(60);
 /// Most resources that are remembered for that.
 const MOST_RECENT: usize = 10_000;
-
-/// What a resource becomes when its turn has come.
-pub(super) enum Encoded<T> {
-    /// This, of this kind, for the resource as it then was.
-    Message(Outgoing, &'static str, Option<Arc<T>>),
-    /// Nothing: it is not there any more.
-    Nothing,
-    /// It never can be sent.
-    Never(String),
-    /// It cannot be read now.
-    NotNow(String),
-}
-
-/// What makes a source or an agent of a client.
-pub(super) trait Side: Send + Sync + 'static {
-    /// What it is about.
-    type Resource: Send + Sync;
-
-    /// What it listens to, and its will.
-    fn session(&self) -> Session;
-    /// What it says first, for others to keep.
-    fn greeting(&self) -> Option<Outgoing>;
-    /// The requests for what it may have missed, of all or of some on the other side.
-    fn requests(
-        &self,
-        of: Option<&BTreeSet<String>>,
-    ) -> impl Future<Output = Result<Vec<Outgoing>, String>> + Send;
-    /// Takes a message, and gives a word for what became of it. After an error it is asked for again.
-    fn take(
-        &self,
-        delivery: &mut Delivery,
-        outbox: &Outbox,
-    ) -> impl Future<Output = Result<&'static str, String>> + Send;
-    /// Encodes a resource. `refusal` is why the broker refused the full message: if it is set, only
-    /// a reduced message may be sent.
-    fn encode(
-        &self,
-        uid: &str,
-        what: &What,
-        refusal: Option<&str>,
-    ) -> impl Future<Output = Encoded<Self::Resource>> + Send;
-    /// The broker has what was said of a resource.
-    fn arrived(&self, resource: &Self::Resource, outbox: &Outbox);
-    /// A resource cannot be sent as it is.
-    fn unsendable(&self, uid: &str, why: &str);
-    /// The connection is there, from now on and anew, or is gone.
-    fn connected(&self, is: bool);
-}
 
 /// What the tasks of a client share.
 pub(super) struct Core<S> {
@@ -186,12 +128,12 @@ impl<S: Side> Core<S> {
     }
 
     async fn listen(self: Arc<Self>, publisher: Publisher, mut events: mpsc::Receiver<BusEvent>) {
-        let mut run = Run::default();
+        let mut burst = Burst::default();
         loop {
             let event = tokio::select! {
                 event = events.recv() => event,
-                () = at(run.over_at()) => {
-                    if run.end() {
+                () = at(burst.over_at()) => {
+                    if burst.end() {
                         self.ask();
                     }
                     continue;
@@ -212,7 +154,7 @@ impl<S: Side> Core<S> {
                     let event = delivery.message.kind().map_or("other", event_name);
                     // A request that did not come is no reason to ask: who sent it asks again.
                     if !event.ends_with("resync_request") {
-                        run.add(delivery.message.payload.len());
+                        burst.add(delivery.message.payload.len());
                     }
                     working_on(delivery.topic.as_str());
                     let result = self.side.take(&mut delivery, &self.outbox).await;
@@ -249,7 +191,8 @@ impl<S: Side> Core<S> {
         let recent = std::mem::take(&mut *self.recent());
         for (at, uid) in recent {
             if at.elapsed() <= RECENT {
-                self.outbox.add(&uid, What::Change(Action::ResyncResponse));
+                self.outbox
+                    .add(&uid, OutboxEntry::Change(Action::ResyncResponse));
             }
         }
     }
@@ -376,7 +319,7 @@ impl<S: Side> Core<S> {
     /// after their broker: whoever comes first asks nobody, and what was sent before is gone.
     async fn keep_asking_back(self: Arc<Self>) {
         loop {
-            let names = self.outbox.to_ask().await;
+            let names = self.outbox.take_resync_peers().await;
             // The next subscription asks all.
             let Some(publisher) = self.publisher() else {
                 continue;
@@ -415,14 +358,14 @@ impl<S: Side> Core<S> {
             let publisher = self.publisher().filter(|_| no_use_until.is_none());
             let room = on_their_way.len() < self.options.most_in_flight;
             if let Some(publisher) = publisher.clone().filter(|_| room)
-                && let Some((uid, what)) = self.outbox.next()
+                && let Some((uid, entry)) = self.outbox.pop()
             {
                 // A change gets a fresh attempt. A resync would only repeat the refused message.
-                if what != What::Change(Action::ResyncResponse) {
+                if entry != OutboxEntry::Change(Action::ResyncResponse) {
                     parked.remove(&uid);
                 }
                 let refusal = parked.refusal(&uid);
-                let sending = self.send(publisher, uid, what, refusal);
+                let sending = self.send(publisher, uid, entry, refusal);
                 on_their_way.push(async move { (session, sending.await) });
                 continue;
             }
@@ -432,25 +375,25 @@ impl<S: Side> Core<S> {
                         refused.arrived(&uid);
                         self.outbox.done(&uid);
                     }
-                    Sending::Never(uid, what, why) => {
+                    Sending::Never(uid, entry, why) => {
                         refused.arrived(&uid);
-                        parked.add(&uid, what, why);
+                        parked.add(&uid, entry, why);
                         // Follow up with the reduced message, if there is one.
-                        self.outbox.failed(&uid, What::Change(Action::ResyncResponse));
+                        self.outbox.failed(&uid, OutboxEntry::Change(Action::ResyncResponse));
                     }
-                    Sending::NotConnected(uid, what) => {
-                        self.outbox.failed(&uid, what);
+                    Sending::NotConnected(uid, entry) => {
+                        self.outbox.failed(&uid, entry);
                         // A later connection has nothing to do with it.
                         if of == session {
                             no_use_until.get_or_insert_with(|| Instant::now() + FIRST_PAUSE);
                         }
                     }
-                    Sending::Refused(uid, what) => refused.add(uid, what),
+                    Sending::Refused(uid, entry) => refused.add(uid, entry),
                 },
-                Some((uid, what)) = refused.next() => self.outbox.failed(&uid, what),
+                Some((uid, entry)) = refused.next() => self.outbox.failed(&uid, entry),
                 () = at(parked.next) => {
-                    for (uid, what) in parked.due() {
-                        self.outbox.add(&uid, what);
+                    for (uid, entry) in parked.take_due() {
+                        self.outbox.add(&uid, entry);
                     }
                 }
                 () = at(no_use_until) => no_use_until = None,
@@ -471,11 +414,11 @@ impl<S: Side> Core<S> {
         &self,
         publisher: Publisher,
         uid: String,
-        what: What,
+        entry: OutboxEntry,
         refusal: Option<String>,
     ) -> Sending {
         working_on(uid.as_str());
-        let encoded = self.side.encode(&uid, &what, refusal.as_deref()).await;
+        let encoded = self.side.encode(&uid, &entry, refusal.as_deref()).await;
         let (outgoing, event, resource) = match encoded {
             Encoded::Message(outgoing, event, resource) => (outgoing, event, resource),
             Encoded::Nothing => return Sending::Arrived(uid),
@@ -485,12 +428,12 @@ impl<S: Side> Core<S> {
                     error, "failed to send resource, not retrying until it changes"
                 );
                 self.meter.sent("other", "unsendable");
-                self.side.unsendable(&uid, &error);
+                self.side.unsendable(&uid, &error).await;
                 return Sending::Arrived(uid);
             }
             Encoded::NotNow(error) => {
                 warn!(uid, error, "failed to send resource, retrying");
-                return Sending::Refused(uid, what);
+                return Sending::Refused(uid, entry);
             }
         };
         match publisher.publish(outgoing).await {
@@ -498,7 +441,7 @@ impl<S: Side> Core<S> {
                 self.meter.sent(event, "sent");
                 if let Some(resource) = resource {
                     self.remember(&uid);
-                    self.side.arrived(&resource, &self.outbox);
+                    self.side.arrived(&resource, &self.outbox).await;
                 }
                 Sending::Arrived(uid)
             }
@@ -511,84 +454,17 @@ impl<S: Side> Core<S> {
                         return Sending::Arrived(uid);
                     }
                     let why = error.to_string();
-                    self.side.unsendable(&uid, &why);
-                    return Sending::Never(uid, what, why);
+                    self.side.unsendable(&uid, &why).await;
+                    return Sending::Never(uid, entry, why);
                 }
                 if error.is_of_connection() {
                     debug!(uid, %error, "failed to send resource, retrying");
-                    return Sending::NotConnected(uid, what);
+                    return Sending::NotConnected(uid, entry);
                 }
                 warn!(uid, %error, "failed to send resource, retrying");
-                Sending::Refused(uid, what)
+                Sending::Refused(uid, entry)
             }
         }
-    }
-}
-
-/// What could not be sent for reasons of its own: each waits for itself, so that none holds up what
-/// can be sent.
-#[derive(Default)]
-struct Refused {
-    waiting: FuturesUnordered<BoxFuture<'static, (String, What)>>,
-    pauses: HashMap<String, backon::ExponentialBackoff>,
-}
-
-impl Refused {
-    fn add(&mut self, uid: String, what: What) {
-        let pauses = self.pauses.entry(uid.clone()).or_insert_with(pauses);
-        let pause = pauses.next().unwrap_or(LONGEST_PAUSE);
-        let later = async move {
-            tokio::time::sleep(pause).await;
-            (uid, what)
-        };
-        self.waiting.push(later.boxed());
-    }
-
-    fn arrived(&mut self, uid: &str) {
-        self.pauses.remove(uid);
-    }
-
-    /// The next whose pause is over; nothing if none waits.
-    async fn next(&mut self) -> Option<(String, What)> {
-        self.waiting.next().await
-    }
-}
-
-/// What the broker has refused for good, as it was: each is sent again when it changes, or after a long
-/// time.
-#[derive(Default)]
-struct Parked {
-    waiting: HashMap<String, (Instant, What, String)>,
-    /// When the first of them is due.
-    next: Option<Instant>,
-}
-
-impl Parked {
-    fn add(&mut self, uid: &str, what: What, why: String) {
-        let due = Instant::now() + PARKED_FOR;
-        self.waiting.insert(uid.to_owned(), (due, what, why));
-        self.next.get_or_insert(due);
-    }
-
-    fn remove(&mut self, uid: &str) {
-        self.waiting.remove(uid);
-    }
-
-    /// Why the broker refused the resource, if it is parked.
-    fn refusal(&self, uid: &str) -> Option<String> {
-        self.waiting.get(uid).map(|(_, _, why)| why.clone())
-    }
-
-    /// Those whose time has come.
-    fn due(&mut self) -> Vec<(String, What)> {
-        let now = Instant::now();
-        let due: Vec<_> = self
-            .waiting
-            .extract_if(|_, (due, ..)| *due <= now)
-            .map(|(uid, (_, what, _))| (uid, what))
-            .collect();
-        self.next = self.waiting.values().map(|(due, ..)| *due).min();
-        due
     }
 }
 
@@ -603,19 +479,11 @@ enum Sending {
     /// The broker has it, or never will.
     Arrived(String),
     /// The broker never will have it as it is, for this reason.
-    Never(String, What, String),
+    Never(String, OutboxEntry, String),
     /// Its connection is gone, or soon will be said to be.
-    NotConnected(String, What),
+    NotConnected(String, OutboxEntry),
     /// It cannot be sent now, whatever the connection.
-    Refused(String, What),
-}
-
-fn pauses() -> backon::ExponentialBackoff {
-    ExponentialBuilder::new()
-        .with_min_delay(FIRST_PAUSE)
-        .with_max_delay(LONGEST_PAUSE)
-        .without_max_times()
-        .build()
+    Refused(String, OutboxEntry),
 }
 
 /// A tenth more or less.

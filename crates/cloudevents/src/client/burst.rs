@@ -20,14 +20,14 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(64);
 /// them, since it has acknowledged them, nor who was to have them. Whoever has taken many in a row
 /// has to ask whether that was all.
 #[derive(Debug)]
-pub(super) struct Run {
+pub(super) struct Burst {
     messages: usize,
     bytes: usize,
     last: Option<Instant>,
     pause: Duration,
 }
 
-impl Default for Run {
+impl Default for Burst {
     fn default() -> Self {
         Self {
             messages: 0,
@@ -38,7 +38,7 @@ impl Default for Run {
     }
 }
 
-impl Run {
+impl Burst {
     /// A message came.
     pub(super) fn add(&mut self, bytes: usize) {
         self.messages += 1;
@@ -73,24 +73,24 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn many_in_a_row_are_a_reason_to_ask_ever_less_often() {
-        let mut run = Run::default();
-        assert_eq!(run.over_at(), None);
-        let many = |run: &mut Run| {
+        let mut burst = Burst::default();
+        assert_eq!(burst.over_at(), None);
+        let many = |burst: &mut Burst| {
             for _ in 0..MANY {
-                run.add(1);
+                burst.add(1);
             }
         };
         for seconds in [1, 2, 4, 8, 16, 32, 64, 64] {
-            many(&mut run);
+            many(&mut burst);
             let pause = Duration::from_secs(seconds);
-            assert_eq!(run.over_at(), Some(Instant::now() + pause));
-            assert!(run.end());
-            assert_eq!(run.over_at(), None);
+            assert_eq!(burst.over_at(), Some(Instant::now() + pause));
+            assert!(burst.end());
+            assert_eq!(burst.over_at(), None);
         }
-        run.add(MANY_BYTES - 1);
-        assert!(!run.end());
-        run.add(MANY_BYTES);
-        assert_eq!(run.over_at(), Some(Instant::now() + PAUSE));
-        assert!(run.end());
+        burst.add(MANY_BYTES - 1);
+        assert!(!burst.end());
+        burst.add(MANY_BYTES);
+        assert_eq!(burst.over_at(), Some(Instant::now() + PAUSE));
+        assert!(burst.end());
     }
 }

@@ -1,0 +1,270 @@
+//! The index of the works that an agent has received. It does no I/O.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use muster_api::work::{ManifestWork, ManifestWorkSpec};
+use muster_cloudevents::client::Held;
+use muster_cloudevents::resync::Resource;
+use muster_cloudevents::work::{SOURCE_LABEL, deleted_condition};
+
+use super::naming::{as_at_source, is_name, name_of, with_uid};
+
+#[derive(Debug, Default)]
+pub(super) struct AgentIndex {
+    cluster: String,
+    held: HashMap<String, Entry>,
+    /// Uids by the name that their work has here.
+    names: HashMap<String, String>,
+}
+
+/// What is known of a work without looking at it.
+#[derive(Debug, Clone)]
+pub struct Entry {
+    pub(super) name: String,
+    pub(super) source: String,
+    pub(super) version: i64,
+    pub(super) deleting: bool,
+    /// What is told of it when it is gone, until it has been.
+    pub(super) gone: Option<Arc<ManifestWork>>,
+    /// Digest of the status that was last seen here.
+    pub(super) status: u64,
+    /// The hash of that status, once somebody has asked for it.
+    pub(super) hash: Option<String>,
+}
+
+/// Where a work that comes has its place.
+enum Place {
+    /// Under this name.
+    Name(String),
+    /// Under this name, in the place of the work with this uid, which its source has replaced.
+    Replacing(String, String),
+    /// It has been replaced already.
+    Replaced,
+    /// Nowhere, before another has gone.
+    Taken(String),
+}
+
+/// The decision on a received work.
+#[derive(Debug)]
+pub enum Admission {
+    /// Store it under `name`. If that fails, restore the `previous` entry.
+    Store {
+        name: String,
+        previous: Option<Entry>,
+    },
+    /// It is already deleted. Report that to its source.
+    Deleted,
+    /// The work with this UID has the same name and is still being deleted.
+    Blocked(String),
+}
+
+impl AgentIndex {
+    /// Indexes the works that survived a restart.
+    pub(super) fn new(cluster: String, works: impl Iterator<Item = ManifestWork>) -> Self {
+        let mut index = Self {
+            cluster,
+            ..Self::default()
+        };
+        for work in works {
+            index.insert(work.uid(), Entry::of(&work));
+        }
+        index
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.held.len()
+    }
+
+    pub(super) fn get(&self, uid: &str) -> Option<&Entry> {
+        self.held.get(uid)
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&String, &Entry)> {
+        self.held.iter()
+    }
+
+    /// Chooses a received work's name and indexes the work before the local watch can report it.
+    pub(super) fn admit(&mut self, work: &ManifestWork) -> Admission {
+        let uid = work.uid();
+        let previous = self.held.get(uid).cloned();
+        if previous.as_ref().is_some_and(|entry| entry.gone.is_some()) {
+            return Admission::Deleted;
+        }
+        let name = match self.place(work) {
+            Place::Name(name) => name,
+            Place::Replacing(name, other) => {
+                self.remove(&other);
+                name
+            }
+            Place::Replaced => {
+                self.bury(work);
+                return Admission::Deleted;
+            }
+            Place::Taken(other) => return Admission::Blocked(other),
+        };
+        let entry = Entry {
+            name: name.clone(),
+            status: previous.as_ref().map_or(0, |entry| entry.status),
+            ..Entry::of(work)
+        };
+        self.insert(uid, entry);
+        Admission::Store { name, previous }
+    }
+
+    /// Undoes the admission of a work that could not be stored.
+    pub(super) fn restore(&mut self, uid: &str, previous: Option<Entry>) {
+        self.remove(uid);
+        if let Some(entry) = previous {
+            self.insert(uid, entry);
+        }
+    }
+
+    /// Records the digest of a work's status. Returns whether it changed.
+    pub(super) fn record_status(&mut self, uid: &str, digest: u64) -> bool {
+        let Some(entry) = self
+            .held
+            .get_mut(uid)
+            .filter(|entry| entry.status != digest)
+        else {
+            return false;
+        };
+        entry.status = digest;
+        entry.hash = None;
+        true
+    }
+
+    /// Caches the hash of a status, unless the status has changed since it was hashed.
+    pub(super) fn record_hash(&mut self, uid: &str, digest: u64, hash: String) {
+        if let Some(entry) = self.held.get_mut(uid)
+            && entry.status == digest
+        {
+            entry.hash = Some(hash);
+        }
+    }
+
+    /// The server does not have a work any more: the agent is done with it. Gives its uid if that is
+    /// to be told.
+    pub(super) fn mark_removed(&mut self, uid: &str, meta: Option<&ObjectMeta>) -> Option<String> {
+        let entry = self.held.get(uid)?.clone();
+        if entry.gone.is_some() {
+            return None;
+        }
+        if !entry.deleting {
+            // Nobody asked for that: its source sends it again when it hears that it is missing.
+            self.remove(uid);
+            return None;
+        }
+        self.free(uid, &entry.name);
+        let gone = Some(Arc::new(self.tombstone(uid, &entry, meta)));
+        self.insert(uid, Entry { gone, ..entry });
+        Some(uid.to_owned())
+    }
+
+    /// The uids of all that the server should have.
+    pub(super) fn expected(&self) -> Vec<String> {
+        let held = self.held.iter();
+        held.filter(|(_, entry)| entry.gone.is_none())
+            .map(|(uid, _)| uid.clone())
+            .collect()
+    }
+
+    fn place(&self, work: &ManifestWork) -> Place {
+        let (uid, source) = (work.uid(), source_of(work));
+        if let Some(entry) = self.held.get(uid) {
+            return Place::Name(entry.name.clone());
+        }
+        let name = work.metadata.name.clone().unwrap_or_default();
+        let name = if is_name(&name) { name } else { name_of(uid) };
+        let Some((holder, other)) = self
+            .names
+            .get(&name)
+            .and_then(|holder| Some((holder, self.held.get(holder)?)))
+        else {
+            return Place::Name(name);
+        };
+        if other.source != source {
+            return Place::Name(with_uid(&name, uid));
+        }
+        match (work.is_deleting(), other.deleting) {
+            (true, _) => Place::Replaced,
+            (false, true) => Place::Taken(holder.clone()),
+            (false, false) => Place::Replacing(name, holder.clone()),
+        }
+    }
+
+    /// What is told of a work that is gone.
+    fn tombstone(&self, uid: &str, entry: &Entry, meta: Option<&ObjectMeta>) -> ManifestWork {
+        let mut work = ManifestWork::new(&entry.name, ManifestWorkSpec::default());
+        if let Some(meta) = meta {
+            work.metadata = meta.clone();
+        }
+        work.metadata.uid = Some(uid.to_owned());
+        work.metadata.namespace = Some(self.cluster.clone());
+        let labels = work.metadata.labels.get_or_insert_default();
+        labels.insert(SOURCE_LABEL.to_owned(), entry.source.clone());
+        let condition = deleted_condition(&self.cluster, Timestamp::now());
+        work.status.get_or_insert_default().conditions = vec![condition];
+        as_at_source(&mut work, entry.version);
+        work
+    }
+
+    fn bury(&mut self, work: &ManifestWork) {
+        let mut entry = Entry::of(work);
+        let tombstone = self.tombstone(work.uid(), &entry, Some(&work.metadata));
+        entry.gone = Some(Arc::new(tombstone));
+        self.insert(work.uid(), entry);
+    }
+
+    fn insert(&mut self, uid: &str, entry: Entry) {
+        if entry.gone.is_none() {
+            self.names.insert(entry.name.clone(), uid.to_owned());
+        }
+        self.held.insert(uid.to_owned(), entry);
+    }
+
+    pub(super) fn remove(&mut self, uid: &str) -> Option<Entry> {
+        let entry = self.held.remove(uid)?;
+        self.free(uid, &entry.name);
+        Some(entry)
+    }
+
+    /// Makes room for another work of this name.
+    fn free(&mut self, uid: &str, name: &str) {
+        if self.names.get(name).is_some_and(|holder| holder == uid) {
+            self.names.remove(name);
+        }
+    }
+}
+
+impl Entry {
+    /// Of a work whose status has not been seen yet.
+    fn of(work: &ManifestWork) -> Self {
+        Self {
+            name: work.metadata.name.clone().unwrap_or_default(),
+            source: source_of(work),
+            version: work.version(),
+            deleting: work.is_deleting(),
+            gone: None,
+            status: 0,
+            hash: None,
+        }
+    }
+
+    pub(super) fn held(&self, uid: &str) -> Held {
+        Held {
+            uid: uid.to_owned(),
+            source: self.source.clone(),
+            version: self.version,
+            deleting: self.deleting,
+        }
+    }
+}
+
+fn source_of(work: &ManifestWork) -> String {
+    let labels = work.metadata.labels.as_ref();
+    let source = labels.and_then(|labels| labels.get(SOURCE_LABEL));
+    source.cloned().unwrap_or_default()
+}

@@ -1,0 +1,161 @@
+//! The in-process API server that holds an agent's works.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
+    CustomResourceDefinition, JSONSchemaProps, JSONSchemaPropsOrArray,
+};
+use kube::Client;
+use muster_api::work::ManifestWork;
+use muster_apiserver::{ApiServer, Storage};
+use muster_cloudevents::bus::Bus;
+use muster_cloudevents::client::ClientOptions;
+use muster_cloudevents::work::{Form, MOST_CONTENT_BYTES, WorkCodec};
+use muster_cloudevents::{Agent, Dialect};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use super::sequence_file;
+use super::session::{AgentSession, flush};
+use super::store::LocalWorks;
+use crate::events::{EventLink, EventsError, HubLink};
+
+/// How an agent gets its works.
+#[derive(Debug, Clone)]
+pub struct AgentEvents {
+    /// The cluster.
+    pub cluster: String,
+    /// The agent's id in its events.
+    pub agent: String,
+    /// Who talks to whom how.
+    pub dialect: Dialect,
+    /// How works are put into data.
+    pub form: Form,
+    /// File that works are kept in over restarts; without one they are asked for anew.
+    pub file: Option<PathBuf>,
+    /// How the client behaves.
+    pub options: ClientOptions,
+}
+
+/// A handle to the API server that holds an agent's works.
+#[derive(Clone)]
+pub struct AgentWorks {
+    server: ApiServer,
+    store: Arc<LocalWorks>,
+    link: EventLink,
+    hub_link: HubLink,
+    /// The task that drives the session, unless the caller does. It ends with the last clone.
+    driver: Option<Arc<JoinSet<()>>>,
+}
+
+impl fmt::Debug for AgentWorks {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("AgentWorks")
+            .field("link", &self.link)
+            .finish_non_exhaustive()
+    }
+}
+
+impl AgentWorks {
+    /// Starts; the broker may be away. Has to be called on the runtime that is to carry it.
+    ///
+    /// # Errors
+    ///
+    /// The cluster has a name that no topic can have, or the file cannot be used.
+    pub async fn start(events: AgentEvents, bus: &dyn Bus) -> Result<Self, EventsError> {
+        let (mut works, session) = Self::open(events, bus).await?;
+        works.spawn(session);
+        Ok(works)
+    }
+
+    /// Drives the session on a task.
+    pub(crate) fn spawn(&mut self, session: AgentSession) {
+        let mut driver = JoinSet::new();
+        driver.spawn(session.run());
+        self.driver = Some(Arc::new(driver));
+    }
+
+    /// Starts the API server and returns its session for the caller to drive.
+    pub(crate) async fn open(
+        events: AgentEvents,
+        bus: &dyn Bus,
+    ) -> Result<(Self, AgentSession), EventsError> {
+        let codec = WorkCodec(events.form);
+        let agent = Agent::new(events.agent, &*events.cluster, events.dialect, codec)?;
+        let agent = match &events.file {
+            Some(file) => sequence_file::keep(agent, file),
+            None => agent,
+        };
+        let server = ApiServer::builder()
+            .storage(events.file.map_or(Storage::Memory, Storage::Redb))
+            .crd(local_definition())
+            .build()
+            .await?;
+        let session = AgentSession::connect(agent, events.options, &server, bus)?;
+        let works = Self {
+            server,
+            store: session.store(),
+            link: session.link(),
+            hub_link: session.hub_link(),
+            driver: None,
+        };
+        Ok((works, session))
+    }
+
+    /// A client of the API that has the works.
+    pub fn client(&self) -> Client {
+        self.server.client()
+    }
+
+    /// See [`ApiServer::storage_failure`].
+    pub fn storage_failure(&self) -> Option<watch::Receiver<Option<String>>> {
+        self.server.storage_failure()
+    }
+
+    /// The link to the bus.
+    pub const fn link(&self) -> &EventLink {
+        &self.link
+    }
+
+    /// How the link goes, for the agent.
+    pub fn hub_link(&self) -> HubLink {
+        self.hub_link.clone()
+    }
+
+    /// Flushes the session if this handle drives it, then stops the API server and waits until all
+    /// writes are on disk. Call it after the agent has stopped.
+    pub async fn close(&self) {
+        if self.driver.is_some() {
+            flush(Arc::clone(&self.store), self.link.clone()).await;
+        }
+        self.server.clone().shutdown().await;
+    }
+}
+
+/// The definition of works in the agent's own API. The hub's has a limit of 1,024 bytes for a value that
+/// is JSON; what a source takes is its own affair, and the agent's settings say how much is sent.
+fn local_definition() -> CustomResourceDefinition {
+    let mut definition = muster_api::crds::definition::<ManifestWork>();
+    let schemas = definition.spec.versions.iter_mut();
+    let schemas =
+        schemas.filter_map(|version| version.schema.as_mut()?.open_api_v3_schema.as_mut());
+    for schema in schemas {
+        raise_json_limit(schema);
+    }
+    definition
+}
+
+/// Definitions are a few levels deep: this ends where they do.
+fn raise_json_limit(schema: &mut JSONSchemaProps) {
+    for (name, property) in schema.properties.iter_mut().flatten() {
+        if name == "jsonRaw" {
+            property.max_length = i64::try_from(MOST_CONTENT_BYTES).ok();
+        }
+        raise_json_limit(property);
+    }
+    if let Some(JSONSchemaPropsOrArray::Schema(items)) = &mut schema.items {
+        raise_json_limit(items);
+    }
+}

@@ -1,0 +1,14 @@
+//! The agent side: keeps received works in a local API and sends their statuses.
+
+mod incoming;
+mod index;
+mod local_api;
+mod message;
+mod naming;
+mod sequence_file;
+mod session;
+mod store;
+
+pub use local_api::{AgentEvents, AgentWorks};
+pub use message::AgentMessage;
+pub use session::AgentSession;

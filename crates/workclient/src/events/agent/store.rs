@@ -1,0 +1,241 @@
+//! The part of the agent side that runs on worker tasks: storage, decoding and hashing.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use futures::StreamExt;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::Api;
+use kube::api::ListParams;
+use kube::runtime::{WatchStreamExt, watcher};
+use muster_api::work::{ManifestWork, ManifestWorkSpec, ManifestWorkStatus, RawManifestWork};
+use muster_apiserver::{Mirror, MirrorError};
+use muster_cloudevents::client::{AgentStore, Held, Taken};
+use muster_cloudevents::protocol::Codec;
+use muster_cloudevents::resync::Resource;
+use muster_cloudevents::work::WorkCodec;
+use serde::Deserialize;
+use tokio::sync::watch;
+use tracing::{debug, warn};
+
+use super::incoming::Incoming;
+use super::index::{Admission, AgentIndex};
+use super::message::AgentMessage;
+use super::naming::as_at_source;
+use crate::events::digest::status_digest;
+use crate::events::mailbox::{Mailbox, NoReply};
+
+/// A stored work with its spec skipped, since neither the index nor a status event needs it.
+#[derive(Deserialize)]
+pub(super) struct WithoutSpec {
+    metadata: ObjectMeta,
+    status: Option<ManifestWorkStatus>,
+}
+
+impl From<WithoutSpec> for ManifestWork {
+    fn from(WithoutSpec { metadata, status }: WithoutSpec) -> Self {
+        Self {
+            metadata,
+            spec: ManifestWorkSpec::default(),
+            status,
+        }
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+enum ReceiveError {
+    #[error("the work {name} ({uid}) waits until the one of its name ({other}) is gone")]
+    NameInUse {
+        name: String,
+        uid: String,
+        other: String,
+    },
+    #[error(transparent)]
+    Encode(#[from] serde_json::Error),
+    #[error(transparent)]
+    Store(#[from] MirrorError),
+    #[error(transparent)]
+    Session(#[from] NoReply),
+}
+
+/// The agent's works, as worker tasks see them. It reads the session's index and requests every
+/// change to it with an [`AgentMessage`].
+pub(super) struct LocalWorks {
+    pub(super) mirror: Mirror,
+    pub(super) api: Api<RawManifestWork>,
+    pub(super) cluster: String,
+    pub(super) codec: WorkCodec,
+    pub(super) index: watch::Receiver<AgentIndex>,
+    pub(super) session: Mailbox<AgentMessage>,
+}
+
+impl LocalWorks {
+    /// Reports the statuses and deletions in the local API to the session.
+    pub(super) async fn watch(self: Arc<Self>) {
+        let mut missing: HashSet<String> = HashSet::new();
+        let mut events = watcher(self.api.clone(), watcher::Config::default())
+            .default_backoff()
+            .boxed();
+        while let Some(event) = events.next().await {
+            match event {
+                Ok(watcher::Event::Init) => {
+                    missing = self.index.borrow().expected().into_iter().collect();
+                }
+                Ok(watcher::Event::InitApply(work)) => {
+                    missing.remove(work.metadata.uid.as_deref().unwrap_or_default());
+                    self.report_status(work).await;
+                }
+                Ok(watcher::Event::InitDone) => {
+                    for uid in missing.drain() {
+                        debug!(uid, "relist found that a work was deleted");
+                        self.report_removal(uid, None).await;
+                    }
+                }
+                Ok(watcher::Event::Apply(work)) => self.report_status(work).await,
+                Ok(watcher::Event::Delete(work)) => {
+                    let uid = work.metadata.uid.clone().unwrap_or_default();
+                    self.report_removal(uid, Some(Box::new(work.metadata)))
+                        .await;
+                }
+                Err(error) => warn!(%error, "work store watch failed, retrying"),
+            }
+        }
+    }
+
+    /// Reports all statuses, including those that the watch has not delivered yet.
+    pub(super) async fn report_all(&self) {
+        if let Ok(works) = self.api.list(&ListParams::default()).await {
+            for work in works {
+                self.report_status(work).await;
+            }
+        }
+        self.barrier().await;
+    }
+
+    async fn report_status(&self, work: RawManifestWork) {
+        let uid = work.metadata.uid.unwrap_or_default();
+        let digest = status_digest(work.status.as_deref());
+        self.session
+            .send(AgentMessage::StatusObserved { uid, digest })
+            .await;
+    }
+
+    async fn report_removal(&self, uid: String, metadata: Option<Box<ObjectMeta>>) {
+        self.session
+            .send(AgentMessage::WorkRemoved { uid, metadata })
+            .await;
+    }
+
+    /// Waits until the index reflects all messages sent so far.
+    async fn barrier(&self) {
+        let _ = self.session.request(AgentMessage::Barrier).await;
+    }
+
+    async fn receive(&self, work: Arc<ManifestWork>) -> Result<Taken, ReceiveError> {
+        let uid = work.uid().to_owned();
+        let message = |reply| AgentMessage::SpecReceived {
+            work: Arc::clone(&work),
+            reply,
+        };
+        match self.session.request(message).await? {
+            Admission::Deleted => Ok(Taken::Tell),
+            Admission::Blocked(other) => {
+                let name = work.metadata.name.clone().unwrap_or_default();
+                Err(ReceiveError::NameInUse { name, uid, other })
+            }
+            Admission::Store { name, previous } => {
+                let result = self.write(Arc::unwrap_or_clone(work), &name).await;
+                if result.is_err() {
+                    self.session
+                        .send(AgentMessage::StoreFailed { uid, previous })
+                        .await;
+                    self.barrier().await;
+                }
+                result.map(|()| Taken::Kept)
+            }
+        }
+    }
+
+    async fn write(&self, work: ManifestWork, name: &str) -> Result<(), ReceiveError> {
+        let incoming = Incoming::new(work, name)?;
+        self.mirror
+            .update(&self.cluster, name, |old| Some(incoming.over(old)))
+            .await?;
+        Ok(())
+    }
+
+    /// Reads a work's metadata and status, with the name and version that its source uses.
+    fn work(&self, uid: &str) -> Option<Arc<ManifestWork>> {
+        let entry = self.index.borrow().get(uid)?.clone();
+        if let Some(gone) = entry.gone {
+            return Some(gone);
+        }
+        let stored: WithoutSpec = self.mirror.get(&self.cluster, &entry.name)?;
+        let mut work = ManifestWork::from(stored);
+        if work.uid() != uid {
+            return None;
+        }
+        as_at_source(&mut work, entry.version);
+        Some(Arc::new(work))
+    }
+}
+
+impl AgentStore for LocalWorks {
+    type Resource = ManifestWork;
+
+    fn held(&self) -> Vec<Held> {
+        let index = self.index.borrow();
+        index.iter().map(|(uid, entry)| entry.held(uid)).collect()
+    }
+
+    fn find(&self, uid: &str) -> Option<Held> {
+        self.index.borrow().get(uid).map(|entry| entry.held(uid))
+    }
+
+    async fn get(&self, uid: &str) -> Result<Option<Arc<ManifestWork>>, String> {
+        Ok(self.work(uid))
+    }
+
+    fn status_hash(&self, uid: &str) -> String {
+        let cached = self
+            .index
+            .borrow()
+            .get(uid)
+            .and_then(|entry| entry.hash.clone());
+        cached
+            .or_else(|| self.work(uid).map(|work| self.codec.status_hash(&work)))
+            .unwrap_or_default()
+    }
+
+    /// Every resync compares all hashes, and few statuses change between two resyncs.
+    async fn cache_status_hashes(&self) {
+        let missing: Vec<_> = self
+            .index
+            .borrow()
+            .iter()
+            .filter(|(_, entry)| entry.hash.is_none())
+            .map(|(uid, entry)| (uid.clone(), entry.status))
+            .collect();
+        for (uid, digest) in missing {
+            let hash = self.status_hash(&uid);
+            self.session
+                .send(AgentMessage::StatusHashed { uid, digest, hash })
+                .await;
+        }
+        self.barrier().await;
+    }
+
+    async fn take(&self, work: ManifestWork) -> Result<Taken, String> {
+        self.receive(Arc::new(work))
+            .await
+            .map_err(|error| error.to_string())
+    }
+
+    async fn sent(&self, work: &ManifestWork) {
+        if self.codec.says_gone(work) {
+            let uid = work.uid().to_owned();
+            self.session.send(AgentMessage::DeletionSent(uid)).await;
+            self.barrier().await;
+        }
+    }
+}

@@ -1,0 +1,440 @@
+//! The index of the works that a source publishes. It does no I/O.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::sync::Arc;
+
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use muster_api::work::{ManifestWork, ManifestWorkSpec, ManifestWorkStatus};
+use muster_cloudevents::client::{Known, TakenStatus};
+use muster_cloudevents::resync::{StatusHash, StatusHashes};
+use tracing::warn;
+
+use super::status_patch::{StatusPatch, Update, mark_unsendable};
+use super::summary::{WorkSummary, is_reported};
+
+/// What a state of a work means to its agent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Change {
+    /// Nothing.
+    Nothing,
+    /// It is new since the hub's works were listed first.
+    Created,
+    /// It was there before; its agent may not have this state.
+    Listed,
+    /// It has changed, or is gone without its agent having said so.
+    Changed,
+}
+
+#[derive(Default)]
+pub(super) struct SourceIndex {
+    works: HashMap<String, Entry>,
+    clusters: HashMap<Arc<str>, HashSet<String>>,
+    complete: bool,
+    /// While the works are listed: those that have been named.
+    listing: Option<HashSet<String>>,
+}
+
+/// What is known of a work without looking at it.
+struct Entry {
+    cluster: Arc<str>,
+    name: String,
+    version: i64,
+    deleting: bool,
+    has_status: bool,
+    /// Digest of the labels and annotations.
+    metadata_digest: u64,
+    /// Digest of the status in the hub's API.
+    stored: u64,
+    /// Hash of the status, as the agent will compare it.
+    hash: String,
+    last_sequence_id: Option<String>,
+    end: End,
+    /// It is not in the hub's API any more, and its agent has not said that it is gone. Until then, or
+    /// until the hub starts anew, it counts as being deleted.
+    lost: Option<Timestamp>,
+    /// A version that cannot be sent, and why, until that is in the hub's API.
+    unsendable: Option<(i64, Arc<str>)>,
+    /// A status that is not in the hub's API yet.
+    pending: Option<Arc<ManifestWorkStatus>>,
+    /// Kept until the work is sent, so that the agent's statuses do not hide the failure.
+    send_failure: Option<SendFailure>,
+}
+
+/// Why a version of a work cannot be sent.
+struct SendFailure {
+    version: i64,
+    why: String,
+    since: Timestamp,
+}
+
+/// Whether the agent of a work is done with it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum End {
+    NotYet,
+    /// It has said so.
+    Told,
+    /// And the hub's API knows.
+    Written,
+}
+
+impl SourceIndex {
+    fn remove(&mut self, uid: &str) -> Option<Entry> {
+        let entry = self.works.remove(uid)?;
+        if let Some(uids) = self.clusters.get_mut(&entry.cluster) {
+            uids.remove(uid);
+            if uids.is_empty() {
+                self.clusters.remove(&entry.cluster);
+            }
+        }
+        Some(entry)
+    }
+
+    fn cluster(&self, name: &str) -> Arc<str> {
+        match self.clusters.get_key_value(name) {
+            Some((known, _)) => Arc::clone(known),
+            None => Arc::from(name),
+        }
+    }
+
+    /// Works that there are.
+    pub(super) fn len(&self) -> usize {
+        self.works.len()
+    }
+
+    pub(super) const fn is_complete(&self) -> bool {
+        self.complete
+    }
+
+    pub(super) fn known(&self, cluster: &str) -> Vec<Known> {
+        let uids = self.clusters.get(cluster).into_iter().flatten();
+        let known = uids.filter_map(|uid| Some(self.works.get(uid)?.known(uid)));
+        known.collect()
+    }
+
+    pub(super) fn find(&self, uid: &str) -> Option<Known> {
+        self.works.get(uid).map(|entry| entry.known(uid))
+    }
+
+    pub(super) fn clusters(&self) -> BTreeSet<String> {
+        self.clusters.keys().map(ToString::to_string).collect()
+    }
+
+    pub(super) fn status_hashes(&self, cluster: &str) -> StatusHashes {
+        let uids = self.clusters.get(cluster).into_iter().flatten();
+        let hashes = uids.filter_map(|uid| {
+            Some(StatusHash {
+                id: uid.clone(),
+                hash: self.works.get(uid)?.hash.clone(),
+            })
+        });
+        StatusHashes {
+            hashes: hashes.collect(),
+        }
+    }
+
+    /// The deletion of a work that is not in the hub's API any more.
+    pub(super) fn lost(&self, uid: &str) -> Option<ManifestWork> {
+        let entry = self.works.get(uid)?;
+        let since = entry.lost?;
+        let mut work = ManifestWork::new(&entry.name, ManifestWorkSpec::default());
+        work.metadata.namespace = Some(entry.cluster.to_string());
+        work.metadata.uid = Some(uid.to_owned());
+        work.metadata.generation = Some(entry.version);
+        work.metadata.deletion_timestamp = Some(Time(since));
+        Some(work)
+    }
+
+    /// Returns a work's cluster and name.
+    pub(super) fn location(&self, uid: &str) -> Option<(Arc<str>, String)> {
+        let entry = self.works.get(uid)?;
+        Some((Arc::clone(&entry.cluster), entry.name.clone()))
+    }
+
+    /// Whether [`observe`](Self::observe) would need the work's decoded status.
+    pub(super) fn needs_status(&self, work: &WorkSummary) -> bool {
+        self.works
+            .get(&work.uid)
+            .is_none_or(|entry| entry.needs_status(work))
+    }
+
+    /// The works are about to be listed.
+    pub(super) fn start_list(&mut self) {
+        self.listing = Some(HashSet::new());
+    }
+
+    /// All works have been listed. Gives those that went without their agents having said so.
+    pub(super) fn finish_list(&mut self) -> Vec<String> {
+        self.complete = true;
+        let Some(named) = self.listing.take() else {
+            return Vec::new();
+        };
+        let works = self.works.iter();
+        let mut gone: Vec<_> = works
+            .filter(|(uid, entry)| entry.lost.is_none() && !named.contains(*uid))
+            .map(|(uid, _)| uid.clone())
+            .collect();
+        gone.retain(|uid| self.mark_removed(uid) == Change::Changed);
+        gone
+    }
+
+    /// Records the state of a work in the hub API.
+    pub(super) fn observe(&mut self, work: &WorkSummary) -> Change {
+        let WorkSummary {
+            version,
+            deleting,
+            metadata_digest,
+            ..
+        } = *work;
+        let uid = work.uid.as_str();
+        let listing = self.listing.is_some();
+        if let Some(named) = &mut self.listing {
+            named.insert(uid.to_owned());
+        }
+        if let Some(entry) = self.works.get_mut(uid) {
+            if entry.needs_status(work) {
+                let status = work.decode_status();
+                entry.stored = work.status_digest;
+                entry.has_status = status.reported;
+                entry.hash.clone_from(&status.hash);
+            }
+            let same = (entry.version, entry.deleting, entry.metadata_digest)
+                == (version, deleting, metadata_digest);
+            entry.version = version;
+            entry.deleting = deleting;
+            entry.metadata_digest = metadata_digest;
+            entry.lost = None;
+            return if same {
+                Change::Nothing
+            } else {
+                Change::Changed
+            };
+        }
+        let cluster = self.cluster(&work.cluster);
+        let status = work.decode_status();
+        let entry = Entry {
+            cluster: Arc::clone(&cluster),
+            name: work.name.clone(),
+            version,
+            deleting,
+            has_status: status.reported,
+            metadata_digest,
+            stored: work.status_digest,
+            hash: status.hash.clone(),
+            last_sequence_id: None,
+            end: End::NotYet,
+            lost: None,
+            unsendable: None,
+            pending: None,
+            send_failure: None,
+        };
+        self.works.insert(uid.to_owned(), entry);
+        let uids = self.clusters.entry(cluster).or_default();
+        uids.insert(uid.to_owned());
+        if listing {
+            Change::Listed
+        } else {
+            Change::Created
+        }
+    }
+
+    /// A work is gone.
+    pub(super) fn mark_removed(&mut self, uid: &str) -> Change {
+        match self.works.get_mut(uid) {
+            Some(entry) if entry.end == End::NotYet => {
+                entry.lost = Some(Timestamp::now());
+                entry.deleting = true;
+                entry.pending = None;
+                Change::Changed
+            }
+            _ => {
+                self.remove(uid);
+                Change::Nothing
+            }
+        }
+    }
+
+    /// What is to be written for a work; none if that has been done.
+    pub(super) fn pending(&self, uid: &str) -> Option<StatusPatch> {
+        let entry = self.works.get(uid)?;
+        let update = match entry.end {
+            End::NotYet => match (&entry.pending, &entry.unsendable) {
+                (Some(status), _) => Update::Status(Arc::clone(status)),
+                (None, Some((version, why))) => Update::Unsendable(*version, Arc::clone(why)),
+                (None, None) => return None,
+            },
+            End::Told => Update::Ended,
+            End::Written => return None,
+        };
+        Some(StatusPatch {
+            uid: uid.to_owned(),
+            cluster: Arc::clone(&entry.cluster),
+            name: entry.name.clone(),
+            update,
+        })
+    }
+
+    /// What was to be written has been, or never will be.
+    pub(super) fn record_write(&mut self, patch: &StatusPatch, stored: Option<u64>) {
+        let Some(entry) = self.works.get_mut(&patch.uid) else {
+            return;
+        };
+        match &patch.update {
+            Update::Ended => entry.end = End::Written,
+            Update::Unsendable(..) => entry.unsendable = None,
+            Update::Status(status) => {
+                if let Some(stored) = stored {
+                    // The agent compares with what it has sent, whatever the API has made of it.
+                    entry.stored = stored;
+                    entry.has_status = is_reported(status);
+                }
+                let newest = entry.pending.as_ref();
+                if newest.is_some_and(|newest| Arc::ptr_eq(newest, status)) {
+                    entry.pending = None;
+                }
+            }
+        }
+    }
+
+    /// Completes a deletion if the work's agent is offline and has never reported a status.
+    pub(super) fn end_unreported(&mut self, uid: &str, is_offline: impl FnOnce(&str) -> bool) {
+        if let Some(entry) = self.works.get_mut(uid)
+            && !entry.has_status
+            && entry.pending.is_none()
+            && entry.end == End::NotYet
+            && is_offline(&entry.cluster)
+        {
+            entry.end = End::Told;
+            if entry.lost.is_some() {
+                self.remove(uid);
+            }
+        }
+    }
+
+    /// Records that the agent has deleted a work.
+    pub(super) fn record_deletion(&mut self, uid: &str) -> TakenStatus {
+        let Some(entry) = self.works.get_mut(uid) else {
+            return TakenStatus::Kept;
+        };
+        if !entry.deleting {
+            warn!(
+                uid, cluster = %entry.cluster,
+                "agent removed a work that still exists on the hub, resending it"
+            );
+            return TakenStatus::SendAgain;
+        }
+        if entry.lost.is_some() {
+            self.remove(uid);
+        } else if entry.end == End::NotYet {
+            entry.end = End::Told;
+        }
+        TakenStatus::Kept
+    }
+
+    /// Keeps a received status for writing, unless it is unchanged.
+    pub(super) fn record_status(
+        &mut self,
+        uid: &str,
+        mut status: ManifestWorkStatus,
+        hash: String,
+        sequence_id: Option<String>,
+    ) {
+        let Some(entry) = self.works.get_mut(uid).filter(|entry| entry.lost.is_none()) else {
+            return;
+        };
+        entry.last_sequence_id = sequence_id;
+        if hash == entry.hash {
+            return;
+        }
+        entry.hash = hash;
+        if let Some(failure) = &entry.send_failure
+            && failure.version == entry.version
+        {
+            mark_unsendable(&mut status, failure.version, &failure.why, failure.since);
+        }
+        entry.pending = Some(Arc::new(status));
+    }
+
+    /// Clears a work's send failure. Returns whether its cluster needs a status resync.
+    pub(super) fn record_sent(&mut self, uid: &str) -> bool {
+        let mut needs_resync = false;
+        if let Some(entry) = self.works.get_mut(uid) {
+            entry.unsendable = None;
+            if entry.send_failure.take().is_some() {
+                // The stored status is not the agent's, so a resync has to fetch that.
+                entry.hash.clear();
+                needs_resync = true;
+            }
+        }
+        needs_resync
+    }
+
+    pub(super) fn record_unsendable(&mut self, uid: &str, why: &str) {
+        if let Some(entry) = self.works.get_mut(uid) {
+            warn!(cluster = %entry.cluster, name = entry.name, why, "work cannot be sent");
+            entry.unsendable = Some((entry.version, Arc::from(why)));
+            let previous = entry.send_failure.take();
+            entry.send_failure = Some(SendFailure {
+                version: entry.version,
+                why: why.to_owned(),
+                since: previous.map_or_else(Timestamp::now, |failure| failure.since),
+            });
+        }
+    }
+}
+
+impl Entry {
+    /// While a write is pending, a watched status is either its echo or about to be overwritten.
+    const fn needs_status(&self, work: &WorkSummary) -> bool {
+        self.pending.is_none() && self.stored != work.status_digest
+    }
+
+    fn known(&self, uid: &str) -> Known {
+        Known {
+            uid: uid.to_owned(),
+            cluster: self.cluster.to_string(),
+            version: self.version,
+            deleting: self.deleting,
+            last_sequence_id: self.last_sequence_id.clone(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn work(reason: &str) -> WorkSummary {
+        let work = serde_json::json!({
+            "metadata": {"uid": "a", "namespace": "edge"},
+            "status": {"conditions": [{
+                "type": "Applied", "status": "True", "reason": reason, "message": "",
+                "lastTransitionTime": "2026-01-01T00:00:00Z",
+            }]},
+        });
+        WorkSummary::new(serde_json::from_str(&work.to_string()).unwrap())
+    }
+
+    #[test]
+    fn the_echo_of_a_write_is_not_decoded() {
+        let mut index = SourceIndex::default();
+        index.observe(&work("Old"));
+        index.record_status("a", ManifestWorkStatus::default(), "new".into(), None);
+        let echo = work("New");
+        assert!(!index.needs_status(&echo));
+        index.record_write(&index.pending("a").unwrap(), Some(echo.status_digest));
+        assert!(!index.needs_status(&echo));
+        assert!(index.needs_status(&work("Edited")));
+    }
+
+    #[test]
+    fn a_status_received_during_a_write_stays_pending() {
+        let mut index = SourceIndex::default();
+        index.observe(&work("Old"));
+        index.record_status("a", ManifestWorkStatus::default(), "1".into(), None);
+        let first = index.pending("a").unwrap();
+        index.record_status("a", ManifestWorkStatus::default(), "2".into(), None);
+        index.record_write(&first, Some(1));
+        assert!(index.pending("a").is_some());
+    }
+}

@@ -1,0 +1,78 @@
+//! The messages that drive a source session.
+
+use std::time::Duration;
+
+use muster_api::work::ManifestWorkStatus;
+use muster_cloudevents::client::TakenStatus;
+use muster_cloudevents::presence::Presence;
+use tokio::sync::oneshot;
+
+use super::status_patch::StatusPatch;
+use super::summary::WorkSummary;
+
+/// A result that a worker task sends to the source session.
+#[derive(Debug)]
+pub enum SourceMessage {
+    /// The watch began to list the works.
+    ListStarted,
+    /// The watch has listed all works.
+    ListFinished,
+    /// A work was listed, created or changed.
+    WorkObserved(WorkSummary),
+    /// The work with this UID is no longer in the hub API.
+    WorkRemoved(String),
+    /// The broker acknowledged a work.
+    SpecSent {
+        /// The work's UID.
+        uid: String,
+        /// Whether the event was a deletion.
+        deleting: bool,
+        /// Receives whether the work's cluster needs a status resync.
+        reply: oneshot::Sender<bool>,
+    },
+    /// A work cannot be sent until it changes.
+    SpecRejected {
+        /// The work's UID.
+        uid: String,
+        /// The text for its `Applied` condition.
+        reason: String,
+    },
+    /// An agent sent a newer status.
+    StatusReceived {
+        /// The work's UID.
+        uid: String,
+        /// The decoded status.
+        status: ManifestWorkStatus,
+        /// The hash that resyncs compare.
+        hash: String,
+        /// The event's sequence ID, if the dialect has one.
+        sequence_id: Option<String>,
+        /// Answered once the index is updated, so that the next status is checked against this one.
+        reply: oneshot::Sender<TakenStatus>,
+    },
+    /// An agent has deleted a work.
+    DeletionReceived {
+        /// The work's UID.
+        uid: String,
+        /// Receives whether the work must be sent again.
+        reply: oneshot::Sender<TakenStatus>,
+    },
+    /// An agent connected or disconnected.
+    PresenceReceived(Presence),
+    /// A write to the hub API succeeded or became obsolete.
+    WriteFinished {
+        /// The write.
+        patch: StatusPatch,
+        /// The digest of the stored status, if one was written.
+        stored: Option<u64>,
+    },
+    /// The write for the work with this UID failed. `RetryDue` follows.
+    WriteFailed(String),
+    /// A failed write can be retried.
+    RetryDue {
+        /// The work's UID.
+        uid: String,
+        /// The delay that has elapsed.
+        delay: Duration,
+    },
+}

@@ -1,0 +1,14 @@
+//! The source side: publishes the hub's works and writes received statuses back.
+
+mod finalizer;
+mod index;
+mod message;
+mod session;
+mod status_patch;
+mod store;
+mod summary;
+mod write_queue;
+
+pub use message::SourceMessage;
+pub use session::{AgentPresence, SourceEvents, SourceSession};
+pub use store::{HubWorks, METRICS};

@@ -1,0 +1,273 @@
+//! The state machine of a source.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use futures::{Stream, StreamExt};
+use jiff::Timestamp;
+use kube::runtime::watcher::Event;
+use muster_api::work::RawManifestWork;
+use muster_cloudevents::bus::Bus;
+use muster_cloudevents::client::{ClientOptions, SourceClient, Subscription, TakenStatus};
+use muster_cloudevents::presence::Presence;
+use muster_cloudevents::work::{Form, WorkCodec};
+use muster_cloudevents::{Dialect, Source};
+use muster_watchdog::Task;
+use tokio::runtime::Handle;
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
+
+use super::index::{Change, SourceIndex};
+use super::message::SourceMessage;
+use super::store::HubWorks;
+use super::write_queue::WriteQueue;
+use crate::events::mailbox::Mailbox;
+use crate::events::{EventLink, EventsError};
+
+/// How a hub sends its works.
+#[derive(Debug, Clone)]
+pub struct SourceEvents {
+    /// The id of the hub among sources.
+    pub source: String,
+    /// Who talks to whom how.
+    pub dialect: Dialect,
+    /// How works are put into data.
+    pub form: Form,
+    /// Clusters whose agents get their works another way.
+    pub others: std::collections::BTreeSet<String>,
+    /// How the client behaves.
+    pub options: ClientOptions,
+}
+
+/// Whether the agent of a cluster is connected.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct AgentPresence {
+    /// Whether it is.
+    pub connected: bool,
+    /// Since when that is known here.
+    pub since: Timestamp,
+}
+
+/// Owns the source side of a bus: the index of works, the pending writes and the connection.
+///
+/// Without an actor, call [`load`](Self::load), [`join`](Self::join) and [`run`](Self::run).
+pub struct SourceSession {
+    index: watch::Sender<SourceIndex>,
+    presence: watch::Sender<BTreeMap<String, AgentPresence>>,
+    writes: WriteQueue,
+    inbox: mpsc::Receiver<SourceMessage>,
+    store: Arc<HubWorks>,
+    client: SourceClient<WorkCodec, HubWorks>,
+    subscription: Option<Subscription>,
+    tasks: JoinSet<()>,
+    workers: Handle,
+}
+
+impl fmt::Debug for SourceSession {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SourceSession")
+            .field("works", &self.works())
+            .finish_non_exhaustive()
+    }
+}
+
+impl SourceSession {
+    /// A source of the works that this client reaches. Has to be called on the runtime that is to
+    /// carry it.
+    ///
+    /// # Errors
+    ///
+    /// The source's id does not go with the topics.
+    pub fn new(events: SourceEvents, hub: kube::Client) -> Result<Self, EventsError> {
+        let codec = WorkCodec(events.form);
+        let source = Source::new(events.source, events.dialect, codec)?;
+        let index = watch::Sender::default();
+        let (session, inbox) = Mailbox::new();
+        let store = Arc::new(HubWorks {
+            client: hub,
+            codec,
+            others: events.others,
+            index: index.subscribe(),
+            session,
+        });
+        Ok(Self {
+            index,
+            presence: watch::Sender::default(),
+            writes: WriteQueue::default(),
+            inbox,
+            client: SourceClient::new(source, Arc::clone(&store), events.options),
+            store,
+            subscription: None,
+            tasks: JoinSet::new(),
+            workers: Handle::current(),
+        })
+    }
+
+    /// Returns the handle for worker tasks.
+    pub fn store(&self) -> Arc<HubWorks> {
+        Arc::clone(&self.store)
+    }
+
+    /// Returns the number of indexed works.
+    pub fn works(&self) -> usize {
+        self.index.borrow().len()
+    }
+
+    /// Returns the number of works with an unfinished write to the hub API.
+    pub fn pending_writes(&self) -> usize {
+        self.writes.len()
+    }
+
+    /// Follows which agents are connected.
+    pub fn agents(&self) -> watch::Receiver<BTreeMap<String, AgentPresence>> {
+        self.presence.subscribe()
+    }
+
+    /// Indexes the events of a watch on the hub's works until the first list is complete.
+    pub async fn load(&mut self, watch: &mut (impl Stream<Item = Event<RawManifestWork>> + Unpin)) {
+        while let Some(event) = watch.next().await {
+            if let Some(message) = self.store.summarize(event) {
+                self.handle(message);
+            }
+            if self.index.borrow().is_complete() {
+                return;
+            }
+        }
+    }
+
+    /// Connects to a bus. Call it once, after the works have been listed.
+    pub fn join(&mut self, bus: &dyn Bus) -> EventLink {
+        let _guard = self.workers.enter();
+        self.subscription = Some(self.client.subscribe(bus));
+        let client = self.client.clone();
+        EventLink::new(self.client.state(), move || client.waiting())
+    }
+
+    /// Drives the session until the future is dropped.
+    pub async fn run(mut self, watch: impl Stream<Item = Event<RawManifestWork>> + Unpin) {
+        let mut watch = watch.fuse();
+        loop {
+            let message = tokio::select! {
+                Some(event) = watch.next() => self.store.summarize(event),
+                message = self.inbox.recv() => message,
+            };
+            if let Some(message) = message {
+                self.handle(message);
+            }
+        }
+    }
+
+    /// Polls for the next message from the session's tasks. Pass it to [`handle`](Self::handle).
+    pub fn poll_message(&mut self, cx: &mut Context<'_>) -> Poll<Option<SourceMessage>> {
+        self.inbox.poll_recv(cx)
+    }
+
+    /// Leaves the bus and cancels the session's tasks.
+    pub fn disconnect(&mut self) {
+        self.subscription = None;
+        self.tasks.abort_all();
+    }
+
+    /// Applies a message and starts the writes that are due.
+    pub fn handle(&mut self, message: SourceMessage) {
+        self.index
+            .clone()
+            .send_modify(|index| self.apply(index, message));
+        self.start_writes();
+    }
+
+    fn apply(&mut self, index: &mut SourceIndex, message: SourceMessage) {
+        match message {
+            SourceMessage::ListStarted => index.start_list(),
+            SourceMessage::ListFinished => {
+                for uid in index.finish_list() {
+                    self.client.changed(&uid);
+                }
+            }
+            SourceMessage::WorkObserved(work) => self.publish(&work.uid, index.observe(&work)),
+            SourceMessage::WorkRemoved(uid) => self.publish(&uid, index.mark_removed(&uid)),
+            SourceMessage::SpecSent {
+                uid,
+                deleting,
+                reply,
+            } => {
+                let _ = reply.send(index.record_sent(&uid));
+                if deleting {
+                    index.end_unreported(&uid, |cluster| self.is_connected(cluster) != Some(true));
+                    self.queue_write(index, uid);
+                }
+            }
+            SourceMessage::SpecRejected { uid, reason } => {
+                index.record_unsendable(&uid, &reason);
+                self.queue_write(index, uid);
+            }
+            SourceMessage::StatusReceived {
+                uid,
+                status,
+                hash,
+                sequence_id,
+                reply,
+            } => {
+                index.record_status(&uid, status, hash, sequence_id);
+                self.queue_write(index, uid);
+                let _ = reply.send(TakenStatus::Kept);
+            }
+            SourceMessage::DeletionReceived { uid, reply } => {
+                let _ = reply.send(index.record_deletion(&uid));
+                self.queue_write(index, uid);
+            }
+            SourceMessage::PresenceReceived(presence) => self.record_presence(presence),
+            SourceMessage::WriteFinished { patch, stored } => {
+                self.writes.finish(&patch.uid);
+                index.record_write(&patch, stored);
+                self.queue_write(index, patch.uid);
+            }
+            SourceMessage::WriteFailed(uid) => self.writes.fail(uid),
+            SourceMessage::RetryDue { uid, delay } => self.writes.retry(uid, delay),
+        }
+    }
+
+    fn publish(&self, uid: &str, change: Change) {
+        match change {
+            Change::Created => self.client.created(uid),
+            Change::Changed => self.client.changed(uid),
+            // What changed while nobody watched may be new to its agent.
+            Change::Listed => self.client.refresh(uid),
+            Change::Nothing => {}
+        }
+    }
+
+    fn queue_write(&mut self, index: &SourceIndex, uid: String) {
+        if index.pending(&uid).is_some() {
+            self.writes.push(uid);
+        }
+    }
+
+    fn start_writes(&mut self) {
+        while self.tasks.try_join_next().is_some() {}
+        while let Some((uid, last_delay)) = self.writes.pop() {
+            let Some(patch) = self.index.borrow().pending(&uid) else {
+                self.writes.finish(&uid);
+                continue;
+            };
+            let write = self.store().write(patch, last_delay);
+            let task = Task::new("StatusPatch", "hub");
+            self.tasks.spawn_on(task.watch(write), &self.workers);
+        }
+    }
+
+    fn is_connected(&self, cluster: &str) -> Option<bool> {
+        Some(self.presence.borrow().get(cluster)?.connected)
+    }
+
+    fn record_presence(&self, Presence { cluster, connected }: Presence) {
+        if self.is_connected(&cluster) != Some(connected) {
+            let since = Timestamp::now();
+            self.presence.send_modify(|agents| {
+                agents.insert(cluster, AgentPresence { connected, since });
+            });
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! Writes statuses and confirmed deletions to the hub API.
+
+use std::sync::Arc;
+
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use kube::Api;
+use kube::api::{Patch, PatchParams};
+use muster_api::conditions::FALSE;
+use muster_api::constants::WORK_APPLIED;
+use muster_api::work::{ManifestWorkStatus, RawManifestWork};
+use serde_json::json;
+use serde_json::value::RawValue;
+
+use super::finalizer;
+use crate::events::digest::status_digest;
+
+/// The reason of a work that cannot be sent.
+pub(super) const NOT_SENDABLE: &str = "NotSendable";
+
+/// A pending write to a work in the hub API.
+#[derive(Debug)]
+pub struct StatusPatch {
+    pub(super) uid: String,
+    pub(super) cluster: Arc<str>,
+    pub(super) name: String,
+    pub(super) update: Update,
+}
+
+#[derive(Debug)]
+pub(super) enum Update {
+    /// Store the agent's status.
+    Status(Arc<ManifestWorkStatus>),
+    /// Report why this version cannot be sent.
+    Unsendable(i64, Arc<str>),
+    /// Remove the finalizer, because the agent has deleted the work.
+    Ended,
+}
+
+impl StatusPatch {
+    /// Performs the write. Returns the digest of the stored status, if one was written.
+    pub(super) async fn apply(
+        &self,
+        api: &Api<RawManifestWork>,
+    ) -> Result<Option<u64>, kube::Error> {
+        let Self { uid, name, .. } = self;
+        match &self.update {
+            Update::Status(status) => write_status(api, name, uid, status).await,
+            Update::Unsendable(version, why) => {
+                write_unsendable(api, name, uid, *version, why).await
+            }
+            Update::Ended => {
+                if let Some(work) = api.get_opt(name).await?
+                    && work.metadata.uid.as_ref() == Some(uid)
+                    && finalizer::needs_patch(&work.metadata, false)
+                {
+                    finalizer::set(api, work.metadata, false).await?;
+                }
+                Ok(None)
+            }
+        }
+    }
+}
+
+/// What a work says that cannot be sent: this version of it is not applied, and why.
+async fn write_unsendable(
+    api: &Api<RawManifestWork>,
+    name: &str,
+    uid: &str,
+    version: i64,
+    why: &str,
+) -> Result<Option<u64>, kube::Error> {
+    let Some(work) = api.get_opt(name).await? else {
+        return Ok(None);
+    };
+    // A newer one may do.
+    if work.metadata.generation != Some(version) {
+        return Ok(None);
+    }
+    let status = work.status.as_deref().map_or("{}", RawValue::get);
+    let mut status: ManifestWorkStatus = serde_json::from_str(status).unwrap_or_default();
+    mark_unsendable(&mut status, version, why, Timestamp::now());
+    write_status(api, name, uid, &status).await
+}
+
+/// Sets `Applied` to false with the reason `NotSendable`.
+pub(super) fn mark_unsendable(
+    status: &mut ManifestWorkStatus,
+    version: i64,
+    why: &str,
+    since: Timestamp,
+) {
+    let mut said = Condition {
+        type_: WORK_APPLIED.to_owned(),
+        status: FALSE.to_owned(),
+        reason: NOT_SENDABLE.to_owned(),
+        message: why.to_owned(),
+        observed_generation: Some(version),
+        last_transition_time: Time(since),
+    };
+    let conditions = &mut status.conditions;
+    match conditions
+        .iter_mut()
+        .find(|condition| condition.type_ == WORK_APPLIED)
+    {
+        Some(before) => {
+            if before.status == said.status {
+                said.last_transition_time = before.last_transition_time.clone();
+            }
+            *before = said;
+        }
+        None => conditions.push(said),
+    }
+}
+
+async fn write_status(
+    api: &Api<RawManifestWork>,
+    name: &str,
+    uid: &str,
+    status: &ManifestWorkStatus,
+) -> Result<Option<u64>, kube::Error> {
+    let patch = json!([
+        // Another work of the same name has nothing to do with it.
+        {"op": "test", "path": "/metadata/uid", "value": uid},
+        {"op": "add", "path": "/status", "value": status},
+    ]);
+    let patch: json_patch::Patch = match serde_json::from_value(patch) {
+        Ok(patch) => patch,
+        Err(error) => return Err(kube::Error::SerdeError(error)),
+    };
+    let patch = Patch::Json::<()>(patch);
+    let params = PatchParams::default();
+    match api.patch_status(name, &params, &patch).await {
+        Ok(work) => Ok(Some(status_digest(work.status.as_deref()))),
+        Err(kube::Error::Api(status)) if status.code == 404 => Ok(None),
+        // Also what the hub refuses: rights, a webhook, a definition may change.
+        Err(error) => Err(error),
+    }
+}

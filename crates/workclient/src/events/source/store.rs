@@ -1,0 +1,243 @@
+//! The part of a source that runs on worker tasks: API requests, decoding and hashing.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kube::runtime::watcher::Event;
+use kube::{Api, Client};
+use muster_api::work::{ManifestWork, ManifestWorkSpec, RawManifestWork};
+use muster_cloudevents::client::{Known, ReadError, SourceStore, TakenStatus};
+use muster_cloudevents::presence::Presence;
+use muster_cloudevents::protocol::{Codec, StatusMark};
+use muster_cloudevents::resync::{Resource, StatusHashes};
+use muster_cloudevents::work::{SEQUENCE_ANNOTATION, WorkCodec, status_hash};
+use muster_metrics::Metric;
+use tokio::sync::watch;
+use tracing::warn;
+
+use super::finalizer;
+use super::index::SourceIndex;
+use super::message::SourceMessage;
+use super::status_patch::StatusPatch;
+use super::summary::WorkSummary;
+use crate::events::mailbox::Mailbox;
+
+/// First pause before a write that failed is tried again.
+const FIRST_PAUSE: Duration = Duration::from_millis(500);
+/// Longest pause.
+const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+
+const FAILED: Metric = Metric::counter(
+    "muster_event_status_writes_failed_total",
+    "Failed writes of received statuses to the hub API. They are retried.",
+);
+
+/// What is recorded of works that travel as events.
+pub const METRICS: &[Metric] = &[FAILED];
+
+/// The hub's works, as worker tasks see them. It reads the session's index and requests every
+/// change to it with a [`SourceMessage`].
+pub struct HubWorks {
+    pub(super) client: Client,
+    pub(super) codec: WorkCodec,
+    /// Clusters that use another transport.
+    pub(super) others: BTreeSet<String>,
+    pub(super) index: watch::Receiver<SourceIndex>,
+    pub(super) session: Mailbox<SourceMessage>,
+}
+
+impl fmt::Debug for HubWorks {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("HubWorks")
+            .field("works", &self.works())
+            .finish_non_exhaustive()
+    }
+}
+
+impl HubWorks {
+    /// Returns the number of indexed works.
+    pub fn works(&self) -> usize {
+        self.index.borrow().len()
+    }
+
+    /// Converts a watch event into a message for the session. Call it on a worker: it may decode
+    /// and hash a status.
+    pub fn summarize(&self, event: Event<RawManifestWork>) -> Option<SourceMessage> {
+        match event {
+            Event::Init => Some(SourceMessage::ListStarted),
+            Event::InitDone => Some(SourceMessage::ListFinished),
+            Event::Delete(work) => work.metadata.uid.map(SourceMessage::WorkRemoved),
+            Event::InitApply(work) | Event::Apply(work) => {
+                let work = WorkSummary::new(work);
+                if work.uid.is_empty() || self.others.contains(&work.cluster) {
+                    return None;
+                }
+                if self.index.borrow().needs_status(&work) {
+                    work.decode_status();
+                }
+                Some(SourceMessage::WorkObserved(work))
+            }
+        }
+    }
+
+    /// Performs a write and reports its result. After a failure, also reports when to retry.
+    pub(super) async fn write(self: Arc<Self>, patch: StatusPatch, last_delay: Duration) {
+        let message = match patch.apply(&self.api(&patch.cluster)).await {
+            Ok(stored) => SourceMessage::WriteFinished { patch, stored },
+            Err(error) => {
+                let delay = (last_delay * 2).clamp(FIRST_PAUSE, LONGEST_PAUSE);
+                let StatusPatch {
+                    uid, cluster, name, ..
+                } = patch;
+                let error = crate::api_text::text(&error);
+                warn!(%cluster, name, error, pause = ?delay, "failed to write work status, retrying");
+                metrics::counter!(FAILED.name).increment(1);
+                self.session
+                    .send(SourceMessage::WriteFailed(uid.clone()))
+                    .await;
+                tokio::time::sleep(delay).await;
+                SourceMessage::RetryDue { uid, delay }
+            }
+        };
+        self.session.send(message).await;
+    }
+
+    fn api(&self, cluster: &str) -> Api<RawManifestWork> {
+        Api::namespaced(self.client.clone(), cluster)
+    }
+
+    /// Decodes a work for sending.
+    fn decode(&self, raw: RawManifestWork) -> Result<Arc<ManifestWork>, ReadError> {
+        // A deletion carries no spec, so an invalid spec cannot block it.
+        let spec = if raw.metadata.deletion_timestamp.is_some() {
+            ManifestWorkSpec::default()
+        } else {
+            let spec = raw.spec.as_ref().map_or("{}", |spec| spec.get());
+            serde_json::from_str(spec).map_err(|error| ReadError::Invalid(error.into()))?
+        };
+        let mut work = ManifestWork {
+            metadata: raw.metadata,
+            spec,
+            status: None,
+        };
+        let last = self
+            .find(work.uid())
+            .and_then(|known| known.last_sequence_id);
+        if let Some(last) = last {
+            let annotations = work.metadata.annotations.get_or_insert_default();
+            annotations.insert(SEQUENCE_ANNOTATION.to_owned(), last);
+        }
+        Ok(Arc::new(work))
+    }
+}
+
+impl SourceStore for HubWorks {
+    type Resource = ManifestWork;
+
+    fn is_complete(&self) -> bool {
+        self.index.borrow().is_complete()
+    }
+
+    fn known(&self, cluster: &str) -> Vec<Known> {
+        self.index.borrow().known(cluster)
+    }
+
+    fn find(&self, uid: &str) -> Option<Known> {
+        self.index.borrow().find(uid)
+    }
+
+    fn clusters(&self) -> BTreeSet<String> {
+        self.index.borrow().clusters()
+    }
+
+    fn status_hashes(&self, cluster: &str) -> StatusHashes {
+        self.index.borrow().status_hashes(cluster)
+    }
+
+    async fn get(&self, uid: &str) -> Result<Option<Arc<ManifestWork>>, ReadError> {
+        if let Some(lost) = self.index.borrow().lost(uid) {
+            return Ok(Some(Arc::new(lost)));
+        }
+        let Some((cluster, name)) = self.index.borrow().location(uid) else {
+            return Ok(None);
+        };
+        let work = self
+            .api(&cluster)
+            .get_opt(&name)
+            .await
+            .map_err(unavailable)?;
+        work.filter(|work| work.metadata.uid.as_deref() == Some(uid))
+            .map(|work| self.decode(work))
+            .transpose()
+    }
+
+    /// Adds the finalizer. Without it, a work could leave the hub and stay on its cluster.
+    async fn ensure_retained(
+        &self,
+        work: Arc<ManifestWork>,
+    ) -> Result<Option<Arc<ManifestWork>>, ReadError> {
+        if !finalizer::needs_patch(&work.metadata, true) {
+            return Ok(Some(work));
+        }
+        let api = self.api(self.codec.cluster_of(&work));
+        let meta = Arc::unwrap_or_clone(work).metadata;
+        let patched = finalizer::set(&api, meta, true)
+            .await
+            .map_err(unavailable)?;
+        patched.map(|work| self.decode(work)).transpose()
+    }
+
+    async fn take_status(
+        &self,
+        work: ManifestWork,
+        mark: StatusMark,
+    ) -> Result<TakenStatus, String> {
+        let uid = work.uid().to_owned();
+        let message = |reply| {
+            if self.codec.says_gone(&work) {
+                return SourceMessage::DeletionReceived { uid, reply };
+            }
+            let status = work.status.unwrap_or_default();
+            let hash = mark.hash.unwrap_or_else(|| status_hash(&status));
+            SourceMessage::StatusReceived {
+                uid,
+                status,
+                hash,
+                sequence_id: mark.sequence_id,
+                reply,
+            }
+        };
+        self.session
+            .request(message)
+            .await
+            .map_err(|error| error.to_string())
+    }
+
+    async fn sent(&self, work: &ManifestWork) -> bool {
+        let message = |reply| SourceMessage::SpecSent {
+            uid: work.uid().to_owned(),
+            deleting: work.is_deleting(),
+            reply,
+        };
+        self.session.request(message).await.unwrap_or(true)
+    }
+
+    async fn unsendable(&self, uid: &str, why: &str) {
+        let (uid, reason) = (uid.to_owned(), why.to_owned());
+        self.session
+            .send(SourceMessage::SpecRejected { uid, reason })
+            .await;
+    }
+
+    async fn presence(&self, presence: Presence) {
+        self.session
+            .send(SourceMessage::PresenceReceived(presence))
+            .await;
+    }
+}
+
+fn unavailable(error: kube::Error) -> ReadError {
+    ReadError::Unavailable(error.into())
+}

@@ -1,0 +1,70 @@
+//! The parts of a watched work that the index needs.
+
+use std::cell::OnceCell;
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use muster_api::work::{ManifestWorkStatus, RawManifestWork};
+use muster_cloudevents::work::status_hash;
+use serde_json::value::RawValue;
+
+use super::status_patch::NOT_SENDABLE;
+use crate::events::digest::status_digest;
+
+/// A work without its spec.
+#[derive(Debug)]
+pub struct WorkSummary {
+    pub(super) uid: String,
+    pub(super) cluster: String,
+    pub(super) name: String,
+    pub(super) version: i64,
+    pub(super) deleting: bool,
+    /// Digest of the labels and annotations, which change without a new version.
+    pub(super) metadata_digest: u64,
+    pub(super) status_digest: u64,
+    raw_status: Option<Box<RawValue>>,
+    status: OnceCell<StatusSummary>,
+}
+
+#[derive(Debug)]
+pub(super) struct StatusSummary {
+    pub(super) hash: String,
+    pub(super) reported: bool,
+}
+
+impl WorkSummary {
+    pub(super) fn new(work: RawManifestWork) -> Self {
+        let meta = work.metadata;
+        let mut hasher = DefaultHasher::new();
+        (meta.labels, meta.annotations).hash(&mut hasher);
+        Self {
+            uid: meta.uid.unwrap_or_default(),
+            cluster: meta.namespace.unwrap_or_default(),
+            name: meta.name.unwrap_or_default(),
+            version: meta.generation.unwrap_or_default(),
+            deleting: meta.deletion_timestamp.is_some(),
+            metadata_digest: hasher.finish(),
+            status_digest: status_digest(work.status.as_deref()),
+            raw_status: work.status,
+            status: OnceCell::new(),
+        }
+    }
+
+    /// Decodes and hashes the status, at most once. The watch task does this in advance, so the
+    /// session pays for it only if the index changed while the summary was queued.
+    pub(super) fn decode_status(&self) -> &StatusSummary {
+        self.status.get_or_init(|| {
+            let raw = self.raw_status.as_deref().map_or("{}", RawValue::get);
+            let status = serde_json::from_str(raw).unwrap_or_default();
+            StatusSummary {
+                hash: status_hash(&status),
+                reported: is_reported(&status),
+            }
+        })
+    }
+}
+
+/// Whether an agent has reported something of a work. That it cannot be sent is the hub's word.
+pub(super) fn is_reported(status: &ManifestWorkStatus) -> bool {
+    let mut conditions = status.conditions.iter();
+    conditions.any(|condition| condition.reason != NOT_SENDABLE)
+}

@@ -1,0 +1,89 @@
+//! Schedules the writes to the hub API.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use muster_workqueue::Coalescer;
+
+/// Maximum number of concurrent writes. Each takes a few milliseconds.
+const MAX_IN_FLIGHT: usize = 16;
+
+/// The UIDs of works with a pending write. A work has at most one write in flight.
+#[derive(Debug, Default)]
+pub(super) struct WriteQueue {
+    /// Each with its previous retry delay, which is zero for a first attempt.
+    ready: Coalescer<String, Duration>,
+    in_flight: HashSet<String>,
+    backing_off: HashSet<String>,
+}
+
+impl WriteQueue {
+    /// Queues a work, unless it is already queued, being written or waiting for a retry.
+    pub(super) fn push(&mut self, uid: String) {
+        if !self.in_flight.contains(&uid) && !self.backing_off.contains(&uid) {
+            self.ready.merge(uid, Duration::ZERO, |_, _| {});
+        }
+    }
+
+    /// Takes the next work and its previous retry delay, if a slot is free.
+    pub(super) fn pop(&mut self) -> Option<(String, Duration)> {
+        if self.in_flight.len() >= MAX_IN_FLIGHT {
+            return None;
+        }
+        let (uid, delay) = self.ready.pop()?;
+        self.in_flight.insert(uid.clone());
+        Some((uid, delay))
+    }
+
+    /// Frees the work's slot.
+    pub(super) fn finish(&mut self, uid: &str) {
+        self.in_flight.remove(uid);
+    }
+
+    /// Frees the work's slot and holds the work back until [`retry`](Self::retry).
+    pub(super) fn fail(&mut self, uid: String) {
+        self.finish(&uid);
+        self.backing_off.insert(uid);
+    }
+
+    pub(super) fn retry(&mut self, uid: String, delay: Duration) {
+        self.backing_off.remove(&uid);
+        self.ready.push(uid, delay);
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.ready.len() + self.in_flight.len() + self.backing_off.len()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_work_is_held_back_while_in_flight_or_backing_off() {
+        let mut queue = WriteQueue::default();
+        queue.push("a".into());
+        queue.pop().unwrap();
+        queue.push("a".into());
+        assert_eq!(queue.pop(), None);
+        queue.fail("a".into());
+        queue.push("a".into());
+        assert_eq!((queue.pop(), queue.len()), (None, 1));
+        let delay = Duration::from_secs(1);
+        queue.retry("a".into(), delay);
+        queue.push("a".into());
+        assert_eq!(queue.pop(), Some(("a".into(), delay)));
+    }
+
+    #[test]
+    fn a_failed_write_frees_its_slot() {
+        let mut queue = WriteQueue::default();
+        for uid in 0..=MAX_IN_FLIGHT {
+            queue.push(uid.to_string());
+        }
+        assert_eq!(std::iter::from_fn(|| queue.pop()).count(), MAX_IN_FLIGHT);
+        queue.fail("0".into());
+        assert!(queue.pop().is_some());
+    }
+}
