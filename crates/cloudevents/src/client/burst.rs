@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use muster_workqueue::BackoffPolicy;
 use tokio::time::Instant;
 
 /// So many messages in a row, or so many bytes, and more may have come than the broker holds for a
@@ -19,23 +20,13 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(64);
 /// A broker that holds more for a client than it may drops some, and tells nobody: neither who sent
 /// them, since it has acknowledged them, nor who was to have them. Whoever has taken many in a row
 /// has to ask whether that was all.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Burst {
     messages: usize,
     bytes: usize,
     last: Option<Instant>,
-    pause: Duration,
-}
-
-impl Default for Burst {
-    fn default() -> Self {
-        Self {
-            messages: 0,
-            bytes: 0,
-            last: None,
-            pause: PAUSE,
-        }
-    }
+    /// The number of consecutive large bursts before this one.
+    streak: u32,
 }
 
 impl Burst {
@@ -48,19 +39,15 @@ impl Burst {
 
     /// When it is over, if nothing more comes.
     pub(super) fn over_at(&self) -> Option<Instant> {
-        self.last.map(|last| last + self.pause)
+        let pause = BackoffPolicy::new(PAUSE, LONGEST_PAUSE).delay(self.streak + 1);
+        self.last.map(|last| last + pause)
     }
 
     /// It is over. Whether some of it may not have come.
     pub(super) fn end(&mut self) -> bool {
         let many = self.messages >= MANY || self.bytes >= MANY_BYTES;
-        let pause = if many {
-            (self.pause * 2).min(LONGEST_PAUSE)
-        } else {
-            PAUSE
-        };
         *self = Self {
-            pause,
+            streak: if many { self.streak + 1 } else { 0 },
             ..Self::default()
         };
         many

@@ -240,7 +240,7 @@ impl<S: Side> Core<S> {
                     // Many may fail at a time: they are asked for together.
                     let soon = after(LONGEST_PAUSE);
                     if due.is_none_or(|due| due > soon) {
-                        due = store_pauses.next().map(after).or(Some(soon));
+                        due = Some(after(store_pauses.failed_without_jitter()));
                     }
                     last_failure = Instant::now();
                     continue;
@@ -261,7 +261,7 @@ impl<S: Side> Core<S> {
                     self.refused(None);
                 }
                 Err(error) => {
-                    let pause = pauses.next().unwrap_or(LONGEST_PAUSE);
+                    let pause = pauses.failed_without_jitter();
                     warn!(error, ?pause, "resync request failed, retrying");
                     due = Some(after(pause));
                     self.refused(Some(error));

@@ -3,10 +3,10 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use backon::{BackoffBuilder, ExponentialBuilder};
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
+use muster_workqueue::{Backoff, BackoffPolicy};
 use tokio::time::Instant;
 
 use super::outbox::OutboxEntry;
@@ -25,13 +25,13 @@ const PARKED_FOR: Duration = Duration::from_secs(30 * 60);
 #[derive(Default)]
 pub(super) struct Refused {
     waiting: FuturesUnordered<BoxFuture<'static, (String, OutboxEntry)>>,
-    pauses: HashMap<String, backon::ExponentialBackoff>,
+    pauses: HashMap<String, Backoff>,
 }
 
 impl Refused {
     pub(super) fn add(&mut self, uid: String, entry: OutboxEntry) {
         let pauses = self.pauses.entry(uid.clone()).or_insert_with(pauses);
-        let pause = pauses.next().unwrap_or(LONGEST_PAUSE);
+        let pause = pauses.failed_without_jitter();
         let later = async move {
             tokio::time::sleep(pause).await;
             (uid, entry)
@@ -87,10 +87,6 @@ impl Parked {
     }
 }
 
-pub(super) fn pauses() -> backon::ExponentialBackoff {
-    ExponentialBuilder::new()
-        .with_min_delay(FIRST_PAUSE)
-        .with_max_delay(LONGEST_PAUSE)
-        .without_max_times()
-        .build()
+pub(super) const fn pauses() -> Backoff {
+    Backoff::new(BackoffPolicy::new(FIRST_PAUSE, LONGEST_PAUSE))
 }

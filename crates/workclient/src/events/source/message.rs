@@ -1,7 +1,5 @@
 //! The messages that drive a source session.
 
-use std::time::Duration;
-
 use muster_api::work::ManifestWorkStatus;
 use muster_cloudevents::client::TakenStatus;
 use muster_cloudevents::presence::Presence;
@@ -72,7 +70,7 @@ pub enum SourceMessage {
     RetryDue {
         /// The work's UID.
         uid: String,
-        /// The delay that has elapsed.
-        delay: Duration,
+        /// The number of consecutive failures.
+        failures: u32,
     },
 }

@@ -225,7 +225,7 @@ impl SourceSession {
                 self.queue_write(index, patch.uid);
             }
             SourceMessage::WriteFailed(uid) => self.writes.fail(uid),
-            SourceMessage::RetryDue { uid, delay } => self.writes.retry(uid, delay),
+            SourceMessage::RetryDue { uid, failures } => self.writes.retry(uid, failures),
         }
     }
 
@@ -247,12 +247,12 @@ impl SourceSession {
 
     fn start_writes(&mut self) {
         while self.tasks.try_join_next().is_some() {}
-        while let Some((uid, last_delay)) = self.writes.pop() {
+        while let Some((uid, failures)) = self.writes.pop() {
             let Some(patch) = self.index.borrow().pending(&uid) else {
                 self.writes.finish(&uid);
                 continue;
             };
-            let write = self.store().write(patch, last_delay);
+            let write = self.store().write(patch, failures);
             let task = Task::new("StatusPatch", "hub");
             self.tasks.spawn_on(task.watch(write), &self.workers);
         }

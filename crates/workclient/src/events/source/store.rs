@@ -14,6 +14,7 @@ use muster_cloudevents::protocol::{Codec, StatusMark};
 use muster_cloudevents::resync::{Resource, StatusHashes};
 use muster_cloudevents::work::{SEQUENCE_ANNOTATION, WorkCodec, status_hash};
 use muster_metrics::Metric;
+use muster_workqueue::BackoffPolicy;
 use tokio::sync::watch;
 use tracing::warn;
 
@@ -24,10 +25,9 @@ use super::status_patch::StatusPatch;
 use super::summary::WorkSummary;
 use crate::events::mailbox::Mailbox;
 
-/// First pause before a write that failed is tried again.
-const FIRST_PAUSE: Duration = Duration::from_millis(500);
-/// Longest pause.
-const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+/// Delays between the attempts of a write.
+const RETRY: BackoffPolicy =
+    BackoffPolicy::new(Duration::from_millis(500), Duration::from_secs(60));
 
 const FAILED: Metric = Metric::counter(
     "muster_event_status_writes_failed_total",
@@ -83,11 +83,12 @@ impl HubWorks {
     }
 
     /// Performs a write and reports its result. After a failure, also reports when to retry.
-    pub(super) async fn write(self: Arc<Self>, patch: StatusPatch, last_delay: Duration) {
+    pub(super) async fn write(self: Arc<Self>, patch: StatusPatch, failures: u32) {
         let message = match patch.apply(&self.api(&patch.cluster)).await {
             Ok(stored) => SourceMessage::WriteFinished { patch, stored },
             Err(error) => {
-                let delay = (last_delay * 2).clamp(FIRST_PAUSE, LONGEST_PAUSE);
+                let failures = failures + 1;
+                let delay = RETRY.delay(failures);
                 let StatusPatch {
                     uid, cluster, name, ..
                 } = patch;
@@ -98,7 +99,7 @@ impl HubWorks {
                     .send(SourceMessage::WriteFailed(uid.clone()))
                     .await;
                 tokio::time::sleep(delay).await;
-                SourceMessage::RetryDue { uid, delay }
+                SourceMessage::RetryDue { uid, failures }
             }
         };
         self.session.send(message).await;

@@ -1,7 +1,6 @@
 //! Schedules the writes to the hub API.
 
 use std::collections::HashSet;
-use std::time::Duration;
 
 use muster_workqueue::Coalescer;
 
@@ -11,8 +10,8 @@ const MAX_IN_FLIGHT: usize = 16;
 /// The UIDs of works with a pending write. A work has at most one write in flight.
 #[derive(Debug, Default)]
 pub(super) struct WriteQueue {
-    /// Each with its previous retry delay, which is zero for a first attempt.
-    ready: Coalescer<String, Duration>,
+    /// Each with its number of consecutive failures.
+    ready: Coalescer<String, u32>,
     in_flight: HashSet<String>,
     backing_off: HashSet<String>,
 }
@@ -21,18 +20,18 @@ impl WriteQueue {
     /// Queues a work, unless it is already queued, being written or waiting for a retry.
     pub(super) fn push(&mut self, uid: String) {
         if !self.in_flight.contains(&uid) && !self.backing_off.contains(&uid) {
-            self.ready.merge(uid, Duration::ZERO, |_, _| {});
+            self.ready.merge(uid, 0, |_, _| {});
         }
     }
 
-    /// Takes the next work and its previous retry delay, if a slot is free.
-    pub(super) fn pop(&mut self) -> Option<(String, Duration)> {
+    /// Takes the next work and its number of consecutive failures, if a slot is free.
+    pub(super) fn pop(&mut self) -> Option<(String, u32)> {
         if self.in_flight.len() >= MAX_IN_FLIGHT {
             return None;
         }
-        let (uid, delay) = self.ready.pop()?;
+        let (uid, failures) = self.ready.pop()?;
         self.in_flight.insert(uid.clone());
-        Some((uid, delay))
+        Some((uid, failures))
     }
 
     /// Frees the work's slot.
@@ -46,9 +45,9 @@ impl WriteQueue {
         self.backing_off.insert(uid);
     }
 
-    pub(super) fn retry(&mut self, uid: String, delay: Duration) {
+    pub(super) fn retry(&mut self, uid: String, failures: u32) {
         self.backing_off.remove(&uid);
-        self.ready.push(uid, delay);
+        self.ready.push(uid, failures);
     }
 
     pub(super) fn len(&self) -> usize {
@@ -70,10 +69,10 @@ mod tests {
         queue.fail("a".into());
         queue.push("a".into());
         assert_eq!((queue.pop(), queue.len()), (None, 1));
-        let delay = Duration::from_secs(1);
-        queue.retry("a".into(), delay);
+        let failures = 1;
+        queue.retry("a".into(), failures);
         queue.push("a".into());
-        assert_eq!(queue.pop(), Some(("a".into(), delay)));
+        assert_eq!(queue.pop(), Some(("a".into(), failures)));
     }
 
     #[test]
