@@ -8,6 +8,7 @@ pub mod apply;
 pub mod availability;
 pub mod condition_rules;
 pub mod conditions;
+pub mod debouncer;
 pub mod departures;
 pub mod events;
 pub mod execute_as;
