@@ -9,7 +9,7 @@
 
 use std::fmt;
 
-use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
+use serde::de::{DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::Number;
 
 /// Levels that are written as lines of their own. What lies deeper is written as JSON, which is YAML,
@@ -26,87 +26,183 @@ const MAX_SIMPLE_KEY_BYTES: usize = 512;
 ///
 /// It is not JSON, or nests more than 127 levels deep.
 pub fn from_json(json: &str) -> serde_json::Result<String> {
-    let node: Node = serde_json::from_str(json)?;
     let mut out = String::with_capacity(json.len());
-    match &node {
-        Node::List(items) if !items.is_empty() => write_list(&mut out, items, 0),
-        Node::Map(entries) if !entries.is_empty() => write_map(&mut out, entries, 0),
-        scalar => {
-            write_flow(&mut out, scalar);
-            out.push('\n');
-        }
-    }
+    let mut parser = serde_json::Deserializer::from_str(json);
+    Writer::new(&mut out, Position::Root).deserialize(&mut parser)?;
+    parser.end()?;
     Ok(out)
 }
 
-/// JSON with its entries in order.
-enum Node {
-    Null,
-    Bool(bool),
-    Number(Number),
-    Text(String),
-    List(Vec<Self>),
-    Map(Vec<(String, Self)>),
+/// Where a value is written. The numbers are the indentation level of its parent.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Position {
+    Root,
+    /// After `key: `.
+    MapValue(usize),
+    /// After `- `.
+    ListItem(usize),
+    /// Inside brackets or braces.
+    Flow,
 }
 
-impl<'de> Deserialize<'de> for Node {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(NodeVisitor)
+/// Writes one value while it is parsed, without building a tree.
+struct Writer<'a> {
+    out: &'a mut String,
+    position: Position,
+}
+
+impl<'a> Writer<'a> {
+    const fn new(out: &'a mut String, position: Position) -> Self {
+        Self { out, position }
+    }
+
+    /// Returns the level of a collection's entries, or `None` if it is written in flow style.
+    const fn block_level(&self, indent_below_key: usize) -> Option<usize> {
+        match self.position {
+            Position::Root => Some(0),
+            Position::MapValue(level) if level < MAX_BLOCK_DEPTH => Some(level + indent_below_key),
+            Position::ListItem(level) if level < MAX_BLOCK_DEPTH => Some(level + 1),
+            _ => None,
+        }
+    }
+
+    /// Writes the separator or indentation before an entry of a collection.
+    fn start_entry(&mut self, level: Option<usize>, is_first: bool, open: char) {
+        match (level, self.position) {
+            (None, _) if is_first => self.out.push(open),
+            (None, _) => self.out.push_str(", "),
+            (Some(level), _) if !is_first => indent(self.out, level),
+            (Some(level), Position::MapValue(_)) => {
+                self.out.pop(); // the space after the colon
+                self.out.push('\n');
+                indent(self.out, level);
+            }
+            (Some(_), _) => {}
+        }
+    }
+
+    /// Writes the end of a value, and ends the line unless in flow style.
+    fn finish(self, text: &str) {
+        self.out.push_str(text);
+        if self.position != Position::Flow {
+            self.out.push('\n');
+        }
     }
 }
 
-struct NodeVisitor;
+impl<'de> DeserializeSeed<'de> for Writer<'_> {
+    type Value = ();
 
-impl<'de> Visitor<'de> for NodeVisitor {
-    type Value = Node;
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
+        deserializer.deserialize_any(self)
+    }
+}
+
+impl<'de> Visitor<'de> for Writer<'_> {
+    type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("JSON")
     }
 
-    fn visit_unit<E>(self) -> Result<Node, E> {
-        Ok(Node::Null)
+    fn visit_unit<E>(self) -> Result<(), E> {
+        self.finish("null");
+        Ok(())
     }
 
-    fn visit_bool<E>(self, flag: bool) -> Result<Node, E> {
-        Ok(Node::Bool(flag))
+    fn visit_bool<E>(self, flag: bool) -> Result<(), E> {
+        self.finish(if flag { "true" } else { "false" });
+        Ok(())
     }
 
-    fn visit_i64<E>(self, number: i64) -> Result<Node, E> {
-        Ok(Node::Number(number.into()))
+    fn visit_i64<E>(self, number: i64) -> Result<(), E> {
+        self.finish(&number.to_string());
+        Ok(())
     }
 
-    fn visit_u64<E>(self, number: u64) -> Result<Node, E> {
-        Ok(Node::Number(number.into()))
+    fn visit_u64<E>(self, number: u64) -> Result<(), E> {
+        self.finish(&number.to_string());
+        Ok(())
     }
 
-    fn visit_f64<E>(self, number: f64) -> Result<Node, E> {
-        // JSON has no other.
-        Ok(Number::from_f64(number).map_or(Node::Null, Node::Number))
+    fn visit_f64<E>(self, number: f64) -> Result<(), E> {
+        let text = Number::from_f64(number).map(|number| number.to_string());
+        self.finish(text.as_deref().unwrap_or("null"));
+        Ok(())
     }
 
-    fn visit_str<E>(self, text: &str) -> Result<Node, E> {
-        Ok(Node::Text(text.to_owned()))
-    }
-
-    fn visit_string<E>(self, text: String) -> Result<Node, E> {
-        Ok(Node::Text(text))
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Node, A::Error> {
-        let mut list = Vec::new();
-        while let Some(item) = items.next_element()? {
-            list.push(item);
+    fn visit_str<E>(self, text: &str) -> Result<(), E> {
+        match self.position {
+            Position::MapValue(level) | Position::ListItem(level) if is_block(text) => {
+                write_block(self.out, text, level + 1);
+            }
+            Position::MapValue(_) | Position::ListItem(_) if is_plain(text) => self.finish(text),
+            _ => {
+                write_quoted(self.out, text);
+                self.finish("");
+            }
         }
-        Ok(Node::List(list))
+        Ok(())
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Node, A::Error> {
-        let mut map = Vec::new();
-        while let Some(entry) = entries.next_entry()? {
-            map.push(entry);
+    fn visit_seq<A: SeqAccess<'de>>(mut self, mut items: A) -> Result<(), A::Error> {
+        // Like kubectl, do not indent a list below its key.
+        let level = self.block_level(0);
+        let mut is_first = true;
+        while items
+            .next_element_seed(Item {
+                list: &mut self,
+                level,
+                is_first,
+            })?
+            .is_some()
+        {
+            is_first = false;
         }
-        Ok(Node::Map(map))
+        if is_first {
+            self.finish("[]");
+        } else if level.is_none() {
+            self.finish("]");
+        }
+        Ok(())
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut entries: A) -> Result<(), A::Error> {
+        let level = self.block_level(1);
+        let position = level.map_or(Position::Flow, Position::MapValue);
+        let mut is_first = true;
+        while let Some(key) = entries.next_key::<String>()? {
+            self.start_entry(level, is_first, '{');
+            write_key(self.out, &key, level);
+            entries.next_value_seed(Writer::new(self.out, position))?;
+            is_first = false;
+        }
+        if is_first {
+            self.finish("{}");
+        } else if level.is_none() {
+            self.finish("}");
+        }
+        Ok(())
+    }
+}
+
+/// Writes a list item with its prefix, once the parser has found that there is one.
+struct Item<'a, 'out> {
+    list: &'a mut Writer<'out>,
+    level: Option<usize>,
+    is_first: bool,
+}
+
+impl<'de> DeserializeSeed<'de> for Item<'_, '_> {
+    type Value = ();
+
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
+        self.list.start_entry(self.level, self.is_first, '[');
+        if self.level.is_some() {
+            self.list.out.push_str("- ");
+        }
+        let position = self.level.map_or(Position::Flow, Position::ListItem);
+        Writer::new(self.list.out, position).deserialize(deserializer)
     }
 }
 
@@ -114,124 +210,32 @@ fn indent(out: &mut String, level: usize) {
     out.extend(std::iter::repeat_n("  ", level));
 }
 
-fn write_map(out: &mut String, entries: &[(String, Node)], level: usize) {
-    for (position, (key, value)) in entries.iter().enumerate() {
-        if position > 0 {
+/// Writes a literal block whose lines are at `level`.
+fn write_block(out: &mut String, text: &str, level: usize) {
+    out.push_str(if text.ends_with('\n') { "|\n" } else { "|-\n" });
+    for line in text.lines() {
+        if !line.is_empty() {
             indent(out, level);
+            out.push_str(line);
         }
-        let begin = out.len();
-        write_key(out, key);
-        if out.len() - begin > MAX_SIMPLE_KEY_BYTES {
-            out.insert_str(begin, "? ");
-            out.push('\n');
-            indent(out, level);
-        }
-        out.push(':');
-        match value {
-            // As kubectl: a list is as far to the left as its key.
-            Node::List(items) if !items.is_empty() && level < MAX_BLOCK_DEPTH => {
-                out.push('\n');
-                indent(out, level);
-                write_list(out, items, level);
-            }
-            Node::Map(inner) if !inner.is_empty() && level < MAX_BLOCK_DEPTH => {
-                out.push('\n');
-                indent(out, level + 1);
-                write_map(out, inner, level + 1);
-            }
-            scalar => {
-                out.push(' ');
-                write_scalar(out, scalar, level + 1);
-            }
-        }
+        out.push('\n');
     }
 }
 
-fn write_list(out: &mut String, items: &[Node], level: usize) {
-    for (position, item) in items.iter().enumerate() {
-        if position > 0 {
-            indent(out, level);
-        }
-        out.push_str("- ");
-        match item {
-            Node::List(inner) if !inner.is_empty() && level < MAX_BLOCK_DEPTH => {
-                write_list(out, inner, level + 1);
-            }
-            Node::Map(inner) if !inner.is_empty() && level < MAX_BLOCK_DEPTH => {
-                write_map(out, inner, level + 1);
-            }
-            scalar => write_scalar(out, scalar, level + 1),
-        }
-    }
-}
-
-/// Writes what takes the rest of a line, or a block whose lines are at `level`.
-fn write_scalar(out: &mut String, node: &Node, level: usize) {
-    match node {
-        Node::Text(text) if is_block(text) => {
-            out.push_str(if text.ends_with('\n') { "|\n" } else { "|-\n" });
-            for line in text.lines() {
-                if !line.is_empty() {
-                    indent(out, level);
-                    out.push_str(line);
-                }
-                out.push('\n');
-            }
-        }
-        Node::Text(text) if is_plain(text) => {
-            out.push_str(text);
-            out.push('\n');
-        }
-        other => {
-            write_flow(out, other);
-            out.push('\n');
-        }
-    }
-}
-
-fn write_key(out: &mut String, key: &str) {
-    if is_plain(key) {
+/// Writes `key: `. The level is `None` in flow style.
+fn write_key(out: &mut String, key: &str, level: Option<usize>) {
+    let start = out.len();
+    if level.is_some() && is_plain(key) {
         out.push_str(key);
     } else {
         write_quoted(out, key);
     }
-}
-
-/// Writes a node as JSON, with the escapes of YAML.
-fn write_flow(out: &mut String, node: &Node) {
-    match node {
-        Node::Null => out.push_str("null"),
-        Node::Bool(flag) => out.push_str(if *flag { "true" } else { "false" }),
-        Node::Number(number) => out.push_str(&number.to_string()),
-        Node::Text(text) => write_quoted(out, text),
-        Node::List(items) => {
-            out.push('[');
-            for (position, item) in items.iter().enumerate() {
-                if position > 0 {
-                    out.push_str(", ");
-                }
-                write_flow(out, item);
-            }
-            out.push(']');
-        }
-        Node::Map(entries) => {
-            out.push('{');
-            for (position, (key, value)) in entries.iter().enumerate() {
-                if position > 0 {
-                    out.push_str(", ");
-                }
-                let begin = out.len();
-                write_quoted(out, key);
-                if out.len() - begin > MAX_SIMPLE_KEY_BYTES {
-                    out.insert_str(begin, "? ");
-                    out.push(' ');
-                }
-                out.push_str(": ");
-                write_flow(out, value);
-            }
-            out.push('}');
-        }
+    if out.len() - start > MAX_SIMPLE_KEY_BYTES {
+        out.insert_str(start, "? ");
+        out.push(if level.is_some() { '\n' } else { ' ' });
+        indent(out, level.unwrap_or(0));
     }
+    out.push_str(": ");
 }
 
 fn write_quoted(out: &mut String, text: &str) {
