@@ -25,7 +25,7 @@ use muster_core::rule_events::{Event, ObjectKey, Operation, State};
 use muster_core::watch_plan::Resource;
 use muster_core::watch_rules::Ordered;
 use muster_gitfiles::{Branches, Config};
-use muster_rules::SinkMaker;
+use muster_rules::SinkFactory;
 use muster_rules::sinks::{GitSinks, LogSinks, LogTarget, MqttSinks, Sink};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
@@ -92,7 +92,9 @@ fn events(round: usize) -> Vec<Event> {
                 operation: Operation::Update,
                 uid: UID.into(),
                 version: sequence as u64,
-                object: Some(object.to_string().into()),
+                object: serde_json::to_string(&Ordered(&object))
+                    .ok()
+                    .map(Into::into),
                 rules: Arc::from(["default/maps".into()]),
                 has: Some(State {
                     uid: UID.into(),
@@ -144,7 +146,7 @@ async fn log(report: &mut Report) -> Result<()> {
         max_bytes: u64::MAX,
         keep: 0,
     })
-    .make(CLUSTER, false);
+    .create(CLUSTER, false);
     let mut bare = File::create(dir.path().join("bare.log"))?;
     let mut rates = [Vec::new(), Vec::new()];
     let mut told = 0;
@@ -170,7 +172,7 @@ async fn log(report: &mut Report) -> Result<()> {
 /// A sink that publishes over this bus.
 fn publishing(bus: impl Bus + 'static) -> Box<dyn Sink> {
     let buses = BTreeMap::from([(CLUSTER.to_owned(), Arc::new(bus) as Arc<dyn Bus>)]);
-    MqttSinks::new(TOPIC, buses).make(CLUSTER, false)
+    MqttSinks::new(TOPIC, buses).create(CLUSTER, false)
 }
 
 /// What the sink publishes for these.
@@ -265,7 +267,7 @@ async fn committed(report: &mut Report) -> Result<()> {
     fs::create_dir_all(bare.join("v1/configmaps/default"))?;
     let config = Config::new(url.display().to_string(), "main", dir.path().join("work"));
     let sinks = GitSinks::new(config, "", None, Branches::default(), Duration::ZERO);
-    let mut sink = sinks.make(CLUSTER, false);
+    let mut sink = sinks.create(CLUSTER, false);
     let mut rates = [Vec::new(), Vec::new()];
     let mut bytes = 0;
     // One more round, in which the files are made.

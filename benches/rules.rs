@@ -33,7 +33,7 @@ use muster_api::rules::{WatchRule, WatchRuleStatus};
 use muster_apiserver::ApiServer;
 use muster_core::watch_rules::{CompiledRule, RuleKind, RuleName, compile_watch_rule};
 use muster_hub::register_cluster;
-use muster_rules::{SeenRule, rule_channel};
+use muster_rules::{ObservedRule, rule_slot};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -104,8 +104,8 @@ fn status() -> Result<WatchRuleStatus> {
     Ok(serde_json::from_value(status)?)
 }
 
-fn seen(status: &WatchRuleStatus) -> SeenRule {
-    SeenRule {
+fn seen(status: &WatchRuleStatus) -> ObservedRule {
+    ObservedRule {
         generation: 1,
         status: status.clone(),
         error: None,
@@ -123,12 +123,12 @@ fn changes(report: &mut Report, rules: usize) -> Result<()> {
         .iter()
         .map(|rule| (rule.name.clone(), Arc::new(rule.clone())))
         .collect();
-    let (sender, receiver) = rule_channel();
-    sender.change(|table| {
+    let (mut publisher, mut receiver) = rule_slot();
+    publisher.change(|rules| {
         let names = all.iter().map(|rule| rule.name.clone());
-        table.seen = names.map(|name| (name, seen(&status))).collect();
-        table.state.replace_all(RuleKind::WatchRule, all);
-        table.state.replace_all(RuleKind::ClusterWatchRule, [])
+        rules.observed = names.map(|name| (name, seen(&status))).collect();
+        rules.compiled.replace_all(RuleKind::WatchRule, all);
+        rules.compiled.replace_all(RuleKind::ClusterWatchRule, [])
     });
     let (bare_sender, bare_receiver) = sync_channel(1);
     let turns = [of(7, "secrets")?, of(7, "configmaps")?];
@@ -136,9 +136,9 @@ fn changes(report: &mut Report, rules: usize) -> Result<()> {
     let mut change = || {
         turn += 1;
         if let Ok(rule) = compile_watch_rule(&turns[turn % 2]) {
-            sender.change(|table| {
-                table.seen.insert(rule.name.clone(), seen(&status));
-                table.state.put(rule)
+            publisher.change(|rules| {
+                rules.observed.insert(rule.name.clone(), seen(&status));
+                rules.compiled.put(rule)
             });
         }
         slow::spin(Duration::from_millis(2));
@@ -147,12 +147,12 @@ fn changes(report: &mut Report, rules: usize) -> Result<()> {
     let (mut read, mut copies) = (Vec::new(), Vec::new());
     for _ in 0..ROUNDS {
         ours.push(cpu_each(CHANGES_EACH, &mut change));
-        ensure!(receiver.take(), "no change was signalled");
+        let mut held = receiver.take();
+        ensure!(held.is_some(), "no change was published");
         // As when watches follow each change: they hold what they read last.
-        let mut held = receiver.published();
         read.push(cpu_each(CHANGES_EACH, || {
             change();
-            held = receiver.published();
+            held = receiver.take();
         }));
         ensure!(held.take().is_some(), "nothing was read");
         copies.push(cpu_each(CHANGES_EACH, || drop(black_box(bare.clone()))));

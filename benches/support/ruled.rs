@@ -20,7 +20,7 @@ use muster_core::watch_plan::WatchLimits;
 use muster_core::watch_rules::Exclusions;
 use muster_hub::register_cluster;
 use muster_rules::sinks::{Sink, SinkError};
-use muster_rules::{RuleSettings, RulesDeps, SinkMaker};
+use muster_rules::{RuleSettings, RulesDeps, SinkFactory};
 use muster_runtime::supervision::{Health, Io, Registry, stop};
 use serde_json::json;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
@@ -140,7 +140,7 @@ pub fn watched(api: &ApiServer, types: impl Iterator<Item = usize>) -> Vec<u64> 
 }
 
 /// Rules with the settings of muster's defaults, but for the debounce, and their sink.
-pub fn rules_of(debounce: Duration, sink: Arc<dyn SinkMaker>) -> RulesDeps {
+pub fn rules_of(debounce: Duration, sink: Arc<dyn SinkFactory>) -> RulesDeps {
     RulesDeps {
         settings: RuleSettings {
             debounce,
@@ -160,8 +160,8 @@ pub fn rules_of(debounce: Duration, sink: Arc<dyn SinkMaker>) -> RulesDeps {
 #[derive(Debug, Clone)]
 struct Ear(UnboundedSender<Event>);
 
-impl SinkMaker for Ear {
-    fn make(&self, _: &str, _: bool) -> Box<dyn Sink> {
+impl SinkFactory for Ear {
+    fn create(&self, _: &str, _: bool) -> Box<dyn Sink> {
         Box::new(self.clone())
     }
 }

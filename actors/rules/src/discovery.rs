@@ -1,8 +1,8 @@
-//! What the API server serves.
+//! Discovers the types that the API server serves.
 //!
-//! One pair of requests with aggregated discovery (Kubernetes 1.30 and later); else one for each
-//! group version. A group version that does not answer is told as that, never as gone: an aggregated
-//! API that is down must not end the watches of its types.
+//! Aggregated discovery (Kubernetes 1.30 and later) takes two requests. Older servers need one per
+//! group version. A group version that does not respond is reported as failing, never as removed:
+//! an outage of an aggregated API must not close the watches of its types.
 
 use http::header::ACCEPT;
 use http::{Method, Request};
@@ -11,13 +11,13 @@ use kube::Client;
 use muster_core::watch_rules::{Answer, FoundResource, GroupVersion, Scan};
 use serde::Deserialize;
 
-/// Aggregated discovery, or what was before it.
+/// Prefers aggregated discovery and falls back to the legacy format.
 const ACCEPTED: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,\
                         application/json";
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Discovered {
+struct GroupList {
     #[serde(default)]
     kind: String,
     #[serde(default)]
@@ -27,13 +27,13 @@ struct Discovered {
 #[derive(Deserialize)]
 struct Group {
     #[serde(default)]
-    metadata: Named,
+    metadata: Metadata,
     #[serde(default)]
     versions: Vec<Version>,
 }
 
 #[derive(Deserialize, Default)]
-struct Named {
+struct Metadata {
     #[serde(default)]
     name: String,
 }
@@ -43,7 +43,7 @@ struct Version {
     #[serde(rename = "version")]
     name: String,
     #[serde(default)]
-    resources: Vec<Served>,
+    resources: Vec<ServedResource>,
     /// `Current`, or `Stale` where the group's server does not answer.
     #[serde(default)]
     freshness: String,
@@ -51,7 +51,7 @@ struct Version {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Served {
+struct ServedResource {
     resource: String,
     #[serde(default)]
     response_kind: Kind,
@@ -67,24 +67,24 @@ struct Kind {
     kind: String,
 }
 
-/// Asks what the API server serves.
+/// Runs discovery.
 ///
 /// # Errors
 ///
-/// The server does not answer at all: nothing is known.
-pub(super) async fn scan(client: &Client) -> Result<Scan, kube::Error> {
-    let core = ask(client, "/api").await?;
-    let groups = ask(client, "/apis").await?;
+/// Fails if the API groups cannot be listed.
+pub(crate) async fn scan(client: &Client) -> Result<Scan, kube::Error> {
+    let core = fetch(client, "/api").await?;
+    let groups = fetch(client, "/apis").await?;
     if [&core, &groups]
         .iter()
         .all(|it| it.kind == "APIGroupDiscoveryList")
     {
         return Ok(aggregated(core.items.into_iter().chain(groups.items)));
     }
-    one_by_one(client).await
+    scan_legacy(client).await
 }
 
-async fn ask(client: &Client, path: &str) -> Result<Discovered, kube::Error> {
+async fn fetch(client: &Client, path: &str) -> Result<GroupList, kube::Error> {
     let request = Request::builder()
         .method(Method::GET)
         .uri(path)
@@ -124,7 +124,7 @@ fn aggregated(groups: impl Iterator<Item = Group>) -> Scan {
     scan
 }
 
-async fn one_by_one(client: &Client) -> Result<Scan, kube::Error> {
+async fn scan_legacy(client: &Client) -> Result<Scan, kube::Error> {
     let APIGroupList { groups, .. } = client.list_api_groups().await?;
     let mut scan = Scan {
         complete: true,

@@ -1,270 +1,316 @@
-//! `EventQueue`: gives one sink what waits for it.
+//! `EventQueue`: the actor that owns the buffer of one sink.
 //!
 //! ```text
-//!  Outlet ──batch──► sink ──► taken off          one batch at a time, with back-off
-//!    │
-//!    ├─ doubts ────► read, one by one            what a list and another watch disagree about
-//!    └─ behind ────► list the area, in pages     what found no room, once there is some
+//!  Observed ──► SinkBuffer ──one batch at a time──► SinkTask: deliver, then save
+//!                 ▲    │
+//!                 └ CatchUp: read uncertain objects, relist areas that fell behind
 //! ```
 //!
-//! A sink that fails holds up nobody but itself: its queue fills, what finds no room is looked for
-//! later, and its state tells why.
+//! No handler waits for the sink. A failing sink only fills its own buffer.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use actix::{
-    Actor, ActorContext, ActorFutureExt, AsyncContext, Context, Handler, MessageResult,
-    ResponseActFuture, SpawnHandle, Supervised, WrapFuture, fut::wrap_future,
+    Actor, ActorContext, ActorFutureExt, AsyncContext, Context, Handler, Message, MessageResult,
+    Recipient, ResponseActFuture, Supervised, WrapFuture,
 };
-use futures::future::BoxFuture;
 use jiff::Timestamp;
-use muster_core::rule_events::{Event, Record};
+use muster_core::rule_events::Room;
+use muster_runtime::supervision::{
+    Backoff, BackoffPolicy, Health, Io, Refused, Snapshot, Stop, StreamHealth, tell,
+};
 use serde::Serialize;
-use tokio::sync::{Mutex, Notify};
-use tokio::time::Instant;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout};
 use tracing::{info, warn};
 
-use super::memory::Memory;
-use super::metrics;
-use super::outlet::{Doubt, Outlet};
+use crate::area_router::{Observed, Superseded};
+use crate::catch_up::{Action, CatchUp};
+use crate::cluster_reader::ClusterReader;
+use crate::metrics::SinkMetrics;
+use crate::sink_buffer::{EventCounts, SinkBuffer};
+use crate::sink_routes::{SetRoutes, SinkRoutes};
+use crate::sink_task::SinkTask;
 use crate::sinks::{Sink, SinkError};
-use muster_informers::Area;
-use muster_runtime::supervision::{
-    Backoff, BackoffPolicy, Health, Io, Snapshot, Stop, StreamHealth,
-};
+use crate::state_file::{Delivered, StateFile, StateFileError};
 
-/// Most events that a sink is given at a time, and most bytes of objects in them. A batch is a
-/// commit or a write, so it pays to have many; and it is held twice while it is under way.
-const BATCH: (usize, usize) = (200, 1 << 20);
-/// A sink that has not taken a batch after this long is taken for stuck, and given it anew.
-const DELIVERY_LIMIT: Duration = Duration::from_secs(120);
-/// What is left to a sink when the agent ends.
-const FLUSH_LIMIT: Duration = Duration::from_secs(3);
+/// A batch costs a commit or a write, so large batches pay off.
+const BATCH_EVENTS: usize = 200;
+/// A batch in flight is in memory twice: buffered, and encoded by the sink.
+const BATCH_BYTES: usize = 1 << 20;
+/// How long a stopping queue keeps delivering.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
 /// How often the queue gauges are refreshed: events age even while nothing happens.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(5);
-/// Pause before an area is looked at once more that could not be listed, or had more than there was
-/// room for.
-const LOOK_AGAIN: BackoffPolicy = BackoffPolicy {
+/// Minimum time between two [`SinkStatusChanged`] messages.
+const REPORT_INTERVAL: Duration = Duration::from_millis(100);
+const RELIST_BACKOFF: BackoffPolicy = BackoffPolicy {
     first: Duration::from_secs(5),
     max: Duration::from_secs(60),
     reset_after: Duration::from_secs(120),
 };
-const RETRY: BackoffPolicy = BackoffPolicy {
+const RETRY_BACKOFF: BackoffPolicy = BackoffPolicy {
     first: Duration::from_millis(500),
     max: Duration::from_secs(30),
     reset_after: Duration::from_secs(60),
 };
 
-/// Looks at the cluster for a sink.
-pub(super) trait Look: Send + Sync + 'static {
-    /// Reads an object that is in doubt, and tells the sink of it.
-    fn settle<'a>(&'a self, outlet: &'a Outlet, doubt: &'a Doubt) -> BoxFuture<'a, ()>;
-    /// Lists an area that is behind, and tells the sink of it as it has room; says whether it could.
-    fn list<'a>(&'a self, outlet: &'a Outlet, area: &'a Area) -> BoxFuture<'a, bool>;
+/// The part of a sink's state that rule statuses show.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct SinkStatus {
+    pub(crate) error: Option<String>,
+    pub(crate) counts: EventCounts,
 }
 
-/// What a queue shows of itself.
+/// Carries the status of a sink to the supervisor.
+#[derive(Debug, Message)]
+#[rtype(result = "()")]
+pub(crate) struct SinkStatusChanged {
+    pub(crate) sink: Arc<str>,
+    pub(crate) status: SinkStatus,
+}
+
+/// The snapshot of an event queue.
 #[derive(Debug, Clone, Serialize)]
 pub struct EventQueueState {
     /// Name of the sink.
     pub sink: String,
-    /// Events that wait.
+    /// Number of buffered events.
     pub waiting: usize,
-    /// Events that the sink has taken.
+    /// Number of delivered events.
     pub delivered: u64,
-    /// Objects that the sink is known to have.
+    /// Number of objects that the sink is known to have.
     pub objects: usize,
-    /// Areas that have more than there was room for.
+    /// Number of areas waiting for a relist.
     pub behind: usize,
-    /// Why the sink does not take events, and since when; absent while it does.
+    /// The last delivery error and the start of the outage, while the sink is failing.
     pub failing: Option<(String, Timestamp)>,
 }
 
-/// When the sink's state file is written.
+/// The dependencies that all queues of a cluster share.
+#[derive(Clone)]
+pub(crate) struct QueueDeps {
+    pub(crate) cluster: Arc<str>,
+    pub(crate) room: Room,
+    pub(crate) reader: Arc<dyn ClusterReader>,
+    pub(crate) io: Io,
+    pub(crate) health: Health,
+    pub(crate) supervisor: Recipient<SinkStatusChanged>,
+}
+
+/// When the next batch may be delivered.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Delivery {
+    /// After the batching window, which the next event opens.
+    Idle,
+    /// At this time, or as soon as the batch is full.
+    Due(Instant),
+    BackingOff,
+}
+
+/// When the state file is written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Save {
+    /// Never: there is no state file.
+    Disabled,
     /// After each batch.
     Normal,
     /// Not now: a write failed, and records are buffered until the backoff ends.
     BackingOff,
-    /// As soon as possible, even without a batch.
+    /// As soon as possible, even without new records.
     Retry,
 }
 
-/// The actor of one sink. See the module.
-pub(super) struct EventQueue {
-    outlet: Arc<Outlet>,
-    look: Arc<dyn Look>,
-    io: Io,
-    /// `None` where nothing is kept over a restart.
-    memory: Option<Arc<Memory>>,
+/// Buffers the events of one sink and delivers them.
+pub(crate) struct EventQueue {
+    deps: QueueDeps,
+    sink: Arc<str>,
+    metrics: SinkMetrics,
+    buffer: SinkBuffer,
+    routes: SinkRoutes,
+    catch_up: CatchUp,
+    relist_backoff: Backoff,
+    task: SinkTask,
+    task_busy: bool,
+    window: Duration,
+    delivery: Delivery,
+    delivery_backoff: Backoff,
+    delivered: u64,
+    failing: Option<(String, Timestamp)>,
     save: Save,
     save_backoff: Backoff,
     save_health: StreamHealth,
-    /// Locked while it is given a batch; one that is stuck keeps the lock.
-    sink: Arc<Mutex<Box<dyn Sink>>>,
-    window: Duration,
-    /// Until when what waits waits for more; `None` while nothing does.
-    collecting: Option<Instant>,
-    delivering: bool,
-    looking: bool,
-    look_backoff: Backoff,
-    listening: Option<SpawnHandle>,
-    backoff: Backoff,
-    failing: Option<(String, Timestamp)>,
-    delivered: u64,
-    stopping: bool,
-    /// Nothing more is given to the sink.
-    drained: Arc<Notify>,
-}
-
-impl std::fmt::Debug for EventQueue {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("EventQueue")
-            .field("sink", self.outlet.sink())
-            .field("failing", &self.failing)
-            .finish_non_exhaustive()
-    }
+    /// The last status that the supervisor's mailbox accepted.
+    reported: Option<SinkStatus>,
+    report_throttled: bool,
+    /// Set while stopping, and closed once there is nothing left to flush.
+    stopping: Option<oneshot::Receiver<()>>,
 }
 
 impl EventQueue {
-    pub(super) fn new(
-        outlet: Arc<Outlet>,
-        look: Arc<dyn Look>,
-        io: Io,
-        memory: Option<Arc<Memory>>,
+    pub(crate) fn new(
+        deps: QueueDeps,
+        name: Arc<str>,
         sink: Box<dyn Sink>,
-        health: &Health,
+        file: Option<StateFile>,
+        restored: Delivered,
     ) -> Self {
-        let storage = format!("agent/{}/sink/{}/storage", outlet.cluster(), outlet.sink());
+        let metrics = SinkMetrics::new(&deps.cluster, &name);
+        let storage = format!("agent/{}/sink/{name}/storage", deps.cluster);
         Self {
-            save: Save::Normal,
-            save_backoff: Backoff::new(RETRY),
-            save_health: health.optional_stream(storage),
+            sink: name,
+            buffer: SinkBuffer::new(metrics.clone(), deps.room, restored),
+            metrics,
+            routes: SinkRoutes::default(),
+            catch_up: CatchUp::default(),
+            relist_backoff: Backoff::new(RELIST_BACKOFF),
             window: sink.window(),
-            collecting: None,
-            outlet,
-            look,
-            io,
-            memory,
-            sink: Arc::new(Mutex::new(sink)),
-            delivering: false,
-            looking: false,
-            listening: None,
-            look_backoff: Backoff::new(LOOK_AGAIN),
-            backoff: Backoff::new(RETRY),
-            failing: None,
+            delivery: Delivery::Idle,
+            delivery_backoff: Backoff::new(RETRY_BACKOFF),
             delivered: 0,
-            stopping: false,
-            drained: Arc::default(),
+            failing: None,
+            save: file.as_ref().map_or(Save::Disabled, |_| Save::Normal),
+            save_backoff: Backoff::new(RETRY_BACKOFF),
+            save_health: deps.health.optional_stream(storage),
+            task: SinkTask::spawn(&deps.io, sink, file),
+            task_busy: false,
+            reported: None,
+            report_throttled: false,
+            stopping: None,
+            deps,
         }
     }
 
-    /// Waits for something to do.
-    fn listen(&mut self, ctx: &mut Context<Self>) {
-        let outlet = Arc::clone(&self.outlet);
-        let work = async move { outlet.work.notified().await };
-        let listening = ctx.spawn(wrap_future::<_, Self>(work).map(|(), actor, ctx| {
-            actor.listen(ctx);
-            actor.advance(ctx);
-        }));
-        self.listening = Some(listening);
-    }
-
+    /// Starts all work that is possible now. Runs after every input.
     fn advance(&mut self, ctx: &mut Context<Self>) {
+        if self.stopping.is_none() {
+            self.catch_up(ctx);
+        }
         self.deliver(ctx);
-        if !self.stopping {
-            self.look(ctx);
+        self.save(ctx);
+        self.report(ctx);
+        self.metrics.queue(self.buffer.pending());
+        if let Some(flush) = self.stopping.as_mut().filter(|_| !self.task_busy) {
+            flush.close();
         }
     }
 
-    fn deliver(&mut self, ctx: &mut Context<Self>) {
-        if self.delivering || self.collects(ctx) {
-            return;
-        }
-        self.collecting = None;
-        let batch = self.outlet.take(BATCH.0, BATCH.1);
-        if batch.is_empty() && !self.outlet.has_records() && self.save != Save::Retry {
-            if self.stopping {
-                self.drained.notify_one();
-            }
-            return;
-        }
-        self.delivering = true;
-        let (number, oldest) = (batch.len(), batch.first().map(|event| event.seen));
-        let (sink, memory) = (Arc::clone(&self.sink), self.memory.clone());
-        let outlet = Arc::clone(&self.outlet);
-        let when = self.save;
-        let task = self.io.run(async move {
-            let result = give(&sink, &batch).await;
-            // Events are recorded only once the sink has them.
-            let last = batch.last().filter(|_| result.is_ok());
-            let records = outlet.delivered(last.map_or(0, |event| event.sequence));
-            (result, save(memory, records, when).await)
-        });
-        ctx.spawn(task.into_actor(self).map(move |outcome, actor, ctx| {
-            let (result, saved) =
-                outcome.unwrap_or_else(|error| (Err(SinkError::new(error.to_string())), None));
-            if let Some(saved) = saved {
-                actor.saved(saved, ctx);
-            }
-            if number > 0 {
-                metrics::delivery(&actor.outlet, oldest, result.is_ok());
-            }
-            match result {
-                Ok(()) => {
-                    actor.delivered += number as u64;
-                    if number > 0 {
-                        actor.backoff.succeeded();
-                    }
-                    actor.outlet.set_failing(None);
-                    if actor.failing.take().is_some() {
-                        info!(sink = %actor.outlet.sink(), "sink recovered");
-                    }
-                    actor.delivering = false;
-                    actor.advance(ctx);
+    fn catch_up(&mut self, ctx: &mut Context<Self>) {
+        while let Some(action) = self.catch_up.poll(&mut self.buffer, self.routes.active()) {
+            match action {
+                Action::Fetch { id, route, query } => {
+                    let reader = Arc::clone(&self.deps.reader);
+                    let read = async move { reader.read(&route, query).await };
+                    let read = self.deps.io.run(read).into_actor(self);
+                    ctx.spawn(read.map(move |page, actor, ctx| {
+                        let page = page.unwrap_or_else(|error| Err(error.into()));
+                        actor.catch_up.fetched(id, page);
+                        actor.advance(ctx);
+                    }));
                 }
-                Err(SinkError { text: error, lost }) => {
-                    actor.outlet.not_delivered();
-                    if actor.stopping {
-                        actor.drained.notify_one();
-                    }
-                    if lost {
-                        warn!(
-                            sink = %actor.outlet.sink(),
-                            "sink lost its state, resending all objects"
-                        );
-                        actor.outlet.tell_anew();
-                    }
-                    let pause = actor.backoff.failed();
-                    if actor
-                        .failing
-                        .as_ref()
-                        .is_none_or(|(last, _)| *last != error)
-                    {
-                        warn!(
-                            sink = %actor.outlet.sink(), error,
-                            "failed to deliver events to sink, retrying"
-                        );
-                    }
-                    actor.outlet.set_failing(Some(error.clone()));
-                    let since = actor.failing.take().map(|(_, since)| since);
-                    actor.failing = Some((error, since.unwrap_or_else(Timestamp::now)));
-                    ctx.run_later(pause, |actor, ctx| {
-                        actor.delivering = false;
-                        // It has waited.
-                        actor.collecting = Some(Instant::now());
+                Action::RelistLater(area) => {
+                    ctx.run_later(self.relist_backoff.failed(), move |actor, ctx| {
+                        actor.buffer.request_relist(&area);
                         actor.advance(ctx);
                     });
                 }
             }
+        }
+    }
+
+    fn deliver(&mut self, ctx: &mut Context<Self>) {
+        let pending = self.buffer.pending();
+        if self.task_busy || pending.is_empty() {
+            return;
+        }
+        let is_full = pending.len() >= BATCH_EVENTS || !pending.has_ease();
+        let may_wait = !is_full && self.stopping.is_none() && !self.window.is_zero();
+        match self.delivery {
+            Delivery::BackingOff => return,
+            Delivery::Due(at) if may_wait && Instant::now() < at => return,
+            Delivery::Idle if may_wait => {
+                self.delivery = Delivery::Due(Instant::now() + self.window);
+                ctx.run_later(self.window, Self::advance);
+                return;
+            }
+            Delivery::Idle | Delivery::Due(_) => {}
+        }
+        let batch = self.buffer.next_batch(BATCH_EVENTS, BATCH_BYTES);
+        let (events, oldest) = (batch.len(), batch.first().map(|event| event.seen));
+        self.task_busy = true;
+        let delivery = self.task.deliver(batch).into_actor(self);
+        ctx.spawn(delivery.map(move |result, actor, ctx| {
+            actor.task_busy = false;
+            actor.metrics.delivery(oldest, result.is_ok());
+            match result {
+                Ok(()) => {
+                    actor.buffer.acknowledge_batch();
+                    actor.delivered += events as u64;
+                    actor.delivery_backoff.succeeded();
+                    actor.clear_failure();
+                }
+                Err(error) => actor.delivery_failed(error, ctx),
+            }
+            // Save before the next delivery, so that a crash repeats at most one batch.
+            actor.save(ctx);
+            actor.advance(ctx);
+        }));
+    }
+
+    fn clear_failure(&mut self) {
+        self.delivery = Delivery::Idle;
+        if self.failing.take().is_some() {
+            info!(sink = %self.sink, "sink recovered");
+        }
+    }
+
+    fn delivery_failed(&mut self, error: SinkError, ctx: &mut Context<Self>) {
+        let SinkError { text: error, lost } = error;
+        self.buffer.requeue_batch();
+        if lost {
+            warn!(sink = %self.sink, "sink lost its state, resending all objects");
+            self.catch_up.abort(&mut self.buffer);
+            self.buffer.reset();
+        }
+        let (previous, since) = self.failing.take().unzip();
+        if previous.as_ref() != Some(&error) {
+            warn!(sink = %self.sink, error, "failed to deliver events to sink, retrying");
+        }
+        self.failing = Some((error, since.unwrap_or_else(Timestamp::now)));
+        self.delivery = Delivery::BackingOff;
+        ctx.run_later(self.delivery_backoff.failed(), |actor, ctx| {
+            actor.delivery = Delivery::Due(Instant::now());
+            if actor.buffer.pending().is_empty() {
+                actor.clear_failure(); // a reset left nothing to retry
+            }
+            actor.advance(ctx);
+        });
+    }
+
+    fn save(&mut self, ctx: &mut Context<Self>) {
+        if self.task_busy {
+            return;
+        }
+        let records = self.buffer.take_records();
+        if self.save == Save::Disabled || (records.is_empty() && self.save != Save::Retry) {
+            return;
+        }
+        self.task_busy = true;
+        let write = self.save != Save::BackingOff;
+        let save = self.task.save(records, write).into_actor(self);
+        ctx.spawn(save.map(move |result, actor, ctx| {
+            actor.task_busy = false;
+            if write {
+                actor.saved(result, ctx);
+            }
+            actor.advance(ctx);
         }));
     }
 
     /// Handles the result of a write to the state file. Delivery goes on either way.
-    fn saved(&mut self, result: Result<(), String>, ctx: &mut Context<Self>) {
-        let (sink, was_failing) = (self.outlet.sink(), self.save != Save::Normal);
+    fn saved(&mut self, result: Result<(), StateFileError>, ctx: &mut Context<Self>) {
+        let (sink, was_failing) = (&self.sink, self.save != Save::Normal);
         let Err(error) = result else {
             if was_failing {
                 info!(%sink, "state file of sink recovered");
@@ -274,13 +320,13 @@ impl EventQueue {
             return;
         };
         if !was_failing {
-            warn!(%sink, error, "failed to record delivered events, a restart may resend them");
+            warn!(%sink, %error, "failed to record delivered events, a restart may resend them");
         }
         self.save = Save::BackingOff;
         self.save_health.failing(format!("failed to write {error}"));
         ctx.run_later(self.save_backoff.failed(), |actor, ctx| {
             actor.end_save_backoff();
-            actor.deliver(ctx);
+            actor.advance(ctx);
         });
     }
 
@@ -290,108 +336,88 @@ impl EventQueue {
         }
     }
 
-    /// Whether what waits is to wait for more; if it is the first, its time begins.
-    fn collects(&mut self, ctx: &mut Context<Self>) -> bool {
-        let waiting = self.outlet.waiting();
-        let is_full = waiting >= BATCH.0 || !self.outlet.has_ease();
-        if waiting == 0 || is_full || self.stopping || self.window.is_zero() {
-            return false;
-        }
-        let now = Instant::now();
-        if let Some(until) = self.collecting {
-            return now < until;
-        }
-        self.collecting = Some(now + self.window);
-        ctx.run_later(self.window, Self::advance);
-        true
-    }
-
-    /// Looks at what is in doubt, or at an area that is behind.
-    fn look(&mut self, ctx: &mut Context<Self>) {
-        if self.looking {
+    /// Sends the sink's status to the supervisor, at a limited rate. A refused status is retried.
+    fn report(&mut self, ctx: &mut Context<Self>) {
+        if self.report_throttled {
             return;
         }
-        let doubts = self.outlet.doubts();
-        let area = if doubts.is_empty() {
-            self.outlet.behind()
-        } else {
-            None
-        };
-        if doubts.is_empty() && area.is_none() {
-            return;
-        }
-        self.looking = true;
-        let (look, outlet) = (Arc::clone(&self.look), Arc::clone(&self.outlet));
-        let task = self.io.run(async move {
-            for doubt in doubts {
-                look.settle(&outlet, &doubt).await;
-            }
-            match area {
-                Some(area) => look.list(&outlet, &area).await,
-                None => true,
+        self.send_status();
+        self.report_throttled = true;
+        ctx.run_later(REPORT_INTERVAL, |actor, ctx| {
+            actor.report_throttled = false;
+            if actor.reported != Some(actor.status()) {
+                actor.report(ctx);
             }
         });
-        ctx.spawn(task.into_actor(self).map(move |whole, actor, ctx| {
-            actor.looking = false;
-            if let Some(area) = actor.outlet.looked(whole.unwrap_or(false)) {
-                // Others have their turn meanwhile.
-                let pause = actor.look_backoff.failed();
-                ctx.run_later(pause, move |actor, _| actor.outlet.is_behind(&area));
-            }
-            actor.advance(ctx);
-        }));
     }
-}
 
-/// Gives the sink a batch.
-async fn give(sink: &Mutex<Box<dyn Sink>>, batch: &[Event]) -> Result<(), SinkError> {
-    if batch.is_empty() {
-        return Ok(());
+    fn send_status(&mut self) {
+        let status = self.status();
+        let message = SinkStatusChanged {
+            sink: Arc::clone(&self.sink),
+            status: status.clone(),
+        };
+        if !matches!(tell(&self.deps.supervisor, message), Err(Refused::Full(_))) {
+            self.reported = Some(status);
+        }
     }
-    let given = async { sink.lock().await.deliver(batch).await };
-    tokio::time::timeout(DELIVERY_LIMIT, given)
-        .await
-        .map_err(|_| SinkError::new(format!("no answer within {DELIVERY_LIMIT:?}")))?
-}
 
-/// Writes or buffers the records. Returns `None` if no write was attempted.
-async fn save(
-    memory: Option<Arc<Memory>>,
-    records: Vec<Record>,
-    when: Save,
-) -> Option<Result<(), String>> {
-    let memory = memory.filter(|_| !records.is_empty() || when == Save::Retry)?;
-    if when == Save::BackingOff {
-        memory.buffer(&records);
-        return None;
+    fn status(&self) -> SinkStatus {
+        SinkStatus {
+            error: self.failing.as_ref().map(|(error, _)| error.clone()),
+            counts: self.buffer.counts().clone(),
+        }
     }
-    let written = tokio::task::spawn_blocking(move || memory.record(&records)).await;
-    Some(written.unwrap_or_else(|error| Err(error.to_string())))
 }
 
 impl Actor for EventQueue {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
-        ctx.run_interval(MEASURE_INTERVAL, |actor, _| actor.outlet.measure());
-        self.listen(ctx);
+        ctx.run_interval(MEASURE_INTERVAL, |actor, _| {
+            actor.metrics.queue(actor.buffer.pending());
+        });
+        // A panic may have lost a message, a read or the result of a delivery.
+        self.buffer.requeue_batch();
+        self.catch_up.abort(&mut self.buffer);
+        self.routes.recover(&self.sink, &mut self.buffer);
         self.advance(ctx);
     }
 }
 
 impl Supervised for EventQueue {
     fn restarting(&mut self, _: &mut Self::Context) {
-        // What was taken is taken again; the sink may have had it.
-        if self.delivering {
-            self.outlet.not_delivered();
+        if self.save != Save::Disabled {
+            self.save = Save::Retry;
         }
-        if let Some(area) = self.outlet.looked(false) {
-            self.outlet.is_behind(&area);
+        self.task_busy = false;
+        self.delivery = Delivery::Idle;
+        self.report_throttled = false;
+        self.stopping = None;
+    }
+}
+
+impl Handler<Observed> for EventQueue {
+    type Result = Result<(), Superseded>;
+
+    fn handle(&mut self, batch: Observed, ctx: &mut Self::Context) -> Self::Result {
+        self.routes.check(&batch.route.area, batch.generation)?;
+        if self.stopping.is_none() {
+            for observation in batch.observations {
+                self.buffer.apply(&batch.route, batch.informer, observation);
+            }
+            self.advance(ctx);
         }
-        (self.delivering, self.looking, self.listening) = (false, false, None);
-        self.collecting = None;
-        self.stopping = false;
-        self.end_save_backoff();
+        Ok(())
+    }
+}
+
+impl Handler<SetRoutes> for EventQueue {
+    type Result = ();
+
+    fn handle(&mut self, routes: SetRoutes, ctx: &mut Self::Context) {
+        self.routes.set(routes, &self.sink, &mut self.buffer);
+        self.advance(ctx);
     }
 }
 
@@ -399,46 +425,33 @@ impl Handler<Snapshot> for EventQueue {
     type Result = MessageResult<Snapshot>;
 
     fn handle(&mut self, _: Snapshot, _: &mut Self::Context) -> Self::Result {
-        let (objects, behind) = self.outlet.sizes();
         Snapshot::of(&EventQueueState {
-            sink: self.outlet.sink().to_string(),
-            waiting: self.outlet.waiting(),
+            sink: self.sink.to_string(),
+            waiting: self.buffer.pending().len(),
             delivered: self.delivered,
-            objects,
-            behind,
+            objects: self.buffer.objects(),
+            behind: self.buffer.areas_behind(),
             failing: self.failing.clone(),
         })
     }
 }
 
-/// Gives the sink what it takes within a moment, and ends.
+/// Flushes the buffer until it is empty, the sink fails or the timeout expires.
 impl Handler<Stop> for EventQueue {
     type Result = ResponseActFuture<Self, ()>;
 
     fn handle(&mut self, _: Stop, ctx: &mut Self::Context) -> Self::Result {
-        self.stopping = true;
+        let (mut flush, stopping) = oneshot::channel();
+        self.stopping = Some(stopping);
         self.end_save_backoff();
-        if let Some(listening) = self.listening.take() {
-            ctx.cancel_future(listening);
-        }
-        if self.failing.is_some() {
-            self.drained.notify_one();
-        } else {
-            self.deliver(ctx);
-        }
-        let drained = Arc::clone(&self.drained);
-        let flushed = async move {
-            let _ = tokio::time::timeout(FLUSH_LIMIT, drained.notified()).await;
-        };
-        Box::pin(flushed.into_actor(self).map(|(), actor, ctx| {
-            let left = actor.outlet.waiting();
-            if left > 0 {
-                warn!(
-                    sink = %actor.outlet.sink(), events = left,
-                    "stopped with undelivered events"
-                );
+        self.advance(ctx);
+        let flushed = async move { timeout(FLUSH_TIMEOUT, flush.closed()).await };
+        let closed = flushed.into_actor(self).then(|_, actor, _| {
+            if let events @ 1.. = actor.buffer.pending().len() {
+                warn!(sink = %actor.sink, events, "stopped with undelivered events");
             }
-            ctx.stop();
-        }))
+            actor.task.close().into_actor(actor)
+        });
+        Box::pin(closed.map(|(), _, ctx| ctx.stop()))
     }
 }

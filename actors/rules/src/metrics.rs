@@ -1,4 +1,4 @@
-//! What operators see of rules, each metric declared here once.
+//! Declares and records the metrics of watch rules.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,9 +6,8 @@ use std::time::Duration;
 use jiff::Timestamp;
 use metrics::{Label as Pair, counter, gauge, histogram};
 use muster_core::rule_events::{Operation, Pending};
+use muster_core::watch_rules::{RulePlan, UnresolvedReason};
 use muster_metrics::{Label, Metric};
-
-use super::outlet::Outlet;
 
 const SINK: Label = Label::names("sink", "name of the sink in the settings");
 
@@ -143,7 +142,7 @@ const UNRESOLVED: Metric = Metric::gauge(
     ),
 ]);
 
-/// What is recorded of rules.
+/// The metrics of watch rules.
 pub const METRICS: &[Metric] = &[
     EVENTS,
     DEPTH,
@@ -158,81 +157,96 @@ pub const METRICS: &[Metric] = &[
     UNRESOLVED,
 ];
 
-/// Whose figures: a process may have agents of several clusters, each with all sinks.
-fn labels(outlet: &Outlet) -> Vec<Pair> {
-    vec![
-        Pair::new("cluster", Arc::clone(outlet.cluster())),
-        Pair::new("sink", Arc::clone(outlet.sink())),
-    ]
-}
+/// Records the metrics of one sink of one cluster.
+#[derive(Debug, Clone)]
+pub(crate) struct SinkMetrics([Pair; 2]);
 
-fn labels_and<const N: usize>(
-    outlet: &Outlet,
-    more: [(&'static str, &'static str); N],
-) -> Vec<Pair> {
-    let more = more.map(|(name, value)| Pair::from_static_parts(name, value));
-    let mut labels = labels(outlet);
-    labels.extend(more);
-    labels
-}
+impl SinkMetrics {
+    pub(crate) fn new(cluster: &Arc<str>, sink: &Arc<str>) -> Self {
+        Self([
+            Pair::new("cluster", Arc::clone(cluster)),
+            Pair::new("sink", Arc::clone(sink)),
+        ])
+    }
 
-pub(super) fn event(outlet: &Outlet, operation: Option<Operation>, result: &'static str) {
-    let operation = operation.map_or("", Operation::as_str);
-    let more = [("operation", operation), ("result", result)];
-    counter!(EVENTS.name, labels_and(outlet, more)).increment(1);
-}
+    fn labels<const N: usize>(&self, extra: [(&'static str, &'static str); N]) -> Vec<Pair> {
+        let extra = extra.map(|(name, value)| Pair::from_static_parts(name, value));
+        self.0.iter().cloned().chain(extra).collect()
+    }
 
-#[allow(clippy::cast_precision_loss, reason = "queues are short")]
-pub(super) fn queue(outlet: &Outlet, pending: &Pending) {
-    gauge!(DEPTH.name, labels(outlet)).set(pending.len() as f64);
-    let age = pending.oldest().map(age).unwrap_or_default();
-    gauge!(AGE.name, labels(outlet)).set(age.as_secs_f64());
-}
+    pub(crate) fn event(&self, operation: Option<Operation>, result: &'static str) {
+        let operation = operation.map_or("", Operation::as_str);
+        let labels = self.labels([("operation", operation), ("result", result)]);
+        counter!(EVENTS.name, labels).increment(1);
+    }
 
-fn age(seen: Timestamp) -> Duration {
-    Duration::try_from(Timestamp::now().duration_since(seen)).unwrap_or_default()
-}
+    #[allow(clippy::cast_precision_loss, reason = "queues are short")]
+    pub(crate) fn queue(&self, pending: &Pending) {
+        gauge!(DEPTH.name, self.labels([])).set(pending.len() as f64);
+        let age = pending.oldest().map(age).unwrap_or_default();
+        gauge!(AGE.name, self.labels([])).set(age.as_secs_f64());
+    }
 
-pub(super) fn delivery(outlet: &Outlet, oldest: Option<Timestamp>, delivered: bool) {
-    let result = if delivered { "ok" } else { "error" };
-    counter!(DELIVERIES.name, labels_and(outlet, [("result", result)])).increment(1);
-    if let Some(seen) = oldest.filter(|_| delivered) {
-        histogram!(LATENCY.name, labels(outlet)).record(age(seen));
+    pub(crate) fn delivery(&self, oldest: Option<Timestamp>, delivered: bool) {
+        let result = if delivered { "ok" } else { "error" };
+        counter!(DELIVERIES.name, self.labels([("result", result)])).increment(1);
+        if let Some(observed) = oldest.filter(|_| delivered) {
+            histogram!(LATENCY.name, self.labels([])).record(age(observed));
+        }
     }
 }
 
-pub(super) fn signal(sent: bool) {
-    let result = if sent { "sent" } else { "coalesced" };
-    counter!(SIGNALS.name, "result" => result).increment(1);
+fn age(observed: Timestamp) -> Duration {
+    Duration::try_from(Timestamp::now().duration_since(observed)).unwrap_or_default()
+}
+
+pub(crate) fn signal(sent: bool) {
+    // Literal labels need no allocation.
     if sent {
+        counter!(SIGNALS.name, "result" => "sent").increment(1);
+    } else {
+        counter!(SIGNALS.name, "result" => "coalesced").increment(1);
+    }
+}
+
+/// Counts as one pending signal until it is dropped.
+#[derive(Debug)]
+pub(crate) struct PendingSignal(());
+
+impl PendingSignal {
+    pub(crate) fn new() -> Self {
         gauge!(SIGNAL_DEPTH.name).increment(1.0);
+        Self(())
     }
 }
 
-pub(super) fn signal_taken() {
-    gauge!(SIGNAL_DEPTH.name).decrement(1.0);
-}
-
-/// Types that are watched for rules, and resources that nothing watches, by reason.
-#[allow(clippy::cast_precision_loss, reason = "there are few")]
-pub(super) fn plan(cluster: &str, types: usize, unresolved: &[(&'static str, usize)]) {
-    self::types(cluster, types);
-    for (reason, number) in unresolved {
-        gauge!(UNRESOLVED.name, "cluster" => cluster.to_owned(), "reason" => *reason)
-            .set(*number as f64);
+impl Drop for PendingSignal {
+    fn drop(&mut self) {
+        gauge!(SIGNAL_DEPTH.name).decrement(1.0);
     }
 }
 
-/// Types of which a watch is open.
+/// Records the number of unresolved resources in a plan, by reason.
 #[allow(clippy::cast_precision_loss, reason = "there are few")]
-pub(super) fn types(cluster: &str, types: usize) {
+pub(crate) fn unresolved(cluster: &str, plan: &RulePlan) {
+    for reason in UnresolvedReason::ALL {
+        let all = plan.rules.values().flat_map(|part| &part.unresolved);
+        let count = all.filter(|resource| resource.reason == reason).count();
+        gauge!(UNRESOLVED.name, "cluster" => cluster.to_owned(), "reason" => reason.as_str())
+            .set(count as f64);
+    }
+}
+
+/// Records the number of types with an open watch.
+#[allow(clippy::cast_precision_loss, reason = "there are few")]
+pub(crate) fn types(cluster: &str, types: usize) {
     gauge!(GVRS.name, "cluster" => cluster.to_owned()).set(types as f64);
 }
 
-pub(super) fn update(result: &'static str, trigger: &'static str) {
+pub(crate) fn update(result: &'static str, trigger: &'static str) {
     counter!(UPDATES.name, "result" => result, "trigger" => trigger).increment(1);
 }
 
-pub(super) fn update_took(duration: Duration) {
+pub(crate) fn update_took(duration: Duration) {
     histogram!(UPDATE_DURATION.name).record(duration);
 }

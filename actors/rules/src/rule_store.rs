@@ -1,9 +1,7 @@
-//! `RuleStore`: the WatchRules and ClusterWatchRules of a cluster, compiled.
+//! `RuleStore`: watches and compiles the WatchRules and ClusterWatchRules of a cluster.
 //!
-//! It watches both kinds and keeps what they are; a change that means something is signalled,
-//! one that only touches an object is not. A rule that does not read is not in the snapshot: the
-//! others go on, and its status says what is wrong with which field. Nothing is told before both
-//! kinds have been listed, so that a start never looks as if there were no rules.
+//! An invalid rule does not affect the others, and its status names the invalid field. Nothing is
+//! published before both kinds are listed, so a start never looks like an empty set of rules.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +11,7 @@ use actix::{
 };
 use futures::StreamExt;
 use kube::runtime::watcher;
-use kube::{Api, Client, ResourceExt};
+use kube::{Api, ResourceExt};
 use muster_api::rules::{ClusterWatchRule, WatchRule, WatchRuleStatus};
 use muster_core::watch_rules::{
     CompiledRule, RuleError, RuleKind, RuleName, compile_cluster_watch_rule, compile_watch_rule,
@@ -21,169 +19,102 @@ use muster_core::watch_rules::{
 use serde::Serialize;
 use tracing::{info, warn};
 
-use super::rule_supervisor::RulesChanged;
-use super::signal::{RuleSender, RuleTable, SeenRule};
-use muster_runtime::supervision::{Health, Io, Snapshot, Stop};
+use crate::config::ClusterDeps;
+use crate::rule_slot::{ObservedRule, RulePublisher, Rules, SlotFilled};
+use muster_runtime::supervision::{Snapshot, Stop, tell};
 use muster_runtime::watching::{Seen, watch};
 
-/// A rule as it was read.
+/// A rule object, compiled on the watch's worker.
 #[derive(Debug)]
-struct Read {
+struct ParsedRule {
     name: RuleName,
-    seen: SeenRule,
+    observed: ObservedRule,
     compiled: Result<CompiledRule, RuleError>,
 }
 
 #[derive(Debug)]
-struct Heard(RuleKind, Seen<Read>);
+struct RuleEvent(RuleKind, Seen<ParsedRule>);
 
-/// What the store shows of itself.
+/// The snapshot of a rule store.
 #[derive(Debug, Clone, Serialize)]
 pub struct RuleStoreReport {
-    /// Rules that read.
+    /// Number of valid rules.
     pub rules: usize,
-    /// Rules that do not, with why.
+    /// The invalid rules, each with its error.
     pub wrong: BTreeMap<String, String>,
-    /// Counts changes that mean something.
+    /// Grows with each effective change.
     pub revision: u64,
     /// Whether all rules have been listed.
     pub ready: bool,
 }
 
-/// The actor. See the module.
-pub(super) struct RuleStore {
-    cluster: String,
-    client: Client,
-    io: Io,
-    health: Health,
-    /// What the list under way of each kind has named.
-    listing: BTreeMap<RuleKind, Vec<Read>>,
-    /// Has what is known.
-    sender: RuleSender,
-    supervisor: Recipient<RulesChanged>,
+/// Owns the rules of a cluster.
+pub(crate) struct RuleStore {
+    deps: ClusterDeps,
+    /// The items of the lists in progress.
+    listing: BTreeMap<RuleKind, Vec<ParsedRule>>,
+    publisher: RulePublisher,
+    supervisor: Recipient<SlotFilled>,
     streams: Vec<SpawnHandle>,
 }
 
-impl std::fmt::Debug for RuleStore {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("RuleStore")
-            .field("cluster", &self.cluster)
-            .finish_non_exhaustive()
-    }
-}
-
 impl RuleStore {
-    pub(super) fn new(
-        cluster: String,
-        client: Client,
-        io: Io,
-        health: Health,
-        sender: RuleSender,
-        supervisor: Recipient<RulesChanged>,
+    pub(crate) const fn new(
+        deps: ClusterDeps,
+        publisher: RulePublisher,
+        supervisor: Recipient<SlotFilled>,
     ) -> Self {
         Self {
-            cluster,
-            client,
-            io,
-            health,
+            deps,
             listing: BTreeMap::new(),
-            sender,
+            publisher,
             supervisor,
             streams: Vec::new(),
         }
     }
-
-    /// Keeps what a rule looks like; gives back what it means, if it means something.
-    fn note(&self, table: &mut RuleTable, read: Read) -> (RuleName, Option<CompiledRule>) {
-        let Read {
-            name,
-            mut seen,
-            compiled,
-        } = read;
-        let compiled = match compiled {
-            Ok(rule) => Some(rule),
-            Err(error) => {
-                let known = table.seen.get(&name).and_then(|seen| seen.error.as_ref());
-                if known != Some(&error.fault()) {
-                    warn!(cluster = self.cluster, %error, "failed to parse rule");
-                }
-                seen.error = Some(error.fault());
-                None
-            }
-        };
-        table.seen.insert(name.clone(), seen);
-        (name, compiled)
-    }
-
-    fn take(&self, table: &mut RuleTable, read: Read) -> bool {
-        let (name, compiled) = self.note(table, read);
-        match compiled {
-            Some(rule) => table.state.put(rule),
-            None => table.state.remove(&name),
-        }
-    }
-
-    /// A list of a kind is complete: others of that kind are gone.
-    fn listed(&self, table: &mut RuleTable, kind: RuleKind, listed: Vec<Read>) -> bool {
-        let known = std::mem::take(&mut table.seen);
-        let (own, others) = known.into_iter().partition(|(name, _)| name.kind() == kind);
-        let _: BTreeMap<RuleName, SeenRule> = own;
-        table.seen = others;
-        let rules: Vec<CompiledRule> = listed
-            .into_iter()
-            .filter_map(|read| self.note(table, read).1)
-            .collect();
-        let was_ready = table.state.ready();
-        let changed = table.state.replace_all(kind, rules);
-        if table.state.ready() && !was_ready {
-            let (cluster, rules) = (&self.cluster, table.seen.len());
-            info!(cluster, rules, "watch rules listed");
-        }
-        changed
-    }
-
-    fn hear(&mut self, Heard(kind, seen): Heard) {
-        let wake = match seen {
-            Seen::Listing => {
-                self.listing.insert(kind, Vec::new());
-                return;
-            }
-            Seen::Item(read) => {
-                self.listing.entry(kind).or_default().push(read);
-                return;
-            }
-            Seen::Listed => {
-                let listed = self.listing.remove(&kind).unwrap_or_default();
-                self.sender.change(|table| self.listed(table, kind, listed))
-            }
-            Seen::Changed(read) => self.sender.change(|table| self.take(table, read)),
-            Seen::Gone(read) => self.sender.change(|table| {
-                table.seen.remove(&read.name);
-                table.state.remove(&read.name)
-            }),
-        };
-        if wake {
-            // One that has no room looks at its next beat.
-            let _ = self.supervisor.try_send(RulesChanged);
-        }
-    }
 }
 
-/// A rule as its watch shows it.
-fn read<K: ResourceExt>(
+/// Stores the observed state of a rule. Returns the compiled rule if it is valid.
+fn observe(cluster: &str, rules: &mut Rules, rule: ParsedRule) -> Option<CompiledRule> {
+    if let Err(error) = &rule.compiled {
+        let previous = rules.observed.get(&rule.name);
+        if previous.is_none_or(|previous| previous.error != rule.observed.error) {
+            warn!(cluster, %error, "failed to parse rule");
+        }
+    }
+    rules.observed.insert(rule.name, rule.observed);
+    rule.compiled.ok()
+}
+
+/// Replaces all rules of one kind. Returns whether the change is effective.
+fn replace_all(cluster: &str, rules: &mut Rules, kind: RuleKind, listed: Vec<ParsedRule>) -> bool {
+    rules.observed.retain(|name, _| name.kind() != kind);
+    let valid: Vec<_> = listed
+        .into_iter()
+        .filter_map(|rule| observe(cluster, rules, rule))
+        .collect();
+    let was_ready = rules.compiled.ready();
+    let changed = rules.compiled.replace_all(kind, valid);
+    if rules.compiled.ready() && !was_ready {
+        info!(cluster, rules = rules.observed.len(), "watch rules listed");
+    }
+    changed
+}
+
+fn parsed<K: ResourceExt>(
     rule: &K,
     status: Option<&WatchRuleStatus>,
     compiled: Result<CompiledRule, RuleError>,
-) -> Read {
-    Read {
+) -> ParsedRule {
+    ParsedRule {
         name: RuleName {
             namespace: rule.namespace().map(Into::into),
             name: rule.name_any().into(),
         },
-        seen: SeenRule {
+        observed: ObservedRule {
             generation: rule.meta().generation.unwrap_or_default(),
             status: status.cloned().unwrap_or_default(),
-            error: None,
+            error: compiled.as_ref().err().map(RuleError::fault),
         },
         compiled,
     }
@@ -193,22 +124,26 @@ impl Actor for RuleStore {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
-        let stream = |kind: &str| self.health.stream(format!("{} {kind}", self.cluster));
+        let stream = |kind: &str| {
+            self.deps
+                .health
+                .stream(format!("{} {kind}", self.deps.cluster))
+        };
         let config = watcher::Config::default;
         let namespaced = watch(
-            &self.io,
-            Api::<WatchRule>::all(self.client.clone()),
+            &self.deps.io,
+            Api::<WatchRule>::all(self.deps.client.clone()),
             config(),
             stream("watch rules"),
-            |rule| read(&rule, rule.status.as_ref(), compile_watch_rule(&rule)),
+            |rule| parsed(&rule, rule.status.as_ref(), compile_watch_rule(&rule)),
         );
         let cluster = watch(
-            &self.io,
-            Api::<ClusterWatchRule>::all(self.client.clone()),
+            &self.deps.io,
+            Api::<ClusterWatchRule>::all(self.deps.client.clone()),
             config(),
             stream("cluster watch rules"),
             |rule| {
-                read(
+                parsed(
                     &rule,
                     rule.status.as_ref(),
                     compile_cluster_watch_rule(&rule),
@@ -216,23 +151,53 @@ impl Actor for RuleStore {
             },
         );
         self.streams = vec![
-            ctx.add_stream(namespaced.map(|seen| Heard(RuleKind::WatchRule, seen))),
-            ctx.add_stream(cluster.map(|seen| Heard(RuleKind::ClusterWatchRule, seen))),
+            ctx.add_stream(namespaced.map(|event| RuleEvent(RuleKind::WatchRule, event))),
+            ctx.add_stream(cluster.map(|event| RuleEvent(RuleKind::ClusterWatchRule, event))),
         ];
     }
 }
 
 impl Supervised for RuleStore {
     fn restarting(&mut self, _: &mut Self::Context) {
-        // What is known stays until both kinds have been listed again.
+        // The current rules stay in use until the relists replace them.
         self.listing.clear();
         self.streams.clear();
     }
 }
 
-impl StreamHandler<Heard> for RuleStore {
-    fn handle(&mut self, heard: Heard, _: &mut Self::Context) {
-        self.hear(heard);
+impl StreamHandler<RuleEvent> for RuleStore {
+    fn handle(&mut self, RuleEvent(kind, event): RuleEvent, _: &mut Self::Context) {
+        let cluster = &self.deps.cluster;
+        let wake = match event {
+            Seen::Listing => {
+                self.listing.insert(kind, Vec::new());
+                false
+            }
+            Seen::Item(rule) => {
+                self.listing.entry(kind).or_default().push(rule);
+                false
+            }
+            Seen::Listed => {
+                let listed = self.listing.remove(&kind).unwrap_or_default();
+                self.publisher
+                    .change(|rules| replace_all(cluster, rules, kind, listed))
+            }
+            Seen::Changed(rule) => self.publisher.change(|rules| {
+                let name = rule.name.clone();
+                match observe(cluster, rules, rule) {
+                    Some(compiled) => rules.compiled.put(compiled),
+                    None => rules.compiled.remove(&name),
+                }
+            }),
+            Seen::Gone(rule) => self.publisher.change(|rules| {
+                rules.observed.remove(&rule.name);
+                rules.compiled.remove(&rule.name)
+            }),
+        };
+        if wake {
+            // If its mailbox is full, the supervisor finds the rules on its next tick.
+            let _ = tell(&self.supervisor, SlotFilled);
+        }
     }
 
     /// The streams end only with the runtime; the default would stop this actor.
@@ -243,20 +208,20 @@ impl Handler<Snapshot> for RuleStore {
     type Result = MessageResult<Snapshot>;
 
     fn handle(&mut self, _: Snapshot, _: &mut Self::Context) -> Self::Result {
-        let report = self.sender.look(|table| {
-            let snapshot = table.state.snapshot().unwrap_or_default();
-            let wrong = table.seen.iter().filter_map(|(name, seen)| {
-                let error = seen.error.clone()?;
-                Some((name.to_string(), error))
-            });
-            RuleStoreReport {
-                rules: snapshot.rules.len(),
-                wrong: wrong.collect(),
-                revision: snapshot.revision,
-                ready: table.state.ready(),
-            }
-        });
-        Snapshot::of(&report)
+        let rules = self.publisher.rules();
+        let snapshot = rules.compiled.snapshot().unwrap_or_default();
+        let invalid = rules
+            .observed
+            .iter()
+            .filter_map(|(name, rule)| Some((name, rule.error.clone()?)));
+        Snapshot::of(&RuleStoreReport {
+            rules: snapshot.rules.len(),
+            wrong: invalid
+                .map(|(name, error)| (name.to_string(), error))
+                .collect(),
+            revision: snapshot.revision,
+            ready: rules.compiled.ready(),
+        })
     }
 }
 

@@ -1,579 +1,436 @@
-//! `RuleSupervisor`: the watches that the rules of a cluster want.
+//! `RuleSupervisor`: keeps the watches and routes of a cluster in line with its rules.
 //!
 //! ```text
-//!  RulesChanged ─► quiet for watch.debounce, or watch.debounce_max over? ─┐
-//!  a CRD came or went ─► a moment ───────────────────────────────────────┼─► ask what is served
-//!  every watch.heartbeat ────────────────────────────────────────────────┘        │
-//!                                                       plan: areas, and for which sinks
-//!                                                                                 ▼
-//!  new areas are listened to, others left; after a change of the rules all their watches are opened
-//!  anew (watch.restart), each listing before the one that it replaces is closed
-//! ```
+//!  RulesChanged ─► debounce ─┐                       ┌─► SetRoutes         to each EventQueue
+//!  CrdChanged ───► 1 s ──────┼─► discovery ─► plan ──┼─► SetAreas          to WatchSupervisor
+//!  heartbeat ────────────────┘                       └─► RestartInformers  (watch.restart)
 //!
-//! A plan that is as before changes nothing. What the API server does not tell leaves the plan as it
-//! is: only what it says to be gone is taken for gone, and that after a while. Whatever a sink already
-//! has of an area it keeps when no rule wants the area any more.
+//!  AreaCoverageChanged, SinkStatusChanged ─► rule statuses, once a second
+//! ```
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use actix::{
-    Actor, ActorContext, ActorFutureExt, Addr, AsyncContext, Context, Handler, Message,
-    MessageResult, ResponseActFuture, SpawnHandle, StreamHandler, Supervised, WrapFuture,
-    fut::wrap_future,
+    Actor, ActorContext, ActorFutureExt, AsyncContext, Context, Handler, MessageResult,
+    ResponseActFuture, SpawnHandle, StreamHandler, Supervised, WrapFuture,
 };
 use futures::StreamExt;
-use jiff::Timestamp;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
+use kube::Api;
 use kube::core::PartialObjectMeta;
 use kube::runtime::watcher;
-use kube::{Api, Client};
-use muster_core::watch_plan::Resource;
-use muster_core::watch_rules::{
-    Catalog, Exclusions, REMOVAL_GRACE, RulePlan, RuleSnapshot, Scan, StreamKey, UnresolvedReason,
-    plan_rules,
-};
-use serde::Serialize;
-use tokio::sync::Notify;
-use tokio::time::Instant;
-use tracing::{debug, info, warn};
-
-use super::destinations::{DestinationDeps, Destinations};
-use super::listeners::{Change, Listeners};
-use super::signal::RuleReceiver;
-use super::statuses::{self, Known, Statuses};
-use super::{RuleSettings, SinkMaker, discovery, metrics};
-use muster_informers::{RestartAreas, WatchSupervisor, Watches};
-use muster_runtime::events::Recorder;
-use muster_runtime::supervision::{Backoff, BackoffPolicy, Health, Io, Registry, Snapshot, Stop};
+use muster_core::debouncer::{self, Debouncer};
+use muster_core::watch_rules::RuleSnapshot;
+use muster_informers::{AreaCoverageChanged, SetAreas};
+use muster_runtime::events::{Recorder, Reporter};
+use muster_runtime::supervision::{Snapshot, Stop};
 use muster_runtime::watching::watch;
+use serde::Serialize;
+use tokio::time::Instant;
+use tracing::{debug, info};
 
-/// A CRD that has just come is served a moment later, and a chart brings several.
-const CRD_SETTLES: Duration = Duration::from_secs(1);
-/// How often statuses of rules are looked over.
-const STATUS_INTERVAL: Duration = Duration::from_secs(1);
-/// Pace of questions about what is served, after one that had no answer or not a whole one. One a
-/// heartbeat goes on besides.
-const ASK_AGAIN: BackoffPolicy = BackoffPolicy {
-    first: Duration::from_secs(1),
-    max: Duration::from_secs(30),
-    reset_after: Duration::from_secs(120),
-};
+use crate::area_subscriptions::{AreaSubscriptions, Change};
+use crate::config::{ClusterDeps, RuleSettings, RulesDeps};
+use crate::event_queue::{QueueDeps, SinkStatusChanged};
+use crate::informer_commands::InformerCommands;
+use crate::planner::{Planned, Planner};
+use crate::request::with_timeout;
+use crate::rule_slot::{RuleReceiver, Rules, RulesChanged, SlotFilled};
+use crate::running_sinks::Sinks;
+use crate::sink_routes::SetRoutes;
+use crate::status_writer::{self, ClusterFacts, StatusWriter};
+use crate::supervisor_state::{Action, Input, State, Trigger};
+use crate::{discovery, metrics};
 
-/// The rules mean something else than before.
-#[derive(Debug, Clone, Copy, Message)]
-#[rtype(result = "()")]
-pub(super) struct RulesChanged;
+/// A new CRD is served a moment after it is created, and a chart installs several.
+const CRD_DELAY: Duration = Duration::from_secs(1);
+/// How often rule statuses are updated and refused commands are retried.
+const TICK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Why a plan is made.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Trigger {
-    Heartbeat,
-    Discovery,
-    Rules,
-}
-
-impl Trigger {
-    const fn name(self) -> &'static str {
-        match self {
-            Self::Heartbeat => "periodic",
-            Self::Discovery => "discovery",
-            Self::Rules => "rule",
-        }
-    }
-}
-
-/// What the supervisor of rules shows of itself.
+/// The snapshot of a rule supervisor.
 #[derive(Debug, Clone, Serialize)]
 pub struct RuleSupervisorState {
-    /// Revision of the rules that are planned for.
+    /// Revision of the rules in the current plan.
     pub revision: u64,
-    /// Areas that are listened to.
+    /// The subscribed areas.
     pub areas: Vec<String>,
-    /// Types among them of which a watch is open.
+    /// Number of types with an open watch.
     pub types: usize,
-    /// Rules of which something is not watched, with the first reason.
+    /// Rules with unresolved resources, each with its first reason.
     pub unresolved: BTreeMap<String, String>,
-    /// Why it is not known what the API server serves.
+    /// The error of the last discovery, if it failed.
     pub discovery: Option<String>,
-    /// Plans that changed what is watched.
+    /// Number of plans that added or removed areas.
     pub updates: u64,
 }
 
-/// What the actor is made of.
-pub(super) struct SupervisorDeps {
-    pub(super) cluster: String,
-    pub(super) client: Client,
-    pub(super) io: Io,
-    pub(super) registry: Registry,
-    pub(super) health: Health,
-    pub(super) watches: Arc<Watches>,
-    pub(super) supervisor: Addr<WatchSupervisor>,
-    /// Tells what becomes of rules.
-    pub(super) events: Recorder,
-    pub(super) rules: RuleReceiver,
-    pub(super) settings: RuleSettings,
-    pub(super) sinks: BTreeMap<String, Arc<dyn SinkMaker>>,
-}
+/// A CRD was created, updated or deleted.
+#[derive(Debug)]
+struct CrdChanged;
 
-/// The actor. See the module.
-#[allow(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
-pub(super) struct RuleSupervisor {
-    deps: SupervisorDeps,
-    catalog: Catalog,
-    /// When this began. What the catalog does after a while is counted from here, whatever is done to
-    /// the clock of the machine meanwhile.
-    began: (Timestamp, Instant),
-    /// Those of the settings and those of the sinks.
-    exclusions: Exclusions,
-    destinations: Destinations,
-    listeners: Listeners,
-    statuses: Statuses,
-    plan: RulePlan,
-    /// The rules that are planned for, whatever asks for a plan: newer ones have not been quiet yet.
-    rules: Option<Arc<RuleSnapshot>>,
-    revision: u64,
-    /// Streams that the cluster refused when it was last said who hears of what.
-    refused: BTreeSet<StreamKey>,
-    /// When the first plan was made.
-    planned: Option<Instant>,
-    /// What sinks had by rules of an earlier life that are no more is forgotten.
-    forgot: bool,
-    /// What is kept of the sinks has been read.
-    sinks_started: bool,
-    /// When rules changed that are not planned for yet, and the timer that ends the wait.
-    waiting: Option<(Instant, SpawnHandle)>,
-    /// A question to the API server is under way; why, and why another one is to follow.
-    asking: Option<Trigger>,
-    asked_again: Option<Trigger>,
-    discovery: Result<(), String>,
-    /// When it is asked again because it has failed.
-    ask_again: (Backoff, Option<SpawnHandle>),
+/// Plans the watches of a cluster's rules and supervises the queues of its sinks.
+pub(crate) struct RuleSupervisor {
+    deps: ClusterDeps,
+    settings: RuleSettings,
+    state: State,
+    slot: RuleReceiver,
+    /// The newest rules. Statuses use these.
+    rules: Arc<Rules>,
+    debouncer: Debouncer,
+    /// The newest rules that passed the debouncer. Plans use these, whatever their trigger.
+    debounced: Option<Arc<RuleSnapshot>>,
+    planner: Planner,
+    planned: Option<Planned>,
+    subscriptions: AreaSubscriptions,
+    informers: InformerCommands,
+    sinks: Sinks,
+    statuses: StatusWriter,
+    events: Recorder,
+    discovery_retry: Option<SpawnHandle>,
     crd_timer: Option<SpawnHandle>,
-    /// A coverage of an area has changed, or a sink.
-    changed: Arc<Notify>,
-    /// When the plan was made whose watches have not all listed.
-    opening: Option<Instant>,
+    /// The time of the last plan, until all its watches have synced.
+    opening_since: Option<Instant>,
     updates: u64,
-    stopping: bool,
-}
-
-impl std::fmt::Debug for RuleSupervisor {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("RuleSupervisor")
-            .field("cluster", &self.deps.cluster)
-            .field("areas", &self.listeners.len())
-            .finish_non_exhaustive()
-    }
 }
 
 impl RuleSupervisor {
-    pub(super) fn new(deps: SupervisorDeps) -> Self {
-        let changed = Arc::new(Notify::new());
-        let listeners = Listeners::new(
-            deps.client.clone(),
-            Arc::clone(&deps.watches),
-            Arc::clone(&changed),
-        );
-        let destinations = Destinations::new(DestinationDeps {
-            health: deps.health.clone(),
-            cluster: deps.cluster.clone(),
-            makers: deps.sinks.clone(),
-            settings: deps.settings.clone(),
-            io: deps.io.clone(),
-            registry: deps.registry.clone(),
-            look: Arc::clone(listeners.feeds()) as _,
-            changed: Arc::clone(&changed),
-        });
-        let mut exclusions = deps.settings.never_watch.clone();
-        for (sink, maker) in &deps.sinks {
-            for (of, why) in maker.refuses() {
-                exclusions.refuse(sink, of, why);
-            }
-        }
+    pub(crate) fn new(deps: ClusterDeps, rules: RulesDeps, slot: RuleReceiver) -> Self {
+        let reporter = Reporter {
+            component: "muster-agent",
+            prunes: false,
+        };
         Self {
-            catalog: Catalog::default(),
-            began: (Timestamp::now(), Instant::now()),
-            exclusions,
-            destinations,
-            listeners,
-            statuses: Statuses::default(),
-            plan: RulePlan::default(),
-            rules: None,
-            revision: 0,
-            refused: BTreeSet::new(),
+            state: State::Starting,
+            slot,
+            rules: Arc::default(),
+            debouncer: Debouncer::new(rules.settings.debounce, rules.settings.debounce_max),
+            debounced: None,
+            planner: Planner::new(&rules),
             planned: None,
-            forgot: false,
-            sinks_started: false,
-            waiting: None,
-            asking: None,
-            asked_again: None,
-            discovery: Ok(()),
-            ask_again: (Backoff::new(ASK_AGAIN), None),
+            subscriptions: AreaSubscriptions::default(),
+            informers: InformerCommands::new(
+                deps.supervisor.clone().recipient(),
+                deps.supervisor.clone().recipient(),
+            ),
+            sinks: Sinks::new(rules.sinks),
+            statuses: StatusWriter::default(),
+            events: Recorder::start(&deps.io, deps.client.clone(), reporter),
+            discovery_retry: None,
             crd_timer: None,
-            changed,
-            opening: None,
+            opening_since: None,
             updates: 0,
-            stopping: false,
+            settings: rules.settings,
             deps,
         }
     }
 
-    /// Opens what is kept of each sink, and starts them; then the rules are looked at.
+    fn step(&mut self, input: Input, ctx: &mut Context<Self>) {
+        let (state, actions) = self.state.step(input);
+        self.state = state;
+        for action in actions {
+            match action {
+                Action::Discover(trigger) => self.discover(trigger, ctx),
+                Action::Plan(trigger) => self.plan(trigger, ctx),
+            }
+        }
+    }
+
     fn start_sinks(&self, ctx: &mut Context<Self>) {
-        let opened = self.destinations.open();
-        ctx.spawn(opened.into_actor(self).map(|opened, actor, ctx| {
-            actor.destinations.start(opened);
-            actor.sinks_started = true;
-            actor.ask(Trigger::Heartbeat, ctx);
-        }));
-    }
-
-    /// Rules changed: their watches follow once they have been quiet, or have kept on for long.
-    fn rules_changed(&mut self, ctx: &mut Context<Self>) {
-        if !self.deps.rules.take() || self.stopping {
-            return;
-        }
-        let now = Instant::now();
-        let first = match self.waiting.take() {
-            Some((first, timer)) => {
-                ctx.cancel_future(timer);
-                first
+        let restore = self
+            .sinks
+            .restore(self.settings.data_dir.clone(), self.deps.cluster.clone());
+        let restore = self.deps.io.run(restore).into_actor(self);
+        ctx.spawn(restore.map(|restored, actor, ctx| {
+            if actor.state == State::Stopping {
+                return;
             }
-            None => now,
-        };
-        let settings = &self.deps.settings;
-        let quiet = now + settings.debounce;
-        let at = quiet.min(first + settings.debounce_max);
-        let timer = ctx.run_later(at.saturating_duration_since(now), |actor, ctx| {
-            actor.waiting = None;
-            actor.take_rules();
-            actor.ask(Trigger::Rules, ctx);
-        });
-        self.waiting = Some((first, timer));
-    }
-
-    /// Asks what the API server serves, and plans with the answer.
-    fn ask(&mut self, trigger: Trigger, ctx: &mut Context<Self>) {
-        if self.stopping {
-            return;
-        }
-        if self.asking.is_some() {
-            // What has changed since that question was put may need another answer.
-            self.asked_again = self.asked_again.max(Some(trigger));
-            return;
-        }
-        self.asking = Some(trigger);
-        let client = self.deps.client.clone();
-        let limit = self.deps.settings.discovery_limit;
-        let scan = self.deps.io.run(async move {
-            match tokio::time::timeout(limit, discovery::scan(&client)).await {
-                Ok(scan) => scan.map_err(|error| error.to_string()),
-                Err(_) => Err(format!("no answer within {limit:?}")),
-            }
-        });
-        let scan = async move { scan.await.unwrap_or_else(|error| Err(error.to_string())) };
-        ctx.spawn(scan.into_actor(self).map(|scan, actor, ctx| {
-            let trigger = actor.asking.take().unwrap_or(Trigger::Heartbeat);
-            actor.answered(scan, trigger, ctx);
-            if let Some(again) = actor.asked_again.take() {
-                actor.ask(again, ctx);
-            }
-        }));
-    }
-
-    fn answered(&mut self, scan: Result<Scan, String>, trigger: Trigger, ctx: &mut Context<Self>) {
-        match scan {
-            Ok(scan) => {
-                let (began, at) = self.began;
-                let now = began.checked_add(at.elapsed()).unwrap_or(Timestamp::MAX);
-                self.catalog.observe(now, scan);
-                if self.discovery.is_err() {
-                    info!(cluster = self.deps.cluster, "discovery recovered");
-                }
-                self.discovery = Ok(());
-            }
-            Err(error) => {
-                if self.discovery != Err(error.clone()) {
-                    let cluster = &self.deps.cluster;
-                    warn!(cluster, error, "discovery failed, keeping current watches");
-                }
-                self.discovery = Err(error);
-                metrics::update("error", trigger.name());
-            }
-        }
-        self.ask_again(ctx);
-        self.replan(trigger, ctx);
-    }
-
-    /// Asks once more before long, if not all has been answered.
-    fn ask_again(&mut self, ctx: &mut Context<Self>) {
-        let (backoff, timer) = &mut self.ask_again;
-        if let Some(timer) = timer.take() {
-            ctx.cancel_future(timer);
-        }
-        if self.discovery.is_ok() && self.catalog.degraded().next().is_none() {
-            *backoff = Backoff::new(ASK_AGAIN);
-            return;
-        }
-        *timer = Some(ctx.run_later(backoff.failed(), |actor, ctx| {
-            actor.ask_again.1 = None;
-            actor.ask(Trigger::Discovery, ctx);
-        }));
-    }
-
-    fn replan(&mut self, trigger: Trigger, ctx: &mut Context<Self>) {
-        if self.waiting.is_none() || self.rules.is_none() {
-            self.take_rules();
-        }
-        let Some(rules) = self.rules.clone() else {
-            return; // they are not known yet
-        };
-        if !self.catalog.is_loaded() || !self.sinks_started {
-            return;
-        }
-        let started = Instant::now();
-        self.plan = plan_rules(&rules, &self.catalog, &self.exclusions);
-        // Whatever asked for this plan: a heartbeat's may be the first to find rules changed.
-        let rules_changed = self.planned.is_some() && self.revision != rules.revision;
-        self.revision = rules.revision;
-        self.destinations.count_only(rules.rules.keys());
-        let change = self.route();
-        let planned = *self.planned.get_or_insert(started);
-        if !self.forgot && self.is_all_known(planned.elapsed()) {
-            let is_served = |resource: &Resource| self.catalog.has(resource);
-            let all_answered = self.catalog.degraded().next().is_none();
-            // A broken group may stay broken, and says nothing about types of other groups.
-            let is_settled = |resource: &Resource| {
-                let mut broken = self.catalog.degraded();
-                all_answered
-                    || !(is_served(resource)
-                        || broken.any(|(of, _)| &*of.group == resource.group()))
+            let deps = QueueDeps {
+                cluster: actor.deps.cluster.as_str().into(),
+                room: actor.settings.room,
+                reader: Arc::new(actor.deps.client.clone()),
+                io: actor.deps.io.clone(),
+                health: actor.deps.health.clone(),
+                supervisor: ctx.address().recipient(),
             };
-            self.destinations
-                .forget_others(is_settled, is_served, rules.rules.keys());
-            self.forgot = all_answered;
-        }
-        self.tell_metrics();
-        let result = match (change, self.discovery.is_ok()) {
-            (Change::None, true) => "noop",
-            (Change::None, false) => return, // counted as an error
-            (Change::Routes, _) => "routed",
-            _ if self
-                .plan
-                .rules
-                .values()
-                .any(|part| !part.unresolved.is_empty()) =>
-            {
-                "partial"
+            for (name, restored) in restored.unwrap_or_default() {
+                actor
+                    .sinks
+                    .start(&name, restored, deps.clone(), &actor.deps.registry);
             }
-            _ => "applied",
+            actor.step(Input::SinksRestored, ctx);
+        }));
+    }
+
+    fn receive_rules(&mut self, ctx: &mut Context<Self>) {
+        let Some(RulesChanged(rules)) = self.slot.take() else {
+            return;
         };
-        metrics::update(result, trigger.name());
-        if change == Change::None {
-            return;
+        let previous = std::mem::replace(&mut self.rules, rules);
+        if previous.revision() != self.rules.revision() {
+            self.debounce(debouncer::Input::Changed, ctx);
         }
-        self.updates += u64::from(change == Change::Areas);
-        info!(
-            cluster = self.deps.cluster,
-            revision = self.revision,
-            areas = self.listeners.len(),
-            trigger = trigger.name(),
-            changed = ?change,
-            "applied watch plan"
-        );
-        if change != Change::Areas {
-            return;
-        }
-        self.opening = Some(started);
-        let wholesale = self.deps.settings.wholesale && rules_changed;
-        if wholesale && self.listeners.len() > 0 {
-            // It has far more room than there are such messages.
-            if self.deps.supervisor.try_send(RestartAreas).is_err() {
-                let supervisor = self.deps.supervisor.clone();
-                ctx.run_later(STATUS_INTERVAL, move |_, _| {
-                    let _ = supervisor.try_send(RestartAreas);
+    }
+
+    fn debounce(&mut self, input: debouncer::Input, ctx: &mut Context<Self>) {
+        match self.debouncer.step(input, Instant::now().into_std()) {
+            Some(debouncer::Action::Fire) => {
+                self.debounced = self.rules.compiled.snapshot();
+                self.step(Input::PlanRequested(Trigger::Rules), ctx);
+            }
+            Some(debouncer::Action::StartTimer(delay)) => {
+                ctx.run_later(delay, |actor, ctx| {
+                    actor.debounce(debouncer::Input::TimerExpired, ctx);
                 });
             }
+            None => {}
         }
     }
 
-    /// Has the sinks hear of what is planned, each object by an area that may be watched.
-    fn route(&mut self) -> Change {
-        let Some(rules) = &self.rules else {
-            return Change::None;
-        };
-        self.refused = self.listeners.refused();
-        let routes = self.plan.routes(
-            rules,
-            |sink| self.destinations.is_started(sink),
-            |stream| self.refused.contains(stream),
-        );
-        let is_served = |resource: &Resource| self.catalog.has(resource);
-        self.listeners
-            .follow(&self.plan, routes, &self.destinations, is_served)
-    }
-
-    fn take_rules(&mut self) {
-        let published = self.deps.rules.published();
-        self.rules = published.map(|published| Arc::clone(&published.snapshot));
-    }
-
-    /// Whether a type that is not known can be taken for gone: all groups are listed, and one that
-    /// is about to be served has had its time, as the API server may have started with the agent.
-    fn is_all_known(&self, since_first_plan: Duration) -> bool {
-        let grace = Duration::try_from(REMOVAL_GRACE).unwrap_or(Duration::MAX);
-        self.catalog.is_complete() && since_first_plan >= grace
-    }
-
-    fn tell_metrics(&self) {
-        let mut unresolved: BTreeMap<UnresolvedReason, usize> = UnresolvedReason::ALL
-            .iter()
-            .map(|reason| (*reason, 0))
-            .collect();
-        for part in self.plan.rules.values() {
-            for it in &part.unresolved {
-                *unresolved.entry(it.reason).or_default() += 1;
+    fn discover(&self, trigger: Trigger, ctx: &mut Context<Self>) {
+        let (client, timeout) = (self.deps.client.clone(), self.settings.discovery_limit);
+        let scan = async move { with_timeout(timeout, discovery::scan(&client)).await };
+        let scan = self.deps.io.run(scan).into_actor(self);
+        ctx.spawn(scan.map(move |scan, actor, ctx| {
+            let scan = scan.unwrap_or_else(|error| Err(error.into()));
+            if scan.is_err() {
+                metrics::update("error", trigger.label());
             }
-        }
-        let unresolved: Vec<_> = unresolved
-            .into_iter()
-            .map(|(reason, number)| (reason.as_str(), number))
-            .collect();
-        metrics::plan(&self.deps.cluster, self.listeners.types(), &unresolved);
+            if let Some(timer) = actor.discovery_retry.take() {
+                ctx.cancel_future(timer);
+            }
+            if let Some(delay) = actor.planner.discovered(&actor.deps.cluster, scan) {
+                actor.discovery_retry = Some(ctx.run_later(delay, |actor, ctx| {
+                    actor.discovery_retry = None;
+                    actor.step(Input::PlanRequested(Trigger::Discovery), ctx);
+                }));
+            }
+            actor.step(Input::DiscoveryFinished, ctx);
+        }));
     }
 
-    /// Looks at whether areas may be watched, and whether all that were opened are there.
-    fn look(&mut self) {
-        if !self.stopping && self.listeners.refused() != self.refused {
-            self.route();
+    fn plan(&mut self, trigger: Trigger, ctx: &Context<Self>) {
+        // The first plan does not wait for the debouncer.
+        if self.debouncer.is_idle() || self.debounced.is_none() {
+            self.debounced = self.rules.compiled.snapshot();
         }
-        metrics::types(&self.deps.cluster, self.listeners.types());
-        if let Some(started) = self.opening
-            && !self.listeners.is_opening()
-        {
-            metrics::update_took(started.elapsed());
-            self.opening = None;
-        }
-    }
-
-    /// Writes the statuses that are not as they should be.
-    fn write_statuses(&mut self, ctx: &mut Context<Self>) {
-        let Some(published) = self.deps.rules.published() else {
+        let started = Instant::now();
+        let Some(planned) = self
+            .debounced
+            .clone()
+            .and_then(|rules| self.planner.plan(rules))
+        else {
             return;
         };
-        let coverage = self.listeners.coverage(&self.plan);
-        let known = Known {
-            plan: self.planned.map(|_| &self.plan),
-            destinations: &self.destinations,
-            discovery: self.discovery.as_ref().err().map(String::as_str),
-            coverage: &coverage,
+        let revision = planned.rules.revision;
+        let is_partial = planned
+            .plan
+            .rules
+            .values()
+            .any(|part| !part.unresolved.is_empty());
+        metrics::unresolved(&self.deps.cluster, &planned.plan);
+        let previous = self.planned.replace(planned);
+        let change = self.update_routes(ctx);
+        if change == Change::Areas {
+            self.updates += 1;
+            self.opening_since = Some(started);
+            // A plan with any trigger may be the first to see new rules.
+            let rules_changed = previous.is_some_and(|old| old.rules.revision != revision);
+            if self.settings.wholesale && rules_changed && self.subscriptions.len() > 0 {
+                self.informers.restart();
+            }
+        }
+        self.send_commands();
+        metrics::types(&self.deps.cluster, self.subscriptions.watched_types());
+        let result = match change {
+            Change::None if self.planner.discovery_error().is_some() => return, // already counted
+            Change::None => "noop",
+            Change::Routes => "routed",
+            Change::Areas if is_partial => "partial",
+            Change::Areas => "applied",
         };
-        let writes = self.statuses.due(&published, &known);
+        metrics::update(result, trigger.label());
+        if change != Change::None {
+            info!(
+                cluster = self.deps.cluster,
+                revision,
+                areas = self.subscriptions.len(),
+                trigger = trigger.label(),
+                changed = ?change,
+                "applied watch plan"
+            );
+        }
+    }
+
+    /// Routes the plan around refused watches and queues the resulting commands. It queues them even
+    /// if nothing changed, which repairs a command that its recipient lost in a panic.
+    fn update_routes(&mut self, ctx: &Context<Self>) -> Change {
+        let Some(planned) = &self.planned else {
+            return Change::None;
+        };
+        let refused = self.subscriptions.refused();
+        let routes = planned.plan.routes(
+            &planned.rules,
+            |sink| self.sinks.mailbox(sink).is_some(),
+            |stream| refused.contains(stream),
+        );
+        let mailbox = |sink: &str| self.sinks.mailbox(sink).cloned();
+        let change = self.subscriptions.update(&planned.plan, routes, mailbox);
+        let rules = planned.rules.rules.keys().map(ToString::to_string);
+        self.sinks.set_routes(SetRoutes {
+            routers: self.subscriptions.routers(),
+            catalog: Arc::clone(&planned.catalog),
+            catalog_settled: planned.catalog_settled,
+            rules: Arc::new(rules.collect()),
+            relist: false,
+        });
+        self.update_areas(ctx);
+        change
+    }
+
+    fn update_areas(&mut self, ctx: &Context<Self>) {
+        self.informers.set_areas(SetAreas {
+            areas: self.subscriptions.for_informers(),
+            subscriber: ctx.address().recipient(),
+        });
+    }
+
+    /// Sends the queued commands. Queues go first: they must know a router before it sends to them.
+    fn send_commands(&mut self) {
+        let accepted = [self.sinks.flush(), self.informers.flush()];
+        if accepted.contains(&false) {
+            debug!(cluster = self.deps.cluster, "command refused, retrying");
+        }
+    }
+
+    fn write_statuses(&mut self, ctx: &mut Context<Self>) {
+        let plan = self.planned.as_ref().map(|planned| &planned.plan);
+        let coverage = plan.map(|plan| self.subscriptions.coverage(plan));
+        let facts = ClusterFacts {
+            plan,
+            sinks: &self.sinks,
+            discovery: self.planner.discovery_error(),
+            coverage: &coverage.unwrap_or_default(),
+        };
+        let writes = self.statuses.take_due(&self.rules, &facts);
         if writes.is_empty() {
             return;
         }
-        let client = self.deps.client.clone();
-        let task = self
-            .deps
-            .io
-            .run(statuses::write(client, self.deps.events.clone(), writes));
-        ctx.spawn(task.into_actor(self).map(|result, actor, _| {
-            actor.statuses.not_written(result.unwrap_or_default());
-        }));
+        let write = status_writer::write(self.deps.client.clone(), self.events.clone(), writes);
+        let write = self.deps.io.run(write).into_actor(self);
+        ctx.spawn(write.map(|failed, actor, _| actor.statuses.retry(failed.unwrap_or_default())));
     }
 
-    fn follow_changes(&self, ctx: &mut Context<Self>) {
-        let changed = Arc::clone(&self.changed);
-        let changed = async move { changed.notified().await };
-        ctx.spawn(wrap_future::<_, Self>(changed).map(|(), actor, ctx| {
-            actor.look();
-            actor.follow_changes(ctx);
-        }));
+    fn heartbeat(&mut self, ctx: &mut Context<Self>) {
+        debug!(
+            cluster = self.deps.cluster,
+            areas = self.subscriptions.len(),
+            revision = self.planned_revision(),
+            "rule watch heartbeat"
+        );
+        if self.sinks.all_started() {
+            self.step(Input::PlanRequested(Trigger::Heartbeat), ctx);
+        } else {
+            self.start_sinks(ctx);
+        }
+    }
+
+    fn planned_revision(&self) -> u64 {
+        self.planned
+            .as_ref()
+            .map_or(0, |planned| planned.rules.revision)
     }
 
     fn watch_crds(&self, ctx: &mut Context<Self>) {
-        let health = self
-            .deps
+        let deps = &self.deps;
+        let health = deps
             .health
-            .optional_stream(format!("{} CRDs", self.deps.cluster));
-        let api: Api<PartialObjectMeta<CustomResourceDefinition>> =
-            Api::all(self.deps.client.clone());
-        let crds = watch(
-            &self.deps.io,
-            api,
-            watcher::Config::default(),
-            health,
-            |_| (),
-        );
-        ctx.add_stream(crds.map(|_| CrdSeen));
+            .optional_stream(format!("{} CRDs", deps.cluster));
+        let api: Api<PartialObjectMeta<CustomResourceDefinition>> = Api::all(deps.client.clone());
+        let crds = watch(&deps.io, api, watcher::Config::default(), health, |_| ());
+        ctx.add_stream(crds.map(|_| CrdChanged));
     }
 }
-
-/// Something about a type that is defined by an object.
-#[derive(Debug)]
-struct CrdSeen;
 
 impl Actor for RuleSupervisor {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
         self.start_sinks(ctx);
-        self.follow_changes(ctx);
         self.watch_crds(ctx);
-        ctx.run_interval(self.deps.settings.heartbeat, |actor, ctx| {
-            debug!(
-                cluster = actor.deps.cluster,
-                areas = actor.listeners.len(),
-                revision = actor.revision,
-                "rule watch heartbeat"
-            );
-            actor.rules_changed(ctx);
-            if actor.destinations.are_started() {
-                actor.ask(Trigger::Heartbeat, ctx);
-            } else {
-                actor.start_sinks(ctx);
-            }
+        ctx.run_interval(self.settings.heartbeat, Self::heartbeat);
+        ctx.run_interval(TICK_INTERVAL, |actor, ctx| {
+            actor.receive_rules(ctx);
+            actor.send_commands();
+            actor.write_statuses(ctx);
         });
-        ctx.run_interval(STATUS_INTERVAL, Self::write_statuses);
-        self.rules_changed(ctx);
+        self.receive_rules(ctx);
     }
 }
 
 impl Supervised for RuleSupervisor {
     fn restarting(&mut self, _: &mut Self::Context) {
-        // What is listened to stays; a new plan finds what is missing.
-        self.waiting = None;
-        self.asking = None;
-        self.asked_again = None;
+        // Rules, subscriptions and queues stay. The next plan repairs any difference between them.
+        self.state = State::Starting;
+        self.debouncer.reset();
+        self.discovery_retry = None;
         self.crd_timer = None;
-        self.ask_again = (Backoff::new(ASK_AGAIN), None);
-        self.stopping = false;
-        self.statuses = Statuses::default();
+        self.statuses = StatusWriter::default();
     }
 }
 
-impl Handler<RulesChanged> for RuleSupervisor {
+impl Handler<SlotFilled> for RuleSupervisor {
     type Result = ();
 
-    fn handle(&mut self, _: RulesChanged, ctx: &mut Self::Context) {
-        self.rules_changed(ctx);
+    fn handle(&mut self, _: SlotFilled, ctx: &mut Self::Context) {
+        if let Some(delay) = self.slot.cooldown() {
+            ctx.run_later(delay, Self::receive_rules);
+        } else {
+            self.receive_rules(ctx);
+        }
     }
 }
 
-impl StreamHandler<CrdSeen> for RuleSupervisor {
-    fn handle(&mut self, _: CrdSeen, ctx: &mut Self::Context) {
-        if self.crd_timer.is_none() && !self.stopping {
-            let timer = ctx.run_later(CRD_SETTLES, |actor, ctx| {
-                actor.crd_timer = None;
-                actor.ask(Trigger::Discovery, ctx);
-            });
-            self.crd_timer = Some(timer);
+impl Handler<AreaCoverageChanged> for RuleSupervisor {
+    type Result = ();
+
+    fn handle(&mut self, coverage: AreaCoverageChanged, ctx: &mut Self::Context) {
+        let refused = self.subscriptions.refused();
+        self.subscriptions.set_coverage(coverage.0);
+        if self.subscriptions.refused() != refused {
+            self.update_routes(ctx);
+            self.send_commands();
+        }
+        metrics::types(&self.deps.cluster, self.subscriptions.watched_types());
+        if let Some(since) = self
+            .opening_since
+            .take_if(|_| !self.subscriptions.is_opening())
+        {
+            metrics::update_took(since.elapsed());
         }
     }
+}
 
-    /// The stream ends only with the runtime; the default would stop this actor.
+impl Handler<SinkStatusChanged> for RuleSupervisor {
+    type Result = ();
+
+    fn handle(&mut self, changed: SinkStatusChanged, _: &mut Self::Context) {
+        self.sinks.set_status(&changed.sink, changed.status);
+    }
+}
+
+impl StreamHandler<CrdChanged> for RuleSupervisor {
+    fn handle(&mut self, _: CrdChanged, ctx: &mut Self::Context) {
+        self.crd_timer.get_or_insert_with(|| {
+            ctx.run_later(CRD_DELAY, |actor, ctx| {
+                actor.crd_timer = None;
+                actor.step(Input::PlanRequested(Trigger::Discovery), ctx);
+            })
+        });
+    }
+
+    /// The stream ends only with the runtime. The default would stop this actor.
     fn finished(&mut self, _: &mut Self::Context) {}
 }
 
@@ -581,34 +438,36 @@ impl Handler<Snapshot> for RuleSupervisor {
     type Result = MessageResult<Snapshot>;
 
     fn handle(&mut self, _: Snapshot, _: &mut Self::Context) -> Self::Result {
-        let unresolved = self.plan.rules.iter().filter_map(|(name, part)| {
+        let parts = self.planned.iter().flat_map(|planned| &planned.plan.rules);
+        let unresolved = parts.filter_map(|(name, part)| {
             let first = part.unresolved.first()?;
-            Some((
-                name.to_string(),
-                format!("{}: {}", first.resource, first.message),
-            ))
+            let reason = format!("{}: {}", first.resource, first.message);
+            Some((name.to_string(), reason))
         });
+        let routers = self.subscriptions.routers();
         Snapshot::of(&RuleSupervisorState {
-            revision: self.revision,
-            areas: self.listeners.areas(),
-            types: self.listeners.types(),
+            revision: self.planned_revision(),
+            areas: routers.keys().map(ToString::to_string).collect(),
+            types: self.subscriptions.watched_types(),
             unresolved: unresolved.collect(),
-            discovery: self.discovery.clone().err(),
+            discovery: self.planner.discovery_error().map(str::to_owned),
             updates: self.updates,
         })
     }
 }
 
-/// First it listens to nothing any more, then the sinks are given what waits, then itself.
+/// Unsubscribes from all areas, then flushes and stops the queues.
 impl Handler<Stop> for RuleSupervisor {
     type Result = ResponseActFuture<Self, ()>;
 
-    fn handle(&mut self, _: Stop, _: &mut Self::Context) -> Self::Result {
-        self.stopping = true;
-        self.listeners.clear();
-        let stopped = self.destinations.stop();
-        Box::pin(wrap_future::<_, Self>(stopped).map(|(), actor, ctx| {
-            metrics::plan(&actor.deps.cluster, 0, &[]);
+    fn handle(&mut self, _: Stop, ctx: &mut Self::Context) -> Self::Result {
+        self.step(Input::Stop, ctx);
+        // The queues keep their routes: removing an area would erase it from the state files.
+        self.subscriptions.clear();
+        self.update_areas(ctx);
+        self.send_commands();
+        Box::pin(self.sinks.stop().into_actor(self).map(|(), actor, ctx| {
+            metrics::types(&actor.deps.cluster, 0);
             ctx.stop();
         }))
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use muster_core::rule_events::Room;
 use muster_core::watch_rules::Exclusions;
 use muster_rules::sinks::{LogSinks, LogTarget, MqttSinks};
-use muster_rules::{RuleSettings, RulesDeps, SinkMaker};
+use muster_rules::{RuleSettings, RulesDeps, SinkFactory};
 use muster_workclient::Bus;
 
 use super::git_sink::{self, Branches};
@@ -58,7 +58,7 @@ fn maker(
     settings: &Settings,
     links: Option<&Links>,
     branches: &Branches,
-) -> Result<Arc<dyn SinkMaker>, LinkError> {
+) -> Result<Arc<dyn SinkFactory>, LinkError> {
     Ok(match kind {
         SinkKind::Git(git) => git_sink::maker(git, settings, branches)?,
         SinkKind::Mqtt {

@@ -1,4 +1,4 @@
-//! An event as JSON, as the sinks `log` and `mqtt` write it.
+//! The JSON form of an event in the `log` and `mqtt` sinks.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use serde_json::value::RawValue;
 
 use muster_informers::api_version;
 
-/// See the module. What is not known is left out.
+/// An event, ready to serialize. Unknown fields are omitted.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Body<'a> {
@@ -30,9 +30,7 @@ pub(super) struct Body<'a> {
 }
 
 impl<'a> Body<'a> {
-    /// # Errors
-    ///
-    /// The object is not JSON.
+    /// Fails if the event's object is not JSON.
     pub(super) fn of(event: &'a Event) -> serde_json::Result<Self> {
         let object = event.object.as_deref().map(serde_json::from_str);
         Ok(Self {
@@ -50,7 +48,7 @@ impl<'a> Body<'a> {
     }
 }
 
-/// What tests give to sinks.
+/// Fixtures for sink tests.
 #[cfg(test)]
 pub(super) mod tests {
     use jiff::Timestamp;
@@ -59,7 +57,7 @@ pub(super) mod tests {
 
     use super::Event;
 
-    /// Something about the Deployment `ns1/web`, of which a deletion knows neither uid nor version.
+    /// Returns an event for the Deployment `ns1/web`. A deletion has no UID or version.
     pub(in crate::sinks) fn event(operation: Operation, object: Option<&str>) -> Event {
         let gone = operation == Operation::Delete;
         Event {

@@ -1,12 +1,11 @@
-//! The sink `git`: each object a file, each batch a commit.
+//! The `git` sink: one file per object, one commit per batch.
 //!
-//! `v1/configmaps/ns1/a.yaml`, `apps/v1/deployments/ns1/web.yaml`: below the folder of the sink, the
-//! API group (unless it is the core group), version and resource, the namespace if there is one, and
-//! the name. A file that is as it should be is no change, and a batch without a change no commit. Of
-//! several states of an object in one batch the last counts.
+//! Paths below the sink's folder are `[group/]version/resource/[namespace/]name.yaml`, for example
+//! `apps/v1/deployments/ns1/web.yaml`. The last state of an object in a batch wins. A batch that
+//! changes no file makes no commit.
 //!
-//! A Secret is written only as what the encryption command makes of it; without one it is left out,
-//! which is counted and said.
+//! Secrets are written only through the encryption command. Without one they are skipped, counted
+//! and logged.
 
 use std::collections::BTreeMap;
 use std::process::Stdio;
@@ -16,23 +15,21 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use muster_core::rule_events::{Event, Operation};
-use muster_core::watch_rules::Ordered;
 use muster_core::yaml;
 use muster_gitfiles::{
     Branch, Branches, Change, Config, FilePath, GitError, GitErrorKind, ObjectName, message,
 };
 use muster_metrics::{Label, Metric};
-use serde_json::Value;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 use tracing::warn;
 
-use super::{SECRETS, Sink, SinkError};
-use crate::SinkMaker;
+use super::secrets::SECRETS;
+use super::sink::{Sink, SinkError, SinkFactory};
 
-const LEFT_OUT: Metric = Metric::counter(
+const SKIPPED: Metric = Metric::counter(
     "muster_rule_git_left_out_total",
     "Object states that a git sink skipped.",
 )
@@ -44,17 +41,17 @@ const LEFT_OUT: Metric = Metric::counter(
     ],
 )]);
 
-/// What is recorded of git sinks.
-pub(super) const METRICS: &[Metric] = &[LEFT_OUT];
+/// The metrics of Git sinks.
+pub(super) const METRICS: &[Metric] = &[SKIPPED];
 
-/// How long the encryption command may take: it may ask a key server.
-const ENCRYPT_LIMIT: Duration = Duration::from_secs(60);
+/// The timeout of the encryption command, which may call a key server.
+const ENCRYPT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Makes sinks that write to one branch. Those of one process share its writer.
+/// Creates `git` sinks for one branch. All clusters of a process share its writer.
 #[derive(Debug)]
 pub struct GitSinks {
     config: Config,
-    /// The folder in the repository, with `{cluster}` where the cluster's name is to be.
+    /// The folder in the repository. `{cluster}` stands for the cluster's name.
     folder: String,
     /// Encrypts a Secret, from standard input to standard output.
     encrypt: Option<Arc<[String]>>,
@@ -63,8 +60,7 @@ pub struct GitSinks {
 }
 
 impl GitSinks {
-    /// Sinks with this configuration, each below the folder of its cluster. Changes that come within
-    /// `window` of the first make one commit.
+    /// Creates a factory. Changes within `window` of the first one share a commit.
     pub fn new(
         config: Config,
         folder: impl Into<String>,
@@ -82,8 +78,8 @@ impl GitSinks {
     }
 }
 
-impl SinkMaker for GitSinks {
-    fn make(&self, cluster: &str, was_told: bool) -> Box<dyn Sink> {
+impl SinkFactory for GitSinks {
+    fn create(&self, cluster: &str, has_state: bool) -> Box<dyn Sink> {
         let folder = self.folder.replace("{cluster}", cluster);
         let base = if folder.is_empty() {
             Ok(None)
@@ -94,14 +90,14 @@ impl SinkMaker for GitSinks {
             Ok(base) => {
                 let config = Config {
                     base,
-                    was_there: was_told,
+                    was_there: has_state,
                     ..self.config.clone()
                 };
                 self.branches
                     .open(config)
-                    .map_err(|error| error.to_string())
+                    .map_err(|error| SinkError::new(error.to_string()))
             }
-            Err(error) => Err(error.to_string()),
+            Err(error) => Err(SinkError::new(error.to_string())),
         };
         Box::new(GitSink {
             branch: branch.map(Arc::new),
@@ -120,8 +116,8 @@ const NO_COMMAND: &str = "it writes a Secret only encrypted, and the settings of
      command for that (encrypt)";
 
 struct GitSink {
-    /// Or why there is none, which every event is answered with.
-    branch: Result<Arc<Branch>, String>,
+    /// If the branch could not be opened, every delivery fails with that error.
+    branch: Result<Arc<Branch>, SinkError>,
     encrypt: Option<Arc<[String]>>,
     window: Duration,
 }
@@ -131,7 +127,7 @@ impl Sink for GitSink {
         let branch = self.branch.clone();
         let (events, encrypt) = (events.to_vec(), self.encrypt.clone());
         async move {
-            let branch = branch.map_err(SinkError::new)?;
+            let branch = branch?;
             let commit = move || commit(&branch, &events, encrypt.as_deref());
             let done = tokio::task::spawn_blocking(commit).await;
             done.map_err(|error| SinkError::new(error.to_string()))?
@@ -146,13 +142,13 @@ impl Sink for GitSink {
 
 fn commit(branch: &Branch, events: &[Event], encrypt: Option<&[String]>) -> Result<(), SinkError> {
     let mut changes: BTreeMap<FilePath, Option<Vec<u8>>> = BTreeMap::new();
-    let mut told: BTreeMap<FilePath, (muster_gitfiles::Operation, ObjectName)> = BTreeMap::new();
+    let mut summary: BTreeMap<FilePath, (muster_gitfiles::Operation, ObjectName)> = BTreeMap::new();
     for event in events {
         let name = name_of(event);
         let path = match name.path() {
             Ok(path) => path,
             Err(error) => {
-                left_out(event, "path", &error.to_string());
+                report_skipped(event, "path", &error.to_string());
                 continue;
             }
         };
@@ -160,13 +156,13 @@ fn commit(branch: &Branch, events: &[Event], encrypt: Option<&[String]>) -> Resu
         let content = match (&event.object, encrypt) {
             (None, _) => None,
             (Some(_), None) if is_secret => {
-                left_out(event, "secret", NO_COMMAND);
+                report_skipped(event, "secret", NO_COMMAND);
                 continue;
             }
             (Some(object), encrypt) => {
-                let yaml = yaml_of(object)?;
+                let yaml = to_yaml(object)?;
                 Some(match encrypt.filter(|_| is_secret) {
-                    Some(command) => encrypted(command, yaml.as_bytes(), ENCRYPT_LIMIT)?,
+                    Some(command) => encrypted(command, yaml.as_bytes(), ENCRYPT_TIMEOUT)?,
                     None => yaml.into_bytes(),
                 })
             }
@@ -177,25 +173,25 @@ fn commit(branch: &Branch, events: &[Event], encrypt: Option<&[String]>) -> Resu
             Operation::Delete => muster_gitfiles::Operation::Delete,
         };
         changes.insert(path.clone(), content);
-        told.insert(path, (operation, name));
+        summary.insert(path, (operation, name));
     }
     if changes.is_empty() {
         return Ok(());
     }
-    let told: Vec<_> = told.into_values().collect();
+    let summary: Vec<_> = summary.into_values().collect();
     let changes: Vec<Change> = changes
         .into_iter()
         .map(|(path, content)| Change { path, content })
         .collect();
     branch
-        .commit(&changes, &message(&told))
+        .commit(&changes, &message(&summary))
         .map_err(|error| failed(&error))?;
     Ok(())
 }
 
 fn failed(error: &GitError) -> SinkError {
     SinkError {
-        // What was there is gone with its branch.
+        // The files were deleted with the branch.
         lost: matches!(error.kind, GitErrorKind::BranchVanished),
         text: error.to_string(),
     }
@@ -212,27 +208,24 @@ fn name_of(event: &Event) -> ObjectName {
     }
 }
 
-/// An event that no try would bring in must not hold up the others.
-fn left_out(event: &Event, reason: &'static str, why: &str) {
+/// Reports an event that can never be written. Retrying it would block the others.
+fn report_skipped(event: &Event, reason: &'static str, why: &str) {
     warn!(object = %event.key, reason, why, "object not written to git");
-    metrics::counter!(LEFT_OUT.name, "reason" => reason).increment(1);
+    metrics::counter!(SKIPPED.name, "reason" => reason).increment(1);
 }
 
-fn yaml_of(object: &str) -> Result<String, SinkError> {
-    let object: Value = serde_json::from_str(object)
-        .map_err(|error| SinkError::new(format!("failed to parse object: {error}")))?;
-    serde_json::to_string(&Ordered(&object))
-        .and_then(|json| yaml::from_json(&json))
+/// Transcodes an event's JSON in one pass. Its fields are already in order.
+fn to_yaml(object: &str) -> Result<String, SinkError> {
+    yaml::from_json(object)
         .map_err(|error| SinkError::new(format!("failed to write object as YAML: {error}")))
 }
 
-/// What the command makes of a Secret. It has failed if it says so, says nothing, or does not end. On a
-/// thread that may be blocked.
+/// Encrypts a Secret, blocking the thread. Fails if the command fails, prints nothing or times out.
 fn encrypted(command: &[String], yaml: &[u8], limit: Duration) -> Result<Vec<u8>, SinkError> {
-    let told = |why: String| SinkError::new(format!("encrypt: {}: {why}", command.join(" ")));
+    let failure = |why: String| SinkError::new(format!("encrypt: {}: {why}", command.join(" ")));
     let (program, arguments) = command
         .split_first()
-        .ok_or_else(|| told("no program".into()))?;
+        .ok_or_else(|| failure("no program".into()))?;
     let run = async {
         let mut child = Command::new(program)
             .args(arguments)
@@ -248,25 +241,25 @@ fn encrypted(command: &[String], yaml: &[u8], limit: Duration) -> Result<Vec<u8>
                 let _ = input.write_all(yaml).await;
             }
         };
-        // Beside each other: a command may answer before it has read everything.
+        // Write and read concurrently: the command may print before it has read all input.
         let (output, ()) = futures::join!(child.wait_with_output(), write);
         output
     };
     let output = match Handle::current().block_on(async { timeout(limit, run).await }) {
-        Ok(output) => output.map_err(|error| told(error.to_string()))?,
-        Err(_) => return Err(told(format!("no end within {limit:?}"))),
+        Ok(output) => output.map_err(|error| failure(error.to_string()))?,
+        Err(_) => return Err(failure(format!("timed out after {limit:?}"))),
     };
     if !output.status.success() {
         let text = String::from_utf8_lossy(&output.stderr);
         let last = text.lines().rev().find(|line| !line.trim().is_empty());
-        return Err(told(format!(
+        return Err(failure(format!(
             "{}: {}",
             output.status,
             last.unwrap_or_default()
         )));
     }
     if output.stdout.is_empty() {
-        return Err(told("it gave nothing".to_owned()));
+        return Err(failure("no output".to_owned()));
     }
     Ok(output.stdout)
 }
@@ -280,8 +273,9 @@ mod tests {
 
     use super::super::body;
     use super::*;
+    use crate::observation::ordered_json;
 
-    /// Runs git in a folder, which is there wherever this is built.
+    /// Runs Git in a folder and returns its output.
     fn git(folder: &Path, args: &[&str]) -> String {
         let output = std::process::Command::new("git")
             .args(args)
@@ -324,14 +318,14 @@ mod tests {
         }
 
         fn sink(&self, url: &str) -> Box<dyn Sink> {
-            self.sinks(url).make("c1", false)
+            self.sinks(url).create("c1", false)
         }
 
         fn url(&self) -> String {
             self.repository().display().to_string()
         }
 
-        async fn delivers(&self, events: &[Event]) -> Result<(), SinkError> {
+        async fn deliver(&self, events: &[Event]) -> Result<(), SinkError> {
             self.sink(&self.url()).deliver(events).await
         }
 
@@ -354,7 +348,8 @@ mod tests {
     }
 
     fn event(operation: Operation, resource: (&str, &str), name: &str, object: &str) -> Event {
-        let object = (operation != Operation::Delete).then_some(object);
+        let object = (operation != Operation::Delete)
+            .then(|| ordered_json(&serde_json::from_str(object).unwrap()));
         Event {
             key: ObjectKey {
                 resource: Resource::new(resource.0, "v1", resource.1),
@@ -362,14 +357,13 @@ mod tests {
                 name: name.into(),
             },
             kind: "Kind".into(),
-            ..body::tests::event(operation, object)
+            ..body::tests::event(operation, object.as_deref())
         }
     }
 
     const MAPS: (&str, &str) = ("", "configmaps");
     const MAP: &str = r#"{"kind":"ConfigMap","data":{"b":"2","a":"1"},"metadata":{"name":"a"},"apiVersion":"v1"}"#;
 
-    /// S107, S114, S121, S131, S137, S142, S143.
     #[tokio::test]
     async fn each_object_is_a_file_and_each_batch_a_commit() {
         let world = World::new();
@@ -380,7 +374,7 @@ mod tests {
             "web",
             "{\"a\": 1}",
         );
-        world.delivers(&[create.clone(), web]).await.unwrap();
+        world.deliver(&[create.clone(), web]).await.unwrap();
         let paths = [
             "fleet/c1/apps/v1/deployments/ns1/web.yaml",
             "fleet/c1/v1/configmaps/ns1/a.yaml",
@@ -388,18 +382,18 @@ mod tests {
         assert_eq!(world.files(), paths);
         let yaml = "apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: a\ndata:\n  a: \"1\"\n  b: \"2\"\n";
         assert_eq!(world.file(paths[1]), yaml);
-        // The same again is no commit; of two states the last counts.
-        world.delivers(&[create]).await.unwrap();
+        // An unchanged object makes no commit, and the last of two states wins.
+        world.deliver(&[create]).await.unwrap();
         let other = MAP.replace('1', "3");
         let updates = [
             event(Operation::Update, MAPS, "a", &MAP.replace('1', "2")),
             event(Operation::Update, MAPS, "a", &other),
         ];
-        world.delivers(&updates).await.unwrap();
+        world.deliver(&updates).await.unwrap();
         assert!(world.file(paths[1]).contains("a: \"3\""));
         let delete = event(Operation::Delete, MAPS, "a", "");
-        world.delivers(std::slice::from_ref(&delete)).await.unwrap();
-        world.delivers(&[delete]).await.unwrap();
+        world.deliver(std::slice::from_ref(&delete)).await.unwrap();
+        world.deliver(&[delete]).await.unwrap();
         assert_eq!(world.files(), [paths[0]]);
         let subjects = world.subjects();
         assert_eq!(subjects.len(), 3, "{subjects:?}");
@@ -407,19 +401,18 @@ mod tests {
         assert_eq!(subjects[1], "[UPDATE] v1/configmaps/ns1/a");
     }
 
-    /// A key server that does not answer must not hold up the sink for ever.
+    /// An unresponsive key server must not block the sink forever.
     #[tokio::test]
-    async fn a_command_that_does_not_end_is_given_up() {
+    async fn a_hanging_encryption_command_times_out() {
         let limit = Duration::from_millis(50);
         let command = ["sleep", "600"].map(str::to_owned);
         let run = move || encrypted(&command, b"x", limit);
         let error = tokio::task::spawn_blocking(run).await.unwrap().unwrap_err();
-        assert_eq!(error.text, "encrypt: sleep 600: no end within 50ms");
+        assert_eq!(error.text, "encrypt: sleep 600: timed out after 50ms");
     }
 
-    /// L43: a Secret is never there in plain text.
     #[tokio::test]
-    async fn secrets_are_left_out_or_encrypted() {
+    async fn secrets_are_skipped_or_encrypted() {
         let secret = event(
             Operation::Create,
             ("", "secrets"),
@@ -428,34 +421,31 @@ mod tests {
         );
         let map = event(Operation::Create, MAPS, "a", MAP);
         let mut world = World::new();
-        world.delivers(&[secret.clone(), map]).await.unwrap();
+        world.deliver(&[secret.clone(), map]).await.unwrap();
         assert_eq!(world.files(), ["fleet/c1/v1/configmaps/ns1/a.yaml"]);
         let refused = world.sinks(&world.url()).refuses().len();
         let command = |text: &str| Some(["sh", "-c", text].map(str::to_owned).to_vec());
         world.encrypt = command("tr a-zA-Z n-za-mN-ZA-M");
         let taken = world.sinks(&world.url()).refuses().is_empty();
         assert!(refused == 1 && taken);
-        world.delivers(std::slice::from_ref(&secret)).await.unwrap();
+        world.deliver(std::slice::from_ref(&secret)).await.unwrap();
         let file = world.file("fleet/c1/v1/secrets/ns1/s.yaml");
         assert!(
             file.contains("cnffjbeq") && !file.contains("aHVudGVyMg"),
             "{file}"
         );
-        for (text, told) in [
-            ("echo no key >&2; exit 3", "no key"),
-            ("true", "it gave nothing"),
-        ] {
+        for (text, expected) in [("echo no key >&2; exit 3", "no key"), ("true", "no output")] {
             world.encrypt = command(text);
             let update = Event {
                 operation: Operation::Update,
                 ..secret.clone()
             };
-            let error = world.delivers(&[update]).await.unwrap_err();
-            assert!(error.text.contains(told), "{error}");
+            let error = world.deliver(&[update]).await.unwrap_err();
+            assert!(error.text.contains(expected), "{error}");
             assert!(error.text.starts_with("encrypt: sh -c"), "{error}");
         }
         world.encrypt = Some(vec!["no-such-program".to_owned()]);
-        let error = world.delivers(&[secret]).await.unwrap_err();
+        let error = world.deliver(&[secret]).await.unwrap_err();
         assert!(
             error.text.starts_with("encrypt: no-such-program"),
             "{error}"
@@ -463,7 +453,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_wrong_with_the_repository_is_told() {
+    async fn what_is_wrong_with_the_repository_is_failure() {
         let world = World::new();
         let map = event(Operation::Create, MAPS, "a", MAP);
         let missing = world.folder.path().join("none").display().to_string();
@@ -473,7 +463,7 @@ mod tests {
             .await
             .unwrap_err();
         assert!(error.text.contains(&missing) && !error.lost, "{error}");
-        // A branch that is gone takes everything along: it has to be told anew.
+        // After the branch is deleted, the sink needs all objects again.
         let url = world.repository().display().to_string();
         let mut sink = world.sink(&url);
         sink.deliver(std::slice::from_ref(&map)).await.unwrap();
@@ -490,21 +480,20 @@ mod tests {
         let all = [map, other];
         sink.deliver(&all).await.unwrap();
         assert_eq!(world.files().len(), 2);
-        // Nor need the agent have been there when it went.
+        // The same holds if it is deleted while the agent is down.
         drop(sink);
         git(
             &world.repository(),
             &["update-ref", "-d", "refs/heads/main"],
         );
-        let mut sink = world.sinks(&url).make("c1", true);
+        let mut sink = world.sinks(&url).create("c1", true);
         assert!(sink.deliver(&all[..1]).await.unwrap_err().lost);
         sink.deliver(&all).await.unwrap();
         assert_eq!(world.files().len(), 2);
     }
 
-    /// A folder that is none, for a cluster whose name makes it so.
     #[tokio::test]
-    async fn a_folder_outside_is_refused() {
+    async fn a_folder_outside_the_repository_is_refused() {
         let world = World::new();
         let config = Config::new(
             world.repository().display().to_string(),
@@ -514,7 +503,7 @@ mod tests {
         let branches = Branches::default();
         let sinks = GitSinks::new(config, "../{cluster}", None, branches, Duration::ZERO);
         let map = event(Operation::Create, MAPS, "a", MAP);
-        let error = sinks.make("c1", false).deliver(&[map]).await.unwrap_err();
+        let error = sinks.create("c1", false).deliver(&[map]).await.unwrap_err();
         assert!(error.text.contains("../c1"), "{error}");
     }
 }

@@ -4,77 +4,84 @@
 //! {"time":"2026-01-01T00:00:00Z","sequence":7,"cluster":"edge-1","operation":"UPDATE","apiVersion":"v1","kind":"ConfigMap","resource":"configmaps","namespace":"ns1","name":"a","uid":"…","resourceVersion":"41","rules":["ns1/maps"],"object":{…}}
 //! ```
 //!
-//! A file that would grow beyond its limit is renamed first, `events.log` to `events.log.1` and so
-//! on; the oldest is deleted. Lines are whole: one that was cut short by a full disk is ended before
-//! the next try, and its event comes again.
+//! A file is rotated before it exceeds its limit: `events.log` becomes `events.log.1` and so on,
+//! and the oldest is deleted. If a full disk truncates a line, the retry starts on a new line.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use muster_core::rule_events::Event;
+use muster_runtime::supervision::{IoError, panic_text};
 use serde::Serialize;
+use tokio::sync::{mpsc, oneshot};
+use tracing::error;
 
 use super::body::Body;
-use super::{Sink, SinkError, refused_in_plain};
-use crate::SinkMaker;
+use super::secrets::refused_in_plain;
+use super::sink::{Sink, SinkError, SinkFactory};
 
-/// Where lines go.
+/// The output of a `log` sink.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LogTarget {
     /// Standard output.
     Stdout,
-    /// A file, with older ones beside it.
+    /// A file with rotation.
     File {
-        /// Its path; missing folders are made.
+        /// The path. Missing directories are created.
         path: PathBuf,
-        /// Most bytes of a file. A line that is longer has one of its own.
+        /// Maximum file size. A longer line gets a file of its own.
         max_bytes: u64,
-        /// Older files that are kept.
+        /// Number of rotated files to keep.
         keep: u32,
     },
 }
 
-/// The sink. See the module.
+/// Encodes the events of one cluster and sends them to the writer.
 #[derive(Debug)]
 struct LogSink {
     cluster: Arc<str>,
-    writer: Arc<Mutex<Writer>>,
+    writer: mpsc::Sender<Job>,
 }
 
+/// Lines to write, and the channel for the result.
+type Job = (Vec<String>, oneshot::Sender<Result<(), SinkError>>);
+
+/// Owns the target and writes the lines of all clusters.
 #[derive(Debug)]
 struct Writer {
     target: LogTarget,
     file: Option<(File, u64)>,
-    /// The last line has no end.
-    cut: bool,
+    /// Whether the last write may have left an unterminated line.
+    partial_line: bool,
 }
 
-/// Makes sinks that write to one target. Clusters of one process share its file.
+/// Creates `log` sinks. All clusters of a process share the target.
 #[derive(Debug)]
 pub struct LogSinks {
-    writer: Arc<Mutex<Writer>>,
+    writer: mpsc::Sender<Job>,
     plain_secrets: bool,
 }
 
 impl LogSinks {
-    /// Opens nothing yet.
+    /// Starts the writer. It opens the target on the first delivery.
     pub fn new(target: LogTarget) -> Self {
         let writer = Writer {
             target,
             file: None,
-            cut: false,
+            partial_line: false,
         };
         Self {
-            writer: Arc::new(Mutex::new(writer)),
+            writer: writer.spawn(),
             plain_secrets: false,
         }
     }
 
-    /// Whether Secrets are written, too, as they are.
+    /// Sets whether Secrets are written unencrypted instead of being refused.
     #[must_use]
     pub fn plain_secrets(self, plain_secrets: bool) -> Self {
         Self {
@@ -83,17 +90,17 @@ impl LogSinks {
         }
     }
 
-    fn of(&self, cluster: &str) -> LogSink {
+    fn sink_for(&self, cluster: &str) -> LogSink {
         LogSink {
             cluster: cluster.into(),
-            writer: Arc::clone(&self.writer),
+            writer: self.writer.clone(),
         }
     }
 }
 
-impl SinkMaker for LogSinks {
-    fn make(&self, cluster: &str, _: bool) -> Box<dyn Sink> {
-        Box::new(self.of(cluster))
+impl SinkFactory for LogSinks {
+    fn create(&self, cluster: &str, _: bool) -> Box<dyn Sink> {
+        Box::new(self.sink_for(cluster))
     }
 
     fn refuses(&self) -> Vec<((&str, &str), &str)> {
@@ -107,18 +114,16 @@ impl Sink for LogSink {
             .iter()
             .map(|event| line(&self.cluster, event))
             .collect();
-        let writer = Arc::clone(&self.writer);
         async move {
-            let lines =
-                lines.map_err(|error| SinkError::new(format!("event not encoded: {error}")))?;
-            let written = tokio::task::spawn_blocking(move || {
-                let mut writer = writer.lock().unwrap_or_else(PoisonError::into_inner);
-                writer.write(&lines)
-            });
-            let written = written
+            let lines = lines
+                .map_err(|error| SinkError::new(format!("failed to encode event: {error}")))?;
+            let stopped = || SinkError::new("the log writer is not running");
+            let (reply, result) = oneshot::channel();
+            self.writer
+                .send((lines, reply))
                 .await
-                .map_err(|error| SinkError::new(error.to_string()))?;
-            written.map_err(SinkError::new)
+                .map_err(|_| stopped())?;
+            result.await.map_err(|_| stopped())?
         }
         .boxed()
     }
@@ -145,7 +150,7 @@ fn line(cluster: &str, event: &Event) -> serde_json::Result<String> {
     Ok(line)
 }
 
-/// The name of the `n`th older file.
+/// Returns the path of the `n`th rotated file.
 fn older(path: &Path, n: u32) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(format!(".{n}"));
@@ -153,13 +158,33 @@ fn older(path: &Path, n: u32) -> PathBuf {
 }
 
 impl Writer {
-    fn write(&mut self, lines: &[String]) -> Result<(), String> {
+    /// Moves the writer to its own thread, which ends when the last sender is dropped.
+    fn spawn(mut self) -> mpsc::Sender<Job> {
+        let (sender, mut jobs) = mpsc::channel::<Job>(1);
+        let run = move || {
+            while let Some((lines, reply)) = jobs.blocking_recv() {
+                let result =
+                    catch_unwind(AssertUnwindSafe(|| self.write(&lines))).unwrap_or_else(|panic| {
+                        Err(IoError::Panicked(panic_text(&*panic).to_owned()).into())
+                    });
+                // The delivery may have timed out.
+                let _ = reply.send(result);
+            }
+        };
+        let thread = std::thread::Builder::new().name("log-sink".to_owned());
+        if let Err(error) = thread.spawn(run) {
+            error!(%error, "failed to start log writer, deliveries will fail");
+        }
+        sender
+    }
+
+    fn write(&mut self, lines: &[String]) -> Result<(), SinkError> {
         match self.target.clone() {
             LogTarget::Stdout => {
                 let mut out = io::stdout().lock();
                 let all = lines.concat();
                 let written = out.write_all(all.as_bytes()).and_then(|()| out.flush());
-                written.map_err(|error| format!("standard output: {error}"))
+                written.map_err(|error| SinkError::new(format!("standard output: {error}")))
             }
             LogTarget::File {
                 path,
@@ -169,8 +194,8 @@ impl Writer {
                 for line in lines {
                     let written = self.write_to(&path, line, max_bytes, keep);
                     if let Err(error) = written {
-                        self.file = None; // opened anew, should somebody have moved it
-                        return Err(format!("{}: {error}", path.display()));
+                        self.file = None; // reopen it, in case it was moved
+                        return Err(SinkError::new(format!("{}: {error}", path.display())));
                     }
                 }
                 Ok(())
@@ -193,15 +218,15 @@ impl Writer {
             drop(file);
             rotate(path, keep)?;
             (file, size) = open(path)?;
-            self.cut = false;
+            self.partial_line = false;
         }
-        if self.cut {
+        if self.partial_line {
             file.write_all(b"\n")?;
-            self.cut = false;
+            self.partial_line = false;
         }
-        self.cut = true;
+        self.partial_line = true;
         file.write_all(line.as_bytes())?;
-        self.cut = false;
+        self.partial_line = false;
         self.file = Some((file, size + length));
         Ok(())
     }
@@ -215,7 +240,7 @@ fn open(path: &Path) -> io::Result<(File, u64)> {
     Ok((file, size))
 }
 
-/// Moves each file one on; the oldest goes.
+/// Shifts each file to the next number and drops the oldest.
 fn rotate(path: &Path, keep: u32) -> io::Result<()> {
     let missing = |result: io::Result<()>| match result {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -252,7 +277,7 @@ mod tests {
             max_bytes,
             keep,
         };
-        LogSinks::new(target).of("c1")
+        LogSinks::new(target).sink_for("c1")
     }
 
     fn lines(path: &Path) -> Vec<Value> {
@@ -265,7 +290,7 @@ mod tests {
 
     #[cfg(unix)]
     #[tokio::test]
-    async fn files_are_for_their_owner_only() {
+    async fn files_are_accessible_only_to_their_owner() {
         use std::os::unix::fs::PermissionsExt;
 
         let folder = tempfile::tempdir().unwrap();
@@ -276,7 +301,7 @@ mod tests {
             .await
             .unwrap();
         let files = [path.clone(), older(&path, 1), older(&path, 2)];
-        // As an earlier version has left them.
+        // Earlier versions created world-readable files.
         for file in &files {
             fs::write(file, "{}\n").unwrap();
             fs::set_permissions(file, fs::Permissions::from_mode(0o644)).unwrap();
@@ -322,7 +347,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_file_that_is_full_makes_room_for_the_next() {
+    async fn a_full_file_is_rotated() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("events.log");
         let mut sink = sink(&path, 600, 2);
@@ -347,7 +372,7 @@ mod tests {
         for path in [&path, &older(&path, 1)] {
             assert!(fs::metadata(path).unwrap().len() <= 600);
         }
-        // A new life goes on in the file that is there.
+        // A restarted sink appends to the existing file.
         let mut again = self::sink(&path, 1_000_000, 2);
         again
             .deliver(&[event(9, Operation::Delete, None)])
@@ -358,7 +383,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_event_larger_than_a_file_has_one_of_its_own() {
+    async fn an_oversized_event_gets_its_own_file() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("events.log");
         let mut sink = sink(&path, 10, 0);
@@ -370,7 +395,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_cannot_be_written_is_told_with_its_path() {
+    async fn a_write_error_names_the_path() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("file/events.log");
         fs::write(folder.path().join("file"), "").unwrap();
@@ -378,7 +403,7 @@ mod tests {
         let error = sink.deliver(&[event(1, Operation::Delete, None)]).await;
         let text = error.unwrap_err().to_string();
         assert!(text.contains("file/events.log"), "{text}");
-        // As soon as it can, it is.
+        // The sink recovers once the path is writable.
         fs::remove_file(folder.path().join("file")).unwrap();
         sink.deliver(&[event(1, Operation::Delete, None)])
             .await

@@ -5,11 +5,11 @@
 //! | `type` | `dev.muster.rules.v1alpha1.create`, `….update`, `….delete` |
 //! | `source` | `muster/clusters/<cluster>` |
 //! | `subject` | `apps/v1/deployments ns1/web` |
-//! | `id` | the same whenever the event is sent again; with `source` unique |
-//! | `sequence` | in order for one life of the agent, as the CloudEvents extension of that name |
+//! | `id` | unique per `source`; unchanged on a retry |
+//! | `sequence` | the CloudEvents extension; increases within one run of the agent |
 //! | `clustername`, `resourceid`, `resourceversion` | cluster, uid, resource version |
 //!
-//! The data is the event as the sink `log` writes it, without time, sequence and cluster.
+//! The data is the `log` sink's line without time, sequence and cluster.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,34 +22,33 @@ use muster_core::rule_events::{Event, Operation};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::body::Body;
-use super::{Sink, SinkError, refused_in_plain};
-use crate::SinkMaker;
+use super::secrets::refused_in_plain;
+use super::sink::{Sink, SinkError, SinkFactory};
 
-/// Messages under way at a time: a round trip to the broker is shared by so many.
+/// Maximum number of unacknowledged messages.
 const IN_FLIGHT: usize = 64;
 
-/// The sink. See the module.
+/// Publishes the events of one cluster.
 struct MqttSink {
     cluster: Arc<str>,
-    /// Names this life of the sink, so that ids of another are others.
-    life: uuid::Uuid,
+    /// Keeps event IDs unique across restarts.
+    run_id: uuid::Uuid,
     topic: String,
-    /// `None` for a cluster that has none, which is told with each event.
+    /// `None` if the cluster has no broker. Every delivery then fails.
     bus: Option<Arc<dyn Bus>>,
-    open: Option<Open>,
+    open: Option<OpenConnection>,
 }
 
-/// Makes sinks that publish.
+/// Creates `mqtt` sinks.
 pub struct MqttSinks {
     topic: String,
-    /// By cluster: at a broker no two clients have one name.
+    /// One bus per cluster, because client IDs must be unique at a broker.
     buses: BTreeMap<String, Arc<dyn Bus>>,
     plain_secrets: bool,
 }
 
 impl MqttSinks {
-    /// Sinks that publish to this topic, with `{cluster}` in it replaced, each over the bus of its
-    /// cluster.
+    /// Creates a factory. Each sink replaces `{cluster}` in `topic` and uses its cluster's bus.
     pub fn new(topic: impl Into<String>, buses: BTreeMap<String, Arc<dyn Bus>>) -> Self {
         let topic = topic.into();
         Self {
@@ -59,7 +58,7 @@ impl MqttSinks {
         }
     }
 
-    /// Whether Secrets are published, too, as they are.
+    /// Sets whether Secrets are published unencrypted instead of being refused.
     #[must_use]
     pub fn plain_secrets(self, plain_secrets: bool) -> Self {
         Self {
@@ -77,8 +76,8 @@ impl std::fmt::Debug for MqttSinks {
     }
 }
 
-impl SinkMaker for MqttSinks {
-    fn make(&self, cluster: &str, _: bool) -> Box<dyn Sink> {
+impl SinkFactory for MqttSinks {
+    fn create(&self, cluster: &str, _: bool) -> Box<dyn Sink> {
         let bus = self.buses.get(cluster).cloned();
         Box::new(MqttSink::new(cluster, &self.topic, bus))
     }
@@ -88,10 +87,10 @@ impl SinkMaker for MqttSinks {
     }
 }
 
-/// A connection that is kept up.
-struct Open {
+/// A connection to the broker that reconnects by itself.
+struct OpenConnection {
     publisher: Publisher,
-    /// Takes what happens on it off its hands: nothing is listened to.
+    /// Drains the connection's events, which the sink does not need.
     _events: AbortOnDropHandle<()>,
 }
 
@@ -105,14 +104,13 @@ impl std::fmt::Debug for MqttSink {
 }
 
 impl MqttSink {
-    /// A sink for what happens on `cluster`, which publishes to `topic` with `{cluster}` in it
-    /// replaced. Connects with the first event.
+    /// Creates a sink. It connects on the first delivery.
     fn new(cluster: impl Into<Arc<str>>, topic: &str, bus: Option<Arc<dyn Bus>>) -> Self {
         let cluster = cluster.into();
         Self {
             topic: topic.replace("{cluster}", &cluster),
             cluster,
-            life: uuid::Uuid::new_v4(),
+            run_id: uuid::Uuid::new_v4(),
             bus,
             open: None,
         }
@@ -129,7 +127,7 @@ impl MqttSink {
             mut events,
         } = bus.open(Session::default());
         let drained = tokio::spawn(async move { while events.recv().await.is_some() {} });
-        self.open = Some(Open {
+        self.open = Some(OpenConnection {
             publisher: publisher.clone(),
             _events: AbortOnDropHandle::new(drained),
         });
@@ -138,7 +136,7 @@ impl MqttSink {
 
     fn outgoing(&self, event: &Event) -> serde_json::Result<Outgoing> {
         let stamp = muster_cloudevents::Stamp {
-            id: format!("{}-{}", self.life, event.sequence),
+            id: format!("{}-{}", self.run_id, event.sequence),
             time: event.seen,
         };
         let operation = match event.operation {
@@ -156,7 +154,7 @@ impl MqttSink {
             data: bytes::Bytes::new(),
         }
         .with("subject", event.key.to_string())
-        // Sorts as text, as the extension asks.
+        // The extension requires lexicographic order.
         .with("sequence", format!("{:020}", event.sequence))
         .with("clustername", &*self.cluster)
         .with_json(serde_json::to_vec(&Body::of(event)?)?);
@@ -178,8 +176,8 @@ impl Sink for MqttSink {
             let publisher = self.publisher()?;
             let outgoing: Result<Vec<Outgoing>, _> =
                 events.iter().map(|event| self.outgoing(event)).collect();
-            let outgoing =
-                outgoing.map_err(|error| SinkError::new(format!("event not encoded: {error}")))?;
+            let outgoing = outgoing
+                .map_err(|error| SinkError::new(format!("failed to encode event: {error}")))?;
             stream::iter(outgoing)
                 .map(|outgoing| publisher.publish(outgoing))
                 .buffered(IN_FLIGHT)
@@ -210,7 +208,7 @@ mod tests {
     #[tokio::test]
     async fn each_event_is_a_cloud_event_in_order() {
         let bus = Arc::new(Loopback::new());
-        let mut listening = bus.open(Session {
+        let mut subscriber = bus.open(Session {
             filters: vec!["rules/+".to_owned()],
             will: None,
         });
@@ -218,19 +216,19 @@ mod tests {
         let events = [event(1, Operation::Update), event(2, Operation::Delete)];
         sink.deliver(&events).await.unwrap();
         sink.deliver(&events[..1]).await.unwrap();
-        let mut heard = Vec::new();
-        while heard.len() < 3 {
-            match listening.events.recv().await.unwrap() {
+        let mut received = Vec::new();
+        while received.len() < 3 {
+            match subscriber.events.recv().await.unwrap() {
                 BusEvent::Message(delivery) => {
                     assert_eq!(delivery.topic, "rules/c1");
                     let event = muster_cloudevents::Event::try_from(delivery.message.clone());
-                    heard.push(event.unwrap());
+                    received.push(event.unwrap());
                 }
                 BusEvent::Subscribed => {}
                 BusEvent::Lost { reason, .. } => panic!("{reason}"),
             }
         }
-        let update = &heard[0];
+        let update = &received[0];
         assert_eq!(update.kind, "dev.muster.rules.v1alpha1.update");
         assert_eq!(update.source, "muster/clusters/c1");
         assert_eq!(update.time.as_deref(), Some("1970-01-01T00:00:00Z"));
@@ -260,10 +258,10 @@ mod tests {
             "resourceVersion": "41"}),
         );
         assert_eq!(data(update), expected);
-        assert_eq!(data(&heard[1]), with(json!({"operation": "DELETE"})));
-        assert_eq!(heard[1].get("resourceid"), None);
-        // What is sent again is known by its id.
-        assert_eq!(heard[2].id, update.id);
-        assert_ne!(heard[1].id, update.id);
+        assert_eq!(data(&received[1]), with(json!({"operation": "DELETE"})));
+        assert_eq!(received[1].get("resourceid"), None);
+        // A retried event keeps its ID.
+        assert_eq!(received[2].id, update.id);
+        assert_ne!(received[1].id, update.id);
     }
 }

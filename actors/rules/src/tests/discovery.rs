@@ -1,4 +1,4 @@
-//! What is made of the answers of an API server that is asked what it serves.
+//! Parsing of discovery responses.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::discovery::scan;
 
-/// A server with these answers by path; 503 where there is none.
+/// Returns a client that gets these responses by path, and 503 otherwise.
 fn server(answers: &[(&str, Value)]) -> Client {
     let answers: Vec<_> = answers
         .iter()
@@ -58,7 +58,7 @@ fn listed(group_version: &str, resources: &[(&str, &str, bool)]) -> Value {
         "resources": resources.iter().map(of).collect::<Vec<_>>()})
 }
 
-/// A group with two versions, of which `v2` is preferred, and one without a word of what it prefers.
+/// Returns one group that prefers `v2` to `v1`, and one without a preferred version.
 fn groups() -> Value {
     let version = |group: &str, version: &str| json!({"groupVersion": format!("{group}/{version}"), "version": version});
     json!({"kind": "APIGroupList", "apiVersion": "v1", "groups": [
@@ -67,13 +67,13 @@ fn groups() -> Value {
         {"name": "b.io", "versions": [version("b.io", "v1")]}]})
 }
 
-/// A line for each resource, or for what is in its way: `*` stands before what is preferred.
-fn told(scan: &Scan) -> Vec<String> {
-    let mut told = Vec::new();
+/// Returns one line per resource or error. `*` marks preferred versions.
+fn lines(scan: &Scan) -> Vec<String> {
+    let mut lines = Vec::new();
     for (of, answer) in &scan.answers {
         let mark = if answer.preferred { "*" } else { "" };
         match &answer.resources {
-            Ok(found) => told.extend(found.iter().map(|found| {
+            Ok(found) => lines.extend(found.iter().map(|found| {
                 let scope = if found.namespaced {
                     "namespaced"
                 } else {
@@ -86,16 +86,15 @@ fn told(scan: &Scan) -> Vec<String> {
                     found.resource, found.kind
                 )
             })),
-            Err(_) => told.push(format!("{mark}{of} error")),
+            Err(_) => lines.push(format!("{mark}{of} error")),
         }
     }
-    told
+    lines
 }
 
-/// C133: one pair of answers tells all; a group that is stale is one that does not answer, not one
-/// that has nothing, and the first version of a group is the preferred one.
+/// A stale group is failing, not empty. The first version of a group is the preferred one.
 #[tokio::test]
-async fn aggregated_answers_are_read() {
+async fn aggregated_responses_are_parsed() {
     let core = json!([{"versions": [{"version": "v1", "freshness": "Current", "resources":
         [resource("configmaps", "ConfigMap", "Namespaced"),
             resource("nodes", "Node", "Cluster")]}]}]);
@@ -116,13 +115,12 @@ async fn aggregated_answers_are_read() {
         "*a.io/v2 as A namespaced list,watch",
         "*b.io/v1 error",
     ];
-    assert_eq!(told(&scan), expected);
+    assert_eq!(lines(&scan), expected);
 }
 
-/// C133: a server that does not aggregate all is asked for one group version after the other; one
-/// that does not answer is told as that, and the rest is complete.
+/// A failing group version does not make the scan incomplete.
 #[tokio::test]
-async fn without_aggregation_each_group_version_is_asked_for() {
+async fn legacy_discovery_requests_each_group_version() {
     let versions = json!({"kind": "APIVersions", "versions": ["v1"]});
     let maps = ("configmaps", "ConfigMap", true);
     for core in [versions, aggregated(&json!([]))] {
@@ -142,15 +140,18 @@ async fn without_aggregation_each_group_version_is_asked_for() {
             "*a.io/v2 error",
             "*b.io/v1 bs B namespaced list,watch",
         ];
-        assert_eq!(told(&scan), expected);
+        assert_eq!(lines(&scan), expected);
         let failed = &scan.answers[&GroupVersion::new("a.io", "v2")].resources;
-        assert!(failed.as_ref().unwrap_err().contains("down"), "{failed:?}");
+        assert!(
+            failed.as_ref().unwrap_err().message.contains("down"),
+            "{failed:?}"
+        );
     }
 }
 
-/// C133, L52: without either of the two answers nothing is known, which is not "nothing is served".
+/// It must not look as if no types were served.
 #[tokio::test]
-async fn without_the_groups_nothing_is_known() {
+async fn discovery_fails_without_the_group_lists() {
     let core = aggregated(&json!([]));
     for answers in [
         &[][..],

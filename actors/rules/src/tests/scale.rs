@@ -1,7 +1,6 @@
-//! Many rules, many changes of them, and many threads.
+//! Many rules, changes and threads.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -9,40 +8,39 @@ use muster_core::rule_events::Room;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::cluster::{MAPS_OF_A, Ruled, Start, item};
+use super::cluster::{ClusterWorld, MAPS_OF_A, Options, item};
 use super::types::watchable;
-use super::{Ear, World, eventually, show};
+use super::{FakeSink, World, eventually, matched, route};
 
-/// C128: 200 rules for all types there are, most of which go at once, while the API server takes a
-/// second to tell what it serves: they are one update, nobody who writes a rule waits, and what is
-/// watched in the end is what the rules that are left want.
+/// Creates 200 rules and deletes most of them while discovery is slow. No write waits, and the
+/// final watches match the remaining rules.
 #[actix::test]
 async fn many_rules_that_change_together_are_one_update() {
-    let ruled = Ruled::start_as(Start {
+    let world = ClusterWorld::start_as(Options {
         max_watches: 100,
-        ..Start::default()
+        ..Options::default()
     })
     .await;
     let own = ["watchrules", "customresourcedefinitions"];
-    let paths = watchable(&ruled.server, true).await;
+    let paths = watchable(&world.server, true).await;
     let types: Vec<(&str, &str)> = paths
         .iter()
         .filter_map(|path| path.rsplit_once('/'))
         .filter(|(_, plural)| !own.contains(plural))
         .collect();
-    let (updates, wait) = (ruled.updates().await, Duration::from_secs(1));
-    ruled.gate.slow_down("/apis", wait);
+    let (updates, wait) = (world.updates().await, Duration::from_secs(1));
+    world.gate.slow_down("/apis", wait);
     for n in 0..200 {
         let before = Instant::now();
         let (_, plural) = types[n % types.len()];
-        ruled
+        world
             .put(&format!("r{n}"), "one", json!([item(&[plural])]))
             .await;
         assert!(before.elapsed() < Duration::from_millis(50), "r{n}");
         sleep(Duration::from_micros(500)).await;
     }
     for n in 10..200 {
-        ruled.remove(&format!("r{n}")).await;
+        world.remove(&format!("r{n}")).await;
     }
     sleep(Duration::from_secs(5)).await;
     let left = (0..10).map(|n| types[n % types.len()]);
@@ -50,15 +48,14 @@ async fn many_rules_that_change_together_are_one_update() {
         .map(|(root, plural)| format!("{root}/namespaces/a/{plural}"))
         .collect();
     let left: Vec<&str> = left.iter().map(String::as_str).collect();
-    ruled.open(&left).await;
-    assert_eq!(ruled.updates().await - updates, 1);
-    ruled.end().await;
+    world.expect_watches(&left).await;
+    assert_eq!(world.updates().await - updates, 1);
+    world.end().await;
 }
 
-/// What is there besides counters of what has been: actors with what they show of themselves, and the
-/// watches that are open.
-async fn held(ruled: &Ruled) -> (BTreeSet<String>, Vec<Value>) {
-    let actors = ruled.registry.report(Duration::from_secs(1)).await;
+/// Returns the open watches and the actors' snapshots, without cumulative counters.
+async fn held(world: &ClusterWorld) -> (BTreeSet<String>, Vec<Value>) {
+    let actors = world.registry.report(Duration::from_secs(1)).await;
     let states = actors.into_iter().map(|actor| {
         let mut state = actor.state;
         for counter in ["revision", "updates", "delivered", "changes", "restarts"] {
@@ -70,34 +67,33 @@ async fn held(ruled: &Ruled) -> (BTreeSet<String>, Vec<Value>) {
     });
     let mut states: Vec<Value> = states.collect();
     states.sort_by_key(Value::to_string);
-    (ruled.gate.open(), states)
+    (world.gate.open(), states)
 }
 
-/// K8: rules that come and go 200 times leave nothing behind, not even how many events they had.
 #[actix::test]
 async fn rules_that_come_and_go_leave_nothing_behind() {
-    let ruled = Ruled::start().await;
-    ruled.write("a", "x", "1", json!({})).await;
-    let before = held(&ruled).await;
+    let world = ClusterWorld::start().await;
+    world.write("a", "x", "1", json!({})).await;
+    let before = held(&world).await;
     for round in 0..200 {
         let name = format!("r{}", round % 100);
-        ruled
+        world
             .put(&name, "one", json!([item(&["configmaps"])]))
             .await;
         sleep(Duration::from_millis(2_500)).await;
         if round % 50 == 0 {
-            ruled.open(&[MAPS_OF_A]).await;
+            world.expect_watches(&[MAPS_OF_A]).await;
         }
-        ruled.remove(&name).await;
+        world.remove(&name).await;
         sleep(Duration::from_millis(2_500)).await;
     }
-    assert_eq!(ruled.ears["one"].told(), vec!["CREATE x"; 200]);
-    assert_eq!(held(&ruled).await, before);
-    // A rule of an old name is a new one.
-    ruled.put("r0", "one", json!([item(&["configmaps"])])).await;
+    assert_eq!(world.fake_sinks["one"].events(), vec!["CREATE x"; 200]);
+    assert_eq!(held(&world).await, before);
+    // A rule that reuses a name starts with a new event count.
+    world.put("r0", "one", json!([item(&["configmaps"])])).await;
     let events = async || {
         let rules: kube::Api<muster_api::rules::WatchRule> =
-            kube::Api::namespaced(ruled.server.client(), "a");
+            kube::Api::namespaced(world.server.client(), "a");
         rules
             .get("r0")
             .await
@@ -112,37 +108,36 @@ async fn rules_that_come_and_go_leave_nothing_behind() {
         sleep(Duration::from_millis(100)).await;
     }
     assert_eq!(events().await, 1);
-    ruled.end().await;
+    world.end().await;
 }
 
-/// S88: watches tell a sink from as many threads as they like: it is told all, and of each object in
-/// order.
 #[actix::test]
-async fn what_many_threads_tell_is_told_in_the_order_of_each_object() {
+async fn concurrent_senders_keep_the_order_per_object() {
     const THREADS: usize = 10;
-    // So much that no event takes the place of another.
+    // Large enough that no events are coalesced.
     let room = Room {
         events: 4 * THREADS * 100,
         ..Room::default()
     };
-    let world = World::start(room, Ear::new());
+    let world = World::start(room, FakeSink::new()).await;
     let threads = (0..THREADS).map(|thread| {
-        let outlet = Arc::clone(&world.outlet);
+        let mailbox = world.mailbox.clone();
         tokio::task::spawn_blocking(move || {
             for (version, content) in (1..).zip(0..100) {
-                show(&outlet, &format!("n{thread}"), version, content);
+                let batch = vec![matched(&format!("n{thread}"), version, content)];
+                futures::executor::block_on(mailbox.send(route(), 1, 1, batch)).unwrap();
             }
         })
     });
     for ended in join_all(threads).await {
         ended.unwrap();
     }
-    let told = || world.ear.heard.lock().unwrap().len();
-    eventually(told, |told| *told == THREADS * 100).await;
-    let heard = world.ear.heard.lock().unwrap().clone();
+    let events = || world.sink.received.lock().unwrap().len();
+    eventually(events, |events| *events == THREADS * 100).await;
+    let received = world.sink.received.lock().unwrap().clone();
     for thread in 0..THREADS {
         let name = format!("n{thread}");
-        let versions = heard.iter().filter(|event| *event.key.name == *name);
+        let versions = received.iter().filter(|event| *event.key.name == *name);
         assert!(versions.map(|event| event.version).eq(1..=100), "{name}");
     }
     world.end().await;

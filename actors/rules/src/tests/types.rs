@@ -1,4 +1,4 @@
-//! Which types are watched, as rules and types come and go, on a paused clock.
+//! The set of watched types as rules and CRDs change, on a paused clock.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,320 +10,314 @@ use muster_apiserver::ApiServer;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::cluster::{MAPS_OF_A, Ruled, Start, item};
-use super::discovered::{crd, crds, create, of_widgets, widget, widgets};
-use super::{Ear, eventually};
+use super::cluster::{ClusterWorld, MAPS_OF_A, Options, item};
+use super::served_types::{crd, crds, create, of_widgets, widget, widgets};
+use super::{FakeSink, eventually};
 use crate::discovery;
 
 const SECRETS_OF_A: &str = "/api/v1/namespaces/a/secrets";
 const WIDGETS_OF_A: &str = "/apis/example.io/v1/namespaces/a/widgets";
 
 async fn eventually_async<T, F: Future<Output = T>>(
-    ask: impl Fn() -> F,
-    wanted: impl Fn(&T) -> bool,
+    probe: impl Fn() -> F,
+    expected: impl Fn(&T) -> bool,
 ) {
     let deadline = Instant::now() + Duration::from_secs(300);
-    while !wanted(&ask().await) {
+    while !expected(&probe().await) {
         assert!(Instant::now() < deadline);
         sleep(Duration::from_millis(10)).await;
     }
 }
 
-/// A rule for configmaps and one for widgets, whose types are watched as far as they are served.
-async fn start(start: Start, widgets: &str) -> Ruled {
-    let ruled = Ruled::start_as(start).await;
-    ruled
+/// Starts with rules for ConfigMaps and Widgets, and waits for the Widget rule's reason.
+async fn start(start: Options, widgets: &str) -> ClusterWorld {
+    let world = ClusterWorld::start_as(start).await;
+    world
         .put("maps", "one", json!([item(&["configmaps"])]))
         .await;
-    ruled.put("widgets", "two", of_widgets()).await;
-    ruled.reason_is("maps", "Watching").await;
-    ruled.reason_is("widgets", widgets).await;
-    ruled
+    world.put("widgets", "two", of_widgets()).await;
+    world.reason_is("maps", "Watching").await;
+    world.reason_is("widgets", widgets).await;
+    world
 }
 
-/// C131, S44: a type that is defined while a rule waits for it is watched within seconds, long before
-/// a beat, and no other is opened anew.
+/// It does not wait for a heartbeat or restart other watches.
 #[actix::test]
-async fn a_type_that_is_defined_is_watched_at_once() {
-    let rare = Start {
+async fn a_new_crd_is_watched_at_once() {
+    let rare = Options {
         heartbeat: Duration::from_secs(600),
-        ..Start::default()
+        ..Options::default()
     };
-    let ruled = start(rare, "TypeUnknown").await;
-    let server = ruled.server.clone();
-    let (opened, before) = (ruled.gate.opened(), Instant::now());
+    let world = start(rare, "TypeUnknown").await;
+    let server = world.server.clone();
+    let (opened, before) = (world.gate.opened(), Instant::now());
     create(&crds(&server), crd()).await;
     create(&widgets(&server), widget("w1")).await;
-    ruled.hears("two", &["CREATE w1"]).await;
+    world.expect_events("two", &["CREATE w1"]).await;
     let took = before.elapsed();
     assert!(took < Duration::from_secs(5), "{took:?}");
-    ruled.reason_is("widgets", "Watching").await;
+    world.reason_is("widgets", "Watching").await;
     sleep(Duration::from_secs(10)).await;
-    ruled.open(&[MAPS_OF_A, WIDGETS_OF_A]).await;
-    assert_eq!(ruled.gate.opened() - opened, 1);
-    ruled.end().await;
+    world.expect_watches(&[MAPS_OF_A, WIDGETS_OF_A]).await;
+    assert_eq!(world.gate.opened() - opened, 1);
+    world.end().await;
 }
 
-/// S53, S144: what a type had is told to be gone with its definition; after its grace nothing asks for
-/// it any more, and before that seldom.
+/// Its objects are deleted at once, and requests during the grace period are rare.
 #[actix::test]
-async fn a_type_that_is_no_more_is_left_after_its_grace() {
-    let ruled = start(Start::default(), "TypeUnknown").await;
-    let server = ruled.server.clone();
+async fn a_deleted_crd_is_dropped_after_the_grace_period() {
+    let world = start(Options::default(), "TypeUnknown").await;
+    let server = world.server.clone();
     create(&crds(&server), crd()).await;
     create(&widgets(&server), widget("w1")).await;
-    ruled.hears("two", &["CREATE w1"]).await;
-    ruled.reason_is("widgets", "Watching").await;
-    let asked = ruled.gate.requests(WIDGETS_OF_A);
+    world.expect_events("two", &["CREATE w1"]).await;
+    world.reason_is("widgets", "Watching").await;
+    let asked = world.gate.requests(WIDGETS_OF_A);
     let before = Instant::now();
     crds(&server)
         .delete("widgets.example.io", &DeleteParams::default())
         .await
         .unwrap();
-    ruled.hears("two", &["CREATE w1", "DELETE w1"]).await;
+    world
+        .expect_events("two", &["CREATE w1", "DELETE w1"])
+        .await;
     assert!(before.elapsed() < Duration::from_secs(5));
-    // Its watch is refused before the type is taken for gone.
-    ruled.reason_is("widgets", "TypeUnknown").await;
+    // The watch is refused before the type leaves the catalog.
+    world.reason_is("widgets", "TypeUnknown").await;
     assert!(before.elapsed() < Duration::from_secs(5));
-    // The grace, and a beat.
+    // The grace period plus one heartbeat.
     sleep(Duration::from_secs(95)).await;
-    assert!(ruled.supervisor().await["unresolved"]["a/widgets"].is_string());
-    ruled.open(&[MAPS_OF_A]).await;
-    let asked = ruled.gate.requests(WIDGETS_OF_A) - asked;
+    assert!(world.supervisor().await["unresolved"]["a/widgets"].is_string());
+    world.expect_watches(&[MAPS_OF_A]).await;
+    let asked = world.gate.requests(WIDGETS_OF_A) - asked;
     assert!(asked <= 12, "{asked} requests");
-    let asked = ruled.gate.requests(WIDGETS_OF_A);
+    let asked = world.gate.requests(WIDGETS_OF_A);
     sleep(Duration::from_secs(300)).await;
-    assert_eq!(ruled.gate.requests(WIDGETS_OF_A), asked);
-    ruled.end().await;
+    assert_eq!(world.gate.requests(WIDGETS_OF_A), asked);
+    world.end().await;
 }
 
-/// A type that the API server does not name any more, for good: its watch ends after the grace, and
-/// the sink is told once of each object that it is gone. If the type comes back, so do its objects,
-/// each once.
+/// If the type returns, each object is created again once.
 #[actix::test]
-async fn a_type_that_is_not_served_any_more_takes_its_objects_with_it() {
-    let ruled = start(Start::default(), "TypeUnknown").await;
-    let server = ruled.server.clone();
+async fn objects_of_an_unserved_type_are_deleted() {
+    let world = start(Options::default(), "TypeUnknown").await;
+    let server = world.server.clone();
     create(&crds(&server), crd()).await;
     for name in ["w1", "w2"] {
         create(&widgets(&server), widget(name)).await;
     }
-    let mut told = vec!["CREATE w1", "CREATE w2"];
-    ruled.hears("two", &told).await;
-    ruled.gate.hide("example.io");
-    // Within the grace nothing is taken for gone.
+    let mut events = vec!["CREATE w1", "CREATE w2"];
+    world.expect_events("two", &events).await;
+    world.gate.hide("example.io");
+    // Nothing is deleted during the grace period.
     sleep(Duration::from_secs(45)).await;
-    ruled.hears("two", &told).await;
-    ruled.open(&[MAPS_OF_A, WIDGETS_OF_A]).await;
-    told.extend(["DELETE w1", "DELETE w2"]);
-    ruled.hears("two", &told).await;
-    ruled.open(&[MAPS_OF_A]).await;
-    ruled.reason_is("widgets", "TypeUnknown").await;
-    let rules = ruled.ears["two"].heard.lock().unwrap()[2].rules.to_vec();
+    world.expect_events("two", &events).await;
+    world.expect_watches(&[MAPS_OF_A, WIDGETS_OF_A]).await;
+    events.extend(["DELETE w1", "DELETE w2"]);
+    world.expect_events("two", &events).await;
+    world.expect_watches(&[MAPS_OF_A]).await;
+    world.reason_is("widgets", "TypeUnknown").await;
+    let rules = world.fake_sinks["two"].received.lock().unwrap()[2]
+        .rules
+        .to_vec();
     assert_eq!(rules, ["a/widgets".into()]);
     sleep(Duration::from_secs(120)).await;
-    ruled.hears("two", &told).await;
+    world.expect_events("two", &events).await;
 
-    ruled.gate.allow();
-    told.extend(["CREATE w1", "CREATE w2"]);
-    ruled.hears("two", &told).await;
+    world.gate.allow();
+    events.extend(["CREATE w1", "CREATE w2"]);
+    world.expect_events("two", &events).await;
     sleep(Duration::from_secs(120)).await;
-    ruled.hears("two", &told).await;
-    ruled.end().await;
+    world.expect_events("two", &events).await;
+    world.end().await;
 }
 
-/// What a sink was told in an earlier life, of a type that is not there any more, is told to be gone.
 #[actix::test]
-async fn a_type_that_went_while_the_agent_was_away_takes_its_objects_with_it() {
+async fn objects_of_a_type_removed_during_downtime_are_deleted() {
     let folder = tempfile::tempdir().unwrap();
-    let ruled = start(Start::keeping(&folder, None), "TypeUnknown").await;
-    let server = ruled.server.clone();
+    let world = start(Options::persistent(&folder, None), "TypeUnknown").await;
+    let server = world.server.clone();
     create(&crds(&server), crd()).await;
     create(&widgets(&server), widget("w1")).await;
-    ruled.hears("two", &["CREATE w1"]).await;
-    ruled.end().await;
+    world.expect_events("two", &["CREATE w1"]).await;
+    world.end().await;
 
-    let again = Start::keeping(&folder, Some(&server));
+    let again = Options::persistent(&folder, Some(&server));
     again.gate.hide("example.io");
-    let ruled = Ruled::start_as(again).await;
-    ruled.hears("two", &["DELETE w1"]).await;
+    let world = ClusterWorld::start_as(again).await;
+    world.expect_events("two", &["DELETE w1"]).await;
     sleep(Duration::from_secs(120)).await;
-    ruled.hears("two", &["DELETE w1"]).await;
-    ruled.end().await;
+    world.expect_events("two", &["DELETE w1"]).await;
+    world.end().await;
 }
 
 #[actix::test]
 async fn a_broken_group_does_not_delay_the_removal_of_other_types() {
     let folder = tempfile::tempdir().unwrap();
-    let ruled = start(Start::keeping(&folder, None), "TypeUnknown").await;
-    let server = ruled.server.clone();
+    let world = start(Options::persistent(&folder, None), "TypeUnknown").await;
+    let server = world.server.clone();
     create(&crds(&server), crd()).await;
     create(&widgets(&server), widget("w1")).await;
-    ruled.hears("two", &["CREATE w1"]).await;
-    ruled.end().await;
+    world.expect_events("two", &["CREATE w1"]).await;
+    world.end().await;
 
-    let again = Start::keeping(&folder, Some(&server));
+    let again = Options::persistent(&folder, Some(&server));
     again.gate.hide("example.io");
     again.gate.make_stale("apps");
-    let ruled = Ruled::start_as(again).await;
+    let world = ClusterWorld::start_as(again).await;
     sleep(Duration::from_secs(120)).await;
-    ruled.hears("two", &["DELETE w1"]).await;
-    ruled.end().await;
+    world.expect_events("two", &["DELETE w1"]).await;
+    world.end().await;
 }
 
-/// One failure of discovery does not leave a new type unwatched until the next beat.
 #[actix::test]
-async fn discovery_that_fails_is_tried_again_before_long() {
-    let rare = Start {
+async fn failed_discovery_is_retried_before_the_next_heartbeat() {
+    let rare = Options {
         heartbeat: Duration::from_secs(600),
-        ..Start::default()
+        ..Options::default()
     };
-    let ruled = start(rare, "TypeUnknown").await;
-    let server = ruled.server.clone();
-    ruled.gate.refuse("/apis", 503);
+    let world = start(rare, "TypeUnknown").await;
+    let server = world.server.clone();
+    world.gate.refuse("/apis", 503);
     create(&crds(&server), crd()).await;
     create(&widgets(&server), widget("w1")).await;
     eventually_async(
-        || ruled.supervisor(),
+        || world.supervisor(),
         |state| state["discovery"].is_string(),
     )
     .await;
-    ruled.gate.allow();
+    world.gate.allow();
     let before = Instant::now();
-    ruled.hears("two", &["CREATE w1"]).await;
+    world.expect_events("two", &["CREATE w1"]).await;
     let took = before.elapsed();
     assert!(took < Duration::from_secs(5), "{took:?}");
-    ruled.end().await;
+    world.end().await;
 }
 
-/// For as long as discovery fails it is asked ever more seldom.
 #[actix::test]
-async fn discovery_that_keeps_failing_is_tried_ever_more_seldom() {
-    let rare = Start {
+async fn discovery_retries_back_off() {
+    let rare = Options {
         heartbeat: Duration::from_secs(600),
-        ..Start::default()
+        ..Options::default()
     };
-    let ruled = start(rare, "TypeUnknown").await;
-    ruled.gate.refuse("/apis", 503);
-    create(&crds(&ruled.server), crd()).await;
+    let world = start(rare, "TypeUnknown").await;
+    world.gate.refuse("/apis", 503);
+    create(&crds(&world.server), crd()).await;
     sleep(Duration::from_secs(30)).await;
-    let first = ruled.gate.requests("/apis");
+    let first = world.gate.requests("/apis");
     sleep(Duration::from_secs(300)).await;
-    let more = ruled.gate.requests("/apis") - first;
+    let more = world.gate.requests("/apis") - first;
     assert!((10..=16).contains(&more), "{more}");
-    ruled.end().await;
+    world.end().await;
 }
 
-/// C133: a group whose server does not answer keeps its watches, and holds up no rule for others.
 #[actix::test]
-async fn a_group_that_does_not_answer_keeps_its_watches_and_holds_up_no_other() {
-    let ruled = Ruled::start().await;
-    create(&crds(&ruled.server), crd()).await;
-    ruled.put("widgets", "two", of_widgets()).await;
-    ruled
+async fn a_failing_group_keeps_its_watches_and_does_not_block_others() {
+    let world = ClusterWorld::start().await;
+    create(&crds(&world.server), crd()).await;
+    world.put("widgets", "two", of_widgets()).await;
+    world
         .put("maps", "one", json!([item(&["configmaps"])]))
         .await;
-    ruled.open(&[MAPS_OF_A, WIDGETS_OF_A]).await;
-    ruled.gate.make_stale("example.io");
+    world.expect_watches(&[MAPS_OF_A, WIDGETS_OF_A]).await;
+    world.gate.make_stale("example.io");
     sleep(Duration::from_secs(120)).await;
-    ruled.reason_is("widgets", "Watching").await;
+    world.reason_is("widgets", "Watching").await;
     let before = Instant::now();
     let deployments = "/apis/apps/v1/namespaces/a/deployments";
-    ruled
+    world
         .put("new", "one", json!([item(&["deployments"])]))
         .await;
-    ruled.open(&[MAPS_OF_A, WIDGETS_OF_A, deployments]).await;
-    ruled.reason_is("new", "Watching").await;
+    world
+        .expect_watches(&[MAPS_OF_A, WIDGETS_OF_A, deployments])
+        .await;
+    world.reason_is("new", "Watching").await;
     assert!(before.elapsed() < Duration::from_secs(15));
-    create(&widgets(&ruled.server), widget("w1")).await;
-    ruled.hears("two", &["CREATE w1"]).await;
-    ruled.end().await;
+    create(&widgets(&world.server), widget("w1")).await;
+    world.expect_events("two", &["CREATE w1"]).await;
+    world.end().await;
 }
 
-/// S60, S61: of two types the one that no rule wants any more is closed. The other is opened anew or
-/// left alone, as the settings say, and nothing is told.
+/// The other watch restarts only in wholesale mode, and produces no events.
 #[actix::test]
-async fn a_type_that_is_wanted_no_more_is_closed() {
+async fn the_watch_of_an_unselected_type_is_closed() {
     for wholesale in [true, false] {
-        let ruled = Ruled::start_as(Start {
+        let world = ClusterWorld::start_as(Options {
             wholesale,
-            ..Start::default()
+            ..Options::default()
         })
         .await;
-        ruled.write("a", "x", "1", json!({})).await;
-        ruled
+        world.write("a", "x", "1", json!({})).await;
+        world
             .put("maps", "one", json!([item(&["configmaps"])]))
             .await;
-        ruled
+        world
             .put("secrets", "one", json!([item(&["secrets"])]))
             .await;
-        ruled.open(&[MAPS_OF_A, SECRETS_OF_A]).await;
-        ruled.hears("one", &["CREATE x"]).await;
-        let opened = ruled.gate.opened();
-        ruled.remove("secrets").await;
-        ruled.open(&[MAPS_OF_A]).await;
+        world.expect_watches(&[MAPS_OF_A, SECRETS_OF_A]).await;
+        world.expect_events("one", &["CREATE x"]).await;
+        let opened = world.gate.opened();
+        world.remove("secrets").await;
+        world.expect_watches(&[MAPS_OF_A]).await;
         sleep(Duration::from_secs(60)).await;
-        let more = ruled.gate.opened() - opened;
+        let more = world.gate.opened() - opened;
         assert_eq!(more, usize::from(wholesale), "wholesale: {wholesale}");
-        ruled.hears("one", &["CREATE x"]).await;
-        ruled.end().await;
+        world.expect_events("one", &["CREATE x"]).await;
+        world.end().await;
     }
 }
 
-/// S68: a rule that comes while an update waits for the API server is watched soon after the answer,
-/// by that update if it has been quiet by then, or by the next.
+/// The running update includes it if its debounce has ended by then. Otherwise the next one does.
 #[actix::test]
-async fn a_rule_that_comes_during_an_update_is_watched_soon_after() {
+async fn a_rule_created_during_an_update_is_watched_soon_after() {
     for (after, updates) in [(2_500, 1), (4_000, 2)] {
-        let ruled = Ruled::start().await;
-        let before = ruled.updates().await;
-        ruled.gate.slow_down("/apis", Duration::from_secs(3));
+        let world = ClusterWorld::start().await;
+        let before = world.updates().await;
+        world.gate.slow_down("/apis", Duration::from_secs(3));
         let began = Instant::now();
-        ruled
+        world
             .put("maps", "one", json!([item(&["configmaps"])]))
             .await;
-        // The first has been quiet for 2 s, and is asked for until 5 s.
+        // The first rule is debounced until 2 s, and its discovery runs until 5 s.
         sleep(Duration::from_millis(after)).await;
-        ruled
+        world
             .put("secrets", "one", json!([item(&["secrets"])]))
             .await;
-        ruled.open(&[MAPS_OF_A, SECRETS_OF_A]).await;
+        world.expect_watches(&[MAPS_OF_A, SECRETS_OF_A]).await;
         let took = began.elapsed().as_secs_f64();
         assert!((5.0..10.0).contains(&took), "{took}");
         sleep(Duration::from_secs(10)).await;
-        assert_eq!(ruled.updates().await - before, updates);
-        ruled.end().await;
+        assert_eq!(world.updates().await - before, updates);
+        world.end().await;
     }
 }
 
-/// C160: a rule that does not read any more is watched no longer, and one that is mended is.
 #[actix::test]
-async fn a_rule_that_becomes_invalid_is_closed_and_opened_when_it_is_mended() {
-    let ruled = Ruled::start().await;
+async fn an_invalid_rule_is_not_watched_until_it_is_fixed() {
+    let world = ClusterWorld::start().await;
     let with_operator = |operator: &str| {
         json!([{"resources": ["configmaps"], "labelSelector": {"matchExpressions":
             [{"key": "a", "operator": operator, "values": ["b"]}]}}])
     };
-    ruled.write("a", "x", "1", json!({"a": "b"})).await;
-    for (told, round) in [&["CREATE x"][..], &["CREATE x"; 2]].into_iter().zip(1..) {
+    world.write("a", "x", "1", json!({"a": "b"})).await;
+    for (events, round) in [&["CREATE x"][..], &["CREATE x"; 2]].into_iter().zip(1..) {
         let before = Instant::now();
-        ruled.put("maps", "one", with_operator("In")).await;
-        ruled.open(&[MAPS_OF_A]).await;
+        world.put("maps", "one", with_operator("In")).await;
+        world.expect_watches(&[MAPS_OF_A]).await;
         assert!(before.elapsed() < Duration::from_secs(5), "round {round}");
-        ruled.reason_is("maps", "Watching").await;
-        ruled.hears("one", told).await;
+        world.reason_is("maps", "Watching").await;
+        world.expect_events("one", events).await;
         let before = Instant::now();
-        ruled.put("maps", "one", with_operator("Near")).await;
-        ruled.open(&[]).await;
+        world.put("maps", "one", with_operator("Near")).await;
+        world.expect_watches(&[]).await;
         assert!(before.elapsed() < Duration::from_secs(5), "round {round}");
-        let message = ruled.reason_is("maps", "InvalidRule").await;
+        let message = world.reason_is("maps", "InvalidRule").await;
         assert!(message.contains("Near"), "{message}");
     }
-    ruled.end().await;
+    world.end().await;
 }
 
-/// Paths of what the server serves and can be watched, of one scope or the other, with the namespace
-/// `a` in the place of all.
+/// Returns the paths of the watchable, non-excluded types of one scope.
 pub(super) async fn watchable(server: &ApiServer, namespaced: bool) -> BTreeSet<String> {
     let unwanted = [
         "pods",
@@ -353,14 +347,14 @@ pub(super) async fn watchable(server: &ApiServer, namespaced: bool) -> BTreeSet<
     paths
 }
 
-/// What was told of each resource, once each.
-fn told_of(ear: &Ear) -> BTreeSet<String> {
-    let heard = ear.heard.lock().unwrap();
-    let told = heard.iter().map(|event| {
+/// Returns the distinct events, with their resources.
+fn distinct_events(sink: &FakeSink) -> BTreeSet<String> {
+    let received = sink.received.lock().unwrap();
+    let events = received.iter().map(|event| {
         let of = event.key.resource.resource();
         format!("{} {of} {}", event.operation, event.key.name)
     });
-    told.collect()
+    events.collect()
 }
 
 async fn status_of(server: &ApiServer, rule: &str) -> WatchRuleStatus {
@@ -372,26 +366,25 @@ fn everything(scope: &str) -> Value {
     json!({"resources": ["*"], "scope": scope})
 }
 
-/// S49, S151, C155, L22: wildcards have all types watched but those that nobody wants, and what is in
-/// them told. The rules are among them; what their statuses say is told to nobody.
+/// This includes the rules themselves, whose status updates produce no events.
 #[actix::test]
-async fn a_wildcard_is_everything() {
-    let ruled = Ruled::start_as(Start {
+async fn a_wildcard_watches_all_types_that_are_not_excluded() {
+    let world = ClusterWorld::start_as(Options {
         max_watches: 100,
-        ..Start::default()
+        ..Options::default()
     })
     .await;
-    let server = ruled.server.clone();
+    let server = world.server.clone();
     let mut expected = watchable(&server, true).await;
     expected.extend(watchable(&server, false).await);
-    ruled
+    world
         .put_cluster("inside", "one", everything("Namespaced"))
         .await;
-    ruled
+    world
         .put_cluster("outside", "one", everything("Cluster"))
         .await;
-    eventually(|| ruled.gate.open(), |open| *open == expected).await;
-    ruled.write("a", "x", "1", json!({})).await;
+    eventually(|| world.gate.open(), |open| *open == expected).await;
+    world.write("a", "x", "1", json!({})).await;
     for (kind, plural) in [
         ("Secret", "secrets"),
         ("Service", "services"),
@@ -414,8 +407,8 @@ async fn a_wildcard_is_everything() {
             "metadata": {"name": "y"}, "spec": spec});
         create(&api, object).await;
     }
-    let ear = &ruled.ears["one"];
-    let wanted = [
+    let sink = &world.fake_sinks["one"];
+    let expected = [
         "CREATE configmaps x",
         "CREATE secrets y",
         "CREATE services y",
@@ -423,8 +416,8 @@ async fn a_wildcard_is_everything() {
         "CREATE clusterwatchrules inside",
         "CREATE customresourcedefinitions watchrules.rules.muster.dev",
     ];
-    let has_all = |told: &BTreeSet<String>| wanted.iter().all(|it| told.contains(*it));
-    eventually(|| told_of(ear), has_all).await;
+    let has_all = |events: &BTreeSet<String>| expected.iter().all(|it| events.contains(*it));
+    eventually(|| distinct_events(sink), has_all).await;
     sleep(Duration::from_secs(60)).await;
     for (rule, events) in [("inside", 3), ("outside", 5)] {
         let status = status_of(&server, rule).await;
@@ -433,34 +426,33 @@ async fn a_wildcard_is_everything() {
         assert_eq!(status.watches.synced, status.types);
         assert!(status.events >= events, "{status:?}");
     }
-    for told in told_of(ear) {
-        assert!(told.starts_with("CREATE "), "{told}");
+    for events in distinct_events(sink) {
+        assert!(events.starts_with("CREATE "), "{events}");
         assert!(
-            !told.contains(" pods ") && !told.contains(" events "),
-            "{told}"
+            !events.contains(" pods ") && !events.contains(" events "),
+            "{events}"
         );
     }
-    ruled.end().await;
+    world.end().await;
 }
 
-/// C155: where there is no room for everything, the rule says what is in its way, and what has room
-/// is told.
+/// The types within the limit are still delivered.
 #[actix::test]
-async fn a_wildcard_without_room_says_so() {
-    let ruled = Ruled::start_as(Start {
+async fn a_wildcard_reports_the_watch_limit() {
+    let world = ClusterWorld::start_as(Options {
         max_watches: 3,
-        ..Start::default()
+        ..Options::default()
     })
     .await;
-    ruled.write("a", "x", "1", json!({})).await;
-    ruled
+    world.write("a", "x", "1", json!({})).await;
+    world
         .put("maps", "two", json!([item(&["configmaps"])]))
         .await;
-    ruled.reason_is("maps", "Watching").await;
-    ruled
+    world.reason_is("maps", "Watching").await;
+    world
         .put_cluster("all", "one", everything("Namespaced"))
         .await;
-    let server = ruled.server.clone();
+    let server = world.server.clone();
     let deadline = Instant::now() + Duration::from_secs(60);
     let status = loop {
         let status = status_of(&server, "all").await;
@@ -476,7 +468,7 @@ async fn a_wildcard_without_room_says_so() {
     let status = status_of(&server, "all").await;
     assert_eq!(status.watches.synced, 3, "{status:?}");
     for sink in ["one", "two"] {
-        ruled.hears(sink, &["CREATE x"]).await;
+        world.expect_events(sink, &["CREATE x"]).await;
     }
-    ruled.end().await;
+    world.end().await;
 }

@@ -22,7 +22,8 @@ pub struct Event {
     pub uid: Arc<str>,
     /// `metadata.resourceVersion` of it; 0 if none was.
     pub version: u64,
-    /// The object as JSON, without what servers set; `None` for a deletion.
+    /// The sanitized object as JSON, with its fields [in order](crate::watch_rules::Ordered).
+    /// `None` for a deletion.
     pub object: Option<Arc<str>>,
     /// The rules that want to hear of it.
     pub rules: RuleNames,
@@ -66,7 +67,10 @@ impl Default for Room {
     }
 }
 
-/// What waits for a sink, in order. See [`super`].
+/// The events waiting for a sink, in order.
+///
+/// This is not a `Coalescer`: it keeps every event of an object until it is half full, and a failed
+/// batch returns to its front.
 #[derive(Debug)]
 pub struct Pending {
     room: Room,

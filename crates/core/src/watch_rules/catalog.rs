@@ -119,14 +119,14 @@ impl ServedType {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Entry {
     served: ServedType,
     missing_since: Option<Timestamp>,
 }
 
 /// The types of an API server. See the module.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Catalog {
     grace: SignedDuration,
     loaded: bool,

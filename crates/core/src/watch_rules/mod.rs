@@ -20,7 +20,7 @@
 //!
 //! S is a scenario of the facts on watch rules, C an open case; the tests are under `tests`. From S56 on
 //! they are about events, watches and sinks: the tests there say in their comments which they are
-//! about (`rule_events`, the actors' `rules` and `sinks`, `muster-gitfiles`, the stories `watch_rules`),
+//! about (`rule_events`, `muster-gitfiles`, the stories `watch_rules`),
 //! and ADR 0014 and 0015 what is not built.
 //!
 //! | Scenario | Test |

@@ -18,7 +18,7 @@ pub struct RuleSnapshot {
 ///
 /// Rules come one by one from watches, and as full lists when a watch begins. Before both kinds have
 /// been listed there is no snapshot: whoever saw few or no rules then would stop what is wanted.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct RuleStoreState {
     snapshot: Arc<RuleSnapshot>,
     listed: BTreeSet<RuleKind>,

@@ -8,11 +8,11 @@ rules:
   - apiGroups: [rules.muster.dev]
     resources: [watchrules, clusterwatchrules]
     verbs: [list, watch]
-  # actors/rules/src/statuses.rs, write.
+  # actors/rules/src/status_writer.rs, write.
   - apiGroups: [rules.muster.dev]
     resources: [watchrules/status, clusterwatchrules/status]
     verbs: [patch]
-  # What becomes of rules, as Events: actors/rules/src/statuses.rs, write. Without them nothing else is
+  # What becomes of rules, as Events: actors/rules/src/status_writer.rs, write. Without them nothing else is
   # missing.
   - apiGroups: [""]
     resources: [events]
@@ -46,7 +46,7 @@ subjects:
 ---
 # What rules may name. This role is empty by itself: Kubernetes fills it with the rules of every
 # ClusterRole that carries the label. The agent needs, for each type that rules name, get, list and
-# watch: actors/rules/src/feed.rs and actors/informers/src/watched_resource.rs. Whoever may write rules sees
+# watch: actors/rules/src/cluster_reader.rs and actors/informers/src/informer/worker.rs. Whoever may write rules sees
 # all of this at their sinks.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole

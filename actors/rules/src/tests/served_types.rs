@@ -1,4 +1,4 @@
-//! What is served, and what the API server says of it, on a paused clock.
+//! Changes of served types and versions, also across restarts, on a paused clock.
 
 use std::time::Duration;
 
@@ -10,9 +10,9 @@ use muster_apiserver::ApiServer;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use super::cluster::{Ruled, Start};
+use super::cluster::{ClusterWorld, Options};
 
-/// Widgets in these versions, of which the last is stored.
+/// Returns the Widget CRD with these versions. The last is the storage version.
 fn crd_of(versions: &[&str]) -> Value {
     let stored = versions.last();
     let version = |name| {
@@ -47,7 +47,7 @@ pub(super) fn widgets(server: &ApiServer) -> Api<DynamicObject> {
 
 pub(super) async fn create(api: &Api<DynamicObject>, object: Value) {
     let object: DynamicObject = serde_json::from_value(object).unwrap();
-    // A type that has just been defined is served a moment later.
+    // A new CRD is served after a short delay.
     for _ in 0..100 {
         match api.create(&PostParams::default(), &object).await {
             Ok(_) => return,
@@ -66,107 +66,104 @@ pub(super) fn of_widgets() -> Value {
     json!([{"apiGroups": ["example.io"], "resources": ["widgets"]}])
 }
 
-/// S73, S115: what is kept of a sink is not thrown away because a group is silent when the agent
-/// starts, or not there yet.
 #[actix::test]
-async fn a_group_that_is_silent_at_the_start_has_nothing_forgotten() {
+async fn a_group_that_fails_at_startup_keeps_its_sink_state() {
     let folder = tempfile::tempdir().unwrap();
-    let ruled = Ruled::start_as(Start::keeping(&folder, None)).await;
-    let server = ruled.server.clone();
+    let world = ClusterWorld::start_as(Options::persistent(&folder, None)).await;
+    let server = world.server.clone();
     create(&crds(&server), crd()).await;
     for name in ["w1", "w2"] {
         create(&widgets(&server), widget(name)).await;
     }
-    ruled.put("widgets", "one", of_widgets()).await;
-    ruled.hears("one", &["CREATE w1", "CREATE w2"]).await;
-    ruled.end().await;
+    world.put("widgets", "one", of_widgets()).await;
+    world
+        .expect_events("one", &["CREATE w1", "CREATE w2"])
+        .await;
+    world.end().await;
     let gone = widgets(&server);
     gone.delete("w1", &DeleteParams::default()).await.unwrap();
 
-    let start = Start::keeping(&folder, Some(&server));
+    let start = Options::persistent(&folder, Some(&server));
     start.gate.make_stale("example.io");
-    let ruled = Ruled::start_as(start).await;
-    ruled.reason_is("widgets", "DiscoveryFailed").await;
-    // However long it lasts.
+    let world = ClusterWorld::start_as(start).await;
+    world.reason_is("widgets", "DiscoveryFailed").await;
+    // The state is kept for the whole outage.
     sleep(Duration::from_secs(300)).await;
-    ruled.hears("one", &[]).await;
-    ruled.gate.allow();
-    ruled.hears("one", &["DELETE w1"]).await;
-    ruled.reason_is("widgets", "Watching").await;
-    ruled.end().await;
+    world.expect_events("one", &[]).await;
+    world.gate.allow();
+    world.expect_events("one", &["DELETE w1"]).await;
+    world.reason_is("widgets", "Watching").await;
+    world.end().await;
 }
 
-/// C137, S34: rules that are not known yet are not taken for none, however many there are.
 #[actix::test]
-async fn rules_that_are_listed_late_are_not_taken_for_none() {
+async fn a_slow_rule_list_is_not_treated_as_empty() {
     let folder = tempfile::tempdir().unwrap();
-    let ruled = Ruled::start_as(Start::keeping(&folder, None)).await;
-    let server = ruled.server.clone();
+    let world = ClusterWorld::start_as(Options::persistent(&folder, None)).await;
+    let server = world.server.clone();
     for name in ["x", "y"] {
-        ruled.write("a", name, "1", json!({})).await;
+        world.write("a", name, "1", json!({})).await;
     }
     for n in 0..50 {
         let items = json!([{"resources": ["configmaps"]}]);
-        ruled.put(&format!("r{n:02}"), "one", items).await;
+        world.put(&format!("r{n:02}"), "one", items).await;
     }
-    ruled.hears("one", &["CREATE x", "CREATE y"]).await;
-    ruled.end().await;
+    world.expect_events("one", &["CREATE x", "CREATE y"]).await;
+    world.end().await;
 
     for kind in ["/watchrules", "/clusterwatchrules"] {
-        let start = Start::keeping(&folder, Some(&server));
+        let start = Options::persistent(&folder, Some(&server));
         start.gate.slow_down(kind, Duration::from_secs(5));
-        let ruled = Ruled::start_as(start).await;
-        ruled.reason_is("r49", "Watching").await;
+        let world = ClusterWorld::start_as(start).await;
+        world.reason_is("r49", "Watching").await;
         let value = kind.len().to_string();
-        ruled.write("a", "x", &value, json!({})).await;
-        ruled.hears("one", &["UPDATE x"]).await;
-        ruled.end().await;
+        world.write("a", "x", &value, json!({})).await;
+        world.expect_events("one", &["UPDATE x"]).await;
+        world.end().await;
     }
 }
 
-/// What sinks had by rules that are no more is forgotten once all that is served is known.
 #[actix::test]
-async fn what_no_rule_wants_is_told_anew_to_one_that_comes_later() {
+async fn unclaimed_restored_objects_are_forgotten() {
     let folder = tempfile::tempdir().unwrap();
-    let ruled = Ruled::start_as(Start::keeping(&folder, None)).await;
-    let server = ruled.server.clone();
-    ruled.write("a", "x", "1", json!({})).await;
-    ruled
+    let world = ClusterWorld::start_as(Options::persistent(&folder, None)).await;
+    let server = world.server.clone();
+    world.write("a", "x", "1", json!({})).await;
+    world
         .put("maps", "one", json!([{"resources": ["configmaps"]}]))
         .await;
-    ruled.hears("one", &["CREATE x"]).await;
-    ruled.end().await;
+    world.expect_events("one", &["CREATE x"]).await;
+    world.end().await;
     let rules: Api<WatchRule> = Api::namespaced(server.client(), "a");
     rules
         .delete("maps", &DeleteParams::default())
         .await
         .unwrap();
 
-    let ruled = Ruled::start_as(Start::keeping(&folder, Some(&server))).await;
+    let world = ClusterWorld::start_as(Options::persistent(&folder, Some(&server))).await;
     sleep(Duration::from_secs(120)).await;
-    ruled.hears("one", &[]).await;
-    ruled
+    world.expect_events("one", &[]).await;
+    world
         .put("maps", "one", json!([{"resources": ["configmaps"]}]))
         .await;
-    ruled.hears("one", &["CREATE x"]).await;
-    ruled.end().await;
+    world.expect_events("one", &["CREATE x"]).await;
+    world.end().await;
 }
 
-/// A rule without a version follows the one that the server prefers: each object ends in the version
-/// before and begins in the new one, and none is left behind.
+/// Each object is deleted in the old version and created in the new one.
 #[actix::test]
-async fn objects_move_with_the_version_of_their_type() {
-    let ruled = Ruled::start().await;
-    let server = ruled.server.clone();
+async fn objects_follow_the_preferred_version() {
+    let world = ClusterWorld::start().await;
+    let server = world.server.clone();
     create(&crds(&server), crd_of(&["v1beta1"])).await;
     for name in ["w1", "w2"] {
         let mut widget = widget(name);
         widget["apiVersion"] = json!("example.io/v1beta1");
         create(&widgets_in(&server, "v1beta1"), widget).await;
     }
-    ruled.put("widgets", "one", of_widgets()).await;
+    world.put("widgets", "one", of_widgets()).await;
     let before = ["CREATE w1", "CREATE w2"];
-    ruled.hears("one", &before).await;
+    world.expect_events("one", &before).await;
     let patch = Patch::Merge(crd_of(&["v1beta1", "v1"]));
     let params = PatchParams::default();
     crds(&server)
@@ -174,49 +171,52 @@ async fn objects_move_with_the_version_of_their_type() {
         .await
         .unwrap();
     let moves = ["DELETE w1", "CREATE w1", "DELETE w2", "CREATE w2"];
-    ruled.hears("one", &[&before[..], &moves].concat()).await;
-    let heard = ruled.ears["one"].heard.lock().unwrap().clone();
-    let versions = heard.iter().map(|event| event.key.resource.version());
+    world
+        .expect_events("one", &[&before[..], &moves].concat())
+        .await;
+    let received = world.fake_sinks["one"].received.lock().unwrap().clone();
+    let versions = received.iter().map(|event| event.key.resource.version());
     let expected = ["v1beta1", "v1beta1", "v1beta1", "v1", "v1beta1", "v1"];
     assert!(versions.eq(expected));
-    // Both versions by name are both wanted, and one that is wanted no more is kept.
+    // A rule may name both versions. The sink keeps the objects of one that is then dropped.
     let both = json!([{"apiGroups": ["example.io"], "apiVersions": ["v1beta1", "v1"],
         "resources": ["widgets"]}]);
-    ruled.put("widgets", "one", both).await;
-    let mut told = [&before[..], &moves, &before].concat();
-    ruled.hears("one", &told).await;
-    ruled.put("widgets", "one", of_widgets()).await;
+    world.put("widgets", "one", both).await;
+    let mut events = [&before[..], &moves, &before].concat();
+    world.expect_events("one", &events).await;
+    world.put("widgets", "one", of_widgets()).await;
     sleep(Duration::from_secs(100)).await;
     let gone = widgets(&server);
     gone.delete("w1", &DeleteParams::default()).await.unwrap();
-    told.push("DELETE w1");
-    ruled.hears("one", &told).await;
-    ruled.end().await;
+    events.push("DELETE w1");
+    world.expect_events("one", &events).await;
+    world.end().await;
 }
 
-/// The same, if it happens while no agent is there.
 #[actix::test]
-async fn objects_move_with_their_version_from_one_life_to_the_next() {
+async fn objects_follow_the_preferred_version_across_a_restart() {
     let folder = tempfile::tempdir().unwrap();
-    let ruled = Ruled::start_as(Start::keeping(&folder, None)).await;
-    let server = ruled.server.clone();
+    let world = ClusterWorld::start_as(Options::persistent(&folder, None)).await;
+    let server = world.server.clone();
     create(&crds(&server), crd_of(&["v1beta1"])).await;
     let mut old = widget("w1");
     old["apiVersion"] = json!("example.io/v1beta1");
     create(&widgets_in(&server, "v1beta1"), old).await;
-    ruled.put("widgets", "one", of_widgets()).await;
-    ruled.hears("one", &["CREATE w1"]).await;
-    ruled.end().await;
+    world.put("widgets", "one", of_widgets()).await;
+    world.expect_events("one", &["CREATE w1"]).await;
+    world.end().await;
     let patch = Patch::Merge(crd_of(&["v1beta1", "v1"]));
     let params = PatchParams::default();
     crds(&server)
         .patch("widgets.example.io", &params, &patch)
         .await
         .unwrap();
-    let ruled = Ruled::start_as(Start::keeping(&folder, Some(&server))).await;
-    ruled.hears("one", &["CREATE w1", "DELETE w1"]).await;
-    let heard = ruled.ears["one"].heard.lock().unwrap().clone();
-    let versions = heard.iter().map(|event| event.key.resource.version());
+    let world = ClusterWorld::start_as(Options::persistent(&folder, Some(&server))).await;
+    world
+        .expect_events("one", &["CREATE w1", "DELETE w1"])
+        .await;
+    let received = world.fake_sinks["one"].received.lock().unwrap().clone();
+    let versions = received.iter().map(|event| event.key.resource.version());
     assert!(versions.eq(["v1", "v1beta1"]));
-    ruled.end().await;
+    world.end().await;
 }

@@ -1,4 +1,4 @@
-//! What a rule's status says.
+//! Computes the status of a rule, without I/O.
 
 use std::collections::BTreeMap;
 
@@ -9,32 +9,32 @@ use muster_api::{conditions, constants as names};
 use muster_core::conditions::{self as set_conditions, Status};
 use muster_core::watch_rules::{RulePart, StreamKey};
 
-use super::signal::SeenRule;
+use crate::rule_slot::ObservedRule;
 use muster_informers::{Area, Coverage, Denial, Unwatched};
 
-/// Bytes of one reason that a status shows.
+/// Maximum length of one message in a status.
 const MAX_MESSAGE_BYTES: usize = 1024;
 
-/// What a rule's status is made of, besides the rule.
-pub(super) struct Facts<'a> {
-    /// What the plan has of it; `None` for a rule that does not read, or is not planned yet.
-    pub(super) part: Option<&'a RulePart>,
-    /// What the settings have no sink of the name for; the names that they have.
-    pub(super) sinks: Option<Vec<String>>,
-    /// Why it is not known what the API server serves.
-    pub(super) discovery: Option<&'a str>,
-    /// How each stream is watched that brings events; others stand by.
-    pub(super) coverage: &'a BTreeMap<StreamKey, Coverage>,
-    /// Why the sink does not take events.
-    pub(super) failing: Option<String>,
-    pub(super) events: (u64, Option<Timestamp>),
+/// The inputs of a rule's status, besides the rule itself.
+pub(crate) struct RuleFacts<'a> {
+    /// The rule's part of the plan. `None` if the rule is invalid or not planned yet.
+    pub(crate) part: Option<&'a RulePart>,
+    /// The names of the configured sinks, if the rule's destination is not one of them.
+    pub(crate) sinks: Option<Vec<String>>,
+    /// The error of the last discovery.
+    pub(crate) discovery: Option<&'a str>,
+    /// The coverage of each subscribed stream.
+    pub(crate) coverage: &'a BTreeMap<StreamKey, Coverage>,
+    /// The error of the rule's sink.
+    pub(crate) failing: Option<String>,
+    pub(crate) events: (u64, Option<Timestamp>),
 }
 
-/// The status that a rule is to have.
-pub(super) fn status(
+/// Returns the desired status of a rule.
+pub(crate) fn status(
     destination: &str,
-    seen: &SeenRule,
-    facts: &Facts<'_>,
+    observed: &ObservedRule,
+    facts: &RuleFacts<'_>,
     now: Timestamp,
 ) -> WatchRuleStatus {
     let none = RulePart::default();
@@ -46,9 +46,9 @@ pub(super) fn status(
         .collect();
     let synced = watched.iter().filter(|it| ***it == Coverage::Watched);
     let missing = missing(part, facts.coverage);
-    let (ready, reason, message) = verdict(destination, seen, part, facts, &missing);
+    let (ready, reason, message) = readiness(destination, observed, part, facts, &missing);
     let reason = reason.to_owned();
-    let before = conditions::find(&seen.status.conditions, names::WATCH_RULE_READY);
+    let before = conditions::find(&observed.status.conditions, names::WATCH_RULE_READY);
     let ready = if ready { Status::True } else { Status::False };
     let since = before
         .filter(|before| before.status == ready.as_str())
@@ -58,12 +58,12 @@ pub(super) fn status(
         ready,
         &reason,
         message,
-        Some(seen.generation),
+        Some(observed.generation),
         now,
     );
     let number = |number: usize| i64::try_from(number).unwrap_or(i64::MAX);
     WatchRuleStatus {
-        observed_generation: Some(seen.generation),
+        observed_generation: Some(observed.generation),
         conditions: vec![Condition {
             last_transition_time: since.unwrap_or(ready.last_transition_time),
             ..ready
@@ -82,7 +82,7 @@ pub(super) fn status(
     }
 }
 
-/// Everything that a rule names and that is not watched, with the reason.
+/// Returns the resources of a rule that are not watched, each with the reason.
 fn missing(part: &RulePart, coverage: &BTreeMap<StreamKey, Coverage>) -> Vec<UnresolvedResource> {
     let unresolved = part.unresolved.iter().map(|it| UnresolvedResource {
         resource: it.resource.clone(),
@@ -91,21 +91,21 @@ fn missing(part: &RulePart, coverage: &BTreeMap<StreamKey, Coverage>) -> Vec<Unr
     });
     let unwatched = part.streams.iter().filter_map(|stream| {
         let (reason, message) = match coverage.get(stream)? {
-            Coverage::Polled(Unwatched::Refused(denial, why)) => {
+            Coverage::Polled(Unwatched::Refused(denial, cause)) => {
                 let reason = match denial {
                     Denial::Forbidden => names::REASON_FORBIDDEN,
                     Denial::NotServed => names::REASON_TYPE_UNKNOWN,
                     Denial::NotWatchable => names::REASON_NOT_WATCHABLE,
                 };
-                (reason, why.to_string())
+                (reason, cause.to_string())
             }
-            Coverage::Polled(Unwatched::Full(most)) => {
+            Coverage::Polled(Unwatched::Full(limit)) => {
                 let text =
-                    format!("all {most} watches of the agent (watch.max_watches) serve others");
+                    format!("all {limit} watches of the agent (watch.max_watches) serve others");
                 (names::REASON_WAITING_FOR_WATCH, text)
             }
-            Coverage::Polled(Unwatched::Failing(why)) => {
-                (names::REASON_WATCH_FAILED, why.to_string())
+            Coverage::Polled(Unwatched::Failing(cause)) => {
+                (names::REASON_WATCH_FAILED, cause.to_string())
             }
             Coverage::Opening | Coverage::Watched => return None,
         };
@@ -116,14 +116,14 @@ fn missing(part: &RulePart, coverage: &BTreeMap<StreamKey, Coverage>) -> Vec<Unr
         })
     });
     let short = |it: UnresolvedResource| UnresolvedResource {
-        message: shortened(it.message),
+        message: truncate(it.message),
         ..it
     };
     unresolved.chain(unwatched).map(short).collect()
 }
 
-/// The beginning of a text that servers and sinks may make as long as they like.
-fn shortened(mut text: String) -> String {
+/// Truncates a message from a server or sink, which can be of any length.
+fn truncate(mut text: String) -> String {
     if text.len() > MAX_MESSAGE_BYTES {
         let fits = |end: &usize| text.is_char_boundary(*end);
         let end = (0..=MAX_MESSAGE_BYTES).rev().find(fits).unwrap_or(0);
@@ -133,18 +133,18 @@ fn shortened(mut text: String) -> String {
     text
 }
 
-/// Names what is missing, those with one reason together: `a, b: REASON; c: REASON`.
-fn told(missing: &[UnresolvedResource]) -> String {
+/// Lists unwatched resources, grouped by reason: `a, b: REASON; c: REASON`.
+fn summarize(missing: &[UnresolvedResource]) -> String {
     let mut groups: Vec<(&str, Vec<&str>)> = Vec::new();
     for it in missing.iter().take(WatchRuleStatus::MAX_UNRESOLVED) {
-        match groups.iter_mut().find(|(why, _)| *why == it.message) {
+        match groups.iter_mut().find(|(cause, _)| *cause == it.message) {
             Some((_, names)) => names.push(&it.resource),
             None => groups.push((&it.message, vec![&it.resource])),
         }
     }
     let groups = groups
         .iter()
-        .map(|(why, names)| format!("{}: {why}", names.join(", ")));
+        .map(|(cause, names)| format!("{}: {cause}", names.join(", ")));
     let mut text = groups.collect::<Vec<_>>().join("; ");
     if let more @ 1.. = missing
         .len()
@@ -155,15 +155,15 @@ fn told(missing: &[UnresolvedResource]) -> String {
     text
 }
 
-/// Whether the rule is ready, with what is in its way.
-fn verdict<'a>(
+/// Returns the status, reason and message of the `Ready` condition.
+fn readiness<'a>(
     destination: &str,
-    seen: &SeenRule,
+    observed: &ObservedRule,
     part: &RulePart,
-    facts: &Facts<'_>,
+    facts: &RuleFacts<'_>,
     missing: &'a [UnresolvedResource],
 ) -> (bool, &'a str, String) {
-    if let Some(error) = &seen.error {
+    if let Some(error) = &observed.error {
         return (false, names::REASON_INVALID_RULE, error.clone());
     }
     if let Some(sinks) = &facts.sinks {
@@ -174,14 +174,14 @@ fn verdict<'a>(
         return (false, names::REASON_UNKNOWN_DESTINATION, text);
     }
     if let (Some(error), None) = (facts.discovery, facts.part) {
-        let text = format!("the API server does not tell what it serves: {error}");
+        let text = format!("API discovery failed: {error}");
         return (false, names::REASON_DISCOVERY_FAILED, text);
     }
     if let Some(first) = missing.first() {
-        return (false, &first.reason, told(missing));
+        return (false, &first.reason, summarize(missing));
     }
     if let Some(error) = &facts.failing {
-        let text = format!("sink {destination}: {}", shortened(error.clone()));
+        let text = format!("sink {destination}: {}", truncate(error.clone()));
         return (false, names::REASON_SINK_FAILING, text);
     }
     let opening = part.streams.iter().find(|stream| {
@@ -216,7 +216,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_missing_is_told_by_reason_up_to_a_limit() {
+    fn unwatched_resources_are_grouped_by_reason_up_to_a_limit() {
         let missing = |count: usize| {
             let of = |n: usize| UnresolvedResource {
                 resource: format!("r{n}"),
@@ -225,10 +225,10 @@ mod tests {
             };
             (0..count).map(of).collect::<Vec<_>>()
         };
-        assert_eq!(told(&missing(3)), "r0, r2: even; r1: odd");
+        assert_eq!(summarize(&missing(3)), "r0, r2: even; r1: odd");
         let all = WatchRuleStatus::MAX_UNRESOLVED;
-        assert!(!told(&missing(all)).contains("more"));
-        let text = told(&missing(all + 2));
+        assert!(!summarize(&missing(all)).contains("more"));
+        let text = summarize(&missing(all + 2));
         assert!(
             text.ends_with(" (and 2 more)") && !text.contains("r10"),
             "{text}"
@@ -236,12 +236,12 @@ mod tests {
     }
 
     #[test]
-    fn a_reason_is_shortened_at_a_character() {
+    fn a_message_is_truncated_at_a_character_boundary() {
         let at_limit = "x".repeat(MAX_MESSAGE_BYTES);
-        assert_eq!(shortened(at_limit.clone()), at_limit);
+        assert_eq!(truncate(at_limit.clone()), at_limit);
         let beyond = format!("{}é", "x".repeat(MAX_MESSAGE_BYTES - 1));
         assert_eq!(
-            shortened(beyond),
+            truncate(beyond),
             format!("{}…", "x".repeat(MAX_MESSAGE_BYTES - 1))
         );
     }

@@ -1,0 +1,89 @@
+//! The routes of one sink, and the command that changes them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use actix::Message;
+use muster_core::watch_rules::Catalog;
+use muster_informers::Area;
+
+use crate::area_router::{Routers, Superseded};
+use crate::observation::Route;
+use crate::sink_buffer::SinkBuffer;
+
+/// The complete desired routing of a cluster, sent to every queue. It is idempotent.
+#[derive(Debug, Clone, Default, Message)]
+#[rtype(result = "()")]
+pub(crate) struct SetRoutes {
+    pub(crate) routers: Routers,
+    /// The types that the API server serves.
+    pub(crate) catalog: Arc<Catalog>,
+    /// Whether a type that is missing from the catalog can be considered gone.
+    pub(crate) catalog_settled: bool,
+    /// The names of all valid rules.
+    pub(crate) rules: Arc<BTreeSet<String>>,
+    /// Set on a retry: batches may have overtaken the command and been dropped.
+    pub(crate) relist: bool,
+}
+
+/// Keeps the areas of a sink's buffer in line with the last [`SetRoutes`].
+#[derive(Debug, Default)]
+pub(crate) struct SinkRoutes {
+    desired: SetRoutes,
+    active: BTreeMap<Area, Arc<Route>>,
+}
+
+impl SinkRoutes {
+    pub(crate) fn set(&mut self, desired: SetRoutes, sink: &str, buffer: &mut SinkBuffer) {
+        self.desired = desired;
+        self.apply(sink, buffer);
+    }
+
+    /// Finishes an interrupted update and relists all areas, after a panic.
+    pub(crate) fn recover(&mut self, sink: &str, buffer: &mut SinkBuffer) {
+        self.desired.relist = true;
+        self.apply(sink, buffer);
+    }
+
+    fn apply(&mut self, sink: &str, buffer: &mut SinkBuffer) {
+        let desired = &self.desired;
+        buffer.retain_counts(&desired.rules);
+        // Add areas first, so that they take over the objects of the removed ones.
+        for (area, router) in &desired.routers {
+            let Some(route) = router.route(sink) else {
+                continue;
+            };
+            let changed = self.active.get(area) != Some(route);
+            if changed {
+                buffer.add_area(area);
+                self.active.insert(area.clone(), Arc::clone(route));
+            }
+            if desired.relist || (changed && router.generation != router.epoch) {
+                buffer.request_relist(area);
+            }
+        }
+        self.active.retain(|area, route| {
+            let router = desired.routers.get(area);
+            let keep = router.is_some_and(|router| router.route(sink).is_some());
+            if !keep {
+                buffer.remove_area(route, desired.catalog.has(&area.resource));
+            }
+            keep
+        });
+        if desired.catalog_settled {
+            buffer.prune_restored(&desired.catalog, &desired.rules);
+        }
+    }
+
+    /// Fails if the router of this generation has been replaced.
+    pub(crate) fn check(&self, area: &Area, generation: u64) -> Result<(), Superseded> {
+        match self.desired.routers.get(area) {
+            Some(router) if router.generation > generation => Err(Superseded(Arc::clone(router))),
+            _ => Ok(()),
+        }
+    }
+
+    pub(crate) const fn active(&self) -> &BTreeMap<Area, Arc<Route>> {
+        &self.active
+    }
+}

@@ -1,0 +1,60 @@
+//! The interface that sinks implement.
+
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use muster_core::rule_events::Event;
+use muster_runtime::supervision::IoError;
+
+/// Creates one configured sink for each cluster.
+pub trait SinkFactory: Send + Sync + std::fmt::Debug {
+    /// Creates the sink for `cluster`. `has_state` is set if an earlier run delivered objects to it.
+    fn create(&self, cluster: &str, has_state: bool) -> Box<dyn Sink>;
+
+    /// Returns the types that the sink refuses, as group and plural name, each with the reason.
+    /// They are not watched for this sink, and rules that name them report the reason.
+    fn refuses(&self) -> Vec<((&str, &str), &str)> {
+        Vec::new()
+    }
+}
+
+/// A destination for events.
+pub trait Sink: Send + 'static {
+    /// Delivers the events in order.
+    ///
+    /// # Errors
+    ///
+    /// After an error, the same events are retried with backoff.
+    fn deliver<'a>(&'a mut self, events: &'a [Event]) -> BoxFuture<'a, Result<(), SinkError>>;
+
+    /// Returns how long to collect events for a batch. A full batch is delivered at once.
+    fn window(&self) -> Duration {
+        Duration::ZERO
+    }
+}
+
+/// A delivery failed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{text}")]
+pub struct SinkError {
+    /// The message for logs and rule statuses.
+    pub text: String,
+    /// Whether the sink has lost its state and needs all objects again.
+    pub lost: bool,
+}
+
+impl SinkError {
+    /// Creates an error that leaves the sink's state intact.
+    pub fn new(text: impl Into<String>) -> Self {
+        Self {
+            text: text.into(),
+            lost: false,
+        }
+    }
+}
+
+impl From<IoError> for SinkError {
+    fn from(error: IoError) -> Self {
+        Self::new(error.to_string())
+    }
+}
