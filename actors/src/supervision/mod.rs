@@ -32,4 +32,4 @@ pub use muster_workqueue::{Backoff, BackoffPolicy};
 pub use registry::{ActorReport, Registry, Snapshot};
 pub use stalls::{STALL_LIMIT, stalled, watch_threads};
 pub use supervise::panic_text;
-pub use tell::{Outbox, Refused, Stop, stop, tell};
+pub use tell::{Mailbox, Outbox, Refused, Stop, stop, tell, tell_past_limit};

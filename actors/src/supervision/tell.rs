@@ -1,13 +1,13 @@
 //! Bounded, counted mail, and the ordered stop.
 
-use std::collections::HashMap;
 use std::fmt;
 use std::hash::Hash;
 use std::time::Duration;
 
 use actix::dev::ToEnvelope;
 use actix::prelude::SendError;
-use actix::{Actor, Addr, Handler, Message};
+use actix::{Actor, Addr, Handler, Message, Recipient};
+use muster_workqueue::Coalescer;
 
 use super::metrics;
 
@@ -38,20 +38,41 @@ impl<M> fmt::Debug for Refused<M> {
     }
 }
 
+/// A destination for [`tell`]: an [`Addr`] or a [`Recipient`].
+pub trait Mailbox<M> {
+    /// Enqueues `message` without waiting. Prefer [`tell`], which also counts refusals.
+    ///
+    /// # Errors
+    ///
+    /// Returns the message if the mailbox is full or closed.
+    fn offer(&self, message: M) -> Result<(), SendError<M>>;
+}
+
+impl<A, M> Mailbox<M> for Addr<A>
+where
+    A: Actor + Handler<M>,
+    A::Context: ToEnvelope<A, M>,
+    M: Message<Result: Send> + Send + 'static,
+{
+    fn offer(&self, message: M) -> Result<(), SendError<M>> {
+        self.try_send(message)
+    }
+}
+
+impl<M: Message<Result: Send> + Send> Mailbox<M> for Recipient<M> {
+    fn offer(&self, message: M) -> Result<(), SendError<M>> {
+        self.try_send(message)
+    }
+}
+
 /// Puts `message` into the mailbox without waiting; unlike `do_send` it respects the mailbox's
 /// limit, and counts what is refused in `muster_actor_mail_refused_total`.
 ///
 /// # Errors
 ///
 /// [`Refused`] with the message when the mailbox is full or the actor has ended.
-pub fn tell<A, M>(addr: &Addr<A>, message: M) -> Result<(), Refused<M>>
-where
-    A: Actor + Handler<M>,
-    A::Context: ToEnvelope<A, M>,
-    M: Message + Send + 'static,
-    M::Result: Send,
-{
-    addr.try_send(message).map_err(|error| {
+pub fn tell<M>(mailbox: &impl Mailbox<M>, message: M) -> Result<(), Refused<M>> {
+    mailbox.offer(message).map_err(|error| {
         let reason = if matches!(error, SendError::Full(_)) {
             "full"
         } else {
@@ -66,6 +87,18 @@ where
     })
 }
 
+/// Enqueues `message` even if the mailbox is full. Drops it if the actor has stopped.
+///
+/// Use this only if the sender cannot retry and something else bounds the number of messages, such
+/// as one release per acquired resource.
+pub fn tell_past_limit<A: Actor, M>(addr: &Addr<A>, message: M)
+where
+    Addr<A>: Mailbox<M>,
+{
+    // actix always accepts the first message from a new clone of an address.
+    let _ = addr.clone().offer(message);
+}
+
 /// The last segment of a type's path: bounded by the number of message types.
 fn short_name<M>() -> &'static str {
     let full = std::any::type_name::<M>();
@@ -78,13 +111,13 @@ fn short_name<M>() -> &'static str {
 /// [`Outbox::flush`] from a timer while [`Outbox::is_empty`] is false.
 #[derive(Debug)]
 pub struct Outbox<K, M> {
-    held: HashMap<K, M>,
+    held: Coalescer<K, M>,
 }
 
 impl<K, M> Default for Outbox<K, M> {
     fn default() -> Self {
         Self {
-            held: HashMap::new(),
+            held: Coalescer::new(),
         }
     }
 }
@@ -102,7 +135,7 @@ where
         // Anything held for this key is older than `message`.
         self.held.remove(&key);
         if let Err(Refused::Full(message)) = tell(addr, message) {
-            self.held.insert(key, message);
+            self.held.push(key, message);
         }
     }
 
@@ -112,7 +145,7 @@ where
         A: Actor + Handler<M>,
         A::Context: ToEnvelope<A, M>,
     {
-        for (key, message) in std::mem::take(&mut self.held) {
+        for (key, message) in self.held.drain() {
             if let Some(addr) = find(&key) {
                 self.tell(key, &addr, message);
             }

@@ -6,12 +6,14 @@
 
 mod accepted;
 
+use std::any::Any;
 use std::fmt::Debug;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use futures::stream::BoxStream;
 use futures::{FutureExt, Stream, StreamExt};
 use kube::core::Status;
 use kube::runtime::watcher;
@@ -42,7 +44,7 @@ const SILENCE: Duration = Duration::from_secs(5);
 pub const ANEW_AFTER: u32 = 80;
 
 /// Pause after a panic: most likely the same object is there again.
-const AFTER_PANIC: Duration = Duration::from_secs(1);
+pub const AFTER_PANIC: Duration = Duration::from_secs(1);
 
 /// One step of a watch, with objects reduced to `T`.
 #[derive(Debug)]
@@ -140,17 +142,18 @@ where
     let (events, receiver) = mpsc::channel(BUFFER);
     let task = io.run(async move {
         loop {
-            let follow = follow(&api, &config, &health, &mut pick, &events);
+            let follow = async {
+                let mut watch = watch_inline(&api, &config, &health, &mut pick);
+                while let Some(picked) = watch.next().await {
+                    if events.send(picked).await.is_err() {
+                        break;
+                    }
+                }
+            };
             let Err(panic) = AssertUnwindSafe(follow).catch_unwind().await else {
                 return; // the actor is gone
             };
-            let panic = panic_text(panic.as_ref());
-            error!(
-                stream = health.name(),
-                panic, "watch panicked, restarting it"
-            );
-            metrics::stream_failed();
-            health.failing(format_args!("panicked: {panic}"));
+            report_panic(&health, panic.as_ref());
             // From here on the actor knows of a gap, as before any list.
             let gap = AssertUnwindSafe(|| pick(Ok(watcher::Event::Init)));
             if let Ok(Some(gap)) = std::panic::catch_unwind(gap)
@@ -167,77 +170,122 @@ where
     }
 }
 
-/// Watches until the actor is gone.
-async fn follow<K, T>(
+/// Logs and counts a panic in the consumer of a watch, and marks the stream as failing.
+pub fn report_panic(health: &StreamHealth, payload: &(dyn Any + Send)) {
+    let panic = panic_text(payload);
+    error!(
+        stream = health.name(),
+        panic, "watch panicked, restarting it"
+    );
+    metrics::stream_failed();
+    health.failing(format_args!("panicked: {panic}"));
+}
+
+/// Like [`watch_some`], but runs in the task that polls the stream, which must be on a worker.
+/// It has no buffer and does not catch panics.
+pub fn watch_inline<'a, K, T>(
     api: &Api<K>,
     config: &watcher::Config,
-    health: &StreamHealth,
-    pick: &mut impl FnMut(Result<watcher::Event<K>, &watcher::Error>) -> Option<T>,
-    events: &mpsc::Sender<T>,
-) where
+    health: &'a StreamHealth,
+    pick: impl FnMut(Result<watcher::Event<K>, &watcher::Error>) -> Option<T> + Send + 'a,
+) -> BoxStream<'a, T>
+where
     K: Resource + Clone + Debug + DeserializeOwned + Send + 'static,
+    T: Send + 'a,
 {
     let accepted = Arc::new(AtomicBool::new(false));
-    let watch = tracked_watcher(api.clone(), config.clone(), Arc::clone(&accepted));
-    let mut watch = std::pin::pin!(watch);
-    let mut backoff = Backoff::new(BackoffPolicy::REQUEST);
-    let mut failed = false;
-    // What has been told already: a right that is missing is missing at each try.
-    let mut told = None;
-    loop {
-        let event = if failed {
-            let Ok(event) = timeout(SILENCE, watch.next()).await else {
-                if accepted.load(Ordering::Relaxed) {
-                    health.alive();
-                    failed = false;
-                    told = None;
-                }
-                continue;
-            };
-            event
-        } else {
-            watch.next().await
-        };
-        // It never ends.
-        let Some(event) = event else { return };
-        let (picked, pause) = match event {
-            Ok(event) => {
-                // A list under way proves nothing yet; its end and every later event do.
-                if !matches!(event, watcher::Event::Init | watcher::Event::InitApply(_)) {
-                    health.alive();
-                    backoff.succeeded();
-                    failed = false;
-                    told = None;
-                }
-                (pick(Ok(event)), None)
+    let watch = RetryingWatch {
+        events: tracked_watcher(api.clone(), config.clone(), Arc::clone(&accepted)).boxed(),
+        accepted,
+        health,
+        backoff: Backoff::new(BackoffPolicy::REQUEST),
+        delay: None,
+        failed: false,
+        logged: None,
+    };
+    let next = |(mut watch, mut pick): (RetryingWatch<'a, K>, _)| async move {
+        let picked = watch.next(&mut pick).await?;
+        Some((picked, (watch, pick)))
+    };
+    futures::stream::unfold((watch, pick), next).boxed()
+}
+
+/// A watch that backs off after errors and reports its health.
+struct RetryingWatch<'a, K> {
+    events: BoxStream<'static, watcher::Result<watcher::Event<K>>>,
+    /// Whether the server accepted the latest request.
+    accepted: Arc<AtomicBool>,
+    health: &'a StreamHealth,
+    backoff: Backoff,
+    /// How long to wait before the next attempt.
+    delay: Option<Duration>,
+    failed: bool,
+    /// The last error logged as a warning. Repeats are logged at debug level.
+    logged: Option<String>,
+}
+
+impl<K> RetryingWatch<'_, K> {
+    async fn next<T>(
+        &mut self,
+        pick: &mut impl FnMut(Result<watcher::Event<K>, &watcher::Error>) -> Option<T>,
+    ) -> Option<T> {
+        loop {
+            if let Some(delay) = self.delay.take() {
+                sleep(delay).await;
             }
-            Err(error) => {
-                let text = text_of(&error);
-                let picked = pick(Err(&error));
-                metrics::stream_failed();
-                if picked.is_none() {
-                    let stream = health.name();
-                    if told.as_ref() == Some(&text) {
-                        debug!(stream, error = text, "watch failed again, retrying");
-                    } else {
-                        warn!(stream, error = text, "watch failed, retrying");
+            let event = if self.failed {
+                let Ok(event) = timeout(SILENCE, self.events.next()).await else {
+                    if self.accepted.load(Ordering::Relaxed) {
+                        self.recovered();
                     }
-                    health.failing(&text);
-                    told = Some(text);
+                    continue;
+                };
+                event
+            } else {
+                self.events.next().await
+            };
+            let picked = match event? {
+                Ok(event) => {
+                    // A list under way proves nothing yet; its end and every later event do.
+                    if !matches!(event, watcher::Event::Init | watcher::Event::InitApply(_)) {
+                        self.recovered();
+                        self.backoff.succeeded();
+                    }
+                    pick(Ok(event))
                 }
-                failed = true;
-                // The same jitter as client-go's reflector.
-                (picked, Some(backoff.failed_with_jitter(1.0..=2.0)))
+                Err(error) => {
+                    let picked = pick(Err(&error));
+                    metrics::stream_failed();
+                    if picked.is_none() {
+                        self.report(text_of(&error));
+                    }
+                    self.failed = true;
+                    // The same jitter as client-go's reflector.
+                    self.delay = Some(self.backoff.failed_with_jitter(1.0..=2.0));
+                    picked
+                }
+            };
+            if picked.is_some() {
+                return picked;
             }
-        };
-        if let Some(picked) = picked
-            && events.send(picked).await.is_err()
-        {
-            return;
         }
-        if let Some(pause) = pause {
-            sleep(pause).await;
+    }
+
+    fn recovered(&mut self) {
+        self.health.alive();
+        self.failed = false;
+        self.logged = None;
+    }
+
+    fn report(&mut self, error: String) {
+        let stream = self.health.name();
+        if self.logged.as_ref() == Some(&error) {
+            debug!(stream, error, "watch failed again, retrying");
+        } else {
+            warn!(stream, error, "watch failed, retrying");
         }
+        self.health.failing(&error);
+        self.logged = Some(error);
     }
 }
 
