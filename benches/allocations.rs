@@ -9,10 +9,9 @@ use std::alloc::System;
 use std::hint::black_box;
 use std::sync::Arc;
 
-use anyhow::{Result, ensure};
-use muster_agent::WatchedGroup;
+use anyhow::Result;
 use muster_core::feedback::{FeedbackLimits, FeedbackPlan};
-use muster_informers::{WatchedObject, Watches};
+use muster_informers::WatchedObject;
 use serde_json::{Value, json};
 use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
 
@@ -20,7 +19,8 @@ use support::figure::{Figure, Report};
 use support::fixtures;
 use support::replica_set::Subject;
 use support::size::sized;
-use support::slow;
+use support::subscribed::Subscribed;
+use support::{servers, slow};
 
 #[global_allocator]
 static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
@@ -53,41 +53,38 @@ fn each(mut work: impl FnMut()) -> f64 {
 
 /// Bytes that `make` allocates and does not free, for each of `count`.
 #[allow(clippy::cast_precision_loss, reason = "no bench counts to 2^52")]
-fn kept<T>(count: usize, make: impl FnOnce() -> T) -> f64 {
+async fn kept<T>(count: usize, make: impl Future<Output = Result<T>>) -> Result<f64> {
     let region = Region::new(ALLOCATOR);
-    let result = make();
+    let result = make.await?;
     let change = region.change();
     drop(result);
     let kept = change
         .bytes_allocated
         .saturating_sub(change.bytes_deallocated);
-    kept as f64 / count as f64
+    Ok(kept as f64 / count as f64)
 }
 
-fn watched(report: &mut Report) -> Result<()> {
+async fn watched(report: &mut Report) -> Result<()> {
     let rules = fixtures::feedback_rules();
     let names: Vec<_> = (0..OBJECTS)
         .map(|number| format!("web-{number:04}"))
         .collect();
-    let all = kept(OBJECTS, || {
-        let watches = Watches::new();
-        let groups: Vec<_> = names
-            .chunks(IN_NAMESPACE)
-            .enumerate()
-            .map(|(namespace, names)| {
-                let mut group = WatchedGroup::default();
-                let namespace = format!("n{namespace}");
-                for name in names {
-                    let meta = fixtures::deployment_meta(name, &namespace);
-                    group.watch(&watches, &meta, &rules);
-                }
-                group
-            })
-            .collect();
+    let subscribed = Subscribed::start()?;
+    let all = kept(OBJECTS, async {
+        let mut informers = Vec::new();
+        for (namespace, names) in names.chunks(IN_NAMESPACE).enumerate() {
+            let namespace = format!("n{namespace}");
+            let objects = names
+                .iter()
+                .map(|name| fixtures::deployment_meta(name, &namespace));
+            informers.push(subscribed.add(objects).await?);
+        }
+        Subscribed::settle().await;
         let slowness = slow::injected().then(|| vec![1_u8; OBJECTS << 10]);
-        (watches, groups, slowness)
-    });
-    let plan = kept(1, || FeedbackPlan::compile(&rules));
+        Ok((informers, slowness))
+    })
+    .await?;
+    let plan = kept(1, async { Ok(FeedbackPlan::compile(&rules)) }).await?;
     report.add(
         Figure::new("P8", "bytes of a watched object in the agent", all, "B")
             .below(39_000.0, "OCM agent, informer and registration, recorded")
@@ -98,10 +95,8 @@ fn watched(report: &mut Report) -> Result<()> {
             ),
     );
 
-    let watches = Watches::new();
-    let mut group = WatchedGroup::default();
     let meta = fixtures::deployment_meta("web", "default");
-    group.watch(&watches, &meta, &rules);
+    let mut informer = subscribed.add([meta]).await?;
     let mut object = fixtures::deployment();
     let mut version = 0;
     let mut state = || {
@@ -111,22 +106,21 @@ fn watched(report: &mut Report) -> Result<()> {
         object.to_string()
     };
     let states: Vec<_> = (0..TIMES).map(|_| state()).collect();
-    let show = |text: &String| {
+    let mut show = |text: &String| {
         if let Ok(object) = serde_json::from_str::<WatchedObject>(text) {
-            group.show(&meta, &Arc::new(object));
+            informer.applied(&Arc::new(object));
         }
     };
     show(&states[0]);
     let mut next = states.iter();
-    let shown = each(|| next.next().into_iter().for_each(show));
+    let shown = each(|| next.next().into_iter().for_each(&mut show));
     let mut next = states.iter();
     let decoded = each(|| {
         let value = next.next().map(|text| serde_json::from_str::<Value>(text));
         drop(black_box(value));
     });
-    // Else states were not understood, or were news.
-    let news = group.report();
-    ensure!(news == 1, "{news} states let through instead of the first");
+    informer.flush();
+    subscribed.expect_one_report().await?;
     report.add(
         Figure::new(
             "P8",
@@ -193,5 +187,5 @@ fn main() -> Result<()> {
         .below(245.0, "OCM statusfeedback, recorded")
         .params(params),
     );
-    watched(&mut report)
+    servers::block_on(watched(&mut report))
 }

@@ -16,15 +16,14 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use futures::{StreamExt, TryStreamExt, stream};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::api::{DynamicObject, Patch, PatchParams, PostParams, WatchEvent};
 use kube::core::ApiResource;
 use kube::{Api, Client};
-use muster_agent::WatchedGroup;
-use muster_informers::{WatchedObject, Watches};
+use muster_informers::WatchedObject;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
@@ -35,6 +34,7 @@ use crate::support::process::Usage;
 use crate::support::rounds::{Ratio, exponent, median, slope};
 use crate::support::servers;
 use crate::support::size::{REHEARSAL, lasting, sized};
+use crate::support::subscribed::Subscribed;
 use crate::support::watcher::{Kind, Watcher, object_name};
 use crate::support::{fixtures, slow};
 
@@ -84,7 +84,7 @@ pub(crate) fn run() -> Result<()> {
         let object = deployments.get(&object_name(0)).await?;
         let object = serde_json::to_value(&object)?;
         tell(&mut report, &measured, object.to_string().len());
-        one_state(&mut report, object)
+        one_state(&mut report, object).await
     })
 }
 
@@ -365,11 +365,10 @@ fn tell_changes(report: &mut Report, costs: [&Cost; 2], baseline: &str, params: 
 
 /// What becomes of the bytes of one state that has nothing new for anybody, without a connection
 /// around it.
-fn one_state(report: &mut Report, mut object: Value) -> Result<()> {
+async fn one_state(report: &mut Report, mut object: Value) -> Result<()> {
     let meta = fixtures::deployment_meta(&object_name(0), &name(0));
-    let watches = Watches::new();
-    let mut group = WatchedGroup::default();
-    group.watch(&watches, &meta, &fixtures::feedback_rules());
+    let subscribed = Subscribed::start()?;
+    let mut informer = subscribed.add([meta]).await?;
     let mut version = 0_u64;
     let mut state = || {
         version += 1;
@@ -378,11 +377,11 @@ fn one_state(report: &mut Report, mut object: Value) -> Result<()> {
         // In the order of Kubernetes.
         format!(r#"{{"type":"MODIFIED","object":{object}}}"#)
     };
-    let show = |text: &String| {
+    let mut show = |text: &String| {
         slow::spin(Duration::from_micros(50));
         let event: Result<WatchEvent<WatchedObject>, _> = serde_json::from_str(text);
         if let Ok(WatchEvent::Modified(object)) = event {
-            group.show(&meta, &Arc::new(object));
+            informer.applied(&Arc::new(object));
         }
     };
     let decode = |text: &String| {
@@ -394,15 +393,16 @@ fn one_state(report: &mut Report, mut object: Value) -> Result<()> {
     for _ in 0..ROUNDS {
         let states: Vec<_> = (0..CHANGES).map(|_| state()).collect();
         let mut next = states.iter();
-        ours.push(cpu_each(CHANGES, || next.next().into_iter().for_each(show)));
+        ours.push(cpu_each(CHANGES, || {
+            next.next().into_iter().for_each(&mut show);
+        }));
         let mut next = states.iter();
         theirs.push(cpu_each(CHANGES, || {
             next.next().into_iter().for_each(decode);
         }));
     }
-    // Else states were not understood, or were news.
-    let news = group.report();
-    ensure!(news == 1, "{news} states let through instead of the first");
+    informer.flush();
+    subscribed.expect_one_report().await?;
     let value = median(&ours);
     let baseline = "serde_json decoding the event into a Value, alternating";
     report.add(

@@ -26,4 +26,5 @@ pub mod ruled;
 pub mod servers;
 pub mod size;
 pub mod slow;
+pub mod subscribed;
 pub mod watcher;

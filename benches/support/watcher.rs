@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use actix::{Actor, Addr, AsyncContext, Context, Handler};
+use actix::Addr;
 use anyhow::{Context as _, Result, bail};
 use futures::StreamExt;
 use k8s_openapi::api::apps::v1::Deployment;
@@ -16,9 +16,9 @@ use kube::core::{ApiResource, Request};
 use kube::runtime::reflector::{self, Store, reflector};
 use kube::runtime::watcher::{self, watcher};
 use kube::{Api, Client};
-use muster_agent::{Sighted, WatchedGroup};
+use muster_agent::WatchedGroup;
 use muster_core::watch_plan::WatchLimits;
-use muster_informers::{WatchSupervisor, Watches};
+use muster_informers::WatchSupervisor;
 use muster_runtime::supervision::{Health, Io, Registry};
 use serde_json::Value;
 use tokio::sync::watch;
@@ -45,7 +45,7 @@ const RECOUNT: Duration = if cfg!(debug_assertions) {
 /// Who watches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// `Watches`, their `WatchSupervisor`, and what an agent keeps of each watched object.
+    /// A `WatchSupervisor`, its informers, and what an agent keeps of each watched object.
     Muster,
     /// kube's reflector with a store for each namespace.
     Reflector,
@@ -122,10 +122,7 @@ impl Observed {
         seen: &watch::Sender<usize>,
     ) -> Result<()> {
         match self {
-            Self::Muster(muster) => {
-                muster.watch(objects, namespace, seen.clone());
-                Ok(())
-            }
+            Self::Muster(muster) => muster.watch(objects, namespace, seen.clone()).await,
             Self::Reflector(client, stores) => {
                 stores.push(reflect(client.clone(), namespace, seen.clone()));
                 Ok(())
@@ -136,78 +133,52 @@ impl Observed {
 }
 
 struct Muster {
-    watches: Arc<Watches>,
-    groups: Vec<Addr<Group>>,
+    supervisor: Addr<WatchSupervisor>,
+    /// Objects of all groups.
     objects: Arc<AtomicU32>,
-    _supervisor: Addr<WatchSupervisor>,
+    ballast: Vec<Vec<u8>>,
 }
 
 impl Muster {
     fn start(client: Client) -> Self {
-        let (watches, registry) = (Watches::new(), Registry::new());
+        let registry = Registry::new();
         let supervisor = WatchSupervisor::new(
             "bench",
             client,
-            Arc::clone(&watches),
             WatchLimits::default(),
             Io::current(),
             registry.clone(),
             Health::new(),
         );
         Self {
-            watches,
-            groups: Vec::new(),
+            supervisor: registry.start("WatchSupervisor", "bench", supervisor),
             objects: Arc::default(),
-            _supervisor: registry.start("WatchSupervisor", "bench", supervisor),
+            ballast: Vec::new(),
         }
     }
 
-    fn watch(&mut self, objects: usize, namespace: &str, seen: watch::Sender<usize>) {
-        let rules = fixtures::feedback_rules();
-        let mut watched = WatchedGroup::default();
-        for number in 0..objects {
-            let meta = fixtures::deployment_meta(&object_name(number), namespace);
-            watched.watch(&self.watches, &meta, &rules);
+    async fn watch(
+        &mut self,
+        objects: usize,
+        namespace: &str,
+        seen: watch::Sender<usize>,
+    ) -> Result<()> {
+        self.objects
+            .fetch_add(objects.try_into()?, Ordering::Relaxed);
+        if slow::injected() {
+            self.ballast.push(vec![1; objects * BALLAST]);
         }
-        let count = u32::try_from(objects).unwrap_or(u32::MAX);
-        self.objects.fetch_add(count, Ordering::Relaxed);
-        let ballast = if slow::injected() { BALLAST } else { 0 };
-        let group = Group {
-            watched,
-            seen,
-            objects: Arc::clone(&self.objects),
-            _ballast: vec![1; objects * ballast],
+        let total = Arc::clone(&self.objects);
+        let on_report = move |reported: usize| {
+            for _ in 0..reported {
+                slow::spin(RECOUNT * total.load(Ordering::Relaxed));
+            }
+            seen.send_modify(|seen| *seen += reported);
         };
-        self.groups.push(group.start());
-    }
-}
-
-/// Has the part of a work: reads the values of what has changed.
-struct Group {
-    watched: WatchedGroup,
-    seen: watch::Sender<usize>,
-    /// Objects of all groups.
-    objects: Arc<AtomicU32>,
-    _ballast: Vec<u8>,
-}
-
-impl Actor for Group {
-    type Context = Context<Self>;
-
-    fn started(&mut self, ctx: &mut Self::Context) {
-        self.watched.belongs_to(ctx.address().recipient());
-    }
-}
-
-impl Handler<Sighted> for Group {
-    type Result = ();
-
-    fn handle(&mut self, _: Sighted, _: &mut Self::Context) {
-        let reported = self.watched.report();
-        for _ in 0..reported {
-            slow::spin(RECOUNT * self.objects.load(Ordering::Relaxed));
-        }
-        self.seen.send_modify(|seen| *seen += reported);
+        let metas = (0..objects).map(|n| fixtures::deployment_meta(&object_name(n), namespace));
+        let rules = fixtures::feedback_rules();
+        WatchedGroup::spawn(self.supervisor.clone(), metas, &rules, on_report).await?;
+        Ok(())
     }
 }
 

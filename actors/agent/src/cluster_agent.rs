@@ -31,9 +31,11 @@ use super::record_watch::RecordBook;
 use super::work::Work;
 use super::{AgentDeps, AgentSettings, ManifestWork, SettingsChanged, WorkChanged, metrics};
 use muster_informers::{ChangeLimits, WatchSupervisor};
-use muster_rules::{ClusterDeps, Rules};
+use muster_rules::{ClusterDeps, RuleActors};
 use muster_runtime::event_link::say;
-use muster_runtime::supervision::{Outbox, Snapshot, Stop, StreamHealth, stop, tell};
+use muster_runtime::supervision::{
+    Outbox, Snapshot, Stop, StreamHealth, stop, tell, tell_past_limit,
+};
 use muster_runtime::watching::{Seen, watch};
 
 /// How long the actor of a work may take to end. It cancels what it does, so this is only
@@ -89,7 +91,7 @@ pub struct ClusterAgent {
     link: Vec<SpawnHandle>,
     link_health: Option<StreamHealth>,
     watches: Option<Addr<WatchSupervisor>>,
-    rules: Option<Rules>,
+    rules: Option<RuleActors>,
     /// The works named by the list under way.
     listing: Option<HashSet<Arc<str>>>,
     synced: bool,
@@ -170,7 +172,8 @@ impl ClusterAgent {
         let name = Arc::clone(&work.name);
         self.env.claims.expect(&work);
         let (env, io) = (Arc::clone(&self.env), self.deps.io.clone());
-        let actor = ManifestWork::new(env, io, work, ctx.address().recipient());
+        let owner = ctx.address().recipient();
+        let actor = ManifestWork::new(env, io, work, owner, self.watch_supervisor());
         let label = format!("{}/{name}", self.deps.cluster);
         let addr = self.deps.registry.start("ManifestWork", label, actor);
         self.children
@@ -276,25 +279,26 @@ impl Actor for ClusterAgent {
 }
 
 impl ClusterAgent {
-    fn start_watches(&mut self) {
-        // It outlives a restart of its owner.
-        if self.watches.is_none() {
+    /// Returns the watch supervisor, starting it on first use. It survives a restart of this actor.
+    fn watch_supervisor(&mut self) -> Addr<WatchSupervisor> {
+        let start = || {
             let actor = WatchSupervisor::new(
                 self.deps.cluster.clone(),
                 self.deps.spoke.clone(),
-                Arc::clone(&self.env.watches),
                 self.env.settings().watch,
                 self.deps.io.clone(),
                 self.deps.registry.clone(),
                 self.deps.health.clone(),
             );
             let label = self.deps.cluster.clone();
-            let addr = self.deps.registry.start("WatchSupervisor", label, actor);
-            self.watches = Some(addr);
-        }
-        let (None, Some(supervisor), Some(rules)) =
-            (&self.rules, self.watches.clone(), self.deps.rules.clone())
-        else {
+            self.deps.registry.start("WatchSupervisor", label, actor)
+        };
+        self.watches.get_or_insert_with(start).clone()
+    }
+
+    fn start_watches(&mut self) {
+        let supervisor = self.watch_supervisor();
+        let (None, Some(rules)) = (&self.rules, self.deps.rules.clone()) else {
             return;
         };
         let of = ClusterDeps {
@@ -303,10 +307,9 @@ impl ClusterAgent {
             io: self.deps.io.clone(),
             registry: self.deps.registry.clone(),
             health: self.deps.health.clone(),
-            watches: Arc::clone(&self.env.watches),
             supervisor,
         };
-        self.rules = Some(Rules::start(of, rules));
+        self.rules = Some(RuleActors::start(of, rules));
     }
 
     fn follow_link(&mut self, ctx: &mut Context<Self>) {
@@ -408,8 +411,8 @@ impl Handler<ChangeSettings> for ClusterAgent {
         let limits = settings.watch;
         self.env.change_settings(settings);
         if let Some(watches) = &self.watches {
-            // Its mailbox has room for far more than all news of its watches.
-            let _ = tell(watches, ChangeLimits(limits));
+            // There is one per reload, and a burst of subscriptions must not displace it.
+            tell_past_limit(watches, ChangeLimits(limits));
         }
         for addr in self.running() {
             // One that has no room polls once more at its old pace.

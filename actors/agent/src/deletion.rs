@@ -12,7 +12,8 @@ use muster_api::work::AppliedManifestWork;
 use super::applied_work::{self, Removed};
 use super::calls::ApiError;
 use super::metrics::ReconcileResult;
-use super::reconcile::{Env, Memory, Outcome, Wishes};
+use super::reconcile::{Env, Memory, Outcome};
+use super::requeue::RequeueReasons;
 use super::status;
 use super::work::Work;
 
@@ -75,7 +76,7 @@ pub(super) async fn run(env: &Env, work: Work, mut memory: Memory) -> Outcome {
     let (what, error) = match progress {
         Ok(Progress::Gone) => {
             memory.record = None;
-            memory.watched.clear();
+            memory.subscriptions.clear();
             return match env.hub.remove_finalizer(&work).await {
                 Ok(()) => Outcome::new(None, memory, ReconcileResult::Deleted),
                 Err(error) => {
@@ -95,9 +96,9 @@ pub(super) async fn run(env: &Env, work: Work, mut memory: Memory) -> Outcome {
         })
         .await;
     let mut outcome = Outcome::new(Some(work), memory, ReconcileResult::Pending);
-    outcome.wishes = Wishes {
+    outcome.requeue = RequeueReasons {
         pending: true,
-        ..Wishes::default()
+        ..RequeueReasons::default()
     };
     outcome.error = Some(what);
     if let Some(error) = error {

@@ -30,8 +30,8 @@ use super::AgentSettings;
 use super::applied_work;
 use super::calls::ApiError;
 use super::deletion::{self, Progress};
-use super::manifest_work::PENDING;
 use super::reconcile::{Env, Heard};
+use super::requeue::PENDING;
 use muster_runtime::supervision::{Backoff, BackoffPolicy, Io, IoError, Snapshot, Stop};
 
 /// The record has changed, or the settings have: look again.

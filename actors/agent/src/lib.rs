@@ -17,11 +17,11 @@
 //! | `reconcile`, `manifest`, `apply`, `deletion` | what one look does |
 //! | `evaluation` | condition rules, aside |
 //! | `applied_work`, `records` | the record on the cluster, removal of objects |
-//! | `watched`, `observer`, `observation` | what watches show of its objects, and what comes of it |
+//! | `observe` | subscriptions, and the path from an observation to a status patch |
 //! | `status` | from what was seen to the work's status; pure |
 //! | `hub`, `spoke`, `rest_mapper`, `calls` | requests |
 //! | `work` | a work as it is kept |
-//! | `pace` | how often it reports what watches show; pure |
+//! | `plans`, `requeue` | compiled rules; when to reconcile again |
 //! | `settings`, `metrics` | what operators set and see |
 //!
 //! What to write and what to report is decided in `muster-core`; nothing here decides twice.
@@ -40,12 +40,12 @@ mod hub;
 mod manifest;
 mod manifest_work;
 mod metrics;
-mod observation;
-mod observer;
-mod pace;
+mod observe;
+mod plans;
 mod reconcile;
 mod record_watch;
 mod records;
+mod requeue;
 mod rest_mapper;
 mod served;
 mod settings;
@@ -53,8 +53,6 @@ mod spoke;
 mod status;
 #[cfg(test)]
 mod tests;
-mod watched;
-mod watched_group;
 mod work;
 mod work_receiver;
 
@@ -65,10 +63,9 @@ pub use manifest_work::{
     ExecutorUsed, ManifestWork, ManifestWorkState, RecordSeen, SettingsChanged, WorkChanged,
 };
 pub use metrics::METRICS;
-pub use observer::Sighted;
-pub use settings::AgentSettings;
 #[doc(hidden)]
-pub use watched_group::WatchedGroup;
+pub use observe::WatchedGroup;
+pub use settings::AgentSettings;
 pub use work::Work;
 pub use work_receiver::{WorkReceiver, WorkReceiverState};
 

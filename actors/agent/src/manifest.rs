@@ -2,7 +2,9 @@
 
 use std::ptr;
 use std::sync::Arc;
+use std::time::Duration;
 
+use actix::MailboxError;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use muster_api::conditions as read;
 use muster_api::constants::{MANIFEST_APPLIED, MANIFEST_COMPLETE};
@@ -18,17 +20,22 @@ use muster_core::manifest_config::EffectiveConfig;
 use muster_core::ownership::{ObjectId, Owner, OwnerChange};
 use muster_watchdog::working_on;
 use serde_json::Value;
+use tracing::warn;
 
 use super::access::Questions;
 use super::apply::{ApplyError, Completion, Last, Strategy, Wanted, apply, apply_on_server};
 use super::calls::{ApiError, Lookup};
 use super::evaluation::{compile_ignore_fields, compile_rules, derive_conditions};
 use super::metrics;
-use super::reconcile::{Pass, Plans, completes};
+use super::observe::Reading;
+use super::plans::Plans;
+use super::reconcile::{Pass, completes};
 use super::rest_mapper::MapError;
 use super::spoke::Target;
 use super::status::{ManifestReport, Seen};
-use super::watched::{Reading, Watched};
+
+/// How long to wait for a subscription. The supervisor replies at once unless it is restarting.
+const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What a manifest means for the record of applied objects.
 #[derive(Debug)]
@@ -105,7 +112,7 @@ fn reading_of(live: &Live, meta: &ManifestResourceMeta) -> (Option<Reading>, Tra
 
 impl<'a> Pass<'a> {
     /// Applies one manifest and looks at its object. Never fails as a whole: what goes wrong is
-    /// in the report, and what may come right is in [`Pass::wishes`].
+    /// in the report, and what may come right is in [`Pass::requeue`].
     pub(super) async fn manifest(
         &mut self,
         ordinal: usize,
@@ -179,7 +186,8 @@ impl<'a> Pass<'a> {
         let plans = self.plans(ordinal, config, gvk_of(&meta)).await;
         if !matches!(wanted, Err(ApplyError::Duplicate(_))) {
             // Before it is read, so that no change after that is missed.
-            self.watch(&meta, &key, config, hidden.is_none(), &plans);
+            self.watch(&meta, &key, config, hidden.is_none(), &plans)
+                .await;
         }
         let completion = self.completion(&meta, config, &plans);
         let (applied, live) = match (wanted, owner) {
@@ -213,8 +221,8 @@ impl<'a> Pass<'a> {
         }
     }
 
-    /// Has the object watched, or no longer.
-    fn watch(
+    /// Subscribes to the object or unsubscribes, as its options require.
+    async fn watch(
         &mut self,
         meta: &ManifestResourceMeta,
         key: &str,
@@ -225,27 +233,32 @@ impl<'a> Pass<'a> {
         let wanted =
             *config.scrape == FeedbackScrapeType::Watch && readable && !self.memory.resting;
         if !wanted {
-            self.memory.watched.remove(key);
+            self.memory.subscriptions.remove(key);
             return;
         }
         let limits = self.settings.feedback;
-        let watched = &mut self.memory.watched;
-        if let Some(known) = watched.get_mut(key)
+        let subscriptions = &mut self.memory.subscriptions;
+        if let Some(known) = subscriptions.get_mut(key)
             && known.is_for(plans, limits)
         {
             known.ordinal = meta.ordinal;
             return;
         }
-        let key: Arc<str> = key.into();
-        let begun = Watched::begin(
-            &self.env.watches,
-            self.inbox,
-            meta,
-            Arc::clone(&key),
-            plans.clone(),
-            limits,
-        );
-        watched.insert(key, begun);
+        if let Some(informers) = self.informers {
+            let request = subscriptions.request(informers, key, meta, plans.clone(), limits);
+            let reply = tokio::time::timeout(SUBSCRIBE_TIMEOUT, request).await;
+            match reply.unwrap_or(Err(MailboxError::Timeout)) {
+                Ok(object) => return subscriptions.insert(object),
+                Err(error) => {
+                    let (cluster, work) = (&self.env.cluster, &self.work.name);
+                    warn!(cluster, %work, %error, "failed to subscribe, retrying");
+                    self.informers = None;
+                    self.requeue.requests = true;
+                }
+            }
+        }
+        // An earlier subscription would report values by outdated rules.
+        subscriptions.remove(key);
     }
 
     /// Remembers how the object was read, and says why it is not watched if it should be.
@@ -255,11 +268,11 @@ impl<'a> Pass<'a> {
         read: Option<Reading>,
         feedback: Option<&Feedback>,
     ) -> Option<String> {
-        let watched = self.memory.watched.get_mut(key)?;
+        let watched = self.memory.subscriptions.get_mut(key)?;
         if let Some(read) = read {
-            watched.read(read, feedback);
+            watched.record_read(read, feedback);
         }
-        watched.polled()
+        watched.poll_reason().map(ToString::to_string)
     }
 
     /// What says that an applied object is complete, and not to be written any more.
@@ -375,7 +388,7 @@ impl<'a> Pass<'a> {
         match asked.await {
             Ok((Ok(()), _)) => (Ok(()), None),
             Ok((Err(denial), readable)) => {
-                self.wishes.denied = true;
+                self.requeue.denied = true;
                 let text = executor::refusal(&executor, id_of(meta), &denial);
                 let hidden = || hide(executor::unreadable(&executor, id_of(meta)));
                 (Err(ApplyError::Denied(text)), (!readable).then(hidden))
@@ -537,7 +550,7 @@ impl<'a> Pass<'a> {
             Ok(Lookup::NoRoute) => {
                 // In another version it may well be there.
                 self.env.spoke.mapper.forget(gvk_of(meta)).await;
-                self.wishes.types = true;
+                self.requeue.types = true;
                 Live::Failed(format!("{} is not served any more", Target::from(meta)))
             }
             Err(error) => {
@@ -549,7 +562,7 @@ impl<'a> Pass<'a> {
 
     /// Wants a failed request tried again, and stops asking a cluster that does not answer.
     fn failed(&mut self, error: &ApiError) {
-        self.wishes.retry(error);
+        self.requeue.retry(error);
         if error.is_unreachable() {
             self.lost.get_or_insert_with(|| error.clone());
         }
@@ -557,7 +570,7 @@ impl<'a> Pass<'a> {
 
     fn unmapped(&mut self, meta: ManifestResourceMeta, error: &MapError) -> Object {
         match error {
-            MapError::NoKind { .. } => self.wishes.types = true,
+            MapError::NoKind { .. } => self.requeue.types = true,
             MapError::Discovery { source, .. } if source.is_unreachable() => {
                 return self.given_up(meta, &source.clone().into());
             }

@@ -26,9 +26,8 @@ use muster_api::work::{
 use muster_cloudevents::work::MOST_CONTENT_BYTES;
 use muster_core::apply::apply_order;
 use muster_core::apply::server_side::IgnoreFields;
-use muster_core::condition_rules::RulePlan;
 use muster_core::executor::{Executor, ExecutorError};
-use muster_core::feedback::{FeedbackLimits, FeedbackPlan};
+use muster_core::feedback::FeedbackLimits;
 use muster_core::manifest::{ManifestObjects, ParsedManifest};
 use muster_core::manifest_config::ManifestConfigs;
 use muster_core::ownership::{Orphans, Owner, untracked};
@@ -44,14 +43,15 @@ use super::deletion::{self, Progress};
 use super::hub::{Hub, Refused};
 use super::manifest::{Object, RulesOfKind, Tracked, key_of};
 use super::metrics::ReconcileResult;
-use super::observer::Inbox;
+use super::observe::Subscriptions;
+use super::plans::Plans;
 use super::records::{KnownRecord, Records};
+use super::requeue::RequeueReasons;
 use super::spoke::Spoke;
 use super::status::{self, ManifestReport};
-use super::watched::Watched;
 use super::work::Work;
 use super::{AgentDeps, AgentSettings};
-use muster_informers::Watches;
+use muster_informers::SubscriptionClient;
 
 /// What the works of a cluster share.
 #[derive(Debug)]
@@ -64,7 +64,6 @@ pub(super) struct Env {
     pub(super) access: Access,
     /// Objects that works have and do not own yet.
     pub(super) claims: Claims,
-    pub(super) watches: Arc<Watches>,
     current: watch::Sender<Current>,
     heard: watch::Sender<Heard>,
 }
@@ -111,7 +110,6 @@ impl Env {
             records: Records::default(),
             access: Access::default(),
             claims: Claims::default(),
-            watches: Watches::new(),
             current: watch::Sender::new(Current::new(deps.settings.clone())),
             heard: watch::Sender::new(match deps.hub_link {
                 None => Heard::Always,
@@ -142,13 +140,6 @@ impl Env {
     }
 }
 
-/// What a manifest reports of its object, compiled.
-#[derive(Debug, Clone, Default)]
-pub(super) struct Plans {
-    pub(super) feedback: Arc<FeedbackPlan>,
-    pub(super) rules: RulePlan,
-}
-
 /// What a work remembers from pass to pass. All of it can be found out again.
 #[derive(Debug, Default)]
 pub(super) struct Memory {
@@ -164,9 +155,9 @@ pub(super) struct Memory {
     pub(super) ignore_fields: HashMap<usize, Arc<IgnoreFields>>,
     /// Values that the hub does not take.
     pub(super) refused: Refused,
-    /// What is watched, by object.
-    pub(super) watched: HashMap<Arc<str>, Watched>,
-    /// Nothing is, since the work is ready (`watch.stop_when_ready`).
+    /// The watched objects.
+    pub(super) subscriptions: Subscriptions,
+    /// Nothing is watched, because the work is ready (`watch.stop_when_ready`).
     pub(super) resting: bool,
     /// Since when nothing about the work has changed.
     pub(super) quiet_since: Option<Instant>,
@@ -201,40 +192,13 @@ impl Memory {
     }
 }
 
-/// Reasons to look again before the next poll.
-#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
-#[allow(
-    clippy::struct_excessive_bools,
-    reason = "independent reasons, each with its own pace"
-)]
-pub(super) struct Wishes {
-    /// A request failed.
-    pub(super) requests: bool,
-    /// A kind is not there yet.
-    pub(super) types: bool,
-    /// Objects are on their way out.
-    pub(super) pending: bool,
-    /// The executor lacks a permission.
-    pub(super) denied: bool,
-    /// Not before this, since a server asks for it.
-    pub(super) after: Option<Duration>,
-}
-
-impl Wishes {
-    /// Wants a failed request tried again.
-    pub(super) fn retry(&mut self, error: &ApiError) {
-        self.requests = true;
-        self.after = self.after.max(error.retry_after());
-    }
-}
-
 /// How a pass ended.
 #[derive(Debug)]
 pub(super) struct Outcome {
     /// The work after the pass; `None` if the hub has it no more.
     pub(super) work: Option<Work>,
     pub(super) memory: Memory,
-    pub(super) wishes: Wishes,
+    pub(super) requeue: RequeueReasons,
     pub(super) result: ReconcileResult,
     /// What is in the way, for people.
     pub(super) error: Option<String>,
@@ -249,7 +213,7 @@ impl Outcome {
         Self {
             work,
             memory,
-            wishes: Wishes::default(),
+            requeue: RequeueReasons::default(),
             result,
             error: None,
             has_executor: false,
@@ -260,18 +224,18 @@ impl Outcome {
     /// Adds a failed request to `side` (hub or spoke).
     pub(super) fn failed(mut self, error: &ApiError, side: &str) -> Self {
         self.result = ReconcileResult::Failed;
-        self.wishes.retry(error);
+        self.requeue.retry(error);
         self.error.get_or_insert_with(|| format!("{side}: {error}"));
         self
     }
 }
 
-/// Takes one look at a work. What watches see from then on goes to `inbox`.
+/// Runs one pass. Subscribes to watched objects through `informers`.
 pub(super) async fn reconcile(
     env: &Env,
     work: Work,
     memory: Memory,
-    inbox: &Arc<Inbox>,
+    informers: &SubscriptionClient,
 ) -> Outcome {
     let mut memory = memory.for_work(&work);
     if work.deleting {
@@ -293,9 +257,9 @@ pub(super) async fn reconcile(
         }
     };
     match work.admitted_spec() {
-        Ok(spec) => look(env, work, &spec, memory, inbox).await,
+        Ok(spec) => look(env, work, &spec, memory, informers).await,
         Err(error) => {
-            memory.watched.clear();
+            memory.subscriptions.clear();
             // The claim stays unsettled: a rejected spec may want any object.
             reject(env, work, memory, &error).await
         }
@@ -355,7 +319,7 @@ async fn look(
     work: Work,
     spec: &ManifestWorkSpec,
     memory: Memory,
-    inbox: &Arc<Inbox>,
+    informers: &SubscriptionClient,
 ) -> Outcome {
     let name = applied_work::name_of(&env.identity, &work.name);
     let known = memory.record.as_ref();
@@ -379,7 +343,7 @@ async fn look(
         before: &before,
         settings: settings_for(&work, env.settings()),
         memory,
-        wishes: Wishes::default(),
+        requeue: RequeueReasons::default(),
         complete: read::is_true(&before.conditions, WORK_COMPLETE)
             && spec
                 .manifest_configs
@@ -390,7 +354,7 @@ async fn look(
         gave_up: false,
         objects: HashMap::new(),
         named: ManifestObjects::default(),
-        inbox,
+        informers: Some(informers),
         compiled: HashMap::new(),
         ignore_fields: HashMap::new(),
         configs: configs_for(&work, spec),
@@ -404,13 +368,15 @@ async fn look(
     if let Ok(record) = record {
         let left = pass.clean_up(record, tracked).await;
         pass.memory.record = left.unwrap_or_else(|failed| {
-            pass.wishes.retry(&failed);
+            pass.requeue.retry(&failed);
             error = Some(format!("failed to record the applied objects: {failed}"));
             None
         });
     }
     let Pass {
-        mut memory, wishes, ..
+        mut memory,
+        requeue,
+        ..
     } = pass;
     memory.looked_at = Some(work.generation);
 
@@ -424,13 +390,13 @@ async fn look(
         .iter()
         .find_map(|report| report.applied.as_ref().err());
     let error = error.or_else(|| failed.cloned());
-    let result = match (&error, wishes) {
+    let result = match (&error, requeue) {
         (Some(_), _) => ReconcileResult::Failed,
-        (None, wishes) if wishes == Wishes::default() => ReconcileResult::Ok,
+        (None, requeue) if requeue == RequeueReasons::default() => ReconcileResult::Ok,
         (None, _) => ReconcileResult::Pending,
     };
     let mut outcome = Outcome::new(Some(work), memory, result);
-    outcome.wishes = wishes;
+    outcome.requeue = requeue;
     outcome.error = error;
     outcome.has_executor = spec.executor.is_some();
     let mut outcome = report(outcome, written);
@@ -470,7 +436,7 @@ fn rest(outcome: &mut Outcome, before: &ManifestWorkStatus, quiet: Duration) {
     let since = *memory.quiet_since.get_or_insert_with(Instant::now);
     let rested = std::mem::replace(&mut memory.resting, ready && since.elapsed() >= quiet);
     if memory.resting {
-        memory.watched.clear();
+        memory.subscriptions.clear();
     } else {
         outcome.again |= rested;
     }
@@ -488,7 +454,7 @@ async fn remove_and_begin_again(
     let mut outcome = Outcome::new(Some(work), memory, ReconcileResult::Pending);
     outcome.memory.applied.clear();
     outcome.memory.record = None;
-    outcome.wishes.pending = true;
+    outcome.requeue.pending = true;
     match progress {
         Ok(Progress::Gone) => outcome,
         Ok(Progress::Waits { what, error: None }) => {
@@ -526,7 +492,7 @@ pub(super) struct Pass<'a> {
     pub(super) before: &'a ManifestWorkStatus,
     pub(super) settings: Arc<AgentSettings>,
     pub(super) memory: Memory,
-    pub(super) wishes: Wishes,
+    pub(super) requeue: RequeueReasons,
     /// The work is done for good: nothing is written any more.
     pub(super) complete: bool,
     /// In whose name the work is applied, if not in the agent's.
@@ -539,7 +505,8 @@ pub(super) struct Pass<'a> {
     pub(super) objects: HashMap<Box<str>, usize>,
     /// The same by kind, for kinds that the cluster does not have.
     pub(super) named: ManifestObjects,
-    pub(super) inbox: &'a Arc<Inbox>,
+    /// `None` once a subscription has failed, so that a pass waits for at most one timeout.
+    pub(super) informers: Option<&'a SubscriptionClient>,
     /// What was compiled in this pass. Manifests with the same options share it: a work may have
     /// thousands of one kind.
     pub(super) compiled: HashMap<RulesOfKind, Plans>,
@@ -588,8 +555,8 @@ impl Pass<'_> {
             .retain(|object, _| objects.contains_key(object));
         if !self.gave_up {
             self.memory
-                .watched
-                .retain(|object, _| objects.contains_key(&**object));
+                .subscriptions
+                .retain(|object| objects.contains_key(object));
         }
         (reports.into_iter().flatten().collect(), tracked)
     }
@@ -619,7 +586,7 @@ impl Pass<'_> {
             Record::Known(known) => {
                 let read = applied_work::get(spoke, &known.owner.name).await?;
                 let Some(record) = read else {
-                    self.wishes.pending = true;
+                    self.requeue.pending = true;
                     return Ok(None);
                 };
                 record
@@ -632,15 +599,15 @@ impl Pass<'_> {
         // the record shows.
         let first_time = read::find(&self.before.conditions, WORK_APPLIED).is_none();
         if unresolved || first_time || self.complete {
-            self.wishes.pending |= first_time && !unresolved && !left.is_empty();
+            self.requeue.pending |= first_time && !unresolved && !left.is_empty();
             resources.extend(left);
         } else if !left.is_empty() {
             let owner: Owner = applied_work::owner(&record);
             let removed = applied_work::remove(spoke, &owner, left).await;
             if let Some(error) = &removed.error {
-                self.wishes.retry(error);
+                self.requeue.retry(error);
             }
-            self.wishes.pending |= !removed.pending.is_empty();
+            self.requeue.pending |= !removed.pending.is_empty();
             resources.extend(removed.pending);
         }
         let record = applied_work::record_resources(spoke, record, resources).await?;

@@ -16,7 +16,7 @@ use muster_core::conditions::{
 };
 use muster_core::feedback::{self, Feedback};
 
-use super::reconcile::Plans;
+use super::plans::Plans;
 
 /// What came of looking for the object of a manifest.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -59,7 +59,7 @@ pub(super) struct ManifestReport {
 
 /// What a watch showed of the object of a manifest.
 #[derive(Debug, Clone)]
-pub(super) struct Observed {
+pub(super) struct ObservedManifest {
     pub(super) meta: ManifestResourceMeta,
     /// Values and conditions of the object; `None` if it is gone.
     pub(super) read: Option<(Feedback, Option<Vec<Condition>>)>,
@@ -99,7 +99,7 @@ pub(super) fn compose(
 /// manifests were applied. Objects that the status does not have are left out.
 pub(super) fn observe(
     before: &ManifestWorkStatus,
-    observed: &[Observed],
+    observed: &[ObservedManifest],
     generation: i64,
     now: Timestamp,
 ) -> ManifestWorkStatus {
@@ -112,7 +112,7 @@ pub(super) fn observe(
     for (position, manifest) in before.resource_status.manifests.iter().enumerate() {
         positions.entry(&manifest.resource_meta).or_insert(position);
     }
-    for Observed {
+    for ObservedManifest {
         meta,
         read,
         plans,

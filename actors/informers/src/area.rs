@@ -1,86 +1,50 @@
-//! Listening to everything of a type in one namespace, or in the whole cluster.
+//! Subscriptions to all objects of a type in one namespace, or in the whole cluster.
 //!
-//! Watch rules want what nobody has named: all objects of a type, those that are created later, and
-//! what has vanished while nobody looked. A listener shares its watch with subscribers of single
-//! objects and with other listeners, and keeps what it knows itself.
+//! Watch rules cannot name their objects in advance. They subscribe to areas, which share informers
+//! with each other and with subscriptions to single objects.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt;
 use std::sync::Arc;
 
-use muster_core::watch_plan::{Place, Resource, Scope, WatchKey};
+use actix::{Message, Recipient};
+use futures::future::BoxFuture;
+use muster_core::watch_plan::{Resource, Scope, WatchKey};
 use muster_core::watch_rules::StreamKey;
 
-use super::object::WatchedObject;
-use super::table::{Cover, Coverage, Covers, Listed, Unwatched, Watches};
-
-/// Hears of everything in an area. Called on worker threads, from several watches at a time while
-/// one takes the place of another: states may come twice, and late.
-pub trait AreaListener: Send + Sync + fmt::Debug {
-    /// A watch, by its number, begins to list; what it lists comes as [`AreaListener::seen`].
-    fn listing(&self, watch: u64);
-    /// An object has, or had, this state, as this watch shows.
-    fn seen(&self, watch: u64, object: &Arc<WatchedObject>);
-    /// An object is gone; its last state.
-    fn gone(&self, last: &Arc<WatchedObject>);
-    /// A watch has listed everything in the area, and nothing else was there. The list may be from
-    /// before what another watch has shown meanwhile.
-    fn listed(&self, watch: u64, listed: &Listed);
-    /// [`AreaSubscription::coverage`] has another answer now.
-    fn coverage_changed(&self);
-}
-
-/// Those who listen to an area.
-pub(super) type Listeners = Vec<Arc<dyn AreaListener>>;
+use crate::coverage::Coverage;
+use crate::object::WatchedObject;
 
 /// All objects of a type in one namespace, or in the whole cluster.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Area {
     /// The type.
     pub resource: Resource,
-    /// The namespace; `None`: the whole cluster.
+    /// The namespace, or `None` for the whole cluster.
     pub namespace: Option<Arc<str>>,
 }
 
 impl Area {
-    fn scope(&self) -> Scope {
-        match &self.namespace {
-            Some(namespace) => Scope::Namespace(Arc::clone(namespace)),
-            None => Scope::Cluster,
-        }
-    }
-
-    /// Whether it has the objects of this namespace, which is empty for those without one.
+    /// Returns whether the area includes `namespace`, which is empty for cluster-scoped objects.
     pub fn has(&self, namespace: &str) -> bool {
         let own = self.namespace.as_deref();
         own.is_none_or(|own| own == namespace)
     }
 
-    /// Whether a watch shows everything in the area.
-    pub(super) fn is_within(&self, key: &WatchKey) -> bool {
+    pub(crate) fn scope(&self) -> Scope {
+        self.namespace
+            .clone()
+            .map_or(Scope::Cluster, Scope::Namespace)
+    }
+
+    /// Returns whether a watch covers the whole area.
+    pub(crate) fn is_within(&self, key: &WatchKey) -> bool {
         key.resource == self.resource && key.scope.includes(&self.scope())
     }
 
-    pub(super) fn coverage(&self, covers: &Covers) -> Coverage {
-        let mut unwatched = None;
-        for scope in [Scope::Cluster, self.scope()] {
-            let key = WatchKey {
-                resource: self.resource.clone(),
-                scope,
-            };
-            match covers.get(&key) {
-                Some(Cover::Watched) => return Coverage::Watched,
-                // Where a wider one is refused, the area has its own.
-                Some(Cover::Unwatched(Unwatched::Refused(..))) if key.scope != self.scope() => {}
-                Some(Cover::Unwatched(why)) => match &unwatched {
-                    // The watch of the area itself says more than one that is wider.
-                    Some(Unwatched::Full(_)) => {}
-                    _ => unwatched = Some(why.clone()),
-                },
-                None => {}
-            }
-        }
-        unwatched.map_or(Coverage::Opening, Coverage::Polled)
+    /// Returns whether a watch covers any part of the area.
+    pub(crate) fn overlaps(&self, key: &WatchKey) -> bool {
+        self.is_within(key) || key.resource == self.resource && self.scope().includes(&key.scope)
     }
 }
 
@@ -93,168 +57,75 @@ impl From<&StreamKey> for Area {
     }
 }
 
-/// For people: `configmaps.v1 in ns1`.
+/// Formats as `configmaps.v1 in ns1`.
 impl fmt::Display for Area {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}", self.resource, self.scope())
     }
 }
 
-#[derive(Debug)]
-struct Entry {
-    since: u64,
-    listeners: Listeners,
+/// An event in an area. While informers overlap, states may arrive twice and out of order.
+#[derive(Debug, Clone)]
+pub enum AreaEvent {
+    /// The informer started to list the area. The items follow as [`AreaEvent::Applied`].
+    ListStarted,
+    /// An object was listed, created or changed.
+    Applied(Arc<WatchedObject>),
+    /// An object was deleted. Carries its last state.
+    Deleted(Arc<WatchedObject>),
+    /// The list is complete. It may be older than events from another informer.
+    ListFinished(Arc<Listed>),
 }
 
-/// The areas to which somebody listens, by type and namespace; the empty name stands for the whole
-/// cluster.
-#[derive(Debug, Default)]
-pub(super) struct Areas {
-    types: HashMap<Resource, HashMap<Arc<str>, Entry>>,
-    new: Vec<Area>,
+/// Selects the events of an area and sends them on. Immutable; runs on the informer's worker.
+pub trait AreaFilter: Send + Sync + fmt::Debug {
+    /// Sends one message per recipient for a batch of events, waiting for mailbox room.
+    fn forward<'a>(&'a self, informer: u64, events: &'a [AreaEvent]) -> BoxFuture<'a, ()>;
 }
 
-impl Areas {
-    pub(super) fn add(&mut self, area: &Area, listener: &Arc<dyn AreaListener>, since: u64) {
-        let namespaces = self.types.entry(area.resource.clone()).or_default();
-        let namespace = area.namespace.clone().unwrap_or_default();
-        let entry = namespaces.entry(namespace).or_insert_with(|| Entry {
-            since,
-            listeners: Vec::new(),
-        });
-        entry.listeners.push(Arc::clone(listener));
-        self.new.push(area.clone());
-    }
-
-    pub(super) fn remove(&mut self, area: &Area, listener: &Arc<dyn AreaListener>) {
-        let Some(namespaces) = self.types.get_mut(&area.resource) else {
-            return;
-        };
-        let namespace: &str = area.namespace.as_deref().unwrap_or_default();
-        if let Some(entry) = namespaces.get_mut(namespace) {
-            entry
-                .listeners
-                .retain(|other| !Arc::ptr_eq(other, listener));
-            if !entry.listeners.is_empty() {
-                return;
-            }
-            namespaces.remove(namespace);
-        }
-        if namespaces.is_empty() {
-            self.types.remove(&area.resource);
-        }
-    }
-
-    pub(super) fn take_new(&mut self) -> Vec<Area> {
-        std::mem::take(&mut self.new)
-    }
-
-    pub(super) fn has(&self, resource: &Resource) -> bool {
-        self.types.contains_key(resource)
-    }
-
-    /// Areas of which a watch shows something.
-    pub(super) fn of(&self, key: &WatchKey) -> Vec<Area> {
-        let shows = |area: &Area| {
-            let scope = area.scope();
-            key.scope.includes(&scope) || scope.includes(&key.scope)
-        };
-        self.entries(&key.resource)
-            .map(|(area, _)| area)
-            .filter(shows)
-            .collect()
-    }
-
-    /// Those who listen to where an object is.
-    pub(super) fn around(&self, resource: &Resource, namespace: &str) -> Listeners {
-        let Some(namespaces) = self.types.get(resource) else {
-            return Vec::new();
-        };
-        let own = (!namespace.is_empty()).then(|| namespaces.get(namespace));
-        let entries = namespaces.get("").into_iter().chain(own.flatten());
-        entries
-            .flat_map(|entry| entry.listeners.iter().cloned())
-            .collect()
-    }
-
-    fn entries<'a>(&'a self, resource: &'a Resource) -> impl Iterator<Item = (Area, &'a Entry)> {
-        let namespaces = self.types.get(resource).into_iter().flatten();
-        namespaces.map(|(namespace, entry)| {
-            let namespace = (!namespace.is_empty()).then(|| Arc::clone(namespace));
-            let resource = resource.clone();
-            (
-                Area {
-                    resource,
-                    namespace,
-                },
-                entry,
-            )
-        })
-    }
-
-    /// Those to whom a watch shows everything that they listen to.
-    pub(super) fn within(&self, key: &WatchKey) -> Listeners {
-        self.entries(&key.resource)
-            .filter(|(area, _)| area.is_within(key))
-            .flat_map(|(_, entry)| entry.listeners.iter().cloned())
-            .collect()
-    }
-
-    pub(super) fn places(&self) -> Vec<Place> {
-        let of_type = self
-            .types
-            .keys()
-            .flat_map(|resource| self.entries(resource));
-        of_type
-            .map(|(area, entry)| Place {
-                resource: area.resource,
-                namespace: area.namespace.unwrap_or_default(),
-                since: entry.since,
-                objects: 0,
-                names: Vec::new(),
-                whole: true,
-            })
-            .collect()
-    }
-
-    /// Those whose area is covered otherwise by `now` than it was by `before`.
-    pub(super) fn changed(&self, before: &Covers, now: &Covers) -> Listeners {
-        let of_type = self
-            .types
-            .keys()
-            .flat_map(|resource| self.entries(resource));
-        of_type
-            .filter(|(area, _)| area.coverage(before) != area.coverage(now))
-            .flat_map(|(_, entry)| entry.listeners.iter().cloned())
-            .collect()
-    }
-}
-
-/// Listening to an area; ends when dropped.
-#[derive(Debug)]
+/// A request for the events of an area.
+#[derive(Debug, Clone)]
 pub struct AreaSubscription {
-    watches: Arc<Watches>,
-    area: Area,
-    listener: Arc<dyn AreaListener>,
+    /// Receives the events. Replacing it does not cause a relist.
+    pub filter: Arc<dyn AreaFilter>,
+    /// Change this to request a fresh, complete list.
+    pub epoch: u64,
 }
 
-impl AreaSubscription {
-    pub(super) fn new(watches: Arc<Watches>, area: Area, listener: Arc<dyn AreaListener>) -> Self {
-        Self {
-            watches,
-            area,
-            listener,
+/// Replaces all area subscriptions. Each new area gets a complete list. Idempotent.
+#[derive(Debug, Clone, Message)]
+#[rtype(result = "()")]
+pub struct SetAreas {
+    /// The desired subscriptions.
+    pub areas: BTreeMap<Area, AreaSubscription>,
+    /// Receives their coverage.
+    pub subscriber: Recipient<AreaCoverageChanged>,
+}
+
+/// The coverage of all areas. Sent after every [`SetAreas`] and on each change.
+#[derive(Debug, Clone, Message)]
+#[rtype(result = "()")]
+pub struct AreaCoverageChanged(pub BTreeMap<Area, Coverage>);
+
+/// The names of the objects in a list.
+#[derive(Debug, Default)]
+pub struct Listed(HashMap<Box<str>, HashSet<Box<str>>>);
+
+impl Listed {
+    /// Adds an object.
+    pub fn add(&mut self, namespace: &str, name: &str) {
+        if let Some(names) = self.0.get_mut(namespace) {
+            names.insert(name.into());
+        } else {
+            self.0
+                .insert(namespace.into(), HashSet::from([name.into()]));
         }
     }
 
-    /// How the listener hears of the area at present.
-    pub fn coverage(&self) -> Coverage {
-        self.watches.coverage_of(&self.area)
-    }
-}
-
-impl Drop for AreaSubscription {
-    fn drop(&mut self) {
-        self.watches.end_listening(&self.area, &self.listener);
+    /// Returns whether the list contained an object.
+    pub fn holds(&self, namespace: &str, name: &str) -> bool {
+        self.0
+            .get(namespace)
+            .is_some_and(|names| names.contains(name))
     }
 }

@@ -1,40 +1,50 @@
-//! Watches of objects on a cluster, shared by all who want to know of them, under a cap.
+//! Informers that all subscribers of a cluster share, under a watch limit.
 //!
 //! ```text
-//!  subscribers ──subscribe──► Watches (table) ──wanted objects──► WatchSupervisor (1 per cluster)
-//!      ▲                         ▲                                   │ plan: which watches
-//!      │ states of their         │ every state                       ▼
-//!      └─ objects ───────────────┴────────────────────────── WatchedResource (1 per open watch)
+//!              Subscribe, Unsubscribe, ChangeMissed, SetAreas
+//!  subscriber ───────────────────────────────────────────────► WatchSupervisor (1 per cluster)
+//!      ▲      ◄────── CoverageChanged, AreaCoverageChanged ───    │              ▲
+//!      │                                ScopeSnapshot, ScopeDelta ▼              │ StatusChanged
+//!      └────────────── Observed, area events ───────────────── WatchedResource (1 per watch)
 //! ```
 //!
-//! | File | What |
+//! | Module | Purpose |
 //! |---|---|
-//! | `table` | who wants to know of which object |
-//! | `area` | who wants to know of everything in a namespace, or in the cluster |
-//! | `watch_supervisor` | actor: which watches there are |
-//! | `watched_resource` | actor: one open watch |
-//! | `object` | an object as a watch gives it |
-//! | `metrics` | what operators see |
+//! | `client`, `subscription` | subscriptions to one object |
+//! | `area` | subscriptions to all objects of a type in a namespace or cluster |
+//! | `observation`, `coverage` | the contents of messages to subscribers |
+//! | `batches` | batching and retrying those messages |
+//! | `supervisor` | owns the subscription registry; starts and stops informers |
+//! | `informer` | lists and watches one scope; filters and routes its events |
+//! | `object`, `api` | undecoded objects and the requests that return them |
 //!
-//! Which watches serve the wanted objects best is decided in `muster_core::watch_plan`.
+//! [`muster_core::watch_plan`] decides which watches serve the subscriptions best.
 
+mod api;
 mod area;
+mod batches;
+mod client;
+mod coverage;
+mod informer;
 mod metrics;
 mod object;
-mod table;
+mod observation;
+mod subscription;
+mod supervisor;
 #[cfg(test)]
 mod tests;
-mod watch_supervisor;
-mod watched_resource;
 
-pub use area::{Area, AreaListener, AreaSubscription};
+pub use api::{api_of, api_version};
+pub use area::{
+    Area, AreaCoverageChanged, AreaEvent, AreaFilter, AreaSubscription, Listed, SetAreas,
+};
+pub use client::{SubscriptionClient, SubscriptionGuard};
+pub use coverage::{Coverage, Denial, Unwatched};
+pub use informer::{ObjectRouter, WatchedResource, WatchedResourceState};
 pub use metrics::METRICS;
-pub use object::WatchedObject;
-pub use table::{
-    Coverage, Denial, Listed, ObjectPath, Subscriber, Subscription, Unwatched, Watches,
+pub use object::{ObjectPath, WatchedObject};
+pub use observation::{Change, Fingerprint, LastSeen, ObjectFilter, ObjectState, Observation};
+pub use subscription::{CoverageChanged, Observed, Subscription, SubscriptionId};
+pub use supervisor::{
+    ChangeLimits, RestartInformers, RestartScope, WatchSupervisor, WatchSupervisorState,
 };
-pub use watch_supervisor::{
-    ChangeLimits, RestartAreas, RestartWatches, WatchSupervisor, WatchSupervisorState,
-};
-pub use watched_resource::api_of;
-pub use watched_resource::{WatchNews, WatchedResource, WatchedResourceState, api_version};

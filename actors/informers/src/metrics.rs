@@ -1,4 +1,4 @@
-//! The metrics of watches, each declared here once.
+//! Informer metrics.
 
 use metrics::{counter, gauge};
 use muster_metrics::{Label, Metric};
@@ -45,7 +45,7 @@ const RESTARTS: Metric = Metric::counter(
     "Times all watches of a cluster were restarted.",
 );
 
-/// What is recorded of watches.
+/// The metrics that this crate records.
 pub const METRICS: &[Metric] = &[OPEN, CAP, WAITING, REFUSED, EVENTS, OPENED, RESTARTS];
 
 #[allow(clippy::cast_precision_loss, reason = "no agent has 2^52 watches")]

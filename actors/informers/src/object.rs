@@ -1,19 +1,31 @@
-//! An object as a watch gives it: its JSON text, and just enough decoded to tell which state of
-//! which object it is.
+//! Objects from a watch, kept as JSON text with only their identity decoded.
 //!
-//! A watch may show thousands of objects of which few are asked for, and of those most changes
-//! concern nobody. So nothing is decoded before somebody needs it, and nothing is kept.
+//! Most objects of a wide watch have no subscriber, and most changes are irrelevant. So objects are
+//! decoded on demand and never cached.
 
 use std::borrow::Cow;
 use std::fmt;
+use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::Resource;
 use kube::core::{ApiResource, DynamicResourceScope};
+use muster_core::watch_plan;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 use serde_json::value::RawValue;
+
+/// Identifies an object.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct ObjectPath {
+    /// Its type.
+    pub resource: watch_plan::Resource,
+    /// Its namespace, which is empty for cluster-scoped objects.
+    pub namespace: Arc<str>,
+    /// Its name.
+    pub name: Arc<str>,
+}
 
 /// One state of an object of any type.
 #[derive(Clone)]
@@ -24,18 +36,17 @@ pub struct WatchedObject {
 }
 
 impl WatchedObject {
-    /// Name.
+    /// Returns the name.
     pub fn name(&self) -> &str {
         self.meta.name.as_deref().unwrap_or_default()
     }
 
-    /// Namespace; empty for an object without one.
+    /// Returns the namespace, which is empty for cluster-scoped objects.
     pub fn namespace(&self) -> &str {
         self.meta.namespace.as_deref().unwrap_or_default()
     }
 
-    /// Resource version as a number, as Kubernetes lets them be compared within one type; 0 if it
-    /// is none.
+    /// Returns the resource version, or 0 if it is not a number. Versions of one type are ordered.
     pub fn version(&self) -> u64 {
         let version = self.meta.resource_version.as_deref();
         version
@@ -43,16 +54,16 @@ impl WatchedObject {
             .unwrap_or(0)
     }
 
-    /// The object as JSON text.
+    /// Returns the object as JSON text.
     pub fn json(&self) -> &str {
         self.json.get()
     }
 
-    /// The object, with API version and kind, which items of a list come without.
+    /// Decodes the object, adding the API version and kind that list items lack.
     ///
     /// # Errors
     ///
-    /// The text is JSON, so only one that is nested too deeply fails.
+    /// Fails if the JSON is nested too deeply.
     pub fn decode(&self, api_version: &str, kind: &str) -> serde_json::Result<Value> {
         let mut object: Value = serde_json::from_str(self.json())?;
         if let Some(fields) = object.as_object_mut() {
@@ -68,7 +79,7 @@ impl WatchedObject {
     }
 }
 
-/// Objects hold Secrets: shown is only which one it is.
+/// Omits the content, because the object may be a Secret.
 impl fmt::Debug for WatchedObject {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("WatchedObject")
@@ -157,7 +168,7 @@ mod tests {
         "resourceVersion": "17", "uid": "u"}, "data": {"password": "hunter2"}}"#;
 
     #[test]
-    fn an_object_is_known_by_its_head_and_decoded_on_demand() {
+    fn identity_is_decoded_eagerly_and_content_on_demand() {
         let object: WatchedObject = serde_json::from_str(OBJECT).unwrap();
         assert_eq!(
             (object.namespace(), object.name(), object.version()),
@@ -173,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_object_says_of_itself_stays() {
+    fn decode_keeps_an_existing_kind() {
         let json = r#"{"kind": "Other", "metadata": {}}"#;
         let object: WatchedObject = serde_json::from_str(json).unwrap();
         assert_eq!(object.decode("v1", "Secret").unwrap()["kind"], "Other");

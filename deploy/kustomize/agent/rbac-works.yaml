@@ -4,7 +4,7 @@
 #   get, create, update, patch, delete   to apply and to clean up, and to read feedback:
 #                                        actors/agent/src/spoke.rs, with apply.rs and applied_work.rs
 #   list, watch                          for feedbackScrapeType: Watch only:
-#                                        actors/informers/src/watched_resource.rs
+#                                        actors/informers/src/informer/actor.rs
 #
 # and, for Roles and bindings in works, either all that they give, or escalate and bind. Whoever may
 # write works on the hub has all of this on the cluster.

@@ -1,85 +1,48 @@
-//! `ManifestWork`: when the agent looks at one work.
+//! `ManifestWork`: decides when one work is reconciled and when its observations are reported.
 //!
-//! Its [`ClusterAgent`](super::ClusterAgent) starts it, tells it each new state of the work, and
-//! stops it when the work is gone. It guarantees that a change is acted on at once, that at most
-//! one pass runs at a time, that changes during a pass lead to exactly one more, and that nothing
-//! is forgotten: what failed is tried again, what is fine is looked at once per poll interval.
+//! Its [`ClusterAgent`](super::ClusterAgent) starts it, sends it each new state of the work, and
+//! stops it when the work is gone. A change starts a pass at once, and changes during a pass lead to
+//! exactly one more. Failures are retried, and every work is polled.
 //!
-//! ```text
-//!            WorkChanged, poll, retry
-//!   Idle ───────────────────────────────► Running ──┐ WorkChanged: once more
-//!    ▲                                      │  ▲    │
-//!    └── timers: next poll, maybe a retry ◄─┘  └────┘
-//! ```
+//! Observations go into the status without a pass. If they indicate drift, a pass follows.
 //!
-//! What watches show of its objects is reported without a look at the cluster, in the place of a
-//! pass; where an object may not be as it should, a pass follows.
-//!
-//! After a restart it knows the work and nothing else, and the first pass finds out the rest: what
-//! was applied is read back from the cluster.
+//! After a restart the actor knows only the work. The first pass reads the rest from the spoke.
 
-mod reports;
+mod messages;
+mod state;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use actix::{
-    Actor, ActorContext, ActorFutureExt, AsyncContext, Context, Handler, Message, MessageResult,
+    Actor, ActorContext, ActorFutureExt, Addr, AsyncContext, Context, Handler, MessageResult,
     Recipient, ResponseActFuture, SpawnHandle, Supervised, fut::wrap_future,
 };
+use muster_informers::{CoverageChanged, Observed, SubscriptionClient, WatchSupervisor};
+use muster_runtime::supervision::{Backoff, BackoffPolicy, Io, IoError, Snapshot, Stop, tell};
 use serde::Serialize;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
+pub use self::messages::{ExecutorUsed, RecordSeen, SettingsChanged, WorkChanged};
+use self::state::{Action, Event, State};
 use super::access_watch::AccessChanged;
 use super::metrics::{self, ReconcileResult};
-use super::observer::Inbox;
-use super::pace::Pace;
-use super::reconcile::{Env, Memory, Outcome, Wishes, reconcile};
+use super::observe::{Pace, PendingObservations, report};
+use super::reconcile::{Env, Memory, Outcome, reconcile};
+use super::requeue::{RequeueBackoff, RequeueReasons};
 use super::work::Work;
-use muster_runtime::supervision::{Backoff, BackoffPolicy, Io, IoError, Snapshot, Stop};
 
-/// For kinds that the cluster does not have yet. CRDs come and go, and discovery is shared by all
-/// works of the cluster, at most one request a second for each group version.
-const TYPES: BackoffPolicy = BackoffPolicy {
-    first: Duration::from_secs(1),
-    max: Duration::from_secs(5),
+/// Repairs back off, because another controller may change the object again after each one.
+const DRIFT: BackoffPolicy = BackoffPolicy {
+    first: Duration::from_millis(20),
+    max: Duration::from_secs(60),
     reset_after: Duration::from_secs(60),
 };
 
-/// For objects that a finalizer holds; upstream's bounds for deletions.
-pub(super) const PENDING: BackoffPolicy = BackoffPolicy {
-    first: Duration::from_millis(50),
-    max: Duration::from_secs(60),
-    reset_after: Duration::from_secs(300),
-};
-
-/// For what an executor may not do. Permissions that come sooner are seen by their watch.
-const DENIED: Duration = Duration::from_secs(muster_core::executor::RETRY_SECONDS);
-
-/// How long a work that stops waits for the hub to take its last report.
-const LAST_REPORT: Duration = Duration::from_secs(2);
-
-/// The work has a new state. Older states than the one known are ignored.
-#[derive(Debug, Message)]
-#[rtype(result = "()")]
-pub struct WorkChanged(pub Work);
-
-/// The agent's settings have changed: the time of the next poll is drawn anew.
-#[derive(Debug, Clone, Copy, Message)]
-#[rtype(result = "()")]
-pub struct SettingsChanged;
-
-/// The record of the work is at this version now, or gone.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Message)]
-#[rtype(result = "()")]
-pub struct RecordSeen(pub Option<u64>);
-
-/// A work of the cluster has an executor.
-#[derive(Debug, Clone, Copy, Message)]
-#[rtype(result = "()")]
-pub struct ExecutorUsed;
+/// How long a stopping work waits for its final report.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What the actor of a work shows of itself.
 #[derive(Debug, Clone, Serialize)]
@@ -99,12 +62,11 @@ pub struct ManifestWorkState {
     pub last_error: Option<String>,
 }
 
-/// What is under way.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Running {
-    /// A look at the cluster.
-    Pass,
-    /// A report of what watches have shown, which needs the hub only.
+/// The one-shot timers.
+#[derive(Debug, Clone, Copy)]
+enum Timer {
+    Requeue,
+    Repair,
     Report,
 }
 
@@ -114,159 +76,123 @@ pub struct ManifestWork {
     env: Arc<Env>,
     io: Io,
     owner: Recipient<ExecutorUsed>,
-    /// The newest state known.
+    supervisor: Addr<WatchSupervisor>,
+    /// Created for the first pass, since it needs this actor's address.
+    informers: Option<SubscriptionClient>,
+    state: State,
+    /// The newest known state of the work.
     work: Work,
-    /// What the last pass wants remembered; with the pass while one runs.
+    /// Moves into each pass or report and returns with its outcome.
     memory: Memory,
-    /// Where the record is by its watch.
+    /// The version of the record according to its watch.
     record: RecordSeen,
-    /// Where it was when the last pass began, which saw it at least so new.
+    /// That version when the last pass started.
     record_at_start: RecordSeen,
-    /// Whether the works of an executor are told apart already.
+    /// Whether the owner has received [`ExecutorUsed`].
     has_executor: bool,
-    running: Option<Running>,
-    /// Nothing begins any more but a last report; this is dropped when there is none to wait for.
-    last_word: Option<oneshot::Sender<()>>,
-    stopping: bool,
-    /// Something was asked for during the pass.
-    again: bool,
-    retry: Option<SpawnHandle>,
+    observations: PendingObservations,
+    /// Indexed by [`Timer`].
+    timers: [Option<SpawnHandle>; 3],
     poll: Option<SpawnHandle>,
-    /// What watches have shown.
-    inbox: Arc<Inbox>,
-    /// The next report of it.
-    report: Option<SpawnHandle>,
-    /// The next pass because of it.
-    repair: Option<SpawnHandle>,
+    /// Set while stopping; dropped once the final report is done.
+    flushed: Option<oneshot::Sender<()>>,
     pace: Pace,
     drift: Backoff,
-    requests: Backoff,
-    types: Backoff,
-    pending: Backoff,
+    backoff: RequeueBackoff,
     passes: u64,
     last_result: Option<ReconcileResult>,
     last_error: Option<String>,
 }
 
 impl ManifestWork {
-    pub(super) fn new(env: Arc<Env>, io: Io, work: Work, owner: Recipient<ExecutorUsed>) -> Self {
+    pub(super) fn new(
+        env: Arc<Env>,
+        io: Io,
+        work: Work,
+        owner: Recipient<ExecutorUsed>,
+        supervisor: Addr<WatchSupervisor>,
+    ) -> Self {
         Self {
             env,
             io,
             owner,
+            supervisor,
+            informers: None,
+            state: State::Idle,
             work,
             memory: Memory::default(),
             record: RecordSeen(None),
             record_at_start: RecordSeen(None),
             has_executor: false,
-            running: None,
-            last_word: None,
-            stopping: false,
-            again: false,
-            retry: None,
+            observations: PendingObservations::default(),
+            timers: [None; 3],
             poll: None,
-            inbox: Arc::default(),
-            report: None,
-            repair: None,
+            flushed: None,
             pace: Pace::default(),
-            drift: Backoff::new(reports::DRIFT),
-            requests: Backoff::new(BackoffPolicy::REQUEST),
-            types: Backoff::new(TYPES),
-            pending: Backoff::new(PENDING),
+            drift: Backoff::new(DRIFT),
+            backoff: RequeueBackoff::new(),
             passes: 0,
             last_result: None,
             last_error: None,
         }
     }
 
-    /// Takes a new state of the work; says whether it asks for a pass.
-    fn learn(&mut self, work: Work) -> bool {
+    fn dispatch(&mut self, event: Event, ctx: &mut Context<Self>) {
+        let (state, action) = self.state.step(event);
+        self.state = state;
+        match action {
+            Some(Action::StartPass) => self.start_pass(ctx),
+            Some(Action::SchedulePass) => {
+                self.arm(Timer::Requeue, self.env.settings().coalesce, ctx);
+            }
+            Some(Action::StartReport) => self.start_report(ctx),
+            Some(Action::Exit) => self.flushed = None,
+            None => {}
+        }
+    }
+
+    /// Stores a new state of the work. Returns whether it needs a pass.
+    fn update_work(&mut self, work: Work) -> bool {
         if work.is_older_than(&self.work) {
             return false;
         }
-        let asks = self.work.asks_more(&work);
+        let needs_pass = self.work.asks_more(&work);
         self.work = work;
-        if asks {
+        if needs_pass {
             self.env.claims.expect(&self.work);
-            self.forget_failures();
+            self.backoff = RequeueBackoff::new();
         }
-        asks
+        needs_pass
     }
 
-    fn forget_failures(&mut self) {
-        self.requests.succeeded();
-        self.types.succeeded();
-        self.pending.succeeded();
-    }
-
-    /// When to look again without a reason from outside; each kind of trouble has its own pace.
-    fn delay(&mut self, wishes: Wishes) -> Option<Duration> {
-        let Wishes {
-            requests,
-            types,
-            pending,
-            denied,
-            after,
-        } = wishes;
-        let mut paced = |wanted: bool, backoff: fn(&mut Self) -> &mut Backoff| {
-            if wanted {
-                Some(backoff(self).failed())
-            } else {
-                backoff(self).succeeded();
-                None
-            }
-        };
-        let soonest = [
-            paced(requests, |actor| &mut actor.requests),
-            paced(types, |actor| &mut actor.types),
-            paced(pending, |actor| &mut actor.pending),
-            denied.then_some(DENIED),
-        ]
-        .into_iter()
-        .flatten()
-        .min();
-        // A server that asks to be left alone is.
-        match (soonest, after) {
-            (Some(soonest), Some(after)) => Some(soonest.max(after)),
-            (soonest, after) => soonest.or(after),
-        }
-    }
-
-    fn run(&mut self, ctx: &mut Context<Self>) {
-        if self.stopping {
-            return;
-        }
-        if self.running.is_some() {
-            self.again = true;
-            return;
-        }
-        for timer in [self.retry.take(), self.repair.take()] {
-            timer.map(|timer| ctx.cancel_future(timer));
-        }
-        self.running = Some(Running::Pass);
+    fn start_pass(&mut self, ctx: &mut Context<Self>) {
+        self.disarm(Timer::Requeue, ctx);
+        self.disarm(Timer::Repair, ctx);
         self.record_at_start = self.record;
         let env = Arc::clone(&self.env);
         let work = self.work.clone();
         let memory = std::mem::take(&mut self.memory);
-        let inbox = Arc::clone(&self.inbox);
+        let connect = || SubscriptionClient::new(self.supervisor.clone(), ctx.address());
+        let informers = self.informers.get_or_insert_with(connect).clone();
         let pass = self.io.run(async move {
             // Never closed; without a permit the pass would only be unbounded.
             let workers = env.workers();
             let _permit = workers.acquire().await;
             let begin = Instant::now();
-            let outcome = reconcile(&env, work, memory, &inbox).await;
+            let outcome = reconcile(&env, work, memory, &informers).await;
             metrics::reconciled(outcome.result, begin.elapsed());
             outcome
         });
-        ctx.spawn(wrap_future::<_, Self>(pass).map(|outcome, actor, ctx| {
-            actor.finished(outcome, ctx);
-        }));
+        ctx.spawn(
+            wrap_future::<_, Self>(pass)
+                .map(|outcome, actor, ctx| actor.pass_finished(outcome, ctx)),
+        );
     }
 
-    fn finished(&mut self, outcome: Result<Outcome, IoError>, ctx: &mut Context<Self>) {
-        self.running = None;
+    fn pass_finished(&mut self, outcome: Result<Outcome, IoError>, ctx: &mut Context<Self>) {
+        let again = outcome.as_ref().is_ok_and(|outcome| outcome.again);
         self.passes += 1;
-        let wishes = match outcome {
+        let requeue = match outcome {
             Ok(outcome) => self.settle(outcome),
             Err(error) => {
                 let (cluster, work) = (&self.env.cluster, &self.work.name);
@@ -274,19 +200,106 @@ impl ManifestWork {
                 metrics::reconciled(ReconcileResult::Panicked, Duration::ZERO);
                 self.last_result = Some(ReconcileResult::Panicked);
                 self.last_error = Some(error.to_string());
-                Wishes {
+                RequeueReasons {
                     requests: true,
-                    ..Wishes::default()
+                    ..RequeueReasons::default()
                 }
             }
         };
-        let delay = self.delay(wishes);
-        self.look_at_inbox(ctx);
-        if std::mem::take(&mut self.again) || self.record_has_moved() {
-            let pause = self.env.settings().coalesce;
-            self.run_after(pause, ctx);
-        } else if let Some(delay) = delay {
-            self.run_after(delay, ctx);
+        self.observations.accept(&mut self.memory.subscriptions);
+        self.memory.subscriptions.report_missed_changes();
+        if let Some(delay) = self.backoff.delay(requeue) {
+            self.arm(Timer::Requeue, delay, ctx);
+        }
+        if again {
+            self.dispatch(Event::PassRequested, ctx);
+        }
+        self.finish(ctx);
+    }
+
+    /// Ends a pass or report, and handles whatever arrived in the meantime.
+    fn finish(&mut self, ctx: &mut Context<Self>) {
+        if self.record_has_moved() {
+            self.dispatch(Event::PassRequested, ctx);
+        }
+        self.dispatch(Event::Finished, ctx);
+        self.schedule_report(ctx);
+    }
+
+    fn schedule_report(&mut self, ctx: &mut Context<Self>) {
+        if self.state != State::Idle {
+            return;
+        }
+        self.observations.accept(&mut self.memory.subscriptions);
+        if self.observations.has_changes() && !self.is_armed(Timer::Report) {
+            let delay = self.pace.pause(self.env.settings().coalesce);
+            self.arm(Timer::Report, delay, ctx);
+        }
+    }
+
+    fn start_report(&mut self, ctx: &mut Context<Self>) {
+        let changes = self.observations.take(&mut self.memory.subscriptions);
+        if self.work.deleting {
+            // The deletion may be waiting for one of these objects.
+            if changes.any_gone && self.is_armed(Timer::Requeue) {
+                self.schedule_repair(ctx);
+            }
+        } else if !self.memory.is_of(&self.work) {
+            self.dispatch(Event::PassRequested, ctx);
+        } else if !changes.reportable.is_empty() {
+            let (env, work) = (Arc::clone(&self.env), self.work.clone());
+            let version = Arc::clone(&work.resource_version);
+            let memory = std::mem::take(&mut self.memory);
+            let task = async move { report(&env, work, memory, &changes.reportable).await };
+            let task = wrap_future::<_, Self>(self.io.run(task));
+            ctx.spawn(task.map(move |outcome, actor, ctx| {
+                if changes.needs_pass || outcome.as_ref().is_ok_and(|outcome| outcome.again) {
+                    actor.schedule_repair(ctx);
+                }
+                actor.report_finished(outcome, &version, ctx);
+            }));
+            return;
+        } else if changes.needs_pass {
+            self.schedule_repair(ctx);
+        }
+        self.dispatch(Event::NothingToReport, ctx);
+    }
+
+    fn report_finished(
+        &mut self,
+        outcome: Result<Outcome, IoError>,
+        version_before: &str,
+        ctx: &mut Context<Self>,
+    ) {
+        let error = match outcome {
+            Ok(outcome) => {
+                self.memory = outcome.memory;
+                let version = outcome.work.as_ref().map(|work| &*work.resource_version);
+                if outcome.error.is_none() {
+                    if version == Some(version_before) {
+                        self.pace.not_needed();
+                    }
+                    self.take_written(outcome.work);
+                }
+                outcome.error
+            }
+            Err(error) => Some(error.to_string()),
+        };
+        if let Some(error) = error {
+            let (cluster, work) = (&self.env.cluster, &self.work.name);
+            warn!(cluster, %work, error, "failed to report watched values, retrying");
+            // A pass reads the values again.
+            let delay = self.backoff.requests.failed();
+            self.arm(Timer::Requeue, delay, ctx);
+        }
+        self.finish(ctx);
+    }
+
+    /// Schedules a pass to correct drift, unless one is already due.
+    fn schedule_repair(&mut self, ctx: &mut Context<Self>) {
+        if self.state == (State::Reporting { requeued: false }) && !self.is_armed(Timer::Repair) {
+            let delay = self.drift.failed();
+            self.arm(Timer::Repair, delay, ctx);
         }
     }
 
@@ -300,18 +313,17 @@ impl ManifestWork {
             && known.is_some_and(|known| seen.is_some_and(|seen| seen > known.version))
     }
 
-    fn settle(&mut self, outcome: Outcome) -> Wishes {
+    fn settle(&mut self, outcome: Outcome) -> RequeueReasons {
         self.log(&outcome);
-        self.again |= outcome.again;
         if outcome.has_executor && !self.has_executor {
             // If the owner has no room the next pass says it again.
-            self.has_executor = self.owner.try_send(ExecutorUsed).is_ok();
+            self.has_executor = tell(&self.owner, ExecutorUsed).is_ok();
         }
         self.memory = outcome.memory;
         self.last_result = Some(outcome.result);
         self.last_error = outcome.error;
         self.take_written(outcome.work);
-        outcome.wishes
+        outcome.requeue
     }
 
     /// What was written comes back through the watch, too, but later.
@@ -336,14 +348,30 @@ impl ManifestWork {
         }
     }
 
-    fn run_after(&mut self, delay: Duration, ctx: &mut Context<Self>) {
-        if let Some(retry) = self.retry.take() {
-            ctx.cancel_future(retry);
+    /// Restarts a timer. Without a delay, dispatches its event directly.
+    fn arm(&mut self, timer: Timer, delay: Duration, ctx: &mut Context<Self>) {
+        self.disarm(timer, ctx);
+        let event = match timer {
+            Timer::Requeue | Timer::Repair => Event::PassRequested,
+            Timer::Report => Event::ReportDue,
+        };
+        if delay.is_zero() {
+            return self.dispatch(event, ctx);
         }
-        self.retry = Some(ctx.run_later(delay, |actor, ctx| {
-            actor.retry = None;
-            actor.run(ctx);
+        self.timers[timer as usize] = Some(ctx.run_later(delay, move |actor, ctx| {
+            actor.timers[timer as usize] = None;
+            actor.dispatch(event, ctx);
         }));
+    }
+
+    fn disarm(&mut self, timer: Timer, ctx: &mut Context<Self>) {
+        if let Some(handle) = self.timers[timer as usize].take() {
+            ctx.cancel_future(handle);
+        }
+    }
+
+    const fn is_armed(&self, timer: Timer) -> bool {
+        self.timers[timer as usize].is_some()
     }
 
     fn poll_after(&mut self, delay: Duration, ctx: &mut Context<Self>) {
@@ -351,10 +379,7 @@ impl ManifestWork {
             ctx.cancel_future(poll);
         }
         self.poll = Some(ctx.run_later(delay, |actor, ctx| {
-            // A pass under way sees what this one would.
-            if actor.running.is_none() {
-                actor.run(ctx);
-            }
+            actor.dispatch(Event::PollDue, ctx);
             let next = actor.env.settings().next_poll();
             actor.poll_after(next, ctx);
         }));
@@ -367,8 +392,7 @@ impl Actor for ManifestWork {
     fn started(&mut self, ctx: &mut Self::Context) {
         // The default mailbox of 16 holds: each message replaces the one before, and the sender
         // keeps what does not fit.
-        self.inbox.belongs_to(ctx.address().recipient());
-        self.run(ctx);
+        self.dispatch(Event::PassRequested, ctx);
         let first = self.env.settings().first_poll();
         self.poll_after(first, ctx);
     }
@@ -377,8 +401,8 @@ impl Actor for ManifestWork {
 impl Supervised for ManifestWork {
     fn restarting(&mut self, _: &mut Self::Context) {
         let (env, io) = (Arc::clone(&self.env), self.io.clone());
-        let fresh = Self::new(env, io, self.work.clone(), self.owner.clone());
-        *self = fresh;
+        let (owner, supervisor) = (self.owner.clone(), self.supervisor.clone());
+        *self = Self::new(env, io, self.work.clone(), owner, supervisor);
     }
 }
 
@@ -386,9 +410,27 @@ impl Handler<WorkChanged> for ManifestWork {
     type Result = ();
 
     fn handle(&mut self, WorkChanged(work): WorkChanged, ctx: &mut Self::Context) {
-        if self.learn(work) {
-            self.run(ctx);
+        if self.update_work(work) {
+            self.dispatch(Event::PassRequested, ctx);
         }
+    }
+}
+
+impl Handler<Observed> for ManifestWork {
+    type Result = ();
+
+    fn handle(&mut self, observed: Observed, ctx: &mut Self::Context) {
+        self.observations.receive(observed);
+        self.schedule_report(ctx);
+    }
+}
+
+impl Handler<CoverageChanged> for ManifestWork {
+    type Result = ();
+
+    fn handle(&mut self, changed: CoverageChanged, ctx: &mut Self::Context) {
+        self.observations.receive_coverage(changed);
+        self.schedule_report(ctx);
     }
 }
 
@@ -408,11 +450,11 @@ impl Handler<RecordSeen> for ManifestWork {
         self.record = seen;
         let RecordSeen(version) = seen;
         // In a deletion it is mostly the agent itself that takes the record away.
-        let lost = version.is_none() && !(self.work.deleting && self.running.is_some());
-        let news = lost && (self.running.is_some() || self.memory.record.is_some());
+        let lost = version.is_none() && !(self.work.deleting && self.state.is_busy());
+        let news = lost && (self.state.is_busy() || self.memory.record.is_some());
         // A pass under way compares at its end: it may be what moved the record.
-        if news || self.running.is_none() && self.record_has_moved() {
-            self.run(ctx);
+        if news || !self.state.is_busy() && self.record_has_moved() {
+            self.dispatch(Event::PassRequested, ctx);
         }
     }
 }
@@ -422,7 +464,7 @@ impl Handler<AccessChanged> for ManifestWork {
 
     fn handle(&mut self, _: AccessChanged, ctx: &mut Self::Context) {
         if self.has_executor {
-            self.run(ctx);
+            self.dispatch(Event::PassRequested, ctx);
         }
     }
 }
@@ -434,7 +476,7 @@ impl Handler<Snapshot> for ManifestWork {
         Snapshot::of(&ManifestWorkState {
             generation: self.work.generation,
             deleting: self.work.deleting,
-            running: self.running.is_some(),
+            running: self.state.is_busy(),
             passes: self.passes,
             last_result: self.last_result.map(ReconcileResult::as_str),
             last_error: self.last_error.clone(),
@@ -442,31 +484,17 @@ impl Handler<Snapshot> for ManifestWork {
     }
 }
 
-/// A pass under way is cancelled, as any pass may be by a crash, and the next agent picks up from what
-/// is on the cluster. What watches have shown is reported first, if the hub takes it soon: there may be
-/// no next agent for a long time.
+/// Cancels a running pass, as a crash would. Otherwise reports pending observations first, because
+/// the next agent may not start for a long time.
 impl Handler<Stop> for ManifestWork {
     type Result = ResponseActFuture<Self, ()>;
 
     fn handle(&mut self, _: Stop, ctx: &mut Self::Context) -> Self::Result {
-        self.stopping = true;
-        let timers = [
-            self.retry.take(),
-            self.poll.take(),
-            self.report.take(),
-            self.repair.take(),
-        ];
-        for timer in timers.into_iter().flatten() {
-            ctx.cancel_future(timer);
-        }
-        let (last_word, said) = oneshot::channel();
-        self.last_word = Some(last_word);
-        self.report_the_last(ctx);
-        let said = async move {
-            // Dropped unsent when there is nothing left to say.
-            let _ = tokio::time::timeout(LAST_REPORT, said).await;
-        };
-        Box::pin(wrap_future::<_, Self>(said).map(|(), _, ctx| ctx.stop()))
+        let (sender, flushed) = oneshot::channel();
+        self.flushed = Some(sender);
+        self.dispatch(Event::StopRequested, ctx);
+        let flushed = tokio::time::timeout(FLUSH_TIMEOUT, flushed);
+        Box::pin(wrap_future::<_, Self>(flushed).map(|_, _, ctx| ctx.stop()))
     }
 }
 
@@ -505,11 +533,20 @@ mod tests {
             health: Health::new(),
         };
         let owner = Nobody.start().recipient();
+        let supervisor = WatchSupervisor::new(
+            "c1",
+            deps.spoke.clone(),
+            deps.settings.watch,
+            Io::current(),
+            Registry::new(),
+            Health::new(),
+        );
         ManifestWork::new(
             Arc::new(Env::new(&deps)),
             deps.io.clone(),
             work(1, 1),
             owner,
+            supervisor.start(),
         )
     }
 
@@ -524,7 +561,7 @@ mod tests {
         raw.into()
     }
 
-    const REQUESTS: Wishes = Wishes {
+    const REQUESTS: RequeueReasons = RequeueReasons {
         requests: true,
         types: false,
         pending: false,
@@ -536,17 +573,17 @@ mod tests {
     async fn each_kind_of_trouble_has_its_own_pace_and_the_soonest_wins() {
         let mut actor = actor();
         for _ in 0..10 {
-            actor.delay(REQUESTS);
+            actor.backoff.delay(REQUESTS);
         }
-        assert!(actor.delay(REQUESTS).unwrap() > Duration::from_secs(20));
-        let both = Wishes {
+        assert!(actor.backoff.delay(REQUESTS).unwrap() > Duration::from_secs(20));
+        let both = RequeueReasons {
             types: true,
             ..REQUESTS
         };
-        assert!(actor.delay(both).unwrap() <= Duration::from_secs(1));
-        assert_eq!(actor.delay(Wishes::default()), None);
+        assert!(actor.backoff.delay(both).unwrap() <= Duration::from_secs(1));
+        assert_eq!(actor.backoff.delay(RequeueReasons::default()), None);
         assert!(
-            actor.delay(REQUESTS).unwrap() <= Duration::from_millis(800),
+            actor.backoff.delay(REQUESTS).unwrap() <= Duration::from_millis(800),
             "forgotten"
         );
     }
@@ -555,25 +592,25 @@ mod tests {
     async fn a_server_that_asks_for_rest_gets_it() {
         let mut actor = actor();
         let after = Some(Duration::from_secs(7));
-        let throttled = Wishes { after, ..REQUESTS };
-        assert_eq!(actor.delay(throttled), after);
+        let throttled = RequeueReasons { after, ..REQUESTS };
+        assert_eq!(actor.backoff.delay(throttled), after);
         for _ in 0..10 {
-            actor.delay(throttled);
+            actor.backoff.delay(throttled);
         }
-        assert!(actor.delay(throttled).unwrap() > Duration::from_secs(20));
+        assert!(actor.backoff.delay(throttled).unwrap() > Duration::from_secs(20));
     }
 
     #[actix::test]
     async fn a_changed_spec_forgets_failures_and_a_late_state_changes_nothing() {
         let mut actor = actor();
         for _ in 0..10 {
-            actor.delay(REQUESTS);
+            actor.backoff.delay(REQUESTS);
         }
-        assert!(!actor.learn(work(1, 2)), "only the status moved");
-        assert!(actor.delay(REQUESTS).unwrap() > Duration::from_secs(20));
-        assert!(actor.learn(work(2, 5)));
-        assert!(actor.delay(REQUESTS).unwrap() <= Duration::from_millis(800));
-        assert!(!actor.learn(work(1, 4)), "older than what is known");
+        assert!(!actor.update_work(work(1, 2)), "only the status moved");
+        assert!(actor.backoff.delay(REQUESTS).unwrap() > Duration::from_secs(20));
+        assert!(actor.update_work(work(2, 5)));
+        assert!(actor.backoff.delay(REQUESTS).unwrap() <= Duration::from_millis(800));
+        assert!(!actor.update_work(work(1, 4)), "older than what is known");
         assert_eq!(actor.work.generation, 2);
     }
 }

@@ -18,12 +18,12 @@ async fn snapshot(world: &World) -> Value {
 /// Makes an actor panic.
 #[derive(Debug, actix::Message)]
 #[rtype(result = "()")]
-struct Panic;
+pub(super) struct Panic;
 
 /// Asks the agent for the actor of a work.
 #[derive(Debug, actix::Message)]
 #[rtype(result = "Option<Addr<super::super::ManifestWork>>")]
-struct ActorOf(&'static str);
+pub(super) struct ActorOf(pub(super) &'static str);
 
 impl Handler<Panic> for super::super::ManifestWork {
     type Result = ();

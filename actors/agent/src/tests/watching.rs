@@ -2,8 +2,10 @@
 
 use muster_api::constants::{STATUS_FEEDBACK_SYNCED, WORK_AVAILABLE};
 use muster_core::watch_plan::WatchLimits;
+use muster_runtime::supervision::Snapshot;
 use serde_json::{Value, json};
 
+use super::actors::{ActorOf, Panic};
 use super::tap::Fault;
 use super::*;
 
@@ -522,5 +524,54 @@ async fn a_healthy_agent_exports_its_gauges() {
     world.create_work("w", deployed("web")).await;
     at_rest(&world, "w").await;
     assert_eq!(value("muster_agent_spoke_reachable").as_deref(), Some("1"));
+    world.end().await;
+}
+
+#[actix::test]
+async fn replacing_an_informer_causes_no_pass_and_no_status_write() {
+    let world = world(|_| {}).await;
+    world.create_work("w", deployed("web")).await;
+    at_rest(&world, "w").await;
+    // The new list will have a version that the work has never received.
+    world
+        .set_status(deploy("web"), json!({"collisionCount": 1}))
+        .await;
+    tokio::time::sleep(SOON).await;
+    let work = world.agent.send(ActorOf("w")).await.unwrap().unwrap();
+    let before = work.send(Snapshot).await.unwrap();
+    world.spoke_tap.mute_watches();
+    let mut settings = world.deps.settings.clone();
+    settings.watch.widen_after += 1;
+    world
+        .agent
+        .send(crate::ChangeSettings(settings))
+        .await
+        .unwrap();
+    tokio::time::sleep(SOON).await;
+    assert_eq!(work.send(Snapshot).await.unwrap(), before);
+    assert_eq!(world.hub_tap.writes(), []);
+    world.set_status(deploy("web"), replicas(2)).await;
+    world
+        .work_within(SOON, "w", |work| ready(work) == Some(2))
+        .await;
+    world.end().await;
+}
+
+#[actix::test]
+async fn a_panic_or_a_cancelled_pass_leaks_no_subscription() {
+    let world = world(|_| {}).await;
+    world.create_work("w", deployed("web")).await;
+    at_rest(&world, "w").await;
+    // The pass after the restart subscribes, and then hangs while reading.
+    world
+        .spoke_tap
+        .fail(|_, path| path.contains("deployments/web").then_some(Fault::Silent));
+    let work = world.agent.send(ActorOf("w")).await.unwrap().unwrap();
+    assert!(work.send(Panic).await.is_err());
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    assert_eq!(work.send(Snapshot).await.unwrap()["running"], true);
+    assert_eq!(open(&world), 1);
+    assert!(stop(&work, SOON).await);
+    eventually(|| async { open(&world) }, |open| *open == 0).await;
     world.end().await;
 }

@@ -1,10 +1,13 @@
-//! Listening to areas.
+//! Area subscriptions.
+
+use actix::{Actor, Context, Handler};
+use muster_runtime::supervision::tell_past_limit;
 
 use super::*;
 
-/// Keeps what is there, and compares with each list as a rule does.
+/// Tracks the objects of an area, as a sink buffer does.
 #[derive(Debug, Default)]
-struct Hall {
+struct Mirror {
     state: Mutex<Known>,
 }
 
@@ -12,137 +15,190 @@ struct Hall {
 struct Known {
     /// Versions by namespace and name.
     objects: BTreeMap<String, u64>,
-    /// Newest versions of what is gone, which a late state must not bring back.
+    /// Last versions of deleted objects, which a late state must not bring back.
     gone: BTreeMap<String, u64>,
     lists: usize,
-    coverage_changes: usize,
 }
 
 fn key(object: &WatchedObject) -> String {
     format!("{}/{}", object.namespace(), object.name())
 }
 
-impl AreaListener for Hall {
-    fn listing(&self, _: u64) {}
-
-    fn seen(&self, _: u64, object: &Arc<WatchedObject>) {
+impl AreaFilter for Mirror {
+    fn forward<'a>(&'a self, _: u64, events: &'a [AreaEvent]) -> BoxFuture<'a, ()> {
         let mut known = self.state.lock().unwrap();
-        let (key, version) = (key(object), object.version());
-        let last = known.gone.get(&key).max(known.objects.get(&key));
-        if last.is_none_or(|last| *last < version) {
-            known.objects.insert(key, version);
+        for event in events {
+            match event {
+                AreaEvent::ListStarted => {}
+                AreaEvent::Applied(object) => {
+                    let (key, version) = (key(object), object.version());
+                    let last = known.gone.get(&key).max(known.objects.get(&key));
+                    if last.is_none_or(|last| *last < version) {
+                        known.objects.insert(key, version);
+                    }
+                }
+                AreaEvent::Deleted(last) => {
+                    known.objects.remove(&key(last));
+                    known.gone.insert(key(last), last.version());
+                }
+                AreaEvent::ListFinished(listed) => {
+                    known.lists += 1;
+                    known.objects.retain(|key, _| {
+                        let (namespace, name) = key.split_once('/').unwrap();
+                        listed.holds(namespace, name)
+                    });
+                }
+            }
         }
-    }
-
-    fn gone(&self, last: &Arc<WatchedObject>) {
-        let mut known = self.state.lock().unwrap();
-        known.objects.remove(&key(last));
-        known.gone.insert(key(last), last.version());
-    }
-
-    fn listed(&self, _: u64, listed: &Listed) {
-        let mut known = self.state.lock().unwrap();
-        known.lists += 1;
-        known.objects.retain(|key, _| {
-            let (namespace, name) = key.split_once('/').unwrap();
-            listed.holds(namespace, name)
-        });
-    }
-
-    fn coverage_changed(&self) {
-        self.state.lock().unwrap().coverage_changes += 1;
+        Box::pin(async {})
     }
 }
 
-struct Room {
-    hall: Arc<Hall>,
-    subscription: AreaSubscription,
+/// All area subscriptions of a world, and the coverage received for them.
+#[derive(Default, Clone)]
+pub(super) struct Areas {
+    desired: Arc<Mutex<BTreeMap<Area, AreaSubscription>>>,
+    coverage: Arc<Mutex<BTreeMap<Area, Coverage>>>,
+}
+
+impl Actor for Areas {
+    type Context = Context<Self>;
+}
+
+impl Handler<AreaCoverageChanged> for Areas {
+    type Result = ();
+
+    fn handle(&mut self, changed: AreaCoverageChanged, _: &mut Self::Context) {
+        *self.coverage.lock().unwrap() = changed.0;
+    }
+}
+
+/// A subscriber to one area. Unsubscribes when dropped.
+pub(super) struct AreaSubscriber {
+    area: Area,
+    mirror: Arc<Mirror>,
+    all: Areas,
+    supervisor: Addr<WatchSupervisor>,
 }
 
 impl World {
-    fn area(&self, namespace: Option<&str>) -> Room {
-        let hall = Arc::new(Hall::default());
-        let area = Area {
-            resource: Resource::new("", "v1", "configmaps"),
-            namespace: namespace.map(Into::into),
+    pub(super) fn area(&self, namespace: Option<&str>) -> AreaSubscriber {
+        let subscriber = AreaSubscriber {
+            area: Area {
+                resource: Resource::new("", "v1", "configmaps"),
+                namespace: namespace.map(Into::into),
+            },
+            mirror: Arc::default(),
+            all: self.areas.clone(),
+            supervisor: self.supervisor.clone(),
         };
-        let subscription = self.watches.listen(area, Arc::clone(&hall) as _);
-        Room { hall, subscription }
+        subscriber.set(subscriber.mirror.clone(), 0);
+        subscriber
     }
 }
 
-impl Room {
-    fn known(&self) -> Known {
-        self.hall.state.lock().unwrap().clone()
+impl Drop for AreaSubscriber {
+    fn drop(&mut self) {
+        self.all.desired.lock().unwrap().remove(&self.area);
+        self.send();
+    }
+}
+
+impl AreaSubscriber {
+    pub(super) fn set(&self, filter: Arc<dyn AreaFilter>, epoch: u64) {
+        let (area, subscription) = (self.area.clone(), AreaSubscription { filter, epoch });
+        self.all.desired.lock().unwrap().insert(area, subscription);
+        self.send();
     }
 
-    /// Waits until just these objects are known.
+    fn send(&self) {
+        let areas = self.all.desired.lock().unwrap().clone();
+        let subscriber = self.all.clone().start().recipient();
+        tell_past_limit(&self.supervisor, SetAreas { areas, subscriber });
+    }
+
+    fn coverage(&self) -> Coverage {
+        let coverage = self.all.coverage.lock().unwrap();
+        coverage
+            .get(&self.area)
+            .cloned()
+            .unwrap_or(Coverage::Opening)
+    }
+
+    fn known(&self) -> Known {
+        self.mirror.state.lock().unwrap().clone()
+    }
+
+    /// Waits until exactly these objects are known.
     async fn holds(&self, wanted: &[&str]) {
         let known = || self.known().objects.into_keys().collect::<Vec<_>>();
         eventually(known, |known| *known == wanted).await;
     }
 
-    async fn watched(&self) {
-        let coverage = || self.subscription.coverage();
+    pub(super) async fn watched(&self) {
+        let coverage = || self.coverage();
         eventually(coverage, |coverage| *coverage == Coverage::Watched).await;
     }
 }
 
-/// C129: no object of another namespace, and no request beyond the own one.
+/// C129: neither events nor requests reach beyond the namespace.
 #[actix::test]
-async fn an_area_shows_what_is_there_what_comes_and_what_goes_and_nothing_else() {
+async fn an_area_receives_only_its_own_objects() {
     let world = World::start(5).await;
     world.write("a", "old", "1").await;
     world.write("b", "old", "1").await;
-    let room = world.area(Some("a"));
+    let area = world.area(Some("a"));
     world.open(&[MAPS_OF_A]).await;
-    room.watched().await;
-    room.holds(&["a/old"]).await;
+    area.watched().await;
+    area.holds(&["a/old"]).await;
     world.write("a", "new", "1").await;
     world.write("b", "new", "1").await;
-    room.holds(&["a/new", "a/old"]).await;
+    area.holds(&["a/new", "a/old"]).await;
     world.delete("a", "old").await;
-    room.holds(&["a/new"]).await;
-    assert_eq!(room.known().lists, 1);
-    drop(room);
+    area.holds(&["a/new"]).await;
+    assert_eq!(area.known().lists, 1);
+    drop(area);
     world.open(&[]).await;
     world.end().await;
 }
 
-/// Whoever joins a watch that is open is owed a list; who was there already loses nothing.
+/// The area gets a list, and existing subscribers lose nothing.
 #[actix::test]
-async fn an_area_joins_a_watch_that_is_open() {
+async fn an_area_joins_an_open_watch() {
     let world = World::start(1).await;
     world.write("a", "x", "1").await;
     world.write("a", "y", "1").await;
-    let (x, y) = (world.config_map("a", "x"), world.config_map("a", "y"));
+    let (x, y) = (
+        world.config_map("a", "x").await,
+        world.config_map("a", "y").await,
+    );
     world.open(&[MAPS_OF_A]).await;
     x.watched().await;
-    let room = world.area(Some("a"));
-    room.holds(&["a/x", "a/y"]).await;
+    let area = world.area(Some("a"));
+    area.holds(&["a/x", "a/y"]).await;
     world.write("a", "x", "2").await;
-    x.hears(Some("2")).await;
-    y.hears(Some("1")).await;
+    x.receives(Some("2")).await;
+    y.receives(Some("1")).await;
     world.open(&[MAPS_OF_A]).await;
-    // It stays when only the area is left, which one object's watch could not serve.
+    // The watch stays open for the area alone.
     drop((x, y));
     world.write("a", "z", "1").await;
-    room.holds(&["a/x", "a/y", "a/z"]).await;
+    area.holds(&["a/x", "a/y", "a/z"]).await;
     assert_eq!(world.gate.most(), 1);
     world.end().await;
 }
 
 #[actix::test]
-async fn areas_within_each_other_share_one_watch() {
+async fn nested_areas_share_one_watch() {
     let world = World::start(5).await;
     world.write("a", "x", "1").await;
     world.write("b", "x", "1").await;
     let (all, one) = (world.area(None), world.area(Some("a")));
-    let x = world.config_map("b", "x");
+    let x = world.config_map("b", "x").await;
     world.open(&[MAPS]).await;
     all.holds(&["a/x", "b/x"]).await;
     one.holds(&["a/x"]).await;
-    x.hears(Some("1")).await;
+    x.receives(Some("1")).await;
     world.delete("a", "x").await;
     all.holds(&["b/x"]).await;
     one.holds(&[]).await;
@@ -158,25 +214,30 @@ async fn areas_within_each_other_share_one_watch() {
     world.end().await;
 }
 
-/// With room for both, the new watch lists before the old one is closed.
+/// With a free slot, the new watch lists before the old one is closed.
 #[actix::test]
 async fn a_restart_of_areas_loses_nothing_and_leaves_the_others_alone() {
     let world = World::start(5).await;
     world.write("a", "x", "1").await;
-    let room = world.area(Some("a"));
-    let other = world.config_map("b", "x");
+    let area = world.area(Some("a"));
+    let other = world.config_map("b", "x").await;
     other.watched().await;
-    room.holds(&["a/x"]).await;
+    area.holds(&["a/x"]).await;
     let opened = world.gate.opened();
     for round in 0..20 {
         let name = format!("n{round:02}");
-        world.supervisor.send(RestartAreas).await.unwrap();
+        let scope = RestartScope::Areas;
+        world
+            .supervisor
+            .send(RestartInformers { scope })
+            .await
+            .unwrap();
         world.write("a", &name, "1").await;
         let has = |known: &Known| known.objects.contains_key(&format!("a/{name}"));
-        eventually(|| room.known(), has).await;
+        eventually(|| area.known(), has).await;
         world.delete("a", &name).await;
-        eventually(|| room.known(), |known| !has(known)).await;
-        eventually(|| room.known().lists, |lists| *lists == round + 2).await;
+        eventually(|| area.known(), |known| !has(known)).await;
+        eventually(|| area.known().lists, |lists| *lists == round + 2).await;
     }
     world
         .open(&[
@@ -185,36 +246,55 @@ async fn a_restart_of_areas_loses_nothing_and_leaves_the_others_alone() {
         ])
         .await;
     assert_eq!(world.gate.opened(), opened + 20);
-    room.holds(&["a/x"]).await;
+    area.holds(&["a/x"]).await;
     world.end().await;
 }
 
 #[actix::test]
-async fn an_area_tells_why_nothing_watches_it() {
+async fn an_unwatched_area_receives_the_reason() {
     let world = World::start(1).await;
-    // Of another type, so that no watch could serve both.
-    let x = world.listen(&Resource::new("", "v1", "secrets"), "b", "x");
+    // Use another type, so that no watch could serve both.
+    let x = world
+        .subscribe(&Resource::new("", "v1", "secrets"), "b", "x")
+        .await;
     x.watched().await;
-    let room = world.area(Some("a"));
-    let coverage = || room.subscription.coverage();
+    let area = world.area(Some("a"));
+    let coverage = || area.coverage();
     eventually(coverage, |coverage| {
         *coverage == Coverage::Polled(Unwatched::Full(1))
     })
     .await;
-    assert!(room.known().coverage_changes > 0);
     world.gate.refuse(MAPS_OF_A, 403);
     drop(x);
-    let why = eventually(coverage, |coverage| {
+    let reason = eventually(coverage, |coverage| {
         matches!(
             coverage,
             Coverage::Polled(Unwatched::Refused(Denial::Forbidden, _))
         )
     })
     .await;
-    assert!(format!("{why:?}").contains("no watch of"), "{why:?}");
+    assert!(format!("{reason:?}").contains("no watch of"), "{reason:?}");
     world.gate.allow();
-    room.watched().await;
+    area.watched().await;
     world.write("a", "x", "1").await;
-    room.holds(&["a/x"]).await;
+    area.holds(&["a/x"]).await;
+    world.end().await;
+}
+
+#[actix::test]
+async fn a_new_epoch_causes_a_list_and_a_new_filter_does_not() {
+    let world = World::start(5).await;
+    world.write("a", "old", "1").await;
+    let mut area = world.area(Some("a"));
+    area.watched().await;
+    area.mirror = Arc::default();
+    area.set(area.mirror.clone(), 0);
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    world.write("a", "new", "1").await;
+    area.holds(&["a/new"]).await;
+    assert_eq!(area.known().lists, 0);
+    area.set(area.mirror.clone(), 1);
+    area.holds(&["a/new", "a/old"]).await;
+    assert_eq!(area.known().lists, 1);
     world.end().await;
 }

@@ -1,13 +1,16 @@
-//! The supervisor against an embedded cluster, on a paused clock. Open watches are counted where
-//! the requests pass, so the cap is not the supervisor's own word.
+//! The supervisor against an embedded cluster, on a paused clock. A proxy counts the open watches,
+//! so the limit is checked independently of the supervisor.
 
 mod areas;
+mod delivery;
+pub(crate) mod recorder;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use actix::Addr;
+use futures::future::BoxFuture;
 use k8s_openapi::api::core::v1::{ConfigMap, Namespace};
 use kube::api::{Api, DeleteParams, Patch, PatchParams, PostParams};
 use muster_apiserver::{ApiServer, Storage};
@@ -16,60 +19,31 @@ use muster_testing::{Gate, Trouble};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
+use self::recorder::{AnyChange, Recorder};
 use super::*;
+use crate::supervisor::tests::CountObjects;
 use muster_runtime::supervision::{Health, Io, Registry, Snapshot, stop};
 
 const EVENTUALLY: Duration = Duration::from_secs(60);
 
-/// Keeps the newest of what it hears, and counts.
-#[derive(Debug, Default)]
-struct Ear {
-    state: Mutex<Heard>,
-}
-
-#[derive(Debug, Default, Clone, PartialEq)]
-struct Heard {
-    value: Option<Value>,
-    ends: usize,
-    coverage_changes: usize,
-}
-
-impl Ear {
-    fn heard(&self) -> Heard {
-        self.state.lock().unwrap().clone()
-    }
-}
-
-impl Subscriber for Ear {
-    fn seen(&self, object: &Arc<WatchedObject>) {
-        let object: Value = serde_json::from_str(object.json()).unwrap();
-        self.state.lock().unwrap().value = Some(object["data"]["v"].clone());
-    }
-
-    fn gone(&self, _: Option<&Arc<WatchedObject>>) {
-        let mut heard = self.state.lock().unwrap();
-        heard.value = None;
-        heard.ends += 1;
-    }
-
-    fn coverage_changed(&self) {
-        self.state.lock().unwrap().coverage_changes += 1;
-    }
-}
+const RESTART_ALL: RestartInformers = RestartInformers {
+    scope: RestartScope::All,
+};
 
 struct World {
     server: ApiServer,
     gate: Gate,
-    watches: Arc<Watches>,
+    areas: areas::Areas,
     supervisor: Addr<WatchSupervisor>,
     registry: Registry,
     health: Health,
 }
 
-/// An object somebody listens to.
-struct Listener {
-    ear: Arc<Ear>,
-    subscription: Subscription,
+/// A subscriber to one object.
+struct Subscriber {
+    recorder: Recorder,
+    addr: Addr<Recorder>,
+    guard: SubscriptionGuard,
 }
 
 impl World {
@@ -81,7 +55,7 @@ impl World {
             .await
             .unwrap();
         let gate = Gate::default();
-        let (watches, registry, health) = (Watches::new(), Registry::new(), Health::new());
+        let (registry, health) = (Registry::new(), Health::new());
         let limits = WatchLimits {
             max_watches,
             ..WatchLimits::default()
@@ -89,7 +63,6 @@ impl World {
         let supervisor = WatchSupervisor::new(
             "c1",
             gate.client(server.client()),
-            Arc::clone(&watches),
             limits,
             Io::current(),
             registry.clone(),
@@ -99,7 +72,7 @@ impl World {
             supervisor: registry.start("WatchSupervisor", "c1", supervisor),
             server,
             gate,
-            watches,
+            areas: areas::Areas::default(),
             registry,
             health,
         };
@@ -114,19 +87,27 @@ impl World {
         world
     }
 
-    fn listen(&self, resource: &Resource, namespace: &str, name: &str) -> Listener {
-        let ear = Arc::new(Ear::default());
+    async fn subscribe(&self, resource: &Resource, namespace: &str, name: &str) -> Subscriber {
+        let (recorder, addr) = Recorder::spawn();
         let path = ObjectPath {
             resource: resource.clone(),
             namespace: namespace.into(),
             name: name.into(),
         };
-        let subscription = self.watches.subscribe(path, Arc::clone(&ear) as _);
-        Listener { ear, subscription }
+        let client = SubscriptionClient::new(self.supervisor.clone(), addr.clone());
+        let request = client.subscribe(name.into(), path, Arc::new(AnyChange));
+        let (guard, coverage) = request.await.unwrap();
+        recorder.0.lock().unwrap().coverage.get_or_insert(coverage);
+        Subscriber {
+            recorder,
+            addr,
+            guard,
+        }
     }
 
-    fn config_map(&self, namespace: &str, name: &str) -> Listener {
-        self.listen(&Resource::new("", "v1", "configmaps"), namespace, name)
+    async fn config_map(&self, namespace: &str, name: &str) -> Subscriber {
+        self.subscribe(&Resource::new("", "v1", "configmaps"), namespace, name)
+            .await
     }
 
     async fn write(&self, namespace: &str, name: &str, value: &str) {
@@ -144,7 +125,7 @@ impl World {
         api.delete(name, &DeleteParams::default()).await.unwrap();
     }
 
-    /// Waits until just these watches are open.
+    /// Waits until exactly these watches are open.
     async fn open(&self, wanted: &[&str]) {
         let wanted: BTreeSet<_> = wanted.iter().map(|path| (*path).to_owned()).collect();
         eventually(|| self.gate.open(), |open| *open == wanted).await;
@@ -162,14 +143,22 @@ impl World {
     }
 }
 
-impl Listener {
-    async fn hears(&self, value: Option<&str>) {
+impl Subscriber {
+    fn coverage(&self) -> Coverage {
+        self.recorder.received().coverage.unwrap()
+    }
+
+    async fn receives(&self, value: Option<&str>) {
         let value = value.map(Value::from);
-        eventually(|| self.ear.heard().value, |heard| *heard == value).await;
+        eventually(
+            || self.recorder.received().value,
+            |received| *received == value,
+        )
+        .await;
     }
 
     async fn is(&self, coverage: impl Fn(&Coverage) -> bool) -> Coverage {
-        eventually(|| self.subscription.coverage(), coverage).await
+        eventually(|| self.coverage(), coverage).await
     }
 
     async fn watched(&self) {
@@ -196,40 +185,43 @@ fn of_object(collection: &str, name: &str) -> String {
     format!("{collection}?{name}")
 }
 
-/// C146: of one that is not there at the start that is told at once.
+/// C146: an object that is missing at the start is reported as absent at once.
 #[actix::test]
-async fn an_object_that_comes_changes_and_goes_is_seen() {
+async fn creation_changes_and_deletion_are_delivered() {
     let world = World::start(5).await;
-    let x = world.config_map("a", "x");
+    let x = world.config_map("a", "x").await;
     world.open(&[&of_object(MAPS_OF_A, "x")]).await;
     x.watched().await;
-    assert_eq!(x.ear.heard().ends, 1);
+    assert_eq!(x.recorder.received().removals, 1);
     world.write("a", "x", "1").await;
-    x.hears(Some("1")).await;
+    x.receives(Some("1")).await;
     world.write("a", "x", "2").await;
     world.write("a", "other", "9").await;
-    x.hears(Some("2")).await;
+    x.receives(Some("2")).await;
     world.delete("a", "x").await;
-    x.hears(None).await;
-    assert_eq!(x.ear.heard().coverage_changes, 0);
+    x.receives(None).await;
+    assert_eq!(x.recorder.received().coverage_changes, 0);
     drop(x);
     world.open(&[]).await;
     world.end().await;
 }
 
-/// C049: whoever comes and goes, there is one watch.
+/// C049: one watch serves all subscribers as they come and go.
 #[actix::test]
-async fn objects_of_a_namespace_share_a_watch_that_ends_with_the_last() {
+async fn objects_of_a_namespace_share_a_watch_until_the_last_unsubscribes() {
     let world = World::start(5).await;
-    let (x, y) = (world.config_map("a", "x"), world.config_map("a", "y"));
+    let (x, y) = (
+        world.config_map("a", "x").await,
+        world.config_map("a", "y").await,
+    );
     world.open(&[MAPS_OF_A]).await;
-    let twice = world.config_map("a", "x");
+    let twice = world.config_map("a", "x").await;
     world.write("a", "x", "1").await;
-    x.hears(Some("1")).await;
-    twice.hears(Some("1")).await;
+    x.receives(Some("1")).await;
+    twice.receives(Some("1")).await;
     drop((x, y));
     world.write("a", "x", "2").await;
-    twice.hears(Some("2")).await;
+    twice.receives(Some("2")).await;
     world.open(&[MAPS_OF_A]).await;
     drop(twice);
     world.open(&[]).await;
@@ -237,19 +229,25 @@ async fn objects_of_a_namespace_share_a_watch_that_ends_with_the_last() {
     world.end().await;
 }
 
-/// C048: what finds no room says so, and takes the first slot that is free.
+/// C048: a subscription over the limit is polled until a slot is free.
 #[actix::test]
-async fn the_cap_holds_and_a_free_slot_goes_to_the_longest_waiting() {
+async fn the_limit_holds_and_a_free_slot_goes_to_the_longest_waiting() {
     let world = World::start(2).await;
-    let maps = world.config_map("a", "x");
+    let maps = world.config_map("a", "x").await;
     maps.watched().await;
-    let secrets = world.listen(&Resource::new("", "v1", "secrets"), "a", "x");
+    let secrets = world
+        .subscribe(&Resource::new("", "v1", "secrets"), "a", "x")
+        .await;
     secrets.watched().await;
-    let services = world.listen(&Resource::new("", "v1", "services"), "a", "x");
+    let services = world
+        .subscribe(&Resource::new("", "v1", "services"), "a", "x")
+        .await;
     let full = Coverage::Polled(Unwatched::Full(2));
     services.is(|coverage| *coverage == full).await;
-    assert_eq!(services.ear.heard().coverage_changes, 1);
-    let pods = world.listen(&Resource::new("", "v1", "pods"), "a", "x");
+    assert_eq!(services.recorder.received().coverage_changes, 1);
+    let pods = world
+        .subscribe(&Resource::new("", "v1", "pods"), "a", "x")
+        .await;
     pods.is(|coverage| *coverage == full).await;
     assert_eq!(
         world.state().await["waiting"],
@@ -258,7 +256,7 @@ async fn the_cap_holds_and_a_free_slot_goes_to_the_longest_waiting() {
 
     drop(secrets);
     services.watched().await;
-    assert_eq!(services.ear.heard().coverage_changes, 2);
+    assert_eq!(services.recorder.received().coverage_changes, 2);
     pods.is(|coverage| *coverage == full).await;
     drop(maps);
     pods.watched().await;
@@ -267,35 +265,43 @@ async fn the_cap_holds_and_a_free_slot_goes_to_the_longest_waiting() {
 }
 
 #[actix::test]
-async fn a_wide_watch_takes_over_without_a_gap_where_there_is_room() {
+async fn a_wide_watch_takes_over_without_a_gap() {
     let world = World::start(3).await;
-    let listeners = ["a", "b", "c"].map(|namespace| world.config_map(namespace, "x"));
-    for (listener, namespace) in listeners.iter().zip(["a", "b", "c"]) {
-        listener.watched().await;
+    let subscribers = [
+        world.config_map("a", "x").await,
+        world.config_map("b", "x").await,
+        world.config_map("c", "x").await,
+    ];
+    for (subscriber, namespace) in subscribers.iter().zip(["a", "b", "c"]) {
+        subscriber.watched().await;
         world.write(namespace, "x", "1").await;
-        listener.hears(Some("1")).await;
+        subscriber.receives(Some("1")).await;
     }
-    // A fourth does not fit: all of one type are watched together.
-    let secret = world.listen(&Resource::new("", "v1", "secrets"), "a", "x");
+    // A fourth watch exceeds the limit, so the config maps share a cluster-wide one.
+    let secret = world
+        .subscribe(&Resource::new("", "v1", "secrets"), "a", "x")
+        .await;
     world
         .open(&[MAPS, &of_object("/api/v1/namespaces/a/secrets", "x")])
         .await;
     secret.watched().await;
-    for (listener, namespace) in listeners.iter().zip(["a", "b", "c"]) {
+    for (subscriber, namespace) in subscribers.iter().zip(["a", "b", "c"]) {
         world.write(namespace, "x", "2").await;
-        listener.hears(Some("2")).await;
-        assert_eq!(listener.ear.heard().coverage_changes, 0);
+        subscriber.receives(Some("2")).await;
+        assert_eq!(subscriber.recorder.received().coverage_changes, 0);
     }
     assert_eq!(world.gate.most(), 3);
     world.end().await;
 }
 
 #[actix::test]
-async fn a_new_cap_takes_effect_at_once() {
+async fn a_new_limit_takes_effect_at_once() {
     let world = World::start(2).await;
-    let maps = world.config_map("a", "x");
+    let maps = world.config_map("a", "x").await;
     maps.watched().await;
-    let secrets = world.listen(&Resource::new("", "v1", "secrets"), "a", "x");
+    let secrets = world
+        .subscribe(&Resource::new("", "v1", "secrets"), "a", "x")
+        .await;
     secrets.watched().await;
     let limits = |max_watches| {
         ChangeLimits(WatchLimits {
@@ -313,15 +319,20 @@ async fn a_new_cap_takes_effect_at_once() {
     maps.watched().await;
     secrets.watched().await;
     world.write("a", "x", "1").await;
-    maps.hears(Some("1")).await;
+    maps.receives(Some("1")).await;
     world.end().await;
 }
 
 #[actix::test]
-async fn another_width_is_another_plan_for_all() {
+async fn changing_widen_after_replaces_all_informers() {
     let world = World::start(8).await;
-    let (x, y) = (world.config_map("a", "x"), world.config_map("a", "y"));
-    let secret = world.listen(&Resource::new("", "v1", "secrets"), "a", "x");
+    let (x, y) = (
+        world.config_map("a", "x").await,
+        world.config_map("a", "y").await,
+    );
+    let secret = world
+        .subscribe(&Resource::new("", "v1", "secrets"), "a", "x")
+        .await;
     world
         .open(&[MAPS_OF_A, &of_object("/api/v1/namespaces/a/secrets", "x")])
         .await;
@@ -331,70 +342,73 @@ async fn another_width_is_another_plan_for_all() {
         widen_after: 3,
     };
     world.supervisor.send(ChangeLimits(limits)).await.unwrap();
-    // The one that serves both already goes on as it is, but is a new one, like all others.
+    // The shared watch keeps its scope, but is replaced like all others.
     eventually(|| world.gate.opened(), |opened| *opened == 4).await;
     world.write("a", "x", "1").await;
     world.write("a", "y", "1").await;
-    x.hears(Some("1")).await;
-    y.hears(Some("1")).await;
+    x.receives(Some("1")).await;
+    y.receives(Some("1")).await;
     eventually(|| world.gate.open_count(), |open: &usize| *open == 2).await;
     assert_eq!(world.state().await["generation"], 1);
     world.end().await;
 }
 
 #[actix::test]
-async fn a_refused_wide_watch_falls_back_and_is_tried_again() {
+async fn a_refused_wide_watch_falls_back_and_is_retried() {
     let world = World::start(5).await;
     world.gate.refuse(MAPS_OF_A, 403);
-    let (x, y) = (world.config_map("a", "x"), world.config_map("a", "y"));
+    let (x, y) = (
+        world.config_map("a", "x").await,
+        world.config_map("a", "y").await,
+    );
     let (of_x, of_y) = (of_object(MAPS_OF_A, "x"), of_object(MAPS_OF_A, "y"));
     world.open(&[&of_x, &of_y]).await;
     x.watched().await;
     y.watched().await;
     world.write("a", "x", "1").await;
-    x.hears(Some("1")).await;
+    x.receives(Some("1")).await;
     let state = world.state().await;
-    let why = &state["refused"]["configmaps.v1 in a"];
-    assert_eq!(*why, format!("no watch of {MAPS_OF_A}"));
+    let reason = &state["refused"]["configmaps.v1 in a"];
+    assert_eq!(*reason, format!("no watch of {MAPS_OF_A}"));
     let before = Instant::now();
     world.gate.allow();
     world.open(&[MAPS_OF_A]).await;
     assert!(before.elapsed() <= Duration::from_secs(30));
     world.write("a", "y", "1").await;
-    y.hears(Some("1")).await;
+    y.receives(Some("1")).await;
     assert!(world.health.not_ready().is_empty());
     world.end().await;
 }
 
 #[actix::test]
-async fn what_may_not_be_watched_at_all_is_polled_and_says_why() {
+async fn a_forbidden_object_is_polled_with_a_reason() {
     let world = World::start(5).await;
     let of_x = of_object(MAPS_OF_A, "x");
     world.gate.refuse(&of_x, 403);
-    let x = world.config_map("a", "x");
+    let x = world.config_map("a", "x").await;
     let polled = x
         .is(|coverage| matches!(coverage, Coverage::Polled(_)))
         .await;
-    let Coverage::Polled(why) = polled else {
+    let Coverage::Polled(reason) = polled else {
         panic!()
     };
-    assert!(why.to_string().contains("no watch of"), "{why}");
-    // Tries come and go, the answer stays.
+    assert!(reason.to_string().contains("no watch of"), "{reason}");
+    // Retries do not change the coverage.
     tokio::time::sleep(EVENTUALLY).await;
-    assert_eq!(x.ear.heard().coverage_changes, 1);
+    assert_eq!(x.recorder.received().coverage_changes, 1);
     assert_eq!(world.gate.opened(), 0);
     world.gate.allow();
     x.watched().await;
-    assert_eq!(x.ear.heard().coverage_changes, 2);
+    assert_eq!(x.recorder.received().coverage_changes, 2);
     world.end().await;
 }
 
 #[actix::test]
-async fn a_right_that_is_given_is_used_within_seconds() {
+async fn a_granted_permission_is_used_within_seconds() {
     let world = World::start(5).await;
     let of_x = of_object(MAPS_OF_A, "x");
     world.gate.refuse(&of_x, 403);
-    let x = world.config_map("a", "x");
+    let x = world.config_map("a", "x").await;
     x.is(|coverage| matches!(coverage, Coverage::Polled(_)))
         .await;
     tokio::time::sleep(Duration::from_secs(180)).await;
@@ -410,17 +424,18 @@ async fn a_right_that_is_given_is_used_within_seconds() {
 }
 
 /// Subscribes to a forbidden object in each of 100 namespaces, and waits until all are polled.
-async fn forbid_many(world: &World, plural: &str) -> Vec<Listener> {
+async fn forbid_many(world: &World, plural: &str) -> Vec<Subscriber> {
     world.gate.refuse(&of_object(plural, "x"), 403);
     let resource = Resource::new("", "v1", plural);
-    let listeners: Vec<_> = (0..100)
-        .map(|n| world.listen(&resource, &format!("n{n}"), "x"))
-        .collect();
-    for listener in &listeners {
-        let polled = |coverage: &Coverage| matches!(coverage, Coverage::Polled(_));
-        listener.is(polled).await;
+    let mut subscribers = Vec::new();
+    for n in 0..100 {
+        subscribers.push(world.subscribe(&resource, &format!("n{n}"), "x").await);
     }
-    listeners
+    for subscriber in &subscribers {
+        let polled = |coverage: &Coverage| matches!(coverage, Coverage::Polled(_));
+        subscriber.is(polled).await;
+    }
+    subscribers
 }
 
 #[actix::test]
@@ -431,8 +446,8 @@ async fn granting_a_type_opens_all_its_watches_within_seconds() {
     world.gate.allow();
     world.gate.refuse(&of_object("secrets", "x"), 403);
     let (granted, before) = (Instant::now(), world.gate.refusals());
-    for listener in &maps {
-        listener.watched().await;
+    for subscriber in &maps {
+        subscriber.watched().await;
     }
     assert!(granted.elapsed() <= Duration::from_secs(4));
     let retries = world.gate.refusals() - before;
@@ -441,19 +456,19 @@ async fn granting_a_type_opens_all_its_watches_within_seconds() {
 }
 
 #[actix::test]
-async fn many_refused_watches_share_a_pace() {
+async fn many_refused_watches_share_a_retry_budget() {
     let world = World::start(500).await;
     let names: Vec<String> = (0..200).map(|n| format!("x{n}")).collect();
-    let mut listeners = Vec::new();
+    let mut subscribers = Vec::new();
     for name in &names {
         let namespace = format!("n{name}");
         let maps = format!("/api/v1/namespaces/{namespace}/configmaps");
         world.gate.refuse(&of_object(&maps, name), 403);
-        listeners.push(world.config_map(&namespace, name));
+        subscribers.push(world.config_map(&namespace, name).await);
     }
-    for listener in &listeners {
+    for subscriber in &subscribers {
         let polled = |coverage: &Coverage| matches!(coverage, Coverage::Polled(_));
-        listener.is(polled).await;
+        subscriber.is(polled).await;
     }
     tokio::time::sleep(Duration::from_secs(180)).await;
     let before = world.gate.refusals();
@@ -463,12 +478,14 @@ async fn many_refused_watches_share_a_pace() {
     world.end().await;
 }
 
-/// A probe of what was refused costs nobody a watch that works.
 #[actix::test]
-async fn a_refused_watch_is_not_tried_at_the_cost_of_others() {
+async fn retrying_a_refused_watch_displaces_no_other() {
     let world = World::start(2).await;
     world.gate.refuse(MAPS_OF_A, 403);
-    let (x, y) = (world.config_map("a", "x"), world.config_map("a", "y"));
+    let (x, y) = (
+        world.config_map("a", "x").await,
+        world.config_map("a", "y").await,
+    );
     x.watched().await;
     y.watched().await;
     let opened = world.gate.opened();
@@ -479,17 +496,16 @@ async fn a_refused_watch_is_not_tried_at_the_cost_of_others() {
     world.end().await;
 }
 
-/// A watch that has worked and fails from then on is not open, and after a while those who rely on it
-/// are told: once, however its errors change. One that breaks off and goes on is no news.
+/// Subscribers are notified once, even if the error changes. A brief interruption is not reported.
 #[actix::test]
-async fn a_watch_that_keeps_failing_is_not_open_and_says_so_once() {
+async fn a_watch_that_keeps_failing_falls_back_to_polling() {
     let world = World::start(5).await;
     let of_x = of_object(MAPS_OF_A, "x");
-    let x = world.config_map("a", "x");
+    let x = world.config_map("a", "x").await;
     x.watched().await;
     world.gate.trouble(Trouble::Cut);
     tokio::time::sleep(EVENTUALLY).await;
-    assert_eq!(x.ear.heard().coverage_changes, 0);
+    assert_eq!(x.recorder.received().coverage_changes, 0);
     assert_eq!(world.state().await["connected"], 1);
 
     world.gate.refuse(&of_x, 503);
@@ -497,99 +513,102 @@ async fn a_watch_that_keeps_failing_is_not_open_and_says_so_once() {
     let polled = x
         .is(|coverage| matches!(coverage, Coverage::Polled(_)))
         .await;
-    let Coverage::Polled(why) = polled else {
+    let Coverage::Polled(reason) = polled else {
         panic!()
     };
-    let why = why.to_string();
+    let reason = reason.to_string();
     assert!(
-        why.starts_with("polled instead of watched: the watch fails: "),
-        "{why}"
+        reason.starts_with("polled instead of watched: the watch fails: "),
+        "{reason}"
     );
-    assert!(why.contains("no watch of"), "{why}");
+    assert!(reason.contains("no watch of"), "{reason}");
     let state = world.state().await;
     assert_eq!(
         (&state["connected"], &state["open"]),
         (&json!(0), &json!(1))
     );
     tokio::time::sleep(EVENTUALLY).await;
-    assert_eq!(x.ear.heard().coverage_changes, 1);
+    assert_eq!(x.recorder.received().coverage_changes, 1);
     world.gate.allow();
     x.watched().await;
-    assert_eq!(x.ear.heard().coverage_changes, 2);
+    assert_eq!(x.recorder.received().coverage_changes, 2);
     assert_eq!(world.state().await["connected"], 1);
     world.end().await;
 }
 
 #[actix::test]
-async fn a_type_that_is_gone_is_looked_for_again_at_once_when_asked_for() {
+async fn resubscribing_retries_a_missing_type_at_once() {
     let world = World::start(5).await;
     let of_x = of_object(MAPS_OF_A, "x");
     world.gate.refuse(&of_x, 404);
-    let x = world.config_map("a", "x");
+    let x = world.config_map("a", "x").await;
     x.is(|coverage| matches!(coverage, Coverage::Polled(_)))
         .await;
     world.gate.allow();
     drop(x);
-    eventually(|| world.watches.len(), |len| *len == 0).await;
+    assert_eq!(world.supervisor.send(CountObjects).await.unwrap(), 0);
     tokio::time::sleep(Duration::from_millis(100)).await;
     let before = Instant::now();
-    let x = world.config_map("a", "x");
+    let x = world.config_map("a", "x").await;
     x.watched().await;
     assert!(before.elapsed() < Duration::from_secs(1));
     world.end().await;
 }
 
 #[actix::test]
-async fn a_restart_overlaps_where_there_is_room() {
+async fn a_restart_overlaps_when_slots_are_free() {
     let world = World::start(8).await;
     assert_eq!(restart_under_load(&world).await, 6);
     world.end().await;
 }
 
 #[actix::test]
-async fn a_restart_at_the_cap_replaces_one_after_the_other() {
+async fn a_restart_at_the_limit_replaces_one_at_a_time() {
     let world = World::start(3).await;
     assert_eq!(restart_under_load(&world).await, 3);
     world.end().await;
 }
 
-/// Replaces three watches while an object changes. Returns how many were open at most.
+/// Replaces three watches while an object changes. Returns the peak number of open watches.
 async fn restart_under_load(world: &World) -> usize {
-    let listeners = [
-        world.config_map("a", "x"),
-        world.listen(&Resource::new("", "v1", "secrets"), "a", "x"),
-        world.listen(&Resource::new("", "v1", "services"), "a", "x"),
+    let subscribers = [
+        world.config_map("a", "x").await,
+        world
+            .subscribe(&Resource::new("", "v1", "secrets"), "a", "x")
+            .await,
+        world
+            .subscribe(&Resource::new("", "v1", "services"), "a", "x")
+            .await,
     ];
-    for listener in &listeners {
-        listener.watched().await;
+    for subscriber in &subscribers {
+        subscriber.watched().await;
     }
     world.write("a", "x", "first").await;
-    listeners[0].hears(Some("first")).await;
+    subscribers[0].receives(Some("first")).await;
     let open: Vec<_> = world.gate.open().into_iter().collect();
     assert_eq!((open.len(), world.gate.opened()), (3, 3));
-    world.supervisor.send(RestartWatches).await.unwrap();
+    world.supervisor.send(RESTART_ALL).await.unwrap();
     for value in 0..20 {
         world.write("a", "x", &value.to_string()).await;
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    listeners[0].hears(Some("19")).await;
+    subscribers[0].receives(Some("19")).await;
     eventually(|| world.gate.opened(), |opened| *opened == 6).await;
     let open: Vec<_> = open.iter().map(String::as_str).collect();
     world.open(&open).await;
     eventually(|| world.gate.open_count(), |open: &usize| *open == 3).await;
-    for listener in &listeners {
-        listener.watched().await;
-        assert_eq!(listener.ear.heard().coverage_changes, 0);
+    for subscriber in &subscribers {
+        subscriber.watched().await;
+        assert_eq!(subscriber.recorder.received().coverage_changes, 0);
     }
-    // The list before it was written, and none since.
-    assert_eq!(listeners[0].ear.heard().ends, 1);
+    // Only the list before its creation reported it absent.
+    assert_eq!(subscribers[0].recorder.received().removals, 1);
     world.gate.most()
 }
 
-/// Not even the objects of ten types that come and go at random open one watch too many, and in the
-/// end all that is wanted is watched.
+/// Once the churn ends, every remaining subscription is watched.
 #[actix::test]
-async fn whatever_comes_and_goes_the_cap_holds() {
+async fn the_limit_holds_under_random_churn() {
     let world = World::start(4).await;
     let types = [
         "configmaps",
@@ -607,17 +626,21 @@ async fn whatever_comes_and_goes_the_cap_holds() {
             .wrapping_add(1);
         usize::try_from(random >> 33).unwrap() % below
     };
-    let mut listeners: Vec<Listener> = Vec::new();
+    let mut subscribers: Vec<Subscriber> = Vec::new();
     for _ in 0..300 {
-        if next(3) > 0 || listeners.is_empty() {
+        if next(3) > 0 || subscribers.is_empty() {
             let namespace = ["a", "b", "c"][next(3)];
             let name = ["x", "y", "z"][next(3)];
-            listeners.push(world.listen(&types[next(types.len())], namespace, name));
+            subscribers.push(
+                world
+                    .subscribe(&types[next(types.len())], namespace, name)
+                    .await,
+            );
         } else {
-            listeners.swap_remove(next(listeners.len()));
+            subscribers.swap_remove(next(subscribers.len()));
         }
         if next(10) == 0 {
-            world.supervisor.send(RestartWatches).await.unwrap();
+            world.supervisor.send(RESTART_ALL).await.unwrap();
         }
         tokio::time::sleep(Duration::from_millis(7)).await;
     }
@@ -625,22 +648,22 @@ async fn whatever_comes_and_goes_the_cap_holds() {
     // One watch for each type is enough, and there is room for four.
     eventually(|| world.gate.open().len(), |open| *open == 4).await;
     let four: BTreeSet<_> = types[..4].iter().cloned().collect();
-    listeners.retain(|listener| four.contains(&listener.subscription.path().resource));
-    for listener in &listeners {
-        listener.watched().await;
+    subscribers.retain(|subscriber| four.contains(&subscriber.guard.subscription().path.resource));
+    for subscriber in &subscribers {
+        subscriber.watched().await;
     }
-    drop(listeners);
+    drop(subscribers);
     world.open(&[]).await;
     world.end().await;
 }
 
 #[actix::test]
-async fn a_panic_of_the_supervisor_costs_no_watch() {
+async fn watches_survive_a_supervisor_panic() {
     let world = World::start(2).await;
-    let x = world.config_map("a", "x");
+    let x = world.config_map("a", "x").await;
     x.watched().await;
     assert!(world.supervisor.send(Panic).await.is_err());
-    let y = world.config_map("b", "y");
+    let y = world.config_map("b", "y").await;
     y.watched().await;
     x.watched().await;
     assert_eq!((world.gate.opened(), world.gate.most()), (2, 2));
@@ -656,18 +679,18 @@ impl actix::Handler<Panic> for WatchSupervisor {
     type Result = ();
 
     fn handle(&mut self, _: Panic, _: &mut Self::Context) {
-        panic!("asked to");
+        panic!("injected panic");
     }
 }
 
 #[actix::test]
-async fn a_server_that_is_away_shows_in_readiness_until_it_is_back() {
+async fn a_failing_server_affects_readiness_until_it_recovers() {
     let world = World::start(2).await;
-    let x = world.config_map("a", "x");
+    let x = world.config_map("a", "x").await;
     x.watched().await;
     world.write("a", "x", "1").await;
-    x.hears(Some("1")).await;
-    let y = world.config_map("b", "y");
+    x.receives(Some("1")).await;
+    let y = world.config_map("b", "y").await;
     world
         .gate
         .refuse(&of_object("/api/v1/namespaces/b/configmaps", "y"), 500);
@@ -677,7 +700,7 @@ async fn a_server_that_is_away_shows_in_readiness_until_it_is_back() {
         reasons[0].starts_with("c1 watch of configmaps.v1 b/y: "),
         "{reasons:?}"
     );
-    assert_eq!(y.subscription.coverage(), Coverage::Opening);
+    assert_eq!(y.coverage(), Coverage::Opening);
     world.gate.allow();
     y.watched().await;
     eventually(|| world.health.not_ready(), Vec::is_empty).await;
@@ -689,11 +712,11 @@ async fn a_forbidden_watch_stays_refused_when_listing_is_allowed() {
     let world = World::start(5).await;
     world.gate.allow_lists();
     world.gate.refuse(&of_object(MAPS_OF_A, "x"), 403);
-    let x = world.config_map("a", "x");
+    let x = world.config_map("a", "x").await;
     x.is(|coverage| matches!(coverage, Coverage::Polled(_)))
         .await;
     tokio::time::sleep(EVENTUALLY).await;
-    assert_eq!(x.ear.heard().coverage_changes, 1);
+    assert_eq!(x.recorder.received().coverage_changes, 1);
     assert_eq!(world.gate.asked(MAPS_OF_A, false).len(), 1);
     world.gate.allow();
     let granted = Instant::now();
@@ -707,7 +730,7 @@ async fn a_forbidden_watch_stays_refused_when_listing_is_allowed() {
 async fn a_watch_whose_requests_fail_slowly_is_not_open() {
     let world = World::start(5).await;
     let of_x = of_object(MAPS_OF_A, "x");
-    let x = world.config_map("a", "x");
+    let x = world.config_map("a", "x").await;
     x.watched().await;
     world.open(&[&of_x]).await;
     world.gate.slow_down(&of_x, Duration::from_secs(8));
@@ -722,7 +745,7 @@ async fn a_watch_whose_requests_fail_slowly_is_not_open() {
     world.gate.allow();
     tokio::time::sleep(EVENTUALLY).await;
     x.watched().await;
-    assert_eq!(x.ear.heard().coverage_changes, 2);
+    assert_eq!(x.recorder.received().coverage_changes, 2);
     world.end().await;
 }
 
@@ -730,17 +753,17 @@ async fn a_watch_whose_requests_fail_slowly_is_not_open() {
 async fn a_watch_and_its_replacement_have_separate_health() {
     let world = World::start(5).await;
     let of_x = of_object(MAPS_OF_A, "x");
-    let x = world.config_map("a", "x");
+    let x = world.config_map("a", "x").await;
     x.watched().await;
     world.open(&[&of_x]).await;
     world.gate.refuse(&of_x, 503);
-    world.supervisor.send(RestartWatches).await.unwrap();
+    world.supervisor.send(RESTART_ALL).await.unwrap();
     tokio::time::sleep(EVENTUALLY).await;
     assert_eq!(world.state().await["connected"], 1);
-    assert_eq!(x.subscription.coverage(), Coverage::Watched);
+    assert_eq!(x.coverage(), Coverage::Watched);
     // An event on the old watch does not clear the failure of the new one.
     world.write("a", "x", "1").await;
-    x.hears(Some("1")).await;
+    x.receives(Some("1")).await;
     assert_eq!(world.health.not_ready().len(), 1);
     world.end().await;
 }

@@ -16,7 +16,7 @@ const EARNED_IN: Duration = Duration::from_millis(500);
 
 /// The reports that a work may make.
 #[derive(Debug)]
-pub(super) struct Pace {
+pub(crate) struct Pace {
     allowed: f64,
     counted_at: Option<Instant>,
     last: Option<Instant>,
@@ -35,7 +35,7 @@ impl Default for Pace {
 impl Pace {
     /// How long the next report has to wait; counts it as made then. Reports are at least
     /// `coalesce` apart.
-    pub(super) fn pause(&mut self, coalesce: Duration) -> Duration {
+    pub(crate) fn pause(&mut self, coalesce: Duration) -> Duration {
         let now = Instant::now();
         let earned = self
             .counted_at
@@ -53,7 +53,7 @@ impl Pace {
     }
 
     /// The report turned out to have nothing to say.
-    pub(super) fn not_needed(&mut self) {
+    pub(crate) fn not_needed(&mut self) {
         self.allowed = (self.allowed + 1.0).min(BURST);
     }
 }

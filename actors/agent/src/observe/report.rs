@@ -1,53 +1,53 @@
-//! What is done with what watches have shown: values go to the hub without a look at the cluster.
+//! Writes observations to the status of a work, without any request to the spoke.
 
 use std::sync::Arc;
 
 use jiff::Timestamp;
 use muster_core::feedback::is_truncated;
+use muster_informers::{ObjectState, Observation, SubscriptionId};
 use muster_watchdog::working_on;
 
-use super::evaluation::derive_conditions;
-use super::hub::Hub;
-use super::manifest::key_of;
-use super::metrics::{self, ReconcileResult};
-use super::observer::{Sight, Sighting};
-use super::reconcile::{Env, Memory, Outcome};
-use super::status::{self, Observed};
-use super::work::Work;
+use crate::evaluation::derive_conditions;
+use crate::hub::Hub;
+use crate::manifest::key_of;
+use crate::metrics::{self, ReconcileResult};
+use crate::reconcile::{Env, Memory, Outcome};
+use crate::status::{self, ObservedManifest};
+use crate::work::Work;
 
-/// Reports what watches have shown of objects whose work has been looked at before. Objects that
-/// are not watched any more are left out.
-pub(super) async fn observe(
+/// Patches the status of a work that has had a pass. Skips subscriptions that have ended.
+pub(crate) async fn report(
     env: &Env,
     work: Work,
     mut memory: Memory,
-    sightings: &[(Arc<str>, Sighting)],
+    observations: &[(SubscriptionId, Observation)],
 ) -> Outcome {
     let generation = work.generation;
     let before = work.status();
-    let mut observed = Vec::with_capacity(sightings.len());
-    for (key, sighting) in sightings {
-        let Some(watched) = memory.watched.get_mut(key) else {
+    let mut observed = Vec::with_capacity(observations.len());
+    for (id, observation) in observations {
+        let key = id.key();
+        let Some(subscribed) = memory.subscriptions.by_id(id) else {
             continue;
         };
         let manifests = &before.resource_status.manifests;
-        let known = usize::try_from(watched.ordinal)
+        let known = usize::try_from(subscribed.ordinal)
             .ok()
             .and_then(|ordinal| manifests.get(ordinal))
             .filter(|known| key_of(&known.resource_meta) == **key);
         let Some(known) = known else { continue };
         working_on(Arc::clone(key));
-        let subject = Arc::clone(&watched.observer);
-        let plans = subject.plans.clone();
-        let read = match &sighting.object {
-            Sight::Present(object) => {
-                let (feedback, derived) = if let Some(feedback) = &sighting.feedback {
+        let filter = Arc::clone(&subscribed.filter);
+        let plans = filter.plans.clone();
+        let read = match &observation.object {
+            Some(object) => {
+                let (feedback, derived) = if let Some(feedback) = &observation.feedback {
                     (feedback.clone(), None)
                 } else {
-                    let Ok(object) = subject.decode(object) else {
+                    let Ok(object) = filter.decode(object) else {
                         continue;
                     };
-                    let feedback = plans.feedback.evaluate(&object, subject.limits);
+                    let feedback = plans.feedback.evaluate(&object, filter.limits);
                     let derived = derive_conditions(plans.rules.clone(), object, generation).await;
                     (feedback, derived)
                 };
@@ -56,16 +56,16 @@ pub(super) async fn observe(
                 }
                 Some((feedback, derived))
             }
-            Sight::Deleted(_) => None,
-            Sight::Absent => continue,
+            None if observation.state == ObjectState::Deleted => None,
+            None => continue,
         };
-        watched.note(&sighting.object);
+        subscribed.record_reported(observation);
         memory.quiet_since = None;
-        observed.push(Observed {
+        observed.push(ObservedManifest {
             meta: known.resource_meta.clone(),
             read,
             plans,
-            polled: watched.polled(),
+            polled: subscribed.poll_reason().map(ToString::to_string),
         });
     }
     let now = Timestamp::now();
@@ -78,8 +78,8 @@ pub(super) async fn observe(
     outcome.again = is_truncated(&before);
     match written {
         Ok(work) => {
-            for (_, sighting) in sightings {
-                metrics::feedback_latency(sighting.since.elapsed());
+            for (_, observation) in observations {
+                metrics::feedback_latency(observation.since.elapsed());
             }
             outcome.work = work;
             outcome

@@ -1,0 +1,214 @@
+//! Decides which changes of an object are relevant to a work.
+//!
+//! The filter hashes an object's JSON text field by field. It decodes only the fields that feedback
+//! is read from, and only when they have changed.
+
+use std::borrow::Cow;
+use std::fmt;
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use muster_core::feedback::{Feedback, FeedbackLimits};
+use muster_core::manifest::Gvk;
+use muster_core::watch_plan::Resource;
+use muster_informers::{Fingerprint, ObjectFilter, WatchedObject, api_version};
+use serde::de::{Deserializer as _, IgnoredAny, MapAccess, Visitor};
+use serde_json::value::RawValue;
+use serde_json::{Map, Value};
+
+use crate::metrics::{self, Event};
+use crate::plans::Plans;
+
+/// The filter of one subscription.
+#[derive(Debug)]
+pub(super) struct FeedbackFilter {
+    resource: Resource,
+    kind: Box<str>,
+    pub(super) plans: Plans,
+    pub(super) limits: FeedbackLimits,
+}
+
+impl FeedbackFilter {
+    pub(super) fn new(
+        resource: Resource,
+        kind: &str,
+        plans: Plans,
+        limits: FeedbackLimits,
+    ) -> Self {
+        Self {
+            resource,
+            kind: kind.into(),
+            plans,
+            limits,
+        }
+    }
+
+    /// Decodes an object, including its API version and kind.
+    pub(super) fn decode(&self, object: &WatchedObject) -> serde_json::Result<Value> {
+        object.decode(&api_version(&self.resource), &self.kind)
+    }
+}
+
+impl ObjectFilter for FeedbackFilter {
+    fn fingerprint(
+        &self,
+        object: &WatchedObject,
+        previous: Option<Fingerprint>,
+    ) -> (Fingerprint, Option<Feedback>) {
+        let plan = &self.plans.feedback;
+        let api_version = api_version(&self.resource);
+        let gvk = Gvk::new(&api_version, &self.kind);
+        let has_rules = !self.plans.rules.is_empty();
+        let wanted = |field: &str| !has_rules && plan.may_read(gvk, field);
+        let parts = parts_of(object.json(), &wanted);
+        let (reported, feedback) = match previous {
+            // Condition rules may read any field.
+            _ if has_rules => (parts.content ^ parts.status, None),
+            Some(previous) if previous.inputs == parts.inputs => (previous.reported, None),
+            _ if plan.is_empty() => (hash_of_values(&Feedback::default()), None),
+            _ => {
+                let feedback = plan.evaluate(&picked(parts.fields, gvk), self.limits);
+                (hash_of_values(&feedback), Some(feedback))
+            }
+        };
+        let current = Fingerprint {
+            reported,
+            inputs: parts.inputs,
+            content: parts.content,
+        };
+        if previous.is_some_and(|previous| !current.change_since(previous).is_relevant()) {
+            metrics::watch_event(Event::Irrelevant);
+        }
+        (current, feedback)
+    }
+}
+
+/// Builds an object from the fields that feedback reads, plus its type.
+fn picked(fields: Vec<(Cow<'_, str>, &RawValue)>, gvk: Gvk<'_>) -> Value {
+    let mut object: Map<String, Value> = fields
+        .into_iter()
+        .filter_map(|(name, raw)| {
+            // A field that is nested too deeply counts as missing.
+            Some((name.into_owned(), serde_json::from_str(raw.get()).ok()?))
+        })
+        .collect();
+    let api_version = match gvk.group {
+        "" => gvk.version.to_owned(),
+        group => format!("{group}/{}", gvk.version),
+    };
+    object.insert("apiVersion".to_owned(), api_version.into());
+    object.insert("kind".to_owned(), gvk.kind.into());
+    Value::Object(object)
+}
+
+pub(super) fn hash_of_values(feedback: &Feedback) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    for named in &feedback.values {
+        let value = &named.value;
+        named.name.hash(&mut hasher);
+        value.integer.hash(&mut hasher);
+        value.string.hash(&mut hasher);
+        value.boolean.hash(&mut hasher);
+        value.json_raw.hash(&mut hasher);
+    }
+    feedback.errors.hash(&mut hasher);
+    hasher.finish()
+}
+
+/// The parts of an object.
+#[derive(Default)]
+struct Parts<'a> {
+    /// Hash of everything except status, type and bookkeeping. Fields may be in any order, as
+    /// API servers other than Kubernetes' own may send them.
+    content: u64,
+    /// Hash of the status.
+    status: u64,
+    /// Hash of the fields that were picked.
+    inputs: u64,
+    fields: Vec<(Cow<'a, str>, &'a RawValue)>,
+}
+
+/// Metadata that changes with each write, or records the writer.
+const BOOKKEEPING: [&str; 3] = ["resourceVersion", "managedFields", "generation"];
+
+/// Takes an object apart, and picks the fields that are asked for.
+fn parts_of<'a>(json: &'a str, picks: &dyn Fn(&str) -> bool) -> Parts<'a> {
+    let mut deserializer = serde_json::Deserializer::from_str(json);
+    // The text was already parsed as an object once.
+    deserializer
+        .deserialize_map(ObjectParts { picks })
+        .unwrap_or_default()
+}
+
+fn hash_of(key: &str, value: &RawValue) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    (key, value.get()).hash(&mut hasher);
+    hasher.finish()
+}
+
+struct ObjectParts<'p> {
+    picks: &'p dyn Fn(&str) -> bool,
+}
+
+impl<'de> Visitor<'de> for ObjectParts<'_> {
+    type Value = Parts<'de>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Parts<'de>, A::Error> {
+        let mut parts = Parts::default();
+        while let Some(Key(key)) = map.next_key()? {
+            if matches!(&*key, "apiVersion" | "kind") {
+                // List items lack these.
+                map.next_value::<IgnoredAny>()?;
+                continue;
+            }
+            let value: &RawValue = map.next_value()?;
+            let picked = (self.picks)(&key);
+            let is_metadata = *key == *"metadata";
+            let whole = (!is_metadata || picked).then(|| hash_of(&key, value));
+            match (&*key, whole) {
+                ("metadata", _) => {
+                    let mut metadata = serde_json::Deserializer::from_str(value.get());
+                    let hash = metadata.deserialize_map(MetadataHash);
+                    parts.content = parts.content.wrapping_add(hash.unwrap_or_default());
+                }
+                ("status", Some(hash)) => parts.status = hash,
+                (_, Some(hash)) => parts.content = parts.content.wrapping_add(hash),
+                (_, None) => {}
+            }
+            if picked {
+                parts.inputs = parts.inputs.wrapping_add(whole.unwrap_or_default());
+                parts.fields.push((key, value));
+            }
+        }
+        Ok(parts)
+    }
+}
+
+struct MetadataHash;
+
+impl<'de> Visitor<'de> for MetadataHash {
+    type Value = u64;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("metadata")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<u64, A::Error> {
+        let mut sum = 0_u64;
+        while let Some(Key(key)) = map.next_key()? {
+            if BOOKKEEPING.contains(&&*key) {
+                map.next_value::<IgnoredAny>()?;
+            } else {
+                sum = sum.wrapping_add(hash_of(&key, map.next_value()?));
+            }
+        }
+        Ok(sum)
+    }
+}
+
+/// A key, borrowed where it has no escapes.
+#[derive(serde::Deserialize)]
+struct Key<'a>(#[serde(borrow)] Cow<'a, str>);

@@ -1,0 +1,242 @@
+//! The subscriptions of one work, and what it knows about each subscribed object.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix::MailboxError;
+use muster_api::work::ManifestResourceMeta;
+use muster_core::feedback::{Feedback, FeedbackLimits};
+use muster_core::watch_plan::Resource;
+use muster_informers::{
+    Coverage, LastSeen, ObjectPath, ObjectState, Observation, SubscriptionClient,
+    SubscriptionGuard, SubscriptionId, Unwatched,
+};
+use serde_json::Value;
+use tokio::time::Instant;
+
+use super::filter::{FeedbackFilter, hash_of_values};
+use crate::metrics;
+use crate::plans::Plans;
+
+/// How long an informer may lag behind a poll before the change counts as missed.
+const MAX_LAG: Duration = Duration::from_secs(5);
+
+/// The state of an object that the work's status is based on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reading {
+    Absent,
+    /// The resource version, or 0 if it is not a number.
+    Version(u64),
+}
+
+impl Reading {
+    pub(crate) fn of(object: &Value) -> Self {
+        let version = object["metadata"]["resourceVersion"].as_str();
+        Self::Version(version.and_then(|text| text.parse().ok()).unwrap_or(0))
+    }
+}
+
+/// Values that a poll has read but the informer has not delivered.
+#[derive(Debug)]
+struct Lag {
+    version: u64,
+    values: u64,
+    since: Instant,
+    /// Another poll ran at least [`MAX_LAG`] later.
+    overdue: bool,
+}
+
+/// An object that a work subscribes to. Dropping it unsubscribes.
+#[derive(Debug)]
+pub(crate) struct SubscribedObject {
+    /// The position of its manifest in the work.
+    pub(crate) ordinal: i32,
+    pub(super) filter: Arc<FeedbackFilter>,
+    pub(super) guard: SubscriptionGuard,
+    pub(super) last: LastSeen,
+    coverage: Coverage,
+    reading: Option<Reading>,
+    /// Boxed because it is rare.
+    lag: Option<Box<Lag>>,
+}
+
+impl SubscribedObject {
+    /// Returns whether the subscription filters by these plans and limits.
+    pub(crate) fn is_for(&self, plans: &Plans, limits: FeedbackLimits) -> bool {
+        self.filter.plans.is_same(plans) && self.filter.limits == limits
+    }
+
+    /// Records what a pass has read, and whether the informer is behind it.
+    pub(crate) fn record_read(&mut self, reading: Reading, feedback: Option<&Feedback>) {
+        self.reading = Some(reading);
+        if let Some(lag) = &mut self.lag {
+            lag.overdue = lag.since.elapsed() >= MAX_LAG;
+        } else if let (Reading::Version(version), Some(feedback)) = (reading, feedback)
+            && version > self.last.version()
+            && self.coverage == Coverage::Watched
+            // With condition rules, the fingerprint is not a hash of the values.
+            && self.filter.plans.rules.is_empty()
+            && let Some(delivered) = self.last.fingerprint()
+            && let values = hash_of_values(feedback)
+            && values != delivered.reported
+        {
+            self.lag = Some(Box::new(Lag {
+                version,
+                values,
+                since: Instant::now(),
+                overdue: false,
+            }));
+        }
+    }
+
+    /// Records that an observation went into the status.
+    pub(super) fn record_reported(&mut self, observation: &Observation) {
+        match observation.state {
+            ObjectState::Present(_) => self.reading = Some(Reading::Version(observation.version)),
+            ObjectState::Deleted => self.reading = Some(Reading::Absent),
+            ObjectState::Absent => {}
+        }
+    }
+
+    /// Compares an observation with the previous one. Returns it unless it is stale or unchanged.
+    pub(super) fn accept(&mut self, mut observation: Observation) -> Option<Observation> {
+        observation.change |= self.last.advance(observation.version, observation.state)?;
+        // The polled version itself never arrives if its change was irrelevant. Its values do.
+        let values = self.last.fingerprint().map(|it| it.reported);
+        self.lag.take_if(|lag| {
+            observation.version >= lag.version || values.is_none_or(|it| it == lag.values)
+        });
+        if !observation.change.is_relevant() {
+            return None;
+        }
+        metrics::watch_event(metrics::Event::Changed);
+        Some(observation)
+    }
+
+    /// Returns whether an observation is newer than what the work has read or reported.
+    pub(super) fn is_behind(&self, observation: &Observation) -> bool {
+        match (observation.state, self.reading) {
+            (ObjectState::Present(_) | ObjectState::Deleted, Some(Reading::Version(read))) => {
+                read == 0 || observation.version > read
+            }
+            (ObjectState::Deleted | ObjectState::Absent, Some(Reading::Absent)) => false,
+            _ => true,
+        }
+    }
+
+    /// Updates the coverage. Returns whether the status must change as a result.
+    pub(super) fn set_coverage(&mut self, coverage: Coverage) -> bool {
+        let before = self.poll_reason().cloned();
+        self.coverage = coverage;
+        self.lag = None;
+        before.as_ref() != self.poll_reason()
+    }
+
+    /// Returns why the object is polled instead of watched, if it is.
+    pub(crate) const fn poll_reason(&self) -> Option<&Unwatched> {
+        match &self.coverage {
+            Coverage::Opening | Coverage::Watched => None,
+            Coverage::Polled(reason) => Some(reason),
+        }
+    }
+}
+
+/// The subscribed objects of a work, by key.
+#[derive(Debug, Default)]
+pub(crate) struct Subscriptions {
+    objects: HashMap<Arc<str>, SubscribedObject>,
+    /// Consecutive manifests tend to have the same type and namespace, and share their allocations.
+    previous: Option<ObjectPath>,
+}
+
+impl Subscriptions {
+    /// Requests a subscription. Once it is acknowledged, pass it to [`Self::insert`].
+    pub(crate) fn request(
+        &mut self,
+        client: &SubscriptionClient,
+        key: &str,
+        meta: &ManifestResourceMeta,
+        plans: Plans,
+        limits: FeedbackLimits,
+    ) -> impl Future<Output = Result<SubscribedObject, MailboxError>> + use<> {
+        let path = self.path_of(meta);
+        let filter = Arc::new(FeedbackFilter::new(
+            path.resource.clone(),
+            &meta.kind,
+            plans,
+            limits,
+        ));
+        let acknowledged = client.subscribe(key.into(), path, Arc::clone(&filter) as _);
+        let ordinal = meta.ordinal;
+        async move {
+            let (guard, coverage) = acknowledged.await?;
+            Ok(SubscribedObject {
+                ordinal,
+                filter,
+                guard,
+                last: LastSeen::default(),
+                coverage,
+                reading: None,
+                lag: None,
+            })
+        }
+    }
+
+    fn path_of(&mut self, meta: &ManifestResourceMeta) -> ObjectPath {
+        let mut path = ObjectPath {
+            resource: Resource::new(&*meta.group, &*meta.version, &*meta.resource),
+            namespace: meta.namespace.as_str().into(),
+            name: meta.name.as_str().into(),
+        };
+        if let Some(previous) = self.previous.take() {
+            if previous.resource == path.resource {
+                path.resource = previous.resource;
+            }
+            if previous.namespace == path.namespace {
+                path.namespace = previous.namespace;
+            }
+        }
+        self.previous.insert(path).clone()
+    }
+
+    /// Adds an object, ending any earlier subscription with the same key.
+    pub(crate) fn insert(&mut self, object: SubscribedObject) {
+        self.objects
+            .insert(Arc::clone(object.guard.id().key()), object);
+    }
+
+    pub(crate) fn get_mut(&mut self, key: &str) -> Option<&mut SubscribedObject> {
+        self.objects.get_mut(key)
+    }
+
+    /// Returns the object of a subscription, unless that has ended or been replaced.
+    pub(super) fn by_id(&mut self, id: &SubscriptionId) -> Option<&mut SubscribedObject> {
+        self.get_mut(id.key())
+            .filter(|object| object.guard.id() == id)
+    }
+
+    pub(crate) fn remove(&mut self, key: &str) {
+        self.objects.remove(key);
+    }
+
+    pub(crate) fn retain(&mut self, keep: impl Fn(&str) -> bool) {
+        self.objects.retain(|key, _| keep(key));
+    }
+
+    pub(crate) fn clear(&mut self) {
+        *self = Self::default();
+    }
+
+    /// Reports the changes that informers have missed. Accept all received observations first.
+    /// A report that the supervisor has no room for is repeated after the next pass.
+    pub(crate) fn report_missed_changes(&mut self) {
+        for object in self.objects.values_mut() {
+            let overdue = object.lag.as_ref().is_some_and(|lag| lag.overdue);
+            if overdue && object.guard.report_missed_change() {
+                metrics::watch_missed();
+                object.lag = None;
+            }
+        }
+    }
+}

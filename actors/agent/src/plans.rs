@@ -1,0 +1,24 @@
+//! The compiled rules of a manifest.
+
+use std::sync::Arc;
+
+use muster_core::condition_rules::RulePlan;
+use muster_core::feedback::FeedbackPlan;
+
+/// The compiled feedback and condition rules of a manifest.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Plans {
+    pub(super) feedback: Arc<FeedbackPlan>,
+    pub(super) rules: RulePlan,
+}
+
+impl Plans {
+    /// Returns whether each plan is either shared with `other`, or empty in both.
+    pub(super) fn is_same(&self, other: &Self) -> bool {
+        let same_feedback = Arc::ptr_eq(&self.feedback, &other.feedback)
+            || self.feedback.is_empty() && other.feedback.is_empty();
+        let same_rules =
+            self.rules.is_same(&other.rules) || self.rules.is_empty() && other.rules.is_empty();
+        same_feedback && same_rules
+    }
+}

@@ -1,0 +1,87 @@
+//! Why and when a work is reconciled again before its next poll.
+
+use std::time::Duration;
+
+use muster_runtime::supervision::{Backoff, BackoffPolicy};
+
+use super::calls::ApiError;
+
+/// For kinds that the cluster does not have yet. CRDs come and go, and discovery is shared by all
+/// works of the cluster, at most one request a second for each group version.
+const TYPES: BackoffPolicy = BackoffPolicy {
+    first: Duration::from_secs(1),
+    max: Duration::from_secs(5),
+    reset_after: Duration::from_secs(60),
+};
+
+/// For objects that a finalizer holds; upstream's bounds for deletions.
+pub(super) const PENDING: BackoffPolicy = BackoffPolicy {
+    first: Duration::from_millis(50),
+    max: Duration::from_secs(60),
+    reset_after: Duration::from_secs(300),
+};
+
+/// For missing executor permissions. The RBAC watches detect earlier grants.
+const DENIED: Duration = Duration::from_secs(muster_core::executor::RETRY_SECONDS);
+
+/// Reasons to reconcile again before the next poll.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+#[allow(
+    clippy::struct_excessive_bools,
+    reason = "independent reasons, each with its own backoff"
+)]
+pub(super) struct RequeueReasons {
+    /// A request failed.
+    pub(super) requests: bool,
+    /// A kind is not served yet.
+    pub(super) types: bool,
+    /// Objects are being deleted.
+    pub(super) pending: bool,
+    /// The executor lacks a permission.
+    pub(super) denied: bool,
+    /// The minimum delay that a server asked for.
+    pub(super) after: Option<Duration>,
+}
+
+impl RequeueReasons {
+    /// Records a failed request.
+    pub(super) fn retry(&mut self, error: &ApiError) {
+        self.requests = true;
+        self.after = self.after.max(error.retry_after());
+    }
+}
+
+/// A separate backoff for each reason.
+#[derive(Debug)]
+pub(super) struct RequeueBackoff {
+    pub(super) requests: Backoff,
+    types: Backoff,
+    pending: Backoff,
+}
+
+impl RequeueBackoff {
+    pub(super) const fn new() -> Self {
+        Self {
+            requests: Backoff::new(BackoffPolicy::REQUEST),
+            types: Backoff::new(TYPES),
+            pending: Backoff::new(PENDING),
+        }
+    }
+
+    /// Returns the shortest delay among `reasons`, and resets the backoff of all other reasons.
+    pub(super) fn delay(&mut self, reasons: RequeueReasons) -> Option<Duration> {
+        let next = |applies: bool, backoff: &mut Backoff| {
+            if !applies {
+                backoff.succeeded();
+            }
+            applies.then(|| backoff.failed())
+        };
+        let delays = [
+            next(reasons.requests, &mut self.requests),
+            next(reasons.types, &mut self.types),
+            next(reasons.pending, &mut self.pending),
+            reasons.denied.then_some(DENIED),
+        ];
+        delays.into_iter().flatten().min().max(reasons.after)
+    }
+}

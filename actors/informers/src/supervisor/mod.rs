@@ -1,0 +1,16 @@
+//! The watch supervisor and the structures it owns.
+
+mod actor;
+mod informer_state;
+mod messages;
+mod notifier;
+mod pool;
+mod refusals;
+mod registry;
+mod state;
+#[cfg(test)]
+pub(crate) mod tests;
+
+pub use actor::{WatchSupervisor, WatchSupervisorState};
+pub use messages::{ChangeLimits, RestartInformers, RestartScope};
+pub(crate) use messages::{ChangeMissed, Subscribe, Unsubscribe};

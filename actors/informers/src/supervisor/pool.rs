@@ -1,0 +1,270 @@
+//! The informers that hold a slot, and the steps that take them to the watch plan.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix::Addr;
+use muster_core::watch_plan::WatchKey;
+use tokio::sync::mpsc;
+use tokio_util::sync::CancellationToken;
+use tracing::warn;
+
+use super::informer_state::{Connection, Event, State};
+use crate::coverage::{Coverage, Unwatched};
+use crate::informer::{InformerDeps, ScopeDelta, WatchedResource};
+use crate::object::ObjectPath;
+use crate::subscription::Subscription;
+
+/// Deltas that may wait for a worker. A pass makes a request after each subscription, so only a
+/// worker that is stuck falls this far behind.
+pub(super) const MAX_DELTAS: usize = 4_096;
+
+/// How long a watch must fail before its subscribers fall back to polling. Most failures end
+/// sooner, and the recovery of a quiet watch takes half of this time to detect.
+const FAILURE_GRACE: Duration = Duration::from_secs(10);
+
+/// The supervisor's handle to an informer.
+#[derive(Debug)]
+pub(super) struct Informer {
+    pub(super) key: WatchKey,
+    pub(super) state: State,
+    pub(super) addr: Addr<WatchedResource>,
+    /// Cancelled once its last request has been dropped.
+    pub(super) released: CancellationToken,
+    /// The first error, once it has failed for [`FAILURE_GRACE`].
+    error: Option<Arc<str>>,
+    /// `None` until it has fetched its snapshot, which will include all changes so far.
+    deltas: Option<mpsc::Sender<ScopeDelta>>,
+    /// Sent as one delta, since a work that stops may end thousands of subscriptions at once.
+    unsubscribed: Vec<Arc<Subscription>>,
+}
+
+impl Informer {
+    pub(super) const fn new(
+        key: WatchKey,
+        addr: Addr<WatchedResource>,
+        released: CancellationToken,
+    ) -> Self {
+        Self {
+            key,
+            state: State::Current(Connection::Listing),
+            addr,
+            released,
+            error: None,
+            deltas: None,
+            unsubscribed: Vec::new(),
+        }
+    }
+
+    pub(super) const fn step(&mut self, event: Event) {
+        self.state = self.state.step(event);
+    }
+
+    /// Starts a new stream of deltas, to follow a snapshot.
+    pub(super) fn open_deltas(&mut self) -> mpsc::Receiver<ScopeDelta> {
+        let (sender, receiver) = mpsc::channel(MAX_DELTAS);
+        self.deltas = Some(sender);
+        receiver
+    }
+
+    /// Queues a delta without waiting. If the queue is full, the informer is replaced; if it is
+    /// closed, the informer is restarting. Either way a new snapshot and list make up for the delta.
+    pub(super) fn send(&mut self, delta: ScopeDelta) {
+        if let Some(deltas) = &self.deltas
+            && let Err(mpsc::error::TrySendError::Full(_)) = deltas.try_send(delta)
+            && self.state.is_current()
+        {
+            warn!(watch = %self.key, "informer fell behind its subscriptions, replacing it");
+            self.step(Event::Replace);
+        }
+    }
+
+    pub(super) fn unsubscribe(&mut self, subscription: Arc<Subscription>) {
+        self.unsubscribed.push(subscription);
+    }
+
+    pub(super) fn flush_unsubscribed(&mut self) {
+        let unsubscribed = std::mem::take(&mut self.unsubscribed);
+        if !unsubscribed.is_empty() {
+            self.send(ScopeDelta::Unsubscribed(unsubscribed));
+        }
+    }
+}
+
+/// The steps toward a plan that are possible now.
+#[derive(Debug)]
+pub(super) struct Steps {
+    pub(super) open: Vec<WatchKey>,
+    pub(super) close: Vec<u64>,
+    /// Refused watches that are due for a retry but have no free slot.
+    pub(super) postpone: Vec<WatchKey>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Pool {
+    informers: BTreeMap<u64, Informer>,
+    last_id: u64,
+}
+
+impl Pool {
+    /// Adds the informer that `start` returns for a new ID.
+    pub(super) fn add(&mut self, start: impl FnOnce(u64) -> Informer) {
+        self.last_id += 1;
+        self.informers.insert(self.last_id, start(self.last_id));
+    }
+
+    pub(super) fn remove(&mut self, id: u64) -> Option<Informer> {
+        self.informers.remove(&id)
+    }
+
+    pub(super) fn get_mut(&mut self, id: u64) -> Option<&mut Informer> {
+        self.informers.get_mut(&id)
+    }
+
+    /// Returns the number of slots in use.
+    pub(super) fn len(&self) -> usize {
+        self.informers.len()
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Informer> {
+        self.informers.values()
+    }
+
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Informer> {
+        self.informers.values_mut()
+    }
+
+    /// Returns the informers that are not closing.
+    pub(super) fn active(&self) -> impl Iterator<Item = &Informer> {
+        self.iter().filter(|informer| !informer.state.is_closing())
+    }
+
+    pub(super) fn closing(&self) -> Vec<u64> {
+        let informers = self.informers.iter();
+        informers
+            .filter_map(|(id, informer)| informer.state.is_closing().then_some(*id))
+            .collect()
+    }
+
+    /// Returns the informers whose scope contains an object.
+    pub(super) fn covering(&mut self, path: &ObjectPath) -> impl Iterator<Item = &mut Informer> {
+        self.iter_mut().filter(|Informer { key, .. }| {
+            key.scope.covers(&path.namespace, &path.name) && key.resource == path.resource
+        })
+    }
+
+    /// Returns the number of open watch requests.
+    pub(super) fn connected(&self) -> usize {
+        self.iter()
+            .filter(|informer| informer.state.connection() == Connection::Open)
+            .count()
+    }
+
+    /// Marks the matching informers for replacement and returns their number.
+    pub(super) fn replace(&mut self, matches: impl Fn(&WatchKey) -> bool) -> usize {
+        let mut count = 0;
+        for informer in self.iter_mut().filter(|informer| matches(&informer.key)) {
+            informer.step(Event::Replace);
+            count += 1;
+        }
+        count
+    }
+
+    /// Returns the coverage of each watch. Working informers come last, so that in a map they
+    /// override failing ones with the same key.
+    pub(super) fn coverage(&self) -> impl Iterator<Item = (&WatchKey, Coverage)> {
+        let failing = self.active().filter_map(|informer| {
+            let reason = Unwatched::Failing(informer.error.clone()?);
+            Some((&informer.key, Coverage::Polled(reason)))
+        });
+        let working = self
+            .active()
+            .filter(|informer| informer.state.has_synced() && informer.error.is_none())
+            .map(|informer| (&informer.key, Coverage::Watched));
+        failing.chain(working)
+    }
+
+    /// Reads the health of each informer's stream. Returns whether any has changed.
+    pub(super) fn check_health(&mut self, deps: &InformerDeps) -> bool {
+        let mut changed = false;
+        for (id, informer) in &mut self.informers {
+            let stream = deps.stream_name(&informer.key);
+            let failing_for = |at_least| deps.health.failing_for(&stream, *id, at_least);
+            let event = failing_for(Duration::ZERO).map_or(Event::Recovered, |_| Event::Failed);
+            let state = informer.state.step(event);
+            // Keep the first error, because each new text would cause a pass in every subscriber.
+            let error = failing_for(FAILURE_GRACE)
+                .map(|latest| informer.error.clone().unwrap_or_else(|| latest.into()));
+            changed |= informer.state != state || informer.error != error;
+            (informer.state, informer.error) = (state, error);
+        }
+        changed
+    }
+
+    /// Decides which informers to open and close, without ever exceeding `limit`.
+    pub(super) fn steps_toward(
+        &self,
+        plan: &[WatchKey],
+        limit: usize,
+        is_refused: impl Fn(&WatchKey) -> bool,
+    ) -> Steps {
+        let planned: BTreeSet<_> = plan.iter().collect();
+        let stays =
+            |informer: &Informer| informer.state.is_current() && planned.contains(&informer.key);
+        let staying: BTreeMap<_, _> = self
+            .iter()
+            .filter(|informer| stays(informer))
+            .map(|informer| (&informer.key, informer.state))
+            .collect();
+        let unsynced: Vec<_> = plan
+            .iter()
+            .filter(|key| staying.get(key).is_none_or(|state| !state.has_synced()))
+            .collect();
+        // An informer is needed until all informers that take over from it have synced.
+        let (needed, unneeded): (Vec<_>, Vec<_>) = self
+            .informers
+            .iter()
+            .filter(|(_, informer)| !informer.state.is_closing() && !stays(informer))
+            .partition(|(_, informer)| unsynced.iter().any(|key| overlap(key, &informer.key)));
+
+        let mut missing = plan
+            .iter()
+            .filter(|key| !staying.contains_key(key))
+            .cloned();
+        let free = limit.saturating_sub(self.len());
+        let open: Vec<_> = missing.by_ref().take(free).collect();
+        // Never close a working informer to retry a watch that will probably be refused again.
+        let (postpone, blocked): (Vec<_>, Vec<_>) = missing.partition(is_refused);
+
+        // Free a few slots at a time, so that most objects stay watched during a full restart.
+        let kept = needed
+            .iter()
+            .map(|(_, informer)| &informer.state)
+            .chain(staying.values());
+        let listing = open.len() + kept.filter(|state| !state.has_synced()).count();
+        let portion = (limit / 4)
+            .max(1)
+            .saturating_sub(listing)
+            .min(blocked.len());
+        let excess = self.len().saturating_sub(limit);
+        let soon_free = self.closing().len() + unneeded.len();
+        let displaced = needed
+            .iter()
+            .take(excess.max(portion).saturating_sub(soon_free));
+        let close = unneeded
+            .iter()
+            .chain(displaced)
+            .map(|(id, _)| **id)
+            .collect();
+        Steps {
+            open,
+            close,
+            postpone,
+        }
+    }
+}
+
+fn overlap(a: &WatchKey, b: &WatchKey) -> bool {
+    a.resource == b.resource && (a.scope.includes(&b.scope) || b.scope.includes(&a.scope))
+}

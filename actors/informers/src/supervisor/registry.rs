@@ -1,0 +1,181 @@
+//! All subscriptions of one cluster.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use muster_core::watch_plan::{Place, Resource, Scope, WatchKey};
+
+use crate::area::{Area, AreaSubscription};
+use crate::subscription::Subscription;
+
+/// The subscriptions to objects of one type in one namespace.
+#[derive(Debug)]
+struct Namespace {
+    since: u64,
+    objects: HashMap<Arc<str>, Vec<Arc<Subscription>>>,
+}
+
+#[derive(Debug)]
+struct AreaEntry {
+    since: u64,
+    subscription: AreaSubscription,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct SubscriptionRegistry {
+    types: HashMap<Resource, HashMap<Arc<str>, Namespace>>,
+    areas: BTreeMap<Area, AreaEntry>,
+    /// Orders subscriptions by age. The oldest gets the next free slot.
+    sequence: u64,
+}
+
+impl SubscriptionRegistry {
+    pub(super) fn insert(&mut self, subscription: Arc<Subscription>) {
+        self.sequence += 1;
+        let path = &subscription.path;
+        let namespaces = self.types.entry(path.resource.clone()).or_default();
+        let namespace = namespaces.entry(Arc::clone(&path.namespace));
+        let namespace = namespace.or_insert_with(|| Namespace {
+            since: self.sequence,
+            objects: HashMap::new(),
+        });
+        let object = namespace.objects.entry(Arc::clone(&path.name));
+        // Most objects have a single subscriber.
+        object
+            .or_insert_with(|| Vec::with_capacity(1))
+            .push(subscription);
+    }
+
+    pub(super) fn remove(&mut self, Subscription { id, path, .. }: &Subscription) {
+        let Some(namespaces) = self.types.get_mut(&path.resource) else {
+            return;
+        };
+        let Some(namespace) = namespaces.get_mut(&path.namespace) else {
+            return;
+        };
+        if let Some(subscriptions) = namespace.objects.get_mut(&path.name) {
+            subscriptions.retain(|other| other.id != *id);
+            if subscriptions.is_empty() {
+                namespace.objects.remove(&path.name);
+            }
+        }
+        if namespace.objects.is_empty() {
+            namespaces.remove(&path.namespace);
+        }
+        if namespaces.is_empty() {
+            self.types.remove(&path.resource);
+        }
+    }
+
+    /// Replaces the area subscriptions. Returns the areas that need a fresh list.
+    pub(super) fn set_areas(&mut self, areas: BTreeMap<Area, AreaSubscription>) -> Vec<Area> {
+        let previous = std::mem::take(&mut self.areas);
+        let mut unlisted = Vec::new();
+        for (area, subscription) in areas {
+            self.sequence += 1;
+            let known = previous.get(&area);
+            if known.is_none_or(|known| known.subscription.epoch != subscription.epoch) {
+                unlisted.push(area.clone());
+            }
+            let since = known.map_or(self.sequence, |known| known.since);
+            self.areas.insert(
+                area,
+                AreaEntry {
+                    since,
+                    subscription,
+                },
+            );
+        }
+        unlisted
+    }
+
+    pub(super) fn areas(&self) -> impl Iterator<Item = &Area> {
+        self.areas.keys()
+    }
+
+    fn areas_of(&self, resource: &Resource) -> impl Iterator<Item = (&Area, &AreaEntry)> {
+        let first = Area {
+            resource: resource.clone(),
+            namespace: None,
+        };
+        self.areas
+            .range(first..)
+            .take_while(move |(area, _)| area.resource == *resource)
+    }
+
+    /// Returns the area subscriptions that overlap the scope of a watch.
+    pub(super) fn areas_in(&self, key: &WatchKey) -> Vec<(Area, AreaSubscription)> {
+        self.areas_of(&key.resource)
+            .filter(|(area, _)| area.overlaps(key))
+            .map(|(area, entry)| (area.clone(), entry.subscription.clone()))
+            .collect()
+    }
+
+    /// Returns the object subscriptions in the scope of a watch, without visiting any others.
+    pub(super) fn objects_in(&self, key: &WatchKey) -> impl Iterator<Item = &Arc<Subscription>> {
+        let (namespace, name) = match &key.scope {
+            Scope::Cluster => (None, None),
+            Scope::Namespace(namespace) => (Some(&**namespace), None),
+            Scope::Object { namespace, name } => (Some(&**namespace), Some(&**name)),
+        };
+        self.types
+            .get(&key.resource)
+            .into_iter()
+            .flat_map(move |namespaces| one_or_all(namespaces, namespace))
+            .flat_map(move |namespace| one_or_all(&namespace.objects, name))
+            .flatten()
+    }
+
+    /// Returns whether a type has any subscription.
+    pub(super) fn has_type(&self, resource: &Resource) -> bool {
+        self.types.contains_key(resource) || self.areas_of(resource).next().is_some()
+    }
+
+    /// Summarizes the subscriptions as input for the watch plan. See [`Place::names`].
+    pub(super) fn places(
+        &self,
+        widen_after: usize,
+        refused: impl Fn(&WatchKey) -> bool,
+    ) -> Vec<Place> {
+        let empty = |resource: &Resource, namespace: &Arc<str>, since, whole| Place {
+            resource: resource.clone(),
+            namespace: Arc::clone(namespace),
+            since,
+            objects: 0,
+            names: Vec::new(),
+            whole,
+        };
+        let mut places = HashMap::new();
+        for (area, entry) in &self.areas {
+            // A cluster-wide area shares its place with cluster-scoped objects.
+            let namespace = area.namespace.clone().unwrap_or_default();
+            let place = empty(&area.resource, &namespace, entry.since, true);
+            places.insert((&area.resource, namespace), place);
+        }
+        for (resource, namespaces) in &self.types {
+            for (namespace, Namespace { since, objects }) in namespaces {
+                let place = places
+                    .entry((resource, Arc::clone(namespace)))
+                    .or_insert_with(|| empty(resource, namespace, *since, false));
+                let names = if refused(&place.wide()) {
+                    objects.len()
+                } else {
+                    widen_after.max(2)
+                };
+                place.since = place.since.min(*since);
+                place.objects = objects.len();
+                place.names = objects.keys().take(names).cloned().collect();
+            }
+        }
+        places.into_values().collect()
+    }
+}
+
+/// Returns the value for `key`, or all values if there is no key.
+fn one_or_all<'a, V>(
+    map: &'a HashMap<Arc<str>, V>,
+    key: Option<&str>,
+) -> impl Iterator<Item = &'a V> + use<'a, V> {
+    let all = key.is_none().then(|| map.values()).into_iter().flatten();
+    all.chain(key.and_then(|key| map.get(key)))
+}
