@@ -7,6 +7,8 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use actix::{Message, Recipient};
 use futures::future::{BoxFuture, join_all};
@@ -19,6 +21,9 @@ use crate::observation::{DecodedObject, Observation, Route, object_key};
 const MAILBOX_BYTES: u32 = 4 << 20;
 /// Maximum number of batches in a queue's mailbox. This leaves half of its 16 slots for commands.
 const MAILBOX_BATCHES: u32 = 8;
+/// How long an informer waits for a queue, which normally replies at once. Informers are shared, so
+/// a queue that keeps panicking must not hold up other sinks or works.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A batch of observations for one sink.
 #[derive(Debug, Message)]
@@ -42,12 +47,15 @@ pub(crate) struct Superseded(pub(crate) Arc<AreaRouter>);
 pub(crate) struct QueueMailbox {
     queue: Recipient<Observed>,
     free_bytes: Arc<Semaphore>,
+    /// Set when a reply times out. Batches are dropped until the queue clears it and relists.
+    stalled: Arc<AtomicBool>,
 }
 
 impl QueueMailbox {
-    pub(crate) fn new(queue: Recipient<Observed>) -> Self {
+    pub(crate) fn new(queue: Recipient<Observed>, stalled: Arc<AtomicBool>) -> Self {
         Self {
             queue,
+            stalled,
             free_bytes: Arc::new(Semaphore::new(MAILBOX_BYTES as usize)),
         }
     }
@@ -60,22 +68,33 @@ impl QueueMailbox {
         informer: u64,
         observations: Vec<Observation>,
     ) -> Result<(), Superseded> {
+        if self.stalled.load(Ordering::SeqCst) {
+            return Ok(());
+        }
         let bytes: usize = observations.iter().map(Observation::bytes).sum();
         let share = u32::try_from(bytes)
             .unwrap_or(u32::MAX)
             .clamp(MAILBOX_BYTES / MAILBOX_BATCHES, MAILBOX_BYTES);
-        let Ok(permit) = Arc::clone(&self.free_bytes).acquire_many_owned(share).await else {
-            return Ok(()); // the semaphore is never closed
+        let reply = async {
+            let permit = Arc::clone(&self.free_bytes)
+                .acquire_many_owned(share)
+                .await
+                .ok()?;
+            let batch = Observed {
+                route,
+                generation,
+                informer,
+                observations,
+                _permit: permit,
+            };
+            self.queue.send(batch).await.ok()
         };
-        let batch = Observed {
-            route,
-            generation,
-            informer,
-            observations,
-            _permit: permit,
+        let Ok(reply) = tokio::time::timeout(REPLY_TIMEOUT, reply).await else {
+            self.stalled.store(true, Ordering::SeqCst);
+            return Ok(());
         };
-        // A queue that does not reply has stopped, or has panicked and will relist.
-        self.queue.send(batch).await.unwrap_or(Ok(()))
+        // A queue that dropped the reply has stopped, or has panicked and will relist.
+        reply.unwrap_or(Ok(()))
     }
 }
 

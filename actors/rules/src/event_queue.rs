@@ -9,23 +9,24 @@
 //! No handler waits for the sink. A failing sink only fills its own buffer.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use actix::{
-    Actor, ActorContext, ActorFutureExt, AsyncContext, Context, Handler, Message, MessageResult,
-    Recipient, ResponseActFuture, Supervised, WrapFuture,
+    Actor, ActorContext, ActorFutureExt, Addr, AsyncContext, Context, Handler, Message,
+    MessageResult, Recipient, ResponseActFuture, Supervised, WrapFuture,
 };
 use jiff::Timestamp;
 use muster_core::rule_events::Room;
 use muster_runtime::supervision::{
-    Backoff, BackoffPolicy, Health, Io, Refused, Snapshot, Stop, StreamHealth, tell,
+    Backoff, BackoffPolicy, Health, Io, Refused, Registry, Snapshot, Stop, StreamHealth, tell,
 };
 use serde::Serialize;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 use tracing::{info, warn};
 
-use crate::area_router::{Observed, Superseded};
+use crate::area_router::{Observed, QueueMailbox, Superseded};
 use crate::catch_up::{Action, CatchUp};
 use crate::cluster_reader::ClusterReader;
 use crate::metrics::SinkMetrics;
@@ -129,6 +130,8 @@ pub(crate) struct EventQueue {
     metrics: SinkMetrics,
     buffer: SinkBuffer,
     routes: SinkRoutes,
+    /// Set by routers that gave up waiting for this queue.
+    stalled: Arc<AtomicBool>,
     catch_up: CatchUp,
     relist_backoff: Backoff,
     task: SinkTask,
@@ -163,6 +166,7 @@ impl EventQueue {
             buffer: SinkBuffer::new(metrics.clone(), deps.room, restored),
             metrics,
             routes: SinkRoutes::default(),
+            stalled: Arc::default(),
             catch_up: CatchUp::default(),
             relist_backoff: Backoff::new(RELIST_BACKOFF),
             window: sink.window(),
@@ -180,6 +184,22 @@ impl EventQueue {
             stopping: None,
             deps,
         }
+    }
+
+    /// Starts the queue. Returns its address, and the mailbox for routers.
+    pub(crate) fn spawn(self, registry: &Registry) -> (Addr<Self>, QueueMailbox) {
+        let stalled = Arc::clone(&self.stalled);
+        let label = format!("{} {}", self.deps.cluster, self.sink);
+        let queue = registry.start("EventQueue", label, self);
+        (queue.clone(), QueueMailbox::new(queue.recipient(), stalled))
+    }
+
+    /// Accepts batches again, and relists to find what was dropped.
+    fn recover(&mut self, ctx: &mut Context<Self>) {
+        self.stalled.store(false, Ordering::SeqCst);
+        self.catch_up.abort(&mut self.buffer);
+        self.routes.recover(&self.sink, &mut self.buffer);
+        self.advance(ctx);
     }
 
     /// Starts all work that is possible now. Runs after every input.
@@ -374,14 +394,16 @@ impl Actor for EventQueue {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
-        ctx.run_interval(MEASURE_INTERVAL, |actor, _| {
+        ctx.run_interval(MEASURE_INTERVAL, |actor, ctx| {
             actor.metrics.queue(actor.buffer.pending());
+            if actor.stalled.load(Ordering::SeqCst) {
+                warn!(sink = %actor.sink, "queue did not accept events in time, relisting");
+                actor.recover(ctx);
+            }
         });
         // A panic may have lost a message, a read or the result of a delivery.
         self.buffer.requeue_batch();
-        self.catch_up.abort(&mut self.buffer);
-        self.routes.recover(&self.sink, &mut self.buffer);
-        self.advance(ctx);
+        self.recover(ctx);
     }
 }
 

@@ -91,11 +91,9 @@ impl Sinks {
         let cluster = &*deps.cluster;
         match restored {
             Ok((file, delivered)) => {
-                let label = format!("{cluster} {name}");
                 let sink = entry.factory.create(cluster, !delivered.is_empty());
                 let queue = EventQueue::new(deps, name.into(), sink, file, delivered);
-                let queue = registry.start("EventQueue", label, queue);
-                entry.queue = Some((queue.clone(), QueueMailbox::new(queue.recipient())));
+                entry.queue = Some(queue.spawn(registry));
                 entry.status.error = None;
             }
             // Starting with an empty state instead would resend every object.

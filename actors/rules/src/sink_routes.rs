@@ -39,7 +39,7 @@ impl SinkRoutes {
         self.apply(sink, buffer);
     }
 
-    /// Finishes an interrupted update and relists all areas, after a panic.
+    /// Finishes an interrupted update and relists all areas, after a panic or a stall.
     pub(crate) fn recover(&mut self, sink: &str, buffer: &mut SinkBuffer) {
         self.desired.relist = true;
         self.apply(sink, buffer);

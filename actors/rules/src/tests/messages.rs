@@ -34,7 +34,7 @@ impl Handler<Panic> for RuleSupervisor {
     }
 }
 
-/// Shrinks the mailbox to one slot and ignores it for a while.
+/// Makes an actor ignore its mailbox for a while.
 #[derive(Message)]
 #[rtype(result = "()")]
 struct Stall(Duration);
@@ -44,6 +44,14 @@ impl Handler<Stall> for WatchSupervisor {
 
     fn handle(&mut self, stall: Stall, ctx: &mut Self::Context) {
         ctx.set_mailbox_capacity(1);
+        ctx.wait(sleep(stall.0).into_actor(self));
+    }
+}
+
+impl Handler<Stall> for EventQueue {
+    type Result = ();
+
+    fn handle(&mut self, stall: Stall, ctx: &mut Self::Context) {
         ctx.wait(sleep(stall.0).into_actor(self));
     }
 }
@@ -164,7 +172,7 @@ async fn the_mailbox_is_bounded_in_batches_and_bytes() {
     tokio::time::pause();
     for (bytes, admitted) in [(1, 8), (3 << 19, 2), (5 << 20, 1)] {
         let counter = Counter::default();
-        let mailbox = QueueMailbox::new(counter.clone().start().recipient());
+        let mailbox = QueueMailbox::new(counter.clone().start().recipient(), Arc::default());
         let json: Arc<str> = "x".repeat(bytes).into();
         actix::spawn(async move {
             for _ in 0..20 {
@@ -186,7 +194,7 @@ async fn the_mailbox_is_bounded_in_batches_and_bytes() {
 async fn a_batch_from_a_replaced_router_follows_the_new_routes() {
     let world = World::start(Room::default(), FakeSink::new()).await;
     let added = Counter::default();
-    let mailbox = QueueMailbox::new(added.clone().start().recipient());
+    let mailbox = QueueMailbox::new(added.clone().start().recipient(), Arc::default());
     let old = router(route(), 1, &[("log", &world.mailbox)]);
     let new = route_of(area(), &[("new", &["*"])]);
     let new = router(new, 2, &[("log", &world.mailbox), ("added", &mailbox)]);
@@ -243,5 +251,24 @@ async fn a_restarted_supervisor_applies_the_rules_it_was_debouncing() {
     world.rules.supervisor.send(Panic).await.unwrap_err();
     world.expect_watches(&[MAPS_OF_A]).await;
     assert!(start.elapsed() < 5 * SECOND);
+    world.end().await;
+}
+
+#[actix::test]
+async fn a_stalled_queue_releases_its_informer_and_catches_up() {
+    let world = World::start(Room::default(), FakeSink::new()).await;
+    sleep(SECOND).await;
+    world.queue.send(Stall(30 * SECOND)).await.unwrap();
+    world.cluster.set_objects(&[("a", 1), ("b", 1), ("c", 1)]);
+    let start = Instant::now();
+    for name in ["a", "b", "c"] {
+        world.observe(name, 1, 1).await;
+    }
+    assert!(start.elapsed() < 3 * SECOND);
+    sleep(40 * SECOND).await;
+    world.observe("d", 9, 1).await;
+    world
+        .expect_events(&["CREATE a", "CREATE b", "CREATE c", "CREATE d"])
+        .await;
     world.end().await;
 }

@@ -332,8 +332,7 @@ impl World {
             file,
             restored.unwrap_or_default(),
         );
-        let queue = registry.start("EventQueue", "log", queue);
-        let mailbox = QueueMailbox::new(queue.clone().recipient());
+        let (queue, mailbox) = queue.spawn(&registry);
         let world = Self {
             sink,
             cluster,
