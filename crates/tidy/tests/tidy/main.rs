@@ -1,0 +1,11 @@
+//! Runs the checks on this repository, and on fixtures that break each convention.
+
+// Lets clippy treat the helper functions as test code.
+#![cfg(test)]
+
+mod code;
+mod command;
+mod fixture;
+mod imports;
+mod prose;
+mod workspace;
