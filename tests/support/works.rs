@@ -57,7 +57,7 @@ pub(crate) fn json_raw(name: &str, value: &str) -> Value {
 }
 
 /// Requires that each manifest has, for one condition type, the status that its letter stands
-/// for: `T`rue, `F`alse, `U`nknown, or `-` for no such condition.
+/// for: `T` (True), `F` (False), `U` (Unknown), or `-` for no such condition.
 fn manifests_are(work: &Value, kind: &str, letters: &str) -> Result<()> {
     let all = work["status"]["resourceStatus"]["manifests"].as_array();
     let all = all.map(Vec::as_slice).unwrap_or_default();

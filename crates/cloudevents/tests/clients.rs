@@ -704,13 +704,13 @@ fn events_without_a_cluster_are_nobodys() {
             .retain(|(name, _)| name != "ce-clustername");
         let dropped = agent.receive(&topic, nobodys).unwrap_err();
         assert_eq!(dropped.reason(), "extension", "{topic}");
-        let mut anothers = outgoing.message;
-        for (name, value) in &mut anothers.properties {
+        let mut misrouted = outgoing.message;
+        for (name, value) in &mut misrouted.properties {
             if name == "ce-clustername" {
                 "edge-b".clone_into(value);
             }
         }
-        let dropped = agent.receive(&topic, anothers).unwrap_err();
+        let dropped = agent.receive(&topic, misrouted).unwrap_err();
         assert_eq!(dropped.reason(), "elsewhere", "{topic}");
     }
 }

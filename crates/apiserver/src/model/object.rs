@@ -138,7 +138,7 @@ pub(crate) fn hex(bytes: &[u8]) -> String {
         .collect()
 }
 
-/// Five characters without vowels and look-alikes, as `generateName` appends.
+/// Five characters without vowels or ambiguous digits, as `generateName` appends.
 pub(crate) fn name_suffix() -> String {
     const ALPHABET: &[u8] = b"bcdfghjklmnpqrstvwxz2456789";
     (0..5)

@@ -319,7 +319,7 @@ mod tests {
     #[test]
     fn only_equal_tokens_are_the_same() {
         assert!(same(b"abc", b"abc"));
-        assert!(!same(b"abc", b"abd"));
+        assert!(!same(b"abc", b"abz"));
         assert!(!same(b"abc", b"ab"));
         assert!(!same(b"", b"a"));
     }

@@ -128,7 +128,7 @@ mod tests {
         .unwrap();
         assert_eq!(found.branch, parse_id(B.as_bytes()));
         assert_eq!(found.head, parse_id(A.as_bytes()));
-        assert!(found.can("shallow") && found.can("ofs-delta") && !found.can("shal"));
+        assert!(found.can("shallow") && found.can("ofs-delta") && !found.can("shall"));
     }
 
     #[test]
