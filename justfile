@@ -1,25 +1,53 @@
-# Short names for commands that work without `just`, too.
+# Shortcuts. Every command also works without `just`.
 
-# What must hold before a change lands: tests, format, lints, docs.
+# Run the checks that every change must pass.
 check:
     .ci/run
 
-# Lints the feature sets and checks the dependencies of the edge build.
-features:
-    .ci/features
-
-# Every test; arguments go to `cargo test`.
+# Run the tests. Arguments go to `cargo test`.
 test *args:
     tests/run {{args}}
 
-# The benches of the goals named, such as P4; all of them if none is.
+# Run the given repository checks, or all of them.
+tidy *checks:
+    cargo run --quiet --profile test -p muster-tidy -- {{checks}}
+
+# Check spelling. Pass -w to apply the corrections.
+typos *args:
+    .ci/tool typos {{args}}
+
+# Check the licenses, sources and advisories of dependencies.
+deny:
+    .ci/deny
+
+# Compile with the oldest supported Rust.
+msrv:
+    .ci/msrv
+
+# Lint each supported set of Cargo features.
+features:
+    .ci/features
+
+# Write a test coverage report to target/coverage.
+coverage *args:
+    .ci/coverage {{args}}
+
+# Package the publishable crates without uploading them.
+package *args:
+    .ci/package {{args}}
+
+# Build the book into target/book.
+book:
+    .ci/book
+
+# Run the benchmarks of the given goals, such as P4, or all of them.
 bench *goals:
     benches/run {{goals}}
 
-# Writes the definitions under deploy/crds anew from the types.
+# Regenerate deploy/crds from the API types.
 crds:
     UPDATE_CRDS=1 cargo test -p muster-api --test crds
 
-# A rollout to simulated clusters; arguments go to `muster demo`.
+# Roll out to simulated clusters. Arguments go to `muster demo`.
 demo *args:
     cargo run --release -- demo {{args}}

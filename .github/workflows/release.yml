@@ -1,0 +1,86 @@
+# See docs/releasing.md. The jobs that build or publish a release use no caches.
+name: Release
+
+on:
+  push:
+    tags: ["v[0-9]*"]
+
+permissions:
+  contents: read
+
+jobs:
+  verify:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: .ci/release-notes "$GITHUB_REF_NAME"
+
+  ci:
+    needs: verify
+    uses: ./.github/workflows/ci.yml
+
+  build:
+    needs: verify
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: sudo apt-get update && sudo apt-get install -y musl-tools
+      - run: rustup toolchain install --no-self-update
+      - run: deploy/static out --release
+      - run: out/muster demo --once
+      - run: tar -czf "muster-$GITHUB_REF_NAME-linux-$(uname -m).tar.gz" LICENSE -C out muster
+      - uses: actions/upload-artifact@v4
+        with:
+          name: binary-${{ matrix.runner }}
+          path: muster-*.tar.gz
+
+  github:
+    needs: [ci, build]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v5
+        with:
+          pattern: binary-*
+          merge-multiple: true
+          path: dist
+      - run: helm package deploy/charts/muster --destination dist
+      - run: sha256sum muster-* >SHA256SUMS
+        working-directory: dist
+      - name: Create the release
+        env:
+          GH_TOKEN: ${{ github.token }}
+          PRERELEASE: ${{ contains(github.ref_name, '-') }}
+        run: |
+          .ci/release-notes "$GITHUB_REF_NAME" >notes.md
+          gh release create "$GITHUB_REF_NAME" dist/* --verify-tag \
+            --notes-file notes.md --prerelease="$PRERELEASE"
+
+  crates:
+    needs: github
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    environment: crates-io
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install --no-self-update
+      # CI has built the packages. Building them here would expose the token to build scripts.
+      - run: cargo publish --workspace --locked --no-verify
+        env:
+          CARGO_REGISTRY_TOKEN: ${{ secrets.CARGO_REGISTRY_TOKEN }}
