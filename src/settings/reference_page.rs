@@ -15,7 +15,7 @@ const HEAD: &str = "\
 
 This page is generated from the built-in defaults in \
 [`config/default.toml`](../config/default.toml) and from muster's table of keys. A test keeps it up \
-to date. See [operations.md](operations.md#settings) for precedence and reloading.
+to date. See [configuration.md](configuration.md) for precedence and reloading.
 
 Set a key in a TOML file, in the environment as `MUSTER__SECTION__KEY`, or with `--set \
 section.key=value`. `[[clusters]]` and `[[sinks]]` can only be set in a file. A running process \

@@ -52,29 +52,34 @@ use Tried::{By, Here};
 const SECTIONS: &[(&str, &str, Tried)] = &[
     ("README.md", "See it", Here),
     ("README.md", "Test it", By("this very run")),
-    ("README.md", "Run it", Here),
-    ("README.md", "Roll out, and back", Here),
+    ("docs/getting-started.md", "Run it", Here),
+    ("docs/getting-started.md", "Roll out and roll back", Here),
     ("README.md", "Why is it stuck?", Here),
-    ("README.md", "Settings", Here),
+    ("docs/getting-started.md", "Settings", Here),
     ("CONTRIBUTING.md", "Build and test", By("this very run")),
     (
         "docs/benchmarks.md",
         "Benchmarks",
         By("benches, in a rehearsal"),
     ),
+    (
+        "docs/features.md",
+        "Build an edge agent",
+        By(".ci/features"),
+    ),
     ("docs/migration.md", "Before", Here),
     ("docs/migration.md", "The agent of a cluster", Here),
-    ("docs/operations.md", "Commands", By("agent_flags")),
-    ("docs/operations.md", "Revisions", Here),
-    ("docs/operations.md", "Following a rollout", Here),
+    ("docs/commands.md", "Commands", By("agent_flags")),
+    ("docs/rollouts.md", "Revisions", Here),
+    ("docs/rollouts.md", "Following a rollout", Here),
     (
-        "docs/operations.md",
+        "docs/monitoring.md",
         "Metrics",
         By("prometheus, and deploy"),
     ),
-    ("docs/operations.md", "Why something is not done", Here),
-    ("docs/operations.md", "Dashboard", Here),
-    ("docs/operations.md", "OCM's driver file", Here),
+    ("docs/inspecting.md", "Finding what is stuck", Here),
+    ("docs/monitoring.md", "Dashboard", Here),
+    ("docs/mqtt.md", "OCM's driver file", Here),
     (
         "docs/protocol.md",
         "A source or agent of your own",
@@ -160,10 +165,11 @@ async fn the_readme_can_be_followed(servers: Arc<Servers>) -> Result<()> {
         .with("cargo run -- demo", "muster demo --once")
         .with("--config FILE", &format!("--config {settings}"));
     let readme = |heading| section("README.md", heading);
+    let guide = |heading| section("docs/getting-started.md", heading);
     shell.run(&readme("See it")?.lines()).await?;
-    shell.run(&readme("Settings")?.lines()).await?;
+    shell.run(&guide("Settings")?.lines()).await?;
 
-    let run = readme("Run it")?;
+    let run = guide("Run it")?;
     shell.run(&run.lines()).await?;
     let smallest = run.texts("yaml");
     ensure!(smallest.len() == 1, "{smallest:?}");
@@ -173,7 +179,7 @@ async fn the_readme_can_be_followed(servers: Arc<Servers>) -> Result<()> {
     std::fs::write(dir.join("set.yaml"), smallest[0])?;
     shell.run(&["kubectl apply -f set.yaml"]).await?;
 
-    let lines = readme("Roll out, and back")?.lines();
+    let lines = guide("Roll out and roll back")?.lines();
     let [status, pause, history, undo] = &lines[..] else {
         anyhow::bail!("other commands than this story knows: {lines:?}")
     };
@@ -217,11 +223,9 @@ async fn operations_and_troubleshooting_can_be_followed(servers: Arc<Servers>) -
         fleet.change(value).await?;
         is_rolled_out(&shell, "web").await?;
     }
-    let operations = |heading| section("docs/operations.md", heading);
-    shell
-        .run(&operations("Following a rollout")?.lines())
-        .await?;
-    let printed = shell.run(&operations("Revisions")?.lines()).await?;
+    let rollouts = |heading| section("docs/rollouts.md", heading);
+    shell.run(&rollouts("Following a rollout")?.lines()).await?;
+    let printed = shell.run(&rollouts("Revisions")?.lines()).await?;
     ensure!(printed.contains("rolled back to revision 3"), "{printed}");
 
     let works = fleet.get(&["manifestworks", "-n", "simulated"]).await?;
@@ -229,7 +233,7 @@ async fn operations_and_troubleshooting_can_be_followed(servers: Arc<Servers>) -
         .as_str()
         .context("no work")?;
     // `explain_command` has the one for a rule, which is at a cluster.
-    let why = operations("Why something is not done")?.lines();
+    let why = section("docs/inspecting.md", "Finding what is stuck")?.lines();
     let why: Vec<_> = why
         .iter()
         .filter(|line| !line.starts_with("muster explain rule"))
@@ -398,7 +402,7 @@ async fn the_dashboard_of_a_pod_can_be_reached(servers: Arc<Servers>) -> Result<
     .await?;
     pod_on_node(&cluster.rest(), port).await?;
 
-    let [line] = &section("docs/operations.md", "Dashboard")?.lines()[..] else {
+    let [line] = &section("docs/monitoring.md", "Dashboard")?.lines()[..] else {
         anyhow::bail!("not one line")
     };
     // Any local port, since the page's may be taken; kubectl tells which.
@@ -532,7 +536,7 @@ async fn a_driver_file_of_ocm_brings_works(servers: Arc<Servers>) -> Result<()> 
     install_definitions(cluster).await?;
     std::fs::copy(cluster.kubeconfig(), dir.join("edge-1.kubeconfig"))?;
 
-    let page = section("docs/operations.md", "OCM's driver file")?;
+    let page = section("docs/mqtt.md", "OCM's driver file")?;
     let ([command], [file]) = (&page.lines()[..], &page.texts("yaml")[..]) else {
         anyhow::bail!("not one command and its file")
     };

@@ -9,7 +9,7 @@ spec:
   template:
     spec:
       serviceAccountName: muster-agent
-      # Stopping takes at most three groups of actors of 8 s each: docs/operations.md, "Signals and
+      # Stopping takes at most three groups of actors of 8 s each: docs/commands.md, "Signals and
       # exit codes".
       terminationGracePeriodSeconds: 30
       securityContext:

@@ -33,10 +33,10 @@ fn in_repository(file: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(file)
 }
 
-/// As docs/operations.md says to, and with the settings of deploy/README.md.
+/// As docs/monitoring.md says to, and with the settings of deploy/README.md.
 async fn promtool_takes_the_alerts_and_their_tests(servers: Arc<Servers>) -> Result<()> {
     let promtool = servers.promtool()?;
-    let manual = std::fs::read_to_string(in_repository("docs/operations.md"))?;
+    let manual = std::fs::read_to_string(in_repository("docs/monitoring.md"))?;
     let commands = manual
         .lines()
         .filter_map(|line| line.strip_prefix("    promtool "));
