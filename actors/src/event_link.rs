@@ -31,7 +31,7 @@ impl<A: StreamHandler<M>, M> ActorFuture<A> for Inbox<A, M> {
     }
 }
 
-/// Says it.
+/// Reports the state of the bus connection to readiness.
 pub fn say(health: &StreamHealth, state: &ConnectionState) {
     match state {
         ConnectionState::Connecting => {}

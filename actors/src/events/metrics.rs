@@ -1,4 +1,4 @@
-//! The metrics of Events.
+//! Metrics of the Event recorder.
 
 use metrics::counter;
 use muster_metrics::{Label, Metric};
@@ -17,9 +17,9 @@ const EVENTS: Metric = Metric::counter(
     ],
 )]);
 
-/// What is recorded of Events.
+/// The metrics of this module.
 pub const METRICS: &[Metric] = &[EVENTS];
 
-pub(super) fn told(result: &'static str) {
+pub(super) fn recorded(result: &'static str) {
     counter!(EVENTS.name, "result" => result).increment(1);
 }

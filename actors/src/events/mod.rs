@@ -1,13 +1,12 @@
-//! Kubernetes Events: what `kubectl describe` shows of an object under `Events`.
+//! Records Kubernetes Events, which `kubectl describe` lists for an object.
 //!
 //! ```text
-//! Recorder::tell ──► queue ──► series: the same again is counted ──► API
-//!                (bounded)     allowances: by object, and over all
+//! Recorder::tell ──► queue ──► series: repeated Events aggregate ──► API
+//!                (bounded)     rate limits: per object and in total
 //! ```
 //!
-//! They are told once and never waited for: a status says how things stand, an Event only when they
-//! came to. What does not fit is dropped and counted. `core/v1` is written, which `kubectl describe`
-//! asks for on every server.
+//! Events are best effort: they are written once and nothing waits for them. Those over the limits
+//! are dropped and counted. They use `core/v1`, which `kubectl describe` reads on every server.
 
 mod metrics;
 mod series;
@@ -31,22 +30,21 @@ use series::{Series, Step, is_work};
 
 use crate::supervision::{Io, Running};
 
-/// Events that may wait: a burst of a set with some hundred clusters, of which the allowances let
-/// about as many through.
-const QUEUE: usize = 256;
+/// Capacity of the queue. It fits a burst from a set with a few hundred clusters, which is about
+/// what the rate limits admit.
+const QUEUE_CAPACITY: usize = 256;
 /// Slots of the queue that Events of works may not take.
 const RESERVED: usize = 64;
-/// How often counts of what happens again are brought to the API.
-const FLUSH: Duration = Duration::from_secs(10);
-/// How long Events are kept where the API server does not expire them itself: what kube-apiserver
-/// keeps them.
-const KEPT: SignedDuration = SignedDuration::from_hours(1);
-/// How often old ones are looked for there.
-const PRUNE: Duration = Duration::from_secs(10 * 60);
-/// Events in one answer.
-const PAGE: u32 = 500;
+/// How often the counts of repeated Events are written.
+const FLUSH_INTERVAL: Duration = Duration::from_secs(10);
+/// How long Events are kept if the API server does not expire them. Matches kube-apiserver.
+const EVENT_TTL: SignedDuration = SignedDuration::from_hours(1);
+/// How often expired Events are deleted.
+const PRUNE_INTERVAL: Duration = Duration::from_secs(10 * 60);
+/// Page size for listing Events.
+const PAGE_SIZE: u32 = 500;
 
-/// Tells Events. Cheap to clone; ends with its last clone.
+/// Records Events. Cheap to clone; stops when the last clone is dropped.
 #[derive(Debug, Clone)]
 pub struct Recorder(Arc<Inner>);
 
@@ -56,19 +54,19 @@ struct Inner {
     _task: Running<()>,
 }
 
-/// Where and as whom Events are told.
+/// The configuration of a [`Recorder`].
 #[derive(Debug, Clone)]
 pub struct Reporter {
-    /// Name of the part of muster: `muster-hub`.
+    /// The reporting component, such as `muster-hub`.
     pub component: &'static str,
-    /// Whether this recorder also deletes what is older than an hour, since the API server does not.
+    /// Whether to delete Events older than an hour, for API servers that do not.
     pub prunes: bool,
 }
 
 impl Recorder {
-    /// Starts telling.
+    /// Starts a recorder on the workers.
     pub fn start(io: &Io, client: Client, reporter: Reporter) -> Self {
-        let (sender, receiver) = mpsc::channel(QUEUE);
+        let (sender, receiver) = mpsc::channel(QUEUE_CAPACITY);
         let task = io.run(run(client, reporter, receiver));
         Self(Arc::new(Inner {
             sender,
@@ -76,20 +74,20 @@ impl Recorder {
         }))
     }
 
-    /// Tells what has happened to an object, as soon as that can be.
+    /// Queues an Event for an object.
     pub fn tell(&self, about: ObjectReference, happening: Happening) {
         let crowded = is_work(&about) && self.0.sender.capacity() <= RESERVED;
         if crowded || self.0.sender.try_send((about, happening)).is_err() {
-            metrics::told("dropped");
+            metrics::recorded("dropped");
         }
     }
 }
 
-/// The API of Events, and whether it is any use.
+/// Writes Events to the API server.
 struct Writer {
     client: Client,
     reporter: Reporter,
-    /// What it refused last, so that it is logged once.
+    /// The last write error. Repeats are not logged as warnings.
     refused: Option<String>,
 }
 
@@ -99,7 +97,7 @@ async fn run(
     mut receiver: mpsc::Receiver<(ObjectReference, Happening)>,
 ) {
     let mut series = Series::new(Timestamp::now());
-    let mut flush = interval(FLUSH);
+    let mut flush = interval(FLUSH_INTERVAL);
     flush.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut pruned = Instant::now();
     let mut writer = Writer {
@@ -109,24 +107,24 @@ async fn run(
     };
     loop {
         tokio::select! {
-            told = receiver.recv() => {
-                let Some((about, happening)) = told else { return };
+            recorded = receiver.recv() => {
+                let Some((about, happening)) = recorded else { return };
                 match series.add(&about, happening, Timestamp::now()) {
                     Step::Create(event) => {
                         let created = writer.create(*event).await;
-                        metrics::told(if created { "created" } else { "error" });
+                        metrics::recorded(if created { "created" } else { "error" });
                     }
-                    Step::Count => metrics::told("repeated"),
-                    Step::Drop => metrics::told("dropped"),
+                    Step::Count => metrics::recorded("repeated"),
+                    Step::Drop => metrics::recorded("dropped"),
                 }
             }
             _ = flush.tick() => {
                 for event in series.due(Timestamp::now()) {
                     writer.update(event).await;
                 }
-                if writer.reporter.prunes && pruned.elapsed() >= PRUNE {
+                if writer.reporter.prunes && pruned.elapsed() >= PRUNE_INTERVAL {
                     pruned = Instant::now();
-                    writer.prune(Timestamp::now() - KEPT).await;
+                    writer.prune(Timestamp::now() - EVENT_TTL).await;
                 }
             }
         }
@@ -150,10 +148,10 @@ impl Writer {
             .api(&event)
             .create(&PostParams::default(), &event)
             .await;
-        self.answered(result.map(|_| ()))
+        self.handle_response(result.map(|_| ()))
     }
 
-    /// Brings a count to the API; an Event that has expired there is created anew.
+    /// Writes a new count, and recreates the Event if it has expired.
     async fn update(&mut self, event: Event) {
         let patch = json!({"count": event.count, "lastTimestamp": event.last_timestamp,
             "message": event.message});
@@ -164,12 +162,12 @@ impl Writer {
                 self.create(event).await;
             }
             result => {
-                self.answered(result.map(|_| ()));
+                self.handle_response(result.map(|_| ()));
             }
         }
     }
 
-    fn answered(&mut self, result: kube::Result<()>) -> bool {
+    fn handle_response(&mut self, result: kube::Result<()>) -> bool {
         match result {
             Ok(()) => {
                 self.refused = None;
@@ -191,10 +189,10 @@ impl Writer {
     /// Deletes Events of this reporter that were last seen before `limit`.
     async fn prune(&self, limit: Timestamp) {
         let all: Api<Event> = Api::all(self.client.clone());
-        let mut params = ListParams::default().limit(PAGE);
+        let mut params = ListParams::default().limit(PAGE_SIZE);
         loop {
             let Ok(page) = all.list(&params).await else {
-                return; // the next look is not far
+                return; // retried at the next interval
             };
             for event in page.items {
                 let ours = event.reporting_component.as_deref() == Some(self.reporter.component);
@@ -218,7 +216,7 @@ impl Writer {
     }
 }
 
-/// What an Event refers to.
+/// Returns the object reference for an Event.
 pub fn reference(api_version: &str, kind: &str, meta: &ObjectMeta) -> ObjectReference {
     ObjectReference {
         api_version: Some(api_version.to_owned()),

@@ -1,4 +1,4 @@
-//! Counts repeated Events of an object in one Event, and limits how many there are.
+//! Aggregates repeated Events of an object, and limits their rate.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -8,42 +8,43 @@ use k8s_openapi::api::core::v1::{Event, ObjectReference};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use muster_core::events::{Allowance, Happening};
 
-/// Events that are remembered, to count what happens again: some 700 bytes each.
-const REMEMBERED: usize = 1_024;
-/// After so long without it, the same thing is a new Event. client-go's 10 minutes.
-const SERIES_ENDS: SignedDuration = SignedDuration::from_mins(10);
-/// Events of one object: client-go's 25 at once, and then one in five minutes.
-const OF_AN_OBJECT: (u32, f64) = (25, 1.0 / 300.0);
-/// Events of all objects: an API server that everybody needs must not notice them.
-const OF_ALL: (u32, f64) = (100, 5.0);
-/// The part of that which works may use, so that a large rollout leaves room for its set's Events.
-const OF_WORKS: (u32, f64) = (75, 4.0);
-/// Longest name of an object, less the 17 bytes that make an Event's name of it.
+/// Maximum number of cached Events, at about 700 bytes each.
+const CACHE_CAPACITY: usize = 1_024;
+/// A repeat after this long starts a new Event, as in client-go.
+const SERIES_TIMEOUT: SignedDuration = SignedDuration::from_mins(10);
+/// Burst and rate per second for one object, as in client-go.
+const OBJECT_RATE: (u32, f64) = (25, 1.0 / 300.0);
+/// Burst and rate per second in total, low enough not to burden a shared API server.
+const TOTAL_RATE: (u32, f64) = (100, 5.0);
+/// The share of the total that works may use, so that a large rollout leaves room for its set's
+/// Events.
+const WORK_RATE: (u32, f64) = (75, 4.0);
+/// Maximum length of an object name, minus the 17-byte suffix of an Event's name.
 const MAX_NAME: usize = 253 - 17;
 
 /// Object, reason, and whether it is a warning.
 type Key = (String, Cow<'static, str>, bool);
 
-/// What to do about something that has happened.
+/// How to handle one occurrence.
 #[derive(Debug)]
 pub(super) enum Step {
     Create(Box<Event>),
-    /// It is counted, and told with the next flush.
+    /// It was counted and will be written with the next flush.
     Count,
-    /// Too much of it.
+    /// It exceeds a rate limit.
     Drop,
 }
 
-struct Known {
+struct CachedEvent {
     event: Event,
-    /// The API has an older count.
+    /// Whether the count has changed since it was written.
     due: bool,
     last: Timestamp,
 }
 
-/// The Events of the last minutes.
+/// A cache of recent Events.
 pub(super) struct Series {
-    known: HashMap<Key, Known>,
+    known: HashMap<Key, CachedEvent>,
     objects: HashMap<String, (Allowance, Timestamp)>,
     all: Allowance,
     works: Allowance,
@@ -53,7 +54,7 @@ pub(super) fn is_work(about: &ObjectReference) -> bool {
     about.kind.as_deref() == Some("ManifestWork")
 }
 
-/// What tells an object from all others.
+/// Returns a unique key for an object.
 fn identity(about: &ObjectReference) -> String {
     let part = |text: &Option<String>| text.clone().unwrap_or_default();
     about.uid.clone().unwrap_or_else(|| {
@@ -67,8 +68,8 @@ impl Series {
         Self {
             known: HashMap::new(),
             objects: HashMap::new(),
-            all: Allowance::new(OF_ALL.0, OF_ALL.1, now),
-            works: Allowance::new(OF_WORKS.0, OF_WORKS.1, now),
+            all: Allowance::new(TOTAL_RATE.0, TOTAL_RATE.1, now),
+            works: Allowance::new(WORK_RATE.0, WORK_RATE.1, now),
         }
     }
 
@@ -81,7 +82,7 @@ impl Series {
         let object = identity(about);
         let key = (object.clone(), happening.reason.clone(), happening.warning);
         if let Some(known) = self.known.get_mut(&key)
-            && now.duration_since(known.last) < SERIES_ENDS
+            && now.duration_since(known.last) < SERIES_TIMEOUT
         {
             known.last = now;
             known.due = true;
@@ -90,9 +91,9 @@ impl Series {
             known.event.message = Some(happening.note);
             return Step::Count;
         }
-        self.make_room(now);
+        self.evict(now);
         let (allowance, last) = self.objects.entry(object).or_insert_with(|| {
-            let allowance = Allowance::new(OF_AN_OBJECT.0, OF_AN_OBJECT.1, now);
+            let allowance = Allowance::new(OBJECT_RATE.0, OBJECT_RATE.1, now);
             (allowance, now)
         });
         *last = now;
@@ -101,7 +102,7 @@ impl Series {
             return Step::Drop;
         }
         let event = event(about, happening, now);
-        let known = Known {
+        let known = CachedEvent {
             event: event.clone(),
             due: false,
             last: now,
@@ -110,7 +111,7 @@ impl Series {
         Step::Create(Box::new(event))
     }
 
-    /// What has been counted since it was told last.
+    /// Returns the Events whose counts have changed since they were written.
     pub(super) fn due(&mut self, now: Timestamp) -> Vec<Event> {
         let mut due = Vec::new();
         for known in self.known.values_mut().filter(|known| known.due) {
@@ -118,7 +119,7 @@ impl Series {
                 continue;
             }
             if !self.all.take(now) {
-                break; // the rest is due the next time
+                break; // the rest waits for the next flush
             }
             known.due = false;
             due.push(known.event.clone());
@@ -126,19 +127,19 @@ impl Series {
         due
     }
 
-    /// Forgets what is over, and if that is not enough the oldest.
-    fn make_room(&mut self, now: Timestamp) {
-        if self.known.len() >= REMEMBERED {
-            let over = |known: &Known| now.duration_since(known.last) >= SERIES_ENDS;
+    /// Evicts expired series, then the oldest if the cache is still full.
+    fn evict(&mut self, now: Timestamp) {
+        if self.known.len() >= CACHE_CAPACITY {
+            let over = |known: &CachedEvent| now.duration_since(known.last) >= SERIES_TIMEOUT;
             self.known.retain(|_, known| !over(known));
-            if self.known.len() >= REMEMBERED
+            if self.known.len() >= CACHE_CAPACITY
                 && let Some(oldest) = self.known.iter().min_by_key(|(_, known)| known.last)
             {
                 let oldest = oldest.0.clone();
                 self.known.remove(&oldest);
             }
         }
-        if self.objects.len() >= REMEMBERED
+        if self.objects.len() >= CACHE_CAPACITY
             && let Some(oldest) = self.objects.iter().min_by_key(|(_, (_, last))| *last)
         {
             let oldest = oldest.0.clone();
@@ -149,10 +150,10 @@ impl Series {
 
 fn event(about: &ObjectReference, happening: Happening, now: Timestamp) -> Event {
     let mut name = about.name.clone().unwrap_or_default();
-    name.truncate(MAX_NAME); // names of objects are ASCII
+    name.truncate(MAX_NAME); // object names are ASCII
     Event {
         metadata: ObjectMeta {
-            // Those of objects without a namespace are in "default".
+            // Events of cluster-scoped objects go to "default".
             namespace: Some(
                 about
                     .namespace
@@ -198,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn what_happens_again_is_counted_in_one_event_with_its_newest_text() {
+    fn repeats_share_one_event_with_the_newest_message() {
         let mut series = Series::new(at(0));
         let web = object("a");
         let first = series.add(&web, Happening::warning("NotApplied", "one"), at(0));
@@ -227,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn an_object_and_all_objects_have_their_share() {
+    fn events_are_limited_per_object_and_in_total() {
         let mut series = Series::new(at(0));
         let reasons: Vec<&'static str> = (0..40).map(|n| &*format!("R{n}").leak()).collect();
         let created = |series: &mut Series, uid: &str| {
@@ -246,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_remembered_is_bounded() {
+    fn the_event_cache_is_bounded() {
         let mut series = Series::new(at(0));
         for n in 0..5_000 {
             series.add(
@@ -255,7 +256,7 @@ mod tests {
                 at(n),
             );
         }
-        assert!(series.known.len() <= REMEMBERED && series.objects.len() <= REMEMBERED);
+        assert!(series.known.len() <= CACHE_CAPACITY && series.objects.len() <= CACHE_CAPACITY);
     }
 
     #[test]

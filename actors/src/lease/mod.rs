@@ -1,24 +1,23 @@
-//! Of several processes, one works: the lease that says which.
+//! Leader election.
 //!
-//! [`LeaseHolder`] takes, renews and gives back a `coordination.k8s.io` Lease by the rules of
-//! client-go's leader election, so that it excludes Go programs that use the same lease, too.
+//! [`LeaseHolder`] acquires, renews and releases a `coordination.k8s.io` Lease by client-go's
+//! rules, so it also excludes Go programs that use the same lease.
 //!
 //! ```text
 //!             taken                     not renewed in time, or taken by another
-//!  Waiting ──────────► Leading ────────────────────────────────────────────────► Lost (for good)
+//!  Waiting ──────────► Leading ────────────────────────────────────────────────► Lost (final)
 //! ```
 //!
-//! The one rule that all rests on: no clock is compared with another machine's. Who waits counts
-//! from the moment that *it* saw the lease change; who leads counts from the moment that *it* sent
-//! its last successful renewal. The latter comes first and the deadline is shorter, so the holder
-//! has stopped before another begins. The times written into the lease are for people.
+//! Clocks of different machines are never compared. A standby counts from the moment it saw the
+//! lease change. The leader counts from the moment it sent its last successful renewal. That moment
+//! is earlier and its deadline is shorter, so the leader stops before another starts. The
+//! timestamps in the lease are only informational.
 //!
-//! Differs from upstream: a holder that reads another's name in the lease gives up at once and not
-//! only at its deadline; a try that waits is repeated after 1.0 to 1.2 retry periods, not 1.0 to
-//! 2.2, so that a process that replaces another begins sooner.
+//! Differs from upstream: a leader that finds another holder in the lease steps down immediately,
+//! not at its deadline. A standby retries after 1.0 to 1.2 retry periods, not 1.0 to 2.2, which
+//! speeds up a handover.
 //!
-//! Nothing here knows what is done under the lease: whoever started the holder follows its
-//! [`Standing`].
+//! The caller starts and stops the guarded work by following the holder's [`Standing`].
 
 mod record;
 #[cfg(test)]
@@ -36,7 +35,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use self::record::{Known, Outcome};
+use self::record::{CachedLease, Outcome};
 use crate::supervision::{Health, Io, IoError, Registry, Snapshot, Stop, StreamHealth};
 
 const HELD: Metric = Metric::gauge(
@@ -44,45 +43,44 @@ const HELD: Metric = Metric::gauge(
     "1 while this process holds the lease, 0 on standby. Absent if no lease is used.",
 );
 
-/// What is recorded of the lease.
+/// The metrics of this module.
 pub const METRICS: &[Metric] = &[HELD];
 
-/// Longest pause between two tries of a process that waits, in retry periods.
+/// Maximum delay between a standby's attempts, in retry periods.
 const JITTER: f64 = 1.2;
 
-/// Longest time to give the lease back: what does not succeed within a stop does not matter, since
-/// the lease lapses.
-const RELEASE_LIMIT: Duration = Duration::from_secs(5);
+/// Timeout for releasing the lease. A failure is harmless, because the lease expires.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Which lease, and when to do what.
+/// The name and timing of a lease.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LeaseSettings {
     /// Namespace of the lease, which must exist.
     pub namespace: String,
     /// Name of the lease.
     pub name: String,
-    /// Who takes it; no two processes may have the same.
+    /// The identity of this process. It must be unique.
     pub identity: String,
     /// How long others wait for a holder that does not renew; written in whole seconds.
     pub duration: Duration,
-    /// How long a holder goes on that cannot renew. Less than `duration`.
+    /// How long a leader keeps running while it fails to renew. Less than `duration`.
     pub renew_deadline: Duration,
-    /// Time between two tries to take or renew. Less than `renew_deadline`.
+    /// Delay between attempts to acquire or renew. Less than `renew_deadline`.
     pub retry_period: Duration,
 }
 
-/// What a [`LeaseHolder`] is made of.
+/// The dependencies of a [`LeaseHolder`].
 #[derive(Clone)]
 pub struct LeaseDeps {
-    /// The cluster that has the lease.
+    /// Client of the cluster that stores the lease.
     pub client: kube::Client,
-    /// Which lease, and when to do what.
+    /// Name and timing of the lease.
     pub settings: LeaseSettings,
-    /// Where requests run.
+    /// Runs requests on the workers.
     pub io: Io,
-    /// Where the actor is known.
+    /// Supervises the actor.
     pub registry: Registry,
-    /// Where it says, as `lease`, whether the lease can be read.
+    /// Receives the stream `lease`, which is alive while the lease can be read.
     pub health: Health,
 }
 
@@ -94,22 +92,21 @@ impl std::fmt::Debug for LeaseDeps {
     }
 }
 
-/// Where this process stands.
+/// The role of this process in the election.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub enum Standing {
-    /// Another has the lease, or none could be taken yet. Nothing may be done.
+    /// The lease has not been acquired yet. The guarded work must not start.
     Waiting,
-    /// This process has the lease.
+    /// This process holds the lease.
     Leading,
-    /// This process had the lease, and another may have it now: everything must end. The text says
-    /// why. Nothing follows.
+    /// The lease was lost for the given reason, and the guarded work must stop. This state is
+    /// final.
     Lost(String),
 }
 
 /// Starts a holder on the current arbiter.
 ///
-/// It runs until [`Stop`], which gives the lease back if it is held; what is done under it must
-/// have ended by then.
+/// It runs until [`Stop`], which releases the lease. The guarded work must have stopped by then.
 pub fn start(deps: LeaseDeps) -> (Addr<LeaseHolder>, watch::Receiver<Standing>) {
     let (sender, receiver) = watch::channel(Standing::Waiting);
     let name = format!("{}/{}", deps.settings.namespace, deps.settings.name);
@@ -118,33 +115,32 @@ pub fn start(deps: LeaseDeps) -> (Addr<LeaseHolder>, watch::Receiver<Standing>) 
     (registry.start("LeaseHolder", name, holder), receiver)
 }
 
-/// What a holder shows of itself.
+/// The snapshot of a [`LeaseHolder`].
 #[derive(Debug, Clone, Serialize)]
 pub struct LeaseHolderState {
     /// Namespace and name of the lease.
     pub lease: String,
-    /// Who this is.
+    /// The identity of this process.
     pub identity: String,
-    /// Who had the lease when it was last read.
+    /// The holder when the lease was last read.
     pub holder: Option<String>,
-    /// Where this process stands.
+    /// The role of this process.
     pub standing: Standing,
 }
 
-/// The actor of one lease. After a restart it knows no more what the lease looks like, and still
-/// whether it leads and until when.
+/// The actor of one lease. A restart clears its cached Lease but keeps its role and deadline.
 #[derive(Debug)]
 pub struct LeaseHolder {
     deps: LeaseDeps,
-    known: Known,
+    cached: CachedLease,
     standing: watch::Sender<Standing>,
     /// When the last successful renewal was sent, on this machine's clock.
     renewed: Option<Instant>,
     last_error: Option<String>,
-    /// The next try, or the one under way.
-    trying: Option<SpawnHandle>,
-    /// Whether a request is under way, which may take the lease although nobody waits for it.
-    asking: bool,
+    /// The scheduled or running attempt.
+    next_attempt: Option<SpawnHandle>,
+    /// Whether a request is in flight. It may acquire the lease even if it is cancelled.
+    request_in_flight: bool,
     deadline: Option<SpawnHandle>,
     stream: Option<StreamHealth>,
 }
@@ -154,12 +150,12 @@ impl LeaseHolder {
         metrics::gauge!(HELD.name).set(0.0);
         Self {
             deps,
-            known: Known::default(),
+            cached: CachedLease::default(),
             standing,
             renewed: None,
             last_error: None,
-            trying: None,
-            asking: false,
+            next_attempt: None,
+            request_in_flight: false,
             deadline: None,
             stream: None,
         }
@@ -173,46 +169,46 @@ impl LeaseHolder {
         Api::namespaced(self.deps.client.clone(), &self.settings().namespace)
     }
 
-    /// One try takes half the deadline at most, so that one that hangs leaves time for another.
-    fn request_limit(&self) -> Duration {
+    /// Returns half the renew deadline, so that a hung attempt leaves time for another.
+    fn request_timeout(&self) -> Duration {
         self.settings().renew_deadline / 2
     }
 
     fn try_now(&mut self, ctx: &mut Context<Self>) {
-        let (leases, known) = (self.leases(), self.known.clone());
-        let (settings, limit) = (self.settings().clone(), self.request_limit());
+        let (leases, cached) = (self.leases(), self.cached.clone());
+        let (settings, limit) = (self.settings().clone(), self.request_timeout());
         let work = self.deps.io.run(async move {
             let sent = Instant::now();
-            let tried = record::take_or_renew(&leases, &settings, known);
-            let tried = tokio::time::timeout(limit, tried).await;
-            (sent, tried.map_err(|_| no_answer(limit)))
+            let attempt_finished = record::acquire_or_renew(&leases, &settings, cached);
+            let attempt_finished = tokio::time::timeout(limit, attempt_finished).await;
+            (sent, attempt_finished.map_err(|_| no_answer(limit)))
         });
         let work = work.into_actor(self).map(|result, holder, ctx| {
-            (holder.trying, holder.asking) = (None, false);
+            (holder.next_attempt, holder.request_in_flight) = (None, false);
             let pause = match result {
-                Ok((sent, Ok((known, outcome)))) => {
-                    holder.known = known;
-                    holder.tried(sent, outcome, ctx)
+                Ok((sent, Ok((cached, outcome)))) => {
+                    holder.cached = cached;
+                    holder.attempt_finished(sent, outcome, ctx)
                 }
                 Ok((_, Err(error))) => Some(holder.failed(error)),
                 Err(error) => Some(holder.failed(error.to_string())),
             };
             if let Some(pause) = pause {
-                holder.trying = Some(ctx.run_later(pause, Self::try_now));
+                holder.next_attempt = Some(ctx.run_later(pause, Self::try_now));
             }
         });
-        (self.trying, self.asking) = (Some(ctx.spawn(work)), true);
+        (self.next_attempt, self.request_in_flight) = (Some(ctx.spawn(work)), true);
     }
 
-    /// Takes in the end of a try. Gives the pause before the next, if there is to be one.
-    fn tried(
+    /// Handles the result of an attempt. Returns the delay before the next one, if any.
+    fn attempt_finished(
         &mut self,
         sent: Instant,
         outcome: Result<Outcome, kube::Error>,
         ctx: &mut Context<Self>,
     ) -> Option<Duration> {
         match outcome {
-            Ok(Outcome::Mine) => {
+            Ok(Outcome::Acquired) => {
                 self.readable();
                 self.renewed = Some(sent);
                 self.watch_deadline(ctx);
@@ -223,11 +219,11 @@ impl LeaseHolder {
                 }
                 Some(self.settings().retry_period)
             }
-            Ok(Outcome::Others(holder)) if self.renewed.is_some() => {
+            Ok(Outcome::HeldBy(holder)) if self.renewed.is_some() => {
                 self.lose(&format!("{holder} has taken it"), ctx);
                 None
             }
-            Ok(Outcome::Others(_)) => {
+            Ok(Outcome::HeldBy(_)) => {
                 self.readable();
                 Some(self.pause())
             }
@@ -284,7 +280,7 @@ impl LeaseHolder {
 
     fn lose(&mut self, why: &str, ctx: &mut Context<Self>) {
         self.renewed = None;
-        for handle in [self.trying.take(), self.deadline.take()]
+        for handle in [self.next_attempt.take(), self.deadline.take()]
             .into_iter()
             .flatten()
         {
@@ -322,8 +318,8 @@ impl Actor for LeaseHolder {
 
 impl Supervised for LeaseHolder {
     fn restarting(&mut self, _: &mut Context<Self>) {
-        self.known = Known::default();
-        (self.trying, self.deadline) = (None, None);
+        self.cached = CachedLease::default();
+        (self.next_attempt, self.deadline) = (None, None);
     }
 }
 
@@ -334,7 +330,7 @@ impl Handler<Snapshot> for LeaseHolder {
         Snapshot::of(&LeaseHolderState {
             lease: self.name(),
             identity: self.settings().identity.clone(),
-            holder: self.known.holder().map(str::to_owned),
+            holder: self.cached.holder().map(str::to_owned),
             standing: self.standing.borrow().clone(),
         })
     }
@@ -344,7 +340,7 @@ impl Handler<Stop> for LeaseHolder {
     type Result = ResponseActFuture<Self, ()>;
 
     fn handle(&mut self, _: Stop, ctx: &mut Context<Self>) -> Self::Result {
-        for handle in [self.trying.take(), self.deadline.take()]
+        for handle in [self.next_attempt.take(), self.deadline.take()]
             .into_iter()
             .flatten()
         {
@@ -352,13 +348,13 @@ impl Handler<Stop> for LeaseHolder {
         }
         metrics::gauge!(HELD.name).set(0.0);
         let lost = matches!(*self.standing.borrow(), Standing::Lost(_));
-        let may_hold = self.renewed.take().is_some() || self.asking;
+        let may_hold = self.renewed.take().is_some() || self.request_in_flight;
         if lost || !may_hold {
             ctx.stop();
             return Box::pin(async {}.into_actor(self));
         }
         let (leases, settings) = (self.leases(), self.settings().clone());
-        let limit = self.request_limit().min(RELEASE_LIMIT);
+        let limit = self.request_timeout().min(RELEASE_TIMEOUT);
         let work = self.deps.io.run(async move {
             let released = record::release(&leases, &settings);
             tokio::time::timeout(limit, released).await

@@ -1,4 +1,4 @@
-//! The Lease object: what it says, and the requests that change it.
+//! Reads and writes the Lease object.
 
 use std::time::Duration;
 
@@ -13,24 +13,24 @@ use super::LeaseSettings;
 
 /// The lease as it was last seen.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Known {
+pub(super) struct CachedLease {
     lease: Option<Lease>,
-    /// When this process first saw it say so.
+    /// When this process first saw the current spec.
     since: Option<Instant>,
 }
 
-/// Whose the lease is after a try.
+/// The holder of the lease after an attempt.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Outcome {
-    /// Taken, or renewed.
-    Mine,
-    /// Another's.
-    Others(String),
+    /// This process acquired or renewed it.
+    Acquired,
+    /// Another process holds it.
+    HeldBy(String),
 }
 
-impl Known {
-    /// Takes in what was read at `now`. Only another spec counts as a sign of life.
-    pub(super) fn saw(&mut self, lease: Lease, now: Instant) {
+impl CachedLease {
+    /// Stores a lease that was read at `now`. Only a changed spec counts as a renewal.
+    pub(super) fn observe(&mut self, lease: Lease, now: Instant) {
         let before = self.lease.as_ref().map(|lease| &lease.spec);
         if before != Some(&lease.spec) || self.since.is_none() {
             self.since = Some(now);
@@ -42,13 +42,13 @@ impl Known {
         self.lease.as_ref()?.spec.as_ref()
     }
 
-    /// Who has it, valid or not.
+    /// Returns the holder, even if the lease has expired.
     pub(super) fn holder(&self) -> Option<&str> {
         let holder = self.spec()?.holder_identity.as_deref();
         holder.filter(|holder| !holder.is_empty())
     }
 
-    /// The other that has to be waited for.
+    /// Returns the holder if it is another process and the lease has not expired.
     fn held_by_other(&self, me: &str, now: Instant) -> Option<&str> {
         let holder = self.holder().filter(|holder| *holder != me)?;
         let seconds = self.spec()?.lease_duration_seconds.unwrap_or_default();
@@ -56,7 +56,7 @@ impl Known {
         (now < self.since? + duration).then_some(holder)
     }
 
-    /// The lease in the hands of `settings.identity`.
+    /// Returns the lease with `settings.identity` as its holder.
     fn taken(&self, settings: &LeaseSettings, wall: Timestamp) -> Lease {
         let mut lease = self.lease.clone().unwrap_or_default();
         let before = lease.spec.take();
@@ -76,7 +76,7 @@ impl Known {
                 (Some(_), true) => transitions.unwrap_or_default(),
                 (Some(_), false) => transitions.unwrap_or_default().saturating_add(1),
             }),
-            // Not ours: they belong to coordinated leader election.
+            // Keep the fields of coordinated leader election.
             ..before.unwrap_or_default()
         };
         lease.metadata = ObjectMeta {
@@ -89,55 +89,55 @@ impl Known {
     }
 }
 
-/// Takes or renews the lease unless another has it. Gives what is known then, which is of use after
-/// an error, too.
-pub(super) async fn take_or_renew(
+/// Acquires or renews the lease unless another process holds it. Returns the updated cache even
+/// after an error.
+pub(super) async fn acquire_or_renew(
     leases: &Api<Lease>,
     settings: &LeaseSettings,
-    mut known: Known,
-) -> (Known, Result<Outcome, kube::Error>) {
-    let outcome = attempt(leases, settings, &mut known).await;
-    (known, outcome)
+    mut cached: CachedLease,
+) -> (CachedLease, Result<Outcome, kube::Error>) {
+    let outcome = attempt(leases, settings, &mut cached).await;
+    (cached, outcome)
 }
 
 async fn attempt(
     leases: &Api<Lease>,
     settings: &LeaseSettings,
-    known: &mut Known,
+    cached: &mut CachedLease,
 ) -> Result<Outcome, kube::Error> {
     let params = PostParams::default();
-    // A holder knows its lease: one request. If that is not what the server has, it says so.
-    if known.holder() == Some(&settings.identity) {
-        let wanted = known.taken(settings, Timestamp::now());
+    // The leader renews from its cache in one request. A stale cache causes a conflict.
+    if cached.holder() == Some(&settings.identity) {
+        let wanted = cached.taken(settings, Timestamp::now());
         match leases.replace(&settings.name, &params, &wanted).await {
             Ok(lease) => {
-                known.saw(lease, Instant::now());
-                return Ok(Outcome::Mine);
+                cached.observe(lease, Instant::now());
+                return Ok(Outcome::Acquired);
             }
             Err(kube::Error::Api(status)) if status.is_conflict() || status.is_not_found() => {}
             Err(error) => return Err(error),
         }
     }
     let Some(lease) = leases.get_opt(&settings.name).await? else {
-        *known = Known::default();
+        *cached = CachedLease::default();
         let lease = leases
-            .create(&params, &known.taken(settings, Timestamp::now()))
+            .create(&params, &cached.taken(settings, Timestamp::now()))
             .await?;
-        known.saw(lease, Instant::now());
-        return Ok(Outcome::Mine);
+        cached.observe(lease, Instant::now());
+        return Ok(Outcome::Acquired);
     };
-    known.saw(lease, Instant::now());
-    if let Some(holder) = known.held_by_other(&settings.identity, Instant::now()) {
-        return Ok(Outcome::Others(holder.to_owned()));
+    cached.observe(lease, Instant::now());
+    if let Some(holder) = cached.held_by_other(&settings.identity, Instant::now()) {
+        return Ok(Outcome::HeldBy(holder.to_owned()));
     }
-    let wanted = known.taken(settings, Timestamp::now());
+    let wanted = cached.taken(settings, Timestamp::now());
     let lease = leases.replace(&settings.name, &params, &wanted).await?;
-    known.saw(lease, Instant::now());
-    Ok(Outcome::Mine)
+    cached.observe(lease, Instant::now());
+    Ok(Outcome::Acquired)
 }
 
-/// Gives the lease back, so that others need not wait until it lapses: no holder, one second, as
-/// client-go does.
+/// Releases the lease so that others need not wait for it to expire. Like client-go, it clears the
+/// holder and sets the duration to one second.
 pub(super) async fn release(
     leases: &Api<Lease>,
     settings: &LeaseSettings,

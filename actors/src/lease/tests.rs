@@ -19,7 +19,7 @@ const SECOND: Duration = Duration::from_secs(1);
 const TICK: Duration = Duration::from_millis(2);
 const STOP_LIMIT: Duration = Duration::from_secs(10);
 
-/// What the connection of one holder does.
+/// States of a holder's connection.
 const OPEN: usize = 0;
 const BROKEN: usize = 1;
 const SILENT: usize = 2;
@@ -33,7 +33,7 @@ struct Holder {
     registry: Registry,
 }
 
-/// With the clock of the caller paused.
+/// Starts an API server and pauses the clock.
 async fn server() -> ApiServer {
     let server = ApiServer::builder().storage(Storage::Memory).build();
     server.await.unwrap()
@@ -93,7 +93,7 @@ fn holder(server: &ApiServer, identity: &str) -> Holder {
 }
 
 impl Holder {
-    /// How long it takes until the standing is as wanted.
+    /// Waits for a matching state and returns the elapsed time.
     async fn until(&mut self, wanted: impl Fn(&Standing) -> bool) -> Duration {
         let begin = Instant::now();
         let change = self.standing.wait_for(|standing| wanted(standing));
@@ -136,14 +136,14 @@ impl Holder {
 }
 
 #[actix::test]
-async fn one_leads_and_the_other_waits_until_the_lease_is_given_back() {
+async fn a_standby_waits_until_the_lease_is_released() {
     tokio::time::pause();
     let server = server().await;
     let mut first = holder(&server, "first");
     first.leading().await;
     assert!(first.health.not_ready().is_empty());
     let mut second = holder(&server, "second");
-    // Many lease durations later nothing has changed but the time of renewal.
+    // Many lease durations later, only the renew time has changed.
     let taken = spec(&server).await;
     tokio::time::sleep(100 * SECOND).await;
     assert_eq!(first.now(), Standing::Leading);
@@ -167,7 +167,7 @@ async fn one_leads_and_the_other_waits_until_the_lease_is_given_back() {
 }
 
 #[actix::test]
-async fn the_lease_of_one_that_is_gone_lapses_before_another_takes_it() {
+async fn a_disconnected_leader_steps_down_before_a_standby_takes_over() {
     tokio::time::pause();
     let server = server().await;
     let mut gone = holder(&server, "gone");
@@ -182,8 +182,8 @@ async fn the_lease_of_one_that_is_gone_lapses_before_another_takes_it() {
         "{why}"
     );
     let more = next.leading().await;
-    assert!(more >= 3 * SECOND, "{more:?}"); // the rest of 15 s, less the time to the last renewal
-    // It gives nothing back that is not its own any more, and does not come back by itself.
+    assert!(more >= 3 * SECOND, "{more:?}"); // 15 s minus the time since the last renewal
+    // It neither releases a lease that it has lost nor rejoins the election.
     gone.connection(OPEN);
     tokio::time::sleep(60 * SECOND).await;
     assert!(matches!(gone.now(), Standing::Lost(_)));
@@ -200,7 +200,7 @@ async fn an_outage_shorter_than_the_deadline_costs_nothing() {
         let mut holder = holder(&server, "one");
         holder.leading().await;
         holder.connection(outage);
-        // A try that hangs is given up after 5 s, and there is another one.
+        // A hung attempt times out after 5 s and is retried.
         tokio::time::sleep(Duration::from_millis(5500)).await;
         if outage == BROKEN {
             assert!(holder.health.not_ready()[0].starts_with("lease: "));
@@ -214,7 +214,7 @@ async fn an_outage_shorter_than_the_deadline_costs_nothing() {
 }
 
 #[actix::test]
-async fn a_server_that_never_answers_costs_the_lease_in_time() {
+async fn a_leader_steps_down_if_the_server_hangs() {
     tokio::time::pause();
     let server = server().await;
     let mut holder = holder(&server, "one");
@@ -226,10 +226,9 @@ async fn a_server_that_never_answers_costs_the_lease_in_time() {
     holder.end().await;
 }
 
-/// Clocks of other machines play no part: neither a time long past nor one in the future changes
-/// how long a lease is respected.
+/// Neither a past nor a future timestamp changes how long a lease is respected.
 #[actix::test]
-async fn clocks_that_differ_change_nothing() {
+async fn clock_skew_has_no_effect() {
     tokio::time::pause();
     for hours in [-24, 24] {
         let server = server().await;
@@ -247,7 +246,7 @@ async fn clocks_that_differ_change_nothing() {
             .unwrap();
         let mut holder = holder(&server, "one");
         tokio::time::sleep(10 * SECOND).await;
-        // A label is no sign of life.
+        // A label change is not a renewal.
         let label = json!({"metadata": {"labels": {"app": "changed"}}});
         leases(&server)
             .patch("lock", &PatchParams::default(), &Patch::Merge(label))
@@ -263,7 +262,7 @@ async fn clocks_that_differ_change_nothing() {
 }
 
 #[actix::test]
-async fn a_holder_that_finds_another_in_its_place_gives_up_at_once() {
+async fn a_replaced_leader_steps_down_immediately() {
     tokio::time::pause();
     let server = server().await;
     let mut holder = holder(&server, "one");
@@ -305,7 +304,7 @@ async fn a_lease_that_is_deleted_or_edited_is_taken_again_by_its_holder() {
 }
 
 #[actix::test]
-async fn a_namespace_that_is_missing_is_named_while_it_waits() {
+async fn a_missing_namespace_is_reported() {
     tokio::time::pause();
     let server = server().await;
     let (health, registry) = (Health::new(), Registry::new());

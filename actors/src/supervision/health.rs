@@ -1,7 +1,7 @@
 //! Liveness of the streams that must not end silently (contract C11).
 //!
-//! Whoever owns a watch, a subscription or a lease keeps a [`StreamHealth`] and says how it goes;
-//! readiness lists the streams that are not alive, with the reason and since when.
+//! The owner of a watch, subscription or lease reports its state through a [`StreamHealth`].
+//! Readiness lists each stream that is not alive, with its error and the start of the outage.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -27,29 +27,29 @@ enum State {
     },
 }
 
-/// One stream, as it is told to people.
+/// One stream in a readiness report.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct StreamReport {
-    /// Its name.
+    /// Name of the stream.
     pub name: String,
-    /// How it is.
+    /// Current state.
     #[serde(flatten)]
     pub state: StreamState,
 }
 
-/// How a stream is.
+/// The state of a stream.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(tag = "state", rename_all = "lowercase")]
 pub enum StreamState {
-    /// It has not come so far yet.
+    /// It has not synced yet.
     Starting,
     /// It works.
     Alive,
     /// It fails and is being retried.
     Failing {
-        /// Since its first failure in a row.
+        /// The start of the outage.
         since: Timestamp,
-        /// The last of them.
+        /// The latest error.
         error: String,
     },
 }
@@ -61,7 +61,7 @@ pub struct Health {
 }
 
 impl Health {
-    /// No streams yet.
+    /// Creates an empty set of streams.
     pub fn new() -> Self {
         Self::default()
     }
@@ -78,8 +78,8 @@ impl Health {
         }
     }
 
-    /// A stream that others can do without while it starts, as what polls instead: it is in the
-    /// list only while it fails.
+    /// Registers a stream that affects readiness only while it fails, such as a watch with a
+    /// polling fallback.
     pub fn optional_stream(&self, name: impl Into<String>) -> StreamHealth {
         self.optional_instance(name, 0)
     }
@@ -93,7 +93,7 @@ impl Health {
         }
     }
 
-    /// Reasons why this process is not ready; empty means ready.
+    /// Returns the reasons why this process is not ready, if any.
     pub fn not_ready(&self) -> Vec<String> {
         self.lock()
             .iter()
@@ -107,7 +107,7 @@ impl Health {
             .collect()
     }
 
-    /// Every stream, by name.
+    /// Returns all streams, sorted by name.
     pub fn streams(&self) -> Vec<StreamReport> {
         let streams = self.lock();
         let all = streams.iter().map(|((name, _), state)| StreamReport {
@@ -131,7 +131,7 @@ impl Health {
         metrics::threads_stalled(muster_watchdog::stalls(stall_limit).len());
     }
 
-    /// Why a stream fails, if it has for at least this long.
+    /// Returns the error of a stream that has been failing for at least `at_least`.
     pub fn failing_for(&self, name: &str, instance: u64, at_least: Duration) -> Option<String> {
         match self.lock().get(&(name.to_owned(), instance))? {
             State::Failing { began, error, .. } if began.elapsed() >= at_least => {
@@ -156,12 +156,12 @@ pub struct StreamHealth {
 }
 
 impl StreamHealth {
-    /// The name it is registered under.
+    /// Returns the name of the stream.
     pub fn name(&self) -> &str {
         &self.key.0
     }
 
-    /// The stream works.
+    /// Marks the stream as working.
     pub fn alive(&self) {
         let mut streams = self.health.lock();
         if self.optional {
@@ -177,7 +177,7 @@ impl StreamHealth {
         }
     }
 
-    /// The stream failed and is being retried; the time of the first failure in a row is kept.
+    /// Marks the stream as failing. Repeated calls keep the start of the outage.
     pub fn failing(&self, error: impl std::fmt::Display) {
         let mut streams = self.health.lock();
         let (since, began) = match streams.get(&self.key) {

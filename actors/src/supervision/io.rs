@@ -1,9 +1,9 @@
 //! I/O runs on the worker threads of the runtime, never on an arbiter.
 //!
 //! hyper's connection tasks live on the runtime that first polls them, so a pooled connection
-//! opened inside an arbiter would die with it. [`Io::run`] moves a future to the workers and gives
-//! back a handle for the actor to await; dropping the handle (the actor restarts or stops)
-//! cancels the work.
+//! opened inside an arbiter would die with it. [`Io::run`] moves a future to the workers and
+//! returns a handle for the actor to await. The future is cancelled when the handle is dropped, for
+//! example because the actor restarts.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -13,10 +13,10 @@ use muster_watchdog::Task;
 use tokio::runtime::Handle;
 use tokio_util::task::AbortOnDropHandle;
 
-/// The work did not end by itself.
+/// A task did not run to completion.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum IoError {
-    /// The future panicked; the text is the panic's message where it has one.
+    /// The future panicked with this message.
     #[error("an I/O task panicked: {0}")]
     Panicked(String),
     /// The runtime is shutting down.
@@ -38,13 +38,13 @@ impl Io {
     ///
     /// # Panics
     ///
-    /// Outside a tokio runtime.
+    /// Panics outside a Tokio runtime.
     pub fn current() -> Self {
         Self(Handle::current())
     }
 
-    /// Runs `work` on the workers; the returned future yields its result. The watchdog knows it by
-    /// the name of the actor that called.
+    /// Runs `work` on the workers and returns a future of its result. The watchdog reports it under
+    /// the name of the calling actor.
     pub fn run<F>(&self, work: F) -> Running<F::Output>
     where
         F: Future + Send + 'static,
@@ -55,14 +55,14 @@ impl Io {
         Running(AbortOnDropHandle::new(self.0.spawn(task.watch(work))))
     }
 
-    /// Calls what spawns tasks of its own, so that they run on the workers.
+    /// Calls `call` in the context of the runtime, so that the tasks it spawns run on the workers.
     pub fn enter<T>(&self, call: impl FnOnce() -> T) -> T {
         let _guard = self.0.enter();
         call()
     }
 }
 
-/// Work under way on the workers; aborted when dropped.
+/// A task on the workers. It is aborted when dropped.
 #[derive(Debug)]
 pub struct Running<T>(AbortOnDropHandle<T>);
 
@@ -88,10 +88,10 @@ mod tests {
     async fn results_and_panics_come_back() {
         let io = Io::current();
         assert_eq!(io.run(async { 7 }).await, Ok(7));
-        let panicked = io.run(async { panic!("no such luck") }).await;
+        let panicked = io.run(async { panic!("injected panic") }).await;
         assert_eq!(
             panicked,
-            Err::<(), _>(IoError::Panicked("no such luck".to_owned()))
+            Err::<(), _>(IoError::Panicked("injected panic".to_owned()))
         );
     }
 

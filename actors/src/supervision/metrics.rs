@@ -1,4 +1,4 @@
-//! The metrics of actors and streams, each declared here once.
+//! Metrics of actors and streams.
 
 use metrics::{counter, gauge};
 use muster_metrics::{Label, Metric};
@@ -49,7 +49,7 @@ const STALLED: Metric = Metric::gauge(
     "Threads currently blocked for more than 5 seconds, as listed by `/readyz`.",
 );
 
-/// What is recorded of actors and streams.
+/// The metrics of this module.
 pub const METRICS: &[Metric] = &[
     ACTORS,
     PANICS,
@@ -81,7 +81,7 @@ pub(super) fn mail_refused(message: &'static str, reason: &'static str) {
     counter!(REFUSED.name, "message" => message, "reason" => reason).increment(1);
 }
 
-/// A list or watch has failed.
+/// Counts a failed list or watch.
 pub(crate) fn stream_failed() {
     counter!(STREAM_ERRORS.name).increment(1);
 }

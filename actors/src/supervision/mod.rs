@@ -1,18 +1,18 @@
-//! What the runtime owes to every actor: restart, bounded mail, ordered stop, a way to look inside.
+//! Supervision for all actors: restarts, bounded mailboxes, ordered shutdown and introspection.
 //!
-//! actix alone gives none of these: an actor that panics is gone, `do_send` ignores the mailbox
-//! limit, an actor with a timer outlives its addresses, and lifecycle calls at system stop are not
-//! dependable. `docs/adr/0002-supervision.md` has the observations behind this module.
+//! actix provides none of these. An actor that panics is gone, `do_send` ignores the mailbox limit,
+//! an actor with a timer outlives its addresses, and lifecycle hooks are unreliable when the system
+//! stops. See `docs/adr/0002-supervision.md`.
 //!
-//! | Piece | Gives |
+//! | Item | Purpose |
 //! |---|---|
 //! | [`Registry`] | starts actors under supervision; counters; `/debug/actors`; leak check |
 //! | [`tell()`] | bounded, counted fire-and-forget |
-//! | [`Outbox`] | keeps what [`tell()`] refused, newest per key, until it is taken |
-//! | [`Stop`], [`stop()`] | ordered shutdown: ask, flush, wait until the actor has really ended |
+//! | [`Outbox`] | retries refused messages, keeping the newest per key |
+//! | [`Stop`], [`stop()`] | ordered shutdown: flush, then wait for the actor to stop |
 //! | [`Io`] | futures on the worker threads, cancelled with the actor that waits for them |
 //! | [`Health`] | liveness of long streams, for readiness |
-//! | [`watch_threads`] | who holds a thread for too long |
+//! | [`watch_threads`] | detects blocked threads |
 //! | [`Backoff`] | one retry policy for restarts and streams |
 
 mod health;

@@ -1,4 +1,4 @@
-//! Starts actors under supervision and knows which are alive.
+//! Starts supervised actors and tracks the live ones.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -22,7 +22,7 @@ use super::supervise::Supervision;
 pub struct Snapshot;
 
 impl Snapshot {
-    /// The answer of an actor that publishes `state`.
+    /// Serializes `state` as the reply.
     pub fn of(state: &impl Serialize) -> MessageResult<Self> {
         MessageResult(serde_json::to_value(state).unwrap_or_default())
     }
@@ -31,9 +31,9 @@ impl Snapshot {
 /// One actor as `/debug/actors` shows it.
 #[derive(Debug, Clone, Serialize)]
 pub struct ActorReport {
-    /// What it does: the actor's type.
+    /// The type of the actor.
     pub role: &'static str,
-    /// Which one: a cluster, a work, a replica set.
+    /// The instance, such as a cluster, work or replica set.
     pub name: String,
     /// Restarts after a panic.
     pub restarts: u64,
@@ -51,7 +51,7 @@ pub(super) struct Entry {
     id: u64,
     role: &'static str,
     name: Arc<str>,
-    /// How the watchdog knows it.
+    /// Identifies the actor to the watchdog.
     task: Task,
     started_at: Timestamp,
     restarts: AtomicU64,
@@ -94,7 +94,7 @@ impl Entry {
 
 struct Live {
     entry: Arc<Entry>,
-    /// Weak, so that looking at an actor never keeps it alive.
+    /// Weak, so that the registry never keeps an actor alive.
     snapshot: WeakRecipient<Snapshot>,
 }
 
@@ -102,7 +102,7 @@ struct Shared {
     next_id: AtomicU64,
     panics: AtomicU64,
     live: Mutex<BTreeMap<u64, Live>>,
-    /// How many are live, for those who wait until none is.
+    /// The number of live actors, which shutdown waits on.
     count: watch::Sender<usize>,
 }
 
@@ -125,7 +125,7 @@ impl Default for Registry {
 }
 
 impl Registry {
-    /// An empty registry.
+    /// Creates an empty registry.
     pub fn new() -> Self {
         Self(Arc::new(Shared {
             next_id: AtomicU64::new(0),
@@ -135,8 +135,8 @@ impl Registry {
         }))
     }
 
-    /// Starts `actor` on the current arbiter. A panic restarts it with the same mailbox, after a
-    /// back-off; its [`Supervised::restarting`] must put the state back to a fresh one.
+    /// Starts `actor` on the current arbiter. After a panic and a backoff, it is restarted with the
+    /// same mailbox. Its [`Supervised::restarting`] must reset any state that may be inconsistent.
     ///
     /// The actor ends when it calls `ctx.stop()`, normally on [`Stop`](super::Stop).
     pub fn start<A>(&self, role: &'static str, name: impl Into<String>, actor: A) -> Addr<A>
@@ -173,17 +173,17 @@ impl Registry {
         addr
     }
 
-    /// Number of live actors.
+    /// Returns the number of live actors.
     pub fn live(&self) -> usize {
         self.lock().len()
     }
 
-    /// Panics caught so far.
+    /// Returns the number of panics caught so far.
     pub fn panics(&self) -> u64 {
         self.0.panics.load(Ordering::Relaxed)
     }
 
-    /// Names of the live actors as `role/name`: what a test prints when something leaked.
+    /// Returns the live actors as `role/name`, for leak reports.
     pub fn leftovers(&self) -> Vec<String> {
         self.lock()
             .values()
@@ -191,21 +191,20 @@ impl Registry {
             .collect()
     }
 
-    /// Waits until no actor is live; gives up after `limit` and returns what is left.
+    /// Waits up to `limit` for all actors to stop.
     ///
     /// # Errors
     ///
-    /// The actors that did not end in time, as `role/name`.
+    /// Returns the remaining actors as `role/name`.
     pub async fn ended(&self, limit: Duration) -> Result<(), Vec<String>> {
         self.ended_but(0, limit).await
     }
 
-    /// [`Self::ended`] where this many actors are to go on, for one that must not end before all
-    /// others have.
+    /// Waits up to `limit` until at most `kept` actors are left.
     ///
     /// # Errors
     ///
-    /// All live actors, as `role/name`, if they are still more after `limit`.
+    /// Returns all remaining actors as `role/name`.
     pub async fn ended_but(&self, kept: usize, limit: Duration) -> Result<(), Vec<String>> {
         let mut count = self.0.count.subscribe();
         let waited = tokio::time::timeout(limit, count.wait_for(|live| *live <= kept)).await;
@@ -221,14 +220,14 @@ impl Registry {
         self.report_of(|_| true, limit).await
     }
 
-    /// [`Self::report`] of the roles that are `wanted` only.
+    /// Like [`Self::report`], for the `wanted` roles only.
     pub async fn report_of(
         &self,
         wanted: impl Fn(&str) -> bool,
         limit: Duration,
     ) -> Vec<ActorReport> {
         /// Enough to keep an arbiter busy, few enough not to flood its mailboxes.
-        const ASKED_AT_ONCE: usize = 64;
+        const CONCURRENCY: usize = 64;
         let asked: Vec<_> = self
             .lock()
             .values()
@@ -258,7 +257,7 @@ impl Registry {
                     state,
                 }
             })
-            .buffered(ASKED_AT_ONCE)
+            .buffered(CONCURRENCY)
             .collect()
             .await
     }

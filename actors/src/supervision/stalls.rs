@@ -1,8 +1,7 @@
-//! Threads that an actor or a request does not give back.
+//! Reports threads that an actor or a request blocks.
 //!
-//! Everything that computes is bounded ([limits](../../../docs/limits.md)), so a stall is a defect.
-//! It must be seen all the same: in the log, in the metrics and in readiness, by the name of who
-//! holds the thread and of the object in hand.
+//! Every computation has a budget (`docs/limits.md`), so a stall is a bug. It appears in the log,
+//! the metrics and readiness, with the name of the task and its current object.
 
 use std::time::Duration;
 
@@ -15,11 +14,11 @@ use super::metrics;
 /// second on slow machines.
 pub const STALL_LIMIT: Duration = Duration::from_secs(5);
 
-/// Starts to look for stalls, and logs and counts them until the handle is dropped.
+/// Logs and counts stalls until the returned handle is dropped.
 ///
 /// # Errors
 ///
-/// When the system gives the process no thread.
+/// Fails if the watchdog's thread cannot be spawned.
 pub fn watch_threads() -> std::io::Result<Watchdog> {
     Watchdog::start(STALL_LIMIT, |report| match report {
         Report::Began(stall) => {
@@ -32,7 +31,7 @@ pub fn watch_threads() -> std::io::Result<Watchdog> {
     })
 }
 
-/// The threads that are stalled now, a sentence each.
+/// Returns a description of each thread that is stalled now.
 pub fn stalled() -> Vec<String> {
     let stalls = muster_watchdog::stalls(STALL_LIMIT);
     stalls.iter().map(ToString::to_string).collect()

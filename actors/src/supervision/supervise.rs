@@ -1,4 +1,4 @@
-//! The future that runs one actor and brings it back after a panic.
+//! The future that runs one actor and restarts it after a panic.
 //!
 //! ```text
 //!            poll: Ready                    mailbox still connected
@@ -7,8 +7,8 @@
 //!    └──────► Waiting (back-off) ─────┴─► restart: same mailbox, fresh state, `started` again
 //! ```
 //!
-//! Only the message in hand is lost; its sender sees a closed reply. Timers, streams and spawned
-//! futures of the old life are cancelled by the restart.
+//! Only the current message is lost, and its sender sees a closed reply channel. The restart
+//! cancels the actor's timers, streams and spawned futures.
 
 use std::any::Any;
 use std::future::Future;
@@ -52,7 +52,7 @@ where
     }
 }
 
-/// The text of a panic's payload, where it has one.
+/// Returns the message of a panic, or a placeholder if its payload is not text.
 pub fn panic_text(payload: &(dyn Any + Send)) -> &str {
     payload
         .downcast_ref::<&str>()
@@ -72,14 +72,14 @@ where
         let Some(actor) = this.actor.as_mut() else {
             return Poll::Ready(());
         };
-        // Whatever the actor starts from here is known by its name.
+        // Tasks that the actor spawns inherit its name.
         let _running = this.entry.task().enter();
         loop {
             if let Some(sleep) = this.waiting.as_mut() {
                 ready!(sleep.as_mut().poll(cx));
                 this.waiting = None;
                 if !actor.restart() {
-                    return Poll::Ready(()); // nobody can reach it any more
+                    return Poll::Ready(()); // no address is left
                 }
                 this.entry.restarted();
                 info!(actor = %this.entry, "actor restarted");

@@ -1,4 +1,4 @@
-//! Bounded, counted mail, and the ordered stop.
+//! Bounded sending of messages, and ordered shutdown.
 
 use std::fmt;
 use std::hash::Hash;
@@ -11,17 +11,16 @@ use muster_workqueue::Coalescer;
 
 use super::metrics;
 
-/// A message that the mailbox did not take. The sender owns it again and owes a retry, or a
-/// reason why losing it is harmless.
+/// A message that a mailbox refused. The sender must retry unless losing it is harmless.
 pub enum Refused<M> {
     /// The mailbox is full.
     Full(M),
-    /// The actor has ended.
+    /// The actor has stopped.
     Closed(M),
 }
 
 impl<M> Refused<M> {
-    /// The message.
+    /// Returns the message.
     pub fn into_inner(self) -> M {
         match self {
             Self::Full(message) | Self::Closed(message) => message,
@@ -70,7 +69,7 @@ impl<M: Message<Result: Send> + Send> Mailbox<M> for Recipient<M> {
 ///
 /// # Errors
 ///
-/// [`Refused`] with the message when the mailbox is full or the actor has ended.
+/// Returns the message if the mailbox is full or the actor has stopped.
 pub fn tell<M>(mailbox: &impl Mailbox<M>, message: M) -> Result<(), Refused<M>> {
     mailbox.offer(message).map_err(|error| {
         let reason = if matches!(error, SendError::Full(_)) {
@@ -99,16 +98,16 @@ where
     let _ = addr.clone().offer(message);
 }
 
-/// The last segment of a type's path: bounded by the number of message types.
+/// Returns the name of a type without its path, for use as a metric label.
 fn short_name<M>() -> &'static str {
     let full = std::any::type_name::<M>();
     full.rsplit("::").next().unwrap_or(full)
 }
 
-/// Messages that were refused, the newest per key, until their receiver takes them.
+/// Holds refused messages for a retry, keeping the newest per key.
 ///
-/// For messages that carry state, where only the last one counts. The owner calls
-/// [`Outbox::flush`] from a timer while [`Outbox::is_empty`] is false.
+/// Use it for messages that carry complete state. The owner calls [`Outbox::flush`] from a timer
+/// until the outbox is empty.
 #[derive(Debug)]
 pub struct Outbox<K, M> {
     held: Coalescer<K, M>,
@@ -126,7 +125,8 @@ impl<K: Eq + Hash + Clone, M: Message + Send + 'static> Outbox<K, M>
 where
     M::Result: Send,
 {
-    /// Sends `message` to `addr`, or holds it under `key`. A message for an ended actor is dropped.
+    /// Sends `message`, or holds it under `key` if the mailbox is full. Drops it if the actor has
+    /// stopped.
     pub fn tell<A>(&mut self, key: K, addr: &Addr<A>, message: M)
     where
         A: Actor + Handler<M>,
@@ -139,7 +139,7 @@ where
         }
     }
 
-    /// Tries again what is held; `find` gives the receiver of a key, or `None` when it is gone.
+    /// Retries all held messages. `find` returns the recipient for a key, or `None` if it is gone.
     pub fn flush<A>(&mut self, find: impl Fn(&K) -> Option<Addr<A>>)
     where
         A: Actor + Handler<M>,
@@ -152,24 +152,24 @@ where
         }
     }
 
-    /// Forgets what is held for `key`.
+    /// Drops the message held for `key`.
     pub fn forget(&mut self, key: &K) {
         self.held.remove(key);
     }
 
-    /// True when nothing is held.
+    /// Returns whether no message is held.
     pub fn is_empty(&self) -> bool {
         self.held.is_empty()
     }
 }
 
-/// Asks an actor to flush what it owes, stop its children and end. Answered when that is done.
+/// Asks an actor to flush pending work, stop its children and stop. It replies when it is done.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
 pub struct Stop;
 
-/// Asks for [`Stop`] and waits for the answer, at most `limit`. Returns whether it came in time;
-/// an actor that has ended already counts as stopped.
+/// Sends [`Stop`] and waits up to `limit` for the reply. Returns whether the actor stopped in time
+/// or had already stopped.
 pub async fn stop<A>(addr: &Addr<A>, limit: Duration) -> bool
 where
     A: Actor + Handler<Stop>,

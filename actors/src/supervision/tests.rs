@@ -1,4 +1,4 @@
-//! The promises of this module, on a paused clock.
+//! Tests of supervision, on a paused clock.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use actix::{Actor, AsyncContext, Context, Handler, Message, MessageResult, Super
 
 use super::{Outbox, Refused, Registry, Snapshot, Stop, stop, tell};
 
-/// Counts, panics on request, has a timer: the kind of actor that actix alone would lose.
+/// An actor with a counter and a timer that panics on request.
 #[derive(Debug, Default)]
 struct Counter {
     count: u64,
@@ -76,7 +76,7 @@ async fn assert_all_end(registry: &Registry) {
 }
 
 #[actix::test]
-async fn a_panic_costs_one_message_and_no_address() {
+async fn a_panic_loses_one_message_and_keeps_the_address() {
     tokio::time::pause();
     let registry = Registry::new();
     let addr = registry.start("Counter", "a", Counter::default());
@@ -107,7 +107,7 @@ async fn a_panic_costs_one_message_and_no_address() {
 }
 
 #[actix::test]
-async fn a_restart_replaces_the_timers_of_the_old_life() {
+async fn a_restart_cancels_old_timers() {
     tokio::time::pause();
     let registry = Registry::new();
     let addr = registry.start("Counter", "a", Counter::default());
@@ -132,7 +132,7 @@ async fn repeated_panics_back_off_and_leave_siblings_alone() {
         assert_eq!(good.send(Add(1)).await.is_ok(), bad.connected());
     }
     assert_eq!(bad.send(Add(0)).await, Ok(0));
-    // 100 + 200 + 400 + 800 ms, each less up to a quarter.
+    // 100 + 200 + 400 + 800 ms, each minus up to 25% jitter.
     assert!(
         begin.elapsed() >= Duration::from_millis(1_125),
         "{:?}",
@@ -175,7 +175,7 @@ async fn tell_respects_the_mailbox_limit_and_gives_the_message_back() {
 }
 
 #[actix::test]
-async fn an_outbox_delivers_the_newest_of_what_was_refused() {
+async fn an_outbox_delivers_the_newest_refused_message() {
     tokio::time::pause();
     let registry = Registry::new();
     let addr = registry.start(
@@ -203,18 +203,18 @@ async fn an_outbox_delivers_the_newest_of_what_was_refused() {
 }
 
 #[actix::test]
-async fn what_does_not_end_is_named() {
+async fn leaked_actors_are_named() {
     tokio::time::pause();
     let registry = Registry::new();
     let addr = registry.start("Counter", "leaked", Counter::default());
-    // The timer keeps it alive although nobody can reach it any more.
+    // The timer keeps it alive without any address.
     drop(addr);
     let left = registry.ended(Duration::from_secs(5)).await;
     assert_eq!(left, Err(vec!["Counter/leaked".to_owned()]));
 }
 
 #[actix::test]
-async fn one_that_ends_last_can_wait_for_all_others() {
+async fn shutdown_can_wait_for_all_but_one_actor() {
     tokio::time::pause();
     let registry = Registry::new();
     let last = registry.start("Counter", "last", Counter::default());

@@ -1,8 +1,7 @@
 //! A Kubernetes watch as a stream of messages for an actor.
 //!
-//! The watch itself runs on the worker threads ([`Io`]): requests, decoding and retries never touch
-//! an arbiter. What arrives at the actor is already reduced to what it needs, through a bounded
-//! channel, so that a slow actor slows the watch and nothing else.
+//! Requests, decoding and retries run on the workers ([`Io`]). The actor receives only the fields
+//! it needs, through a bounded channel, so a slow actor slows down its own watch and nothing else.
 
 mod accepted;
 
@@ -29,40 +28,40 @@ use self::accepted::tracked_watcher;
 use crate::supervision::{Io, StreamHealth, metrics, panic_text};
 use muster_workclient::api_text::{text, with_cause};
 
-/// Events that may wait between the watch and its actor. A list comes in pages of 500; two pages
-/// keep the decoder busy while the actor works through one.
+/// Capacity of the channel to the actor. Lists come in pages of 500, and two pages keep the decoder
+/// busy while the actor handles one.
 const BUFFER: usize = 1_000;
 
 /// How long a retried watch must go without an error to count as recovered, provided the server has
 /// accepted its request. A quiet stream has no event that would show it.
-const SILENCE: Duration = Duration::from_secs(5);
+const RECOVERY_PERIOD: Duration = Duration::from_secs(5);
 
-/// How long a request for a watch lasts, in seconds, before the server ends it and the next one goes
-/// on from there. A connection that was forgotten on its way tells of nothing, not even of its end:
-/// it is given up 5 s after this, and not 5 s after the five minutes of the default. Bookmarks would
-/// tell sooner, but a quiet type need not have any.
+/// Server-side timeout of a watch request, in seconds. The next request resumes from the same
+/// version. A silently dropped connection is detected 5 s after this timeout, so it is shorter than
+/// the default of five minutes. Bookmarks cannot be used for that, because a quiet type may get
+/// none.
 pub const ANEW_AFTER: u32 = 80;
 
-/// Pause after a panic: most likely the same object is there again.
-pub const AFTER_PANIC: Duration = Duration::from_secs(1);
+/// Delay after a panic. The next list will probably contain the same object.
+pub const PANIC_DELAY: Duration = Duration::from_secs(1);
 
-/// One step of a watch, with objects reduced to `T`.
+/// An event of a watch, with its object reduced to `T`.
 #[derive(Debug)]
 pub enum Seen<T> {
-    /// A list begins: what is not named again before [`Seen::Listed`] is gone.
+    /// A list has started. Objects that do not appear before [`Seen::Listed`] were deleted.
     Listing,
-    /// Part of a list.
+    /// An item of the list.
     Item(T),
     /// The list is complete.
     Listed,
-    /// Created or changed.
+    /// An object was created or changed.
     Changed(T),
-    /// Deleted; the last state.
+    /// An object was deleted. Carries its last state.
     Gone(T),
 }
 
 impl<T> Seen<T> {
-    /// Converts the object of this step, if it has one.
+    /// Converts the object of this event, if it has one.
     pub fn map<U>(self, convert: impl FnOnce(T) -> U) -> Seen<U> {
         match self {
             Self::Listing => Seen::Listing,
@@ -76,10 +75,9 @@ impl<T> Seen<T> {
 
 /// Watches `api` for as long as the returned stream lives; it never ends by itself.
 ///
-/// `reduce` runs on a worker thread, in order. Errors are reported to `health` and retried with
-/// client-go's back-off; every restart lists again, so that deletions in a gap show up between
-/// [`Seen::Listing`] and [`Seen::Listed`]. An object that makes `reduce` panic costs a restart of
-/// the watch, like an error.
+/// `reduce` runs on a worker, in order. Errors are reported to `health` and retried with
+/// client-go's backoff. Every restart relists, which reveals missed deletions. A panic in `reduce`
+/// restarts the watch.
 pub fn watch<K, T>(
     io: &Io,
     api: Api<K>,
@@ -124,10 +122,9 @@ where
     })
 }
 
-/// Like [`watch`], for a watch of which most events concern nobody: `pick` sees every step on a
-/// worker thread and says what the actor is to hear of. Failures that it picks are the actor's to
-/// tell: they are neither logged nor reported to `health`. That a connection has fallen silent is
-/// for its caller to find out, or for the time limit of `config`.
+/// Like [`watch`], but `pick` filters every event and error on the worker. The actor must report
+/// the errors that `pick` passes on: they are neither logged nor sent to `health`. A silently
+/// dropped connection is detected only by the timeout in `config`.
 pub fn watch_some<K, T>(
     io: &Io,
     api: Api<K>,
@@ -154,14 +151,14 @@ where
                 return; // the actor is gone
             };
             report_panic(&health, panic.as_ref());
-            // From here on the actor knows of a gap, as before any list.
+            // Signal the gap to the actor now, as at the start of any list.
             let gap = AssertUnwindSafe(|| pick(Ok(watcher::Event::Init)));
             if let Ok(Some(gap)) = std::panic::catch_unwind(gap)
                 && events.send(gap).await.is_err()
             {
                 return;
             }
-            sleep(AFTER_PANIC).await;
+            sleep(PANIC_DELAY).await;
         }
     });
     Watching {
@@ -234,7 +231,7 @@ impl<K> RetryingWatch<'_, K> {
                 sleep(delay).await;
             }
             let event = if self.failed {
-                let Ok(event) = timeout(SILENCE, self.events.next()).await else {
+                let Ok(event) = timeout(RECOVERY_PERIOD, self.events.next()).await else {
                     if self.accepted.load(Ordering::Relaxed) {
                         self.recovered();
                     }
@@ -246,7 +243,7 @@ impl<K> RetryingWatch<'_, K> {
             };
             let picked = match event? {
                 Ok(event) => {
-                    // A list under way proves nothing yet; its end and every later event do.
+                    // Only a completed list or a later event proves that the watch works.
                     if !matches!(event, watcher::Event::Init | watcher::Event::InitApply(_)) {
                         self.recovered();
                         self.backoff.succeeded();
@@ -257,7 +254,7 @@ impl<K> RetryingWatch<'_, K> {
                     let picked = pick(Err(&error));
                     metrics::stream_failed();
                     if picked.is_none() {
-                        self.report(text_of(&error));
+                        self.report(describe(&error));
                     }
                     self.failed = true;
                     // The same jitter as client-go's reflector.
@@ -289,7 +286,7 @@ impl<K> RetryingWatch<'_, K> {
     }
 }
 
-/// The API server's answer that ended a watch; `None` if there was none.
+/// Returns the API server's status in a watch error, if it has one.
 pub fn answer_of(error: &watcher::Error) -> Option<&Status> {
     match error {
         watcher::Error::InitialListFailed(kube::Error::Api(status))
@@ -300,8 +297,8 @@ pub fn answer_of(error: &watcher::Error) -> Option<&Status> {
     }
 }
 
-/// What failed, and why, in one line.
-fn text_of(error: &watcher::Error) -> String {
+/// Describes a watch error in one line.
+fn describe(error: &watcher::Error) -> String {
     let (what, why) = match error {
         watcher::Error::InitialListFailed(error) => ("list", text(error)),
         watcher::Error::WatchStartFailed(error) | watcher::Error::WatchFailed(error) => {
@@ -310,7 +307,7 @@ fn text_of(error: &watcher::Error) -> String {
         watcher::Error::WatchError(status) => ("watch", status.message.clone()),
         watcher::Error::NoResourceVersion => return with_cause(error),
     };
-    // A server answers so where it has no such type, as before its definition is installed.
+    // The type is not served, for example because its CRD is not installed yet.
     if answer_of(error).is_some_and(|status| status.code == 404) {
         return format!("failed to {what}: the API server does not serve the type ({why})");
     }
@@ -358,7 +355,7 @@ mod tests {
         api.create(&PostParams::default(), &object).await.unwrap();
     }
 
-    /// A server that lists nothing and whose watches are silent for ever, and its requests.
+    /// Returns a client whose lists are empty and whose watches hang, and a log of its requests.
     fn silent_server() -> (kube::Client, mpsc::UnboundedReceiver<String>) {
         type Frame = Result<http_body::Frame<bytes::Bytes>, std::io::Error>;
         let (asked, requests) = mpsc::unbounded_channel();
@@ -379,7 +376,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_connection_that_has_fallen_silent_is_given_up_without_a_new_list() {
+    async fn a_silent_connection_is_replaced_without_a_relist() {
         let (client, mut requests) = silent_server();
         let health = Health::new();
         let mut seen = watch(
@@ -403,7 +400,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_object_that_makes_the_reader_panic_costs_a_new_list() {
+    async fn a_panic_in_the_reducer_causes_a_relist() {
         let server = ApiServer::builder()
             .storage(Storage::Memory)
             .build()
@@ -434,7 +431,8 @@ mod tests {
         }
         assert!(health.not_ready().is_empty());
         create(&client, "bad").await;
-        // A gap, at once; after the pause another list, which panics again; then one with it.
+        // The gap is signalled at once. The next list panics again, and the third delivers the
+        // object.
         assert!(matches!(seen.next().await, Some(Seen::Listing)));
         let reasons = health.not_ready();
         assert!(

@@ -1,7 +1,7 @@
-//! A metric as its module declares it: name, kind, unit, labels and what it means.
+//! Metric descriptors: name, kind, unit, labels and help text.
 //!
-//! A module that records metrics declares each as a constant, and all of them as its `METRICS`. The
-//! recorder's descriptions and the page for operators are made of these.
+//! Each module declares its metrics as constants and lists them in `METRICS`. The recorder's
+//! descriptions and the metrics reference are generated from these lists.
 //!
 //! ```
 //! use muster_metrics::{Label, Metric};
@@ -20,19 +20,19 @@ use std::fmt;
 
 use metrics::{describe_counter, describe_gauge, describe_histogram};
 
-/// How a metric counts.
+/// The type of a metric.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// Only ever rises, and begins at 0 with the process.
+    /// Starts at 0 and only increases.
     Counter,
     /// Rises and falls.
     Gauge,
-    /// Counts values by size.
+    /// Counts values in buckets.
     Histogram,
 }
 
 impl fmt::Display for Kind {
-    /// As Prometheus has it in a line `# TYPE`.
+    /// Formats the kind as in a Prometheus `# TYPE` line.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Counter => "counter",
@@ -42,7 +42,7 @@ impl fmt::Display for Kind {
     }
 }
 
-/// What the value of a metric is in.
+/// The unit of a metric.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unit {
     /// A number of things, which the help text names.
@@ -69,29 +69,29 @@ impl From<Unit> for metrics::Unit {
     }
 }
 
-/// A label of a metric. Each series has all labels of its metric, and no other.
+/// A label of a metric. Every series has exactly the labels of its metric.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Label {
-    /// Its name.
+    /// Name of the label.
     pub name: &'static str,
-    /// What it can hold.
+    /// Allowed values.
     pub values: Values,
 }
 
-/// What a label can hold.
+/// The allowed values of a label.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Values {
-    /// One of these, each with what it means.
+    /// A fixed set of values, each with its meaning.
     OneOf(&'static [(&'static str, &'static str)]),
-    /// Names from settings or code; the text says of what.
+    /// Names from the settings or the code, with a description.
     Names(&'static str),
 }
 
 impl Label {
-    /// The cluster that a figure is about: one of those in the settings of the process.
+    /// The name of one of the clusters that this process is configured for.
     pub const CLUSTER: Self = Self::names("cluster", "name of the managed cluster");
 
-    /// A label that holds one of these values, each with what it means.
+    /// Creates a label with a fixed set of values and their meanings.
     pub const fn one_of(
         name: &'static str,
         values: &'static [(&'static str, &'static str)],
@@ -102,7 +102,7 @@ impl Label {
         }
     }
 
-    /// A label that holds names; `what` says of what.
+    /// Creates a label whose values are names, described by `what`.
     pub const fn names(name: &'static str, what: &'static str) -> Self {
         Self {
             name,
@@ -119,18 +119,18 @@ impl Label {
     }
 }
 
-/// A metric.
+/// The descriptor of a metric.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Metric {
-    /// `muster_<area>_<thing>`, with the unit and `_total` as Prometheus wants them.
+    /// `muster_<area>_<thing>`, with unit and `_total` suffixes by Prometheus' conventions.
     pub name: &'static str,
-    /// How it counts.
+    /// Counter, gauge or histogram.
     pub kind: Kind,
-    /// What it is in.
+    /// Unit of the value.
     pub unit: Unit,
-    /// Its labels.
+    /// Labels of each series.
     pub labels: &'static [Label],
-    /// What it tells, for operators; one or more sentences.
+    /// Help text, in full sentences.
     pub help: &'static str,
 }
 
@@ -145,36 +145,36 @@ impl Metric {
         }
     }
 
-    /// A counter without labels.
+    /// Creates a counter without labels.
     pub const fn counter(name: &'static str, help: &'static str) -> Self {
         Self::new(name, Kind::Counter, help)
     }
 
-    /// A gauge without labels.
+    /// Creates a gauge without labels.
     pub const fn gauge(name: &'static str, help: &'static str) -> Self {
         Self::new(name, Kind::Gauge, help)
     }
 
-    /// A histogram of durations in seconds, without labels.
+    /// Creates a histogram of durations in seconds, without labels.
     pub const fn durations(name: &'static str, help: &'static str) -> Self {
         Self::new(name, Kind::Histogram, help).in_seconds()
     }
 
-    /// The same in seconds.
+    /// Sets the unit to seconds.
     #[must_use]
     pub const fn in_seconds(mut self) -> Self {
         self.unit = Unit::Seconds;
         self
     }
 
-    /// The same with these labels.
+    /// Sets the labels.
     #[must_use]
     pub const fn labels(mut self, labels: &'static [Label]) -> Self {
         self.labels = labels;
         self
     }
 
-    /// Tells the recorder of the process what the metric means.
+    /// Registers the help text with the global recorder.
     pub fn describe(&self) {
         let (name, unit, help) = (self.name, self.unit.into(), self.help);
         match self.kind {
@@ -184,8 +184,7 @@ impl Metric {
         }
     }
 
-    /// Whether a series of this metric can have these labels: all that are declared, in any order,
-    /// and no other.
+    /// Returns whether `labels` are exactly the declared labels, in any order, with allowed values.
     pub fn accepts<'a>(&self, labels: impl IntoIterator<Item = (&'a str, &'a str)>) -> bool {
         let mut left: Vec<&Label> = self.labels.iter().collect();
         for (name, value) in labels {

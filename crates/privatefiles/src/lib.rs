@@ -1,34 +1,34 @@
 //! Files and directories that only their owner can read, whatever the umask.
 //!
-//! Whatever may hold a Secret is written here: databases, keys, logs of events, clones of
-//! repositories. What is there already with wider permissions is narrowed, and a line in the log says
-//! so. On systems without Unix permissions this does what the standard library does.
+//! Use this crate for anything that may contain a Secret: databases, keys, event logs and Git
+//! clones. Wider permissions on existing files are removed, and that is logged. Without Unix
+//! permissions, the functions behave like the standard library's.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::path::Path;
 
-/// Permissions of the group and of everybody.
+/// The permission bits for group and others.
 #[cfg(unix)]
 const OTHERS: u32 = 0o077;
 
-/// Creates a directory and those above it that are missing, all for their owner only. One that is
-/// there is narrowed; those above it are left alone.
+/// Creates a directory and its missing parents, all owner-only. Restricts the directory if it
+/// exists, but leaves existing parents alone.
 ///
 /// # Errors
 ///
-/// As [`fs::create_dir_all`].
+/// See [`fs::create_dir_all`].
 pub fn create_dir_all(dir: &Path) -> io::Result<()> {
     create_missing(dir)?;
     narrow(dir)
 }
 
-/// Creates the directories above a file that are missing, for their owner only, and leaves those
-/// alone that are there: they may be shared, as `/var/log` is.
+/// Creates the missing parents of a file, owner-only. Leaves existing ones alone, because they may
+/// be shared, like `/var/log`.
 ///
 /// # Errors
 ///
-/// As [`fs::create_dir_all`].
+/// See [`fs::create_dir_all`].
 pub fn create_parents(file: &Path) -> io::Result<()> {
     match file.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => create_missing(parent),
@@ -44,12 +44,11 @@ fn create_missing(dir: &Path) -> io::Result<()> {
     builder.create(dir)
 }
 
-/// Opens a file as `options` say, for its owner only if it is created. One that is there is
-/// narrowed.
+/// Opens or creates a file according to `options`, and makes it owner-only.
 ///
 /// # Errors
 ///
-/// As [`OpenOptions::open`].
+/// See [`OpenOptions::open`].
 pub fn open(path: &Path, options: &mut OpenOptions) -> io::Result<File> {
     #[cfg(unix)]
     std::os::unix::fs::OpenOptionsExt::mode(options, 0o600);
@@ -58,17 +57,17 @@ pub fn open(path: &Path, options: &mut OpenOptions) -> io::Result<File> {
     Ok(file)
 }
 
-/// Takes the permissions of others from a file or directory. If that is not allowed, or the
-/// directory is meant to be shared, a line in the log says so and nothing changes.
+/// Removes the permissions of group and others. Only logs a message if that is not allowed or the
+/// directory is meant to be shared.
 ///
 /// # Errors
 ///
-/// It is not there, or cannot be looked at.
+/// Fails if the metadata of `path` cannot be read.
 #[cfg(unix)]
 pub fn narrow(path: &Path) -> io::Result<()> {
     use std::os::unix::fs::PermissionsExt;
 
-    /// Set on directories in which everybody may write, such as `/tmp`.
+    /// Set on world-writable directories such as `/tmp`.
     const STICKY: u32 = 0o1000;
 
     let found = fs::metadata(path)?;
@@ -98,11 +97,11 @@ pub fn narrow(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// There are no such permissions here.
+/// Does nothing on systems without Unix permissions.
 ///
 /// # Errors
 ///
-/// It is not there, or cannot be looked at.
+/// Fails if the metadata of `path` cannot be read.
 #[cfg(not(unix))]
 pub fn narrow(path: &Path) -> io::Result<()> {
     fs::metadata(path).map(|_| ())

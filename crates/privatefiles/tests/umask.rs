@@ -40,14 +40,14 @@ fn files_and_directories_are_private_whatever_the_umask() {
         drop(muster_privatefiles::open(&file, options.create(true).append(true)).unwrap());
         assert_eq!((mode(&shared.join("logs")), mode(&file)), (0o700, 0o600));
 
-        // What an earlier version has left is narrowed, and keeps what is its owner's.
+        // Existing entries are restricted and keep the owner's permissions.
         set_mode(&dir, 0o2775);
         set_mode(&file, 0o444);
         muster_privatefiles::create_dir_all(&dir).unwrap();
         muster_privatefiles::narrow(&file).unwrap();
         assert_eq!((mode(&dir), mode(&file)), (0o2700, 0o400));
 
-        // A directory for everybody is left alone, whoever runs this.
+        // A shared directory is left alone, even when running as root.
         set_mode(&shared, 0o1777);
         muster_privatefiles::create_dir_all(&shared).unwrap();
         assert_eq!(mode(&shared), 0o1777);

@@ -1,15 +1,15 @@
-//! Finds threads that a future or an actor does not give back, and says on what they work.
+//! Detects threads that a future or an actor blocks, and names the culprit.
 //!
-//! An async runtime has few threads. A future that computes for long without awaiting holds one of
-//! them, and once all are held nothing else runs: no probe, no timer, no other work. This crate
-//! tells from outside which thread is held, by whom, on which object, and since when.
+//! An async runtime has few threads. A future that computes without awaiting blocks one of them,
+//! and once all are blocked, no probe or timer runs. This crate reports which task blocks a thread,
+//! on which object, and since when.
 //!
-//! - [`Task::watch`] wraps a future, [`Task::enter`] marks a piece of synchronous work. Both write
-//!   into the slot of the thread that runs them; nothing is shared between threads but that slot.
-//! - [`working_on`] names the object that the current task has in hand.
+//! - [`Task::watch`] wraps a future, and [`Task::enter`] marks synchronous work. Both write only to
+//!   a per-thread slot.
+//! - [`working_on`] sets the object of the current task.
 //! - [`cancellable`] prepares work for a blocking thread, and stops it once nobody waits for it.
-//! - [`stalls`] gives what has held a thread for at least some time.
-//! - [`Watchdog`] looks every second, on a thread of its own, and reports what began and what ended.
+//! - [`stalls`] lists the blocked threads.
+//! - [`Watchdog`] checks every second on its own thread, and reports when stalls begin and end.
 //!
 //! ```
 //! use std::time::Duration;
@@ -38,7 +38,7 @@ pub use cancel::{CancelOnDrop, cancellable, is_cancelled};
 pub use slot::{Running, Stall, current, stalls, working_on};
 pub use watchdog::{Report, Watchdog};
 
-/// Who runs: an actor or a request, and the object that it has in hand. Cheap to clone.
+/// Identifies an actor or a request, and its current object. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Task(Arc<Inner>);
 
@@ -50,8 +50,8 @@ struct Inner {
 }
 
 impl Task {
-    /// A task of `role`, the type of an actor or the kind of a request, with the name that tells it
-    /// from others of its role.
+    /// Creates a task. `role` is the type of the actor or the kind of request, and `name` is the
+    /// instance.
     pub fn new(role: &'static str, name: impl Into<Arc<str>>) -> Self {
         Self(Arc::new(Inner {
             role,
@@ -60,19 +60,18 @@ impl Task {
         }))
     }
 
-    /// Another task of the same name: what an actor runs beside itself. It has its own object.
+    /// Creates a task with the same name and its own current object, for work that an actor spawns.
     #[must_use]
     pub fn sibling(&self) -> Self {
         Self::new(self.0.role, Arc::clone(&self.0.name))
     }
 
-    /// The type of the actor, or the kind of the request.
+    /// Returns the type of the actor or the kind of request.
     pub fn role(&self) -> &'static str {
         self.0.role
     }
 
-    /// Marks the thread as held by this task until the guard is dropped. What held it before holds
-    /// it again afterwards.
+    /// Marks the thread as running this task until the guard is dropped. Calls can be nested.
     pub fn enter(&self) -> Running {
         slot::enter(self.clone())
     }

@@ -1,4 +1,4 @@
-//! What each thread has in hand.
+//! Tracks the task that each thread is running.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -20,7 +20,7 @@ struct Hold {
     since: Instant,
 }
 
-/// Slots of all threads that have run a task. Threads leave when they end.
+/// The slots of all live threads that have run a task.
 static SLOTS: Mutex<Vec<Weak<Slot>>> = Mutex::new(Vec::new());
 
 thread_local! {
@@ -39,16 +39,13 @@ fn register() -> Arc<Slot> {
     slot
 }
 
-/// A panic leaves plain values behind, which are still right.
+/// Ignores poisoning: the guarded values stay valid after a panic.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The slot of this thread; `None` while the thread ends.
-fn of_this_thread<T>(
-    slot: &'static LocalKey<Arc<Slot>>,
-    look: impl FnOnce(&Slot) -> T,
-) -> Option<T> {
+/// Accesses the slot of this thread. Returns `None` while the thread is exiting.
+fn with_slot<T>(slot: &'static LocalKey<Arc<Slot>>, look: impl FnOnce(&Slot) -> T) -> Option<T> {
     slot.try_with(|slot| look(slot)).ok()
 }
 
@@ -66,46 +63,45 @@ pub(crate) fn enter(task: Task) -> Running {
     )]
     let since = Instant::now();
     let hold = Hold { task, since };
-    let before = of_this_thread(&SLOT, |slot| lock(&slot.hold).replace(hold)).flatten();
+    let before = with_slot(&SLOT, |slot| lock(&slot.hold).replace(hold)).flatten();
     Running { before }
 }
 
 impl Drop for Running {
     fn drop(&mut self) {
         let before = self.before.take();
-        of_this_thread(&SLOT, |slot| *lock(&slot.hold) = before);
+        with_slot(&SLOT, |slot| *lock(&slot.hold) = before);
     }
 }
 
-/// The task that runs on this thread.
+/// Returns the task that is running on this thread.
 pub fn current() -> Option<Task> {
-    of_this_thread(&SLOT, |slot| {
+    with_slot(&SLOT, |slot| {
         let hold = lock(&slot.hold);
         hold.as_ref().map(|hold| hold.task.clone())
     })
     .flatten()
 }
 
-/// Names the object that the current task has in hand. It is remembered until the next one, also
-/// over awaits; without a current task nothing happens.
+/// Sets the object of the current task, which lasts across awaits. Does nothing outside a task.
 pub fn working_on(object: impl Into<Arc<str>>) {
     if let Some(task) = current() {
         task.set_object(object.into());
     }
 }
 
-/// A thread that a task has held for long.
+/// A thread that a task has blocked for a long time.
 #[derive(Debug, Clone)]
 pub struct Stall {
     /// Name of the thread.
     pub thread: String,
-    /// Who holds it.
+    /// The blocking task.
     pub task: Task,
-    /// What it had in hand last.
+    /// The task's current object.
     pub object: Option<Arc<str>>,
-    /// For how long.
+    /// How long the thread has been blocked.
     pub held: Duration,
-    /// When it began; tells one stall from the next of the same task.
+    /// The start of the stall, which distinguishes stalls of the same task.
     pub(crate) since: Instant,
 }
 
@@ -121,7 +117,7 @@ impl fmt::Display for Stall {
     }
 }
 
-/// The threads that a task has held for at least `limit`, the longest first.
+/// Returns the threads that have been blocked for at least `limit`, longest first.
 pub fn stalls(limit: Duration) -> Vec<Stall> {
     let slots: Vec<Arc<Slot>> = lock(&SLOTS).iter().filter_map(Weak::upgrade).collect();
     let mut stalls: Vec<Stall> = slots
@@ -148,7 +144,7 @@ mod tests {
 
     use super::*;
 
-    /// Stalls of one role, since tests share the process.
+    /// Returns the stalls of one role, because tests share the process.
     fn stalls_of(role: &str) -> Vec<Stall> {
         let mut stalls = stalls(Duration::ZERO);
         stalls.retain(|stall| stall.task.role() == role);
@@ -156,34 +152,34 @@ mod tests {
     }
 
     #[test]
-    fn a_thread_that_is_held_is_told_with_who_and_what() {
+    fn a_stall_names_its_task_and_object() {
         let (entered, wait_entered) = mpsc::channel();
         let (release, released) = mpsc::channel::<()>();
-        let task = Task::new("Told", "cluster1/web");
+        let task = Task::new("Blocker", "cluster1/web");
         let held = std::thread::Builder::new().name("held".to_owned());
         let held = held.spawn(move || {
             let future = task.watch(async move {
                 working_on("deployments.apps ns1/web");
                 entered.send(()).unwrap();
-                // A future that does not come back.
+                // Block inside the future.
                 let _ = released.recv();
             });
             runtime().block_on(future);
         });
         let held = held.unwrap();
         wait_entered.recv().unwrap();
-        let told = stalls_of("Told");
-        assert_eq!(told.len(), 1);
-        let line = told[0].to_string();
+        let reported = stalls_of("Blocker");
+        assert_eq!(reported.len(), 1);
+        let line = reported[0].to_string();
         assert!(
-            line.starts_with("Told/cluster1/web has held thread held for ")
+            line.starts_with("Blocker/cluster1/web has held thread held for ")
                 && line.ends_with(" s, working on deployments.apps ns1/web"),
             "{line}"
         );
         assert!(stalls(Duration::MAX).is_empty());
         drop(release);
         held.join().unwrap();
-        assert!(stalls_of("Told").is_empty());
+        assert!(stalls_of("Blocker").is_empty());
     }
 
     fn runtime() -> tokio::runtime::Runtime {
@@ -214,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn what_ran_before_runs_again_after_a_nested_task() {
+    fn a_nested_task_restores_the_outer_one() {
         let outer = Task::new("Outer", "o");
         let inner = Task::new("Inner", "i");
         let _outer = outer.enter();

@@ -6,20 +6,19 @@ use std::time::{Duration, Instant};
 
 use crate::slot::{Stall, stalls};
 
-/// How often the watchdog looks. A stall is told this much later than it could be at most.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// How often to check, and so the longest delay before a stall is reported.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What a [`Watchdog`] tells.
+/// A report from the [`Watchdog`].
 #[derive(Debug, Clone)]
 pub enum Report {
     /// A task has held its thread for longer than the limit.
     Began(Stall),
-    /// That task has given its thread back; `held` is how long it had been seen to hold it.
+    /// The task has released its thread. `held` is the duration at the last check.
     Ended(Stall),
 }
 
-/// A thread that looks every second for tasks that hold a thread longer than a limit. It ends when
-/// this is dropped.
+/// A thread that checks for stalls every second. It stops when this is dropped.
 #[derive(Debug)]
 pub struct Watchdog {
     /// Dropped to end the thread.
@@ -31,7 +30,7 @@ impl Watchdog {
     ///
     /// # Errors
     ///
-    /// When the system gives the process no thread.
+    /// Fails if the thread cannot be spawned.
     pub fn start(
         limit: Duration,
         mut report: impl FnMut(Report) + Send + 'static,
@@ -39,8 +38,8 @@ impl Watchdog {
         let (end, ended) = mpsc::channel::<()>();
         let thread = std::thread::Builder::new().name("muster-watchdog".to_owned());
         thread.spawn(move || {
-            let mut known = Known::default();
-            while ended.recv_timeout(LOOK_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+            let mut known = ActiveStalls::default();
+            while ended.recv_timeout(CHECK_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                 known.compare(stalls(limit)).for_each(&mut report);
             }
         })?;
@@ -48,11 +47,11 @@ impl Watchdog {
     }
 }
 
-/// The stalls of the last look.
+/// The stalls found by the last check.
 #[derive(Debug, Default)]
-struct Known(BTreeMap<(String, Instant), Stall>);
+struct ActiveStalls(BTreeMap<(String, Instant), Stall>);
 
-impl Known {
+impl ActiveStalls {
     fn compare(&mut self, now: Vec<Stall>) -> impl Iterator<Item = Report> + use<> {
         let key = |stall: &Stall| (stall.thread.clone(), stall.since);
         let now: BTreeMap<_, _> = now.into_iter().map(|stall| (key(&stall), stall)).collect();
@@ -74,7 +73,7 @@ mod tests {
     use super::*;
     use crate::Task;
 
-    fn told(reports: impl Iterator<Item = Report>) -> Vec<String> {
+    fn reported(reports: impl Iterator<Item = Report>) -> Vec<String> {
         reports
             .map(|report| match report {
                 Report::Began(stall) => format!("began {}", stall.task),
@@ -90,26 +89,29 @@ mod tests {
     }
 
     #[test]
-    fn a_stall_is_told_once_when_it_begins_and_once_when_it_ends() {
-        let mut known = Known::default();
+    fn a_stall_is_reported_when_it_begins_and_ends() {
+        let mut known = ActiveStalls::default();
         let first = Task::new("Once", "first").enter();
-        assert_eq!(told(known.compare(stalls_of("Once"))), ["began Once/first"]);
-        assert!(told(known.compare(stalls_of("Once"))).is_empty());
+        assert_eq!(
+            reported(known.compare(stalls_of("Once"))),
+            ["began Once/first"]
+        );
+        assert!(reported(known.compare(stalls_of("Once"))).is_empty());
         drop(first);
         // The next task on the same thread is another stall.
         let _second = Task::new("Once", "second").enter();
         assert_eq!(
-            told(known.compare(stalls_of("Once"))),
+            reported(known.compare(stalls_of("Once"))),
             ["ended Once/first", "began Once/second"]
         );
     }
 
     #[test]
-    fn the_thread_tells_what_it_finds() {
-        let (told, reports) = mpsc::channel();
+    fn the_watchdog_thread_reports_stalls() {
+        let (reported, reports) = mpsc::channel();
         let _held = Task::new("Found", "web").enter();
         let _watchdog = Watchdog::start(Duration::ZERO, move |report| {
-            let _ = told.send(report);
+            let _ = reported.send(report);
         })
         .unwrap();
         let found = reports.iter().find_map(|report| match report {

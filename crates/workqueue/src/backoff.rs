@@ -52,7 +52,7 @@ impl BackoffPolicy {
     }
 }
 
-/// Counts failures and says how long to wait after each.
+/// Counts failures and computes the delay after each.
 #[derive(Debug, Clone)]
 pub struct Backoff {
     policy: BackoffPolicy,
@@ -61,7 +61,7 @@ pub struct Backoff {
 }
 
 impl Backoff {
-    /// A back-off that has seen no failure.
+    /// Creates a backoff with no failures.
     pub const fn new(policy: BackoffPolicy) -> Self {
         Self {
             policy,
@@ -70,8 +70,8 @@ impl Backoff {
         }
     }
 
-    /// Records a failure and returns the delay before the next try: the exponential value, less
-    /// up to a quarter of it at random, so that many failing clients spread out.
+    /// Records a failure and returns the delay, minus up to 25% jitter to spread out failing
+    /// clients.
     pub fn failed(&mut self) -> Duration {
         self.failed_with_jitter(0.75..=1.0)
     }
@@ -100,13 +100,13 @@ impl Backoff {
         self.policy.delay(self.failures)
     }
 
-    /// Forgets past failures: the thing works, or its input changed.
+    /// Resets the delay, after a success or a change of input.
     pub const fn succeeded(&mut self) {
         self.failures = 0;
         self.last_failure = None;
     }
 
-    /// Failures in a row so far.
+    /// Returns the number of consecutive failures.
     pub const fn failures(&self) -> u32 {
         self.failures
     }
