@@ -20,6 +20,7 @@
 //! The caller starts and stops the guarded work by following the holder's [`Standing`].
 
 mod record;
+mod settings;
 #[cfg(test)]
 mod tests;
 
@@ -36,6 +37,7 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use self::record::{CachedLease, Outcome};
+pub use self::settings::LeaseSettings;
 use crate::supervision::{Health, Io, IoError, Registry, Snapshot, Stop, StreamHealth};
 
 const HELD: Metric = Metric::gauge(
@@ -51,23 +53,6 @@ const JITTER: f64 = 1.2;
 
 /// Timeout for releasing the lease. A failure is harmless, because the lease expires.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The name and timing of a lease.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LeaseSettings {
-    /// Namespace of the lease, which must exist.
-    pub namespace: String,
-    /// Name of the lease.
-    pub name: String,
-    /// The identity of this process. It must be unique.
-    pub identity: String,
-    /// How long others wait for a holder that does not renew; written in whole seconds.
-    pub duration: Duration,
-    /// How long a leader keeps running while it fails to renew. Less than `duration`.
-    pub renew_deadline: Duration,
-    /// Delay between attempts to acquire or renew. Less than `renew_deadline`.
-    pub retry_period: Duration,
-}
 
 /// The dependencies of a [`LeaseHolder`].
 #[derive(Clone)]
@@ -179,9 +164,9 @@ impl LeaseHolder {
         let (settings, limit) = (self.settings().clone(), self.request_timeout());
         let work = self.deps.io.run(async move {
             let sent = Instant::now();
-            let attempt_finished = record::acquire_or_renew(&leases, &settings, cached);
-            let attempt_finished = tokio::time::timeout(limit, attempt_finished).await;
-            (sent, attempt_finished.map_err(|_| no_answer(limit)))
+            let result = record::acquire_or_renew(&leases, &settings, cached);
+            let result = tokio::time::timeout(limit, result).await;
+            (sent, result.map_err(|_| no_answer(limit)))
         });
         let work = work.into_actor(self).map(|result, holder, ctx| {
             (holder.next_attempt, holder.request_in_flight) = (None, false);

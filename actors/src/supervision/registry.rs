@@ -14,7 +14,7 @@ use serde::Serialize;
 use tokio::sync::watch;
 
 use super::metrics;
-use super::supervise::Supervision;
+use super::supervise::{Lifecycle, Supervision};
 
 /// Asks an actor for its published state, for `/debug/actors` and tests.
 #[derive(Debug, Clone, Copy, Message)]
@@ -47,7 +47,7 @@ pub struct ActorReport {
 }
 
 /// The registry's record of one actor; shared with its supervision.
-pub(super) struct Entry {
+struct Entry {
     id: u64,
     role: &'static str,
     name: Arc<str>,
@@ -65,12 +65,12 @@ impl fmt::Display for Entry {
     }
 }
 
-impl Entry {
-    pub(super) const fn task(&self) -> &Task {
+impl Lifecycle for Entry {
+    fn task(&self) -> &Task {
         &self.task
     }
 
-    pub(super) fn panicked(&self, text: &str) {
+    fn panicked(&self, text: &str) {
         *self
             .last_panic
             .lock()
@@ -79,12 +79,12 @@ impl Entry {
         metrics::panicked(self.role);
     }
 
-    pub(super) fn restarted(&self) {
+    fn restarted(&self) {
         self.restarts.fetch_add(1, Ordering::Relaxed);
         metrics::restarted(self.role);
     }
 
-    pub(super) fn ended(&self) {
+    fn ended(&self) {
         let mut live = self.registry.lock();
         live.remove(&self.id);
         self.registry.0.count.send_replace(live.len());

@@ -19,11 +19,19 @@ use std::task::{Context, Poll, ready};
 
 use actix::dev::ContextFut;
 use actix::{Actor, Supervised};
+use muster_watchdog::Task;
 use tokio::time::Sleep;
 use tracing::{error, info};
 
-use super::registry::Entry;
 use super::{Backoff, BackoffPolicy};
+
+/// Records the lifecycle of one actor. It displays as the actor's name.
+pub(super) trait Lifecycle: std::fmt::Display {
+    fn task(&self) -> &Task;
+    fn panicked(&self, text: &str);
+    fn restarted(&self);
+    fn ended(&self);
+}
 
 pub(super) struct Supervision<A>
 where
@@ -31,7 +39,7 @@ where
 {
     /// `None` only while this is being dropped.
     actor: Option<ContextFut<A, actix::Context<A>>>,
-    entry: Arc<Entry>,
+    entry: Arc<dyn Lifecycle>,
     backoff: Backoff,
     /// Set between a panic and the restart.
     waiting: Option<Pin<Box<Sleep>>>,
@@ -41,7 +49,7 @@ impl<A> Supervision<A>
 where
     A: Actor<Context = actix::Context<A>> + Supervised,
 {
-    pub(super) fn new(actor: ContextFut<A, actix::Context<A>>, entry: Arc<Entry>) -> Self {
+    pub(super) fn new(actor: ContextFut<A, actix::Context<A>>, entry: Arc<dyn Lifecycle>) -> Self {
         let backoff = Backoff::new(BackoffPolicy::RESTART);
         Self {
             actor: Some(actor),

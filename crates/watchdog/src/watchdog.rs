@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::time::{Duration, Instant};
 
-use crate::slot::{Stall, stalls};
+use crate::task::{Stall, stalls};
 
 /// How often to check, and so the longest delay before a stall is reported.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
