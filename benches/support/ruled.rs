@@ -15,7 +15,7 @@ use kube::{Api, Client};
 use muster_agent::{AgentDeps, AgentSettings, ClusterAgent};
 use muster_api::rules::WatchRule;
 use muster_apiserver::{ApiServer, Storage};
-use muster_core::rule_events::{Event, Room};
+use muster_core::rule_events::{Event, QueueCapacity};
 use muster_core::watch_plan::WatchLimits;
 use muster_core::watch_rules::Exclusions;
 use muster_hub::register_cluster;
@@ -147,7 +147,7 @@ pub fn rules_of(debounce: Duration, sink: Arc<dyn SinkFactory>) -> RulesDeps {
             debounce_max: debounce * 3 / 2,
             heartbeat: Duration::from_secs(30),
             wholesale: true,
-            room: Room::default(),
+            room: QueueCapacity::default(),
             never_watch: Exclusions::default(),
             data_dir: None,
             discovery_limit: Duration::from_secs(15),

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use muster_core::rule_events::FIRST_LOOK;
+use muster_core::rule_events::FIRST_RELIST;
 use muster_informers::{Area, Listed};
 use tracing::debug;
 
@@ -75,7 +75,7 @@ impl CatchUp {
                 Progress::Failed => self.abort(buffer),
                 Progress::Applying(page, next) => {
                     while !page.is_empty() {
-                        if is_list && !buffer.pending().has_ease() {
+                        if is_list && !buffer.pending().has_headroom() {
                             return None;
                         }
                         buffer.apply(&route, id, page.pop_front()?);
@@ -121,7 +121,7 @@ impl CatchUp {
         buffer: &mut SinkBuffer,
         routes: &BTreeMap<Area, Arc<Route>>,
     ) -> Option<Read> {
-        let id = FIRST_LOOK + self.reads_started;
+        let id = FIRST_RELIST + self.reads_started;
         let get = std::iter::from_fn(|| buffer.next_uncertain())
             .find_map(|(area, uncertain)| Some((routes.get(&area)?, Query::Get(uncertain))));
         let is_list = get.is_none();

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use actix::Addr;
 use kube::Client;
-use muster_core::rule_events::Room;
+use muster_core::rule_events::QueueCapacity;
 use muster_core::watch_rules::Exclusions;
 use muster_informers::WatchSupervisor;
 use muster_runtime::supervision::{Health, Io, Registry};
@@ -26,7 +26,7 @@ pub struct RuleSettings {
     /// Whether all rule informers restart when a rule change adds or removes an area.
     pub wholesale: bool,
     /// The capacity of each sink buffer.
-    pub room: Room,
+    pub room: QueueCapacity,
     /// Resources that are not watched even if a rule names them.
     pub never_watch: Exclusions,
     /// The directory of the sinks' state files. `None` disables them.

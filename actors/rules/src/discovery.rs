@@ -8,7 +8,9 @@ use http::header::ACCEPT;
 use http::{Method, Request};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{APIGroupList, APIResourceList};
 use kube::Client;
-use muster_core::watch_rules::{Answer, FoundResource, GroupVersion, Scan};
+use muster_core::watch_rules::{
+    DiscoveredVersion, DiscoveryFailure, FoundResource, GroupVersion, Scan,
+};
 use serde::Deserialize;
 
 /// Prefers aggregated discovery and falls back to the legacy format.
@@ -102,7 +104,9 @@ fn aggregated(groups: impl Iterator<Item = Group>) -> Scan {
     for Group { metadata, versions } in groups {
         for (index, version) in versions.into_iter().enumerate() {
             let resources = if version.freshness == "Stale" {
-                Err("its server does not answer".to_owned())
+                Err(DiscoveryFailure {
+                    message: "its server does not answer".to_owned(),
+                })
             } else {
                 let found = version.resources.into_iter().map(|served| FoundResource {
                     resource: served.resource,
@@ -112,7 +116,7 @@ fn aggregated(groups: impl Iterator<Item = Group>) -> Scan {
                 });
                 Ok(found.collect())
             };
-            let answer = Answer {
+            let answer = DiscoveredVersion {
                 // Versions come in the order of the group's preference.
                 preferred: index == 0,
                 resources,
@@ -148,7 +152,7 @@ async fn scan_legacy(client: &Client) -> Result<Scan, kube::Error> {
     Ok(scan)
 }
 
-fn answer(preferred: bool, listed: Result<APIResourceList, kube::Error>) -> Answer {
+fn answer(preferred: bool, listed: Result<APIResourceList, kube::Error>) -> DiscoveredVersion {
     let found = |list: APIResourceList| {
         let found = list.resources.into_iter().map(|served| FoundResource {
             resource: served.name,
@@ -158,8 +162,10 @@ fn answer(preferred: bool, listed: Result<APIResourceList, kube::Error>) -> Answ
         });
         found.collect()
     };
-    Answer {
+    DiscoveredVersion {
         preferred,
-        resources: listed.map(found).map_err(|error| error.to_string()),
+        resources: listed.map(found).map_err(|error| DiscoveryFailure {
+            message: error.to_string(),
+        }),
     }
 }

@@ -17,7 +17,7 @@ use actix::{
     MessageResult, Recipient, ResponseActFuture, Supervised, WrapFuture,
 };
 use jiff::Timestamp;
-use muster_core::rule_events::Room;
+use muster_core::rule_events::QueueCapacity;
 use muster_runtime::supervision::{
     Backoff, BackoffPolicy, Health, Io, Refused, Registry, Snapshot, Stop, StreamHealth, tell,
 };
@@ -93,7 +93,7 @@ pub struct EventQueueState {
 #[derive(Clone)]
 pub(crate) struct QueueDeps {
     pub(crate) cluster: Arc<str>,
-    pub(crate) room: Room,
+    pub(crate) room: QueueCapacity,
     pub(crate) reader: Arc<dyn ClusterReader>,
     pub(crate) io: Io,
     pub(crate) health: Health,
@@ -244,7 +244,7 @@ impl EventQueue {
         if self.task_busy || pending.is_empty() {
             return;
         }
-        let is_full = pending.len() >= BATCH_EVENTS || !pending.has_ease();
+        let is_full = pending.len() >= BATCH_EVENTS || !pending.has_headroom();
         let may_wait = !is_full && self.stopping.is_none() && !self.window.is_zero();
         match self.delivery {
             Delivery::BackingOff => return,

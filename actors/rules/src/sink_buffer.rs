@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use jiff::Timestamp;
 use muster_core::rule_events::{
-    Event, Mirror, ObjectKey, Operation, Pending, Record, Room, RuleNames, State, Verdict,
+    Event, Mirror, ObjectKey, Operation, Pending, QueueCapacity, Record, RuleNames, State, Verdict,
 };
 use muster_core::watch_plan::Resource;
 use muster_core::watch_rules::Catalog;
@@ -49,7 +49,7 @@ pub(crate) struct SinkBuffer {
 }
 
 impl SinkBuffer {
-    pub(crate) fn new(metrics: SinkMetrics, room: Room, restored: Delivered) -> Self {
+    pub(crate) fn new(metrics: SinkMetrics, room: QueueCapacity, restored: Delivered) -> Self {
         Self {
             metrics,
             mirrors: BTreeMap::new(),
@@ -105,7 +105,7 @@ impl SinkBuffer {
             }
         }
         let others = self.other_versions(&area.resource);
-        let mut objects: Vec<_> = mirror.told().collect();
+        let mut objects: Vec<_> = mirror.delivered().collect();
         objects.sort_by_key(|(namespace, name, _)| (*namespace, *name));
         for (namespace, name, state) in objects {
             let key = object_key(area, Arc::clone(namespace), Arc::clone(name));
@@ -197,14 +197,14 @@ impl SinkBuffer {
         let fits = self.pending.has_room(&key, json.len());
         let verdict = mirror.wanted(source, &key.namespace, &key.name, state.clone(), fits);
         let since = mirror.count();
-        if !matches!(verdict, Verdict::Missed | Verdict::Doubtful)
+        if !matches!(verdict, Verdict::Missed | Verdict::Uncertain)
             && let Some(old) = self.replaced.remove(&key)
         {
             let rules = intersection(&old.on_delete, interest.of(Operation::Delete));
             self.delete(route, old.key, 0, &rules);
         }
         match verdict {
-            Verdict::Tell(operation) => self.push(Event {
+            Verdict::Emit(operation) => self.push(Event {
                 sequence: 0,
                 key,
                 kind: Arc::clone(&route.kind),
@@ -221,7 +221,7 @@ impl SinkBuffer {
                 self.metrics.event(None, "known");
                 self.record(key, Some(state));
             }
-            Verdict::Doubtful => self.uncertain.push((route.area.clone(), key), since),
+            Verdict::Uncertain => self.uncertain.push((route.area.clone(), key), since),
             Verdict::Missed => {
                 self.metrics.event(None, "missed");
                 self.request_relist(&route.area);
@@ -235,7 +235,7 @@ impl SinkBuffer {
             return;
         };
         let absent = mirror.listed(source, |namespace, name| listed.holds(namespace, name));
-        for (namespace, name) in absent.doubtful {
+        for (namespace, name) in absent.uncertain {
             let key = object_key(area, namespace, name);
             self.uncertain.push((area.clone(), key), mirror.count());
         }
@@ -328,7 +328,7 @@ impl SinkBuffer {
             self.record(old.key, None);
         }
         for (area, mirror) in &mut self.mirrors {
-            for (namespace, name, _) in std::mem::take(mirror).told() {
+            for (namespace, name, _) in std::mem::take(mirror).delivered() {
                 let key = object_key(area, Arc::clone(namespace), Arc::clone(name));
                 self.records.push(Record { key, has: None });
             }
@@ -358,7 +358,7 @@ impl SinkBuffer {
 
     /// Returns the next area to relist, provided there is room for its events.
     pub(crate) fn next_relist(&mut self) -> Option<Area> {
-        if !self.pending.has_ease() {
+        if !self.pending.has_headroom() {
             return None;
         }
         self.behind.pop().map(|(area, ())| area)

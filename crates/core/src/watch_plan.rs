@@ -1,25 +1,24 @@
-//! Which watches an agent opens for the objects that are to be watched, under a cap.
+//! Plans an agent's watches within the watch limit.
 //!
-//! A watch costs a request that stays open, whatever it serves, so few wide ones beat many narrow
-//! ones. But a wide watch sends what nobody asked for. The plan therefore takes
+//! Every watch holds a request open, which favours a few wide ones. But a wide watch also carries
+//! unwanted events. The plan therefore uses:
 //!
-//! 1. for a single object a watch of its own;
-//! 2. from [`WatchLimits::widen_after`] objects of a type in one namespace on, one of the namespace;
-//! 3. one of the whole cluster only for a type that is watched in several places, and only as long
-//!    as there would otherwise be more watches than [`WatchLimits::max_watches`];
-//! 4. where everything in a place is wanted ([`Place::whole`]), one of that place, whatever it holds:
-//!    what is to be created has no name yet.
+//! 1. a single-object watch for one object;
+//! 2. a namespace watch for at least [`WatchLimits::widen_after`] objects of a type;
+//! 3. a cluster watch for a type in several namespaces, but only to stay within
+//!    [`WatchLimits::max_watches`];
+//! 4. a watch of the whole area if all its objects are needed ([`Demand::whole`]), including future
+//!    ones.
 //!
-//! Scopes that the agent may not watch are avoided: a wide one falls back to narrower ones. What
-//! does not fit waits; a watch that is open is not taken away for one that waits, and among those
-//! that wait the longest goes first.
+//! A forbidden scope falls back to narrower ones. Watches over the limit wait, oldest first, and
+//! never displace an open one.
 //!
 //! ```
 //! use std::collections::BTreeSet;
-//! use muster_core::watch_plan::{Place, Resource, Scope, WatchKey, WatchLimits, plan};
+//! use muster_core::watch_plan::{Demand, Resource, Scope, WatchKey, WatchLimits, plan};
 //!
 //! let pods = Resource::new("", "v1", "pods");
-//! let place = |namespace: &str, name: &str| Place {
+//! let demand = |namespace: &str, name: &str| Demand {
 //!     resource: pods.clone(),
 //!     namespace: namespace.into(),
 //!     since: 1,
@@ -27,9 +26,9 @@
 //!     names: vec![name.into()],
 //!     whole: false,
 //! };
-//! let places = [place("a", "web"), place("b", "web")];
+//! let demands = [demand("a", "web"), demand("b", "web")];
 //! let limits = WatchLimits { max_watches: 1, ..WatchLimits::default() };
-//! let plan = plan(&places, limits, &BTreeSet::new(), |_| false);
+//! let plan = plan(&demands, limits, &BTreeSet::new(), |_| false);
 //! assert_eq!(plan.watches, [WatchKey { resource: pods, scope: Scope::Cluster }]);
 //! ```
 
@@ -37,7 +36,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-/// A type of objects, as its path names it. Cheap to clone.
+/// A resource type: group, version and plural name. Cheap to clone.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Resource(Arc<ResourceParts>);
 
@@ -49,7 +48,7 @@ struct ResourceParts {
 }
 
 impl Resource {
-    /// A type by API group (empty for the core group), API version and resource name in plural.
+    /// Creates a type. The core group has an empty name.
     pub fn new(
         group: impl Into<String>,
         version: impl Into<String>,
@@ -72,13 +71,13 @@ impl Resource {
         &self.0.version
     }
 
-    /// Resource name in plural.
+    /// Plural resource name.
     pub fn resource(&self) -> &str {
         &self.0.resource
     }
 }
 
-/// For people: `deployments.v1.apps`, `configmaps.v1`.
+/// Formats as `deployments.v1.apps` or `configmaps.v1`.
 impl fmt::Display for Resource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (resource, version, group) = (self.resource(), self.version(), self.group());
@@ -90,14 +89,14 @@ impl fmt::Display for Resource {
     }
 }
 
-/// Which objects of a type a watch shows.
+/// The scope of a watch.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Scope {
-    /// All.
+    /// All objects of the type.
     Cluster,
-    /// Those of one namespace.
+    /// The objects in one namespace.
     Namespace(Arc<str>),
-    /// One.
+    /// A single object.
     Object {
         /// Its namespace; empty for an object without one.
         namespace: Arc<str>,
@@ -107,7 +106,7 @@ pub enum Scope {
 }
 
 impl Scope {
-    /// Whether the watch shows this object.
+    /// Returns whether the scope contains this object.
     pub fn covers(&self, namespace: &str, name: &str) -> bool {
         match self {
             Self::Cluster => true,
@@ -119,7 +118,7 @@ impl Scope {
         }
     }
 
-    /// Whether the watch shows everything that the other one shows.
+    /// Returns whether the scope contains all of `other`.
     pub fn includes(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Cluster, _) => true,
@@ -132,7 +131,7 @@ impl Scope {
     }
 }
 
-/// For people: `in all namespaces`, `in ns1`, `ns1/web`.
+/// Formats as `in the whole cluster`, `in ns1` or `ns1/web`.
 impl fmt::Display for Scope {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -144,43 +143,42 @@ impl fmt::Display for Scope {
     }
 }
 
-/// One watch.
+/// Identifies a watch.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct WatchKey {
-    /// What it watches.
+    /// The watched type.
     pub resource: Resource,
-    /// Where.
+    /// The watched scope.
     pub scope: Scope,
 }
 
-/// For people: `deployments.v1.apps in ns1`.
+/// Formats as `deployments.v1.apps in ns1`.
 impl fmt::Display for WatchKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}", self.resource, self.scope)
     }
 }
 
-/// The objects of one type that are to be watched in one namespace.
+/// The subscribed objects of one type in one namespace.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Place {
+pub struct Demand {
     /// Their type.
     pub resource: Resource,
-    /// Their namespace; empty for objects without one, and for those of all namespaces where the
-    /// place is `whole`.
+    /// Their namespace. Empty for cluster-scoped objects, or for all namespaces if `whole` is set.
     pub namespace: Arc<str>,
-    /// When the first of them was asked for; only the order counts.
+    /// Sequence number of the first subscription, for ordering.
     pub since: u64,
-    /// How many there are.
+    /// The number of objects.
     pub objects: usize,
-    /// Their names; may be cut short where `objects` exceeds [`WatchLimits::widen_after`], unless
-    /// the wide watch is refused.
+    /// Their names. May be truncated to [`WatchLimits::widen_after`] unless the wide watch is
+    /// refused.
     pub names: Vec<Arc<str>>,
-    /// Everything in the place is wanted, also what is created later.
+    /// Whether all objects are needed, including future ones.
     pub whole: bool,
 }
 
-impl Place {
-    /// The watch of the whole place.
+impl Demand {
+    /// Returns the watch that covers the whole namespace or cluster.
     pub fn wide(&self) -> WatchKey {
         let scope = if self.namespace.is_empty() {
             Scope::Cluster
@@ -198,12 +196,12 @@ impl Place {
     }
 }
 
-/// What an operator sets about watches.
+/// The configured limits on watches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct WatchLimits {
-    /// Most watches of the agent at the cluster's API server. Upstream: `--max-feedback-watch`.
+    /// Maximum number of open watches. Upstream: `--max-feedback-watch`.
     pub max_watches: usize,
-    /// Objects of a type in one namespace from which on they share a watch; at least 1.
+    /// The number of objects of a type in one namespace at which they share a watch. At least 1.
     pub widen_after: usize,
 }
 
@@ -216,16 +214,16 @@ impl Default for WatchLimits {
     }
 }
 
-/// What to watch.
+/// The result of planning.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct WatchPlan {
-    /// Watches to have, those that are open first, then by how long they have been waited for.
+    /// The watches to run: open ones first, then by waiting time.
     pub watches: Vec<WatchKey>,
-    /// Watches that would be had if there were room, in the order of their turns.
+    /// The watches over the limit, next in line first.
     pub waiting: Vec<WatchKey>,
 }
 
-/// A watch that would serve its objects.
+/// A watch that could serve some subscriptions.
 #[derive(Debug)]
 struct Candidate {
     key: WatchKey,
@@ -234,18 +232,18 @@ struct Candidate {
 
 /// The candidates of one type.
 #[derive(Debug, Default)]
-struct OfType {
+struct TypeCandidates {
     narrow: Vec<Candidate>,
-    /// One for the whole cluster takes their place.
+    /// Whether one cluster watch replaces them.
     wide: bool,
 }
 
-impl OfType {
+impl TypeCandidates {
     fn len(&self) -> usize {
         if self.wide { 1 } else { self.narrow.len() }
     }
 
-    /// Whether one watch could take the place of several.
+    /// Returns whether a cluster watch could replace several candidates.
     fn can_widen(&self, resource: &Resource, refused: &impl Fn(&WatchKey) -> bool) -> bool {
         !self.wide && self.narrow.len() > 1 && !refused(&cluster_wide(resource))
     }
@@ -258,24 +256,24 @@ fn cluster_wide(resource: &Resource) -> WatchKey {
     }
 }
 
-/// Plans the watches for these places; each type and namespace is to occur once.
+/// Plans the watches for `demands`, which must be unique by type and namespace.
 ///
-/// `open` are the watches there are, `refused` says which ones the cluster does not allow. The same
-/// input gives the same plan, and the cost grows with the places, not with their objects.
+/// `open` holds the current watches, and `refused` identifies forbidden ones. The result is
+/// deterministic, and the cost does not depend on the number of objects.
 pub fn plan(
-    places: &[Place],
+    demands: &[Demand],
     limits: WatchLimits,
     open: &BTreeSet<WatchKey>,
     refused: impl Fn(&WatchKey) -> bool,
 ) -> WatchPlan {
-    let mut types: BTreeMap<&Resource, OfType> = BTreeMap::new();
-    for place in places {
-        let of_type = types.entry(&place.resource).or_default();
-        let wide = place.whole && place.wide().scope == Scope::Cluster;
-        of_type.wide |= wide && !refused(&cluster_wide(&place.resource));
+    let mut types: BTreeMap<&Resource, TypeCandidates> = BTreeMap::new();
+    for demand in demands {
+        let of_type = types.entry(&demand.resource).or_default();
+        let wide = demand.whole && demand.wide().scope == Scope::Cluster;
+        of_type.wide |= wide && !refused(&cluster_wide(&demand.resource));
         of_type
             .narrow
-            .extend(candidates(place, limits, open, &refused));
+            .extend(candidates(demand, limits, open, &refused));
     }
     widen(&mut types, limits.max_watches, open, &refused);
 
@@ -302,58 +300,56 @@ pub fn plan(
     WatchPlan { watches, waiting }
 }
 
-/// The narrowest watches for the objects of a place.
+/// Returns the narrowest watches for one type and namespace.
 fn candidates(
-    place: &Place,
+    demand: &Demand,
     limits: WatchLimits,
     open: &BTreeSet<WatchKey>,
     refused: &impl Fn(&WatchKey) -> bool,
 ) -> Vec<Candidate> {
-    let wide = place.wide();
-    // A watch of a namespace that is there already serves a single object as well as a new one
-    // would. One of the cluster is not kept for that.
+    let wide = demand.wide();
+    // An open namespace watch is kept for a single object. A cluster watch is not.
     let kept = wide.scope != Scope::Cluster && open.contains(&wide);
-    let enough = place.objects >= limits.widen_after.max(1);
-    // With `widen_after = 1` a single object without a namespace would take all of its type.
-    let single_of_cluster = wide.scope == Scope::Cluster && place.objects < 2;
-    let several = place.objects > 0 && (enough && !single_of_cluster || kept);
-    if (place.whole || several) && !refused(&wide) {
+    let enough = demand.objects >= limits.widen_after.max(1);
+    // With `widen_after = 1`, one cluster-scoped object would otherwise watch its whole type.
+    let single_of_cluster = wide.scope == Scope::Cluster && demand.objects < 2;
+    let several = demand.objects > 0 && (enough && !single_of_cluster || kept);
+    if (demand.whole || several) && !refused(&wide) {
         return vec![Candidate {
             key: wide,
-            since: place.since,
+            since: demand.since,
         }];
     }
     let of_object = |name: &Arc<str>| {
-        place.key(Scope::Object {
-            namespace: Arc::clone(&place.namespace),
+        demand.key(Scope::Object {
+            namespace: Arc::clone(&demand.namespace),
             name: Arc::clone(name),
         })
     };
-    place
+    demand
         .names
         .iter()
         .map(of_object)
         .filter(|key| !refused(key))
         .map(|key| Candidate {
             key,
-            since: place.since,
+            since: demand.since,
         })
         .collect()
 }
 
-/// Lets types take one watch of the cluster until the rest fits.
+/// Switches types to a cluster watch until the plan fits.
 fn widen(
-    types: &mut BTreeMap<&Resource, OfType>,
+    types: &mut BTreeMap<&Resource, TypeCandidates>,
     max_watches: usize,
     open: &BTreeSet<WatchKey>,
     refused: &impl Fn(&WatchKey) -> bool,
 ) {
-    let mut total: usize = types.values().map(OfType::len).sum();
-    // What is wide stays so until there is some air, else one object that comes and goes would
-    // have it opened and closed each time.
-    let air = max_watches - max_watches / 4;
+    let mut total: usize = types.values().map(TypeCandidates::len).sum();
+    // Narrow again only with some headroom, or one object could make the watch flap.
+    let low_water_mark = max_watches - max_watches / 4;
     for (resource, of_type) in types.iter_mut() {
-        if total > air
+        if total > low_water_mark
             && open.contains(&cluster_wide(resource))
             && of_type.can_widen(resource, refused)
         {
@@ -362,7 +358,7 @@ fn widen(
         }
     }
     while total > max_watches {
-        // The type with the most watches gives the most room; the first of several.
+        // Widening the type with the most watches frees the most slots. The first wins a tie.
         let most = types
             .iter_mut()
             .filter(|(resource, of_type)| of_type.can_widen(resource, refused))
@@ -389,8 +385,8 @@ mod tests {
         Resource::new("", "v1", "nodes")
     }
 
-    fn place(resource: &Resource, namespace: &str, since: u64, names: &[&str]) -> Place {
-        Place {
+    fn demand(resource: &Resource, namespace: &str, since: u64, names: &[&str]) -> Demand {
+        Demand {
             resource: resource.clone(),
             namespace: namespace.into(),
             since,
@@ -400,10 +396,10 @@ mod tests {
         }
     }
 
-    fn whole(resource: &Resource, namespace: &str, since: u64) -> Place {
-        Place {
+    fn whole(resource: &Resource, namespace: &str, since: u64) -> Demand {
+        Demand {
             whole: true,
-            ..place(resource, namespace, since, &[])
+            ..demand(resource, namespace, since, &[])
         }
     }
 
@@ -418,25 +414,25 @@ mod tests {
         keys.iter().map(ToString::to_string).collect()
     }
 
-    fn fresh(places: &[Place], max_watches: usize) -> WatchPlan {
-        plan(places, limits(max_watches), &BTreeSet::new(), |_| false)
+    fn fresh(demands: &[Demand], max_watches: usize) -> WatchPlan {
+        plan(demands, limits(max_watches), &BTreeSet::new(), |_| false)
     }
 
     #[test]
-    fn a_place_of_which_everything_is_wanted_has_its_watch_whatever_it_holds() {
+    fn an_area_is_watched_even_when_empty() {
         let empty = fresh(&[whole(&pods(), "a", 1)], 10);
         assert_eq!(texts(&empty.watches), ["pods.v1 in a"]);
-        let one = Place {
+        let one = Demand {
             whole: true,
-            ..place(&pods(), "a", 1, &["web"])
+            ..demand(&pods(), "a", 1, &["web"])
         };
         assert_eq!(fresh(&[one], 10).watches, empty.watches);
-        // One of the cluster serves the places in it, too.
+        // A cluster watch also serves the namespaces.
         let all = [
-            place(&pods(), "a", 1, &["web"]),
+            demand(&pods(), "a", 1, &["web"]),
             whole(&pods(), "b", 2),
             whole(&pods(), "", 3),
-            place(&deployments(), "a", 4, &["web"]),
+            demand(&deployments(), "a", 4, &["web"]),
         ];
         let shared = fresh(&all, 10);
         let expected = ["pods.v1 in the whole cluster", "deployments.v1.apps a/web"];
@@ -444,12 +440,12 @@ mod tests {
     }
 
     #[test]
-    fn a_whole_place_that_may_not_be_watched_leaves_its_objects_theirs() {
+    fn objects_in_a_refused_area_keep_their_watches() {
         let denied = |key: &WatchKey| matches!(key.scope, Scope::Cluster | Scope::Namespace(_));
         let all = [
-            Place {
+            Demand {
                 whole: true,
-                ..place(&pods(), "a", 1, &["web"])
+                ..demand(&pods(), "a", 1, &["web"])
             },
             whole(&pods(), "", 2),
         ];
@@ -458,9 +454,9 @@ mod tests {
     }
 
     #[test]
-    fn whole_places_wait_for_room_as_others_do() {
+    fn areas_wait_for_a_slot_too() {
         let all = [
-            place(&deployments(), "a", 1, &["web"]),
+            demand(&deployments(), "a", 1, &["web"]),
             whole(&pods(), "a", 2),
             whole(&nodes(), "", 3),
         ];
@@ -474,28 +470,28 @@ mod tests {
 
     #[test]
     fn one_object_is_watched_alone_and_two_share_the_watch_of_their_namespace() {
-        let one = fresh(&[place(&deployments(), "a", 1, &["web"])], 10);
+        let one = fresh(&[demand(&deployments(), "a", 1, &["web"])], 10);
         assert_eq!(texts(&one.watches), ["deployments.v1.apps a/web"]);
-        let two = fresh(&[place(&deployments(), "a", 1, &["web", "db"])], 10);
+        let two = fresh(&[demand(&deployments(), "a", 1, &["web", "db"])], 10);
         assert_eq!(texts(&two.watches), ["deployments.v1.apps in a"]);
-        let thousands = Place {
+        let thousands = Demand {
             objects: 5_000,
-            ..place(&deployments(), "a", 1, &["web"])
+            ..demand(&deployments(), "a", 1, &["web"])
         };
         assert_eq!(fresh(&[thousands], 10).watches, two.watches);
     }
 
     #[test]
     fn objects_without_a_namespace_share_the_watch_of_their_type() {
-        let one = fresh(&[place(&nodes(), "", 1, &["n1"])], 10);
+        let one = fresh(&[demand(&nodes(), "", 1, &["n1"])], 10);
         assert_eq!(texts(&one.watches), ["nodes.v1 n1"]);
-        let two = fresh(&[place(&nodes(), "", 1, &["n1", "n2"])], 10);
+        let two = fresh(&[demand(&nodes(), "", 1, &["n1", "n2"])], 10);
         assert_eq!(texts(&two.watches), ["nodes.v1 in the whole cluster"]);
     }
 
     #[test]
     fn a_single_object_never_takes_the_whole_cluster() {
-        let nodes = place(&nodes(), "", 1, &["n1"]);
+        let nodes = demand(&nodes(), "", 1, &["n1"]);
         let eager = WatchLimits {
             max_watches: 1,
             widen_after: 1,
@@ -505,7 +501,7 @@ mod tests {
             let plan = plan(std::slice::from_ref(&nodes), eager, &open, |_| false);
             assert_eq!(texts(&plan.watches), ["nodes.v1 n1"]);
         }
-        let pod = place(&pods(), "a", 1, &["p"]);
+        let pod = demand(&pods(), "a", 1, &["p"]);
         let open = BTreeSet::from([cluster_wide(&pods())]);
         let plan = plan(&[pod], limits(1), &open, |_| false);
         assert_eq!(texts(&plan.watches), ["pods.v1 a/p"]);
@@ -513,16 +509,16 @@ mod tests {
 
     #[test]
     fn the_cluster_is_watched_only_when_the_rest_would_not_fit() {
-        let places = [
-            place(&pods(), "a", 1, &["p"]),
-            place(&pods(), "b", 2, &["p"]),
-            place(&pods(), "c", 3, &["p", "q"]),
-            place(&deployments(), "a", 4, &["d"]),
-            place(&deployments(), "b", 5, &["d"]),
+        let demands = [
+            demand(&pods(), "a", 1, &["p"]),
+            demand(&pods(), "b", 2, &["p"]),
+            demand(&pods(), "c", 3, &["p", "q"]),
+            demand(&deployments(), "a", 4, &["d"]),
+            demand(&deployments(), "b", 5, &["d"]),
         ];
-        let all = fresh(&places, 5);
+        let all = fresh(&demands, 5);
         assert_eq!(all.watches.len(), 5);
-        let tight = fresh(&places, 4);
+        let tight = fresh(&demands, 4);
         assert_eq!(
             texts(&tight.watches),
             [
@@ -531,7 +527,7 @@ mod tests {
                 "deployments.v1.apps b/d"
             ]
         );
-        let least = fresh(&places, 2);
+        let least = fresh(&demands, 2);
         assert_eq!(
             texts(&least.watches),
             [
@@ -540,13 +536,13 @@ mod tests {
             ]
         );
         assert!(least.waiting.is_empty());
-        let less = fresh(&places, 1);
+        let less = fresh(&demands, 1);
         assert_eq!(texts(&less.watches), ["pods.v1 in the whole cluster"]);
         assert_eq!(
             texts(&less.waiting),
             ["deployments.v1.apps in the whole cluster"]
         );
-        assert!(fresh(&places, 0).watches.is_empty());
+        assert!(fresh(&demands, 0).watches.is_empty());
     }
 
     #[test]
@@ -554,72 +550,72 @@ mod tests {
         let types: Vec<_> = ["a", "b", "c"]
             .map(|name| Resource::new("x", "v1", name))
             .to_vec();
-        let places = [
-            place(&types[0], "ns", 7, &["o"]),
-            place(&types[1], "ns", 9, &["o"]),
-            place(&types[2], "ns", 8, &["o"]),
+        let demands = [
+            demand(&types[0], "ns", 7, &["o"]),
+            demand(&types[1], "ns", 9, &["o"]),
+            demand(&types[2], "ns", 8, &["o"]),
         ];
         let plan_with =
-            |open: &BTreeSet<WatchKey>, max| plan(&places, limits(max), open, |_| false);
+            |open: &BTreeSet<WatchKey>, max| plan(&demands, limits(max), open, |_| false);
         let first = plan_with(&BTreeSet::new(), 1);
         assert_eq!(texts(&first.watches), ["a.v1.x ns/o"]);
         assert_eq!(texts(&first.waiting), ["c.v1.x ns/o", "b.v1.x ns/o"]);
         let open = BTreeSet::from([first.waiting[1].clone()]);
         let kept = plan_with(&open, 1);
         assert_eq!(texts(&kept.watches), ["b.v1.x ns/o"]);
-        // The cap was lowered: the youngest goes.
+        // With a lower limit, the newest watch is closed.
         let open = kept.watches.iter().chain(&kept.waiting).cloned().collect();
         assert_eq!(texts(&plan_with(&open, 2).waiting), ["b.v1.x ns/o"]);
     }
 
     #[test]
     fn a_refused_wide_watch_falls_back_to_narrow_ones() {
-        let places = [
-            place(&pods(), "a", 1, &["p", "q"]),
-            place(&pods(), "b", 2, &["p"]),
+        let demands = [
+            demand(&pods(), "a", 1, &["p", "q"]),
+            demand(&pods(), "b", 2, &["p"]),
         ];
         let open = BTreeSet::new();
         let no_namespace = |key: &WatchKey| matches!(key.scope, Scope::Namespace(_));
-        let narrow = plan(&places, limits(5), &open, no_namespace);
+        let narrow = plan(&demands, limits(5), &open, no_namespace);
         assert_eq!(
             texts(&narrow.watches),
             ["pods.v1 a/p", "pods.v1 a/q", "pods.v1 b/p"]
         );
         let no_cluster = |key: &WatchKey| key.scope == Scope::Cluster;
-        let some = plan(&places, limits(1), &open, no_cluster);
+        let some = plan(&demands, limits(1), &open, no_cluster);
         assert_eq!(texts(&some.watches), ["pods.v1 in a"]);
         assert_eq!(texts(&some.waiting), ["pods.v1 b/p"]);
-        let nothing = plan(&places, limits(5), &open, |_| true);
+        let nothing = plan(&demands, limits(5), &open, |_| true);
         assert_eq!(nothing, WatchPlan::default());
     }
 
     #[test]
-    fn what_is_wide_stays_so_until_there_is_air() {
-        let in_namespaces = |count: usize| -> Vec<Place> {
+    fn a_cluster_watch_narrows_only_with_headroom() {
+        let in_namespaces = |count: usize| -> Vec<Demand> {
             (0_u64..)
                 .take(count)
-                .map(|at| place(&pods(), &format!("ns{at}"), at, &["p"]))
+                .map(|at| demand(&pods(), &format!("ns{at}"), at, &["p"]))
                 .collect()
         };
         let wide = fresh(&in_namespaces(9), 8);
         assert_eq!(texts(&wide.watches), ["pods.v1 in the whole cluster"]);
         let open: BTreeSet<_> = wide.watches.into_iter().collect();
-        let count = |places: usize| {
-            plan(&in_namespaces(places), limits(8), &open, |_| false)
+        let count = |demands: usize| {
+            plan(&in_namespaces(demands), limits(8), &open, |_| false)
                 .watches
                 .len()
         };
         assert_eq!(count(8), 1);
         assert_eq!(count(7), 1);
         assert_eq!(count(6), 6);
-        let namespace = place(&pods(), "a", 1, &["p"]);
+        let namespace = demand(&pods(), "a", 1, &["p"]);
         let open = BTreeSet::from([namespace.wide()]);
         let kept = plan(&[namespace], limits(8), &open, |_| false);
         assert_eq!(texts(&kept.watches), ["pods.v1 in a"]);
     }
 
     #[test]
-    fn scopes_know_what_they_show() {
+    fn scopes_contain_their_objects() {
         let object = |namespace: &str, name: &str| Scope::Object {
             namespace: namespace.into(),
             name: name.into(),
@@ -634,11 +630,10 @@ mod tests {
         assert!(object("a", "x").includes(&object("a", "x")));
     }
 
-    /// Whatever is wanted, open, refused and allowed: the cap holds, every object is either shown
-    /// by a watch, or by one that waits, or all that could show it is refused; and no object has the
-    /// whole cluster for itself.
+    /// For any input, the limit holds, every object has an open or waiting watch unless all are
+    /// refused, and no single object gets a cluster watch.
     #[test]
-    fn plans_hold_what_they_promise() {
+    fn plans_keep_their_invariants() {
         let mut random = 42_u64;
         let mut next = |below: u64| {
             random = random
@@ -650,7 +645,7 @@ mod tests {
         let names = ["n", "o", "p"];
         let mut open = BTreeSet::new();
         for round in 0..5_000 {
-            let mut places = Vec::new();
+            let mut demands = Vec::new();
             for resource in &types {
                 let namespaces: &[&str] = if *resource == nodes() {
                     &[""]
@@ -660,7 +655,7 @@ mod tests {
                 for namespace in namespaces {
                     let count = usize::try_from(next(4)).unwrap();
                     if count > 0 {
-                        places.push(place(resource, namespace, next(100), &names[..count]));
+                        demands.push(demand(resource, namespace, next(100), &names[..count]));
                     }
                 }
             }
@@ -674,24 +669,26 @@ mod tests {
                 Scope::Namespace(_) => no_namespace,
                 Scope::Object { .. } => false,
             };
-            let made = plan(&places, limits, &open, refused);
-            let why = format!("round {round}: {places:?} {limits:?} {made:?}");
+            let made = plan(&demands, limits, &open, refused);
+            let why = format!("round {round}: {demands:?} {limits:?} {made:?}");
             assert!(made.watches.len() <= limits.max_watches, "{why}");
             let all: Vec<_> = made.watches.iter().chain(&made.waiting).collect();
             let shown = |resource: &Resource, namespace: &str, name: &str| {
                 all.iter()
                     .any(|key| key.resource == *resource && key.scope.covers(namespace, name))
             };
-            for place in &places {
-                for name in &place.names {
-                    let (resource, namespace) = (&place.resource, &place.namespace);
+            for demand in &demands {
+                for name in &demand.names {
+                    let (resource, namespace) = (&demand.resource, &demand.namespace);
                     assert!(shown(resource, namespace, name), "{name} of {why}");
                 }
             }
             for key in &all {
                 assert!(!refused(key), "{why}");
-                let of_type = places.iter().filter(|place| place.resource == key.resource);
-                let objects: usize = of_type.map(|place| place.objects).sum();
+                let of_type = demands
+                    .iter()
+                    .filter(|demand| demand.resource == key.resource);
+                let objects: usize = of_type.map(|demand| demand.objects).sum();
                 assert!(key.scope != Scope::Cluster || objects > 1, "{why}");
             }
             let different: BTreeSet<_> = all.iter().collect();

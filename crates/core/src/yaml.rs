@@ -1,30 +1,29 @@
-//! YAML that every reader understands in the same way.
+//! Writes YAML that all parsers interpret the same way.
 //!
-//! What is written here is read by kubectl and by controllers, most of them with parsers of YAML 1.1,
-//! and by people in diffs. So a text is written plain only where no version of YAML takes it for
-//! anything else: `no`, `0o7`, `1_0`, `=` and everything that begins like a number are quoted. Texts of
-//! several lines are blocks, so that a diff shows the line that has changed, unless a block would not
-//! give back every character: a tab or a space at the begin, a blank at the end of a line, a character
-//! that YAML takes for an end of line.
+//! The output is read by kubectl and controllers, mostly with YAML 1.1 parsers, and shown in diffs.
+//! A string is unquoted only if no YAML version reads it as another type, so `no`, `0o7`, `1_0`,
+//! `=` and anything that starts like a number are quoted. Multi-line strings use block style for
+//! readable diffs, unless that would lose leading whitespace, trailing blanks or special line
+//! breaks.
 
 use std::fmt;
 
 use serde::de::{DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::Number;
 
-/// Levels that are written as lines of their own. What lies deeper is written as JSON, which is YAML,
-/// too: the indentation would take more room than the content.
+/// Maximum depth in block style. Deeper levels use flow style, because indentation would outweigh
+/// the content.
 const MAX_BLOCK_DEPTH: usize = 32;
 
-/// Longest key, in bytes of its YAML, that is written before its colon. Parsers look for the colon in
-/// the next 1,024 characters only.
+/// Maximum length of an implicit key, in bytes. Parsers look for the colon only within 1,024
+/// characters.
 const MAX_SIMPLE_KEY_BYTES: usize = 512;
 
 /// Writes a JSON document as YAML; entries keep their order.
 ///
 /// # Errors
 ///
-/// It is not JSON, or nests more than 127 levels deep.
+/// Fails if the input is not JSON or nests more than 127 levels deep.
 pub fn from_json(json: &str) -> serde_json::Result<String> {
     let mut out = String::with_capacity(json.len());
     let mut parser = serde_json::Deserializer::from_str(json);
@@ -261,7 +260,7 @@ fn write_quoted(out: &mut String, text: &str) {
     out.push('"');
 }
 
-/// Whether a character may stand in YAML as it is, and is no end of line.
+/// Returns whether a character needs no escape and is not a line break.
 fn is_printable(character: char) -> bool {
     !character.is_control()
         && !matches!(
@@ -270,10 +269,9 @@ fn is_printable(character: char) -> bool {
         )
 }
 
-/// Whether a text is the same in every version of YAML when it is written without quotes.
+/// Returns whether a string can be written without quotes in every YAML version.
 fn is_plain(text: &str) -> bool {
-    // Of these, YAML 1.1 takes `y`, `n`, `yes`, `no`, `on`, `off`, `true`, `false` and `null` for
-    // something else, in some spellings.
+    // YAML 1.1 reads some spellings of these as booleans or null.
     const WORDS: [&str; 9] = ["y", "n", "yes", "no", "on", "off", "true", "false", "null"];
     let begins = text.starts_with(|first: char| first.is_ascii_alphabetic() || first == '/');
     let inside =
@@ -285,7 +283,7 @@ fn is_plain(text: &str) -> bool {
         && !WORDS.iter().any(|word| text.eq_ignore_ascii_case(word))
 }
 
-/// Whether a block gives back every character of a text.
+/// Returns whether block style preserves the string exactly.
 fn is_block(text: &str) -> bool {
     let first = text.trim_start_matches('\n');
     text.trim_end_matches('\n').contains('\n')
@@ -309,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn objects_look_as_people_write_them() {
+    fn objects_use_conventional_style() {
         let text = r#"{"kind": "ConfigMap", "apiVersion": "v1", "metadata": {"name": "a", "labels": {}},
             "items": [], "n": [1, 2.5, null, true, "nginx:1.25", "a b"],
             "data": {"conf": "a: 1\n\n  b: 2\n", "last": "x\ny", "port": "8080", "no": "Yes",
@@ -349,7 +347,7 @@ data:
     }
 
     #[test]
-    fn what_a_block_or_a_plain_text_would_change_is_quoted() {
+    fn ambiguous_strings_are_quoted() {
         for (text, expected) in [
             ("\tgo build\n\tgo test\n", r#""\tgo build\n\tgo test\n""#),
             ("\n\tx\ny\n", r#""\n\tx\ny\n""#),
@@ -392,7 +390,7 @@ data:
     }
 
     #[test]
-    fn what_nests_deeper_than_people_read_takes_no_more_room() {
+    fn deep_nesting_uses_flow_style() {
         let mut object = json!(vec!["x\ny"; 1_000]);
         for _ in 0..60 {
             object = json!({ "k": object });
@@ -492,7 +490,7 @@ data:
         #![proptest_config(ProptestConfig { cases: 2000, failure_persistence: None, ..ProptestConfig::default() })]
 
         #[test]
-        fn what_is_written_is_read_back(value in any_json()) {
+        fn documents_round_trip(value in any_json()) {
             let text = yaml(&value);
             let read: Value = serde_saphyr::from_str(&text).unwrap();
             prop_assert_eq!(read, value, "{}", text);

@@ -1,4 +1,4 @@
-//! What API servers say to rules that name what a watch cannot show.
+//! Tests of the CRD validation for rules that name subresources.
 
 #![allow(
     clippy::unwrap_used,
@@ -9,7 +9,7 @@ use kube_cel::{ValidationErrors, Validator, compile_schema};
 use muster_api::crds;
 use serde_json::{Value, json};
 
-/// The messages of the rules in the schema of both kinds for an item with these resources.
+/// Returns the validation messages of both kinds for an item with these resources.
 fn refusals(resources: &Value) -> Vec<Vec<String>> {
     crds::rules()
         .into_iter()

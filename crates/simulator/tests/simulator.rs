@@ -4,7 +4,7 @@
     clippy::unwrap_used,
     clippy::panic,
     clippy::needless_pass_by_value,
-    reason = "helpers of tests fail by panicking and take what reads best"
+    reason = "test helpers panic and take their arguments by value"
 )]
 
 use std::pin::pin;

@@ -1,7 +1,7 @@
-//! Errors of API servers in words: what [`kube::Error`] shows has the whole answer as a debug text in it.
+//! Concise texts for API errors. [`kube::Error`] prints the whole response in debug format.
 
-/// What went wrong, in one line: the server's message, or else the error with its first cause, since
-/// "client error (Connect)" alone leaves open what is wrong.
+/// Returns the server's message, or else the error with its cause, on one line. "client error
+/// (Connect)" alone would not be enough.
 pub fn text(error: &kube::Error) -> String {
     match error {
         kube::Error::Api(status) if !status.message.is_empty() => one_line(&status.message),
@@ -10,7 +10,7 @@ pub fn text(error: &kube::Error) -> String {
     }
 }
 
-/// The error, and its first cause where that says more.
+/// Formats the error with its first cause, if that adds information.
 pub fn with_cause(error: &dyn std::error::Error) -> String {
     let mut cause = error;
     while let Some(source) = cause.source() {

@@ -2,16 +2,16 @@
 
 use crate::events::EventsError;
 
-/// Why no work client could be built. Each text names the file, context or address at fault and
-/// never a credential.
+/// Failure to build a work client. Messages name the file, context or address, but never a
+/// credential.
 #[derive(Debug, thiserror::Error)]
 pub enum BuildError {
-    /// The kubeconfig cannot be read or does not hang together.
+    /// The kubeconfig is unreadable or inconsistent.
     #[error("failed to read the kubeconfig {path} of the hub")]
     Kubeconfig {
-        /// Where it was looked for.
+        /// Path of the kubeconfig.
         path: String,
-        /// What is wrong with it.
+        /// The cause.
         #[source]
         source: Box<kube::config::KubeconfigError>,
     },
@@ -23,19 +23,19 @@ pub enum BuildError {
     NoServer {
         /// The kubeconfig.
         path: String,
-        /// The context that was asked for.
+        /// The requested context.
         context: String,
     },
-    /// The settings do not make a client, for example since a certificate cannot be read.
+    /// The client could not be created, for example because a certificate is unreadable.
     #[error("failed to set up a client for the hub {hub_id}")]
     Client {
         /// Address of the hub.
         hub_id: String,
-        /// What is wrong.
+        /// The cause.
         #[source]
         source: Box<kube::Error>,
     },
-    /// Works cannot come as events.
+    /// The events driver failed to start.
     #[error(transparent)]
     Events(Box<EventsError>),
 }

@@ -1,4 +1,4 @@
-//! Where the API server of the hub is, and what to call it.
+//! Resolves the hub's client configuration and id.
 
 use std::path::PathBuf;
 
@@ -11,7 +11,7 @@ use crate::BuildError;
 #[derive(Clone)]
 #[non_exhaustive]
 pub enum HubConfig {
-    /// Settings that the caller has put together.
+    /// A configuration built by the caller.
     Config(Box<Config>),
     /// A kubeconfig file.
     Kubeconfig {
@@ -30,7 +30,7 @@ impl From<Config> for HubConfig {
     }
 }
 
-/// Without credentials.
+/// Omits credentials.
 impl std::fmt::Debug for HubConfig {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
@@ -66,8 +66,8 @@ impl HubConfig {
     }
 }
 
-/// The address as Go spells it. A [`http::Uri`](kube::Config::cluster_url) without a path shows a
-/// slash at the end that neither kubeconfigs nor Go's in-cluster settings have.
+/// Returns the address as Go spells it, without the trailing slash that
+/// [`http::Uri`](kube::Config::cluster_url) adds.
 fn hub_id_of(config: &Config) -> String {
     let url = config.cluster_url.to_string();
     match url.strip_suffix('/') {
@@ -92,7 +92,7 @@ async fn from_kubeconfig(
         None => Kubeconfig::read(),
     }
     .map_err(wrong)?;
-    // The text of the file, not of the parsed address: a slash more is another hub.
+    // Use the text from the file: even a trailing slash changes the hub id.
     let hub_id =
         server_of(&kubeconfig, context.as_deref()).ok_or_else(|| BuildError::NoServer {
             path: shown.clone(),
@@ -188,7 +188,7 @@ users:
     }
 
     #[tokio::test]
-    async fn what_is_missing_is_named() {
+    async fn errors_name_the_missing_file_or_context() {
         let error = resolve(Some("c")).await.unwrap_err();
         assert!(
             error.to_string().ends_with("has no server for context c"),
@@ -207,7 +207,7 @@ users:
     }
 
     #[tokio::test]
-    async fn outside_a_pod_there_is_no_cluster_to_be_in() {
+    async fn in_cluster_config_fails_outside_a_pod() {
         let result = HubConfig::InCluster.resolve().await;
         if std::env::var_os("KUBERNETES_SERVICE_HOST").is_none() {
             assert!(matches!(result, Err(BuildError::InCluster(_))));

@@ -1,4 +1,4 @@
-//! Gives a [`kube::Client`] for ManifestWorks over any driver.
+//! Provides a [`kube::Client`] for ManifestWorks over any driver.
 //!
 //! An agent reads and writes its works through this client and does not know what carries them:
 //!
@@ -6,10 +6,10 @@
 //! |---|---|
 //! | [`Driver::Kube`] | the API of the hub, reached with a kubeconfig |
 //! | [`Driver::Loopback`] | the API of a hub in the same process, called without a socket |
-//! | [`Driver::Events`] | an API server of the agent's own, kept as CloudEvents over a bus say; see [`events`] |
+//! | [`Driver::Events`] | a local API server, synced through CloudEvents; see [`events`] |
 //!
-//! Beside the client goes the [hub id](WorkClient::hub_id): the text that the names of
-//! AppliedManifestWorks are derived from.
+//! The client also has a [hub id](WorkClient::hub_id), from which the names of AppliedManifestWorks
+//! are derived.
 
 pub mod api_text;
 mod error;
@@ -26,11 +26,10 @@ pub use hub_config::HubConfig;
 
 use events::{AgentEvents, AgentSession, AgentWorks, HubLink};
 
-/// Hub id of the loopback driver unless the builder is told another: a hub in the same process has
-/// no address.
+/// The default hub id of the loopback driver, whose hub has no address.
 pub const LOOPBACK_HUB_ID: &str = "loopback";
 
-/// What carries the works between hub and agent.
+/// The transport between hub and agent.
 #[derive(Clone)]
 #[non_exhaustive]
 pub enum Driver {
@@ -38,18 +37,18 @@ pub enum Driver {
     Kube(HubConfig),
     /// The API of a hub in this process.
     Loopback(Client),
-    /// Events of sources.
+    /// CloudEvents from one or more sources.
     Events {
-        /// How the agent gets them.
+        /// The agent's configuration.
         agent: Box<AgentEvents>,
-        /// What carries them.
+        /// The bus that carries the events.
         bus: Arc<dyn Bus>,
-        /// The text that names the sources together, such as the address of their broker.
+        /// An id for all sources together, such as the broker's address.
         hub_id: String,
     },
 }
 
-/// Without the client, which has nothing to show.
+/// Omits the client, which does not implement `Debug`.
 impl std::fmt::Debug for Driver {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
@@ -68,15 +67,15 @@ pub struct WorkClientBuilder {
 }
 
 impl WorkClientBuilder {
-    /// Sets the hub id in place of the driver's own, so that an agent that reaches its hub under a
-    /// new address keeps its AppliedManifestWorks.
+    /// Overrides the hub id, so that an agent keeps its AppliedManifestWorks when the hub's address
+    /// changes.
     #[must_use]
     pub fn hub_id(mut self, hub_id: impl Into<String>) -> Self {
         self.hub_id = Some(hub_id.into());
         self
     }
 
-    /// Reads the settings and makes the client. Nothing is sent yet.
+    /// Builds the client without sending a request.
     ///
     /// # Errors
     ///
@@ -124,7 +123,7 @@ impl WorkClientBuilder {
     }
 }
 
-/// A client for ManifestWorks, whatever carries them. Cheap to clone.
+/// A client for ManifestWorks over any driver. Cheap to clone.
 #[derive(Clone)]
 pub struct WorkClient {
     client: Client,
@@ -141,7 +140,7 @@ impl std::fmt::Debug for WorkClient {
 }
 
 impl WorkClient {
-    /// Begins a client over `driver`.
+    /// Returns a builder for `driver`.
     pub const fn builder(driver: Driver) -> WorkClientBuilder {
         WorkClientBuilder {
             driver,
@@ -149,30 +148,30 @@ impl WorkClient {
         }
     }
 
-    /// Follows the error for which works cannot be stored. `None` if they are not kept on disk.
+    /// Follows the current storage error. Returns `None` if works are not kept on disk.
     pub fn storage_failure(&self) -> Option<tokio::sync::watch::Receiver<Option<String>>> {
         self.works.as_ref()?.storage_failure()
     }
 
-    /// The client.
+    /// Returns the Kubernetes client.
     pub fn client(&self) -> Client {
         self.client.clone()
     }
 
-    /// How the link to the bus goes, where works come as events.
+    /// Returns the state of the bus connection, for the events driver.
     pub fn link(&self) -> Option<HubLink> {
         self.works.as_ref().map(AgentWorks::hub_link)
     }
 
-    /// Waits until what has been written is on disk, where works are kept here.
+    /// Waits until locally stored works are on disk.
     pub async fn close(&self) {
         if let Some(works) = &self.works {
             works.close().await;
         }
     }
 
-    /// The text that names the hub: the server address exactly as the kubeconfig spells it, or
-    /// [`LOOPBACK_HUB_ID`]. Two spellings of one address are two hubs, as upstream.
+    /// Returns the server address exactly as in the kubeconfig, or [`LOOPBACK_HUB_ID`]. As in OCM,
+    /// two spellings of one address are different hubs.
     pub fn hub_id(&self) -> &str {
         &self.hub_id
     }
@@ -188,7 +187,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_loopback_hub_has_a_fixed_id_unless_told_another() {
+    async fn a_loopback_hub_has_a_default_id() {
         let driver = Driver::Loopback(idle_client());
         let client = WorkClient::builder(driver.clone()).build().await.unwrap();
         assert_eq!(client.hub_id(), "loopback");

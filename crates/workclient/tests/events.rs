@@ -1,4 +1,4 @@
-//! A hub and agents that have nothing but a bus between them.
+//! Tests of a hub and agents that are connected only by a bus.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "tests fail by panicking")]
 
@@ -118,7 +118,7 @@ impl Drop for Hub {
     }
 }
 
-/// An agent at work, until it is dropped. What it does on its cluster is told by the set of uids.
+/// An agent that runs until it is dropped.
 struct Edge {
     works: AgentWorks,
     hand: JoinHandle<()>,
@@ -159,7 +159,7 @@ impl Edge {
     }
 }
 
-/// Does what the agent's controllers do with works, for ever.
+/// Simulates the agent's controllers.
 async fn work(api: Api<ManifestWork>) {
     let mut works = watcher(api.clone(), watcher::Config::default())
         .default_backoff()
@@ -191,7 +191,7 @@ async fn work(api: Api<ManifestWork>) {
     }
 }
 
-/// The status that a work comes to.
+/// Returns the expected final status of a work.
 fn done(work: &ManifestWork) -> Value {
     let manifests = serde_json::to_string(&work.spec.workload).unwrap();
     json!({
@@ -241,7 +241,7 @@ async fn delete(api: &Api<ManifestWork>, name: &str) {
     api.delete(name, &DeleteParams::default()).await.unwrap();
 }
 
-/// Waits until this holds of the works there, by name.
+/// Waits until the works, by name, satisfy the condition.
 async fn until(
     api: &Api<ManifestWork>,
     what: &str,
@@ -257,7 +257,7 @@ async fn until(
             if holds(&works) {
                 return works;
             }
-            // Time is paused: this waits for whoever else is at work.
+            // The clock is paused, so this only yields until other tasks are idle.
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
@@ -271,9 +271,9 @@ fn on_hub(hub: &ApiServer, cluster: &str) -> Api<ManifestWork> {
     Api::namespaced(hub.uncounted_client(), cluster)
 }
 
-/// C100 and C107 among it: the agent sees each version and label as the hub has it.
+/// The agent sees each version and label exactly as on the hub.
 #[tokio::test(start_paused = true)]
-async fn a_work_lives_and_ends_over_a_bus() {
+async fn a_work_is_created_updated_and_deleted_over_a_bus() {
     let (bus, api) = (Loopback::new(), hub_api().await);
     let _hub = Hub::start(&bus, api.client()).await;
     let edge = Edge::start(&bus, "edge-a", None).await;
@@ -301,9 +301,9 @@ async fn a_work_lives_and_ends_over_a_bus() {
     until(&here, "gone here", BTreeMap::is_empty).await;
 }
 
-/// What an agent writes just before its end arrives.
+/// A status written just before shutdown still arrives.
 #[tokio::test(start_paused = true)]
-async fn the_last_statuses_are_told_before_the_end() {
+async fn statuses_are_flushed_at_shutdown() {
     let (bus, api) = (Loopback::new(), hub_api().await);
     let _hub = Hub::start(&bus, api.client()).await;
     let there = on_hub(&api, "edge-a");
@@ -330,7 +330,7 @@ async fn the_last_statuses_are_told_before_the_end() {
     until(&there, "told", |works| works.values().all(is_last)).await;
 }
 
-/// C109, and what has changed meanwhile; with and without what the agent had.
+/// Runs both with and without a persistent store.
 #[tokio::test(start_paused = true)]
 async fn an_agent_that_was_away_catches_up() {
     let dir = tempfile::tempdir().unwrap();
@@ -347,7 +347,7 @@ async fn an_agent_that_was_away_catches_up() {
         delete(&there, "deleted").await;
         change(&there, "changed", json!({"spec": spec("second")})).await;
         create(&there, "created", "first").await;
-        // Nobody is there to say that it is gone.
+        // No agent is there to confirm the deletion.
         tokio::time::sleep(Duration::from_secs(60)).await;
         assert_eq!(
             there
@@ -369,10 +369,10 @@ async fn an_agent_that_was_away_catches_up() {
     }
 }
 
-/// A bus that never gets anywhere.
-struct Away;
+/// A bus that never connects.
+struct OfflineBus;
 
-impl Bus for Away {
+impl Bus for OfflineBus {
     fn open(&self, session: Session) -> Connection {
         let Connection { publisher, .. } = Loopback::new().open(session);
         let (sender, events) = tokio::sync::mpsc::channel(1);
@@ -381,7 +381,7 @@ impl Bus for Away {
         sender
             .try_send(BusEvent::Lost { reason, retry_in })
             .unwrap();
-        // The receiver's end ends the task.
+        // The task ends when the receiver is dropped.
         tokio::spawn(async move { sender.closed().await });
         let publisher: Publisher = publisher;
         Connection { publisher, events }
@@ -389,7 +389,7 @@ impl Bus for Away {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_agent_starts_while_its_broker_is_away_with_what_it_had() {
+async fn an_agent_starts_from_its_store_while_the_broker_is_down() {
     let dir = tempfile::tempdir().unwrap();
     let file = Some(dir.path().join("works.redb"));
     let (bus, api) = (Loopback::new(), hub_api().await);
@@ -400,7 +400,7 @@ async fn an_agent_starts_while_its_broker_is_away_with_what_it_had() {
     until(&there, "applied", |works| is_done(&works["one"])).await;
     edge.stop().await;
     drop(hub);
-    let edge = Edge::start(&Away, "edge-a", file).await;
+    let edge = Edge::start(&OfflineBus, "edge-a", file).await;
     let here = edge
         .api("edge-a")
         .list(&ListParams::default())
@@ -414,9 +414,10 @@ async fn an_agent_starts_while_its_broker_is_away_with_what_it_had() {
     assert!(lost.contains("connection refused"), "{lost}");
 }
 
-/// Nobody has to wait for an agent that has never said anything; when it comes, it hears of it.
+/// A deletion does not wait for an agent that has never reported. The agent learns of it when it
+/// connects.
 #[tokio::test(start_paused = true)]
-async fn what_no_agent_has_answered_for_can_go() {
+async fn an_unreported_work_is_deleted_without_its_agent() {
     let (bus, api) = (Loopback::new(), hub_api().await);
     let _hub = Hub::start(&bus, api.client()).await;
     let there = on_hub(&api, "edge-b");
@@ -429,7 +430,7 @@ async fn what_no_agent_has_answered_for_can_go() {
     until(&there, "gone", BTreeMap::is_empty).await;
 }
 
-/// Whoever takes the finalizer away by hand means it: the agent is told.
+/// Removing the finalizer by hand still deletes the work on the agent.
 #[tokio::test(start_paused = true)]
 async fn what_was_forced_out_of_the_hub_goes_from_its_cluster() {
     let (bus, api) = (Loopback::new(), hub_api().await);
@@ -444,7 +445,7 @@ async fn what_was_forced_out_of_the_hub_goes_from_its_cluster() {
     delete(&there, "one").await;
     let names = |works: &BTreeMap<String, _>| works.keys().cloned().collect::<Vec<_>>();
     until(&here, "one is gone", |works| names(works) == ["two"]).await;
-    // Also while the hub was not there to see it.
+    // This also works while the hub is down.
     drop(hub);
     change(&there, "two", json!({"metadata": {"finalizers": null}})).await;
     delete(&there, "two").await;
@@ -453,7 +454,7 @@ async fn what_was_forced_out_of_the_hub_goes_from_its_cluster() {
     assert_eq!(hub.store.works(), 0);
 }
 
-/// A name that another source uses, too, and one that is used again.
+/// Covers a name shared by two sources, and a reused name.
 #[tokio::test(start_paused = true)]
 async fn names_do_not_collide() {
     let any = Dialect::SdkGo(Topics {
@@ -480,7 +481,7 @@ async fn names_do_not_collide() {
             options: options(),
         };
         hubs.push(Hub::start_as(source, &bus, api.client()).await);
-        // Of a cluster that is reached another way nothing is sent.
+        // Nothing is sent for a cluster with another driver.
         create(&on_hub(api, "edge-b"), "elsewhere", "first").await;
     }
     let edge = Edge::start_as(&bus, "edge-a", None, any).await;
@@ -499,7 +500,7 @@ async fn names_do_not_collide() {
         names[1].starts_with("one-") && names[1].len() == 12,
         "{names:?}"
     );
-    // The first is deleted and made anew while the other stays.
+    // The first is recreated while the other stays.
     delete(&theirs[0], "one").await;
     until(&theirs[0], "gone", BTreeMap::is_empty).await;
     let anew = create(&theirs[0], "one", "second").await;
@@ -507,7 +508,7 @@ async fn names_do_not_collide() {
     assert_eq!(here.get("one").await.unwrap().uid(), anew.uid());
     let elsewhere = on_hub(&apis[0], "edge-b").get("elsewhere").await.unwrap();
     assert_eq!(elsewhere.finalizers(), &[] as &[String]);
-    // And forced out and made anew while the agent is deaf to it.
+    // Then it is force-deleted and recreated while the agent is disconnected from its hub.
     drop(hubs.remove(0));
     change(&theirs[0], "one", json!({"metadata": {"finalizers": null}})).await;
     delete(&theirs[0], "one").await;
@@ -521,7 +522,7 @@ async fn names_do_not_collide() {
     );
 }
 
-/// Refuses statuses of works called `bad`, as long as it is told to.
+/// Rejects the status of works named `bad` while the flag is set.
 #[derive(Default)]
 struct NoBad(AtomicBool);
 
@@ -541,7 +542,7 @@ impl Admission for NoBad {
     }
 }
 
-/// A status that cannot be written keeps no other waiting, and is written when that is possible.
+/// A rejected status is retried and blocks no other.
 #[tokio::test(start_paused = true)]
 async fn a_status_that_the_hub_refuses_stops_no_other() {
     let recorder = PrometheusBuilder::new().build_recorder();
@@ -573,7 +574,7 @@ async fn a_status_that_the_hub_refuses_stops_no_other() {
     until(&there, "all", |works| works.values().all(is_done)).await;
 }
 
-/// What cannot be sent says so where its owner looks, and stops nothing else; mended, it goes.
+/// An unsendable work reports that in its status, blocks no other, and is sent once it is fixed.
 #[tokio::test(start_paused = true)]
 async fn a_work_that_cannot_be_sent_says_so() {
     let (bus, api) = (Loopback::new(), hub_api().await);
@@ -696,7 +697,7 @@ async fn a_refused_status_is_replaced_by_a_reduced_one() {
     until(&there, "the full status", |works| is_done(&works["w"])).await;
 }
 
-/// As a client-side `kubectl apply` leaves it: with a copy of itself in an annotation.
+/// Returns a work with the last-applied annotation of a client-side `kubectl apply`.
 fn applied(name: &str, bytes: usize) -> ManifestWork {
     let map = json!({
         "apiVersion": "v1", "kind": "ConfigMap",
@@ -707,7 +708,7 @@ fn applied(name: &str, bytes: usize) -> ManifestWork {
         "metadata": {"name": name},
         "spec": {"workload": {"manifests": [map]}},
     });
-    // kubectl itself has no room for more.
+    // The annotation cannot be any larger.
     let mut copy = work.to_string();
     copy.truncate(240_000);
     work["metadata"]["annotations"] =
@@ -716,7 +717,7 @@ fn applied(name: &str, bytes: usize) -> ManifestWork {
 }
 
 #[tokio::test(start_paused = true)]
-async fn works_as_kubectl_applies_them_arrive_and_go() {
+async fn works_from_kubectl_apply_are_delivered_and_deleted() {
     let (bus, api) = (Loopback::new(), hub_api().await);
     let _hub = Hub::start(&bus, api.client()).await;
     let there = on_hub(&api, "edge-a");
@@ -737,8 +738,8 @@ async fn works_as_kubectl_applies_them_arrive_and_go() {
     }
 }
 
-/// Annotations that no event can carry keep a work from being sent, and never from being deleted,
-/// whether its agent has an older version of it or nothing.
+/// Oversized annotations block sending but never deletion, whether or not the agent has an older
+/// version.
 #[tokio::test(start_paused = true)]
 async fn a_work_that_cannot_be_sent_can_be_deleted() {
     let (bus, api) = (Loopback::new(), hub_api().await);
@@ -770,7 +771,7 @@ async fn a_work_that_cannot_be_sent_can_be_deleted() {
     until(&here, "gone", BTreeMap::is_empty).await;
 }
 
-/// What is wrong with one manifest of a bundle is that one's: the agent gets them all.
+/// An invalid manifest does not block the bundle.
 #[tokio::test(start_paused = true)]
 async fn a_bundle_with_a_manifest_that_cannot_be_applied_arrives() {
     let bus = Loopback::new();
@@ -790,7 +791,7 @@ async fn a_bundle_with_a_manifest_that_cannot_be_applied_arrives() {
     let text = String::from_utf8(outgoing.message.payload.to_vec()).unwrap();
     let text = text.replace(r#""name":"taken-out""#, r#""generateName":"web-""#);
     assert!(text.contains("generateName"));
-    // The size is for the agent to report, too.
+    // The agent also reports an oversized manifest.
     let text = text.replace("first", &"x".repeat(600_000));
     assert!(text.len() > 600_000);
     outgoing.message.payload = text.into();
@@ -802,7 +803,7 @@ async fn a_bundle_with_a_manifest_that_cannot_be_applied_arrives() {
     assert!(manifests[0].as_json().contains("generateName"));
 }
 
-/// An event of the design text with one manifest: the status of its object comes back whole.
+/// The enhancement's single-manifest event returns the object's full status.
 #[tokio::test(start_paused = true)]
 async fn a_manifest_event_is_answered_with_the_status_of_its_object() {
     let bus = Loopback::new();
@@ -858,7 +859,7 @@ async fn a_manifest_event_is_answered_with_the_status_of_its_object() {
     }
 }
 
-/// An agent with a clock that was set back, over a restart with what it had.
+/// The clock is set back across a restart with a persistent store.
 #[tokio::test(start_paused = true)]
 async fn an_agent_keeps_above_the_sequence_ids_of_its_last_life() {
     let (bus, api) = (Loopback::new(), hub_api().await);
@@ -882,10 +883,9 @@ async fn an_agent_keeps_above_the_sequence_ids_of_its_last_life() {
     assert!(next > id + (3_600_000 << 22), "{next} {id}");
 }
 
-/// Whatever the bus does, and whoever starts anew: in the end each cluster has what the hub wants,
-/// and the hub knows.
+/// Hub and agents converge despite bus faults and restarts.
 #[tokio::test(start_paused = true)]
-async fn whatever_happens_hub_and_agents_come_to_agree() {
+async fn hub_and_agents_converge_under_faults() {
     for seed in 0..6 {
         agree(seed).await;
     }
@@ -941,7 +941,7 @@ async fn agree(seed: u64) {
         let what = format!("seed {seed}, {cluster}");
         let there = on_hub(&api, cluster);
         until(&there, &what, all).await;
-        // Two rounds of requests later it is still so.
+        // The state is stable after two more resyncs.
         tokio::time::sleep(Duration::from_secs(25)).await;
         let there = until(&there, &what, all).await;
         let here = until(&edges[cluster].api(cluster), &what, all).await;

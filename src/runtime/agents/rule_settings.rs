@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use muster_core::rule_events::Room;
+use muster_core::rule_events::QueueCapacity;
 use muster_core::watch_rules::Exclusions;
 use muster_rules::sinks::{LogSinks, LogTarget, MqttSinks};
 use muster_rules::{RuleSettings, RulesDeps, SinkFactory};
@@ -41,7 +41,7 @@ pub(super) fn rules_of(
             debounce_max: settings.watch.debounce_max,
             heartbeat: settings.watch.heartbeat,
             wholesale: settings.watch.restart == Restart::Wholesale,
-            room: Room {
+            room: QueueCapacity {
                 events: whole(settings.rules.queue_events.get()),
                 bytes: whole(settings.rules.queue_bytes.get()),
             },
@@ -132,7 +132,7 @@ mod tests {
             debounce_max: Duration::from_secs(3),
             heartbeat: Duration::from_secs(30),
             wholesale: true,
-            room: Room::default(),
+            room: QueueCapacity::default(),
             never_watch: Exclusions::default(),
             data_dir: None,
             discovery_limit: DISCOVERY_LIMIT,
@@ -156,7 +156,7 @@ mod tests {
             debounce_max: Duration::from_secs(8),
             heartbeat: Duration::from_secs(9),
             wholesale: false,
-            room: Room {
+            room: QueueCapacity {
                 events: 5,
                 bytes: 70_000,
             },

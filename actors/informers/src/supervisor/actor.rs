@@ -146,8 +146,8 @@ impl WatchSupervisor {
         let now = Instant::now();
         let refused = |key: &WatchKey| self.refusals.is_backing_off(key, now);
         let open = self.pool.active().map(|informer| informer.key.clone());
-        let places = self.subscriptions.places(self.limits.widen_after, refused);
-        self.plan = plan(&places, self.limits, &open.collect(), refused);
+        let demands = self.subscriptions.demands(self.limits.widen_after, refused);
+        self.plan = plan(&demands, self.limits, &open.collect(), refused);
         self.converge(ctx);
 
         if let Some(timer) = self.retry_timer.take() {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use muster_core::watch_plan::{Place, Resource, Scope, WatchKey};
+use muster_core::watch_plan::{Demand, Resource, Scope, WatchKey};
 
 use crate::area::{Area, AreaSubscription};
 use crate::subscription::Subscription;
@@ -131,13 +131,13 @@ impl SubscriptionRegistry {
         self.types.contains_key(resource) || self.areas_of(resource).next().is_some()
     }
 
-    /// Summarizes the subscriptions as input for the watch plan. See [`Place::names`].
-    pub(super) fn places(
+    /// Summarizes the subscriptions as input for the watch plan. See [`Demand::names`].
+    pub(super) fn demands(
         &self,
         widen_after: usize,
         refused: impl Fn(&WatchKey) -> bool,
-    ) -> Vec<Place> {
-        let empty = |resource: &Resource, namespace: &Arc<str>, since, whole| Place {
+    ) -> Vec<Demand> {
+        let empty = |resource: &Resource, namespace: &Arc<str>, since, whole| Demand {
             resource: resource.clone(),
             namespace: Arc::clone(namespace),
             since,
@@ -145,29 +145,29 @@ impl SubscriptionRegistry {
             names: Vec::new(),
             whole,
         };
-        let mut places = HashMap::new();
+        let mut demands = HashMap::new();
         for (area, entry) in &self.areas {
             // A cluster-wide area shares its place with cluster-scoped objects.
             let namespace = area.namespace.clone().unwrap_or_default();
-            let place = empty(&area.resource, &namespace, entry.since, true);
-            places.insert((&area.resource, namespace), place);
+            let demand = empty(&area.resource, &namespace, entry.since, true);
+            demands.insert((&area.resource, namespace), demand);
         }
         for (resource, namespaces) in &self.types {
             for (namespace, Namespace { since, objects }) in namespaces {
-                let place = places
+                let demand = demands
                     .entry((resource, Arc::clone(namespace)))
                     .or_insert_with(|| empty(resource, namespace, *since, false));
-                let names = if refused(&place.wide()) {
+                let names = if refused(&demand.wide()) {
                     objects.len()
                 } else {
                     widen_after.max(2)
                 };
-                place.since = place.since.min(*since);
-                place.objects = objects.len();
-                place.names = objects.keys().take(names).cloned().collect();
+                demand.since = demand.since.min(*since);
+                demand.objects = objects.len();
+                demand.names = objects.keys().take(names).cloned().collect();
             }
         }
-        places.into_values().collect()
+        demands.into_values().collect()
     }
 }
 

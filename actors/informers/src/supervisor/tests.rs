@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::{Addr, Handler, Message};
-use muster_core::watch_plan::{Place, Resource, Scope, WatchKey};
+use muster_core::watch_plan::{Demand, Resource, Scope, WatchKey};
 
 use super::notifier::{CoverageNotifier, WatchCoverage};
 use super::registry::SubscriptionRegistry;
@@ -23,8 +23,8 @@ impl Handler<CountObjects> for WatchSupervisor {
     type Result = usize;
 
     fn handle(&mut self, _: CountObjects, _: &mut Self::Context) -> usize {
-        let places = self.subscriptions.places(2, |_| false);
-        places.iter().map(|place| place.objects).sum()
+        let demands = self.subscriptions.demands(2, |_| false);
+        demands.iter().map(|demand| demand.objects).sum()
     }
 }
 
@@ -136,13 +136,13 @@ async fn a_batch_is_one_message_per_subscriber() {
 #[actix::test]
 async fn removing_the_last_subscription_leaves_nothing_behind() {
     let (mut registry, [(_, subscription)]) = registry([("ns1", "x")]);
-    assert_eq!(registry.places(2, |_| false)[0].objects, 1);
+    assert_eq!(registry.demands(2, |_| false)[0].objects, 1);
     let mut router = router(&registry, Scope::Cluster);
     registry.remove(&subscription);
     router.remove(&subscription);
     assert!(!registry.has_type(&pods()));
     assert!(!router.deleted(&object("ns1", "x", 1)));
-    assert_eq!(registry.places(2, |_| false), []);
+    assert_eq!(registry.demands(2, |_| false), []);
 }
 
 #[actix::test]
@@ -204,22 +204,22 @@ async fn coverage_changes_reach_the_affected_subscribers() {
 #[actix::test]
 async fn places_are_ordered_by_their_first_subscription() {
     let (registry, subscriptions) = registry([("b", "x"), ("a", "x"), ("b", "y"), ("b", "z")]);
-    let mut places = registry.places(2, |_| false);
-    places.sort_by_key(|place| place.since);
-    let seen = |place: &Place| {
+    let mut demands = registry.demands(2, |_| false);
+    demands.sort_by_key(|demand| demand.since);
+    let seen = |demand: &Demand| {
         (
-            place.namespace.to_string(),
-            place.objects,
-            place.names.len(),
+            demand.namespace.to_string(),
+            demand.objects,
+            demand.names.len(),
         )
     };
     let expected = [("b".to_owned(), 3, 2), ("a".to_owned(), 1, 1)];
-    assert_eq!(places.iter().map(seen).collect::<Vec<_>>(), expected);
+    assert_eq!(demands.iter().map(seen).collect::<Vec<_>>(), expected);
     // Without the wide watch, each object needs its own.
     let names: usize = registry
-        .places(2, |_| true)
+        .demands(2, |_| true)
         .iter()
-        .map(|place| place.names.len())
+        .map(|demand| demand.names.len())
         .sum();
     assert_eq!(names, subscriptions.len());
 }

@@ -11,7 +11,7 @@ use kube::Client;
 use kube::api::{Api, DeleteParams, Patch, PatchParams, PostParams};
 use muster_api::rules::{ClusterWatchRule, WatchRule, WatchRuleStatus};
 use muster_apiserver::{ApiServer, Storage};
-use muster_core::rule_events::Room;
+use muster_core::rule_events::QueueCapacity;
 use muster_core::watch_plan::WatchLimits;
 use muster_core::watch_rules::Exclusions;
 use serde_json::{Value, json};
@@ -182,7 +182,7 @@ impl ClusterWorld {
                     debounce_max: Duration::from_secs(3),
                     heartbeat,
                     wholesale,
-                    room: Room::default(),
+                    room: QueueCapacity::default(),
                     never_watch: Exclusions::default(),
                     data_dir,
                     discovery_limit: Duration::from_secs(15),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::Api;
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
-use muster_core::rule_events::{ObjectKey, Room, State};
+use muster_core::rule_events::{ObjectKey, QueueCapacity, State};
 use muster_core::watch_plan::Resource;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
@@ -130,7 +130,11 @@ fn an_empty_list_deletes_only_the_objects_of_its_area() {
         let metrics = SinkMetrics::new(&"c1".into(), &"log".into());
         let mut restored = delivered(&maps, &[("a", "x"), ("b", "y")]);
         restored.extend(delivered(&secrets, &[("a", "s")]));
-        let mut buffer = SinkBuffer::new(metrics, Room::default(), restored.into_iter().collect());
+        let mut buffer = SinkBuffer::new(
+            metrics,
+            QueueCapacity::default(),
+            restored.into_iter().collect(),
+        );
         // The other type is subscribed too, but not listed yet.
         buffer.add_area(&of(&secrets, None));
         buffer.add_area(area);

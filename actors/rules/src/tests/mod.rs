@@ -18,11 +18,11 @@ use std::time::Duration;
 use actix::{Actor, Addr, Context, Handler};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use muster_core::rule_events::{Event, ObjectKey, Room, State};
+use muster_core::rule_events::{Event, ObjectKey, QueueCapacity, State};
 use muster_core::watch_plan::Resource;
 use muster_core::watch_rules::{
-    Answer, Catalog, Exclusions, FoundResource, GroupVersion, Interest, Operation, Operations,
-    RuleSnapshot, Scan, compile_watch_rule, plan_rules,
+    Catalog, DiscoveredVersion, Exclusions, FoundResource, GroupVersion, Interest, Operation,
+    Operations, RuleSnapshot, Scan, compile_watch_rule, plan_rules,
 };
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
@@ -186,7 +186,7 @@ fn catalog() -> Catalog {
         namespaced: true,
         verbs: ["list", "watch"].map(str::to_owned).into(),
     };
-    let answer = Answer {
+    let answer = DiscoveredVersion {
         preferred: true,
         resources: Ok(vec![maps]),
     };
@@ -308,11 +308,15 @@ struct World {
 }
 
 impl World {
-    async fn start(room: Room, sink: FakeSink) -> Self {
+    async fn start(room: QueueCapacity, sink: FakeSink) -> Self {
         Self::start_with(room, sink, None).await
     }
 
-    async fn start_with(room: Room, sink: FakeSink, state: Option<(StateFile, Delivered)>) -> Self {
+    async fn start_with(
+        room: QueueCapacity,
+        sink: FakeSink,
+        state: Option<(StateFile, Delivered)>,
+    ) -> Self {
         tokio::time::pause();
         let (registry, cluster) = (Registry::new(), Arc::new(FakeCluster::default()));
         let supervisor = FakeSupervisor::default();

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::join_all;
-use muster_core::rule_events::Room;
+use muster_core::rule_events::QueueCapacity;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
@@ -115,9 +115,9 @@ async fn rules_that_come_and_go_leave_nothing_behind() {
 async fn concurrent_senders_keep_the_order_per_object() {
     const THREADS: usize = 10;
     // Large enough that no events are coalesced.
-    let room = Room {
+    let room = QueueCapacity {
         events: 4 * THREADS * 100,
-        ..Room::default()
+        ..QueueCapacity::default()
     };
     let world = World::start(room, FakeSink::new()).await;
     let threads = (0..THREADS).map(|thread| {

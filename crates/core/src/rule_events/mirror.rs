@@ -1,68 +1,68 @@
-//! What a sink is known to have of one area.
+//! Tracks the objects of one area that a sink has.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use super::{Operation, RuleNames};
 
-/// Numbers of lists from this one on are of no watch: somebody looks at an area once.
-pub const FIRST_LOOK: u64 = 1 << 63;
+/// Ids from here on belong to one-off relists, not to watches.
+pub const FIRST_RELIST: u64 = 1 << 63;
 
-/// Lists under way that are remembered. There are two while one watch takes the place of another;
-/// more have been given up without a word.
-const MOST_LISTS: usize = 4;
+/// Maximum number of tracked lists. Two overlap while a watch is replaced, and any more were
+/// abandoned.
+const MAX_LISTS: usize = 4;
 
 /// Namespace and name.
 type Key = (Arc<str>, Arc<str>);
 
-/// A state of an object that rules want.
+/// A state of an object that matches a rule.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct State {
     /// `metadata.uid`.
     pub uid: Arc<str>,
-    /// `metadata.resourceVersion` as the number that it is.
+    /// `metadata.resourceVersion` as a number.
     pub version: u64,
-    /// Hash of what the sink would get.
+    /// Hash of the sanitized object.
     pub hash: [u8; 32],
-    /// The rules that want to hear when it is gone. Kept with it, since what goes often says no more
-    /// what it was like.
+    /// The rules that want its deletion. They are stored because a deleted object may no longer
+    /// match them.
     pub on_delete: RuleNames,
 }
 
 impl State {
-    /// Whether the sink need not hear of this one after the other.
-    fn is_like(&self, other: &Self) -> bool {
+    /// Returns whether the two states look the same to a sink.
+    fn is_equivalent(&self, other: &Self) -> bool {
         self.uid == other.uid && self.hash == other.hash
     }
 }
 
-/// What a state means for the sink.
+/// How a new state affects the sink.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
-    /// It has to hear of it.
-    Tell(Operation),
-    /// It has it, or has had it.
+    /// The sink needs an event.
+    Emit(Operation),
+    /// The sink already has this state or a newer one.
     Known,
-    /// It has it. Other rules than before want to hear when it is gone.
+    /// The sink has this state, but different rules now want its deletion.
     OtherRules,
-    /// It does not have it, and a watch says so that another has taken the place of: the object has to
-    /// be read, since it may have gone.
-    Doubtful,
-    /// It would have to hear of it, and there is no room: the area has to be looked at again.
+    /// A replaced watch reported an object that the sink lacks. It may be deleted by now, so it
+    /// must be read.
+    Uncertain,
+    /// The sink needs an event but its buffer is full, so the area must be relisted.
     Missed,
 }
 
-/// What a complete list has left out.
+/// The objects that are missing from a complete list.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Absent {
-    /// Gone.
+    /// Objects that were deleted.
     pub gone: Vec<Gone>,
-    /// Another watch has shown these since the list began, which may be from before: they have to be
-    /// read.
-    pub doubtful: Vec<(Arc<str>, Arc<str>)>,
+    /// Objects that another watch reported after the list began. They must be read, because the
+    /// list may be older.
+    pub uncertain: Vec<(Arc<str>, Arc<str>)>,
 }
 
-/// An object that the sink has and that is gone.
+/// A deleted object that the sink still has.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Gone {
     /// Its namespace; empty for an object without one.
@@ -76,39 +76,38 @@ pub struct Gone {
 #[derive(Debug, Clone)]
 struct Known {
     state: State,
-    /// When it was seen last, by the mirror's own count.
+    /// The value of the mirror's counter when it was last seen.
     seen: u64,
 }
 
-/// What a sink is known to have of one area: all objects of a type in a namespace, or in the cluster.
-/// See the module.
+/// The objects of one area that a sink is known to have.
 #[derive(Debug, Default)]
 pub struct Mirror {
     known: HashMap<Key, Known>,
-    /// Versions of what has been deleted while a list is under way that may still show it.
+    /// Versions of deleted objects that a running list may still contain.
     tombstones: HashMap<Key, u64>,
-    /// Lists under way, by watch, and the count when they began.
+    /// Running lists by watch, with the counter at their start.
     lists: BTreeMap<u64, u64>,
-    /// The newest watch that has listed everything; older ones may tell something yet.
+    /// The newest watch that has completed a list. Older ones may still deliver events.
     watch: u64,
     count: u64,
 }
 
 impl Mirror {
-    /// A sink that has nothing.
+    /// Creates an empty mirror.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// What the sink had in an earlier life, which the next list is compared with. `state` has
-    /// version 0.
+    /// Adds an object that the sink had before a restart, to compare with the next list. `state`
+    /// has version 0.
     pub fn restore(&mut self, namespace: Arc<str>, name: Arc<str>, state: State) {
         let known = Known { state, seen: 0 };
         self.known.insert((namespace, name), known);
     }
 
-    /// The mirror of another area takes over what the sink has in a namespace, or in all of them, as
-    /// if it had just seen it.
+    /// Hands the objects of one namespace, or of all, to another area's mirror, where they count as
+    /// just seen.
     pub fn hand_over(&mut self, namespace: Option<&str>, to: &mut Self) {
         let inside = |(own, _): &Key| namespace.is_none_or(|namespace| *namespace == **own);
         for (key, known) in self.known.extract_if(|key, _| inside(key)) {
@@ -118,38 +117,38 @@ impl Mirror {
         }
     }
 
-    /// How many objects the sink has.
+    /// Returns the number of objects.
     pub fn len(&self) -> usize {
         self.known.len()
     }
 
-    /// Whether the sink has nothing.
+    /// Returns whether the sink has no objects.
     pub fn is_empty(&self) -> bool {
         self.known.is_empty()
     }
 
-    /// What the sink has: namespace, name and state.
-    pub fn told(&self) -> impl Iterator<Item = (&Arc<str>, &Arc<str>, &State)> {
+    /// Iterates over the namespace, name and state of each object.
+    pub fn delivered(&self) -> impl Iterator<Item = (&Arc<str>, &Arc<str>, &State)> {
         let all = self.known.iter();
         all.map(|((namespace, name), known)| (namespace, name, &known.state))
     }
 
-    /// Whether the sink has this object.
+    /// Returns whether the sink has this object.
     pub fn has(&self, namespace: &Arc<str>, name: &Arc<str>) -> bool {
         let key = (Arc::clone(namespace), Arc::clone(name));
         self.known.contains_key(&key)
     }
 
-    /// A watch begins to list the area.
+    /// Records that a watch has started to list the area.
     pub fn listing(&mut self, watch: u64) {
         self.lists.insert(watch, self.count);
-        while self.lists.len() > MOST_LISTS {
+        while self.lists.len() > MAX_LISTS {
             self.lists.pop_first();
         }
     }
 
-    /// An object has a state that rules want, as this watch or look says. `room` tells whether the
-    /// sink can be told of one more.
+    /// Records a matching state from a watch or relist. `room` says whether the buffer can take
+    /// another event.
     pub fn wanted(
         &mut self,
         watch: u64,
@@ -159,11 +158,11 @@ impl Mirror {
         room: bool,
     ) -> Verdict {
         let key = (Arc::clone(namespace), Arc::clone(name));
-        if self.is_late(&key, state.version) {
+        if self.is_stale(&key, state.version) {
             return Verdict::Known;
         }
         if watch < self.watch && !self.known.contains_key(&key) {
-            return Verdict::Doubtful;
+            return Verdict::Uncertain;
         }
         self.count += 1;
         let count = self.count;
@@ -171,10 +170,10 @@ impl Mirror {
         match self.known.get_mut(&key) {
             None if room => {
                 self.known.insert(key, known);
-                Verdict::Tell(Operation::Create)
+                Verdict::Emit(Operation::Create)
             }
             None => Verdict::Missed,
-            Some(before) if before.state.is_like(&known.state) => {
+            Some(before) if before.state.is_equivalent(&known.state) => {
                 let other_rules = before.state.on_delete != known.state.on_delete;
                 *before = known;
                 if other_rules {
@@ -185,7 +184,7 @@ impl Mirror {
             }
             Some(before) if room => {
                 *before = known;
-                Verdict::Tell(Operation::Update)
+                Verdict::Emit(Operation::Update)
             }
             Some(before) => {
                 before.seen = count;
@@ -194,8 +193,8 @@ impl Mirror {
         }
     }
 
-    /// An object has, in this version, gone, or is such that no rule wants it. If the sink has it,
-    /// it has to hear of its end: gives back [`State::on_delete`].
+    /// Records that an object was deleted or no longer matches. Returns [`State::on_delete`] if the
+    /// sink needs a deletion.
     pub fn unwanted(
         &mut self,
         namespace: &Arc<str>,
@@ -203,7 +202,7 @@ impl Mirror {
         version: u64,
     ) -> Option<RuleNames> {
         let key = (Arc::clone(namespace), Arc::clone(name));
-        if self.is_late(&key, version) {
+        if self.is_stale(&key, version) {
             return None;
         }
         if !self.lists.is_empty() {
@@ -212,8 +211,8 @@ impl Mirror {
         Some(self.known.remove(&key)?.state.on_delete)
     }
 
-    /// A newer state of the object has been seen.
-    fn is_late(&mut self, key: &Key, version: u64) -> bool {
+    /// Returns whether a newer state of the object has been seen.
+    fn is_stale(&mut self, key: &Key, version: u64) -> bool {
         if self
             .tombstones
             .get(key)
@@ -232,13 +231,13 @@ impl Mirror {
         late
     }
 
-    /// A watch has listed everything in the area, and `listed` says what that was.
+    /// Records a complete list. `listed` says whether it contained an object.
     pub fn listed(&mut self, watch: u64, listed: impl Fn(&str, &str) -> bool) -> Absent {
         let mut absent = Absent::default();
         let Some(began) = self.lists.remove(&watch) else {
-            return absent; // it began before anybody listened
+            return absent; // the list started before the subscription
         };
-        if watch < FIRST_LOOK {
+        if watch < FIRST_RELIST {
             self.watch = self.watch.max(watch);
         }
         self.known.retain(|(namespace, name), known| {
@@ -247,7 +246,7 @@ impl Mirror {
             }
             let (namespace, name) = (Arc::clone(namespace), Arc::clone(name));
             if known.seen > began {
-                absent.doubtful.push((namespace, name));
+                absent.uncertain.push((namespace, name));
                 return true;
             }
             absent.gone.push(Gone {
@@ -263,12 +262,12 @@ impl Mirror {
         absent
             .gone
             .sort_by(|a, b| (&a.namespace, &a.name).cmp(&(&b.namespace, &b.name)));
-        absent.doubtful.sort();
+        absent.uncertain.sort();
         absent
     }
 
-    /// Somebody has read an object, and it was not there. Gives back [`State::on_delete`], unless it
-    /// has been seen meanwhile, that is after [`Mirror::count`] was `asked`.
+    /// Records that a read did not find an object. Returns [`State::on_delete`], unless the object
+    /// was seen after [`Mirror::count`] was `asked`.
     pub fn absent(
         &mut self,
         namespace: &Arc<str>,
@@ -281,7 +280,7 @@ impl Mirror {
         Some(known.state.on_delete)
     }
 
-    /// How many states have been seen.
+    /// Returns the number of states seen so far.
     pub const fn count(&self) -> u64 {
         self.count
     }

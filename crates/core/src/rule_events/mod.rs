@@ -1,4 +1,4 @@
-//! From states of objects to events for a sink: each change once, in order, and none lost.
+//! Turns object states into sink events, in order and without duplicates or losses.
 //!
 //! ```text
 //!  states, deletions, ┌────────┐ create, update, delete ┌─────────┐ batches
@@ -8,13 +8,12 @@
 //!                     └────────┘                        └─────────┘
 //! ```
 //!
-//! Watch events do not tell what a sink has to hear: a list shows what the sink has had long ago,
-//! two watches that overlap show everything twice, and nothing shows what vanished between two
-//! watches. So the operation is decided by what the sink is known to have ([`Mirror`]).
+//! Watch events cannot be forwarded as they are. A list repeats what the sink already has,
+//! overlapping watches deliver everything twice, and deletions between two watches have no event.
+//! So [`Mirror`] derives the operation from what the sink has.
 //!
-//! What a sink cannot take at once waits ([`Pending`]). Its room is bounded; what finds none is not
-//! remembered as had, so that a later look at the objects finds it again. Nobody is ever made to
-//! wait: the watches serve others, too.
+//! Events wait in the bounded [`Pending`] queue. One that does not fit is not recorded in the
+//! mirror, so a relist finds it again. Watches are shared and never wait for a sink.
 
 mod mirror;
 mod pending;
@@ -22,8 +21,8 @@ mod pending;
 use std::fmt;
 use std::sync::Arc;
 
-pub use mirror::{Absent, FIRST_LOOK, Gone, Mirror, State, Verdict};
-pub use pending::{Event, Pending, Record, Room};
+pub use mirror::{Absent, FIRST_RELIST, Gone, Mirror, State, Verdict};
+pub use pending::{Event, Pending, QueueCapacity, Record};
 
 use crate::watch_plan::Resource;
 pub use crate::watch_rules::{Operation, RuleNames};
@@ -39,7 +38,7 @@ pub struct ObjectKey {
     pub name: Arc<str>,
 }
 
-/// For people: `apps/v1/deployments default/web`.
+/// Formats as `apps/v1/deployments default/web`.
 impl fmt::Display for ObjectKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let resource = &self.resource;

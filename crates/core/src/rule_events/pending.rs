@@ -1,4 +1,4 @@
-//! What waits for a sink.
+//! The queue of events for a sink.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -10,24 +10,24 @@ use super::{ObjectKey, Operation, RuleNames, State};
 /// One event for a sink.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Event {
-    /// Rises by one with each event of the sink, for as long as the process lives.
+    /// Increases by one with each event of the sink, until the process restarts.
     pub sequence: u64,
     /// The object.
     pub key: ObjectKey,
     /// Its kind.
     pub kind: Arc<str>,
-    /// What has become of it.
+    /// The kind of change.
     pub operation: Operation,
-    /// `metadata.uid` of the state that was seen last; empty if none was.
+    /// `metadata.uid` of the last seen state, or empty.
     pub uid: Arc<str>,
-    /// `metadata.resourceVersion` of it; 0 if none was.
+    /// `metadata.resourceVersion` of the last seen state, or 0.
     pub version: u64,
     /// The sanitized object as JSON, with its fields [in order](crate::watch_rules::Ordered).
     /// `None` for a deletion.
     pub object: Option<Arc<str>>,
-    /// The rules that want to hear of it.
+    /// The matching rules.
     pub rules: RuleNames,
-    /// What the sink has once it has taken this; `None` if the object is gone.
+    /// The sink's state of the object after this event. `None` for a deletion.
     pub has: Option<State>,
     /// When it was seen.
     pub seen: Timestamp,
@@ -39,26 +39,26 @@ impl Event {
     }
 }
 
-/// What a sink has of an object, to be remembered.
+/// The sink's state of an object, to be persisted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record {
     /// The object.
     pub key: ObjectKey,
-    /// Its state; `None` if it is gone, or not wanted any more.
+    /// Its state, or `None` if it was deleted or no longer matches.
     pub has: Option<State>,
 }
 
-/// How much may wait.
+/// The capacity of a sink's queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Room {
-    /// Events.
+pub struct QueueCapacity {
+    /// Maximum number of events.
     pub events: usize,
-    /// Bytes of objects in them.
+    /// Maximum total size of their objects, in bytes.
     pub bytes: usize,
 }
 
-impl Default for Room {
-    /// An event without its object takes some 300 B: 8.3 MiB in all.
+impl Default for QueueCapacity {
+    /// An event takes about 300 B without its object, so the total is 8.3 MiB.
     fn default() -> Self {
         Self {
             events: 1_024,
@@ -73,19 +73,19 @@ impl Default for Room {
 /// batch returns to its front.
 #[derive(Debug)]
 pub struct Pending {
-    room: Room,
-    /// Those that the sink is being told, which may have to be told once more.
+    room: QueueCapacity,
+    /// The batch in flight, kept for a retry.
     taken: VecDeque<Event>,
     waiting: VecDeque<Event>,
     bytes: usize,
     sequence: u64,
-    /// Sequence of the newest event that waits for an object.
+    /// The sequence number of each object's newest queued event.
     newest: HashMap<ObjectKey, u64>,
 }
 
 impl Pending {
-    /// Nothing waits.
-    pub fn new(room: Room) -> Self {
+    /// Creates an empty queue.
+    pub fn new(room: QueueCapacity) -> Self {
         Self {
             room,
             taken: VecDeque::new(),
@@ -96,9 +96,8 @@ impl Pending {
         }
     }
 
-    /// Whether an event with an object of so many bytes has room. One for an object of which an
-    /// event waits takes its place when it gets tight, and one that is larger than all room has it
-    /// while nothing else waits.
+    /// Returns whether an event with an object of `bytes` fits. It may fit by replacing a queued
+    /// event of the same object. An empty queue accepts any size.
     pub fn has_room(&self, key: &ObjectKey, bytes: usize) -> bool {
         if self.is_empty() {
             return true;
@@ -107,21 +106,21 @@ impl Pending {
         fits && self.bytes + bytes <= self.room.bytes
     }
 
-    /// Whether less than half of the room is taken: what was missed can be looked for.
-    pub fn has_ease(&self) -> bool {
+    /// Returns whether the queue is less than half full, so that a relist can proceed.
+    pub fn has_headroom(&self) -> bool {
         self.len() * 2 <= self.room.events && self.bytes * 2 <= self.room.bytes
     }
 
-    /// Adds an event; its sequence is set here. Deletions are taken without room, too: they have no
-    /// object, and there is one at most for each object that the sink has.
+    /// Adds an event and assigns its sequence number. Deletions are always accepted: they carry no
+    /// object, and there is at most one per mirrored object.
     pub fn push(&mut self, mut event: Event) {
         if let Some(index) = self.replaces(&event.key) {
             let before = &self.waiting[index];
             event.sequence = before.sequence;
             event.operation = both(before.operation, event.operation);
-            event.rules = all_of(&before.rules, event.rules);
+            event.rules = merge_rules(&before.rules, event.rules);
             self.bytes -= before.bytes();
-            // At the place of the one before, so that the object waits no longer.
+            // Keep the earlier position, so that the object is not delayed.
             self.bytes += event.bytes();
             self.waiting[index] = event;
             return;
@@ -133,15 +132,15 @@ impl Pending {
         self.waiting.push_back(event);
     }
 
-    /// Where an event waits in whose place one for the same object comes, once it gets tight.
+    /// Returns the position of the event that a new one would replace, once the queue is half full.
     fn replaces(&self, key: &ObjectKey) -> Option<usize> {
-        if self.has_ease() {
+        if self.has_headroom() {
             return None;
         }
         self.newest_of(key)
     }
 
-    /// Where the newest event waits for an object.
+    /// Returns the position of an object's newest queued event.
     fn newest_of(&self, key: &ObjectKey) -> Option<usize> {
         let newest = self.newest.get(key)?;
         let found = self
@@ -150,8 +149,8 @@ impl Pending {
         found.ok()
     }
 
-    /// Something about an object that the sink need not hear of, and that is to be remembered. What
-    /// waits for the object takes it along; it is given back if nothing does.
+    /// Attaches a record that needs no event of its own to the object's queued event. Returns it if
+    /// there is none.
     pub fn settle(&mut self, record: Record) -> Option<Record> {
         let Record { key, has } = record;
         let event = match self.newest_of(&key) {
@@ -165,8 +164,8 @@ impl Pending {
         None
     }
 
-    /// The next events, so many and with so many bytes of objects at most, but one in any case. They
-    /// are to be [taken off](Pending::done) or [put back](Pending::again) before the next are taken.
+    /// Takes the next batch within the limits, but at least one event. [Acknowledge](Pending::done)
+    /// or [requeue](Pending::again) it before taking another.
     pub fn take(&mut self, events: usize, bytes: usize) -> Vec<Event> {
         let mut size = 0;
         while let Some(event) = self.waiting.front()
@@ -184,8 +183,8 @@ impl Pending {
         self.taken.iter().cloned().collect()
     }
 
-    /// The sink has what was taken, up to the event with this sequence: what is to be remembered of
-    /// it, in order.
+    /// Acknowledges the batch up to sequence number `last`. Returns the records to persist, in
+    /// order.
     pub fn done(&mut self, last: u64) -> Vec<Record> {
         let number = self.taken.partition_point(|event| event.sequence <= last);
         let record = |event: Event| {
@@ -196,7 +195,7 @@ impl Pending {
         self.taken.drain(..number).map(record).collect()
     }
 
-    /// The sink does not have it: it is taken again, before all others.
+    /// Returns the batch in flight to the front of the queue.
     pub fn again(&mut self) {
         while let Some(event) = self.taken.pop_back() {
             let newest = self.newest.entry(event.key.clone());
@@ -205,7 +204,7 @@ impl Pending {
         }
     }
 
-    /// Nothing waits any more, and nothing is taken.
+    /// Drops all events, including those in flight.
     pub fn clear(&mut self) {
         self.taken.clear();
         self.waiting.clear();
@@ -213,25 +212,25 @@ impl Pending {
         self.bytes = 0;
     }
 
-    /// Events that wait or are taken.
+    /// Returns the number of events queued or in flight.
     pub fn len(&self) -> usize {
         self.taken.len() + self.waiting.len()
     }
 
-    /// Whether nothing waits.
+    /// Returns whether there are no events.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// When the oldest that waits was seen.
+    /// Returns when the oldest event was seen.
     pub fn oldest(&self) -> Option<Timestamp> {
         let all = self.taken.iter().chain(&self.waiting);
         all.map(|event| event.seen).next()
     }
 }
 
-/// The rules of two events that become one.
-fn all_of(first: &RuleNames, second: RuleNames) -> RuleNames {
+/// Merges the rules of two events.
+fn merge_rules(first: &RuleNames, second: RuleNames) -> RuleNames {
     if first.iter().all(|rule| second.contains(rule)) {
         return second;
     }
@@ -239,7 +238,7 @@ fn all_of(first: &RuleNames, second: RuleNames) -> RuleNames {
     first.iter().chain(more).cloned().collect()
 }
 
-/// What has become of an object by two operations of which the sink has heard of neither.
+/// Merges two undelivered operations on one object.
 const fn both(first: Operation, second: Operation) -> Operation {
     match (first, second) {
         (_, Operation::Delete) => Operation::Delete,

@@ -22,7 +22,7 @@ fn rules(names: &[&str]) -> RuleNames {
     names.iter().map(|name| text(name)).collect()
 }
 
-/// As [`Mirror::unwanted`] and [`Mirror::absent`] answer.
+/// Converts the result of [`Mirror::unwanted`] or [`Mirror::absent`].
 fn verdict(on_delete: Option<RuleNames>) -> Verdict {
     on_delete.map_or(Verdict::Known, |_| DELETE)
 }
@@ -34,12 +34,12 @@ struct One(Mirror);
 impl One {
     fn sees(&mut self, name: &str, state: State) -> Verdict {
         self.0
-            .wanted(FIRST_LOOK, &text("ns"), &text(name), state, true)
+            .wanted(FIRST_RELIST, &text("ns"), &text(name), state, true)
     }
 
     fn misses(&mut self, name: &str, state: State) -> Verdict {
         self.0
-            .wanted(FIRST_LOOK, &text("ns"), &text(name), state, false)
+            .wanted(FIRST_RELIST, &text("ns"), &text(name), state, false)
     }
 
     fn loses(&mut self, name: &str, version: u64) -> Verdict {
@@ -50,32 +50,32 @@ impl One {
         verdict(self.0.absent(&text("ns"), &text(name), asked))
     }
 
-    /// What a complete list of these leaves out: gone, and doubtful.
+    /// Completes a list of `names`. Returns the deleted and the uncertain objects.
     fn lists(&mut self, watch: u64, names: &[&str]) -> (Vec<String>, Vec<String>) {
         let absent = self.0.listed(watch, |_, name| names.contains(&name));
         let gone = absent.gone.into_iter().map(|gone| gone.name.to_string());
-        let doubtful = absent
-            .doubtful
+        let uncertain = absent
+            .uncertain
             .into_iter()
             .map(|(_, name)| name.to_string());
-        (gone.collect(), doubtful.collect())
+        (gone.collect(), uncertain.collect())
     }
 }
 
-const CREATE: Verdict = Verdict::Tell(Operation::Create);
-const UPDATE: Verdict = Verdict::Tell(Operation::Update);
-const DELETE: Verdict = Verdict::Tell(Operation::Delete);
+const CREATE: Verdict = Verdict::Emit(Operation::Create);
+const UPDATE: Verdict = Verdict::Emit(Operation::Update);
+const DELETE: Verdict = Verdict::Emit(Operation::Delete);
 
-/// S82, S83, S86, S87: only an update may be left out, and only one that says nothing new.
+/// Only an update without a change may be skipped.
 #[test]
-fn what_the_sink_has_decides_the_operation() {
+fn the_mirror_decides_the_operation() {
     let mut one = One::default();
     assert_eq!(one.sees("a", state(1, 1)), CREATE);
     assert_eq!(one.sees("a", state(2, 1)), Verdict::Known);
     assert_eq!(one.sees("a", state(3, 2)), UPDATE);
     assert_eq!(one.loses("a", 4), DELETE);
     assert_eq!(one.sees("a", state(5, 2)), CREATE);
-    // Another object of that name with equal content is another object.
+    // A recreated object is new, even with equal content.
     let other = State {
         uid: "v".into(),
         ..state(7, 2)
@@ -84,22 +84,21 @@ fn what_the_sink_has_decides_the_operation() {
     assert_eq!(one.loses("b", 8), Verdict::Known);
 }
 
-/// S77, S152: what is being deleted is gone once.
+/// A terminating object causes only one deletion.
 #[test]
-fn an_object_goes_once() {
+fn an_object_is_deleted_once() {
     let mut one = One::default();
     one.sees("a", state(1, 1));
     assert_eq!(one.loses("a", 2), DELETE);
     assert_eq!(one.loses("a", 3), Verdict::Known);
 }
 
-/// S85: one name in two namespaces is two objects.
 #[test]
 fn namespaces_are_kept_apart() {
     let mut mirror = Mirror::new();
     for namespace in ["a", "b"] {
-        let told = mirror.wanted(1, &text(namespace), &text("x"), state(1, 1), true);
-        assert_eq!(told, CREATE, "{namespace}");
+        let delivered = mirror.wanted(1, &text(namespace), &text("x"), state(1, 1), true);
+        assert_eq!(delivered, CREATE, "{namespace}");
     }
     assert!(mirror.unwanted(&text("a"), &text("x"), 2).is_some());
     assert!(mirror.has(&text("b"), &text("x")));
@@ -115,9 +114,9 @@ fn states_of_an_older_watch_change_nothing() {
     assert!(!one.0.is_empty());
 }
 
-/// S71, S72, C142: what changed or went while nobody looked is found by the next list.
+/// The next list finds what was missed between watches.
 #[test]
-fn a_list_tells_what_is_gone_and_only_that() {
+fn a_list_reveals_exactly_the_missed_deletions() {
     let mut one = One::default();
     one.0.listing(1);
     for name in ["a", "b", "c"] {
@@ -128,13 +127,12 @@ fn a_list_tells_what_is_gone_and_only_that() {
     assert_eq!(one.sees("b", state(2, 2)), UPDATE);
     assert_eq!(one.sees("c", state(1, 1)), Verdict::Known);
     assert_eq!(one.lists(1, &["b", "c"]), (vec!["a".to_owned()], vec![]));
-    // A list that began before anybody listened says nothing.
+    // A list that started before the subscription is ignored.
     assert_eq!(one.lists(9, &[]), (vec![], vec![]));
     assert_eq!(one.0.len(), 2);
 }
 
-/// While one watch takes the place of another, the list of the new one may be older than what the
-/// old one has shown.
+/// While a watch is replaced, the new list can be older than the old watch's events.
 #[test]
 fn what_another_watch_has_shown_since_a_list_began_is_doubtful() {
     let mut one = One::default();
@@ -142,7 +140,7 @@ fn what_another_watch_has_shown_since_a_list_began_is_doubtful() {
     assert_eq!(one.sees("new", state(9, 1)), CREATE);
     assert_eq!(one.lists(2, &[]), (vec![], vec!["new".to_owned()]));
     let asked = one.0.count();
-    // Read, and not there; or seen once more meanwhile.
+    // A failed read counts only if the object has not been seen since.
     assert_eq!(one.is_absent("new", asked - 1), Verdict::Known);
     assert_eq!(one.is_absent("new", asked), DELETE);
     assert_eq!(one.is_absent("new", asked), Verdict::Known);
@@ -161,7 +159,7 @@ fn a_list_from_before_a_deletion_does_not_bring_the_object_back() {
 }
 
 #[test]
-fn what_finds_no_room_is_found_again() {
+fn a_dropped_event_is_found_by_the_next_list() {
     let mut one = One::default();
     assert_eq!(one.misses("a", state(1, 1)), Verdict::Missed);
     assert_eq!(one.sees("b", state(1, 1)), CREATE);
@@ -170,12 +168,12 @@ fn what_finds_no_room_is_found_again() {
     assert_eq!(one.sees("a", state(1, 1)), CREATE);
     assert_eq!(one.sees("b", state(2, 2)), UPDATE);
     assert_eq!(one.lists(7, &["a", "b"]), (vec![], vec![]));
-    // Nothing is ever missed that the sink has.
+    // An unchanged object needs no room.
     assert_eq!(one.misses("b", state(3, 2)), Verdict::Known);
 }
 
 #[test]
-fn what_the_sink_had_in_an_earlier_life_is_compared() {
+fn restored_state_is_compared_with_the_next_list() {
     let mut one = One::default();
     for (name, content) in [("same", 1), ("changed", 1), ("gone", 1)] {
         one.0.restore(text("ns"), text(name), state(0, content));
@@ -189,7 +187,7 @@ fn what_the_sink_had_in_an_earlier_life_is_compared() {
 }
 
 #[test]
-fn lists_that_are_given_up_are_forgotten() {
+fn abandoned_lists_are_forgotten() {
     let mut one = One::default();
     one.sees("a", state(1, 1));
     for watch in 0..100 {
@@ -199,9 +197,9 @@ fn lists_that_are_given_up_are_forgotten() {
     assert_eq!(one.lists(99, &[]), (vec!["a".to_owned()], vec![]));
 }
 
-/// What is gone often says no more what it was like: who hears of it was decided before.
+/// A deleted object may no longer match, so its rules are determined in advance.
 #[test]
-fn who_hears_of_the_end_is_kept_with_the_object() {
+fn deletion_rules_are_stored_with_the_object() {
     let mut one = One::default();
     let of = |version, names: &[&str]| State {
         on_delete: rules(names),
@@ -264,20 +262,20 @@ fn names(events: &[Event]) -> String {
 }
 
 fn room(events: usize, bytes: usize) -> Pending {
-    Pending::new(Room { events, bytes })
+    Pending::new(QueueCapacity { events, bytes })
 }
 
 /// S88, S89.
 #[test]
 fn events_leave_in_order_each_with_its_sequence() {
-    let mut pending = Pending::new(Room::default());
+    let mut pending = Pending::new(QueueCapacity::default());
     for n in 0..1000 {
         pending.push(event(&format!("load-{n}"), Operation::Create, "{}"));
     }
     let first = pending.take(600, usize::MAX);
     assert_eq!((first.len(), &*first[0].key.name), (600, "load-0"));
     pending.done(u64::MAX);
-    // Told late, it takes off only what it is about.
+    // A late acknowledgement removes only its own events.
     let rest = pending.take(600, usize::MAX);
     assert!(pending.done(600).is_empty());
     assert_eq!(rest.last().unwrap().key.name, text("load-999"));
@@ -289,7 +287,7 @@ fn events_leave_in_order_each_with_its_sequence() {
 }
 
 #[test]
-fn what_a_sink_did_not_take_is_taken_again_first() {
+fn a_failed_batch_is_retried_first() {
     let mut pending = room(10, 1_000);
     pending.push(event("a", Operation::Create, "1"));
     pending.push(event("a", Operation::Update, "2"));
@@ -314,36 +312,36 @@ fn batches_are_bounded_and_never_empty() {
     assert_eq!(pending.take(9, 1).len(), 1);
 }
 
-/// S90: with room every event is told; without, one for an object takes the place of the one
-/// before; and what is new has to be looked for later.
+/// Under pressure, an event replaces the previous one of its object, and new objects are left to a
+/// relist.
 #[test]
-fn when_it_gets_tight_an_object_has_one_event() {
+fn events_coalesce_under_pressure() {
     let mut pending = room(4, 1_000);
     pending.push(event("a", Operation::Create, "1"));
     pending.push(event("a", Operation::Update, "2"));
     pending.push(event("b", Operation::Create, "1"));
-    assert!(!pending.has_ease());
+    assert!(!pending.has_headroom());
     pending.push(event("a", Operation::Update, "3"));
     pending.push(event("b", Operation::Update, "2"));
     pending.push(event("c", Operation::Update, "1"));
     assert_eq!(pending.len(), 4);
     assert!(pending.has_room(&key("c"), 1) && !pending.has_room(&key("d"), 1));
-    // A deletion has no object and is taken all the same.
+    // A deletion has no object and is always accepted.
     pending.push(event("d", Operation::Delete, ""));
     pending.push(event("c", Operation::Delete, ""));
     pending.push(event("c", Operation::Create, "2"));
-    let told = "CREATE a 1, UPDATE a 3, CREATE b 2, UPDATE c 2, DELETE d -";
+    let delivered = "CREATE a 1, UPDATE a 3, CREATE b 2, UPDATE c 2, DELETE d -";
     let taken = pending.take(9, 1_000);
-    assert_eq!(names(&taken), told);
-    // Whoever drops what is not newer than the last drops nothing.
+    assert_eq!(names(&taken), delivered);
+    // A consumer that drops old sequence numbers loses nothing.
     assert!(taken.is_sorted_by_key(|event| event.sequence));
     pending.done(u64::MAX);
-    assert!(pending.has_ease());
+    assert!(pending.has_headroom());
 }
 
-/// What need not be told is remembered once what waits has been told, and not before.
+/// A record is persisted only after the object's queued event is delivered.
 #[test]
-fn what_is_not_told_is_remembered_in_its_turn() {
+fn records_without_events_keep_their_order() {
     let mut pending = room(10, 1_000);
     let record = |name: &str, content: u8| Record {
         key: key(name),
@@ -356,7 +354,7 @@ fn what_is_not_told_is_remembered_in_its_turn() {
     pending.push(event("a", Operation::Update, "2"));
     pending.take(2, 100);
     assert_eq!(pending.settle(record("a", 7)), None, "it waits");
-    assert_eq!(pending.settle(record("b", 8)), None, "it is being told");
+    assert_eq!(pending.settle(record("b", 8)), None, "it is in flight");
     let first = [
         Record {
             key: key("a"),
@@ -364,7 +362,7 @@ fn what_is_not_told_is_remembered_in_its_turn() {
         },
         record("b", 8),
     ];
-    // Put back, it is found as well.
+    // This also holds for a requeued event.
     pending.again();
     let last = Record {
         key: key("b"),
@@ -384,13 +382,13 @@ fn what_is_not_told_is_remembered_in_its_turn() {
     pending.push(event("c", Operation::Create, "1"));
     pending.take(1, 100);
     pending.clear();
-    assert!(pending.is_empty() && pending.has_ease());
+    assert!(pending.is_empty() && pending.has_headroom());
     assert!(pending.settle(record("a", 1)).is_some());
 }
 
-/// Two events that become one are for the rules of both: each may want one of the operations only.
+/// Each rule may want only one of the two operations.
 #[test]
-fn an_event_in_the_place_of_another_is_for_the_rules_of_both() {
+fn a_merged_event_has_the_rules_of_both() {
     let mut pending = room(1, 1_000);
     let of = |names: &[&str], operation| Event {
         rules: rules(names),
@@ -399,9 +397,9 @@ fn an_event_in_the_place_of_another_is_for_the_rules_of_both() {
     pending.push(of(&["create", "all"], Operation::Create));
     pending.push(of(&["all", "update"], Operation::Update));
     pending.push(of(&["all"], Operation::Update));
-    let told = pending.take(9, 100);
-    assert_eq!(names(&told), "CREATE a 1");
-    let mut named: Vec<&str> = told[0].rules.iter().map(|rule| &**rule).collect();
+    let delivered = pending.take(9, 100);
+    assert_eq!(names(&delivered), "CREATE a 1");
+    let mut named: Vec<&str> = delivered[0].rules.iter().map(|rule| &**rule).collect();
     named.sort_unstable();
     assert_eq!(named, ["all", "create", "update"]);
 }
@@ -412,9 +410,9 @@ fn bytes_count_and_one_event_always_has_room() {
     assert!(pending.has_room(&key("a"), 1_000));
     pending.push(event("a", Operation::Create, "123456"));
     assert!(pending.has_room(&key("b"), 2) && !pending.has_room(&key("b"), 3));
-    assert!(!pending.has_ease());
+    assert!(!pending.has_headroom());
     pending.push(event("a", Operation::Update, "1"));
-    assert!(pending.has_ease() && pending.has_room(&key("b"), 7));
+    assert!(pending.has_headroom() && pending.has_room(&key("b"), 7));
     pending.take(9, 100);
     pending.done(u64::MAX);
     assert!(pending.has_room(&key("b"), 1_000));
@@ -422,7 +420,7 @@ fn bytes_count_and_one_event_always_has_room() {
 
 /// A store of objects with a history, and watches that list it and follow it with a delay.
 struct World {
-    /// What has happened: name, and content or `None` for a deletion. The version is the index + 1.
+    /// Each change as name and content, with `None` for a deletion. Its version is its index + 1.
     history: Vec<(usize, Option<u8>)>,
 }
 
@@ -439,13 +437,13 @@ impl World {
     }
 }
 
-/// What a sink has, as it is told; refuses what makes no sense.
+/// A model sink that panics on inconsistent events.
 #[derive(Default)]
 struct Sink(BTreeMap<usize, u8>);
 
 impl Sink {
-    fn hears(&mut self, name: usize, content: Option<u8>, verdict: Verdict) {
-        let Verdict::Tell(operation) = verdict else {
+    fn receive(&mut self, name: usize, content: Option<u8>, verdict: Verdict) {
+        let Verdict::Emit(operation) = verdict else {
             return;
         };
         let before = match (operation, content) {
@@ -464,11 +462,10 @@ impl Sink {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(600))]
 
-    /// Watches are replaced again and again, the old one lagging behind the list of the new one and
-    /// ending at any point; and sometimes there is no room. In the end the sink has what is there,
-    /// and on the way each thing that it is told makes sense.
+    /// Watches are replaced repeatedly, old ones lag and end at any point, and the buffer is
+    /// sometimes full. Every event must be consistent, and the sink must converge.
     #[test]
-    fn a_sink_ends_with_what_is_there(
+    fn a_sink_converges_to_the_cluster(
         history in prop::collection::vec((0_usize..4, prop::option::weighted(0.7, 0_u8..3)), 1..60),
         steps in prop::collection::vec((0_u8..5, 0_usize..6), 0..80),
         (last, late) in (0_usize..60, 0_usize..20),
@@ -478,64 +475,64 @@ proptest! {
         let ns = text("ns");
         let (mut mirror, mut sink) = (Mirror::new(), Sink::default());
         let mut now = 0;
-        // Watches: number, and up to which version they have told.
+        // The id of each watch and the last version it delivered.
         let mut watches: Vec<(u64, usize)> = Vec::new();
         let mut next = 1;
         let show = |mirror: &mut Mirror, sink: &mut Sink, now: usize, watch: u64, name: usize, version: u64, content: Option<u8>, room: bool| {
-            let told = |mirror: &mut Mirror, watch: u64, version: u64, content: Option<u8>| match content {
+            let delivered = |mirror: &mut Mirror, watch: u64, version: u64, content: Option<u8>| match content {
                 Some(content) => mirror.wanted(watch, &ns, &names[name], state(version, content), room),
                 None => verdict(mirror.unwanted(&ns, &names[name], version)),
             };
             let mut content = content;
-            let mut verdict = told(mirror, watch, version, content);
-            if verdict == Verdict::Doubtful {
-                // It is read.
+            let mut verdict = delivered(mirror, watch, version, content);
+            if verdict == Verdict::Uncertain {
+                // Read the object.
                 let there = world.at(now).get(&name).copied();
                 let Some((version, there)) = there else { return };
                 content = Some(there);
-                verdict = told(mirror, FIRST_LOOK, version, content);
+                verdict = delivered(mirror, FIRST_RELIST, version, content);
             }
-            sink.hears(name, content, verdict);
+            sink.receive(name, content, verdict);
         };
         let all: Vec<(u8, usize)> = steps.into_iter()
-            // In the end: a last watch lists, then it tells of everything that happens, and the others
-            // of something before they end.
+            // Finally one more watch lists and delivers everything, while the others deliver some
+            // events and end.
             .chain([(0, last), (3, 0), (0, 100), (5, late), (4, 0)]).collect();
         for (step, amount) in all {
             match step {
                 0 => now = (now + amount).min(world.history.len()),
-                1 | 2 => for (watch, told) in &mut watches {
+                1 | 2 => for (watch, delivered) in &mut watches {
                     // The older one may be the slower one.
                     for _ in 0..amount {
-                        if *told == now { break; }
-                        let (name, content) = world.history[*told];
-                        *told += 1;
+                        if *delivered == now { break; }
+                        let (name, content) = world.history[*delivered];
+                        *delivered += 1;
                         let room = step == 1 || amount % 2 == 0;
-                        show(&mut mirror, &mut sink, now, *watch, name, *told as u64, content, room);
+                        show(&mut mirror, &mut sink, now, *watch, name, *delivered as u64, content, room);
                     }
                 },
-                5 => for (index, (watch, told)) in watches.iter_mut().rev().enumerate() {
+                5 => for (index, (watch, delivered)) in watches.iter_mut().rev().enumerate() {
                     let amount = if index == 0 { now } else { amount };
                     for _ in 0..amount {
-                        if *told == now { break; }
-                        let (name, content) = world.history[*told];
-                        *told += 1;
-                        show(&mut mirror, &mut sink, now, *watch, name, *told as u64, content, true);
+                        if *delivered == now { break; }
+                        let (name, content) = world.history[*delivered];
+                        *delivered += 1;
+                        show(&mut mirror, &mut sink, now, *watch, name, *delivered as u64, content, true);
                     }
                 },
                 3 => {
-                    // A new watch lists; the old one tells some more between its items.
+                    // A new watch lists while the old one keeps delivering.
                     let watch = next;
                     next += 1;
                     mirror.listing(watch);
                     let listed_at = now;
                     let objects = world.at(listed_at);
                     for (name, (version, content)) in &objects {
-                        for (watch, told) in &mut watches {
-                            if *told < now && amount > 2 {
-                                let (name, content) = world.history[*told];
-                                *told += 1;
-                                show(&mut mirror, &mut sink, now, *watch, name, *told as u64, content, true);
+                        for (watch, delivered) in &mut watches {
+                            if *delivered < now && amount > 2 {
+                                let (name, content) = world.history[*delivered];
+                                *delivered += 1;
+                                show(&mut mirror, &mut sink, now, *watch, name, *delivered as u64, content, true);
                             }
                         }
                         show(&mut mirror, &mut sink, now, watch, *name, *version, Some(*content), true);
@@ -544,16 +541,16 @@ proptest! {
                         objects.contains_key(&name.parse::<usize>().unwrap())
                     });
                     for gone in absent.gone {
-                        sink.hears(gone.name.parse().unwrap(), None, Verdict::Tell(Operation::Delete));
+                        sink.receive(gone.name.parse().unwrap(), None, Verdict::Emit(Operation::Delete));
                     }
-                    for (_, name) in absent.doubtful {
+                    for (_, name) in absent.uncertain {
                         let asked = mirror.count();
                         let index: usize = name.parse().unwrap();
                         match world.at(now).get(&index) {
                             Some((version, content)) => {
-                                show(&mut mirror, &mut sink, now, FIRST_LOOK, index, *version, Some(*content), true);
+                                show(&mut mirror, &mut sink, now, FIRST_RELIST, index, *version, Some(*content), true);
                             }
-                            None => sink.hears(index, None, verdict(mirror.absent(&ns, &name, asked))),
+                            None => sink.receive(index, None, verdict(mirror.absent(&ns, &name, asked))),
                         }
                     }
                     watches.push((watch, listed_at));

@@ -1,14 +1,14 @@
-//! Which types the API server serves, as far as its answers can be trusted.
+//! The types that the API server serves, tolerant of failed discovery.
 //!
-//! | What a scan says | What becomes of the types |
+//! | Discovery result | Effect |
 //! |---|---|
-//! | a group version answers with an error | they stay for as long as that lasts; it is degraded |
-//! | a group version answers without a type | the type goes after the grace, unless it comes back |
+//! | a group version fails | it is degraded and keeps its types |
+//! | a group version omits a type | the type is removed after the grace period, unless it returns |
 //! | a group version is missing from a complete scan | the same, for all of its types |
-//! | a group version is missing from an incomplete scan | nothing |
-//! | no scan has come yet | it is not known which types there are, which is not "none" |
+//! | a group version is missing from an incomplete scan | none |
+//! | no scan yet | the types are unknown, which is different from none |
 //!
-//! So neither a broken aggregated API nor a hiccup of discovery stops a watch.
+//! So neither a broken aggregated API nor a discovery glitch stops a watch.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -19,7 +19,7 @@ use jiff::{SignedDuration, Timestamp};
 use super::selector::TypeFacts;
 use crate::watch_plan::Resource;
 
-/// How long a type stays after a scan has not shown it any more.
+/// How long a type is kept after it disappears from discovery.
 pub const REMOVAL_GRACE: SignedDuration = SignedDuration::from_secs(60);
 
 /// A group and one of its versions.
@@ -32,7 +32,7 @@ pub struct GroupVersion {
 }
 
 impl GroupVersion {
-    /// From group (empty for the core group) and version.
+    /// Creates a group version. The core group has an empty name.
     pub fn new(group: &str, version: &str) -> Self {
         Self {
             group: group.into(),
@@ -41,7 +41,7 @@ impl GroupVersion {
     }
 }
 
-/// As `apiVersion` has it.
+/// Formats as in `apiVersion`.
 impl fmt::Display for GroupVersion {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if !self.group.is_empty() {
@@ -54,32 +54,40 @@ impl fmt::Display for GroupVersion {
 /// A resource as discovery lists it in its group version.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FoundResource {
-    /// Name in plural; one with a slash is a subresource, and passed over.
+    /// Plural name. Subresources, which contain a slash, are ignored.
     pub resource: String,
     /// Kind of its objects.
     pub kind: String,
     /// Whether its objects have a namespace.
     pub namespaced: bool,
-    /// What can be done with it: `list`, `watch` …
+    /// Supported verbs, such as `list` and `watch`.
     pub verbs: BTreeSet<String>,
 }
 
-/// What the API server says of one group version.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Answer {
-    /// Whether the group names this version as its preferred one.
-    pub preferred: bool,
-    /// Its resources; or why they are not known, for people.
-    pub resources: Result<Vec<FoundResource>, String>,
+/// A failed discovery request for one group version.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct DiscoveryFailure {
+    /// The message of the server or client, for the status of rules.
+    pub message: String,
 }
 
-/// One look at what the API server serves.
+/// The discovery result for one group version.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DiscoveredVersion {
+    /// Whether the group names this version as its preferred one.
+    pub preferred: bool,
+    /// Its resources, or the discovery error.
+    pub resources: Result<Vec<FoundResource>, DiscoveryFailure>,
+}
+
+/// The result of one discovery run.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Scan {
-    /// Group versions that are served, with their answers.
-    pub answers: BTreeMap<GroupVersion, Answer>,
-    /// Whether these are all group versions there are. One that failed to answer is among them, with
-    /// its error, and does not make the scan incomplete.
+    /// The served group versions and their results.
+    pub answers: BTreeMap<GroupVersion, DiscoveredVersion>,
+    /// Whether all group versions are listed. One that failed is listed with its error and does not
+    /// make the scan incomplete.
     pub complete: bool,
 }
 
@@ -92,11 +100,11 @@ pub struct ServedType {
     pub kind: Arc<str>,
     /// Whether its objects have a namespace.
     pub namespaced: bool,
-    /// What can be done with it.
+    /// Supported verbs.
     pub verbs: BTreeSet<String>,
     /// Whether its version is the preferred one of its group.
     pub preferred: bool,
-    /// Whether the last scan that could tell did not show it: it is in its grace.
+    /// Whether it has disappeared from discovery and is in its grace period.
     pub missing: bool,
 }
 
@@ -108,7 +116,7 @@ impl ServedType {
             .all(|verb| self.verbs.contains(*verb))
     }
 
-    /// What rules ask about it.
+    /// Returns the properties that rules match on.
     pub fn facts(&self) -> TypeFacts<'_> {
         TypeFacts {
             group: self.resource.group(),
@@ -125,7 +133,7 @@ struct Entry {
     missing_since: Option<Timestamp>,
 }
 
-/// The types of an API server. See the module.
+/// The known types of an API server.
 #[derive(Debug, Clone)]
 pub struct Catalog {
     grace: SignedDuration,
@@ -134,7 +142,7 @@ pub struct Catalog {
     complete: bool,
     /// By group version and resource name.
     types: BTreeMap<GroupVersion, BTreeMap<Arc<str>, Entry>>,
-    /// Group versions whose last answer was an error: the first one since they last answered.
+    /// Failing group versions, each with the first error of the outage.
     degraded: BTreeMap<GroupVersion, String>,
 }
 
@@ -145,7 +153,7 @@ impl Default for Catalog {
 }
 
 impl Catalog {
-    /// An empty catalog that is not loaded; types leave it after `grace`.
+    /// Creates a catalog that is not loaded yet. Missing types are removed after `grace`.
     pub fn new(grace: SignedDuration) -> Self {
         Self {
             grace,
@@ -156,11 +164,11 @@ impl Catalog {
         }
     }
 
-    /// Takes in a scan that ended at `now`, and removes the types whose grace is over. Says whether a
-    /// plan may come out differently now.
+    /// Applies a scan that ended at `now` and removes expired types. Returns whether the plan may
+    /// have changed.
     pub fn observe(&mut self, now: Timestamp, scan: Scan) -> bool {
         let answered = scan.answers.values().any(|answer| answer.resources.is_ok());
-        // Every server serves something: from one that shows nothing, nothing follows.
+        // Every server serves something, so an empty result proves nothing.
         let complete = scan.complete && answered;
         let mut changed = self.complete != complete || self.loaded != (self.loaded || answered);
         self.complete = complete;
@@ -170,7 +178,7 @@ impl Catalog {
         for (of, answer) in scan.answers {
             changed |= match answer.resources {
                 Ok(resources) => self.answered(now, of, answer.preferred, resources),
-                Err(error) => self.failed(of, answer.preferred, error),
+                Err(error) => self.failed(of, answer.preferred, error.message),
             };
         }
         if complete {
@@ -188,36 +196,36 @@ impl Catalog {
         changed | self.remove_due(now)
     }
 
-    /// Whether the server has told of any type. Before, nobody may conclude that there are none.
+    /// Returns whether discovery has found any type. Until then, an empty catalog means unknown.
     pub const fn is_loaded(&self) -> bool {
         self.loaded
     }
 
-    /// Whether the last scan showed every group version that there is.
+    /// Returns whether the last scan listed all group versions.
     pub const fn is_complete(&self) -> bool {
         self.complete
     }
 
-    /// All types, by group version and resource name.
+    /// Iterates over all types, by group version and resource name.
     pub fn types(&self) -> impl Iterator<Item = &ServedType> {
         let entries = self.types.values().flat_map(BTreeMap::values);
         entries.map(|entry| &entry.served)
     }
 
-    /// The types of this resource name, in any group and version.
+    /// Iterates over the types with this resource name, in any group and version.
     pub fn named<'a>(&'a self, resource: &str) -> impl Iterator<Item = &'a ServedType> {
         let entries = self.types.values().filter_map(move |of| of.get(resource));
         entries.map(|entry| &entry.served)
     }
 
-    /// Whether the type is served, or was so not long ago.
+    /// Returns whether the type is served or in its grace period.
     pub fn has(&self, resource: &Resource) -> bool {
         let of = GroupVersion::new(resource.group(), resource.version());
         let entries = self.types.get(&of);
         entries.is_some_and(|entries| entries.contains_key(resource.resource()))
     }
 
-    /// Group versions that failed to answer, and why.
+    /// Iterates over the failing group versions and their errors.
     pub fn degraded(&self) -> impl Iterator<Item = (&GroupVersion, &str)> {
         self.degraded.iter().map(|(of, error)| (of, error.as_str()))
     }
@@ -281,13 +289,13 @@ impl Catalog {
             .into_iter()
             .flat_map(BTreeMap::values_mut)
         {
-            // Listed and not answering: it cannot be said any more that the type is gone.
+            // The group version is listed but failing, so the type may still exist.
             changed |= entry.served.missing || entry.served.preferred != preferred;
             entry.served.missing = false;
             entry.served.preferred = preferred;
             entry.missing_since = None;
         }
-        // The first error is kept: texts that differ each time would change the plan each time.
+        // Keep the first error, or varying texts would change the plan on every scan.
         changed |= !self.degraded.contains_key(&of);
         self.degraded.entry(of).or_insert(error);
         changed
@@ -311,7 +319,7 @@ impl Catalog {
 }
 
 impl Entry {
-    /// Begins the grace, if it has not begun, and says whether it has now.
+    /// Starts the grace period. Returns false if it was already running.
     fn miss(&mut self, now: Timestamp) -> bool {
         let new = self.missing_since.is_none();
         self.missing_since.get_or_insert(now);

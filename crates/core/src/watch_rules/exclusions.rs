@@ -1,10 +1,10 @@
-//! Types that are not watched for rules although they could be.
+//! Types that rules may not watch.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::watch_plan::Resource;
 
-/// A type by group (empty for the core group) and resource name in plural, whatever its version.
+/// The group and plural name of a type, in any version.
 type Type = (String, String);
 
 fn lower((group, resource): (&str, &str)) -> Type {
@@ -16,7 +16,7 @@ fn type_of(resource: &Resource) -> Type {
     (group.to_owned(), resource.to_owned())
 }
 
-/// Types that are not watched for any rule, and those that are not for rules with some sink.
+/// The types that are excluded for all rules or for particular sinks.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Exclusions {
     of_all: BTreeSet<Type>,
@@ -24,7 +24,7 @@ pub struct Exclusions {
     of_sinks: BTreeMap<String, BTreeMap<Type, String>>,
 }
 
-/// Those that change all the time without anybody wanting it, or are derived from others.
+/// Types that change constantly or are derived from others.
 const DEFAULT_EXCLUSIONS: [(&str, &str); 11] = [
     ("", "pods"),
     ("", "events"),
@@ -43,7 +43,7 @@ const DEFAULT_EXCLUSIONS: [(&str, &str); 11] = [
 ];
 
 impl Exclusions {
-    /// These types, as group (empty for the core group) and resource name in plural.
+    /// Excludes the given types, as group and plural name.
     pub fn new<'a>(types: impl IntoIterator<Item = (&'a str, &'a str)>) -> Self {
         Self {
             of_all: types.into_iter().map(lower).collect(),
@@ -51,18 +51,18 @@ impl Exclusions {
         }
     }
 
-    /// That a sink takes nothing of a type, and, for people, why.
+    /// Excludes a type for one sink, with a human-readable reason.
     pub fn refuse(&mut self, sink: &str, of: (&str, &str), why: impl Into<String>) {
         let of_sink = self.of_sinks.entry(sink.to_owned()).or_default();
         of_sink.insert(lower(of), why.into());
     }
 
-    /// Whether the type is watched for no rule at all.
+    /// Returns whether the type is excluded for all rules.
     pub fn contains(&self, resource: &Resource) -> bool {
         self.of_all.contains(&type_of(resource))
     }
 
-    /// Why a sink takes nothing of a type; `None` if it does.
+    /// Returns why a sink rejects a type, if it does.
     pub fn refusal(&self, sink: &str, resource: &Resource) -> Option<&str> {
         let of_sink = self.of_sinks.get(sink)?;
         of_sink.get(&type_of(resource)).map(String::as_str)

@@ -1,48 +1,46 @@
-//! From rules and served types to the streams of events that serve them.
+//! Plans event streams from rules and served types.
 //!
-//! Each item of a rule is resolved against the catalog: the product of its groups, versions and
-//! resources, as far as it is served. What an item leaves open is decided like this:
+//! Each item of a rule resolves to the served combinations of its groups, versions and resources,
+//! with these defaults:
 //!
 //! | The item names | It gets |
 //! |---|---|
-//! | no group | the group that serves the resource; if several do, nothing, and the rule says so |
+//! | no group | the group that serves the resource, or an error if several do |
 //! | no group, resource `*` | every group |
 //! | no version | the preferred one of the group, or the best by Kubernetes' order if that one does not serve the resource |
-//! | versions | each of them. They are what its author wants, and events of both go to the sink, which can tell them by the version of their key |
-//! | version `*` | a stream for each, and events from one: the one that it would get without a version. The others are there to take over |
+//! | versions | events from each version, distinguished by their key |
+//! | version `*` | a stream for each version, but events only from the default one; the others are on standby |
 //!
-//! So a sink gets a change of one object once, however many versions show it, unless versions were
-//! asked for by name.
+//! So a sink receives each change once, unless a rule names several versions.
 //!
-//! A WatchRule has streams of its own namespace, a ClusterWatchRule of the whole cluster, and a type
-//! may have both: rules and operations differ. Where both lead an event to one sink, the sink's
-//! queue sees equal keys with equal content.
+//! A WatchRule gets streams in its own namespace, and a ClusterWatchRule gets cluster-wide ones. A
+//! type can have both.
 //!
-//! Whatever a rule names and does not get is in [`RulePart::unresolved`], with what to do about it;
-//! it neither stops the rest of the rule nor other rules.
+//! Anything that fails to resolve is listed in [`RulePart::unresolved`] with a hint. It does not
+//! affect the rest of the rule or other rules.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
 use super::catalog::Catalog;
 use super::exclusions::Exclusions;
-use super::resolve::{Offer, Unresolved, resolve};
+use super::resolve::{TypeIndex, Unresolved, resolve};
 use super::rule::{CompiledRule, RuleName};
-use super::selector::Reach;
+use super::selector::ItemScope;
 use super::store::RuleSnapshot;
 use crate::watch_plan::Resource;
 
-/// Which events a stream brings.
+/// Identifies a stream.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StreamKey {
-    /// Of objects of which type.
+    /// The type of its objects.
     pub resource: Resource,
-    /// In which namespace; `None` is the whole cluster.
+    /// Its namespace, or `None` for the whole cluster.
     pub namespace: Option<Arc<str>>,
 }
 
 impl StreamKey {
-    /// The stream of that type from the whole cluster.
+    /// Returns the cluster-wide stream of the same type.
     #[must_use]
     pub fn of_cluster(&self) -> Self {
         Self {
@@ -52,9 +50,9 @@ impl StreamKey {
     }
 }
 
-/// Rules that a stream has events for, each with the positions of the items that chose it in
-/// [`CompiledRule::items`]. Other items of the rule mean other streams.
-pub type Takers = BTreeMap<RuleName, BTreeSet<usize>>;
+/// The rules that use a stream, each with the indexes of the [`CompiledRule::items`] that resolved
+/// to it.
+pub type StreamRules = BTreeMap<RuleName, BTreeSet<usize>>;
 
 /// A stream of events.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -63,40 +61,38 @@ pub struct Stream {
     pub kind: Arc<str>,
     /// Whether its objects have a namespace.
     pub namespaced: bool,
-    /// Sinks, with the rules on whose behalf they get events. Empty if every rule gets the events
-    /// from another version of the type.
-    pub destinations: BTreeMap<Arc<str>, Takers>,
+    /// The sinks and their rules. Empty if every rule uses another version of the type.
+    pub destinations: BTreeMap<Arc<str>, StreamRules>,
 }
 
-/// What a rule gets of a plan.
+/// One rule's part of a plan.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RulePart {
-    /// How many types it resolves to; each version is one.
+    /// The number of resolved types, counting each version.
     pub types: usize,
-    /// The streams that serve it, in order, those that only stand by included.
+    /// Its streams in order, including those on standby.
     pub streams: Vec<StreamKey>,
-    /// What it names and does not get.
+    /// The names that failed to resolve.
     pub unresolved: Vec<Unresolved>,
 }
 
-/// Which streams to have, and what each rule gets of them.
+/// The streams to run, and each rule's part in them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RulePlan {
     /// The streams.
     pub streams: BTreeMap<StreamKey, Stream>,
-    /// Every rule has its part, if only with reasons.
+    /// An entry for every rule, even if nothing resolved.
     pub rules: BTreeMap<RuleName, RulePart>,
 }
 
 /// Plans the streams for the rules. The same input gives the same plan.
 ///
-/// While the catalog is not loaded ([`Catalog::is_loaded`]) no type is known, and the plan is not to
-/// be acted on: each rule only says that its types are not known.
+/// Do not act on the plan until [`Catalog::is_loaded`]: before that, every type is unresolved.
 pub fn plan_rules(rules: &RuleSnapshot, catalog: &Catalog, exclusions: &Exclusions) -> RulePlan {
-    let offer = Offer::new(catalog, exclusions);
+    let available = TypeIndex::new(catalog, exclusions);
     let mut plan = RulePlan::default();
     for (name, rule) in &rules.rules {
-        let part = add_rule(&mut plan.streams, rule, &offer);
+        let part = add_rule(&mut plan.streams, rule, &available);
         plan.rules.insert(name.clone(), part);
     }
     plan
@@ -105,19 +101,19 @@ pub fn plan_rules(rules: &RuleSnapshot, catalog: &Catalog, exclusions: &Exclusio
 fn add_rule(
     streams: &mut BTreeMap<StreamKey, Stream>,
     rule: &CompiledRule,
-    offer: &Offer<'_>,
+    available: &TypeIndex<'_>,
 ) -> RulePart {
     let mut keys = BTreeSet::new();
     let mut unresolved: Vec<Unresolved> = Vec::new();
     let mut known = HashSet::new();
     for (index, item) in rule.items.iter().enumerate() {
-        let resolved = resolve(item, &rule.destination, offer);
+        let resolved = resolve(item, &rule.destination, available);
         for chosen in resolved.types {
             let key = StreamKey {
                 resource: chosen.of.resource.clone(),
                 namespace: match &item.reach {
-                    Reach::Namespace(namespace) => Some(Arc::clone(namespace)),
-                    Reach::Cluster | Reach::AllNamespaces => None,
+                    ItemScope::Namespace(namespace) => Some(Arc::clone(namespace)),
+                    ItemScope::Cluster | ItemScope::AllNamespaces => None,
                 },
             };
             let stream = streams.entry(key.clone()).or_insert_with(|| Stream {
@@ -127,8 +123,11 @@ fn add_rule(
             });
             if chosen.reports {
                 let destination = Arc::clone(&rule.destination);
-                let takers = stream.destinations.entry(destination).or_default();
-                takers.entry(rule.name.clone()).or_default().insert(index);
+                let stream_rules = stream.destinations.entry(destination).or_default();
+                stream_rules
+                    .entry(rule.name.clone())
+                    .or_default()
+                    .insert(index);
             }
             keys.insert(key);
         }

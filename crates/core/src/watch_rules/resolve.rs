@@ -1,4 +1,4 @@
-//! The types that one item of a rule means, and why it does not get what it names.
+//! Resolves a rule item to served types, and explains failures.
 
 use std::cmp::Reverse;
 use std::collections::hash_map::Entry;
@@ -9,10 +9,10 @@ use muster_api::constants as names;
 
 use super::catalog::{Catalog, GroupVersion, ServedType};
 use super::exclusions::Exclusions;
-use super::selector::{Facet, ItemSelector, Reach, ResourcePattern};
+use super::selector::{ItemScope, ItemSelector, NameFilter, ResourcePattern};
 use crate::watch_plan::Resource;
 
-/// Why a rule does not get what it names.
+/// Why a name in a rule failed to resolve.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum UnresolvedReason {
     /// Not served, or not in the groups and versions that the rule names.
@@ -21,18 +21,18 @@ pub enum UnresolvedReason {
     Ambiguous,
     /// The settings exclude it.
     Excluded,
-    /// The sink of the rule takes nothing of it.
+    /// The rule's sink rejects the type.
     RefusedBySink,
     /// It cannot be listed and watched.
     NotWatchable,
-    /// It has a namespace where the rule means objects without one, or the other way round.
+    /// The type is namespaced and the rule is cluster-scoped, or vice versa.
     WrongScope,
-    /// The server did not tell whether it is served.
+    /// Discovery failed, so the type may or may not be served.
     DiscoveryFailed,
 }
 
 impl UnresolvedReason {
-    /// Each of them.
+    /// All reasons.
     pub const ALL: [Self; 7] = [
         Self::TypeUnknown,
         Self::Ambiguous,
@@ -43,7 +43,7 @@ impl UnresolvedReason {
         Self::DiscoveryFailed,
     ];
 
-    /// The word for conditions.
+    /// Returns the condition reason.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::TypeUnknown => names::REASON_TYPE_UNKNOWN,
@@ -57,46 +57,46 @@ impl UnresolvedReason {
     }
 }
 
-/// Something that a rule names and does not get.
+/// A name in a rule that failed to resolve.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Unresolved {
-    /// As the rule names it; `*.<group>` or `*.<version>` for a group or version that gives nothing.
+    /// The name as written, or `*.<group>` or `*.<version>` for a group or version without matches.
     pub resource: String,
-    /// Why, for programs.
+    /// The machine-readable reason.
     pub reason: UnresolvedReason,
-    /// Why, for people, and what to do about it.
+    /// A human-readable explanation with a hint.
     pub message: String,
 }
 
-/// A type that an item means.
+/// A type that an item resolved to.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Chosen<'a> {
     /// The type.
     pub(super) of: &'a ServedType,
-    /// Whether events are taken from it, or from another version of the same objects.
+    /// Whether events come from this version. If not, it is on standby.
     pub(super) reports: bool,
 }
 
-/// What comes of an item.
+/// The result of resolving an item.
 #[derive(Debug, Default)]
 pub(super) struct Resolved<'a> {
-    /// Types to watch; one may be there twice.
+    /// The types to watch, possibly with duplicates.
     pub(super) types: Vec<Chosen<'a>>,
-    /// What is not to be had.
+    /// The names that failed to resolve.
     pub(super) unresolved: Vec<Unresolved>,
 }
 
-/// What items are resolved against.
+/// The types that items are resolved against.
 #[derive(Debug)]
-pub(super) struct Offer<'a> {
+pub(super) struct TypeIndex<'a> {
     catalog: &'a Catalog,
     exclusions: &'a Exclusions,
-    /// Types that share group, version and kind with another, and that other.
+    /// Maps each type to another with the same group, version and kind, if there is one.
     twins: HashMap<&'a Resource, &'a ServedType>,
 }
 
-impl<'a> Offer<'a> {
-    /// The types of the catalog, of which some are excluded.
+impl<'a> TypeIndex<'a> {
+    /// Indexes the catalog.
     pub(super) fn new(catalog: &'a Catalog, exclusions: &'a Exclusions) -> Self {
         let mut first: HashMap<_, &ServedType> = HashMap::new();
         let mut twins = HashMap::new();
@@ -119,13 +119,17 @@ impl<'a> Offer<'a> {
     }
 }
 
-/// Resolves an item of a rule with this sink against what is served.
-pub(super) fn resolve<'a>(item: &ItemSelector, sink: &str, offer: &Offer<'a>) -> Resolved<'a> {
+/// Resolves one item of a rule that writes to `sink`.
+pub(super) fn resolve<'a>(
+    item: &ItemSelector,
+    sink: &str,
+    available: &TypeIndex<'a>,
+) -> Resolved<'a> {
     let mut of_item = Resolver {
         item,
         sink,
-        catalog: offer.catalog,
-        offer,
+        catalog: available.catalog,
+        available,
         used_groups: BTreeSet::new(),
         used_versions: BTreeSet::new(),
     };
@@ -136,7 +140,7 @@ pub(super) fn resolve<'a>(item: &ItemSelector, sink: &str, offer: &Offer<'a>) ->
             Err(unresolved) => resolved.unresolved.push(unresolved),
         }
     }
-    // If no resource is found, that has been said already.
+    // If no resource was found, that is already reported.
     if !resolved.types.is_empty() {
         resolved.unresolved.extend(of_item.unused());
         resolved.unresolved.extend(of_item.silent_versions());
@@ -148,7 +152,7 @@ struct Resolver<'a, 'i> {
     item: &'i ItemSelector,
     sink: &'i str,
     catalog: &'a Catalog,
-    offer: &'i Offer<'a>,
+    available: &'i TypeIndex<'a>,
     /// Groups and versions that served any of the resources.
     used_groups: BTreeSet<&'a str>,
     used_versions: BTreeSet<&'a str>,
@@ -177,17 +181,17 @@ impl<'a> Resolver<'a, '_> {
         Ok(self.versions(types.map_err(unresolved)?))
     }
 
-    /// All types that fit and can be watched. That others cannot is no fault of the rule.
+    /// Returns all matching types that can be watched. Skipping the others is not an error.
     fn everything(&mut self) -> Result<Vec<&'a ServedType>, (UnresolvedReason, String)> {
         let named = |of: &&ServedType| self.is_named(of);
         let served: Vec<_> = self.catalog.types().filter(named).collect();
         self.note(&served);
         let fits = |of: &&ServedType| {
-            self.item.takes_scope(of.namespaced)
+            self.item.matches_scope(of.namespaced)
                 && of.is_watchable()
-                && !self.offer.exclusions.contains(&of.resource)
+                && !self.available.exclusions.contains(&of.resource)
                 && self.refusal(of).is_none()
-                && !self.offer.twins.contains_key(&of.resource)
+                && !self.available.twins.contains_key(&of.resource)
         };
         let types: Vec<_> = served.into_iter().filter(fits).collect();
         if types.is_empty() {
@@ -196,7 +200,7 @@ impl<'a> Resolver<'a, '_> {
         Ok(types)
     }
 
-    /// The types of one name. The first reason for which none is left is the one that is told.
+    /// Returns the types with one name, or the first reason that rules them all out.
     fn named(
         &mut self,
         name: &str,
@@ -210,16 +214,16 @@ impl<'a> Resolver<'a, '_> {
         if types.is_empty() {
             return Err(self.unknown(name, served));
         }
-        if self.item.groups == Facet::Unnamed {
+        if self.item.groups == NameFilter::Unnamed {
             types = one_group(name, types)?;
         }
         self.note(&types);
 
-        types.retain(|of| self.item.takes_scope(of.namespaced));
+        types.retain(|of| self.item.matches_scope(of.namespaced));
         if types.is_empty() {
             return Err((UnresolvedReason::WrongScope, self.wrong_scope(name)));
         }
-        types.retain(|of| !self.offer.exclusions.contains(&of.resource));
+        types.retain(|of| !self.available.exclusions.contains(&of.resource));
         if types.is_empty() {
             let message = format!(
                 "{name} is on the list of types that this agent does not watch; take it off that \
@@ -243,13 +247,13 @@ impl<'a> Resolver<'a, '_> {
             );
             return Err((UnresolvedReason::NotWatchable, message));
         }
-        let twins = &self.offer.twins;
+        let twins = &self.available.twins;
         let twin = types.iter().find_map(|of| twins.get(&of.resource));
         types.retain(|of| !twins.contains_key(&of.resource));
         match twin {
             Some(other) if types.is_empty() => {
                 let message = format!(
-                    "{name} and {} have the same kind {}, so their objects cannot be told apart",
+                    "{name} and {} have the same kind {}, so their objects are indistinguishable",
                     other.resource, other.kind
                 );
                 Err((UnresolvedReason::Ambiguous, message))
@@ -258,14 +262,14 @@ impl<'a> Resolver<'a, '_> {
         }
     }
 
-    /// Why the sink of the rule takes nothing of the type.
+    /// Returns why the rule's sink rejects the type, if it does.
     fn refusal(&self, of: &ServedType) -> Option<&str> {
-        self.offer.exclusions.refusal(self.sink, &of.resource)
+        self.available.exclusions.refusal(self.sink, &of.resource)
     }
 
     fn is_named(&self, of: &ServedType) -> bool {
-        self.item.groups.takes(of.resource.group())
-            && self.item.versions.takes(of.resource.version())
+        self.item.groups.matches(of.resource.group())
+            && self.item.versions.matches(of.resource.version())
     }
 
     fn note(&mut self, types: &[&'a ServedType]) {
@@ -275,7 +279,7 @@ impl<'a> Resolver<'a, '_> {
         }
     }
 
-    /// Takes the versions that the item means, of each resource in its group.
+    /// Selects the versions of each resource.
     fn versions(&self, types: Vec<&'a ServedType>) -> Vec<Chosen<'a>> {
         let mut resources: BTreeMap<_, Vec<&ServedType>> = BTreeMap::new();
         for of in types {
@@ -288,10 +292,10 @@ impl<'a> Resolver<'a, '_> {
                 let version = Version::parse(of.resource.version());
                 (!of.preferred, of.missing, Reverse(version.priority()))
             });
-            if self.item.versions == Facet::Unnamed {
+            if self.item.versions == NameFilter::Unnamed {
                 versions.truncate(1);
             }
-            let by_name = matches!(self.item.versions, Facet::Only(_));
+            let by_name = matches!(self.item.versions, NameFilter::Only(_));
             let choose = |(rank, of)| Chosen {
                 of,
                 reports: by_name || rank == 0,
@@ -301,10 +305,11 @@ impl<'a> Resolver<'a, '_> {
         chosen
     }
 
-    /// Nothing of this name is served where the rule looks for it; `elsewhere` it is.
+    /// Explains that a name is not served in the item's groups and versions, and points to
+    /// `elsewhere`.
     fn unknown(&self, name: &str, elsewhere: &[&ServedType]) -> (UnresolvedReason, String) {
         if !self.catalog.is_loaded() {
-            let message = "the API server has not told yet which types it serves".to_owned();
+            let message = "API discovery has not finished yet".to_owned();
             return (UnresolvedReason::DiscoveryFailed, message);
         }
         if let Some((of, error)) = self.failed_versions().next() {
@@ -333,18 +338,18 @@ impl<'a> Resolver<'a, '_> {
             name => format!("no {name}"),
         };
         let group = match &self.item.groups {
-            Facet::Only(groups) => {
+            NameFilter::Only(groups) => {
                 let groups: Vec<_> = groups.iter().map(|group| group_text(group)).collect();
                 format!(" in the API group {}", groups.join(" or "))
             }
-            Facet::Unnamed | Facet::All => String::new(),
+            NameFilter::Unnamed | NameFilter::All => String::new(),
         };
         let version = match &self.item.versions {
-            Facet::Only(versions) => {
+            NameFilter::Only(versions) => {
                 let versions: Vec<_> = versions.iter().map(|version| &**version).collect();
                 format!(" in version {}", versions.join(" or "))
             }
-            Facet::Unnamed | Facet::All => String::new(),
+            NameFilter::Unnamed | NameFilter::All => String::new(),
         };
         let advice = match name.split_once('.') {
             Some((plural, group)) => {
@@ -362,22 +367,24 @@ impl<'a> Resolver<'a, '_> {
 
     fn wrong_scope(&self, name: &str) -> String {
         match self.item.reach {
-            Reach::Namespace(_) => format!(
+            ItemScope::Namespace(_) => format!(
                 "objects of {name} have no namespace, and a WatchRule shows those of its own; \
                  use a ClusterWatchRule with scope Cluster"
             ),
-            Reach::AllNamespaces => {
+            ItemScope::AllNamespaces => {
                 format!("objects of {name} have no namespace; use scope Cluster")
             }
-            Reach::Cluster => format!("objects of {name} have a namespace; use scope Namespaced"),
+            ItemScope::Cluster => {
+                format!("objects of {name} have a namespace; use scope Namespaced")
+            }
         }
     }
 
     /// Groups and versions that the item names and that serve none of its resources.
     fn unused(&self) -> Vec<Unresolved> {
-        let names = |facet: &'_ Facet| match facet {
-            Facet::Only(names) => names.clone(),
-            Facet::Unnamed | Facet::All => BTreeSet::new(),
+        let names = |facet: &'_ NameFilter| match facet {
+            NameFilter::Only(names) => names.clone(),
+            NameFilter::Unnamed | NameFilter::All => BTreeSet::new(),
         };
         let groups = names(&self.item.groups).into_iter().filter_map(|name| {
             let used = self.used_groups.contains(&*name);
@@ -390,12 +397,15 @@ impl<'a> Resolver<'a, '_> {
         groups.chain(versions).collect()
     }
 
-    /// A group or version that gives nothing, or that may do so but has not answered.
+    /// Explains a group or version that has no matches or whose discovery failed.
     fn none_in(&self, name: &str, is_of: impl Fn(&GroupVersion) -> bool) -> Unresolved {
         let text = group_text(name);
         let failed = self.failed_versions().find(|(of, _)| is_of(of));
         let (reason, message) = match failed {
-            Some((of, error)) => (UnresolvedReason::DiscoveryFailed, not_told(of, error)),
+            Some((of, error)) => (
+                UnresolvedReason::DiscoveryFailed,
+                discovery_failed(of, error),
+            ),
             None => (
                 UnresolvedReason::TypeUnknown,
                 format!(
@@ -411,8 +421,8 @@ impl<'a> Resolver<'a, '_> {
         }
     }
 
-    /// For an item with resource `*`: group versions of which nothing is known but that they are
-    /// there.
+    /// Returns the group versions whose resources have never been discovered, for an item with
+    /// resource `*`.
     fn silent_versions(&self) -> Vec<Unresolved> {
         if !self.item.resources.contains(&ResourcePattern::All) {
             return Vec::new();
@@ -422,21 +432,21 @@ impl<'a> Resolver<'a, '_> {
             .map(|(of, error)| Unresolved {
                 resource: format!("*.{of}"),
                 reason: UnresolvedReason::DiscoveryFailed,
-                message: not_told(of, error),
+                message: discovery_failed(of, error),
             })
             .collect()
     }
 
-    /// Group versions that the item may mean and that failed to answer.
+    /// Returns the matching group versions whose discovery failed.
     fn failed_versions(&self) -> impl Iterator<Item = (&'a GroupVersion, &'a str)> {
         self.catalog.degraded().filter(|(of, _)| {
-            self.item.groups.takes(&of.group) && self.item.versions.takes(&of.version)
+            self.item.groups.matches(&of.group) && self.item.versions.matches(&of.version)
         })
     }
 }
 
-/// The types of the only group that they are of. A group in which nothing can be watched, such
-/// as that of metrics with its own `pods`, is meant only if there is no other.
+/// Narrows the types to a single group. A group with nothing watchable, such as the metrics API
+/// with its own `pods`, counts only if there is no other.
 fn one_group<'a>(
     name: &str,
     mut types: Vec<&'a ServedType>,
@@ -464,7 +474,7 @@ fn one_group<'a>(
     Err((UnresolvedReason::Ambiguous, message))
 }
 
-/// The core group has no name that people could read.
+/// Formats a group, including the core group with its empty name.
 fn group_text(group: &str) -> String {
     if group.is_empty() {
         "\"\" (core)".to_owned()
@@ -473,8 +483,8 @@ fn group_text(group: &str) -> String {
     }
 }
 
-fn not_told(of: &GroupVersion, error: &str) -> String {
-    format!("the API server does not tell what it serves in {of}: {error}; it is asked again")
+fn discovery_failed(of: &GroupVersion, error: &str) -> String {
+    format!("discovery of {of} failed, retrying: {error}")
 }
 
 fn join(texts: &[String], none: &str) -> String {

@@ -1,4 +1,4 @@
-//! Who hears of the objects of a stream, and of what becomes of them.
+//! Determines which sinks and rules receive the events of a stream.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,15 +8,15 @@ use super::rule::CompiledRule;
 use super::selector::{ItemSelector, Operation, Operations};
 use super::store::RuleSnapshot;
 
-/// Names of rules, for people. Cheap to clone.
+/// Display names of rules. Cheap to clone.
 pub type RuleNames = Arc<[Arc<str>]>;
 
-/// The rules that want to hear of an object, by what becomes of it.
+/// The rules that match an object, by operation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Interest([RuleNames; 3]);
 
 impl Interest {
-    /// Of these rules, each with what it wants to hear of.
+    /// Collects rules, each with the operations it selects.
     pub fn new<'a>(rules: impl IntoIterator<Item = (&'a Arc<str>, Operations)>) -> Self {
         let mut names: [Vec<Arc<str>>; 3] = Default::default();
         for (name, operations) in rules {
@@ -29,21 +29,21 @@ impl Interest {
         Self(names.map(Into::into))
     }
 
-    /// The rules that want to hear of this operation.
+    /// Returns the rules that select this operation.
     pub const fn of(&self, operation: Operation) -> &RuleNames {
         &self.0[operation as usize]
     }
 }
 
-/// A rule that has events from a stream.
+/// A rule that uses a stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Taker {
+struct StreamRule {
     name: Arc<str>,
-    /// The items that chose the stream; others of the rule mean other streams.
+    /// The items that resolved to the stream.
     items: Vec<ItemSelector>,
 }
 
-impl Taker {
+impl StreamRule {
     fn new(rule: &CompiledRule, items: &BTreeSet<usize>) -> Self {
         let items = items.iter().filter_map(|item| rule.items.get(*item));
         Self {
@@ -52,7 +52,7 @@ impl Taker {
         }
     }
 
-    /// What the items want to hear of that select the object.
+    /// Returns the operations of the items that select the object.
     fn wants(&self, selects: impl Fn(&ItemSelector) -> bool) -> Operations {
         let mut all = Operations::NONE;
         for item in self.items.iter().filter(|item| selects(item)) {
@@ -62,80 +62,83 @@ impl Taker {
     }
 }
 
-/// The rules because of which a sink hears of the objects of a stream. Equal ones let it hear of the
-/// same.
+/// The rules that route a stream to one sink. Equal audiences match the same events.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Audience {
-    takers: Vec<Taker>,
+    stream_rules: Vec<StreamRule>,
     all: Arc<Interest>,
 }
 
 impl Audience {
-    fn new(takers: Vec<Taker>) -> Self {
-        let all = takers.iter().map(|it| (&it.name, it.wants(|_| true)));
+    fn new(stream_rules: Vec<StreamRule>) -> Self {
+        let all = stream_rules.iter().map(|it| (&it.name, it.wants(|_| true)));
         let all = Arc::new(Interest::new(all));
-        Self { takers, all }
+        Self { stream_rules, all }
     }
 
-    /// The rules that may want an object of the stream: those that have to be thought of where
-    /// nothing is known of it but that the sink has it.
+    /// Returns all rules, for an object whose labels are unknown.
     pub const fn all(&self) -> &Arc<Interest> {
         &self.all
     }
 
-    /// The rules that want this object; `None` if no item selects it. Asked for each state of an
-    /// object: if all items select it, as they do without selectors, nothing is allocated.
+    /// Returns the rules that match this object, or `None`. Runs for every event, and does not
+    /// allocate if all items match.
     pub fn of(
         &self,
         namespace: Option<&str>,
         labels: &BTreeMap<String, String>,
     ) -> Option<Arc<Interest>> {
-        let selects = |item: &ItemSelector| item.takes_object(namespace, labels);
-        let mut items = self.takers.iter().flat_map(|taker| &taker.items);
+        let selects = |item: &ItemSelector| item.matches_object(namespace, labels);
+        let mut items = self
+            .stream_rules
+            .iter()
+            .flat_map(|stream_rule| &stream_rule.items);
         if items.all(selects) {
-            return (!self.takers.is_empty()).then(|| Arc::clone(&self.all));
+            return (!self.stream_rules.is_empty()).then(|| Arc::clone(&self.all));
         }
-        let wants = self.takers.iter().map(|it| (&it.name, it.wants(selects)));
+        let wants = self
+            .stream_rules
+            .iter()
+            .map(|it| (&it.name, it.wants(selects)));
         let wants: Vec<_> = wants.filter(|(_, it)| *it != Operations::NONE).collect();
         (!wants.is_empty()).then(|| Arc::new(Interest::new(wants)))
     }
 }
 
-/// Sinks, each with the rules because of which it hears of a stream.
+/// The sinks of a stream, each with its rules.
 pub type Routes = BTreeMap<Arc<str>, Audience>;
 
 impl RulePlan {
-    /// For each stream the sinks that hear of its objects, as far as `hears` says that a sink is to
-    /// hear of anything. `rules` are those that the plan was made from; one that is not among them
-    /// wants nothing.
+    /// Returns the routes of each stream, for the sinks that `is_active` accepts. Rules missing from
+    /// `rules` match nothing.
     ///
-    /// A sink hears of an object from one stream: where it has that of the whole cluster, rules of
-    /// namespaces add to that. Not so where that stream is `refused`: what may be watched in one
-    /// namespace does not wait for what may not be watched in all.
+    /// A sink receives each object from one stream, so its namespaced rules join its cluster-wide
+    /// stream if it has one. They keep their own streams while that one is `refused`.
     pub fn routes(
         &self,
         rules: &RuleSnapshot,
-        hears: impl Fn(&str) -> bool,
+        is_active: impl Fn(&str) -> bool,
         refused: impl Fn(&StreamKey) -> bool,
     ) -> BTreeMap<StreamKey, Routes> {
-        let mut takers: BTreeMap<StreamKey, BTreeMap<Arc<str>, Vec<Taker>>> = BTreeMap::new();
+        let mut stream_rules: BTreeMap<StreamKey, BTreeMap<Arc<str>, Vec<StreamRule>>> =
+            BTreeMap::new();
         for (key, stream) in &self.streams {
             let sinks = stream.destinations.iter();
-            for (sink, of) in sinks.filter(|(sink, _)| hears(sink)) {
+            for (sink, of) in sinks.filter(|(sink, _)| is_active(sink)) {
                 let wide = key.of_cluster();
                 let has = |stream: &Stream| stream.destinations.contains_key(sink);
                 let has_wide = self.streams.get(&wide).is_some_and(has) && !refused(&wide);
                 let of = of.iter().filter_map(|(name, items)| {
-                    let taker = Taker::new(rules.rules.get(name)?, items);
-                    (!taker.items.is_empty()).then_some(taker)
+                    let stream_rule = StreamRule::new(rules.rules.get(name)?, items);
+                    (!stream_rule.items.is_empty()).then_some(stream_rule)
                 });
                 let key = if has_wide { wide } else { key.clone() };
-                let sinks = takers.entry(key).or_default();
+                let sinks = stream_rules.entry(key).or_default();
                 sinks.entry(Arc::clone(sink)).or_default().extend(of);
             }
         }
-        let audience = |(sink, takers)| (sink, Audience::new(takers));
-        takers
+        let audience = |(sink, stream_rules)| (sink, Audience::new(stream_rules));
+        stream_rules
             .into_iter()
             .map(|(key, sinks)| (key, sinks.into_iter().map(audience).collect()))
             .collect()

@@ -1,4 +1,4 @@
-//! Rules as they are worked with: checked, and in one form for all ways to write the same.
+//! Validates and normalizes rules.
 
 use std::fmt;
 use std::sync::Arc;
@@ -7,9 +7,11 @@ use muster_api::rules::{ClusterWatchRule, WatchOperation, WatchRule, WatchRuleIt
 use muster_apimachinery::labels::Selector;
 use thiserror::Error;
 
-use super::selector::{Facet, ItemSelector, Operation, Operations, Reach, ResourcePattern};
+use super::selector::{
+    ItemScope, ItemSelector, NameFilter, Operation, Operations, ResourcePattern,
+};
 
-/// Which of the two kinds a rule is.
+/// The kind of a rule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum RuleKind {
     /// ClusterWatchRule.
@@ -37,7 +39,7 @@ pub struct RuleName {
 }
 
 impl RuleName {
-    /// The kind that has such names.
+    /// Returns the kind of the rule.
     pub const fn kind(&self) -> RuleKind {
         match self.namespace {
             Some(_) => RuleKind::WatchRule,
@@ -46,7 +48,7 @@ impl RuleName {
     }
 }
 
-/// For people: `ns/name` or `name`.
+/// Formats as `ns/name` or `name`.
 impl fmt::Display for RuleName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(namespace) = &self.namespace {
@@ -56,25 +58,25 @@ impl fmt::Display for RuleName {
     }
 }
 
-/// Most items of a rule, and most names in a list of one and requirements of its label selector. The
-/// schema has the first two, too; objects that were stored under another one are bounded here.
+/// Maximum number of items in a rule, names in a list, and label requirements. Enforced here too,
+/// because a rule may have been stored under another schema.
 pub(super) const MAX_ENTRIES: usize = 100;
 
-/// A rule that cannot be worked with. API servers refuse most of these by the schema; objects that
-/// were stored under another schema are not checked again.
+/// An invalid rule. The CRD schema rejects most of these, but not objects stored under another
+/// schema.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("{} {rule}: {field}: {reason}", rule.kind())]
 pub struct RuleError {
     /// The rule.
     pub rule: RuleName,
-    /// Path of the field at fault.
+    /// Path of the invalid field.
     pub field: String,
-    /// What is wrong with it.
+    /// Why it is invalid.
     pub reason: String,
 }
 
 impl RuleError {
-    /// Field and reason, for the rule's own status, where its name says nothing new.
+    /// Returns the field and reason without the rule's name, for its own status.
     pub fn fault(&self) -> String {
         format!("{}: {}", self.field, self.reason)
     }
@@ -91,13 +93,12 @@ pub struct CompiledRule {
     pub generation: i64,
     /// Name of the sink.
     pub destination: Arc<str>,
-    /// What it selects; an event goes to the sink if one of them takes it.
+    /// The items. An event goes to the sink if any of them matches.
     pub items: Vec<ItemSelector>,
 }
 
-/// Rules are equal if they have one name and mean the same to what is watched and where it goes,
-/// however they are written. Uid and generation are not asked: a rule that was written again, or
-/// deleted and created again, with the same meaning is the same.
+/// Compares name, selection and destination. UID and generation are ignored, so rewriting or
+/// recreating a rule with the same meaning is not a change.
 impl PartialEq for CompiledRule {
     fn eq(&self, other: &Self) -> bool {
         let Self {
@@ -113,11 +114,11 @@ impl PartialEq for CompiledRule {
 
 impl Eq for CompiledRule {}
 
-/// Checks a WatchRule and brings it into its form.
+/// Validates and normalizes a WatchRule.
 ///
 /// # Errors
 ///
-/// The first field that is wrong.
+/// Returns the first invalid field.
 pub fn compile_watch_rule(rule: &WatchRule) -> Result<CompiledRule, RuleError> {
     let namespace: Arc<str> = rule
         .metadata
@@ -134,30 +135,36 @@ pub fn compile_watch_rule(rule: &WatchRule) -> Result<CompiledRule, RuleError> {
         return Err(compiler.fault("metadata.namespace", "must not be empty"));
     }
     let spec = &rule.spec;
-    let reach = Reach::Namespace(namespace);
+    let reach = ItemScope::Namespace(namespace);
     let items = spec.rules.iter().map(|item| Ok((reach.clone(), item)));
     compiler.rule(&rule.metadata, &spec.destination, items)
 }
 
-/// Checks a ClusterWatchRule and brings it into its form.
+/// Validates and normalizes a ClusterWatchRule.
 ///
 /// # Errors
 ///
-/// The first field that is wrong.
+/// Returns the first invalid field.
 pub fn compile_cluster_watch_rule(rule: &ClusterWatchRule) -> Result<CompiledRule, RuleError> {
     let name = RuleName {
         namespace: None,
         name: rule.metadata.name.as_deref().unwrap_or_default().into(),
     };
     let spec = &rule.spec;
-    let items = spec.rules.iter().map(|scoped| match &scoped.scope {
-        WatchScope::Cluster => Ok((Reach::Cluster, &scoped.item)),
-        WatchScope::Namespaced => Ok((Reach::AllNamespaces, &scoped.item)),
-        WatchScope::Unrecognized(other) => Err(format!(
-            "unknown scope \"{other}\"; known are Cluster and Namespaced"
-        )),
-    });
-    Compiler(&name).rule(&rule.metadata, &spec.destination, items)
+    let compiler = Compiler(&name);
+    let items = spec
+        .rules
+        .iter()
+        .enumerate()
+        .map(|(index, scoped)| match &scoped.scope {
+            WatchScope::Cluster => Ok((ItemScope::Cluster, &scoped.item)),
+            WatchScope::Namespaced => Ok((ItemScope::AllNamespaces, &scoped.item)),
+            WatchScope::Unrecognized(other) => Err(compiler.fault(
+                format!("spec.rules[{index}].scope"),
+                format!("unknown scope \"{other}\"; known are Cluster and Namespaced"),
+            )),
+        });
+    compiler.rule(&rule.metadata, &spec.destination, items)
 }
 
 struct Compiler<'a>(&'a RuleName);
@@ -171,12 +178,12 @@ impl Compiler<'_> {
         }
     }
 
-    /// Compiles a rule from its items, each with its reach, or with what is wrong about its scope.
+    /// Compiles a rule from its items and their parsed scopes.
     fn rule<'i>(
         &self,
         metadata: &kube::core::ObjectMeta,
         destination: &str,
-        items: impl Iterator<Item = Result<(Reach, &'i WatchRuleItem), String>>,
+        items: impl Iterator<Item = Result<(ItemScope, &'i WatchRuleItem), RuleError>>,
     ) -> Result<CompiledRule, RuleError> {
         if self.0.name.is_empty() {
             return Err(self.fault("metadata.name", "must not be empty"));
@@ -191,14 +198,13 @@ impl Compiler<'_> {
                 return Err(self.fault("spec.rules", too_many()));
             }
             let field = format!("spec.rules[{index}]");
-            let (reach, item) =
-                item.map_err(|reason| self.fault(format!("{field}.scope"), reason))?;
+            let (reach, item) = item?;
             compiled.push(self.item(&field, reach, item)?);
         }
         if compiled.is_empty() {
             return Err(self.fault("spec.rules", "must not be empty"));
         }
-        // Items are alternatives: neither their order nor a repetition means anything.
+        // Items are alternatives, so order and duplicates do not matter.
         compiled.sort();
         compiled.dedup();
         Ok(CompiledRule {
@@ -213,7 +219,7 @@ impl Compiler<'_> {
     fn item(
         &self,
         field: &str,
-        reach: Reach,
+        reach: ItemScope,
         item: &WatchRuleItem,
     ) -> Result<ItemSelector, RuleError> {
         let versions = self.names(&format!("{field}.apiVersions"), &item.api_versions)?;
@@ -238,8 +244,8 @@ impl Compiler<'_> {
         Ok(ItemSelector {
             reach,
             operations: self.operations(&format!("{field}.operations"), &item.operations)?,
-            groups: Facet::of(item.api_groups.iter().map(|group| group.trim())),
-            versions: Facet::of(versions.into_iter()),
+            groups: NameFilter::of(item.api_groups.iter().map(|group| group.trim())),
+            versions: NameFilter::of(versions.into_iter()),
             resources: resources.into_iter().map(ResourcePattern::parse).collect(),
             labels: selector,
         })
@@ -270,7 +276,7 @@ impl Compiler<'_> {
         Ok(all)
     }
 
-    /// The names of a list, none of which may be empty.
+    /// Checks that no name in a list is empty.
     fn names<'n>(&self, field: &str, names: &'n [String]) -> Result<Vec<&'n str>, RuleError> {
         if names.len() > MAX_ENTRIES {
             return Err(self.fault(field, too_many()));

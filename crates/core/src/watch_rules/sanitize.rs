@@ -1,24 +1,22 @@
-//! Objects as their authors want them, without what the server and controllers set.
+//! Removes the fields that the API server and controllers set.
 //!
-//! What is known to be set by others goes; everything else stays, at any level and in any kind. The
-//! other way round, with a list of what to keep, kinds that have their content elsewhere than in
-//! `spec` would lose it: StorageClass, RuntimeClass, custom resources.
+//! Only known fields are removed. An allowlist would lose the content of kinds that keep it outside
+//! `spec`, such as StorageClass, RuntimeClass and custom resources.
 //!
-//! | Goes | Of |
+//! | Removed | From |
 //! |---|---|
 //! | `status` | every kind |
 //! | uid, versions, times, managed fields, owners, finalizers in `metadata` | every kind |
 //! | annotations and labels of kubectl, controllers, Flux, Argo CD, kro, kcp | every kind |
-//! | addresses, nodes and volumes that were assigned, defaults that the server filled in | the kind of that name in that group only |
+//! | assigned addresses, nodes and volumes, and server defaults | specific kinds |
 //!
-//! `metadata.generateName` stays: only an author writes it. Finalizers go, though an author may
-//! write some: as a rule controllers do, and an object that is made anew from its record with a
-//! finalizer whose controller is not there can never be deleted.
+//! `metadata.generateName` is kept, because only authors set it. Finalizers are removed even though
+//! an author may have set them: an object restored with a finalizer but without its controller
+//! could never be deleted.
 //!
-//! A field that the server fills in where the author left it open goes only with the value that
-//! the server chooses. So a headless Service keeps `clusterIP: None`, and one that asks for both IP
-//! families keeps them; an address that the author chose by hand cannot be told from one that was
-//! assigned, and goes.
+//! A defaulted field is removed only if it has the default value. A headless Service keeps
+//! `clusterIP: None`, and a dual-stack one keeps its IP families. A manually chosen address looks
+//! like an assigned one and is removed.
 
 use serde::Serialize;
 use serde::ser::{SerializeMap, Serializer};
@@ -41,8 +39,7 @@ const METADATA: [&str; 10] = [
     "uid",
 ];
 
-/// Annotations that tools and controllers keep for themselves: a prefix where there is a slash at
-/// the end, else a whole key.
+/// Annotations of tools and controllers. An entry that ends in a slash is a prefix.
 const ANNOTATIONS: [&str; 9] = [
     "applyset.kubernetes.io/",
     "argocd.argoproj.io/installation-id",
@@ -55,26 +52,26 @@ const ANNOTATIONS: [&str; 9] = [
     "kustomize.toolkit.fluxcd.io/",
 ];
 
-/// Labels of that sort.
+/// Labels of tools and controllers.
 const LABELS: [&str; 3] = [
     "applyset.kubernetes.io/",
     "kro.run/",
     "kustomize.toolkit.fluxcd.io/",
 ];
 
-/// Policies of a Service that wants addresses of both IP families, in its own order.
+/// The IP family policies of a dual-stack Service.
 const DUAL_STACK: [&str; 2] = ["PreferDualStack", "RequireDualStack"];
 
-/// When a field is the server's.
+/// The condition for removing a field.
 #[derive(Debug, Clone, Copy)]
 enum When {
-    /// Whatever it holds.
+    /// Regardless of its value.
     Always,
-    /// It holds this: what the server chooses where the author left the field open.
+    /// If it has this default value.
     Is(&'static str),
-    /// It holds anything but this.
+    /// Unless it has this value.
     IsNot(&'static str),
-    /// This field beside it does not hold one of these.
+    /// Unless this sibling field has one of these values.
     Beside(&'static str, [&'static str; 2]),
 }
 
@@ -149,10 +146,10 @@ fn server_set(gvk: Gvk<'_>) -> &'static [(&'static [&'static str], When)] {
     }
 }
 
-/// The object as its author wants it. `gvk` is the type that it was asked for as: the server leaves
-/// type and version out of the items of a list, and the result has them in any case.
+/// Returns the object without server-set fields. `apiVersion` and `kind` come from `gvk`, because
+/// list items omit them.
 ///
-/// What is no object stays as it is.
+/// A value that is not an object is returned unchanged.
 pub fn sanitize(object: &Value, gvk: Gvk<'_>) -> Value {
     let Value::Object(fields) = object else {
         return object.clone();
@@ -195,7 +192,7 @@ fn clean_metadata(metadata: &Value) -> Value {
             _ => value.clone(),
         };
         let may_be_absent = matches!(field.as_str(), "annotations" | "labels");
-        if may_be_absent && is_nothing(&value) {
+        if may_be_absent && is_empty_value(&value) {
             continue;
         }
         clean.insert(field.clone(), value);
@@ -203,7 +200,7 @@ fn clean_metadata(metadata: &Value) -> Value {
     Value::Object(clean)
 }
 
-/// A map without the keys that are on a list of keys and prefixes.
+/// Returns the map without the listed keys and prefixes.
 fn without(map: &Value, list: &[&str]) -> Value {
     let Value::Object(entries) = map else {
         return map.clone();
@@ -223,7 +220,7 @@ fn without(map: &Value, list: &[&str]) -> Value {
         .collect()
 }
 
-fn is_nothing(value: &Value) -> bool {
+fn is_empty_value(value: &Value) -> bool {
     match value {
         Value::Null => true,
         Value::Object(entries) => entries.is_empty(),
@@ -231,7 +228,7 @@ fn is_nothing(value: &Value) -> bool {
     }
 }
 
-/// Removes the field at a path, and what is empty above it for that reason.
+/// Removes the field at a path, and any parents that become empty.
 fn remove(fields: &mut Map<String, Value>, path: &[&str], when: When) {
     match path {
         [] => {}
@@ -264,14 +261,14 @@ fn remove(fields: &mut Map<String, Value>, path: &[&str], when: When) {
     }
 }
 
-/// A hash that two sanitised objects share exactly if they are equal; the order of keys means
-/// nothing. An update that leaves it as it was has changed nothing that an author wants.
+/// Hashes a sanitized object, ignoring key order. An update with the same hash changed nothing that
+/// an author wrote.
 pub fn content_hash(object: &Value) -> [u8; 32] {
     value_hash(object)
 }
 
-/// An object to be written for people: `apiVersion`, `kind`, `metadata` with name and namespace
-/// first, then the other fields by name, at every level.
+/// Serializes an object in conventional order: `apiVersion`, `kind`, `metadata` (name and namespace
+/// first), then all other fields sorted by name.
 #[derive(Debug, Clone, Copy)]
 pub struct Ordered<'a>(pub &'a Value);
 
@@ -304,7 +301,7 @@ impl Serialize for Metadata<'_> {
     }
 }
 
-/// The entries of a map, these first, and the others sorted as serde_json keeps them.
+/// Returns the entries of a map with the given keys first and the rest sorted.
 fn first<'a>(
     fields: &'a Map<String, Value>,
     order: &'a [&'a str],

@@ -1,11 +1,10 @@
-//! Which events a rule selects: the one definition, for the planner and for the router.
+//! Defines which events a rule matches, for both the planner and the router.
 //!
-//! An item takes an event if every facet of it does. The facets of the type (group, version,
-//! resource, whether it has namespaces) say what has to be watched, [`ItemSelector::takes_type`];
-//! those of the object (namespace, labels), [`ItemSelector::takes_object`], and of the change are
-//! asked for each event.
+//! An item matches an event if all its criteria do. [`ItemSelector::matches_type`] checks group,
+//! version, resource and scope to decide what to watch. [`ItemSelector::matches_object`] checks
+//! namespace and labels for each event.
 //!
-//! | Facet | Empty | `*` | Else |
+//! | Criterion | Empty | `*` | Otherwise |
 //! |---|---|---|---|
 //! | operations | all | all | those named |
 //! | groups, versions | all; the planner takes one of them | all | those named, exactly |
@@ -24,15 +23,15 @@ pub enum Operation {
     Create,
     /// The object has changed.
     Update,
-    /// The object is gone, or on its way out.
+    /// The object was deleted or is terminating.
     Delete,
 }
 
 impl Operation {
-    /// Each of them.
+    /// All operations.
     pub const ALL: [Self; 3] = [Self::Create, Self::Update, Self::Delete];
 
-    /// As rules and events have it.
+    /// Returns the name used in rules and events.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Create => "CREATE",
@@ -48,27 +47,27 @@ impl fmt::Display for Operation {
     }
 }
 
-/// Some of the operations.
+/// A set of operations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Operations(u8);
 
 impl Operations {
-    /// None of them.
+    /// The empty set.
     pub const NONE: Self = Self(0);
-    /// All of them.
+    /// The full set.
     pub const ALL: Self = Self(0b111);
 
-    /// Adds one.
+    /// Adds an operation.
     pub const fn insert(&mut self, operation: Operation) {
         self.0 |= 1 << operation as u8;
     }
 
-    /// Adds these.
+    /// Adds all operations of another set.
     pub const fn insert_all(&mut self, others: Self) {
         self.0 |= others.0;
     }
 
-    /// Whether it is one of them.
+    /// Returns whether the set contains the operation.
     pub const fn contains(self, operation: Operation) -> bool {
         self.0 & (1 << operation as u8) != 0
     }
@@ -76,17 +75,17 @@ impl Operations {
 
 /// The groups or the versions that an item names.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Facet {
-    /// It names none. All match, and the planner takes the one that is meant.
+pub enum NameFilter {
+    /// None are named. All match, and the planner picks the default.
     Unnamed,
-    /// It names all, by `*`.
+    /// The wildcard `*`.
     All,
-    /// It names these.
+    /// Only these names.
     Only(BTreeSet<Arc<str>>),
 }
 
-impl Facet {
-    /// The facet of a list of names.
+impl NameFilter {
+    /// Parses a list of names.
     pub fn of<'a>(names: impl Iterator<Item = &'a str>) -> Self {
         let names: BTreeSet<Arc<str>> = names.map(Into::into).collect();
         if names.is_empty() {
@@ -98,8 +97,8 @@ impl Facet {
         }
     }
 
-    /// Whether the name is one of them.
-    pub fn takes(&self, name: &str) -> bool {
+    /// Returns whether the name matches.
+    pub fn matches(&self, name: &str) -> bool {
         match self {
             Self::Unnamed | Self::All => true,
             Self::Only(names) => names.contains(name),
@@ -107,7 +106,7 @@ impl Facet {
     }
 }
 
-/// A resource as an item names it, in small letters.
+/// A resource name in an item, in lowercase.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ResourcePattern {
     /// `*`: every resource.
@@ -121,7 +120,7 @@ pub enum ResourcePattern {
 }
 
 impl ResourcePattern {
-    /// Reads a pattern; space around it and the case of letters mean nothing.
+    /// Parses a pattern, ignoring case and surrounding whitespace.
     pub fn parse(text: &str) -> Self {
         let text = text.trim().to_lowercase();
         match text.split_once('/') {
@@ -132,9 +131,8 @@ impl ResourcePattern {
         }
     }
 
-    /// Whether it is this resource, or this subresource where there is a slash. The empty name is
-    /// no resource.
-    pub fn takes(&self, resource: &str) -> bool {
+    /// Returns whether a resource or subresource matches. An empty name never does.
+    pub fn matches(&self, resource: &str) -> bool {
         let same = |a: &str, b: &str| !a.is_empty() && a == b.to_lowercase();
         match (self, resource.split_once('/')) {
             (Self::All, _) => true,
@@ -159,25 +157,25 @@ impl fmt::Display for ResourcePattern {
     }
 }
 
-/// Where the objects of an item are.
+/// The scope of an item.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Reach {
-    /// They have no namespace.
+pub enum ItemScope {
+    /// Cluster-scoped objects.
     Cluster,
-    /// They are in any namespace.
+    /// Objects in any namespace.
     AllNamespaces,
-    /// They are in this namespace: what a WatchRule reaches, whatever it says.
+    /// Objects in this namespace. A WatchRule always has this scope.
     Namespace(Arc<str>),
 }
 
-impl Reach {
-    /// Whether types with namespaces are meant, or those without.
+impl ItemScope {
+    /// Returns whether the scope selects namespaced types.
     pub const fn is_namespaced(&self) -> bool {
         !matches!(self, Self::Cluster)
     }
 
-    /// Whether an object is there; `None` is one without a namespace.
-    pub fn takes(&self, namespace: Option<&str>) -> bool {
+    /// Returns whether a namespace matches. `None` stands for a cluster-scoped object.
+    pub fn matches(&self, namespace: Option<&str>) -> bool {
         match self {
             Self::Cluster => namespace.is_none(),
             Self::AllNamespaces => namespace.is_some(),
@@ -186,14 +184,14 @@ impl Reach {
     }
 }
 
-/// A type, as far as rules ask about it.
+/// The properties of a type that rules match on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TypeFacts<'a> {
     /// API group; empty for the core group.
     pub group: &'a str,
     /// API version.
     pub version: &'a str,
-    /// Resource name in plural.
+    /// Plural resource name.
     pub resource: &'a str,
     /// Whether its objects have a namespace.
     pub namespaced: bool,
@@ -202,12 +200,12 @@ pub struct TypeFacts<'a> {
 /// One item of a rule.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ItemSelector {
-    /// Where its objects are.
-    pub reach: Reach,
+    /// Scope of the objects.
+    pub reach: ItemScope,
     /// API groups.
-    pub groups: Facet,
+    pub groups: NameFilter,
     /// API versions.
-    pub versions: Facet,
+    pub versions: NameFilter,
     /// Resources; one of them has to match.
     pub resources: BTreeSet<ResourcePattern>,
     /// Kinds of change.
@@ -217,27 +215,31 @@ pub struct ItemSelector {
 }
 
 impl ItemSelector {
-    /// Whether objects of this type can be meant.
-    pub fn takes_type(&self, of: TypeFacts<'_>) -> bool {
-        self.takes_scope(of.namespaced)
-            && self.groups.takes(of.group)
-            && self.versions.takes(of.version)
-            && self.resources.iter().any(|own| own.takes(of.resource))
+    /// Returns whether the type matches.
+    pub fn matches_type(&self, of: TypeFacts<'_>) -> bool {
+        self.matches_scope(of.namespaced)
+            && self.groups.matches(of.group)
+            && self.versions.matches(of.version)
+            && self.resources.iter().any(|own| own.matches(of.resource))
     }
 
-    /// Whether types that have namespaces, or those that have none, can be meant.
-    pub const fn takes_scope(&self, namespaced: bool) -> bool {
+    /// Returns whether a namespaced or cluster-scoped type can match.
+    pub const fn matches_scope(&self, namespaced: bool) -> bool {
         self.reach.is_namespaced() == namespaced
     }
 
-    /// Whether an object of a type that is meant is itself. The namespace is asked of every object,
-    /// whatever the watch that brought it shows.
-    pub fn takes_object(&self, namespace: Option<&str>, labels: &BTreeMap<String, String>) -> bool {
-        self.reach.takes(namespace) && self.labels.matches(labels)
+    /// Returns whether an object of a matching type matches. The namespace is always checked,
+    /// because the watch may be wider.
+    pub fn matches_object(
+        &self,
+        namespace: Option<&str>,
+        labels: &BTreeMap<String, String>,
+    ) -> bool {
+        self.reach.matches(namespace) && self.labels.matches(labels)
     }
 
-    /// Whether an event is meant.
-    pub fn takes(
+    /// Returns whether an event matches.
+    pub fn matches(
         &self,
         operation: Operation,
         of: TypeFacts<'_>,
@@ -245,7 +247,7 @@ impl ItemSelector {
         labels: &BTreeMap<String, String>,
     ) -> bool {
         self.operations.contains(operation)
-            && self.takes_type(of)
-            && self.takes_object(namespace, labels)
+            && self.matches_type(of)
+            && self.matches_object(namespace, labels)
     }
 }

@@ -1,23 +1,23 @@
-//! All rules of a cluster, at one revision after the other.
+//! The rules of a cluster, with a revision number.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::rule::{CompiledRule, RuleKind, RuleName};
 
-/// The rules at a revision. It never changes.
+/// An immutable snapshot of the rules.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RuleSnapshot {
-    /// Goes up with every change; what was made from another revision is out of date.
+    /// Increases with every change.
     pub revision: u64,
     /// The rules, by name.
     pub rules: BTreeMap<RuleName, Arc<CompiledRule>>,
 }
 
-/// What is known of the rules.
+/// The state of the rule store.
 ///
-/// Rules come one by one from watches, and as full lists when a watch begins. Before both kinds have
-/// been listed there is no snapshot: whoever saw few or no rules then would stop what is wanted.
+/// Rules arrive as watch events and as full lists. There is no snapshot until both kinds have been
+/// listed, because a partial one would stop watches that are still needed.
 #[derive(Debug, Clone, Default)]
 pub struct RuleStoreState {
     snapshot: Arc<RuleSnapshot>,
@@ -25,8 +25,8 @@ pub struct RuleStoreState {
 }
 
 impl RuleStoreState {
-    /// Takes in a rule in place of the one of its name. Says whether that means a change, which
-    /// gives a new revision; uid and generation are kept up to date in any case.
+    /// Adds or replaces a rule. Returns whether its meaning changed, which starts a new revision.
+    /// UID and generation are always updated.
     pub fn put(&mut self, rule: CompiledRule) -> bool {
         let old = self.snapshot.rules.get(&rule.name);
         let changed = old.is_none_or(|old| **old != rule);
@@ -36,7 +36,7 @@ impl RuleStoreState {
         changed
     }
 
-    /// Forgets a rule: it is gone, or has become invalid. Says whether there was one.
+    /// Removes a deleted or invalid rule. Returns whether it was present.
     pub fn remove(&mut self, name: &RuleName) -> bool {
         if !self.snapshot.rules.contains_key(name) {
             return false;
@@ -47,8 +47,8 @@ impl RuleStoreState {
         true
     }
 
-    /// Takes in a full list of the rules of a kind: others of that kind are gone. Says whether that
-    /// means a change; that all rules are known from now on is one, even if there are none.
+    /// Replaces all rules of a kind. Returns whether anything changed. Becoming ready counts as a
+    /// change, even without rules.
     pub fn replace_all(
         &mut self,
         kind: RuleKind,
@@ -83,7 +83,7 @@ impl RuleStoreState {
         self.listed.len() == 2
     }
 
-    /// The rules, once all are known. Cheap, and not touched by what comes later.
+    /// Returns a cheap snapshot, once both kinds have been listed.
     pub fn snapshot(&self) -> Option<Arc<RuleSnapshot>> {
         self.ready().then(|| Arc::clone(&self.snapshot))
     }

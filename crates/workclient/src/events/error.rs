@@ -1,15 +1,15 @@
 //! Errors from setting up either side of a bus.
 
-/// Why works cannot travel as events.
+/// Failure to set up a side of the bus.
 #[derive(Debug, thiserror::Error)]
 pub enum EventsError {
-    /// The source or the agent has a name, or topics, that do not go together.
+    /// The name of the source or agent does not fit the topics.
     #[error(transparent)]
     Topics(#[from] muster_cloudevents::TopicError),
-    /// The API server for the agent's works does not start.
+    /// The agent's local API server failed to start.
     #[error("failed to start the store of works: {0}")]
     Store(#[from] muster_apiserver::BuildError),
-    /// The API server for the agent's works does not have them.
+    /// The local API server does not serve works.
     #[error("failed to start the store of works: {0}")]
     Mirror(#[from] muster_apiserver::MirrorError),
 }

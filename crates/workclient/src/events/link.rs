@@ -1,4 +1,4 @@
-//! A link to a bus, as its owner sees it.
+//! The state of a bus connection.
 
 use std::fmt;
 use std::sync::Arc;
@@ -7,13 +7,13 @@ use jiff::Timestamp;
 use muster_cloudevents::client::ConnectionState;
 use tokio::sync::watch;
 
-/// How an agent's link goes.
+/// The state of an agent's link to its hub.
 #[derive(Debug, Clone)]
 pub struct HubLink {
-    /// Whether what is for the agent is heard.
+    /// The state of the broker connection.
     pub state: watch::Receiver<ConnectionState>,
-    /// Since when a source has been heard on the connection of now. Before, that a work does not come
-    /// does not mean that it is gone.
+    /// When a source first sent something on the current connection. Until then, a missing work may
+    /// still exist.
     pub heard: watch::Receiver<Option<Timestamp>>,
 }
 
@@ -43,12 +43,12 @@ impl EventLink {
         }
     }
 
-    /// Whether what is for this side is heard.
+    /// Follows the state of the broker connection.
     pub fn state(&self) -> watch::Receiver<ConnectionState> {
         self.state.clone()
     }
 
-    /// Works whose last state is not at the broker yet.
+    /// Returns the number of works whose latest state is unsent.
     pub fn waiting(&self) -> usize {
         (self.waiting)()
     }

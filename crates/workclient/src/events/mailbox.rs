@@ -10,14 +10,14 @@ const CAPACITY: usize = 128;
 #[error("the bus session did not reply")]
 pub(super) struct NoReply;
 
-/// Sends messages to a session, waiting while its inbox is full.
+/// Sends messages to a session, waiting while its queue is full.
 #[derive(Debug)]
 pub(super) struct Mailbox<M>(mpsc::Sender<M>);
 
 impl<M> Mailbox<M> {
     pub(super) fn new() -> (Self, mpsc::Receiver<M>) {
-        let (sender, inbox) = mpsc::channel(CAPACITY);
-        (Self(sender), inbox)
+        let (sender, receiver) = mpsc::channel(CAPACITY);
+        (Self(sender), receiver)
     }
 
     /// Sends a message. It is dropped if the session has ended.
@@ -44,10 +44,10 @@ mod tests {
 
     #[tokio::test]
     async fn a_request_fails_if_the_session_ends() {
-        let (mailbox, inbox) = Mailbox::<oneshot::Sender<()>>::new();
+        let (mailbox, receiver) = Mailbox::<oneshot::Sender<()>>::new();
         let mut request = mailbox.request(|reply| reply).boxed();
         assert!((&mut request).now_or_never().is_none());
-        drop(inbox);
+        drop(receiver);
         assert!(request.await.is_err());
     }
 }

@@ -1,13 +1,13 @@
-//! ManifestWorks over CloudEvents, for controllers that know nothing of them.
+//! Carries ManifestWorks over CloudEvents, transparently to controllers.
 //!
 //! ```text
 //!  controllers ◄─► hub API ─watch─► HubWorks ◄─► SourceClient ◄─► bus ◄─► AgentClient ◄─► LocalWorks ◄─► agent
 //!                     ▲─────status─────┘                                                    (a local API)
 //! ```
 //!
-//! On the hub, works stay in its API, and survive restarts there; [`SourceSession`] sends what is in
-//! it and writes statuses back. An agent has an API server of its own in the process, where works look
-//! as they would on the hub; [`AgentWorks`] keeps it like the sources have it.
+//! The hub stores works in its API. [`SourceSession`] publishes them and writes their status back.
+//! An agent runs a local API server in which works look as they do on the hub, and [`AgentWorks`]
+//! keeps it in sync.
 //!
 //! Each side has a session ([`SourceSession`], [`AgentSession`]): a state machine that owns the index
 //! of works and the connection, and changes only by handling messages. Worker tasks do the I/O,

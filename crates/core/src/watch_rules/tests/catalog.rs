@@ -23,10 +23,10 @@ fn failing(group: &str, version: &str) -> Scan {
 }
 
 #[test]
-fn what_is_not_loaded_is_not_empty() {
+fn an_unloaded_catalog_is_not_an_empty_one() {
     let mut catalog = Catalog::default();
     assert!(!catalog.is_loaded() && !catalog.is_complete());
-    // Neither failures alone nor a server that shows nothing at all tell what is served.
+    // Neither failures nor an empty result load the catalog.
     let mut nothing = Scan::default();
     fail(&mut nothing, "", "v1");
     catalog.observe(at(0), nothing);
@@ -38,7 +38,7 @@ fn what_is_not_loaded_is_not_empty() {
     assert!(!catalog.is_loaded() && !catalog.is_complete());
     assert!(catalog.observe(at(2), scan()));
     assert!(catalog.is_loaded() && catalog.is_complete());
-    // A type keeps its facts; subresources are none.
+    // Types keep their properties, and subresources are skipped.
     let widgets: Vec<_> = catalog.named("widgets").collect();
     assert_eq!(widgets.len(), 2);
     assert_eq!(widgets.iter().filter(|of| of.preferred).count(), 1);
@@ -47,7 +47,7 @@ fn what_is_not_loaded_is_not_empty() {
 }
 
 #[test]
-fn only_what_a_plan_may_show_is_a_change() {
+fn only_differences_that_affect_plans_are_changes() {
     let mut catalog = catalog(scan());
     assert!(!catalog.observe(at(30), scan()));
     assert!(!catalog.observe(at(90), scan()));
@@ -61,12 +61,14 @@ fn only_what_a_plan_may_show_is_a_change() {
     assert!(!catalog.observe(at(91), changed.clone()));
     assert!(!catalog.named("configmaps").next().unwrap().is_watchable());
 
-    // An error is news once, whatever its words.
+    // Only the first error is a change, regardless of its text.
     let mut broken = changed.clone();
     fail(&mut broken, "apps", "v1");
     assert!(catalog.observe(at(92), broken.clone()));
     let of = GroupVersion::new("apps", "v1");
-    broken.answers.get_mut(&of).unwrap().resources = Err("503 again".to_owned());
+    broken.answers.get_mut(&of).unwrap().resources = Err(DiscoveryFailure {
+        message: "503 again".to_owned(),
+    });
     assert!(!catalog.observe(at(93), broken));
     let degraded: Vec<_> = catalog.degraded().collect();
     assert_eq!(degraded, [(&of, "503 Service Unavailable")]);
@@ -81,16 +83,15 @@ fn only_what_a_plan_may_show_is_a_change() {
     assert!(catalog.observe(at(95), changed.clone()));
     let preferred = catalog.named("widgets").find(|of| of.preferred).unwrap();
     assert_eq!(preferred.resource.version(), "v1beta1");
-    // Whether all is known is told, too.
+    // Completeness is a change too.
     changed.complete = false;
     assert!(catalog.observe(at(96), changed));
     assert!(!catalog.is_complete() && catalog.is_loaded());
 }
 
-/// S53.
 #[test]
 fn a_type_that_is_gone_stays_for_its_grace() {
-    // One type of a group version that answers, and all of one that is not there any more.
+    // Remove one type of a group version, and one whole group version.
     let mut fewer = scan();
     add(
         &mut fewer,
@@ -110,7 +111,7 @@ fn a_type_that_is_gone_stays_for_its_grace() {
         assert!(missing.iter().any(|of| of.resource.resource() == gone));
         assert!(
             !catalog.observe(at(130), scan.clone()),
-            "the grace goes on from its begin"
+            "the grace period does not restart"
         );
         assert!(!catalog.observe(at(159), scan.clone()));
         assert_eq!(names(&catalog).len(), all);
@@ -126,11 +127,11 @@ fn a_type_that_comes_back_in_its_grace_was_never_gone() {
     catalog.observe(at(100), without("example.io", "v1"));
     assert!(
         catalog.observe(at(170), scan()),
-        "even if nothing has looked in time"
+        "even if no scan ran in time"
     );
     assert!(catalog.types().all(|of| !of.missing));
     assert_eq!(catalog.named("widgets").count(), 2);
-    // The next grace is a new one.
+    // The grace period starts over.
     for second in [200, 259] {
         catalog.observe(at(second), without("example.io", "v1"));
         assert_eq!(catalog.named("widgets").count(), 2);
@@ -139,7 +140,6 @@ fn a_type_that_comes_back_in_its_grace_was_never_gone() {
     assert_eq!(catalog.named("widgets").count(), 1);
 }
 
-/// S42, S52, C133.
 #[test]
 fn an_error_keeps_types_for_as_long_as_it_lasts() {
     let mut catalog = catalog(scan());
@@ -148,13 +148,13 @@ fn an_error_keeps_types_for_as_long_as_it_lasts() {
         catalog.observe(at(60 * round), failing("apps", "v1"));
         assert_eq!(names(&catalog), all);
     }
-    // A type that was missing before the error began is not missing for certain.
+    // During an error, a missing type may have returned.
     catalog.observe(at(700), without("example.io", "v1"));
     assert!(catalog.types().any(|of| of.missing));
     assert!(catalog.observe(at(710), failing("example.io", "v1")));
     assert!(!catalog.observe(at(2_000), failing("example.io", "v1")));
     assert!(catalog.types().all(|of| !of.missing));
-    // The group version is gone for good: so is its error, and then its types.
+    // Once the group version disappears, so do its error and then its types.
     catalog.observe(at(2_000), without("example.io", "v1"));
     assert_eq!(catalog.degraded().count(), 0);
     assert!(catalog.observe(at(2_060), without("example.io", "v1")));
@@ -162,14 +162,14 @@ fn an_error_keeps_types_for_as_long_as_it_lasts() {
     assert!(!catalog.knows(&GroupVersion::new("example.io", "v1")));
 }
 
-/// The preferred version comes from the list of groups, so it is known of what fails to answer, and
-/// of what is in its grace.
+/// The preferred version comes from the group list, so it is known for failing and missing types
+/// too.
 #[test]
 fn types_that_are_kept_follow_the_preferred_version() {
     let preferred = |catalog: &Catalog| catalog.named("widgets").filter(|of| of.preferred).count();
-    let unpreferred = |resources: Result<Vec<FoundResource>, String>| {
+    let unpreferred = |resources: Result<Vec<FoundResource>, DiscoveryFailure>| {
         let mut scan = scan();
-        let answer = Answer {
+        let answer = DiscoveredVersion {
             preferred: false,
             resources,
         };
@@ -181,7 +181,12 @@ fn types_that_are_kept_follow_the_preferred_version() {
     failed.observe(at(1), scan());
     failed.observe(at(2), failing("example.io", "v1"));
     assert_eq!(preferred(&failed), 1);
-    assert!(failed.observe(at(3), unpreferred(Err("503".to_owned()))));
+    assert!(failed.observe(
+        at(3),
+        unpreferred(Err(DiscoveryFailure {
+            message: "503".to_owned()
+        }))
+    ));
     assert_eq!(preferred(&failed), 0);
 
     let mut missing = catalog(scan());
@@ -194,16 +199,16 @@ fn types_that_are_kept_follow_the_preferred_version() {
 }
 
 #[test]
-fn an_error_of_what_is_gone_is_gone() {
+fn a_removed_group_version_loses_its_error() {
     let mut catalog = catalog(failing("metrics.io", "v1"));
     assert_eq!(catalog.degraded().count(), 1);
-    assert!(catalog.observe(at(1), scan()), "a plan would tell of it");
+    assert!(catalog.observe(at(1), scan()), "the plan would change");
     assert_eq!(catalog.degraded().count(), 0);
     assert!(!catalog.observe(at(2), scan()));
 }
 
 #[test]
-fn an_incomplete_scan_judges_only_what_answered() {
+fn an_incomplete_scan_affects_only_its_own_groups() {
     let mut catalog = catalog(scan());
     let mut part = Scan::default();
     add(
@@ -225,7 +230,7 @@ fn an_incomplete_scan_judges_only_what_answered() {
     );
     catalog.observe(at(200), part.clone());
     assert!(has(&catalog, "configmaps") && !has(&catalog, "statefulsets"));
-    // An error is not taken back by silence.
+    // An incomplete scan does not clear an error.
     catalog.observe(at(300), failing("events.k8s.io", "v1"));
     catalog.observe(at(301), part);
     assert_eq!(catalog.degraded().count(), 1);
@@ -240,7 +245,7 @@ fn the_grace_is_a_parameter_and_ends_at_the_end_of_time() {
     let mut endless = Catalog::new(SignedDuration::MAX);
     endless.observe(at(0), scan());
     endless.observe(at(1), without("apps", "v1"));
-    // A clock that was set back begins nothing and ends nothing.
+    // Setting the clock back has no effect.
     for second in [-1_000, 1_000_000_000] {
         assert!(!endless.observe(at(second), without("apps", "v1")));
         assert!(has(&endless, "deployments"));

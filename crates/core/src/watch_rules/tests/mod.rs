@@ -1,9 +1,9 @@
-//! Tests by the number of their scenario; the module above has the table.
+//! Fixtures for the watch rule tests.
 
 #![allow(
     clippy::needless_pass_by_value,
     clippy::unwrap_in_result,
-    reason = "helpers of tests fail by panicking and take what reads best"
+    reason = "test helpers panic and take their arguments by value"
 )]
 
 mod catalog;
@@ -30,7 +30,7 @@ fn compile(namespace: &str, name: &str, items: Value) -> Result<CompiledRule, Ru
     compile_watch_rule(&serde_json::from_value(rule).unwrap())
 }
 
-/// A WatchRule that is right.
+/// A valid WatchRule.
 fn rule(namespace: &str, name: &str, items: Value) -> CompiledRule {
     compile(namespace, name, items).unwrap()
 }
@@ -44,7 +44,7 @@ fn compile_cluster(name: &str, items: Value) -> Result<CompiledRule, RuleError> 
     compile_cluster_watch_rule(&serde_json::from_value(rule).unwrap())
 }
 
-/// A ClusterWatchRule that is right.
+/// A valid ClusterWatchRule.
 fn cluster_rule(name: &str, items: Value) -> CompiledRule {
     compile_cluster(name, items).unwrap()
 }
@@ -77,7 +77,7 @@ fn found(resource: &str, kind: &str, namespaced: bool) -> FoundResource {
 
 /// Adds what a group version serves.
 fn add(scan: &mut Scan, group: &str, version: &str, preferred: bool, types: Vec<FoundResource>) {
-    let answer = Answer {
+    let answer = DiscoveredVersion {
         preferred,
         resources: Ok(types),
     };
@@ -85,11 +85,13 @@ fn add(scan: &mut Scan, group: &str, version: &str, preferred: bool, types: Vec<
         .insert(GroupVersion::new(group, version), answer);
 }
 
-/// Lets a group version fail.
+/// Makes a group version fail.
 fn fail(scan: &mut Scan, group: &str, version: &str) {
-    let answer = Answer {
+    let answer = DiscoveredVersion {
         preferred: true,
-        resources: Err("503 Service Unavailable".to_owned()),
+        resources: Err(DiscoveryFailure {
+            message: "503 Service Unavailable".to_owned(),
+        }),
     };
     scan.answers
         .insert(GroupVersion::new(group, version), answer);
@@ -130,7 +132,7 @@ fn at(second: i64) -> jiff::Timestamp {
     jiff::Timestamp::from_second(second).unwrap()
 }
 
-/// A catalog that has seen this.
+/// A catalog after one scan.
 fn catalog(scan: Scan) -> Catalog {
     let mut catalog = Catalog::default();
     catalog.observe(at(0), scan);
@@ -166,7 +168,7 @@ fn part(plan: &RulePlan) -> &RulePart {
     plan.rules.values().next().unwrap()
 }
 
-/// What is not resolved: resource and reason.
+/// Returns the unresolved names and their reasons.
 fn unresolved(plan: &RulePlan) -> Vec<(&str, &str)> {
     let all = part(plan).unresolved.iter();
     all.map(|one| (one.resource.as_str(), one.reason.as_str()))

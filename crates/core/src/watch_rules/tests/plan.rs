@@ -2,7 +2,6 @@ use std::sync::Arc;
 
 use super::*;
 
-/// S36, S37.
 #[test]
 fn groups_versions_and_resources_multiply() {
     let plan = plan_item(json!({
@@ -25,7 +24,6 @@ fn groups_versions_and_resources_multiply() {
     assert_eq!(part(&plan).streams, keys);
 }
 
-/// S38.
 #[test]
 fn one_type_is_one_stream() {
     let items = json!([
@@ -38,9 +36,9 @@ fn one_type_is_one_stream() {
     assert_eq!(streams(&plan), ["deployments.v1.apps in ns"]);
     let stream = plan.streams.values().next().unwrap();
     assert_eq!((&*stream.kind, stream.namespaced), ("Deployment", true));
-    let takers = &stream.destinations["git"];
-    assert_eq!(takers.len(), 2);
-    assert!(takers.values().all(|items| *items == [0, 1].into()));
+    let stream_rules = &stream.destinations["git"];
+    assert_eq!(stream_rules.len(), 2);
+    assert!(stream_rules.values().all(|items| *items == [0, 1].into()));
 
     rules.push(rule("ns", "c", json!([{"resources": ["statefulsets"]}])));
     rules[0].destination = "mqtt".into();
@@ -51,7 +49,6 @@ fn one_type_is_one_stream() {
     assert_eq!(destinations, ["git", "mqtt"]);
 }
 
-/// S39.
 #[test]
 fn the_scope_decides() {
     let cluster = |scope: &str, resource: &str| {
@@ -83,7 +80,6 @@ fn the_scope_decides() {
     }
 }
 
-/// S42, S52, C133.
 #[test]
 fn a_broken_group_keeps_its_streams_and_stops_no_other() {
     let rules = [
@@ -112,11 +108,11 @@ fn a_broken_group_keeps_its_streams_and_stops_no_other() {
         .retain(|key, _| before.streams.contains_key(key));
     assert_eq!(with_new.streams, before.streams);
 
-    // A wildcard has nothing to complain of: it keeps what it had.
+    // A wildcard keeps its streams and reports nothing.
     let item = json!([{"apiGroups": ["example.io"], "resources": ["*"]}]);
     let plan = plan_of([rule("ns", "d", item)], &catalog);
     assert_eq!((plan.streams.len(), unresolved(&plan)), (1, vec![]));
-    // What the broken group has never shown is not "unknown".
+    // A type that the failing group never listed is not reported as unknown.
     let item = json!([{"apiGroups": ["example.io"], "resources": ["gadgets"]}]);
     let plan = plan_of([rule("ns", "d", item)], &catalog);
     assert_eq!(unresolved(&plan), [("gadgets", "DiscoveryFailed")]);
@@ -127,7 +123,6 @@ fn a_broken_group_keeps_its_streams_and_stops_no_other() {
     assert_eq!(unresolved(&plan), [("gadgets", "TypeUnknown")]);
 }
 
-/// S43, S44, S45, S51, C131.
 #[test]
 fn a_type_that_is_installed_later_is_taken_up() {
     let orders = json!([{
@@ -161,7 +156,6 @@ fn a_type_that_is_installed_later_is_taken_up() {
     assert_eq!(after.streams[key], before.streams[key]);
 }
 
-/// S46, S47, C141.
 #[test]
 fn versions_are_chosen_and_objects_reported_once() {
     let reporting = |plan: &RulePlan| -> Vec<String> {
@@ -200,13 +194,13 @@ fn versions_are_chosen_and_objects_reported_once() {
     ];
     let plan = plan_of(rules.clone(), &catalog(scan()));
     for (key, stream) in &plan.streams {
-        let takers: Vec<_> = stream.destinations["git"].keys().collect();
+        let stream_rules: Vec<_> = stream.destinations["git"].keys().collect();
         let expected = usize::from(text(key) == v1beta1);
-        assert_eq!(takers, [&rules[expected].name]);
+        assert_eq!(stream_rules, [&rules[expected].name]);
     }
 }
 
-/// The preferred version of a group need not serve the resource, and may be in its grace.
+/// The preferred version may lack the resource or be in its grace period.
 #[test]
 fn without_a_preferred_version_the_best_is_taken() {
     let widgets = json!([{"resources": ["widgets"]}]);
@@ -231,7 +225,7 @@ fn without_a_preferred_version_the_best_is_taken() {
     catalog.observe(at(70), gone.clone());
     assert_eq!(chosen(&catalog), ["widgets.v1beta1.example.io in ns"]);
 
-    // Another version is preferred now, so the one that is missing does not come back as such.
+    // Another version is now preferred, so the missing one is no longer the default.
     let mut moved = super::catalog(scan());
     add(
         &mut gone,
@@ -244,7 +238,6 @@ fn without_a_preferred_version_the_best_is_taken() {
     assert_eq!(chosen(&moved), ["widgets.v1alpha1.example.io in ns"]);
 }
 
-/// S49.
 #[test]
 fn a_wildcard_is_all_that_can_be_watched() {
     let mut scan = scan();
@@ -273,7 +266,7 @@ fn a_wildcard_is_all_that_can_be_watched() {
             "widgets.v1.example.io in everywhere",
         ]
     );
-    // Of a group that has never answered nothing can be watched, and that is told.
+    // A group that has never responded is reported.
     assert_eq!(unresolved(&plan), [("*.metrics.io/v1", "DiscoveryFailed")]);
     let cluster = json!([{"scope": "Cluster", "resources": ["*"], "apiGroups": ["", "apps"]}]);
     let plan = plan_of([cluster_rule("r", cluster)], &catalog);
@@ -284,7 +277,6 @@ fn a_wildcard_is_all_that_can_be_watched() {
     assert_eq!(unresolved(&plan), []);
 }
 
-/// C129.
 #[test]
 fn a_watch_rule_has_streams_of_its_namespace() {
     let item = || json!([{"resources": ["configmaps"]}]);
@@ -299,7 +291,6 @@ fn a_watch_rule_has_streams_of_its_namespace() {
     }
 }
 
-/// S55.
 #[test]
 fn a_namespace_and_the_cluster_are_two_streams() {
     let everywhere = json!({
@@ -317,9 +308,9 @@ fn a_namespace_and_the_cluster_are_two_streams() {
     );
 }
 
-/// C138: the plan is made of what there is, not of how it came about.
+/// The plan depends only on the current state.
 #[test]
-fn the_order_of_arrival_means_nothing() {
+fn arrival_order_does_not_matter() {
     let first = rule("ns", "a", json!([{"resources": ["widgets"]}]));
     let second = cluster_rule("b", json!([{"scope": "Namespaced", "resources": ["*"]}]));
     let mut without = scan();
@@ -339,7 +330,6 @@ fn the_order_of_arrival_means_nothing() {
     );
 }
 
-/// C140.
 #[test]
 fn the_core_group_keeps_its_empty_name() {
     for item in [

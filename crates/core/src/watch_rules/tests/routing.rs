@@ -2,8 +2,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// Where a change of an object without labels goes: sinks, each with its rules, once for each stream
-/// that brings it.
+/// Returns the sinks and rules for a change of an unlabelled object, once per stream.
 fn routes(
     plan: &RulePlan,
     rules: &RuleSnapshot,
@@ -37,7 +36,6 @@ fn goes_to(sink: &str, rules: &[&str]) -> (String, Vec<String>) {
     (sink.to_owned(), rules)
 }
 
-/// S21, S26.
 #[test]
 fn an_event_goes_to_a_sink_once() {
     let item = |operations: &[&str]| json!([{"resources": ["secrets"], "operations": operations}]);
@@ -66,8 +64,7 @@ fn an_event_goes_to_a_sink_once() {
     );
 }
 
-/// Only the items that chose a stream are asked about its events: the first item is refused, and
-/// the second must not carry its events along.
+/// The first item is refused, and must not match events on the second item's stream.
 #[test]
 fn an_item_without_a_stream_takes_no_event_of_another() {
     let mut scan = scan();
@@ -92,7 +89,7 @@ fn an_item_without_a_stream_takes_no_event_of_another() {
     assert_eq!(routes(Operation::Delete), [goes_to("git", &["ns/r"])]);
 }
 
-/// C129: whatever a stream brings, namespace and labels are asked of each object.
+/// Namespace and labels are checked for every object.
 #[test]
 fn an_event_of_another_object_goes_nowhere() {
     let item = json!([{"resources": ["secrets"], "labelSelector": {"matchLabels": {"a": "b"}}}]);
@@ -105,7 +102,7 @@ fn an_event_of_another_object_goes_nowhere() {
     assert!(!goes(Some("other"), &[("a", "b")]) && !goes(None, &[("a", "b")]));
 }
 
-/// Each rule hears of what it asks for, of the objects that it selects.
+/// Each rule gets its own operations on its own objects.
 #[test]
 fn rules_of_one_sink_differ_in_labels_and_operations() {
     let item = |label: &str, operations: &[&str]| {
@@ -123,7 +120,7 @@ fn rules_of_one_sink_differ_in_labels_and_operations() {
     ]);
     let routes = plan.routes(&rules, |_| true, |_| false);
     let audience = &routes.values().next().unwrap()["git"];
-    let hears = |interest: &Interest, operation: Operation| -> Vec<String> {
+    let is_active = |interest: &Interest, operation: Operation| -> Vec<String> {
         let rules = interest.of(operation).iter();
         rules.map(ToString::to_string).collect()
     };
@@ -141,14 +138,14 @@ fn rules_of_one_sink_differ_in_labels_and_operations() {
         (Operation::Update, [vec!["ns/one"], vec!["ns/two"], vec![]]),
         (Operation::Delete, [vec![], vec!["ns/two"], vec![]]),
     ] {
-        let of_all = [&one, &two, &other].map(|interest| hears(interest, operation));
+        let of_all = [&one, &two, &other].map(|interest| is_active(interest, operation));
         assert_eq!(of_all, expected, "{operation}");
     }
-    let all = hears(audience.all(), Operation::Create);
+    let all = is_active(audience.all(), Operation::Create);
     assert_eq!(all, ["ns/any", "ns/one", "ns/two"]);
 }
 
-/// A sink that hears of the whole cluster hears of a namespace through that, with its rules.
+/// Namespaced rules join the cluster-wide stream of their sink.
 #[test]
 fn a_namespace_is_a_part_of_the_cluster() {
     let of_namespace = rule("ns", "r", json!([{"resources": ["secrets"]}]));
@@ -171,7 +168,7 @@ fn a_namespace_is_a_part_of_the_cluster() {
     };
     let both = [of_namespace.clone(), of_cluster.clone()];
     assert_eq!(streams(both.clone(), false), ["* git"]);
-    // Until that of the cluster may be watched, each has its own.
+    // While the cluster-wide stream is refused, each has its own.
     assert_eq!(streams(both.clone(), true), ["* git", "ns git"]);
     let (plan, rules) = plan_and_rules(both);
     let update = |namespace| routes(&plan, &rules, "secrets.v1", Operation::Update, namespace);
@@ -179,13 +176,13 @@ fn a_namespace_is_a_part_of_the_cluster() {
     assert_eq!(update("other"), []);
     let none = plan.routes(&rules, |sink| sink != "git", |_| false);
     assert!(none.is_empty());
-    // Another sink is another matter.
+    // Different sinks do not share routes.
     of_cluster.destination = "mqtt".into();
     let others = streams([of_namespace, of_cluster], false);
     assert_eq!(others, ["* mqtt", "ns git"]);
 }
 
-/// A stream that is planned from other rules than those at hand leads nowhere it should not.
+/// A plan from older rules must not route events for them.
 #[test]
 fn a_rule_that_is_gone_routes_nothing() {
     let item = json!([{"resources": ["secrets"]}, {"resources": ["configmaps"]}]);
@@ -247,7 +244,7 @@ impl Sketch {
         rule
     }
 
-    /// Whether it has an event of this type brought to its sink, in any version that counts.
+    /// Returns whether the rule should receive this event.
     fn wants(&self, resource: &str, version: &str, operation: Operation, namespace: &str) -> bool {
         let named = |list: &[&str], one: &str| list.contains(&one);
         let of_version = if self.versions.is_empty() || named(&self.versions, "*") {
@@ -265,8 +262,8 @@ impl Sketch {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(500))]
 
-    /// Whatever rules there are: an event reaches a sink through the streams if and only if a rule
-    /// of that sink wants it, and every stream has a rule that asked for it.
+    /// An event reaches a sink exactly if one of its rules matches, and every stream belongs to a
+    /// rule.
     #[test]
     fn events_reach_the_sinks_that_want_them(
         sketches in prop::collection::vec(sketch(), 0..5),

@@ -119,7 +119,7 @@ fn a_rule_needs_a_name_a_destination_and_items() {
 }
 
 #[test]
-fn names_tell_the_kind() {
+fn the_name_determines_the_kind() {
     let own = rule("ns", "r", json!([{"resources": ["pods"]}])).name;
     let cluster = cluster_rule("r", json!([{"scope": "Cluster", "resources": ["nodes"]}])).name;
     assert_eq!(own.to_string(), "ns/r");
@@ -131,7 +131,7 @@ fn names_tell_the_kind() {
     assert_eq!(&*rule.destination, "git");
 }
 
-/// K3, S62: what is written differently and means the same is the same.
+/// Spelling and order do not matter.
 #[test]
 fn rules_are_equal_if_they_mean_the_same() {
     let one = rule(

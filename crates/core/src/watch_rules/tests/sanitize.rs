@@ -5,15 +5,14 @@ fn clean(object: &Value) -> Value {
     sanitize(object, Gvk::of(object))
 }
 
-/// Requires that an object keeps all that is in it.
+/// Asserts that sanitizing does not change the object.
 #[track_caller]
 fn assert_kept(object: &Value) {
     assert_eq!(clean(object), *object);
 }
 
-/// S94, S100.
 #[test]
-fn metadata_of_the_server_goes() {
+fn server_metadata_is_removed() {
     let pod = json!({
         "apiVersion": "v1", "kind": "Pod",
         "metadata": {
@@ -44,9 +43,8 @@ fn metadata_of_the_server_goes() {
     assert_kept(&generated);
 }
 
-/// S95.
 #[test]
-fn annotations_and_labels_of_tools_go() {
+fn tool_annotations_and_labels_are_removed() {
     let deployment = json!({
         "apiVersion": "apps/v1", "kind": "Deployment",
         "metadata": {
@@ -92,7 +90,7 @@ fn annotations_and_labels_of_tools_go() {
     assert_eq!(metadata["labels"], json!({"app.kubernetes.io/name": "web"}));
 }
 
-/// S96. Only there: an empty volume of a pod is a volume.
+/// This applies only to metadata: an empty volume of a pod is still a volume.
 #[test]
 fn maps_without_entries_are_absent() {
     for annotations in [
@@ -120,9 +118,8 @@ fn service(spec: Value) -> Value {
     json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "s"}, "spec": spec})
 }
 
-/// S97.
 #[test]
-fn addresses_of_a_service_go() {
+fn service_addresses_are_removed() {
     let ports = json!([{"port": 80, "targetPort": 8080, "nodePort": 30001}]);
     let assigned = service(json!({
         "clusterIP": "10.96.0.1", "clusterIPs": ["10.96.0.1"], "healthCheckNodePort": 30000,
@@ -134,7 +131,7 @@ fn addresses_of_a_service_go() {
     assert_kept(&wanted);
 }
 
-/// S98, and what else an author chooses.
+/// Values that the author chose are kept.
 #[test]
 fn choices_for_a_service_stay() {
     let headless = service(json!({
@@ -151,9 +148,8 @@ fn choices_for_a_service_stay() {
     }
 }
 
-/// S99.
 #[test]
-fn node_and_volume_go() {
+fn assigned_nodes_and_volumes_are_removed() {
     let pod = json!({
         "apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p"},
         "spec": {"nodeName": "worker-node-1", "containers": [{"name": "c"}]},
@@ -201,14 +197,14 @@ fn a_namespace_is_its_name() {
     });
     let wanted = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "a"}});
     assert_eq!(clean(&namespace), wanted);
-    // What was empty before anything was taken out of it stays.
+    // A map that was already empty is kept.
     let odd = json!({
         "apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "a"}, "spec": {},
     });
     assert_kept(&odd);
 }
 
-/// S101: kinds that have their content elsewhere than in `spec`.
+/// Some kinds keep their content outside `spec`.
 #[test]
 fn content_outside_of_spec_stays() {
     for object in [
@@ -263,7 +259,7 @@ fn content_outside_of_spec_stays() {
     }
 }
 
-/// Items of a list do not say what they are.
+/// List items have no `apiVersion` or `kind`.
 #[test]
 fn type_and_version_are_those_of_the_watch() {
     let object = json!({"metadata": {"name": "a"}, "spec": {"clusterIP": "10.0.0.1"}});
@@ -283,7 +279,7 @@ fn type_and_version_are_those_of_the_watch() {
 }
 
 #[test]
-fn empty_times_in_templates_go() {
+fn null_timestamps_in_templates_are_removed() {
     let deployment = json!({
         "apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "a"},
         "spec": {"template": {"metadata": {"creationTimestamp": null, "labels": {}}}},
@@ -306,7 +302,7 @@ fn the_hash_is_that_of_the_content() {
     ] {
         assert_ne!(content_hash(&one), content_hash(&other));
     }
-    // An update of the status alone leaves it as it was (S86).
+    // A status update does not change the hash.
     let pod = |phase: &str| {
         let pod = json!({
             "apiVersion": "v1", "kind": "Pod",
@@ -319,7 +315,7 @@ fn the_hash_is_that_of_the_content() {
 }
 
 #[test]
-fn people_read_what_it_is_first() {
+fn type_and_name_are_serialized_first() {
     let object = json!({
         "data": {"b": "1", "a": "2"}, "kind": "ConfigMap", "binaryData": {},
         "metadata": {

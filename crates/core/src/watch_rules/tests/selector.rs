@@ -2,7 +2,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-fn takes(item: Value, operation: Operation, group: &str, version: &str, resource: &str) -> bool {
+fn matches(item: Value, operation: Operation, group: &str, version: &str, resource: &str) -> bool {
     let rule = rule("ns", "r", json!([item]));
     let of = TypeFacts {
         group,
@@ -10,30 +10,30 @@ fn takes(item: Value, operation: Operation, group: &str, version: &str, resource
         resource,
         namespaced: true,
     };
-    rule.items[0].takes(operation, of, Some("ns"), &labels(&[]))
+    rule.items[0].matches(operation, of, Some("ns"), &labels(&[]))
 }
 
 #[test]
 fn resources_are_named_in_any_case_and_by_two_wildcards() {
     for (pattern, resource, expected) in [
-        ("*", "pods", true),                     // S1
-        ("pods", "Pods", true),                  // S3
-        ("  Pods ", "pods", true),               // S3, S37
-        ("pods", "services", false),             // S4
-        ("pods/*", "pods/log", true),            // S5
-        ("pods/*", "pods/status", true),         // S5
-        ("pods/*", "pods", false),               // S6
-        ("pods/*", "deployments/status", false), // S6
-        ("pods/log", "pods/log", true),          // S7
+        ("*", "pods", true),
+        ("pods", "Pods", true),
+        ("  Pods ", "pods", true), // S3, S37
+        ("pods", "services", false),
+        ("pods/*", "pods/log", true),
+        ("pods/*", "pods/status", true),
+        ("pods/*", "pods", false),
+        ("pods/*", "deployments/status", false),
+        ("pods/log", "pods/log", true),
         ("Pods/Log", "pods/log", true),
-        ("pods/log", "pods/status", false), // S7
+        ("pods/log", "pods/status", false),
         ("pods/log", "pods", false),
         ("pods", "pods/log", false),
         ("pod*", "pods", false), // no globs
         ("*s", "pods", false),
         ("*/*", "pods/log", false),
     ] {
-        let of = takes(
+        let of = matches(
             json!({"resources": [pattern]}),
             Operation::Create,
             "",
@@ -42,9 +42,9 @@ fn resources_are_named_in_any_case_and_by_two_wildcards() {
         );
         assert_eq!(of, expected, "{pattern:?} and {resource}");
     }
-    // S2. The rule is refused, and the pattern matches nothing, not even a nameless resource.
+    // The rule is rejected, and the pattern matches nothing, not even an empty name.
     for resource in ["pods", ""] {
-        assert!(!ResourcePattern::parse("").takes(resource));
+        assert!(!ResourcePattern::parse("").matches(resource));
     }
     for pattern in ["*", "pods", "pods/*", "pods/log"] {
         assert_eq!(ResourcePattern::parse(pattern).to_string(), pattern);
@@ -56,15 +56,15 @@ fn operations_are_all_or_those_named() {
     use Operation::{Create, Delete, Update};
     let taken = |operations: Value| -> Vec<Operation> {
         let item = json!({"operations": operations, "resources": ["pods"]});
-        let takes = |operation: &Operation| takes(item.clone(), *operation, "", "v1", "pods");
-        Operation::ALL.into_iter().filter(takes).collect()
+        let matches = |operation: &Operation| matches(item.clone(), *operation, "", "v1", "pods");
+        Operation::ALL.into_iter().filter(matches).collect()
     };
-    assert_eq!(taken(json!([])), [Create, Update, Delete]); // S8
+    assert_eq!(taken(json!([])), [Create, Update, Delete]);
     assert_eq!(taken(json!(null)), [Create, Update, Delete]);
-    assert_eq!(taken(json!(["*"])), [Create, Update, Delete]); // S9
+    assert_eq!(taken(json!(["*"])), [Create, Update, Delete]);
     assert_eq!(taken(json!(["*", "CREATE"])), [Create, Update, Delete]);
-    assert_eq!(taken(json!(["CREATE"])), [Create]); // S10
-    assert_eq!(taken(json!(["CREATE", "UPDATE"])), [Create, Update]); // S11
+    assert_eq!(taken(json!(["CREATE"])), [Create]);
+    assert_eq!(taken(json!(["CREATE", "UPDATE"])), [Create, Update]);
     assert_eq!(taken(json!(["DELETE"])), [Delete]);
     let texts = Operation::ALL.map(|operation| operation.to_string());
     assert_eq!(texts, ["CREATE", "UPDATE", "DELETE"]);
@@ -73,21 +73,21 @@ fn operations_are_all_or_those_named() {
 #[test]
 fn groups_are_all_or_those_named() {
     for (groups, group, expected) in [
-        (json!([]), "apps", true), // S12
+        (json!([]), "apps", true),
         (json!([]), "", true),
-        (json!(["*"]), "apps", true), // S13
+        (json!(["*"]), "apps", true),
         (json!(["*"]), "", true),
-        (json!([""]), "", true),           // S14
-        (json!([""]), "apps", false),      // S14
-        (json!(["apps"]), "batch", false), // S15
+        (json!([""]), "", true),
+        (json!([""]), "apps", false),
+        (json!(["apps"]), "batch", false),
         (json!(["apps"]), "", false),
-        (json!(["", "apps"]), "", true),     // S16
-        (json!(["", "apps"]), "apps", true), // S16
+        (json!(["", "apps"]), "", true),
+        (json!(["", "apps"]), "apps", true),
         (json!([" apps "]), "apps", true),
         (json!(["app"]), "apps", false),
     ] {
         let item = json!({"apiGroups": groups, "resources": ["*"]});
-        let of = takes(item, Operation::Create, group, "v1", "pods");
+        let of = matches(item, Operation::Create, group, "v1", "pods");
         assert_eq!(of, expected, "{groups} and {group:?}");
     }
 }
@@ -95,19 +95,18 @@ fn groups_are_all_or_those_named() {
 #[test]
 fn versions_are_all_or_those_named() {
     for (versions, version, expected) in [
-        (json!([]), "v1", true), // S17
+        (json!([]), "v1", true),
         (json!([]), "v1beta1", true),
         (json!(["*"]), "v1beta1", true),
-        (json!(["v1"]), "v1beta1", false),           // S18
-        (json!(["v1", "v1beta1"]), "v1beta1", true), // S19
+        (json!(["v1"]), "v1beta1", false),
+        (json!(["v1", "v1beta1"]), "v1beta1", true),
     ] {
         let item = json!({"apiVersions": versions, "resources": ["*"]});
-        let of = takes(item, Operation::Create, "apps", version, "pods");
+        let of = matches(item, Operation::Create, "apps", version, "pods");
         assert_eq!(of, expected, "{versions} and {version}");
     }
 }
 
-/// S20.
 #[test]
 fn facets_of_two_items_do_not_mix() {
     let rule = rule(
@@ -118,53 +117,52 @@ fn facets_of_two_items_do_not_mix() {
             {"operations": ["UPDATE"], "resources": ["services"]},
         ]),
     );
-    let takes = |operation: Operation, resource: &str| {
+    let matches = |operation: Operation, resource: &str| {
         let of = TypeFacts {
             group: "",
             version: "v1",
             resource,
             namespaced: true,
         };
-        let takes = |item: &ItemSelector| item.takes(operation, of, Some("ns"), &labels(&[]));
-        rule.items.iter().any(takes)
+        let matches = |item: &ItemSelector| item.matches(operation, of, Some("ns"), &labels(&[]));
+        rule.items.iter().any(matches)
     };
-    assert!(takes(Operation::Create, "pods") && takes(Operation::Update, "services"));
-    assert!(!takes(Operation::Update, "pods") && !takes(Operation::Create, "services"));
+    assert!(matches(Operation::Create, "pods") && matches(Operation::Update, "services"));
+    assert!(!matches(Operation::Update, "pods") && !matches(Operation::Create, "services"));
 }
 
-/// S22, S23, S24.
 #[test]
 fn scopes_do_not_mix() {
-    let takes = |rule: &CompiledRule, resource: &str, namespace: Option<&str>| {
+    let matches = |rule: &CompiledRule, resource: &str, namespace: Option<&str>| {
         let of = TypeFacts {
             group: "",
             version: "v1",
             resource,
             namespaced: namespace.is_some(),
         };
-        let takes =
-            |item: &ItemSelector| item.takes(Operation::Create, of, namespace, &labels(&[]));
-        rule.items.iter().any(takes)
+        let matches =
+            |item: &ItemSelector| item.matches(Operation::Create, of, namespace, &labels(&[]));
+        rule.items.iter().any(matches)
     };
     let own = rule("ns", "r", json!([{"resources": ["*"]}]));
-    assert!(!takes(&own, "nodes", None)); // S22
+    assert!(!matches(&own, "nodes", None));
     let cluster = cluster_rule("r", json!([{"scope": "Cluster", "resources": ["*"]}]));
-    assert!(takes(&cluster, "nodes", None));
-    assert!(!takes(&cluster, "pods", Some("ns"))); // S23
-    assert!(!cluster.items[0].takes_object(Some("ns"), &labels(&[])));
+    assert!(matches(&cluster, "nodes", None));
+    assert!(!matches(&cluster, "pods", Some("ns")));
+    assert!(!cluster.items[0].matches_object(Some("ns"), &labels(&[])));
     let both = json!([
         {"scope": "Cluster", "resources": ["nodes"]},
         {"scope": "Namespaced", "resources": ["pods"]},
     ]);
     let both = cluster_rule("r", both);
-    assert!(takes(&both, "nodes", None)); // S24
+    assert!(matches(&both, "nodes", None));
     for namespace in ["a", "b"] {
-        assert!(takes(&both, "pods", Some(namespace))); // S24
+        assert!(matches(&both, "pods", Some(namespace)));
     }
-    assert!(!takes(&both, "pods", None) && !takes(&both, "nodes", Some("a")));
+    assert!(!matches(&both, "pods", None) && !matches(&both, "nodes", Some("a")));
 }
 
-/// S25, C129: the namespace is asked of the object, too, whatever the type's scope says.
+/// The object's namespace is checked regardless of the type's scope.
 #[test]
 fn a_watch_rule_stays_in_its_namespace() {
     let own = rule("tilt-playground", "r", json!([{"resources": ["*"]}]));
@@ -175,27 +173,29 @@ fn a_watch_rule_stays_in_its_namespace() {
         (Some("tilt-playground-2"), false),
         (None, false),
     ] {
-        assert_eq!(own.items[0].takes_object(namespace, &labels(&[])), expected);
-        let of_all = everywhere.items[0].takes_object(namespace, &labels(&[]));
+        assert_eq!(
+            own.items[0].matches_object(namespace, &labels(&[])),
+            expected
+        );
+        let of_all = everywhere.items[0].matches_object(namespace, &labels(&[]));
         assert_eq!(of_all, namespace.is_some());
     }
 }
 
-/// S27.
 #[test]
 fn labels_are_those_of_kubernetes() {
-    let takes = |selector: Value, of: &[(&str, &str)]| {
+    let matches = |selector: Value, of: &[(&str, &str)]| {
         let item = json!([{"resources": ["pods"], "labelSelector": selector}]);
-        rule("ns", "r", item).items[0].takes_object(Some("ns"), &labels(of))
+        rule("ns", "r", item).items[0].matches_object(Some("ns"), &labels(of))
     };
     let ignore = json!({
         "matchLabels": {"app": "myapp"},
         "matchExpressions": [{"key": "example.com/ignore", "operator": "DoesNotExist"}],
     });
-    assert!(takes(ignore.clone(), &[("app", "myapp"), ("x", "y")]));
+    assert!(matches(ignore.clone(), &[("app", "myapp"), ("x", "y")]));
     let ignored = [("app", "myapp"), ("example.com/ignore", "")];
-    assert!(!takes(ignore.clone(), &ignored));
-    assert!(!takes(ignore, &[("app", "other")]));
+    assert!(!matches(ignore.clone(), &ignored));
+    assert!(!matches(ignore, &[("app", "other")]));
     let expression = |operator: &str, values: Value| json!({"matchExpressions": [{"key": "a", "operator": operator, "values": values}]});
     for (operator, values, of_x, of_other, of_none) in [
         ("In", json!(["x", "y"]), true, false, false),
@@ -204,18 +204,18 @@ fn labels_are_those_of_kubernetes() {
         ("DoesNotExist", json!(null), false, false, true),
     ] {
         let selector = expression(operator, values);
-        assert_eq!(takes(selector.clone(), &[("a", "x")]), of_x, "{operator}");
+        assert_eq!(matches(selector.clone(), &[("a", "x")]), of_x, "{operator}");
         assert_eq!(
-            takes(selector.clone(), &[("a", "z")]),
+            matches(selector.clone(), &[("a", "z")]),
             of_other,
             "{operator}"
         );
-        assert_eq!(takes(selector, &[("b", "x")]), of_none, "{operator}");
+        assert_eq!(matches(selector, &[("b", "x")]), of_none, "{operator}");
     }
-    assert!(takes(json!({}), &[]) && takes(json!(null), &[("a", "x")]));
+    assert!(matches(json!({}), &[]) && matches(json!(null), &[("a", "x")]));
 }
 
-/// What an item says, as it is written.
+/// An item before compilation.
 #[derive(Debug, Clone)]
 struct Written {
     operations: Vec<&'static str>,
@@ -271,8 +271,8 @@ impl Written {
         rule.items[0].clone()
     }
 
-    /// The rules of matching, written down one by one.
-    fn takes(
+    /// A naive model of matching.
+    fn matches(
         &self,
         operation: &str,
         (group, version, resource): (&str, &str, &str),
@@ -306,10 +306,10 @@ impl Written {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(2000))]
 
-    /// Every item takes what the rules of matching say, on every object; and the two halves of the
-    /// question say the same as the whole.
+    /// Matching agrees with the model, and the type and object checks together agree with the full
+    /// one.
     #[test]
-    fn items_take_what_a_naive_reading_takes(
+    fn matching_agrees_with_a_naive_model(
         written in written(),
         operation in prop::sample::select(&Operation::ALL[..]),
         group in prop::sample::select(&["", "apps", "batch"][..]),
@@ -322,11 +322,11 @@ proptest! {
         let of = TypeFacts { group, version, resource, namespaced: namespace.is_some() };
         let labels = label.map(|label| ("l".to_owned(), label.to_owned()));
         let labels = labels.into_iter().collect();
-        let expected = written.takes(operation.as_str(), (group, version, resource), namespace, label);
-        prop_assert_eq!(item.takes(operation, of, namespace, &labels), expected);
+        let expected = written.matches(operation.as_str(), (group, version, resource), namespace, label);
+        prop_assert_eq!(item.matches(operation, of, namespace, &labels), expected);
         let halves = item.operations.contains(operation)
-            && item.takes_type(of)
-            && item.takes_object(namespace, &labels);
+            && item.matches_type(of)
+            && item.matches_object(namespace, &labels);
         prop_assert_eq!(halves, expected);
     }
 }

@@ -17,7 +17,6 @@ fn nodes(name: &str) -> CompiledRule {
     cluster_rule(name, json!([{"scope": "Cluster", "resources": ["nodes"]}]))
 }
 
-/// S30, S31, S35, S62.
 #[test]
 fn only_a_change_gives_a_revision() {
     let mut store = ready();
@@ -27,7 +26,7 @@ fn only_a_change_gives_a_revision() {
     assert!(store.put(old.clone()));
     assert_eq!(revision(&store), first + 1);
 
-    // The same again, under a new generation: no news, and the store knows the generation.
+    // A new generation with the same meaning is stored but is not a change.
     let mut again = old.clone();
     again.generation = 2;
     assert!(!store.put(again));
@@ -79,7 +78,6 @@ fn a_full_list_leaves_nothing_else_of_its_kind() {
     assert!(store.snapshot().unwrap().revision > revision);
 }
 
-/// S32.
 #[test]
 fn a_snapshot_never_changes() {
     let mut store = ready();
@@ -94,7 +92,7 @@ fn a_snapshot_never_changes() {
     assert_eq!(store.snapshot().unwrap().rules.len(), 1);
 }
 
-/// S34, C137. That nothing is there is news, too: from then on it may be acted on.
+/// An empty rule set is a change too, because it can now be acted on.
 #[test]
 fn there_is_no_snapshot_before_both_kinds_are_listed() {
     let mut store = RuleStoreState::default();
@@ -112,7 +110,6 @@ fn there_is_no_snapshot_before_both_kinds_are_listed() {
     assert_eq!(store.snapshot().unwrap().revision, 2);
 }
 
-/// S33.
 #[test]
 fn writers_and_readers_see_whole_states() {
     let store = Arc::new(Mutex::new(ready()));

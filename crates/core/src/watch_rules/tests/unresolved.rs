@@ -1,8 +1,8 @@
 use super::*;
 
-/// A group or version that gives nothing is told, though the rest of the item is watched.
+/// A group or version without matches is reported, and the rest is still watched.
 #[test]
-fn what_an_item_names_in_vain_is_told() {
+fn unmatched_groups_and_versions_are_reported() {
     let plan = plan_item(json!({
         "apiGroups": ["apps", "bathc"],
         "apiVersions": ["v1", "v7"],
@@ -18,12 +18,11 @@ fn what_an_item_names_in_vain_is_told() {
     let item = json!([{"apiGroups": ["apps", "metrics.io"], "resources": ["deployments"]}]);
     let plan = plan_of([rule("ns", "r", item)], &catalog(broken));
     assert_eq!(unresolved(&plan), [("*.metrics.io", "DiscoveryFailed")]);
-    assert!(message(&plan).contains("in metrics.io/v1: 503 Service Unavailable"));
+    assert!(message(&plan).contains("of metrics.io/v1 failed, retrying: 503 Service Unavailable"));
 }
 
-/// S40.
 #[test]
-fn excluded_types_say_so() {
+fn excluded_types_are_reported() {
     let mut scan = scan();
     let batch = vec![
         found("jobs", "Job", true),
@@ -64,9 +63,9 @@ fn excluded_types_say_so() {
     assert_eq!(unresolved(&plan), [("jobs", "Excluded")]);
 }
 
-/// A sink may take less than others; a rule that means everything gets what its sink takes.
+/// A wildcard skips the types that its sink rejects.
 #[test]
-fn what_a_sink_refuses_says_so() {
+fn types_that_a_sink_rejects_are_reported() {
     let mut exclusions = Exclusions::new([]);
     exclusions.refuse("git", ("", "Secrets"), "it has no key");
     let items = json!([{"resources": ["secrets", "configmaps"]}]);
@@ -95,9 +94,8 @@ fn what_a_sink_refuses_says_so() {
     assert!(!streams.contains(&"secrets.v1 in ns".to_owned()));
 }
 
-/// S41.
 #[test]
-fn what_cannot_be_watched_says_so() {
+fn unwatchable_types_are_reported() {
     let mut scan = scan();
     let with = |verbs: &[&str]| FoundResource {
         verbs: verbs.iter().map(|verb| (*verb).to_owned()).collect(),
@@ -115,7 +113,7 @@ fn what_cannot_be_watched_says_so() {
         assert_eq!(unresolved(&plan), [("reviews", "NotWatchable")]);
         assert!(message(&plan).contains(told), "{}", message(&plan));
     }
-    // Subresources have no watch; API servers refuse such rules, and older objects may have them.
+    // Subresources cannot be watched. The schema rejects them, but older objects may have them.
     let plan = plan_item(json!({"resources": ["deployments/status", "pods/*", "secrets"]}));
     assert_eq!(streams(&plan), ["secrets.v1 in ns"]);
     assert_eq!(
@@ -129,7 +127,7 @@ fn what_cannot_be_watched_says_so() {
 }
 
 #[test]
-fn what_several_items_name_in_vain_is_told_once() {
+fn an_unresolved_name_is_reported_once() {
     let items = json!([
         {"resources": ["ghosts"], "operations": ["CREATE"]},
         {"resources": ["ghosts", "pods"], "operations": ["DELETE"]},
@@ -142,7 +140,7 @@ fn what_several_items_name_in_vain_is_told_once() {
 }
 
 #[test]
-fn an_unknown_type_is_told_where_it_is_to_be_found() {
+fn an_unknown_type_gets_a_hint() {
     let told = |item: Value| {
         let plan = plan_item(item);
         assert_eq!(part(&plan).unresolved[0].reason.as_str(), "TypeUnknown");
@@ -166,7 +164,7 @@ fn an_unknown_type_is_told_where_it_is_to_be_found() {
 }
 
 #[test]
-fn before_the_server_has_told_no_type_is_unknown() {
+fn no_type_is_unknown_before_discovery() {
     let rules = || {
         [
             rule("ns", "a", json!([{"resources": ["configmaps"]}])),
@@ -177,7 +175,7 @@ fn before_the_server_has_told_no_type_is_unknown() {
     assert!(nothing.streams.is_empty());
     for part in nothing.rules.values() {
         assert_eq!(part.unresolved[0].reason, UnresolvedReason::DiscoveryFailed);
-        let message = "the API server has not told yet which types it serves";
+        let message = "API discovery has not finished yet";
         assert_eq!(part.unresolved[0].message, message);
     }
     let mut incomplete = Scan::default();
@@ -194,7 +192,6 @@ fn before_the_server_has_told_no_type_is_unknown() {
     assert_eq!(part.unresolved[0].reason, UnresolvedReason::DiscoveryFailed);
 }
 
-/// S48, C141.
 #[test]
 fn a_name_in_two_groups_is_refused() {
     let plan = plan_item(json!({"resources": ["events", "configmaps"]}));
@@ -226,13 +223,12 @@ fn a_name_in_two_groups_is_refused() {
     assert_eq!(streams(&named), ["widgets.v1.b.example.com in ns"]);
     let all = of(json!({"apiGroups": ["*"], "resources": ["widgets"]}));
     assert_eq!(all.streams.len(), 2);
-    // A group in which it cannot be watched is not meant.
+    // A group in which it cannot be watched does not count.
     let one = of(json!({"resources": ["configmaps"]}));
     assert_eq!(streams(&one), ["configmaps.v1 in ns"]);
     assert_eq!(unresolved(&one), []);
 }
 
-/// S50.
 #[test]
 fn two_resources_of_one_kind_are_refused() {
     let mut scan = scan();

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::naming::NAME_ANNOTATION;
 
-/// A work that comes, as it will be kept.
+/// A received work, prepared for storage.
 pub(super) struct Incoming {
     object: Value,
     uid: String,
@@ -24,7 +24,7 @@ impl Incoming {
             annotations.insert(NAME_ANNOTATION.to_owned(), at_source);
         }
         work.metadata.managed_fields = None;
-        // It means objects of the source's cluster.
+        // Owner references point to objects in the source's cluster.
         work.metadata.owner_references = None;
         work.status = None;
         let (uid, deleting, version) = (work.uid().to_owned(), work.is_deleting(), work.version());
@@ -37,7 +37,7 @@ impl Incoming {
         })
     }
 
-    /// What it makes of what is there. Status and finalizers are the agent's.
+    /// Merges the work into the stored one, keeping the agent's status and finalizers.
     pub(super) fn over(&self, old: Option<Value>) -> Value {
         let same = |old: &Value| old["metadata"]["uid"] == json!(self.uid);
         let old = old.unwrap_or_default();
@@ -49,7 +49,7 @@ impl Incoming {
                 metadata["deletionTimestamp"] =
                     self.object["metadata"]["deletionTimestamp"].clone();
             }
-            // Else it would stay for ever, and what it has applied, too.
+            // Without a finalizer, neither the work nor its objects would be cleaned up.
             if metadata["finalizers"].as_array().is_none_or(Vec::is_empty) {
                 metadata["finalizers"] = json!([MANIFEST_WORK_FINALIZER]);
             }
@@ -66,7 +66,7 @@ impl Incoming {
             let before = &old["metadata"]["creationTimestamp"];
             metadata["creationTimestamp"] = if same { before.clone() } else { now() };
         }
-        // A source without versions: here they are counted.
+        // The source sends no versions, so count them locally.
         if self.version == 0 {
             let before = old["metadata"]["generation"].as_i64().unwrap_or_default();
             metadata["generation"] = json!(before + i64::from(changed));

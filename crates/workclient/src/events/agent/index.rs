@@ -10,40 +10,40 @@ use muster_cloudevents::client::Held;
 use muster_cloudevents::resync::Resource;
 use muster_cloudevents::work::{SOURCE_LABEL, deleted_condition};
 
-use super::naming::{as_at_source, is_name, name_of, with_uid};
+use super::naming::{is_name, name_of, restore_source_identity, with_uid};
 
 #[derive(Debug, Default)]
 pub(super) struct AgentIndex {
     cluster: String,
     held: HashMap<String, Entry>,
-    /// Uids by the name that their work has here.
+    /// UIDs by local name.
     names: HashMap<String, String>,
 }
 
-/// What is known of a work without looking at it.
+/// The indexed fields of a work.
 #[derive(Debug, Clone)]
 pub struct Entry {
     pub(super) name: String,
     pub(super) source: String,
     pub(super) version: i64,
     pub(super) deleting: bool,
-    /// What is told of it when it is gone, until it has been.
+    /// The tombstone of a deleted work, kept until it has been sent.
     pub(super) gone: Option<Arc<ManifestWork>>,
     /// Digest of the status that was last seen here.
     pub(super) status: u64,
-    /// The hash of that status, once somebody has asked for it.
+    /// The hash of that status, computed on demand.
     pub(super) hash: Option<String>,
 }
 
-/// Where a work that comes has its place.
-enum Place {
-    /// Under this name.
+/// The local name for a received work.
+enum LocalName {
+    /// Use this name.
     Name(String),
-    /// Under this name, in the place of the work with this uid, which its source has replaced.
+    /// Use this name, and remove the work with this UID, which the source has replaced.
     Replacing(String, String),
     /// It has been replaced already.
     Replaced,
-    /// Nowhere, before another has gone.
+    /// The name is in use until another work is deleted.
     Taken(String),
 }
 
@@ -94,16 +94,16 @@ impl AgentIndex {
             return Admission::Deleted;
         }
         let name = match self.place(work) {
-            Place::Name(name) => name,
-            Place::Replacing(name, other) => {
+            LocalName::Name(name) => name,
+            LocalName::Replacing(name, other) => {
                 self.remove(&other);
                 name
             }
-            Place::Replaced => {
+            LocalName::Replaced => {
                 self.bury(work);
                 return Admission::Deleted;
             }
-            Place::Taken(other) => return Admission::Blocked(other),
+            LocalName::Taken(other) => return Admission::Blocked(other),
         };
         let entry = Entry {
             name: name.clone(),
@@ -145,15 +145,14 @@ impl AgentIndex {
         }
     }
 
-    /// The server does not have a work any more: the agent is done with it. Gives its uid if that is
-    /// to be told.
+    /// Records that a work has left the local API. Returns its UID if the source must be notified.
     pub(super) fn mark_removed(&mut self, uid: &str, meta: Option<&ObjectMeta>) -> Option<String> {
         let entry = self.held.get(uid)?.clone();
         if entry.gone.is_some() {
             return None;
         }
         if !entry.deleting {
-            // Nobody asked for that: its source sends it again when it hears that it is missing.
+            // The source did not request this. It resends the work after the next resync.
             self.remove(uid);
             return None;
         }
@@ -163,7 +162,7 @@ impl AgentIndex {
         Some(uid.to_owned())
     }
 
-    /// The uids of all that the server should have.
+    /// Returns the UIDs of the works that should be in the local API.
     pub(super) fn expected(&self) -> Vec<String> {
         let held = self.held.iter();
         held.filter(|(_, entry)| entry.gone.is_none())
@@ -171,10 +170,10 @@ impl AgentIndex {
             .collect()
     }
 
-    fn place(&self, work: &ManifestWork) -> Place {
+    fn place(&self, work: &ManifestWork) -> LocalName {
         let (uid, source) = (work.uid(), source_of(work));
         if let Some(entry) = self.held.get(uid) {
-            return Place::Name(entry.name.clone());
+            return LocalName::Name(entry.name.clone());
         }
         let name = work.metadata.name.clone().unwrap_or_default();
         let name = if is_name(&name) { name } else { name_of(uid) };
@@ -183,19 +182,19 @@ impl AgentIndex {
             .get(&name)
             .and_then(|holder| Some((holder, self.held.get(holder)?)))
         else {
-            return Place::Name(name);
+            return LocalName::Name(name);
         };
         if other.source != source {
-            return Place::Name(with_uid(&name, uid));
+            return LocalName::Name(with_uid(&name, uid));
         }
         match (work.is_deleting(), other.deleting) {
-            (true, _) => Place::Replaced,
-            (false, true) => Place::Taken(holder.clone()),
-            (false, false) => Place::Replacing(name, holder.clone()),
+            (true, _) => LocalName::Replaced,
+            (false, true) => LocalName::Taken(holder.clone()),
+            (false, false) => LocalName::Replacing(name, holder.clone()),
         }
     }
 
-    /// What is told of a work that is gone.
+    /// Builds the status that reports a work as deleted.
     fn tombstone(&self, uid: &str, entry: &Entry, meta: Option<&ObjectMeta>) -> ManifestWork {
         let mut work = ManifestWork::new(&entry.name, ManifestWorkSpec::default());
         if let Some(meta) = meta {
@@ -207,7 +206,7 @@ impl AgentIndex {
         labels.insert(SOURCE_LABEL.to_owned(), entry.source.clone());
         let condition = deleted_condition(&self.cluster, Timestamp::now());
         work.status.get_or_insert_default().conditions = vec![condition];
-        as_at_source(&mut work, entry.version);
+        restore_source_identity(&mut work, entry.version);
         work
     }
 
@@ -231,7 +230,7 @@ impl AgentIndex {
         Some(entry)
     }
 
-    /// Makes room for another work of this name.
+    /// Releases a name for another work.
     fn free(&mut self, uid: &str, name: &str) {
         if self.names.get(name).is_some_and(|holder| holder == uid) {
             self.names.remove(name);
@@ -240,7 +239,7 @@ impl AgentIndex {
 }
 
 impl Entry {
-    /// Of a work whose status has not been seen yet.
+    /// Creates the entry of a work whose status has not been seen yet.
     fn of(work: &ManifestWork) -> Self {
         Self {
             name: work.metadata.name.clone().unwrap_or_default(),

@@ -22,20 +22,20 @@ use super::session::{AgentSession, flush};
 use super::store::LocalWorks;
 use crate::events::{EventLink, EventsError, HubLink};
 
-/// How an agent gets its works.
+/// The configuration of the agent side.
 #[derive(Debug, Clone)]
 pub struct AgentEvents {
     /// The cluster.
     pub cluster: String,
     /// The agent's id in its events.
     pub agent: String,
-    /// Who talks to whom how.
+    /// The topic scheme.
     pub dialect: Dialect,
-    /// How works are put into data.
+    /// The payload format.
     pub form: Form,
-    /// File that works are kept in over restarts; without one they are asked for anew.
+    /// The file that persists works. Without it, they are requested again after a restart.
     pub file: Option<PathBuf>,
-    /// How the client behaves.
+    /// Client options.
     pub options: ClientOptions,
 }
 
@@ -59,11 +59,11 @@ impl fmt::Debug for AgentWorks {
 }
 
 impl AgentWorks {
-    /// Starts; the broker may be away. Has to be called on the runtime that is to carry it.
+    /// Starts the agent side on the current runtime. The broker does not have to be reachable.
     ///
     /// # Errors
     ///
-    /// The cluster has a name that no topic can have, or the file cannot be used.
+    /// Fails if the cluster name is invalid in a topic or the file is unusable.
     pub async fn start(events: AgentEvents, bus: &dyn Bus) -> Result<Self, EventsError> {
         let (mut works, session) = Self::open(events, bus).await?;
         works.spawn(session);
@@ -104,7 +104,7 @@ impl AgentWorks {
         Ok((works, session))
     }
 
-    /// A client of the API that has the works.
+    /// Returns a client of the local API.
     pub fn client(&self) -> Client {
         self.server.client()
     }
@@ -114,12 +114,12 @@ impl AgentWorks {
         self.server.storage_failure()
     }
 
-    /// The link to the bus.
+    /// Returns a view of the bus connection.
     pub const fn link(&self) -> &EventLink {
         &self.link
     }
 
-    /// How the link goes, for the agent.
+    /// Returns the state of the link to the hub.
     pub fn hub_link(&self) -> HubLink {
         self.hub_link.clone()
     }
@@ -134,8 +134,8 @@ impl AgentWorks {
     }
 }
 
-/// The definition of works in the agent's own API. The hub's has a limit of 1,024 bytes for a value that
-/// is JSON; what a source takes is its own affair, and the agent's settings say how much is sent.
+/// Returns the ManifestWork CRD for the local API. It lacks the hub's 1,024-byte limit on raw JSON
+/// values, because other sources may accept more.
 fn local_definition() -> CustomResourceDefinition {
     let mut definition = muster_api::crds::definition::<ManifestWork>();
     let schemas = definition.spec.versions.iter_mut();
@@ -147,7 +147,7 @@ fn local_definition() -> CustomResourceDefinition {
     definition
 }
 
-/// Definitions are a few levels deep: this ends where they do.
+/// The recursion is bounded by the depth of our own CRD.
 fn raise_json_limit(schema: &mut JSONSchemaProps) {
     for (name, property) in schema.properties.iter_mut().flatten() {
         if name == "jsonRaw" {

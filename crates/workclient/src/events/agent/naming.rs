@@ -5,12 +5,12 @@ use muster_apimachinery::validation::{MAX_DNS_SUBDOMAIN, is_dns_subdomain};
 
 use crate::events::digest::digest;
 
-/// Annotation with the name that a work has at its source, where it has another one here.
+/// Annotation with a work's original name, if its local name differs.
 pub(super) const NAME_ANNOTATION: &str = "muster.dev/name-at-source";
-/// Letters of a uid that tell one work from another of its name.
-const UID_LETTERS: usize = 8;
+/// Number of UID characters in the suffix that disambiguates a name.
+const UID_SUFFIX_LEN: usize = 8;
 
-pub(super) fn as_at_source(work: &mut ManifestWork, version: i64) {
+pub(super) fn restore_source_identity(work: &mut ManifestWork, version: i64) {
     work.metadata.generation = Some(version);
     let annotations = work.metadata.annotations.as_mut();
     if let Some(name) = annotations.and_then(|annotations| annotations.remove(NAME_ANNOTATION)) {
@@ -18,12 +18,12 @@ pub(super) fn as_at_source(work: &mut ManifestWork, version: i64) {
     }
 }
 
-/// Whether an object can have this name.
+/// Returns whether this is a valid object name.
 pub(super) fn is_name(name: &str) -> bool {
     name.len() <= MAX_DNS_SUBDOMAIN && is_dns_subdomain(name)
 }
 
-/// The name of a work whose source gives it none that an object can have.
+/// Derives a name for a work that arrived without a valid one.
 pub(super) fn name_of(uid: &str) -> String {
     if is_name(uid) {
         return uid.to_owned();
@@ -33,9 +33,9 @@ pub(super) fn name_of(uid: &str) -> String {
 
 pub(super) fn with_uid(name: &str, uid: &str) -> String {
     let letters = uid.bytes().filter(u8::is_ascii_alphanumeric);
-    let letters: Vec<u8> = letters.take(UID_LETTERS).collect();
+    let letters: Vec<u8> = letters.take(UID_SUFFIX_LEN).collect();
     let letters = String::from_utf8_lossy(&letters).to_ascii_lowercase();
-    let most = MAX_DNS_SUBDOMAIN - UID_LETTERS - 1;
+    let most = MAX_DNS_SUBDOMAIN - UID_SUFFIX_LEN - 1;
     let name = name.get(..most).unwrap_or(name);
     format!("{}-{letters}", name.trim_end_matches(['-', '.']))
 }

@@ -1,5 +1,5 @@
-//! The sequence ids that an agent has used, beside its works: after a restart it goes on above them,
-//! whatever its clock says.
+//! Persists an agent's last sequence id, so that ids keep increasing after a restart even if the
+//! clock does not.
 
 use std::fs;
 use std::io::{self, Write};
@@ -9,11 +9,11 @@ use muster_cloudevents::Agent;
 use muster_cloudevents::work::WorkCodec;
 use tracing::warn;
 
-/// Has an agent begin above what its file says, and keep that up to date.
+/// Makes the agent resume after the stored id and keep the file current.
 pub(super) fn keep(agent: Agent<WorkCodec>, works: &Path) -> Agent<WorkCodec> {
     let file = works.with_extension("sequence");
     match fs::read_to_string(&file) {
-        // What is no id means nothing: sources heal that, too.
+        // An invalid id is ignored. Sources recover from that.
         Ok(id) => agent.begin_after(id.trim()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(error) => {
@@ -29,7 +29,7 @@ pub(super) fn keep(agent: Agent<WorkCodec>, works: &Path) -> Agent<WorkCodec> {
     })
 }
 
-/// Replaces the file whole.
+/// Replaces the file atomically.
 fn write(file: &PathBuf, id: &str) -> io::Result<()> {
     let new = file.with_extension("sequence.new");
     let mut written = fs::File::create(&new)?;

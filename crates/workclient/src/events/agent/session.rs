@@ -29,7 +29,7 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 /// Owns the agent side of a bus: the index of received works, the unsent statuses and the connection.
 pub struct AgentSession {
     index: watch::Sender<AgentIndex>,
-    inbox: mpsc::Receiver<AgentMessage>,
+    receiver: mpsc::Receiver<AgentMessage>,
     store: Arc<LocalWorks>,
     client: AgentClient<WorkCodec, LocalWorks>,
     subscription: Option<Subscription>,
@@ -59,7 +59,7 @@ impl AgentSession {
             .into_iter()
             .map(ManifestWork::from);
         let index = watch::Sender::new(AgentIndex::new(cluster.clone(), stored));
-        let (session, inbox) = Mailbox::new();
+        let (session, receiver) = Mailbox::new();
         let store = Arc::new(LocalWorks {
             mirror,
             api: Api::namespaced(server.uncounted_client(), &cluster),
@@ -74,7 +74,7 @@ impl AgentSession {
         let subscription = Some(client.subscribe(bus));
         Ok(Self {
             index,
-            inbox,
+            receiver,
             store,
             client,
             subscription,
@@ -111,7 +111,7 @@ impl AgentSession {
 
     /// Drives the session until the future is dropped.
     pub(super) async fn run(mut self) {
-        while let Some(message) = self.inbox.recv().await {
+        while let Some(message) = self.receiver.recv().await {
             self.handle(message);
         }
     }
@@ -123,7 +123,7 @@ impl AgentSession {
 
     /// Polls for the next message from the session's tasks. Pass it to [`handle`](Self::handle).
     pub fn poll_message(&mut self, cx: &mut Context<'_>) -> Poll<Option<AgentMessage>> {
-        self.inbox.poll_recv(cx)
+        self.receiver.poll_recv(cx)
     }
 
     /// Leaves the bus and cancels the session's tasks.

@@ -21,7 +21,7 @@ use tracing::{debug, warn};
 use super::incoming::Incoming;
 use super::index::{Admission, AgentIndex};
 use super::message::AgentMessage;
-use super::naming::as_at_source;
+use super::naming::restore_source_identity;
 use crate::events::digest::status_digest;
 use crate::events::mailbox::{Mailbox, NoReply};
 
@@ -44,7 +44,9 @@ impl From<WithoutSpec> for ManifestWork {
 
 #[derive(Debug, thiserror::Error)]
 enum ReceiveError {
-    #[error("the work {name} ({uid}) waits until the one of its name ({other}) is gone")]
+    #[error(
+        "the work {name} ({uid}) is waiting for the deletion of another work with its name ({other})"
+    )]
     NameInUse {
         name: String,
         uid: String,
@@ -175,7 +177,7 @@ impl LocalWorks {
         if work.uid() != uid {
             return None;
         }
-        as_at_source(&mut work, entry.version);
+        restore_source_identity(&mut work, entry.version);
         Some(Arc::new(work))
     }
 }

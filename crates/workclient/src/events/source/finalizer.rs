@@ -7,8 +7,8 @@ use muster_api::constants::MANIFEST_WORK_FINALIZER;
 use muster_api::work::RawManifestWork;
 use serde_json::json;
 
-/// How often a change is tried against others who change the same work.
-const TRIES: usize = 5;
+/// Maximum number of attempts when writes conflict.
+const MAX_ATTEMPTS: usize = 5;
 
 /// Whether the work needs a patch. A finalizer cannot be added once deletion has begun.
 pub(super) fn needs_patch(meta: &ObjectMeta, wanted: bool) -> bool {
@@ -44,7 +44,9 @@ pub(super) async fn set(
         let patch = Patch::Merge(json!({ "metadata": metadata }));
         match api.patch(&name, &PatchParams::default(), &patch).await {
             Err(kube::Error::Api(status)) if status.code == 404 => return Ok(None),
-            Err(kube::Error::Api(status)) if status.code == 409 && attempt < TRIES => attempt += 1,
+            Err(kube::Error::Api(status)) if status.code == 409 && attempt < MAX_ATTEMPTS => {
+                attempt += 1;
+            }
             result => return result.map(Some),
         }
         let current = api.get_opt(&name).await?;

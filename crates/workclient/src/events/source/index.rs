@@ -13,16 +13,16 @@ use tracing::warn;
 use super::status_patch::{StatusPatch, Update, mark_unsendable};
 use super::summary::{WorkSummary, is_reported};
 
-/// What a state of a work means to its agent.
+/// How an observed work affects its agent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Change {
-    /// Nothing.
+    /// Nothing needs to be sent.
     Nothing,
-    /// It is new since the hub's works were listed first.
+    /// It was created after the initial list.
     Created,
-    /// It was there before; its agent may not have this state.
+    /// It was in the initial list, and its agent may be out of date.
     Listed,
-    /// It has changed, or is gone without its agent having said so.
+    /// It changed, or was removed without its agent's confirmation.
     Changed,
 }
 
@@ -31,11 +31,11 @@ pub(super) struct SourceIndex {
     works: HashMap<String, Entry>,
     clusters: HashMap<Arc<str>, HashSet<String>>,
     complete: bool,
-    /// While the works are listed: those that have been named.
+    /// The UIDs seen in the running list.
     listing: Option<HashSet<String>>,
 }
 
-/// What is known of a work without looking at it.
+/// The indexed fields of a work.
 struct Entry {
     cluster: Arc<str>,
     name: String,
@@ -49,11 +49,11 @@ struct Entry {
     /// Hash of the status, as the agent will compare it.
     hash: String,
     last_sequence_id: Option<String>,
-    end: End,
-    /// It is not in the hub's API any more, and its agent has not said that it is gone. Until then, or
-    /// until the hub starts anew, it counts as being deleted.
+    end: Deletion,
+    /// When it left the hub API without its agent's confirmation. It counts as terminating until
+    /// the agent confirms or the hub restarts.
     lost: Option<Timestamp>,
-    /// A version that cannot be sent, and why, until that is in the hub's API.
+    /// An unsendable version and the reason, until they are written to the hub API.
     unsendable: Option<(i64, Arc<str>)>,
     /// A status that is not in the hub's API yet.
     pending: Option<Arc<ManifestWorkStatus>>,
@@ -68,13 +68,13 @@ struct SendFailure {
     since: Timestamp,
 }
 
-/// Whether the agent of a work is done with it.
+/// The progress of a deletion.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum End {
+enum Deletion {
     NotYet,
-    /// It has said so.
-    Told,
-    /// And the hub's API knows.
+    /// The agent has confirmed it.
+    Confirmed,
+    /// The confirmation has been written to the hub API.
     Written,
 }
 
@@ -97,7 +97,7 @@ impl SourceIndex {
         }
     }
 
-    /// Works that there are.
+    /// Returns the number of works.
     pub(super) fn len(&self) -> usize {
         self.works.len()
     }
@@ -133,7 +133,7 @@ impl SourceIndex {
         }
     }
 
-    /// The deletion of a work that is not in the hub's API any more.
+    /// Builds the deletion for a work that is no longer in the hub API.
     pub(super) fn lost(&self, uid: &str) -> Option<ManifestWork> {
         let entry = self.works.get(uid)?;
         let since = entry.lost?;
@@ -158,12 +158,12 @@ impl SourceIndex {
             .is_none_or(|entry| entry.needs_status(work))
     }
 
-    /// The works are about to be listed.
+    /// Starts a list.
     pub(super) fn start_list(&mut self) {
         self.listing = Some(HashSet::new());
     }
 
-    /// All works have been listed. Gives those that went without their agents having said so.
+    /// Finishes a list. Returns the works that disappeared without their agent's confirmation.
     pub(super) fn finish_list(&mut self) -> Vec<String> {
         self.complete = true;
         let Some(named) = self.listing.take() else {
@@ -222,7 +222,7 @@ impl SourceIndex {
             stored: work.status_digest,
             hash: status.hash.clone(),
             last_sequence_id: None,
-            end: End::NotYet,
+            end: Deletion::NotYet,
             lost: None,
             unsendable: None,
             pending: None,
@@ -238,10 +238,10 @@ impl SourceIndex {
         }
     }
 
-    /// A work is gone.
+    /// Records that a work has left the hub API.
     pub(super) fn mark_removed(&mut self, uid: &str) -> Change {
         match self.works.get_mut(uid) {
-            Some(entry) if entry.end == End::NotYet => {
+            Some(entry) if entry.end == Deletion::NotYet => {
                 entry.lost = Some(Timestamp::now());
                 entry.deleting = true;
                 entry.pending = None;
@@ -254,17 +254,17 @@ impl SourceIndex {
         }
     }
 
-    /// What is to be written for a work; none if that has been done.
+    /// Returns the pending write for a work, if any.
     pub(super) fn pending(&self, uid: &str) -> Option<StatusPatch> {
         let entry = self.works.get(uid)?;
         let update = match entry.end {
-            End::NotYet => match (&entry.pending, &entry.unsendable) {
+            Deletion::NotYet => match (&entry.pending, &entry.unsendable) {
                 (Some(status), _) => Update::Status(Arc::clone(status)),
                 (None, Some((version, why))) => Update::Unsendable(*version, Arc::clone(why)),
                 (None, None) => return None,
             },
-            End::Told => Update::Ended,
-            End::Written => return None,
+            Deletion::Confirmed => Update::Ended,
+            Deletion::Written => return None,
         };
         Some(StatusPatch {
             uid: uid.to_owned(),
@@ -274,17 +274,17 @@ impl SourceIndex {
         })
     }
 
-    /// What was to be written has been, or never will be.
+    /// Records that a write succeeded or became obsolete.
     pub(super) fn record_write(&mut self, patch: &StatusPatch, stored: Option<u64>) {
         let Some(entry) = self.works.get_mut(&patch.uid) else {
             return;
         };
         match &patch.update {
-            Update::Ended => entry.end = End::Written,
+            Update::Ended => entry.end = Deletion::Written,
             Update::Unsendable(..) => entry.unsendable = None,
             Update::Status(status) => {
                 if let Some(stored) = stored {
-                    // The agent compares with what it has sent, whatever the API has made of it.
+                    // Keep the hash of what the agent sent, even if the API changed the status.
                     entry.stored = stored;
                     entry.has_status = is_reported(status);
                 }
@@ -301,10 +301,10 @@ impl SourceIndex {
         if let Some(entry) = self.works.get_mut(uid)
             && !entry.has_status
             && entry.pending.is_none()
-            && entry.end == End::NotYet
+            && entry.end == Deletion::NotYet
             && is_offline(&entry.cluster)
         {
-            entry.end = End::Told;
+            entry.end = Deletion::Confirmed;
             if entry.lost.is_some() {
                 self.remove(uid);
             }
@@ -325,8 +325,8 @@ impl SourceIndex {
         }
         if entry.lost.is_some() {
             self.remove(uid);
-        } else if entry.end == End::NotYet {
-            entry.end = End::Told;
+        } else if entry.end == Deletion::NotYet {
+            entry.end = Deletion::Confirmed;
         }
         TakenStatus::Kept
     }

@@ -26,27 +26,27 @@ use super::write_queue::WriteQueue;
 use crate::events::mailbox::Mailbox;
 use crate::events::{EventLink, EventsError};
 
-/// How a hub sends its works.
+/// The configuration of the source side.
 #[derive(Debug, Clone)]
 pub struct SourceEvents {
-    /// The id of the hub among sources.
+    /// The source id of the hub.
     pub source: String,
-    /// Who talks to whom how.
+    /// The topic scheme.
     pub dialect: Dialect,
-    /// How works are put into data.
+    /// The payload format.
     pub form: Form,
-    /// Clusters whose agents get their works another way.
+    /// Clusters that use another driver.
     pub others: std::collections::BTreeSet<String>,
-    /// How the client behaves.
+    /// Client options.
     pub options: ClientOptions,
 }
 
 /// Whether the agent of a cluster is connected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AgentPresence {
-    /// Whether it is.
+    /// True while the agent is online.
     pub connected: bool,
-    /// Since when that is known here.
+    /// When the hub saw the last transition.
     pub since: Timestamp,
 }
 
@@ -57,7 +57,7 @@ pub struct SourceSession {
     index: watch::Sender<SourceIndex>,
     presence: watch::Sender<BTreeMap<String, AgentPresence>>,
     writes: WriteQueue,
-    inbox: mpsc::Receiver<SourceMessage>,
+    receiver: mpsc::Receiver<SourceMessage>,
     store: Arc<HubWorks>,
     client: SourceClient<WorkCodec, HubWorks>,
     subscription: Option<Subscription>,
@@ -74,17 +74,16 @@ impl fmt::Debug for SourceSession {
 }
 
 impl SourceSession {
-    /// A source of the works that this client reaches. Has to be called on the runtime that is to
-    /// carry it.
+    /// Creates a source for the works behind `hub`, on the current runtime.
     ///
     /// # Errors
     ///
-    /// The source's id does not go with the topics.
+    /// Fails if the source id does not fit the topics.
     pub fn new(events: SourceEvents, hub: kube::Client) -> Result<Self, EventsError> {
         let codec = WorkCodec(events.form);
         let source = Source::new(events.source, events.dialect, codec)?;
         let index = watch::Sender::default();
-        let (session, inbox) = Mailbox::new();
+        let (session, receiver) = Mailbox::new();
         let store = Arc::new(HubWorks {
             client: hub,
             codec,
@@ -96,7 +95,7 @@ impl SourceSession {
             index,
             presence: watch::Sender::default(),
             writes: WriteQueue::default(),
-            inbox,
+            receiver,
             client: SourceClient::new(source, Arc::clone(&store), events.options),
             store,
             subscription: None,
@@ -151,7 +150,7 @@ impl SourceSession {
         loop {
             let message = tokio::select! {
                 Some(event) = watch.next() => self.store.summarize(event),
-                message = self.inbox.recv() => message,
+                message = self.receiver.recv() => message,
             };
             if let Some(message) = message {
                 self.handle(message);
@@ -161,7 +160,7 @@ impl SourceSession {
 
     /// Polls for the next message from the session's tasks. Pass it to [`handle`](Self::handle).
     pub fn poll_message(&mut self, cx: &mut Context<'_>) -> Poll<Option<SourceMessage>> {
-        self.inbox.poll_recv(cx)
+        self.receiver.poll_recv(cx)
     }
 
     /// Leaves the bus and cancels the session's tasks.
@@ -233,7 +232,7 @@ impl SourceSession {
         match change {
             Change::Created => self.client.created(uid),
             Change::Changed => self.client.changed(uid),
-            // What changed while nobody watched may be new to its agent.
+            // It may have changed while the hub was down.
             Change::Listed => self.client.refresh(uid),
             Change::Nothing => {}
         }

@@ -62,7 +62,7 @@ impl StatusPatch {
     }
 }
 
-/// What a work says that cannot be sent: this version of it is not applied, and why.
+/// Reports in the work's status that this version cannot be sent.
 async fn write_unsendable(
     api: &Api<RawManifestWork>,
     name: &str,
@@ -73,7 +73,7 @@ async fn write_unsendable(
     let Some(work) = api.get_opt(name).await? else {
         return Ok(None);
     };
-    // A newer one may do.
+    // A newer version may be sendable.
     if work.metadata.generation != Some(version) {
         return Ok(None);
     }
@@ -120,7 +120,7 @@ async fn write_status(
     status: &ManifestWorkStatus,
 ) -> Result<Option<u64>, kube::Error> {
     let patch = json!([
-        // Another work of the same name has nothing to do with it.
+        // Never write to a recreated work of the same name.
         {"op": "test", "path": "/metadata/uid", "value": uid},
         {"op": "add", "path": "/status", "value": status},
     ]);
@@ -133,7 +133,7 @@ async fn write_status(
     match api.patch_status(name, &params, &patch).await {
         Ok(work) => Ok(Some(status_digest(work.status.as_deref()))),
         Err(kube::Error::Api(status)) if status.code == 404 => Ok(None),
-        // Also what the hub refuses: rights, a webhook, a definition may change.
+        // Retry rejections too: permissions, webhooks and CRDs can change.
         Err(error) => Err(error),
     }
 }

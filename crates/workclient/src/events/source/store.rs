@@ -34,7 +34,7 @@ const FAILED: Metric = Metric::counter(
     "Failed writes of received statuses to the hub API. They are retried.",
 );
 
-/// What is recorded of works that travel as events.
+/// The metrics of this crate.
 pub const METRICS: &[Metric] = &[FAILED];
 
 /// The hub's works, as worker tasks see them. It reads the session's index and requests every

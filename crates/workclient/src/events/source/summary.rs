@@ -63,7 +63,7 @@ impl WorkSummary {
     }
 }
 
-/// Whether an agent has reported something of a work. That it cannot be sent is the hub's word.
+/// Returns whether the status came from an agent. `NotSendable` is set by the hub.
 pub(super) fn is_reported(status: &ManifestWorkStatus) -> bool {
     let mut conditions = status.conditions.iter();
     conditions.any(|condition| condition.reason != NOT_SENDABLE)
