@@ -12,9 +12,7 @@ use muster_api::placement::Placement;
 use muster_api::replicaset::{AggregatedValue, ManifestWorkReplicaSet};
 use muster_api::work::ManifestWork;
 use muster_apiserver::ApiServer;
-use muster_hub::{
-    HubDeps, HubSettings, PendingDeletions, PlacementResolver, ReplicaSets, register_cluster,
-};
+use muster_hub::{HubDeps, HubSettings, PlacementResolver, ReplicaSets, register_cluster};
 use muster_runtime::supervision::{Health, Io, Registry};
 use serde_json::{Value, json};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
@@ -56,7 +54,6 @@ impl Hub {
             registry: Registry::new(),
             health: Health::new(),
             agents: None,
-            deletions: PendingDeletions::default(),
             events: None,
             settings: HubSettings::default(),
         };

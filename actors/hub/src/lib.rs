@@ -10,21 +10,21 @@
 //!   hub API ──watch──► WorkSource ◄──► bus             (where works travel as events)
 //! ```
 
-mod clusters;
+mod aggregator;
 mod departures;
-mod facts;
 mod finished_works;
-mod known;
+mod known_keys;
+mod managed_clusters;
 mod metrics;
 mod pending_deletions;
 mod placement_resolver;
-mod replica_set_aggregator;
-mod replica_sets;
-mod status_writer;
+mod registration;
+mod router;
+mod set_messages;
 mod views;
 mod work_events;
 mod work_source;
-mod work_writes;
+mod write_error;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -33,13 +33,14 @@ use std::time::Duration;
 use muster_workclient::events::AgentPresence;
 use tokio::sync::watch;
 
+pub use aggregator::ReplicaSetAggregator;
 pub use departures::Departures;
 pub use finished_works::FinishedWorks;
 pub use metrics::METRICS;
-pub use pending_deletions::PendingDeletions;
-pub use placement_resolver::{PlacementResolver, register_cluster};
-pub use replica_set_aggregator::ReplicaSetAggregator;
-pub use replica_sets::ReplicaSets;
+pub use pending_deletions::{ListPendingDeletions, PendingDeletions};
+pub use placement_resolver::PlacementResolver;
+pub use registration::register_cluster;
+pub use router::ReplicaSets;
 pub use work_source::{WorkSource, WorkSourceState};
 
 use muster_runtime::events::Recorder;
@@ -60,8 +61,6 @@ pub struct HubDeps {
     pub events: Option<Recorder>,
     /// Which agents are connected, as far as they say; `None` where works do not travel as events.
     pub agents: Option<watch::Receiver<Agents>>,
-    /// Written by the watches of works and read by [`Departures`].
-    pub deletions: PendingDeletions,
     /// What can be tuned.
     pub settings: HubSettings,
 }

@@ -1,92 +1,76 @@
 //! Deleted works that no agent has responded to.
 //!
-//! No selector matches terminating objects, and another watch of all works would decode every status
-//! update twice. So the two existing watches record these works for [`Departures`](super::Departures).
+//! No selector matches terminating objects, and another watch of all works would decode every
+//! status update twice. So the two actors that already watch works track these, and
+//! [`Departures`](crate::Departures) queries them before each round. Every reply is complete, so
+//! the next round makes up for a missed reply or a restart on either side.
 
-use std::collections::{BTreeSet, HashSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
-use kube::Resource;
-use muster_core::departures::is_unanswered;
+use actix::Message;
 
-use super::views::ObjectName;
-use muster_runtime::watching::Seen;
+/// Requests the clusters that have pending deletions.
+#[derive(Debug, Clone, Copy, Message)]
+#[rtype(result = "PendingDeletions")]
+pub struct ListPendingDeletions;
 
-/// Deleted works that no agent has responded to. Clones share their contents.
-#[derive(Debug, Clone, Default)]
+/// The reply to [`ListPendingDeletions`].
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PendingDeletions {
-    pub(super) of_sets: Tracker,
-    pub(super) standalone: Tracker,
+    /// Clusters with at least one deleted work that no agent has responded to.
+    pub clusters: BTreeSet<String>,
 }
 
-impl PendingDeletions {
-    /// The clusters that have such works.
-    pub(super) fn clusters(&self) -> BTreeSet<String> {
-        let mut clusters = BTreeSet::new();
-        for tracker in [&self.of_sets, &self.standalone] {
-            clusters.extend(tracker.lock().iter().map(|work| work.namespace.clone()));
-        }
-        clusters
-    }
-}
+/// The pending deletions seen by one watch: work names by cluster.
+#[derive(Debug, Default)]
+pub(super) struct DeletionTracker(HashMap<String, HashSet<String>>);
 
-/// The pending deletions seen by one watch.
-#[derive(Debug, Clone, Default)]
-pub(super) struct Tracker(Arc<Mutex<HashSet<ObjectName>>>);
-
-impl Tracker {
-    /// Applies one event of the watch.
-    pub(super) fn follow<K: Resource>(&self, seen: &Seen<K>, conditions: fn(&K) -> &[Condition]) {
-        let mut works = self.lock();
-        match seen {
-            Seen::Listing => works.clear(),
-            Seen::Item(work) | Seen::Changed(work)
-                if is_unanswered(work.meta(), conditions(work)) =>
-            {
-                works.insert(ObjectName::of(work.meta()));
+impl DeletionTracker {
+    /// Records whether the deletion of a work is pending. Runs for every status update, so it
+    /// allocates only if `pending` is true.
+    pub(super) fn update(&mut self, cluster: &str, name: &str, pending: bool) {
+        if pending {
+            let works = self.0.entry(cluster.to_owned()).or_default();
+            works.insert(name.to_owned());
+        } else if let Some(works) = self.0.get_mut(cluster) {
+            works.remove(name);
+            if works.is_empty() {
+                self.0.remove(cluster);
             }
-            // Usually nothing is pending, which saves allocating a name for each status update.
-            Seen::Changed(work) | Seen::Gone(work) if !works.is_empty() => {
-                works.remove(&ObjectName::of(work.meta()));
-            }
-            _ => {}
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashSet<ObjectName>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Forgets all works. Called at the start of a relist.
+    pub(super) fn clear(&mut self) {
+        self.0.clear();
+    }
+
+    pub(super) fn pending(&self) -> PendingDeletions {
+        PendingDeletions {
+            clusters: self.0.keys().cloned().collect(),
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use muster_api::constants as names;
-    use serde_json::json;
-
-    use super::super::views::FinishView;
     use super::*;
-
-    fn deleted(finalizer: &str) -> FinishView {
-        serde_json::from_value(json!({"metadata": {"namespace": "c1", "name": "w",
-            "deletionTimestamp": "2026-01-01T00:00:00Z", "finalizers": [finalizer]}}))
-        .unwrap()
-    }
 
     #[test]
     fn a_deletion_is_tracked_only_while_it_is_pending() {
-        let pending = PendingDeletions::default();
-        let held = || deleted(names::MANIFEST_WORK_FINALIZER);
-        for (seen, expected) in [
-            (Seen::Item(held()), 1),
-            (Seen::Listing, 0),
-            (Seen::Changed(held()), 1),
-            (Seen::Changed(deleted("other")), 0),
-            (Seen::Changed(held()), 1),
-            (Seen::Gone(held()), 0),
+        let mut tracker = DeletionTracker::default();
+        for (name, pending, expected) in [
+            ("a", false, 0),
+            ("a", true, 1),
+            ("b", true, 1),
+            ("a", false, 1),
+            ("b", false, 0),
+            ("a", true, 1),
         ] {
-            pending.standalone.follow(&seen, FinishView::conditions);
-            assert_eq!(pending.clusters().len(), expected, "{seen:?}");
+            tracker.update("c1", name, pending);
+            assert_eq!(tracker.pending().clusters.len(), expected);
         }
+        tracker.clear();
+        assert!(tracker.pending().clusters.is_empty());
     }
 }

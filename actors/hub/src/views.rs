@@ -14,13 +14,17 @@ use muster_api::replicaset::{
     ManifestWorkReplicaSetStatus,
 };
 use muster_api::work::{FieldValue, ManifestWork, ManifestWorkStatus};
-pub(super) use muster_core::apply::raw_spec_hash as spec_hash;
+use muster_core::apply::raw_spec_hash;
+use muster_core::departures::is_unanswered;
 use muster_core::explain::trouble;
 use muster_core::feedback::is_truncated;
 use muster_core::replicaset::{Report, ResourceKey, Value, WorkFacts, WorkKey};
 use muster_core::rollout::WorkConditions;
 use serde::Deserialize;
 use serde_json::value::RawValue;
+
+/// The hash of a work spec or template. All zeros if it cannot be parsed.
+pub(super) type SpecHash = [u8; 32];
 
 /// Delegates [`kube::Resource`] to the full type of the same kind.
 macro_rules! view_of {
@@ -118,7 +122,7 @@ view_of!(SetView, ManifestWorkReplicaSet);
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(super) struct SetViewSpec {
-    pub(super) manifest_work_template: Box<RawValue>,
+    pub(super) manifest_work_template: Arc<RawValue>,
     pub(super) placement_refs: Vec<LocalPlacementReference>,
     pub(super) cascade_deletion_policy: CascadeDeletionPolicy,
 }
@@ -128,7 +132,7 @@ impl Default for SetViewSpec {
     fn default() -> Self {
         let empty = RawValue::from_string("{}".to_owned()).expect("an empty object is JSON");
         Self {
-            manifest_work_template: empty,
+            manifest_work_template: Arc::from(empty),
             placement_refs: Vec::new(),
             cascade_deletion_policy: CascadeDeletionPolicy::default(),
         }
@@ -168,6 +172,8 @@ pub(super) struct OwnedWork {
     pub(super) owner: String,
     pub(super) key: WorkKey,
     pub(super) facts: WorkFacts,
+    /// Whether the work is terminating and no agent has responded.
+    pub(super) deletion_pending: bool,
 }
 
 /// Reduces works to facts. Remembers the spec hash of each work by generation, so that a status
@@ -175,7 +181,7 @@ pub(super) struct OwnedWork {
 #[derive(Debug, Default)]
 pub(super) struct WorkReducer {
     /// A hash of uid and generation, and the spec hash that belongs to them.
-    hashes: HashMap<WorkKey, (u64, [u8; 32])>,
+    hashes: HashMap<WorkKey, (u64, SpecHash)>,
     labels: Option<Arc<BTreeMap<String, String>>>,
 }
 
@@ -188,6 +194,7 @@ impl WorkReducer {
         } = ObjectName::of(&work.metadata);
         let key = WorkKey { cluster, name };
         let version = version_of(&work.metadata);
+        let deletion_pending = is_unanswered(&work.metadata, &work.status.conditions);
         let labels = work.metadata.labels.unwrap_or_default();
         let Some(owner) = labels
             .get(names::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY)
@@ -207,7 +214,7 @@ impl WorkReducer {
         let spec_hash = match self.hashes.get(&key) {
             Some((known, hash)) if *known == revision => *hash,
             _ => {
-                let hash = spec_hash(work.spec.as_deref());
+                let hash = raw_spec_hash(work.spec.as_deref());
                 self.hashes.insert(key.clone(), (revision, hash));
                 hash
             }
@@ -238,7 +245,12 @@ impl WorkReducer {
             trouble: trouble(&work.status.conditions, generation).map(Arc::new),
             report: report(work.status),
         };
-        Ok(OwnedWork { owner, key, facts })
+        Ok(OwnedWork {
+            owner,
+            key,
+            facts,
+            deletion_pending,
+        })
     }
 
     /// Forgets a work that is gone.
@@ -370,6 +382,18 @@ mod tests {
             reducer.reduce(work(2, &spec("C"))).unwrap().facts.spec_hash,
             changed.spec_hash
         );
+    }
+
+    #[test]
+    fn a_deletion_is_pending_only_with_the_agent_finalizer() {
+        for (finalizer, expected) in [(names::MANIFEST_WORK_FINALIZER, true), ("other", false)] {
+            let mut view = work(1, &json!({}));
+            view.metadata.deletion_timestamp =
+                serde_json::from_value(json!("2026-01-01T00:00:00Z")).unwrap();
+            view.metadata.finalizers = Some(vec![finalizer.to_owned()]);
+            let owned = WorkReducer::default().reduce(view).unwrap();
+            assert_eq!(owned.deletion_pending, expected, "{finalizer}");
+        }
     }
 
     #[test]

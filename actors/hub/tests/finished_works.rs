@@ -25,7 +25,7 @@ use kube::client::Body;
 use kube::{Api, Client, ResourceExt};
 use muster_api::work::ManifestWork;
 use muster_apiserver::{ApiServer, Storage};
-use muster_hub::{FinishedWorks, HubDeps, HubSettings, PendingDeletions, register_cluster};
+use muster_hub::{FinishedWorks, HubDeps, HubSettings, ListPendingDeletions, register_cluster};
 use muster_runtime::supervision::{Health, Io, Registry, stop};
 use serde_json::{Value, json};
 use tokio::sync::Notify;
@@ -153,7 +153,6 @@ impl Hub {
             registry: self.registry.clone(),
             health: self.health.clone(),
             agents: None,
-            deletions: PendingDeletions::default(),
             events: None,
             settings: HubSettings::default(),
         }));
@@ -421,6 +420,35 @@ async fn a_work_with_a_finalizer_is_deleted_once() {
     hub.merge("held", json!({"metadata": {"finalizers": null}}))
         .await;
     hub.gone("held").await;
+    hub.stop().await;
+}
+
+#[actix::test]
+async fn a_pending_deletion_is_reported_after_a_restart_until_the_work_is_gone() {
+    let mut hub = Hub::start().await;
+    let pending_in = async |hub: &Hub, clusters: usize| {
+        eventually("the pending deletions are reported", || async {
+            let actor = hub.finished.as_ref().unwrap();
+            let pending = actor.send(ListPendingDeletions).await.unwrap();
+            if pending.clusters.len() == clusters {
+                Ok(())
+            } else {
+                Err(pending)
+            }
+        })
+        .await;
+    };
+    let metadata = json!({"finalizers": [muster_api::constants::MANIFEST_WORK_FINALIZER]});
+    hub.create("work", metadata, None).await;
+    let delete = DeleteParams::default();
+    hub.works().delete("work", &delete).await.unwrap();
+    pending_in(&hub, 1).await;
+    hub.pause().await;
+    hub.run().await;
+    pending_in(&hub, 1).await;
+    hub.merge("work", json!({"metadata": {"finalizers": null}}))
+        .await;
+    pending_in(&hub, 0).await;
     hub.stop().await;
 }
 

@@ -26,9 +26,7 @@ use muster_api::placement::Placement;
 use muster_api::replicaset::ManifestWorkReplicaSet;
 use muster_api::work::ManifestWork;
 use muster_apiserver::{ApiServer, Storage};
-use muster_hub::{
-    HubDeps, HubSettings, PendingDeletions, PlacementResolver, ReplicaSets, register_cluster,
-};
+use muster_hub::{HubDeps, HubSettings, PlacementResolver, ReplicaSets, register_cluster};
 use muster_runtime::supervision::{Health, Io, Registry, stop};
 use serde_json::{Value, json};
 use tokio::sync::watch;
@@ -115,7 +113,6 @@ impl Hub {
             registry: registry.clone(),
             health: Health::new(),
             agents: None,
-            deletions: PendingDeletions::default(),
             events: None,
             settings: HubSettings::default(),
         };

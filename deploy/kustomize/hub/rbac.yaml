@@ -4,34 +4,34 @@ kind: ClusterRole
 metadata:
   name: muster-hub
 rules:
-  # ManifestWorkReplicaSets. list, watch: actors/hub/src/replica_sets.rs, open_watches. patch: the
-  # finalizer, actors/hub/src/replica_set_aggregator/mod.rs, write_finalizer.
+  # ManifestWorkReplicaSets. list, watch: actors/hub/src/router/watches.rs, open_watches. patch: the
+  # finalizer, actors/hub/src/aggregator/reconcile.rs, write_finalizer.
   - apiGroups: [work.open-cluster-management.io]
     resources: [manifestworkreplicasets]
     verbs: [list, watch, patch]
-  # Their status: actors/hub/src/replica_set_aggregator/status.rs, patch_status.
+  # Their status: actors/hub/src/aggregator/status_updates.rs, patch_status.
   - apiGroups: [work.open-cluster-management.io]
     resources: [manifestworkreplicasets/status]
     verbs: [patch]
-  # ManifestWorks, in the namespaces of all clusters. list, watch: actors/hub/src/replica_sets.rs and
-  # finished_works.rs. get, create, patch, delete: actors/hub/src/work_writes.rs, carry_out and adopt;
-  # get also for what a look every ten minutes finds changed, replica_set_aggregator/sweep.rs. delete
-  # also of finished works, finished_works.rs.
+  # ManifestWorks, in the namespaces of all clusters. list, watch: actors/hub/src/router/watches.rs and
+  # finished_works/mod.rs. get, create, patch, delete: actors/hub/src/aggregator/work_requests.rs, carry_out and adopt;
+  # get also for what a look every ten minutes finds changed, aggregator/sweep.rs. delete
+  # also of finished works, finished_works/mod.rs.
   - apiGroups: [work.open-cluster-management.io]
     resources: [manifestworks]
     verbs: [get, list, watch, create, patch, delete]
   # What works that are being deleted wait for where their agent is away:
-  # actors/hub/src/departures/look.rs, say. Over MQTT also what agents report:
+  # actors/hub/src/departures/round.rs, say. Over MQTT also what agents report:
   # crates/workclient/src/events/source/status_patch.rs, write_status.
   - apiGroups: [work.open-cluster-management.io]
     resources: [manifestworks/status]
     verbs: [patch]
-  # Which clusters are selected, paused and away: actors/hub/src/replica_sets.rs, open_watches, and
-  # clusters.rs.
+  # Which clusters are selected, paused and away: actors/hub/src/router/watches.rs, open_watches, and
+  # managed_clusters.rs.
   - apiGroups: [cluster.open-cluster-management.io]
     resources: [placements, placementdecisions, managedclusters]
     verbs: [list, watch]
-  # Revisions of replica sets: actors/hub/src/replica_set_aggregator/revisions.rs. Without them
+  # Revisions of replica sets: actors/hub/src/aggregator/revisions.rs. Without them
   # rollouts go on, and nothing can be undone. get: where a create finds that it was done before.
   - apiGroups: [apps]
     resources: [controllerrevisions]

@@ -8,8 +8,7 @@ use std::time::Duration;
 use actix::Addr;
 use kube::Client;
 use muster_hub::{
-    Departures, FinishedWorks, HubDeps, HubSettings, PendingDeletions, PlacementResolver,
-    ReplicaSets, WorkSource,
+    Departures, FinishedWorks, HubDeps, HubSettings, PlacementResolver, ReplicaSets, WorkSource,
 };
 use muster_runtime::events::{Recorder, Reporter};
 use muster_runtime::supervision::stop;
@@ -70,7 +69,6 @@ impl Plan {
                 )),
                 client,
                 agents: source.as_ref().map(|(events, _)| events.agents()),
-                deletions: PendingDeletions::default(),
                 io: context.io.clone(),
                 registry: context.registry.clone(),
                 health: context.health.clone(),
@@ -93,11 +91,15 @@ impl Plan {
             resolves_placements,
             source,
         } = self;
+        let resolver = resolves_placements.then(|| PlacementResolver::start(deps.clone()));
+        let sets = ReplicaSets::start(deps.clone());
+        let finished = FinishedWorks::start(deps.clone());
+        let work_watchers = vec![sets.clone().recipient(), finished.clone().recipient()];
         Controllers {
-            resolver: resolves_placements.then(|| PlacementResolver::start(deps.clone())),
-            sets: ReplicaSets::start(deps.clone()),
-            finished: FinishedWorks::start(deps.clone()),
-            departures: Departures::start(deps.clone()),
+            resolver,
+            sets,
+            finished,
+            departures: Departures::start(deps.clone(), work_watchers),
             source: source.map(|(events, bus)| WorkSource::start(deps, events, bus)),
         }
     }

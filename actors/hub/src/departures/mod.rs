@@ -10,30 +10,34 @@
 //! away, given up, or have pending deletions but no ManagedCluster; now and then, some at a time. The
 //! grace of a work that was given up is kept in its own condition, so a restart does not begin it anew.
 
-mod look;
+mod round;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::time::Duration;
 
 use actix::{
     Actor, ActorContext, ActorFutureExt, Addr, AsyncContext, Context, Handler, MessageResult,
-    StreamHandler, Supervised, WrapFuture,
+    Recipient, StreamHandler, Supervised, WrapFuture,
 };
 use futures::StreamExt;
+use futures::future::join_all;
 use jiff::Timestamp;
 use kube::Api;
 use kube::runtime::watcher;
 use muster_api::constants as names;
 use muster_core::departures::{Departure, GivenUp, availability};
-use serde::Serialize;
-use tracing::debug;
-
-use super::HubDeps;
-use super::clusters::{ClusterEvent, ClusterSeen, watch_clusters};
-use super::known::Known;
-use super::views::{FinishView, ObjectName};
-use look::{Look, look};
 use muster_runtime::supervision::{Snapshot, Stop};
 use muster_runtime::watching::{Seen, watch};
+use serde::Serialize;
+use tokio::time::timeout;
+use tracing::debug;
+
+use self::round::{Availability, Look, look};
+use crate::HubDeps;
+use crate::known_keys::Known;
+use crate::managed_clusters::{ClusterEvent, ClusterSeen, watch_clusters};
+use crate::pending_deletions::ListPendingDeletions;
+use crate::views::{FinishView, ObjectName};
 
 /// Questions only: what this actor lives on comes from its streams.
 const MAILBOX: usize = 16;
@@ -43,6 +47,8 @@ const CLUSTERS_A_ROUND: usize = 100;
 const WORKS_A_ROUND: usize = 500;
 /// Clusters without a ManagedCluster that are remembered; the first by name are forgotten.
 const REMEMBERED: usize = 10_000;
+/// How long to wait for pending deletions. A restarting actor must not hold up the round.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// One event of one of the watches.
 #[derive(Debug)]
@@ -64,6 +70,10 @@ struct State {
 #[derive(Debug)]
 pub struct Departures {
     deps: HubDeps,
+    /// The actors that watch works.
+    work_watchers: Vec<Recipient<ListPendingDeletions>>,
+    /// Clusters with pending deletions, as of the last round.
+    pending_deletions: BTreeSet<String>,
     known: Known<String>,
     clusters: HashMap<String, ClusterSeen>,
     /// Clusters whose ManagedCluster was deleted: seen by this process, or recorded on a work.
@@ -76,15 +86,17 @@ pub struct Departures {
 }
 
 impl Departures {
-    /// Starts the actor on the current arbiter.
-    pub fn start(deps: HubDeps) -> Addr<Self> {
+    /// Starts the actor on the current arbiter. It queries `work_watchers` before each round.
+    pub fn start(deps: HubDeps, work_watchers: Vec<Recipient<ListPendingDeletions>>) -> Addr<Self> {
         let registry = deps.registry.clone();
-        registry.start("Departures", "hub", Self::new(deps))
+        registry.start("Departures", "hub", Self::new(deps, work_watchers))
     }
 
-    fn new(deps: HubDeps) -> Self {
+    fn new(deps: HubDeps, work_watchers: Vec<Recipient<ListPendingDeletions>>) -> Self {
         Self {
             deps,
+            work_watchers,
+            pending_deletions: BTreeSet::new(),
             known: Known::default(),
             clusters: HashMap::new(),
             gone: BTreeSet::new(),
@@ -102,7 +114,7 @@ impl Departures {
             return BTreeMap::new();
         };
         let settled = |connected: bool, since: Timestamp| {
-            let gone_for = std::time::Duration::try_from(now.duration_since(since));
+            let gone_for = Duration::try_from(now.duration_since(since));
             connected || gone_for.unwrap_or_default() >= grace
         };
         let agents = agents.borrow();
@@ -137,9 +149,9 @@ impl Departures {
             all.insert(name.clone(), Departure::GivenUp(GivenUp::Deleted));
         }
         let report_after = self.deps.settings.away_after;
-        for name in self.deps.deletions.clusters() {
-            if !self.clusters.contains_key(&name) && !connected(&name) {
-                all.entry(name)
+        for name in &self.pending_deletions {
+            if !self.clusters.contains_key(name) && !connected(name) {
+                all.entry(name.clone())
                     .or_insert(Departure::Unregistered { report_after });
             }
         }
@@ -147,7 +159,7 @@ impl Departures {
     }
 
     /// Conditions of ManagedClusters that are not as their agents say.
-    fn outdated(&self) -> Vec<look::Availability> {
+    fn outdated(&self) -> Vec<Availability> {
         let agents = self.agents();
         let outdated = agents.iter().filter_map(|(name, (connected, since))| {
             let cluster = self.clusters.get(name)?;
@@ -155,12 +167,35 @@ impl Departures {
                 return None;
             }
             let condition = availability(cluster.available.as_deref(), *connected, *since)?;
-            Some(look::Availability {
+            Some(Availability {
                 cluster: name.clone(),
                 condition,
             })
         });
         outdated.take(CLUSTERS_A_ROUND).collect()
+    }
+
+    /// Fetches the pending deletions, then starts a round.
+    fn tick(&mut self, ctx: &mut Context<Self>) {
+        let mut queries = Vec::new();
+        for recipient in &self.work_watchers {
+            queries.push(timeout(QUERY_TIMEOUT, recipient.send(ListPendingDeletions)));
+        }
+        ctx.spawn(
+            join_all(queries)
+                .into_actor(self)
+                .map(|replies, actor, ctx| {
+                    actor.pending_deletions.clear();
+                    for reply in replies {
+                        if let Ok(Ok(pending)) = reply {
+                            actor.pending_deletions.extend(pending.clusters);
+                        } else {
+                            debug!("failed to list pending deletions, retrying next round");
+                        }
+                    }
+                    actor.look(ctx);
+                }),
+        );
     }
 
     /// Looks at the next clusters.
@@ -274,13 +309,13 @@ impl Actor for Departures {
             (ObjectName::of(&work.metadata), why)
         };
         ctx.add_stream(watch(&self.deps.io, works, labelled, stream, name).map(Event::Work));
-        ctx.run_interval(self.deps.settings.departures_every, Self::look);
+        ctx.run_interval(self.deps.settings.departures_every, Self::tick);
     }
 }
 
 impl Supervised for Departures {
     fn restarting(&mut self, _: &mut Self::Context) {
-        let mut fresh = Self::new(self.deps.clone());
+        let mut fresh = Self::new(self.deps.clone(), self.work_watchers.clone());
         fresh.known.all = std::mem::take(&mut self.known.all);
         fresh.gone = std::mem::take(&mut self.gone);
         *self = fresh;

@@ -11,7 +11,7 @@
 //! server refuses and the watch has the news. Nothing is lost with a restart, since all of it
 //! follows from the works themselves.
 
-mod queue;
+mod expiry_queue;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,18 +25,21 @@ use kube::api::{DeleteParams, Preconditions};
 use kube::runtime::watcher;
 use kube::{Api, Client};
 use muster_api::constants as names;
+use muster_core::departures::is_unanswered;
 use muster_core::finished_works::{due, left};
+use muster_runtime::supervision::{IoError, Snapshot, Stop};
+use muster_runtime::watching::{Seen, watch_steps};
+use muster_workqueue::Retry;
 use serde::Serialize;
 use tracing::{debug, info, warn};
 
-use self::queue::{End, Queue};
-use super::HubDeps;
-use super::metrics;
-use super::views::{FinishView, ObjectName};
-use super::work_events::WorkEvents;
-use super::work_writes::WriteError;
-use muster_runtime::supervision::{IoError, Snapshot, Stop};
-use muster_runtime::watching::{Seen, watch_steps};
+use self::expiry_queue::{End, Queue};
+use crate::HubDeps;
+use crate::metrics;
+use crate::pending_deletions::{DeletionTracker, ListPendingDeletions};
+use crate::views::{FinishView, ObjectName};
+use crate::work_events::WorkEvents;
+use crate::write_error::WriteError;
 
 /// Questions only: what this actor lives on comes from its stream.
 const MAILBOX: usize = 16;
@@ -45,8 +48,16 @@ const AT_A_TIME: usize = 16;
 /// The wall clock may be set, or run on while the machine sleeps, so it is looked at this often.
 const LONGEST_WAIT: Duration = Duration::from_secs(60);
 
-/// One event of the watch: a work, and its end if it has one.
-type Event = Seen<(ObjectName, Option<End>)>;
+/// A work that belongs to no replica set, reduced to what this actor needs.
+#[derive(Debug)]
+struct StandaloneWork {
+    name: ObjectName,
+    end: Option<End>,
+    /// Whether the work is terminating and no agent has responded.
+    deletion_pending: bool,
+}
+
+type Event = Seen<StandaloneWork>;
 
 /// What the actor publishes.
 #[derive(Debug, Serialize)]
@@ -62,6 +73,7 @@ struct State {
 pub struct FinishedWorks {
     deps: HubDeps,
     queue: Queue,
+    deletions: DeletionTracker,
     in_flight: usize,
     /// Wakes this actor for the next try.
     timer: Option<(Timestamp, SpawnHandle)>,
@@ -79,6 +91,7 @@ impl FinishedWorks {
         Self {
             deps,
             queue: Queue::default(),
+            deletions: DeletionTracker::default(),
             in_flight: 0,
             timer: None,
             synced: false,
@@ -130,7 +143,10 @@ impl FinishedWorks {
                 let changed = error.is_conflict();
                 metrics::finished_deleted(if changed { "conflict" } else { "error" });
                 self.queue.failed(name, end, |backoff| {
-                    let asked = error.retry_after().unwrap_or_default();
+                    let asked = match error.retry() {
+                        Retry::After(delay) => delay,
+                        Retry::Never | Retry::Now | Retry::Backoff => Duration::ZERO,
+                    };
                     let pause = backoff.failed().max(asked);
                     let text = error.text();
                     if changed {
@@ -175,7 +191,8 @@ async fn delete(client: Client, name: Arc<ObjectName>, end: End) -> Result<(), W
 }
 
 /// Reduces a work to its end; runs on a worker thread.
-fn end_of(work: FinishView) -> (ObjectName, Option<End>) {
+fn end_of(work: FinishView) -> StandaloneWork {
+    let deletion_pending = is_unanswered(&work.metadata, work.conditions());
     let name = ObjectName::of(&work.metadata);
     let due = due(&work.metadata, work.ttl_seconds(), work.conditions());
     let end = due.map(|due| End {
@@ -183,7 +200,11 @@ fn end_of(work: FinishView) -> (ObjectName, Option<End>) {
         resource_version: work.metadata.resource_version.unwrap_or_default(),
         due,
     });
-    (name, end)
+    StandaloneWork {
+        name,
+        end,
+        deletion_pending,
+    }
 }
 
 impl Actor for FinishedWorks {
@@ -205,7 +226,6 @@ impl FinishedWorks {
         let of_no_set = watcher::Config::default().labels(&format!("!{label}"));
         let stream = health.stream("finished/manifestworks");
         let mut events = WorkEvents::new(self.deps.events.clone());
-        let deletions = self.deps.deletions.standalone.clone();
         ctx.add_stream(watch_steps(
             io,
             works,
@@ -213,7 +233,6 @@ impl FinishedWorks {
             stream,
             move |seen: Seen<FinishView>| {
                 events.follow(&seen, FinishView::conditions);
-                deletions.follow(&seen, FinishView::conditions);
                 seen.map(end_of)
             },
         ));
@@ -229,12 +248,22 @@ impl Supervised for FinishedWorks {
 impl StreamHandler<Event> for FinishedWorks {
     fn handle(&mut self, event: Event, ctx: &mut Self::Context) {
         match event {
-            Seen::Listing => self.queue.listing(),
-            Seen::Item((name, Some(end))) | Seen::Changed((name, Some(end))) => {
-                self.queue.set(name, end);
+            Seen::Listing => {
+                self.queue.listing();
+                self.deletions.clear();
+            }
+            Seen::Item(work) | Seen::Changed(work) => {
+                let ObjectName { namespace, name } = &work.name;
+                self.deletions
+                    .update(namespace, name, work.deletion_pending);
+                match work.end {
+                    Some(end) => self.queue.set(work.name, end),
+                    None => self.queue.remove(&work.name),
+                }
             }
             // Gone, too, when it gets the label of a replica set.
-            Seen::Item((name, None)) | Seen::Changed((name, None)) | Seen::Gone((name, _)) => {
+            Seen::Gone(StandaloneWork { name, .. }) => {
+                self.deletions.update(&name.namespace, &name.name, false);
                 self.queue.remove(&name);
             }
             Seen::Listed => {
@@ -247,6 +276,14 @@ impl StreamHandler<Event> for FinishedWorks {
 
     /// The stream ends only with the runtime; the default would stop this actor.
     fn finished(&mut self, _: &mut Self::Context) {}
+}
+
+impl Handler<ListPendingDeletions> for FinishedWorks {
+    type Result = MessageResult<ListPendingDeletions>;
+
+    fn handle(&mut self, _: ListPendingDeletions, _: &mut Self::Context) -> Self::Result {
+        MessageResult(self.deletions.pending())
+    }
 }
 
 impl Handler<Snapshot> for FinishedWorks {

@@ -14,6 +14,10 @@ fn settings() -> HubSettings {
     }
 }
 
+fn start_departures(hub: &Hub, deps: HubDeps) -> Addr<Departures> {
+    Departures::start(deps, vec![hub.sets.clone().recipient()])
+}
+
 /// The condition `Deleting` of the work of a cluster: reason and message.
 async fn deleting(hub: &Hub, cluster: &str) -> (String, String) {
     let works = hub
@@ -30,7 +34,7 @@ async fn deleting(hub: &Hub, cluster: &str) -> (String, String) {
 /// A hub with a work in c1 that is being deleted and has the agent's finalizer.
 async fn with_a_dying_work() -> (Hub, Addr<Departures>) {
     let hub = Hub::start_with(1, Clone::clone, settings()).await;
-    let departures = Departures::start(hub.deps.clone());
+    let departures = start_departures(&hub, hub.deps.clone());
     hub.place("all", json!({})).await;
     let foreground = json!({"cascadeDeletionPolicy": "Foreground"});
     hub.create_set("web", &["all"], foreground).await;
@@ -165,7 +169,7 @@ async fn the_grace_period_of_a_deleted_cluster_survives_a_restart() {
     assert!(stop(&departures, Duration::from_secs(10)).await);
     let mut patient = hub.deps.clone();
     patient.settings.abandon_after = Duration::from_secs(3600);
-    let first = Departures::start(patient);
+    let first = start_departures(&hub, patient);
     agent_is(&hub, "c1", "Unknown").await;
     says(&hub, "AgentAway", "delete ManagedCluster c1").await;
     let clusters: Api<ManagedCluster> = Api::all(hub.client.clone());
@@ -176,7 +180,7 @@ async fn the_grace_period_of_a_deleted_cluster_survives_a_restart() {
     says(&hub, "ClusterAbandoned", "ManagedCluster c1 is deleted").await;
     assert!(stop(&first, Duration::from_secs(10)).await);
 
-    let second = Departures::start(hub.deps.clone());
+    let second = start_departures(&hub, hub.deps.clone());
     all_is_gone(&hub).await;
     stop_all(hub, second).await;
 }
@@ -193,7 +197,7 @@ async fn a_work_whose_cluster_was_deleted_unnoticed_names_the_way_out() {
 
     let mut deps = hub.deps.clone();
     deps.settings.away_after = Duration::ZERO;
-    let departures = Departures::start(deps);
+    let departures = start_departures(&hub, deps);
     says(&hub, "AgentAway", "sees no ManagedCluster c1").await;
     says(&hub, "AgentAway", "muster.dev/abandoned=true").await;
 

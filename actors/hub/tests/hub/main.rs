@@ -19,8 +19,8 @@
     reason = "test helpers panic and take their arguments by value"
 )]
 
-mod answers;
 mod departures;
+mod late_responses;
 mod revisions;
 mod rollouts;
 mod sweep;
@@ -41,9 +41,7 @@ use muster_api::replicaset::{
 use muster_api::work::ManifestWork;
 use muster_api::{conditions, constants as names};
 use muster_apiserver::{ApiServer, Storage};
-use muster_hub::{
-    HubDeps, HubSettings, PendingDeletions, PlacementResolver, ReplicaSets, register_cluster,
-};
+use muster_hub::{HubDeps, HubSettings, PlacementResolver, ReplicaSets, register_cluster};
 use muster_runtime::supervision::{Health, Io, Registry, stop};
 use serde_json::{Value, json};
 
@@ -90,7 +88,6 @@ impl Hub {
             registry: registry.clone(),
             health: health.clone(),
             agents: None,
-            deletions: PendingDeletions::default(),
             events: None,
             settings,
         };

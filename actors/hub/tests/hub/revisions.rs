@@ -316,7 +316,6 @@ async fn a_hub_that_starts_again_writes_none_of_what_there_is() {
         registry: hub.registry.clone(),
         health: hub.health.clone(),
         agents: None,
-        deletions: hub.deps.deletions.clone(),
         events: None,
         settings: HubSettings::default(),
     });

@@ -4,14 +4,14 @@ kind: ClusterRole
 metadata:
   name: muster-hub-placements
 rules:
-  # actors/hub/src/placement_resolver.rs, carry_out.
+  # actors/hub/src/placement_resolver/decision_plan.rs, carry_out.
   - apiGroups: [cluster.open-cluster-management.io]
     resources: [placementdecisions]
     verbs: [create, delete]
   - apiGroups: [cluster.open-cluster-management.io]
     resources: [placementdecisions/status, placements/status]
     verbs: [patch]
-  # The clusters of its settings, and their namespaces: actors/hub/src/placement_resolver.rs,
+  # The clusters of its settings, and their namespaces: actors/hub/src/registration.rs,
   # register_cluster.
   - apiGroups: [cluster.open-cluster-management.io]
     resources: [managedclusters]

@@ -3,8 +3,7 @@
 use muster_core::replicaset::{Standing, StatusDraft, SummaryDraft};
 use tokio::time::Instant;
 
-use super::super::metrics;
-use super::ReplicaSetAggregator;
+use crate::metrics;
 
 /// How the set is counted. One that goes, or whose actor begins anew, is not counted any more.
 #[derive(Debug)]
@@ -52,16 +51,6 @@ impl Counted {
 impl Drop for Counted {
     fn drop(&mut self) {
         self.change(None);
-    }
-}
-
-impl ReplicaSetAggregator {
-    /// That nothing happens is no event, so it is looked for now and then.
-    pub(super) fn look_at_standing(&mut self) {
-        if self.complete() {
-            let status = self.draft();
-            self.counted.follow(&status);
-        }
     }
 }
 

@@ -7,8 +7,8 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use actix::{ActorFutureExt, AsyncContext, Context, WrapFuture};
 use k8s_openapi::api::apps::v1::ControllerRevision;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams, Preconditions, Request};
@@ -16,35 +16,32 @@ use kube::{Api, Client, Resource};
 use muster_api::constants as names;
 use muster_api::replicaset::ManifestWorkReplicaSet;
 use muster_core::replicaset::{
-    DEFAULT_HISTORY_LIMIT, Revision, RevisionWrite, Wanted, history_limit, is_controlled_by,
-    owner_label, plan_revisions, revision_name,
+    Revision, RevisionWrite, history_limit, is_controlled_by, owner_label,
 };
+use muster_runtime::supervision::{Backoff, BackoffPolicy};
+use muster_workqueue::Retry;
 use serde::Serialize;
 use serde_json::json;
 use serde_json::value::RawValue;
-use tracing::{info, warn};
 
-use super::super::metrics;
-use super::super::views::{ObjectName, SetView};
-use super::super::work_writes::WriteError;
-use super::ReplicaSetAggregator;
-use muster_runtime::supervision::{Backoff, BackoffPolicy};
+use crate::views::{ObjectName, SetView};
+use crate::write_error::WriteError;
 
 /// What an aggregator knows of the revisions of its set.
 #[derive(Debug)]
 pub(super) struct Revisions {
     /// As the API server has them; `None` while they have to be listed.
-    known: Option<Vec<Revision>>,
+    pub(super) known: Option<Vec<Revision>>,
     /// Something happened that may ask for a write.
     pub(super) due: bool,
-    stage: Stage,
-    backoff: Backoff,
+    pub(super) stage: Stage,
+    pub(super) backoff: Backoff,
     /// What failed last, until all is as wanted.
-    trouble: Option<String>,
+    pub(super) trouble: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Stage {
+pub(super) enum Stage {
     /// A request may be sent.
     Idle,
     /// One is under way.
@@ -69,7 +66,7 @@ impl Default for Revisions {
 
 /// What a request to the API server came to.
 #[derive(Debug)]
-enum Done {
+pub(super) enum Done {
     Listed(Vec<Revision>),
     Written(Revision),
     /// This one is gone.
@@ -80,7 +77,7 @@ enum Done {
 }
 
 impl Revisions {
-    fn take(&mut self, done: Done) {
+    pub(super) fn take(&mut self, done: Done) {
         let known = self.known.get_or_insert_default();
         match done {
             Done::Listed(revisions) => *known = revisions,
@@ -97,165 +94,24 @@ impl Revisions {
     pub(super) fn number(&self) -> Option<usize> {
         self.known.as_ref().map(Vec::len)
     }
-}
 
-fn annotation<'a>(view: &'a SetView, name: &str) -> Option<&'a str> {
-    let annotations = view.metadata.annotations.as_ref()?;
-    annotations.get(name).map(String::as_str)
-}
-
-impl ReplicaSetAggregator {
-    /// What the status should say of the revisions.
-    pub(super) fn revision_troubles(&self) -> Vec<String> {
-        let limit = self.view.as_ref().and_then(|view| {
+    /// Returns the revision errors to report in the set's status.
+    pub(super) fn warnings(&self, view: Option<&SetView>) -> Vec<String> {
+        let limit = view.and_then(|view| {
             history_limit(annotation(view, names::REVISION_HISTORY_LIMIT_ANNOTATION)).err()
         });
-        let failed = self.revisions.trouble.as_ref();
+        let failed = self.trouble.as_ref();
         let failed = failed.map(|text| format!("revisions are not kept: {text}"));
         failed
             .into_iter()
             .chain(limit.map(|error| error.to_string()))
             .collect()
     }
+}
 
-    /// Makes the next of the writes that the revisions need, if any; its answer comes back here.
-    pub(super) fn keep_revisions(&mut self, ctx: &mut Context<Self>) {
-        let state = &self.revisions;
-        if !state.due || state.stage != Stage::Idle {
-            return;
-        }
-        let Some(view) = self.view.clone() else {
-            return;
-        };
-        // A template that does not read has no works either.
-        let template = self.set.template_hash().filter(|hash| *hash != [0; 32]);
-        let (Some(template), Some(uid)) = (template, view.metadata.uid.clone()) else {
-            return;
-        };
-        self.revisions.due = false;
-        let client = self.deps.client.clone();
-        let id = self.id.clone();
-        let Some(known) = &self.revisions.known else {
-            return self.ask(None, list(client, id, uid), ctx);
-        };
-        let name = revision_name(&id.name, &uid, &template);
-        let cause = annotation(&view, names::CHANGE_CAUSE_ANNOTATION);
-        let limit = annotation(&view, names::REVISION_HISTORY_LIMIT_ANNOTATION);
-        let wanted = Wanted {
-            name: &name,
-            template,
-            cause,
-            paused: self.set.is_paused(),
-            limit: history_limit(limit).unwrap_or(DEFAULT_HISTORY_LIMIT),
-        };
-        let Some(write) = plan_revisions(known, &wanted).into_iter().next() else {
-            self.revisions.backoff.succeeded();
-            if self.revisions.trouble.take().is_some() {
-                info!(replica_set = %self.id, "revision history recovered");
-                self.status_writes.due = true;
-            }
-            return;
-        };
-        let kind = match &write {
-            RevisionWrite::Create { .. } => "create",
-            RevisionWrite::Update { .. } => "update",
-            RevisionWrite::Delete { .. } => "delete",
-        };
-        let body = match &write {
-            RevisionWrite::Create { name, number } => encode(&view, &id, name, *number),
-            _ => Ok(Vec::new()),
-        };
-        let cause = cause.map(ToOwned::to_owned);
-        self.ask(
-            Some(kind),
-            carry_out(client, id, uid, write, body, cause),
-            ctx,
-        );
-    }
-
-    /// Lists the revisions again: somebody may have deleted one.
-    pub(super) fn look_at_revisions(&mut self, ctx: &mut Context<Self>) {
-        if self.complete() && !self.deleting() && self.has_finalizer() {
-            // An answer that is still to come belongs to what is known now.
-            if self.revisions.stage != Stage::InFlight {
-                self.revisions.known = None;
-            }
-            self.revisions.due = true;
-            self.keep_revisions(ctx);
-        }
-    }
-
-    /// Whether the revisions are deleted, now that their set is; if not, sees to it, and `pump` is
-    /// called when they are.
-    ///
-    /// Where there is a garbage collector, it would do so after the set. An API server alone has
-    /// none.
-    pub(super) fn revisions_are_gone(&mut self, ctx: &mut Context<Self>) -> bool {
-        let uid = self
-            .view
-            .as_ref()
-            .and_then(|view| view.metadata.uid.clone());
-        let (Some(uid), false) = (uid, self.revisions.stage == Stage::Gone) else {
-            return true;
-        };
-        if self.revisions.stage == Stage::Idle {
-            let deleted = delete_all(self.deps.client.clone(), self.id.clone(), uid);
-            self.ask(Some("delete"), deleted, ctx);
-        }
-        false
-    }
-
-    /// `kind`: that of the write, if it is one.
-    fn ask(
-        &mut self,
-        kind: Option<&'static str>,
-        request: impl Future<Output = Result<Done, WriteError>> + Send + 'static,
-        ctx: &mut Context<Self>,
-    ) {
-        self.revisions.stage = Stage::InFlight;
-        let task = self.deps.io.run(request);
-        ctx.spawn(task.into_actor(self).map(move |result, actor, ctx| {
-            actor.revisions.stage = Stage::Idle;
-            actor.revisions.due = true;
-            let result = result.unwrap_or_else(|error| Err(error.into()));
-            if let Some(kind) = kind {
-                metrics::revision_written(kind, result.is_ok());
-            }
-            match result {
-                Ok(done) => {
-                    if let Done::Left(error) = &done {
-                        warn!(
-                            replica_set = %actor.id, error,
-                            "failed to delete revisions, leaving them to garbage collection"
-                        );
-                    }
-                    actor.revisions.take(done);
-                }
-                Err(error) => actor.revisions_failed(&error, ctx),
-            }
-            actor.pump(ctx);
-        }));
-    }
-
-    fn revisions_failed(&mut self, error: &WriteError, ctx: &mut Context<Self>) {
-        let delay = self.revisions.backoff.failed();
-        // A conflict is nothing to tell: somebody was faster, and the next list shows it.
-        if !error.is_conflict() {
-            let error = error.text();
-            warn!(
-                replica_set = %self.id, error, ?delay,
-                "failed to update revision history, retrying"
-            );
-            self.revisions.trouble = Some(error);
-            self.status_writes.due = true;
-        }
-        self.revisions.known = None;
-        self.revisions.stage = Stage::Waits;
-        ctx.run_later(delay, |actor, ctx| {
-            actor.revisions.stage = Stage::Idle;
-            actor.pump(ctx);
-        });
-    }
+pub(super) fn annotation<'a>(view: &'a SetView, name: &str) -> Option<&'a str> {
+    let annotations = view.metadata.annotations.as_ref()?;
+    annotations.get(name).map(String::as_str)
 }
 
 fn api(client: Client, id: &ObjectName) -> Api<ControllerRevision> {
@@ -267,7 +123,7 @@ fn of_set(id: &ObjectName) -> ListParams {
     ListParams::default().labels(&format!("{}={owner}", names::REPLICA_SET_REVISION_LABEL))
 }
 
-async fn list(client: Client, id: ObjectName, uid: String) -> Result<Done, WriteError> {
+pub(super) async fn list(client: Client, id: ObjectName, uid: String) -> Result<Done, WriteError> {
     let list = api(client, &id).list(&of_set(&id)).await?;
     let ours = list
         .items
@@ -337,25 +193,23 @@ fn encode(view: &SetView, id: &ObjectName, name: &str, number: i64) -> Result<Ve
         },
         revision: number,
     };
-    serde_json::to_vec(&body).map_err(|error| WriteError::Request(error.to_string()))
+    Ok(serde_json::to_vec(&body)?)
 }
 
 /// Sends one write; runs on a worker thread.
-async fn carry_out(
+pub(super) async fn carry_out(
     client: Client,
     id: ObjectName,
     uid: String,
     write: RevisionWrite,
-    body: Result<Vec<u8>, WriteError>,
-    cause: Option<String>,
+    view: Arc<SetView>,
 ) -> Result<Done, WriteError> {
     let revisions = api(client.clone(), &id);
     match write {
-        RevisionWrite::Create { name, .. } => {
+        RevisionWrite::Create { name, number } => {
+            let body = encode(&view, &id, &name, number)?;
             let url = ControllerRevision::url_path(&(), Some(&id.namespace));
-            let request = Request::new(url)
-                .create(&PostParams::default(), body?)
-                .map_err(|error| WriteError::Request(error.to_string()))?;
+            let request = Request::new(url).create(&PostParams::default(), body)?;
             let object = match client.request::<ControllerRevision>(request).await {
                 Ok(object) => object,
                 // An earlier try has got through after all.
@@ -377,7 +231,7 @@ async fn carry_out(
             number,
         } => {
             let mut patch = json!({"metadata": {"resourceVersion": version}, "revision": number});
-            if let Some(cause) = cause {
+            if let Some(cause) = annotation(&view, names::CHANGE_CAUSE_ANNOTATION) {
                 let annotations = json!({names::CHANGE_CAUSE_ANNOTATION: cause});
                 patch["metadata"]["annotations"] = annotations;
             }
@@ -411,9 +265,13 @@ async fn delete(
 }
 
 /// Who may not delete revisions must not hold up the end of the set for them.
-async fn delete_all(client: Client, id: ObjectName, uid: String) -> Result<Done, WriteError> {
+pub(super) async fn delete_all(
+    client: Client,
+    id: ObjectName,
+    uid: String,
+) -> Result<Done, WriteError> {
     match delete_each(api(client, &id), of_set(&id), &uid).await {
-        Err(error) if error.is_final() => Ok(Done::Left(error.text())),
+        Err(error) if error.retry() == Retry::Never => Ok(Done::Left(error.text())),
         other => other.map(|()| Done::AllDeleted),
     }
 }

@@ -7,14 +7,14 @@ use actix::Message;
 use jiff::Timestamp;
 use muster_core::replicaset::{PlacementFacts, WorkFacts, WorkKey};
 
-use super::views::{ObjectName, SetView};
+use crate::views::{ObjectName, SetView, SpecHash};
 
 /// A fact about one replica set.
 #[derive(Debug, Clone, Message)]
 #[rtype(result = "()")]
 pub(super) enum Fact {
-    /// The set itself.
-    Set(Arc<SetView>),
+    /// The set itself, and the hash of its template.
+    Set(Arc<SetView>, SpecHash),
     /// What a placement of its namespace selects; `None` when there is no such placement.
     Placement(String, Option<Arc<PlacementFacts>>),
     /// One of its works; `None` when it is gone.
@@ -41,7 +41,7 @@ pub(super) enum About {
 impl Fact {
     pub(super) fn about(&self) -> About {
         match self {
-            Self::Set(_) => About::Set,
+            Self::Set(..) => About::Set,
             Self::Placement(name, _) => About::Placement(name.clone()),
             Self::Work(key, _) => About::Work(key.clone()),
             Self::Away(_) => About::Away,

@@ -13,13 +13,13 @@ use muster_api::work::ManifestWork;
 use muster_core::conditions::set;
 use muster_core::departures::{Departure, GivenUp, Step, decide};
 use muster_core::events::{Happening, reasons};
+use muster_runtime::events::{Recorder, reference};
+use muster_workclient::api_text::text;
 use serde_json::json;
 use tracing::{info, warn};
 
-use super::super::metrics;
-use super::super::views::{FinishView, ObjectName};
-use muster_runtime::events::{Recorder, reference};
-use muster_workclient::api_text::text;
+use crate::metrics;
+use crate::views::{FinishView, ObjectName};
 
 /// Works in one answer.
 const PAGE: u32 = 500;

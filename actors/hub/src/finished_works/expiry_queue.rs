@@ -4,9 +4,9 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use jiff::Timestamp;
-
-use super::super::views::ObjectName;
 use muster_runtime::supervision::{Backoff, BackoffPolicy};
+
+use crate::views::ObjectName;
 
 /// The end of a work, as of one version of it.
 #[derive(Debug, Clone, PartialEq, Eq)]

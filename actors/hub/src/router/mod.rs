@@ -4,6 +4,9 @@
 //! `tell`; what a busy aggregator refuses is kept, newest per object, and offered again. After a
 //! restart the watches list again, which feeds every aggregator anew; aggregators survive it.
 
+mod placement_cache;
+mod watches;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,25 +16,23 @@ use actix::{
     ResponseActFuture, SpawnHandle, StreamHandler, Supervised, WrapFuture,
 };
 use futures::future::join_all;
-use futures::{Stream, StreamExt};
 use jiff::Timestamp;
-use kube::Api;
-use kube::runtime::watcher;
-use muster_api::constants as names;
-use muster_api::placement::{Placement, PlacementDecision};
-use muster_core::replicaset::{Decision, PlacementFacts, WorkFacts, WorkKey, owner_label};
+use muster_core::replicaset::{WorkFacts, WorkKey, owner_label};
+use muster_runtime::supervision::{Outbox, Snapshot, Stop, stop};
+use muster_runtime::watching::Seen;
 use serde::Serialize;
 use tokio::sync::watch;
 use tracing::{info, warn};
 
-use super::clusters::{ClusterEvent, ClusterSeen, watch_clusters};
-use super::facts::{About, Fact, TellAgain};
-use super::known::Known;
-use super::views::{ObjectName, OwnedWork, SetView, WorkReducer, WorkView};
-use super::work_events::WorkEvents;
-use super::{Agents, HubDeps, ReplicaSetAggregator};
-use muster_runtime::supervision::{Outbox, Snapshot, Stop, stop};
-use muster_runtime::watching::{Seen, watch, watch_steps};
+use self::placement_cache::PlacementCache;
+use self::watches::{AgentsChanged, Event, changes_of, open_watches};
+use crate::HubDeps;
+use crate::aggregator::ReplicaSetAggregator;
+use crate::known_keys::Known;
+use crate::managed_clusters::{ClusterEvent, ClusterSeen};
+use crate::pending_deletions::{DeletionTracker, ListPendingDeletions};
+use crate::set_messages::{About, Fact, TellAgain};
+use crate::views::{ObjectName, OwnedWork, SetView, SpecHash};
 
 /// Messages that may wait: bursts come from the streams below, which are bounded themselves, and
 /// are not mail. What remains are questions.
@@ -40,17 +41,6 @@ const MAILBOX: usize = 64;
 const RETRY_TELL: Duration = Duration::from_millis(10);
 /// How long a stop waits for one aggregator, which only has a status to flush.
 const STOP_LIMIT: Duration = Duration::from_secs(5);
-
-/// One event of one of the watches.
-#[derive(Debug)]
-pub(super) enum Event {
-    Set(Seen<SetView>),
-    Placement(Seen<Placement>),
-    Decision(Seen<PlacementDecision>),
-    Work(Seen<Result<OwnedWork, WorkKey>>),
-    Cluster(ClusterEvent),
-}
-
 /// Most names that the router publishes of clusters that are away, or paused.
 const SHOWN: usize = 100;
 
@@ -76,24 +66,8 @@ struct State<'a> {
 struct Set {
     addr: Addr<ReplicaSetAggregator>,
     view: Arc<SetView>,
+    template_hash: SpecHash,
     label: String,
-}
-
-#[derive(Debug, Default)]
-struct PlacementState {
-    /// `numberOfSelectedClusters` and the number of decision groups, once the Placement exists.
-    exists: Option<(u32, usize)>,
-    /// Its PlacementDecisions by name.
-    decisions: BTreeMap<String, Decision>,
-}
-
-impl PlacementState {
-    fn facts(&self) -> Option<Arc<PlacementFacts>> {
-        self.exists.map(|(selected, decision_groups)| {
-            let decisions = self.decisions.values();
-            Arc::new(PlacementFacts::of(selected, decision_groups, decisions))
-        })
-    }
 }
 
 /// Routes facts to aggregators. See the module.
@@ -103,16 +77,13 @@ pub struct ReplicaSets {
     sets: HashMap<ObjectName, Set>,
     /// Which set an owner label means.
     by_label: HashMap<String, ObjectName>,
-    placements: HashMap<ObjectName, PlacementState>,
-    /// Which placement a decision belongs to.
-    decision_of: HashMap<ObjectName, ObjectName>,
+    placements: PlacementCache,
+    deletions: DeletionTracker,
     /// Owner label of each work.
     owners: HashMap<WorkKey, String>,
     /// Works whose set has not been seen.
     unowned: HashMap<String, HashMap<WorkKey, WorkFacts>>,
     known_sets: Known<ObjectName>,
-    known_placements: Known<ObjectName>,
-    known_decisions: Known<ObjectName>,
     known_works: Known<WorkKey>,
     /// Clusters that are paused or away.
     known_clusters: Known<String>,
@@ -127,9 +98,6 @@ pub struct ReplicaSets {
     agents_away: BTreeMap<String, Timestamp>,
     /// For the next that will have been away for long enough.
     away_timer: Option<SpawnHandle>,
-    /// Placements of which sets have not heard yet. One with many decisions changes with each of
-    /// them, and is put together once.
-    changed_placements: BTreeSet<ObjectName>,
     held: Outbox<(ObjectName, About), Fact>,
     /// Aggregators that have not been told [`Fact::Complete`].
     incomplete: HashSet<ObjectName>,
@@ -149,13 +117,11 @@ impl ReplicaSets {
             deps,
             sets: HashMap::new(),
             by_label: HashMap::new(),
-            placements: HashMap::new(),
-            decision_of: HashMap::new(),
+            placements: PlacementCache::default(),
+            deletions: DeletionTracker::default(),
             owners: HashMap::new(),
             unowned: HashMap::new(),
             known_sets: Known::default(),
-            known_placements: Known::default(),
-            known_decisions: Known::default(),
             known_works: Known::default(),
             known_clusters: Known::default(),
             clusters: HashMap::new(),
@@ -164,7 +130,6 @@ impl ReplicaSets {
             away: Arc::default(),
             agents_away: BTreeMap::new(),
             away_timer: None,
-            changed_placements: BTreeSet::new(),
             held: Outbox::default(),
             incomplete: HashSet::new(),
             stopping: false,
@@ -173,57 +138,9 @@ impl ReplicaSets {
 
     const fn synced(&self) -> bool {
         self.known_sets.synced
-            && self.known_placements.synced
-            && self.known_decisions.synced
+            && self.placements.synced()
             && self.known_works.synced
             && self.known_clusters.synced
-    }
-
-    fn open_watches(&self, ctx: &mut Context<Self>) {
-        let HubDeps {
-            client, io, health, ..
-        } = &self.deps;
-        let all = watcher::Config::default;
-        let sets: Api<SetView> = Api::all(client.clone());
-        let placements: Api<Placement> = Api::all(client.clone());
-        let decisions: Api<PlacementDecision> = Api::all(client.clone());
-        let works: Api<WorkView> = Api::all(client.clone());
-        let owned = all().labels(names::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY);
-        let mut reducer = WorkReducer::default();
-        let mut events = WorkEvents::new(self.deps.events.clone());
-        let deletions = self.deps.deletions.of_sets.clone();
-        let stream = |name: &str| health.stream(format!("hub/{name}"));
-        ctx.add_stream(
-            watch(io, sets, all(), stream("manifestworkreplicasets"), |set| {
-                set
-            })
-            .map(Event::Set),
-        );
-        ctx.add_stream(
-            watch(io, placements, all(), stream("placements"), |p| p).map(Event::Placement),
-        );
-        ctx.add_stream(
-            watch(io, decisions, all(), stream("placementdecisions"), |d| d).map(Event::Decision),
-        );
-        ctx.add_stream(
-            watch_steps(
-                io,
-                works,
-                owned,
-                stream("manifestworks"),
-                move |seen: Seen<WorkView>| {
-                    events.follow(&seen, |work| work.status.conditions.as_slice());
-                    deletions.follow(&seen, |work| work.status.conditions.as_slice());
-                    let seen = seen.map(|work| reducer.reduce(work));
-                    if let Seen::Gone(Ok(OwnedWork { key, .. }) | Err(key)) = &seen {
-                        reducer.forget(key);
-                    }
-                    seen
-                },
-            )
-            .map(Event::Work),
-        );
-        ctx.add_stream(watch_clusters(&self.deps, "hub/managedclusters").map(Event::Cluster));
     }
 
     fn tell(&mut self, set: &ObjectName, fact: Fact) {
@@ -248,17 +165,18 @@ impl ReplicaSets {
 
     /// Everything the router knows that concerns `set`.
     fn tell_all(&mut self, set: &ObjectName) {
-        let Some(Set { view, label, .. }) = self.sets.get(set) else {
+        let Some(entry) = self.sets.get(set) else {
             return;
         };
-        let (view, label) = (Arc::clone(view), label.clone());
+        let (view, label) = (Arc::clone(&entry.view), entry.label.clone());
+        let template_hash = entry.template_hash;
         let placements: Vec<String> = view
             .spec
             .placement_refs
             .iter()
             .map(|placement| placement.name.clone())
             .collect();
-        self.tell(set, Fact::Set(view));
+        self.tell(set, Fact::Set(view, template_hash));
         for name in placements {
             self.tell_placement_to(set, name);
         }
@@ -398,24 +316,13 @@ impl ReplicaSets {
             namespace: set.namespace.clone(),
             name,
         };
-        let facts = self.placements.get(&id).and_then(PlacementState::facts);
+        let facts = self.placements.facts(&id);
         self.tell(set, Fact::Placement(id.name, facts));
-    }
-
-    fn placement_changed(&mut self, placement: &ObjectName) {
-        if self
-            .placements
-            .get(placement)
-            .is_some_and(|p| p.exists.is_none() && p.decisions.is_empty())
-        {
-            self.placements.remove(placement);
-        }
-        self.changed_placements.insert(placement.clone());
     }
 
     /// Tells sets of placements that have changed.
     fn tell_placements(&mut self) {
-        for placement in std::mem::take(&mut self.changed_placements) {
+        for placement in self.placements.take_changed() {
             self.tell_placement(&placement);
         }
     }
@@ -440,14 +347,15 @@ impl ReplicaSets {
         }
     }
 
-    fn set_changed(&mut self, view: SetView, ctx: &Context<Self>) {
+    fn set_changed(&mut self, view: SetView, template_hash: SpecHash, ctx: &Context<Self>) {
         let id = ObjectName::of(&view.metadata);
         self.known_sets.seen(&id);
         let view = Arc::new(view);
         if let Some(set) = self.sets.get_mut(&id) {
             let refs_changed = set.view.spec.placement_refs != view.spec.placement_refs;
             set.view = Arc::clone(&view);
-            self.tell(&id, Fact::Set(Arc::clone(&view)));
+            set.template_hash = template_hash;
+            self.tell(&id, Fact::Set(Arc::clone(&view), template_hash));
             if refs_changed {
                 for placement in &view.spec.placement_refs {
                     self.tell_placement_to(&id, placement.name.clone());
@@ -462,7 +370,15 @@ impl ReplicaSets {
         let list_works = self.synced();
         let addr = ReplicaSetAggregator::start(self.deps.clone(), id.clone(), again, list_works);
         self.by_label.insert(label.clone(), id.clone());
-        self.sets.insert(id.clone(), Set { addr, view, label });
+        self.sets.insert(
+            id.clone(),
+            Set {
+                addr,
+                view,
+                template_hash,
+                label,
+            },
+        );
         self.tell_all(&id);
     }
 
@@ -478,69 +394,13 @@ impl ReplicaSets {
         ctx.spawn(stopped.into_actor(self).map(|_, _, _| ()));
     }
 
-    fn decision_changed(&mut self, decision: &PlacementDecision) {
-        let id = ObjectName::of(&decision.metadata);
-        self.known_decisions.seen(&id);
-        let labels = decision.metadata.labels.as_ref();
-        let Some(placement) = labels.and_then(|labels| labels.get(names::PLACEMENT_LABEL)) else {
-            return self.decision_gone(&id); // the label may have been there before
-        };
-        let placement = ObjectName {
-            namespace: id.namespace.clone(),
-            name: placement.clone(),
-        };
-        if self
-            .decision_of
-            .get(&id)
-            .is_some_and(|before| *before != placement)
-        {
-            self.decision_gone(&id);
-            self.known_decisions.seen(&id);
-        }
-        let decision = Decision::read(decision);
-        let state = self.placements.entry(placement.clone()).or_default();
-        let before = state.decisions.insert(id.name.clone(), decision);
-        let same = before.as_ref() == state.decisions.get(&id.name);
-        self.decision_of.insert(id, placement.clone());
-        if !same {
-            self.placement_changed(&placement);
-        }
-    }
-
-    fn decision_gone(&mut self, id: &ObjectName) {
-        self.known_decisions.gone(id);
-        let Some(placement) = self.decision_of.remove(id) else {
-            return;
-        };
-        if let Some(state) = self.placements.get_mut(&placement) {
-            state.decisions.remove(&id.name);
-        }
-        self.placement_changed(&placement);
-    }
-
-    fn placement_seen(&mut self, placement: &Placement) {
-        let id = ObjectName::of(&placement.metadata);
-        self.known_placements.seen(&id);
-        let status = placement.status.clone().unwrap_or_default();
-        let selected = u32::try_from(status.number_of_selected_clusters).unwrap_or(0);
-        let exists = Some((selected, status.decision_groups.len()));
-        let state = self.placements.entry(id.clone()).or_default();
-        if state.exists != exists {
-            state.exists = exists;
-            self.placement_changed(&id);
-        }
-    }
-
-    fn placement_gone(&mut self, id: &ObjectName) {
-        self.known_placements.gone(id);
-        if let Some(state) = self.placements.get_mut(id) {
-            state.exists = None;
-        }
-        self.placement_changed(id);
-    }
-
     fn work_changed(&mut self, work: Result<OwnedWork, WorkKey>) {
-        let OwnedWork { owner, key, facts } = match work {
+        let OwnedWork {
+            owner,
+            key,
+            facts,
+            deletion_pending,
+        } = match work {
             Ok(work) => work,
             // A selector-less fake or a label that was taken off: not ours (any more).
             Err(key) => return self.work_gone(&key),
@@ -550,6 +410,8 @@ impl ReplicaSets {
             self.work_gone(&key);
             self.known_works.seen(&key);
         }
+        self.deletions
+            .update(&key.cluster, &key.name, deletion_pending);
         if !self.owners.contains_key(&key) {
             self.owners.insert(key.clone(), owner.clone());
         }
@@ -563,6 +425,7 @@ impl ReplicaSets {
 
     fn work_gone(&mut self, key: &WorkKey) {
         self.known_works.gone(key);
+        self.deletions.update(&key.cluster, &key.name, false);
         let Some(owner) = self.owners.remove(key) else {
             return;
         };
@@ -582,7 +445,9 @@ impl Actor for ReplicaSets {
 
     fn started(&mut self, ctx: &mut Self::Context) {
         ctx.set_mailbox_capacity(MAILBOX);
-        self.open_watches(ctx);
+        for stream in open_watches(&self.deps) {
+            ctx.add_stream(stream);
+        }
         if let Some(agents) = self.deps.agents.clone() {
             ctx.add_stream(changes_of(agents));
             self.agents_changed(ctx);
@@ -627,29 +492,20 @@ impl StreamHandler<Event> for ReplicaSets {
         }
         match event {
             Event::Set(Seen::Listing) => self.known_sets.begin(),
-            Event::Set(Seen::Item(set) | Seen::Changed(set)) => self.set_changed(set, ctx),
-            Event::Set(Seen::Gone(set)) => self.set_gone(&ObjectName::of(&set.metadata), ctx),
+            Event::Set(Seen::Item((set, hash)) | Seen::Changed((set, hash))) => {
+                self.set_changed(set, hash, ctx);
+            }
+            Event::Set(Seen::Gone((set, _))) => {
+                let id = ObjectName::of(&set.metadata);
+                self.set_gone(&id, ctx);
+            }
             Event::Set(Seen::Listed) => {
                 for id in self.known_sets.complete() {
                     self.set_gone(&id, ctx);
                 }
             }
-            Event::Placement(Seen::Listing) => self.known_placements.begin(),
-            Event::Placement(Seen::Item(p) | Seen::Changed(p)) => self.placement_seen(&p),
-            Event::Placement(Seen::Gone(p)) => self.placement_gone(&ObjectName::of(&p.metadata)),
-            Event::Placement(Seen::Listed) => {
-                for id in self.known_placements.complete() {
-                    self.placement_gone(&id);
-                }
-            }
-            Event::Decision(Seen::Listing) => self.known_decisions.begin(),
-            Event::Decision(Seen::Item(d) | Seen::Changed(d)) => self.decision_changed(&d),
-            Event::Decision(Seen::Gone(d)) => self.decision_gone(&ObjectName::of(&d.metadata)),
-            Event::Decision(Seen::Listed) => {
-                for id in self.known_decisions.complete() {
-                    self.decision_gone(&id);
-                }
-            }
+            Event::Placement(event) => self.placements.observe_placement(event),
+            Event::Decision(event) => self.placements.observe_decision(event),
             Event::Cluster(event) => self.cluster_changed(event),
             Event::Work(Seen::Listing) => self.known_works.begin(),
             Event::Work(Seen::Item(work) | Seen::Changed(work)) => self.work_changed(work),
@@ -672,17 +528,6 @@ impl StreamHandler<Event> for ReplicaSets {
     fn finished(&mut self, _: &mut Self::Context) {}
 }
 
-/// Agents have come or gone; which, is in what they are watched by.
-#[derive(Debug)]
-struct AgentsChanged;
-
-fn changes_of(agents: watch::Receiver<Agents>) -> impl Stream<Item = AgentsChanged> {
-    futures::stream::unfold(agents, |mut agents| async {
-        agents.changed().await.ok()?;
-        Some((AgentsChanged, agents))
-    })
-}
-
 impl StreamHandler<AgentsChanged> for ReplicaSets {
     fn handle(&mut self, _: AgentsChanged, ctx: &mut Self::Context) {
         if !self.stopping {
@@ -699,6 +544,14 @@ impl Handler<TellAgain> for ReplicaSets {
     fn handle(&mut self, TellAgain(set): TellAgain, _: &mut Self::Context) {
         self.tell_all(&set);
         self.tell_complete();
+    }
+}
+
+impl Handler<ListPendingDeletions> for ReplicaSets {
+    type Result = MessageResult<ListPendingDeletions>;
+
+    fn handle(&mut self, _: ListPendingDeletions, _: &mut Self::Context) -> Self::Result {
+        MessageResult(self.deletions.pending())
     }
 }
 

@@ -10,9 +10,9 @@ use muster_api::{conditions, constants as names};
 use muster_core::departures::GivenUp;
 use muster_core::explain::agent_verdict;
 use muster_core::replicaset::is_paused;
-
-use super::HubDeps;
 use muster_runtime::watching::{ANEW_AFTER, Seen, answer_of, watch_some};
+
+use crate::HubDeps;
 
 /// What matters of a ManagedCluster.
 #[derive(Debug, Clone, PartialEq)]

@@ -15,15 +15,63 @@ use muster_api::constants as names;
 use muster_core::replicaset::{WorkKey, owner_label};
 use tracing::{debug, warn};
 
-use super::super::metrics;
-use super::super::views::{ObjectName, OwnedWork, WorkView, version_of};
-use super::super::work_writes::WriteError;
-use super::{Listing, ReplicaSetAggregator};
+use super::state::{Listing, ReplicaSetAggregator};
+use crate::metrics;
+use crate::views::{ObjectName, OwnedWork, WorkReducer, WorkView, version_of};
+use crate::write_error::WriteError;
 
 /// Works in one answer: names, labels and annotations only, 1 KB each.
 const PAGE: u32 = 500;
 
 impl ReplicaSetAggregator {
+    /// Returns the label selector for the works of this set.
+    fn work_selector(&self) -> String {
+        let owner = owner_label(&self.id.namespace, &self.id.name);
+        let label = names::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY;
+        format!("{label}={owner}")
+    }
+
+    /// Lists the works of this set, which is how a new life begins.
+    pub(super) fn list_works(&mut self, ctx: &mut Context<Self>) {
+        let params = ListParams::default().labels(&self.work_selector());
+        let works: Api<WorkView> = Api::all(self.deps.client.clone());
+        let task = self.deps.io.run(async move {
+            let items = works.list(&params).await?.items;
+            let mut reducer = WorkReducer::default();
+            let owned = items
+                .into_iter()
+                .filter_map(|work| reducer.reduce(work).ok());
+            Ok::<_, kube::Error>(owned.collect::<Vec<_>>())
+        });
+        ctx.spawn(task.into_actor(self).map(|result, actor, ctx| {
+            match result
+                .map_err(WriteError::from)
+                .and_then(|answer| answer.map_err(Into::into))
+            {
+                Ok(list) => {
+                    actor.set.tick(Timestamp::now());
+                    for OwnedWork { key, facts, .. } in list {
+                        if !actor.fresher_than_list.contains(&key) {
+                            actor.set.set_work(key, facts);
+                        }
+                    }
+                    actor.listing = Listing::Not;
+                    actor.fresher_than_list.clear();
+                    actor.status_writes.due = true;
+                    actor.pump(ctx);
+                }
+                Err(error) => {
+                    let delay = actor.status_writes.backoff.failed();
+                    warn!(
+                        replica_set = %actor.id, error = error.text(),
+                        "failed to list works, retrying"
+                    );
+                    ctx.run_later(delay, Self::list_works);
+                }
+            }
+        }));
+    }
+
     /// Lists what there is of the works, and compares.
     pub(super) fn sweep(&mut self, ctx: &mut Context<Self>) {
         if !self.complete() || self.listing != Listing::Not {
@@ -31,11 +79,8 @@ impl ReplicaSetAggregator {
         }
         self.listing = Listing::Sweep;
         self.fresher_than_list.clear();
-        let owner = owner_label(&self.id.namespace, &self.id.name);
-        let label = names::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY;
-        let selector = format!("{label}={owner}");
         let works: Api<WorkView> = Api::all(self.deps.client.clone());
-        let task = self.deps.io.run(list(works, selector));
+        let task = self.deps.io.run(list(works, self.work_selector()));
         ctx.spawn(task.into_actor(self).map(|result, actor, ctx| {
             let listed = result.map_err(WriteError::from);
             match listed.and_then(|answer| answer.map_err(Into::into)) {
@@ -85,13 +130,15 @@ impl ReplicaSetAggregator {
     fn read_again(&self, key: WorkKey, known: Option<u64>, ctx: &mut Context<Self>) {
         let works: Api<WorkView> = Api::namespaced(self.deps.client.clone(), &key.cluster);
         let name = key.name.clone();
-        let task = self.deps.io.run(async move { works.get_opt(&name).await });
+        let task = self.deps.io.run(async move {
+            let work = works.get_opt(&name).await?;
+            let owned = work.and_then(|work| WorkReducer::default().reduce(work).ok());
+            Ok::<_, kube::Error>(owned.map(|owned| owned.facts))
+        });
         ctx.spawn(task.into_actor(self).map(move |result, actor, ctx| {
-            let Ok(Ok(work)) = result else {
+            let Ok(Ok(facts)) = result else {
                 return; // the next sweep finds it again
             };
-            let facts = work.and_then(|work| actor.reducer.reduce(work).ok());
-            let facts = facts.map(|OwnedWork { facts, .. }| facts);
             if actor.version_known(&key) != known {
                 return; // it has been told meanwhile
             }

@@ -1,0 +1,248 @@
+//! Requests that create, patch and delete works.
+//!
+//! The aggregator describes a write as a [`WorkRequest`]. A worker encodes and sends it, and hashes
+//! the spec in the response.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use jiff::Timestamp;
+use kube::Api;
+use kube::api::{DeleteParams, PostParams, Request};
+use kube::core::Resource;
+use muster_api::constants as names;
+use muster_api::work::ManifestWork;
+use muster_core::replicaset::{ReplicaSet, WorkAction, WorkFacts, WorkKey};
+use serde::Serialize;
+use serde_json::json;
+use serde_json::value::RawValue;
+
+use crate::views::{WorkReducer, WorkView};
+use crate::write_error::WriteError;
+
+/// A successful write.
+#[derive(Debug)]
+pub(super) enum Written {
+    /// The stored work. `None` if it lacks the owner label.
+    Work(Option<Box<WorkFacts>>),
+    /// Deletion was accepted; the watch tells when the work is gone.
+    DeleteAccepted,
+    /// There was nothing to delete.
+    Absent,
+}
+
+impl Written {
+    fn stored(work: WorkView) -> Self {
+        let owned = WorkReducer::default().reduce(work).ok();
+        Self::Work(owned.map(|owned| Box::new(owned.facts)))
+    }
+}
+
+/// A write of one work, not yet encoded.
+#[derive(Debug)]
+pub(super) enum WorkRequest {
+    Create {
+        labels: BTreeMap<String, String>,
+        template: Arc<RawValue>,
+    },
+    Patch(WorkPatch),
+    Delete,
+}
+
+impl WorkRequest {
+    pub(super) fn new(action: &WorkAction, set: &ReplicaSet, template: &Arc<RawValue>) -> Self {
+        match action {
+            WorkAction::Create { placement, .. } => Self::Create {
+                labels: set.work_labels(placement),
+                template: Arc::clone(template),
+            },
+            WorkAction::Patch {
+                key,
+                placement,
+                template: with_template,
+            } => {
+                let facts = set.work(key);
+                let stale = facts.map(|facts| set.stale_labels(&facts.labels));
+                let version = facts.and_then(|facts| facts.unannotated.as_deref());
+                Self::Patch(WorkPatch {
+                    stale_labels: stale.into_iter().flatten().cloned().collect(),
+                    labels: set.work_labels(placement),
+                    template: with_template.then(|| Arc::clone(template)),
+                    unannotated_version: version.map(str::to_owned),
+                })
+            }
+            WorkAction::Delete { .. } => Self::Delete,
+        }
+    }
+}
+
+/// The changes to an existing work.
+#[derive(Debug)]
+pub(super) struct WorkPatch {
+    stale_labels: Vec<String>,
+    labels: BTreeMap<String, String>,
+    /// The new spec. `None` if only labels change.
+    template: Option<Arc<RawValue>>,
+    /// The work's resource version, if it has no annotations.
+    unannotated_version: Option<String>,
+}
+
+impl WorkPatch {
+    fn metadata_operations(&self) -> Vec<serde_json::Value> {
+        let mut operations = Vec::new();
+        for label in &self.stale_labels {
+            let path = metadata_path("labels", label);
+            operations.push(json!({"op": "remove", "path": path}));
+        }
+        for (label, value) in &self.labels {
+            let path = metadata_path("labels", label);
+            operations.push(json!({"op": "add", "path": path, "value": value}));
+        }
+        if self.template.is_some() {
+            let (key, now) = (names::ROLLOUT_STARTED_ANNOTATION, Timestamp::now());
+            let value = now.to_string();
+            match &self.unannotated_version {
+                None => {
+                    let path = metadata_path("annotations", key);
+                    operations.push(json!({"op": "add", "path": path, "value": value}));
+                }
+                Some(version) => operations.extend([
+                    // Annotations that somebody has added since must not be replaced.
+                    json!({"op": "test", "path": "/metadata/resourceVersion",
+                                "value": version}),
+                    json!({"op": "add", "path": "/metadata/annotations",
+                                "value": {key: value}}),
+                ]),
+            }
+        }
+        operations
+    }
+
+    /// Encodes the changes as a JSON patch.
+    fn encode(&self) -> serde_json::Result<Vec<u8>> {
+        #[derive(Serialize)]
+        struct Spec<'a> {
+            op: &'static str,
+            path: &'static str,
+            value: &'a RawValue,
+        }
+        let mut body = b"[".to_vec();
+        for operation in &self.metadata_operations() {
+            serde_json::to_writer(&mut body, operation)?;
+            body.push(b',');
+        }
+        if let Some(value) = self.template.as_deref() {
+            // "add" replaces what is there and does not mind when nothing is.
+            let (op, path) = ("add", "/spec");
+            serde_json::to_writer(&mut body, &Spec { op, path, value })?;
+        } else {
+            body.pop(); // the last comma; there is no patch without operations
+        }
+        body.push(b']');
+        Ok(body)
+    }
+}
+
+/// A JSON pointer (RFC 6901) to an entry of `labels` or `annotations`.
+fn metadata_path(map: &str, key: &str) -> String {
+    let key = key.replace('~', "~0").replace('/', "~1");
+    format!("/metadata/{map}/{key}")
+}
+
+/// Encodes a new work.
+fn encode_work(
+    key: &WorkKey,
+    labels: &BTreeMap<String, String>,
+    template: &RawValue,
+) -> serde_json::Result<Vec<u8>> {
+    #[derive(Serialize)]
+    #[serde(rename_all = "camelCase")]
+    struct Body<'a> {
+        api_version: std::borrow::Cow<'a, str>,
+        kind: std::borrow::Cow<'a, str>,
+        metadata: Meta<'a>,
+        spec: &'a RawValue,
+    }
+    #[derive(Serialize)]
+    struct Meta<'a> {
+        namespace: &'a str,
+        name: &'a str,
+        labels: &'a BTreeMap<String, String>,
+        annotations: BTreeMap<&'a str, String>,
+    }
+    let started = Timestamp::now().to_string();
+    let annotations = BTreeMap::from([(names::ROLLOUT_STARTED_ANNOTATION, started)]);
+    let body = Body {
+        api_version: ManifestWork::api_version(&()),
+        kind: ManifestWork::kind(&()),
+        metadata: Meta {
+            namespace: &key.cluster,
+            name: &key.name,
+            labels,
+            annotations,
+        },
+        spec: template,
+    };
+    serde_json::to_vec(&body)
+}
+
+/// Sends one write; runs on a worker thread.
+pub(super) async fn carry_out(
+    client: kube::Client,
+    key: WorkKey,
+    owner: String,
+    request: WorkRequest,
+) -> Result<Written, WriteError> {
+    let url = ManifestWork::url_path(&(), Some(&key.cluster));
+    match request {
+        WorkRequest::Create { labels, template } => {
+            let body = encode_work(&key, &labels, &template)?;
+            let request = Request::new(url).create(&PostParams::default(), body)?;
+            match client.request::<WorkView>(request).await {
+                Ok(work) => Ok(Written::stored(work)),
+                Err(kube::Error::Api(status)) if status.is_already_exists() => {
+                    adopt(client, &key, &owner).await
+                }
+                Err(error) => Err(error.into()),
+            }
+        }
+        WorkRequest::Patch(changes) => {
+            let path = format!("{url}/{}", key.name);
+            let request = http::Request::patch(path)
+                .header(http::header::CONTENT_TYPE, "application/json-patch+json")
+                .header(http::header::ACCEPT, "application/json")
+                .body(changes.encode()?)?;
+            match client.request::<WorkView>(request).await {
+                Ok(work) => Ok(Written::stored(work)),
+                // Deleted since it was seen: the comparison that follows creates it again.
+                Err(kube::Error::Api(status)) if status.is_not_found() => Ok(Written::Absent),
+                Err(error) => Err(error.into()),
+            }
+        }
+        WorkRequest::Delete => {
+            let works: Api<WorkView> = Api::namespaced(client, &key.cluster);
+            match works.delete(&key.name, &DeleteParams::default()).await {
+                Ok(_) => Ok(Written::DeleteAccepted),
+                Err(kube::Error::Api(status)) if status.is_not_found() => Ok(Written::Absent),
+                Err(error) => Err(error.into()),
+            }
+        }
+    }
+}
+
+/// A work of the wanted name exists: it is ours if it carries our label.
+async fn adopt(client: kube::Client, key: &WorkKey, owner: &str) -> Result<Written, WriteError> {
+    let works: Api<WorkView> = Api::namespaced(client, &key.cluster);
+    let work = works.get(&key.name).await?;
+    let label = names::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY;
+    let labels = Resource::meta(&work).labels.as_ref();
+    if labels
+        .and_then(|labels| labels.get(label))
+        .map(String::as_str)
+        == Some(owner)
+    {
+        Ok(Written::stored(work))
+    } else {
+        Err(WriteError::NotOurs(format!("{}/{}", key.cluster, key.name)))
+    }
+}

@@ -1,0 +1,61 @@
+//! Registers clusters with the hub.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::core::v1::Namespace;
+use kube::api::{ListParams, ObjectMeta, Patch, PatchParams, PostParams};
+use kube::{Api, Client};
+use muster_api::cluster::ManagedCluster;
+use muster_api::constants as names;
+use serde_json::json;
+use tracing::info;
+
+/// Makes a cluster known to the hub: its ManagedCluster, accepted and with `labels`, and its
+/// namespace. Labels that others put on it are kept. Safe to repeat.
+///
+/// # Errors
+///
+/// The API server's refusal.
+pub async fn register_cluster(
+    client: &Client,
+    name: &str,
+    labels: &BTreeMap<String, String>,
+) -> Result<(), kube::Error> {
+    let namespaces: Api<Namespace> = Api::all(client.clone());
+    let namespace = Namespace {
+        metadata: ObjectMeta {
+            name: Some(name.to_owned()),
+            labels: Some([(names::CLUSTER_NAME_LABEL_KEY.to_owned(), name.to_owned())].into()),
+            ..ObjectMeta::default()
+        },
+        ..Namespace::default()
+    };
+    match namespaces.create(&PostParams::default(), &namespace).await {
+        Err(kube::Error::Api(status)) if status.is_already_exists() => {}
+        result => drop(result?),
+    }
+    let clusters: Api<ManagedCluster> = Api::all(client.clone());
+    let known = clusters
+        .list(&ListParams::default().fields(&format!("metadata.name={name}")))
+        .await?;
+    if let Some(cluster) = known.items.first() {
+        let carried = cluster.metadata.labels.clone().unwrap_or_default();
+        let lacks_label = labels
+            .iter()
+            .any(|(key, value)| carried.get(key) != Some(value));
+        if lacks_label || !cluster.spec.hub_accepts_client {
+            let patch = json!({"metadata": {"labels": labels}, "spec": {"hubAcceptsClient": true}});
+            clusters
+                .patch(name, &PatchParams::default(), &Patch::Merge(patch))
+                .await?;
+        }
+        return Ok(());
+    }
+    let mut cluster = ManagedCluster::default();
+    cluster.metadata.name = Some(name.to_owned());
+    cluster.metadata.labels = Some(labels.clone());
+    cluster.spec.hub_accepts_client = true;
+    clusters.create(&PostParams::default(), &cluster).await?;
+    info!(cluster = name, "registered cluster");
+    Ok(())
+}

@@ -1,0 +1,72 @@
+//! Errors of requests to the hub API.
+
+use std::time::Duration;
+
+use muster_runtime::supervision::IoError;
+use muster_workqueue::Retry;
+
+/// Why a write did not happen.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum WriteError {
+    /// The API server refused, or could not be reached.
+    #[error(transparent)]
+    Api(#[from] kube::Error),
+    /// The task did not end by itself.
+    #[error(transparent)]
+    Io(#[from] IoError),
+    /// The body could not be encoded.
+    #[error("failed to build the request: {0}")]
+    Encode(#[from] serde_json::Error),
+    /// The request parameters are invalid.
+    #[error("failed to build the request: {0}")]
+    Parameters(#[from] kube::core::request::Error),
+    /// The URL is invalid.
+    #[error("failed to build the request: {0}")]
+    Http(#[from] http::Error),
+    /// A work of that name exists without this set's label.
+    #[error("ManifestWork {0} exists and does not belong to this replica set")]
+    NotOurs(String),
+    /// A revision of that name exists and is of another owner.
+    #[error("ControllerRevision {0} exists and does not belong to this replica set")]
+    RevisionNotOurs(String),
+}
+
+impl WriteError {
+    pub(super) fn is_not_found(&self) -> bool {
+        matches!(self, Self::Api(kube::Error::Api(status)) if status.is_not_found())
+    }
+
+    /// The object has changed since it was seen.
+    pub(super) fn is_conflict(&self) -> bool {
+        matches!(self, Self::Api(kube::Error::Api(status)) if status.is_conflict())
+    }
+
+    /// Returns whether and when the same request can succeed.
+    ///
+    /// [`Retry::Never`] means that a permission, type or namespace is missing. The hub does not
+    /// watch those, so callers that cannot do without the write keep retrying with backoff.
+    pub(super) fn retry(&self) -> Retry {
+        let Self::Api(kube::Error::Api(status)) = self else {
+            return Retry::Backoff;
+        };
+        let details = status.details.as_ref();
+        let seconds = details.map_or(0, |details| details.retry_after_seconds);
+        if seconds > 0 {
+            Retry::After(Duration::from_secs(seconds.into()))
+        } else if status.is_forbidden() || status.is_not_found() {
+            Retry::Never
+        } else if status.is_conflict() {
+            Retry::Now
+        } else {
+            Retry::Backoff
+        }
+    }
+
+    /// One line for a status: the server's message without the client's wrapping.
+    pub(super) fn text(&self) -> String {
+        match self {
+            Self::Api(kube::Error::Api(status)) => status.message.clone(),
+            other => other.to_string(),
+        }
+    }
+}
