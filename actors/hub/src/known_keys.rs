@@ -1,18 +1,18 @@
-//! What there is of a kind.
+//! Detects deletions across a relist.
 
 use std::collections::HashSet;
 use std::hash::Hash;
 
-/// Which objects of a kind are known, so that a list shows what is gone.
+/// The keys of the known objects of one kind.
 #[derive(Debug)]
-pub(super) struct Known<K> {
+pub(super) struct KnownKeys<K> {
     pub(super) all: HashSet<K>,
-    /// Seen since the list began.
+    /// Keys seen since the current list began.
     listing: Option<HashSet<K>>,
     pub(super) synced: bool,
 }
 
-impl<K> Default for Known<K> {
+impl<K> Default for KnownKeys<K> {
     fn default() -> Self {
         Self {
             all: HashSet::new(),
@@ -22,12 +22,12 @@ impl<K> Default for Known<K> {
     }
 }
 
-impl<K: Eq + Hash + Clone> Known<K> {
-    pub(super) fn begin(&mut self) {
+impl<K: Eq + Hash + Clone> KnownKeys<K> {
+    pub(super) fn begin_list(&mut self) {
         self.listing = Some(HashSet::new());
     }
 
-    pub(super) fn seen(&mut self, key: &K) {
+    pub(super) fn insert(&mut self, key: &K) {
         if let Some(listing) = &mut self.listing {
             listing.insert(key.clone());
         }
@@ -36,16 +36,16 @@ impl<K: Eq + Hash + Clone> Known<K> {
         }
     }
 
-    pub(super) fn gone(&mut self, key: &K) {
+    pub(super) fn remove(&mut self, key: &K) {
         self.all.remove(key);
     }
 
-    /// The list is complete: what it did not name is gone.
-    pub(super) fn complete(&mut self) -> Vec<K> {
+    /// Ends the list. Removes and returns the keys that it did not contain.
+    pub(super) fn finish_list(&mut self) -> Vec<K> {
         self.synced = true;
         let listed = self.listing.take().unwrap_or_default();
-        let gone: Vec<K> = self.all.difference(&listed).cloned().collect();
+        let deleted: Vec<K> = self.all.difference(&listed).cloned().collect();
         self.all = listed;
-        gone
+        deleted
     }
 }

@@ -1,13 +1,13 @@
-//! The hub: what is wanted in each cluster, and how far it is.
+//! The hub's actors. They write the desired works for each cluster and aggregate their status.
 //!
 //! ```text
-//!   hub API ──watches──► ReplicaSets ──facts──► ReplicaSetAggregator (one a set) ──writes──► hub API
-//!                        (routes by owner label,     (pure state in muster_core::replicaset)
-//!                         placement and name)
-//!   hub API ──watches──► PlacementResolver ──PlacementDecisions──► hub API     (embedded hub only)
-//!   hub API ──works of no set──► FinishedWorks ──deletions──► hub API
-//!   hub API ──ManagedClusters──► Departures ──works that wait for agents that are away──► hub API
-//!   hub API ──watch──► WorkSource ◄──► bus             (where works travel as events)
+//!   hub API ──watches──► ReplicaSets ──SetUpdate──► ReplicaSetAggregator ──writes──► hub API
+//!                        (routes by owner label,    (one per set; its logic is in
+//!                         placement and name)        muster_core::replicaset)
+//!   hub API ──watches──► PlacementResolver ──PlacementDecisions──► hub API   (embedded hub only)
+//!   hub API ──standalone works──► FinishedWorks ──deletions──► hub API
+//!   hub API ──ManagedClusters──► Departures ──conditions, finalizer removals──► hub API
+//!   hub API ──watch──► WorkSource ◄──► bus                         (if works are sent as events)
 //! ```
 
 mod aggregator;
@@ -46,26 +46,26 @@ pub use work_source::{WorkSource, WorkSourceState};
 use muster_runtime::events::Recorder;
 use muster_runtime::supervision::{Health, Io, Registry};
 
-/// What the actors of a hub work with.
+/// Dependencies shared by the hub's actors.
 #[derive(Clone)]
 pub struct HubDeps {
     /// The hub's API.
     pub client: kube::Client,
     /// Worker threads for requests.
     pub io: Io,
-    /// Where the actors are started and seen.
+    /// Starts and tracks the actors.
     pub registry: Registry,
-    /// Where their watches report.
+    /// The health of their watches.
     pub health: Health,
-    /// Tells Kubernetes Events; `None` where none are wanted.
+    /// Records Kubernetes Events. `None` disables them.
     pub events: Option<Recorder>,
-    /// Which agents are connected, as far as they say; `None` where works do not travel as events.
+    /// The presence that agents report. `None` unless works are sent as events.
     pub agents: Option<watch::Receiver<Agents>>,
-    /// What can be tuned.
+    /// Intervals and grace periods.
     pub settings: HubSettings,
 }
 
-/// Whether agents are connected, by cluster.
+/// Agent presence by cluster.
 pub type Agents = BTreeMap<String, AgentPresence>;
 
 impl fmt::Debug for HubDeps {
@@ -76,20 +76,20 @@ impl fmt::Debug for HubDeps {
     }
 }
 
-/// What can be tuned on a hub.
+/// Hub configuration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct HubSettings {
-    /// Status changes of a replica set that come closer together than this are written as one.
+    /// Minimum interval between status writes of one replica set.
     pub coalesce: Duration,
-    /// How long an agent may be away before its cluster counts as unknown.
+    /// How long an agent may be offline before its cluster counts as unknown.
     pub away_after: Duration,
-    /// How often running counters are compared with a recount, and works and revisions are listed to
-    /// compare them with what is known.
+    /// Interval at which counters are checked against a recount, and cached works and revisions
+    /// against the API.
     pub self_check: Duration,
-    /// How long the agent of a cluster that was given up may still come back.
+    /// Grace period in which the agent of an abandoned cluster can still clean up.
     pub abandon_after: Duration,
-    /// How often works that wait for agents that are away are looked at.
-    pub departures_every: Duration,
+    /// Interval at which works waiting for offline agents are checked.
+    pub departures_interval: Duration,
 }
 
 impl Default for HubSettings {
@@ -99,7 +99,7 @@ impl Default for HubSettings {
             away_after: Duration::from_secs(30),
             self_check: Duration::from_secs(600),
             abandon_after: Duration::from_secs(300),
-            departures_every: Duration::from_secs(10),
+            departures_interval: Duration::from_secs(10),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! ManagedClusters as the hub's actors see them.
+//! The watch of ManagedClusters.
 
 use futures::Stream;
 use jiff::Timestamp;
@@ -7,31 +7,31 @@ use kube::runtime::watcher;
 use kube::{Api, ResourceExt};
 use muster_api::cluster::ManagedCluster;
 use muster_api::{conditions, constants as names};
-use muster_core::departures::GivenUp;
+use muster_core::departures::AbandonReason;
 use muster_core::explain::agent_verdict;
 use muster_core::replicaset::is_paused;
 use muster_runtime::watching::{ANEW_AFTER, Seen, answer_of, watch_some};
 
 use crate::HubDeps;
 
-/// What matters of a ManagedCluster.
+/// The parts of a ManagedCluster that the hub's actors use.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct ClusterSeen {
+pub(super) struct ClusterView {
     pub(super) name: String,
-    /// Nothing is to be written there.
+    /// Whether writes to the cluster are paused.
     pub(super) paused: bool,
-    /// Since when its agent has been away, as its conditions say.
-    pub(super) away: Option<Timestamp>,
-    /// Somebody gave it up.
-    pub(super) given_up: Option<GivenUp>,
-    /// Its condition `Available`, where the hub wrote it.
+    /// The time its agent went offline, according to its conditions.
+    pub(super) offline_since: Option<Timestamp>,
+    /// Set if the cluster was abandoned.
+    pub(super) abandoned: Option<AbandonReason>,
+    /// Its `Available` condition, if the hub wrote it.
     pub(super) available: Option<Box<Condition>>,
-    /// Somebody else writes that condition.
-    pub(super) others_say: bool,
+    /// Whether another controller writes that condition.
+    pub(super) externally_managed: bool,
 }
 
-impl ClusterSeen {
-    fn of(cluster: &ManagedCluster) -> Self {
+impl ClusterView {
+    fn new(cluster: &ManagedCluster) -> Self {
         let agent = agent_verdict(cluster);
         let annotations = cluster.metadata.annotations.as_ref();
         let annotated = annotations
@@ -44,35 +44,35 @@ impl ClusterSeen {
         Self {
             name: cluster.name_any(),
             paused: is_paused(annotations),
-            away: (!agent.is_ok()).then(|| agent.since.unwrap_or(Timestamp::UNIX_EPOCH)),
-            given_up: if deleted {
-                Some(GivenUp::Deleted)
+            offline_since: (!agent.is_ok()).then(|| agent.since.unwrap_or(Timestamp::UNIX_EPOCH)),
+            abandoned: if deleted {
+                Some(AbandonReason::Deleted)
             } else {
-                annotated.then_some(GivenUp::Annotated)
+                annotated.then_some(AbandonReason::Annotated)
             },
-            others_say: available.is_some_and(|found| !is_ours(found)),
+            externally_managed: available.is_some_and(|found| !written_by_hub(found)),
             available: available
-                .filter(|found| is_ours(found))
+                .filter(|found| written_by_hub(found))
                 .cloned()
                 .map(Box::new),
         }
     }
 }
 
-/// Whether the hub wrote this condition of a ManagedCluster.
-fn is_ours(available: &Condition) -> bool {
+/// Returns whether the hub wrote this ManagedCluster condition.
+fn written_by_hub(available: &Condition) -> bool {
     [names::REASON_AGENT_CONNECTED, names::REASON_AGENT_AWAY].contains(&&*available.reason)
 }
 
-/// One event of the watch of clusters.
+/// An event from the ManagedCluster watch.
 #[derive(Debug)]
 pub(super) enum ClusterEvent {
-    Seen(Seen<ClusterSeen>),
-    /// The hub may not read them, or its API has none: what it does for clusters goes on without.
+    Watch(Seen<ClusterView>),
+    /// Access is forbidden, or the type is not served. The hub continues without ManagedClusters.
     Unreadable(String),
 }
 
-/// Watches all ManagedClusters. A hub that must do without them is ready all the same.
+/// Watches all ManagedClusters. The hub's readiness does not depend on this watch.
 pub(super) fn watch_clusters(
     deps: &HubDeps,
     stream: &str,
@@ -83,19 +83,19 @@ pub(super) fn watch_clusters(
         ..watcher::Config::default()
     };
     let health = deps.health.optional_stream(stream);
-    watch_some(&deps.io, clusters, config, health, |step| {
-        let seen = match step {
+    watch_some(&deps.io, clusters, config, health, |event| {
+        let seen = match event {
             Ok(watcher::Event::Init) => Seen::Listing,
-            Ok(watcher::Event::InitApply(cluster)) => Seen::Item(ClusterSeen::of(&cluster)),
+            Ok(watcher::Event::InitApply(cluster)) => Seen::Item(ClusterView::new(&cluster)),
             Ok(watcher::Event::InitDone) => Seen::Listed,
-            Ok(watcher::Event::Apply(cluster)) => Seen::Changed(ClusterSeen::of(&cluster)),
-            Ok(watcher::Event::Delete(cluster)) => Seen::Gone(ClusterSeen::of(&cluster)),
+            Ok(watcher::Event::Apply(cluster)) => Seen::Changed(ClusterView::new(&cluster)),
+            Ok(watcher::Event::Delete(cluster)) => Seen::Gone(ClusterView::new(&cluster)),
             Err(error) => {
-                let answer = answer_of(error)?;
-                let refused = answer.is_forbidden() || answer.is_not_found();
-                return refused.then(|| ClusterEvent::Unreadable(answer.message.clone()));
+                let response = answer_of(error)?;
+                let refused = response.is_forbidden() || response.is_not_found();
+                return refused.then(|| ClusterEvent::Unreadable(response.message.clone()));
             }
         };
-        Some(ClusterEvent::Seen(seen))
+        Some(ClusterEvent::Watch(seen))
     })
 }

@@ -1,4 +1,4 @@
-//! The metrics of the hub, each declared here once.
+//! The hub's metrics.
 
 use metrics::{counter, gauge};
 use muster_core::replicaset::Standing;
@@ -105,7 +105,7 @@ const ABANDONED_WORKS: Metric = Metric::counter(
     "Works released without cleanup by their agent because their cluster was abandoned.",
 );
 
-/// What is recorded of the hub.
+/// All metrics that the hub records.
 pub const METRICS: &[Metric] = &[
     SETS,
     WORK_WRITES,
@@ -121,12 +121,12 @@ const fn result(ok: bool) -> &'static str {
     if ok { "ok" } else { "error" }
 }
 
-pub(super) fn set_is(standing: Standing) {
-    gauge!(SETS.name, "phase" => standing.as_str()).increment(1.0);
+pub(super) fn set_entered_phase(phase: Standing) {
+    gauge!(SETS.name, "phase" => phase.as_str()).increment(1.0);
 }
 
-pub(super) fn set_is_no_more(standing: Standing) {
-    gauge!(SETS.name, "phase" => standing.as_str()).decrement(1.0);
+pub(super) fn set_left_phase(phase: Standing) {
+    gauge!(SETS.name, "phase" => phase.as_str()).decrement(1.0);
 }
 
 pub(super) fn work_written(kind: &'static str, ok: bool) {
@@ -149,10 +149,10 @@ pub(super) fn work_abandoned() {
     counter!(ABANDONED_WORKS.name).increment(1);
 }
 
-pub(super) fn work_differed() {
+pub(super) fn stale_work_found() {
     counter!(SWEEP_DIFFERENCES.name).increment(1);
 }
 
-pub(super) fn finished_deleted(result: &'static str) {
+pub(super) fn finished_work_deleted(result: &'static str) {
     counter!(FINISHED_DELETIONS.name, "result" => result).increment(1);
 }

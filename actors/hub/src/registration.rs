@@ -10,12 +10,12 @@ use muster_api::constants as names;
 use serde_json::json;
 use tracing::info;
 
-/// Makes a cluster known to the hub: its ManagedCluster, accepted and with `labels`, and its
-/// namespace. Labels that others put on it are kept. Safe to repeat.
+/// Creates a cluster's namespace and an accepted ManagedCluster with `labels`. Keeps any other
+/// labels. Idempotent.
 ///
 /// # Errors
 ///
-/// The API server's refusal.
+/// Returns an error if a request to the API server fails.
 pub async fn register_cluster(
     client: &Client,
     name: &str,
@@ -35,14 +35,14 @@ pub async fn register_cluster(
         result => drop(result?),
     }
     let clusters: Api<ManagedCluster> = Api::all(client.clone());
-    let known = clusters
+    let existing = clusters
         .list(&ListParams::default().fields(&format!("metadata.name={name}")))
         .await?;
-    if let Some(cluster) = known.items.first() {
-        let carried = cluster.metadata.labels.clone().unwrap_or_default();
+    if let Some(cluster) = existing.items.first() {
+        let current = cluster.metadata.labels.clone().unwrap_or_default();
         let lacks_label = labels
             .iter()
-            .any(|(key, value)| carried.get(key) != Some(value));
+            .any(|(key, value)| current.get(key) != Some(value));
         if lacks_label || !cluster.spec.hub_accepts_client {
             let patch = json!({"metadata": {"labels": labels}, "spec": {"hubAcceptsClient": true}});
             clusters

@@ -1,4 +1,4 @@
-//! What the router and the aggregators say to each other.
+//! Messages between the router and the aggregators.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,49 +9,49 @@ use muster_core::replicaset::{PlacementFacts, WorkFacts, WorkKey};
 
 use crate::views::{ObjectName, SetView, SpecHash};
 
-/// A fact about one replica set.
+/// The latest state of one input of a replica set.
 #[derive(Debug, Clone, Message)]
 #[rtype(result = "()")]
-pub(super) enum Fact {
+pub(super) enum SetUpdate {
     /// The set itself, and the hash of its template.
     Set(Arc<SetView>, SpecHash),
-    /// What a placement of its namespace selects; `None` when there is no such placement.
+    /// The selection of a placement in the set's namespace. `None` if it does not exist.
     Placement(String, Option<Arc<PlacementFacts>>),
-    /// One of its works; `None` when it is gone.
+    /// One of the set's works. `None` if it was deleted.
     Work(WorkKey, Option<Box<WorkFacts>>),
-    /// Clusters whose agents are away, and since when.
-    Away(Arc<BTreeMap<String, Timestamp>>),
-    /// Clusters in which nothing is to be written.
-    Paused(Arc<BTreeSet<String>>),
-    /// Everything that exists has been told: from now on absence means something.
-    Complete,
+    /// Clusters whose agents are offline, and since when.
+    OfflineClusters(Arc<BTreeMap<String, Timestamp>>),
+    /// Clusters to which writes are paused.
+    PausedClusters(Arc<BTreeSet<String>>),
+    /// The initial state has been sent. From now on, an unknown object does not exist.
+    Synced,
 }
 
-/// What a held [`Fact`] is about.
+/// The key by which pending [`SetUpdate`]s are coalesced.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(super) enum About {
+pub(super) enum UpdateKey {
     Set,
     Placement(String),
     Work(WorkKey),
-    Away,
-    Paused,
-    Complete,
+    OfflineClusters,
+    PausedClusters,
+    Synced,
 }
 
-impl Fact {
-    pub(super) fn about(&self) -> About {
+impl SetUpdate {
+    pub(super) fn key(&self) -> UpdateKey {
         match self {
-            Self::Set(..) => About::Set,
-            Self::Placement(name, _) => About::Placement(name.clone()),
-            Self::Work(key, _) => About::Work(key.clone()),
-            Self::Away(_) => About::Away,
-            Self::Paused(_) => About::Paused,
-            Self::Complete => About::Complete,
+            Self::Set(..) => UpdateKey::Set,
+            Self::Placement(name, _) => UpdateKey::Placement(name.clone()),
+            Self::Work(key, _) => UpdateKey::Work(key.clone()),
+            Self::OfflineClusters(_) => UpdateKey::OfflineClusters,
+            Self::PausedClusters(_) => UpdateKey::PausedClusters,
+            Self::Synced => UpdateKey::Synced,
         }
     }
 }
 
-/// An aggregator that came back from a panic asks for what the router keeps.
+/// Asks the router to resend its state for a set. Sent by an aggregator after a restart.
 #[derive(Debug, Clone, Message)]
 #[rtype(result = "()")]
-pub(super) struct TellAgain(pub(super) ObjectName);
+pub(super) struct ResendSetState(pub(super) ObjectName);

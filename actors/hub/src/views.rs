@@ -1,4 +1,4 @@
-//! Hub objects as the hub's actors see them: no more is decoded and kept than they need.
+//! Partial views of hub objects. They decode and keep only what the actors need.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
@@ -66,42 +66,42 @@ pub(super) struct WorkView {
 }
 view_of!(WorkView, ManifestWork);
 
-/// A ManifestWork with what decides about its end; manifests and feedback are skipped.
+/// The parts of a ManifestWork that govern its deletion. Skips manifests and feedback.
 #[derive(Debug, Clone, Deserialize)]
-pub(super) struct FinishView {
+pub(super) struct DeletionView {
     pub(super) metadata: ObjectMeta,
     #[serde(default)]
-    spec: FinishSpec,
+    spec: DeletionSpec,
     #[serde(default)]
-    status: FinishStatus,
+    status: DeletionStatus,
 }
-view_of!(FinishView, ManifestWork);
+view_of!(DeletionView, ManifestWork);
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct FinishSpec {
-    delete_option: Option<FinishOption>,
+struct DeletionSpec {
+    delete_option: Option<DeleteOptionView>,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct FinishOption {
+struct DeleteOptionView {
     ttl_seconds_after_finished: Option<i64>,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
-struct FinishStatus {
+struct DeletionStatus {
     conditions: Option<Vec<Condition>>,
 }
 
-impl FinishView {
-    /// `deleteOption.ttlSecondsAfterFinished`.
+impl DeletionView {
+    /// Returns `deleteOption.ttlSecondsAfterFinished`.
     pub(super) fn ttl_seconds(&self) -> Option<i64> {
         let option = self.spec.delete_option.as_ref()?;
         option.ttl_seconds_after_finished
     }
 
-    /// The conditions of the work.
+    /// Returns the conditions of the work.
     pub(super) fn conditions(&self) -> &[Condition] {
         self.status.conditions.as_deref().unwrap_or_default()
     }
@@ -128,7 +128,7 @@ pub(super) struct SetViewSpec {
 }
 
 impl Default for SetViewSpec {
-    /// The CRD asks for no template: absent means empty.
+    /// Uses an empty template, because the CRD does not require one.
     fn default() -> Self {
         let empty = RawValue::from_string("{}".to_owned()).expect("an empty object is JSON");
         Self {
@@ -139,12 +139,10 @@ impl Default for SetViewSpec {
     }
 }
 
-/// Namespace and name.
+/// The namespace and name of an object.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct ObjectName {
-    /// Namespace.
     pub namespace: String,
-    /// Name in it.
     pub name: String,
 }
 
@@ -155,9 +153,8 @@ impl fmt::Display for ObjectName {
 }
 
 impl ObjectName {
-    /// The identity of a namespaced object; missing parts, which an API server never leaves out,
-    /// are empty.
-    pub(super) fn of(metadata: &ObjectMeta) -> Self {
+    /// Reads the namespace and name. An API server always sets both; they default to empty.
+    pub(super) fn from_meta(metadata: &ObjectMeta) -> Self {
         Self {
             namespace: metadata.namespace.clone().unwrap_or_default(),
             name: metadata.name.clone().unwrap_or_default(),
@@ -176,24 +173,24 @@ pub(super) struct OwnedWork {
     pub(super) deletion_pending: bool,
 }
 
-/// Reduces works to facts. Remembers the spec hash of each work by generation, so that a status
-/// event costs no look into the spec, and shares equal label maps.
+/// Reduces works to facts on a worker. Caches each spec hash by generation, so that a status update
+/// does not parse the spec. Shares equal label maps.
 #[derive(Debug, Default)]
 pub(super) struct WorkReducer {
-    /// A hash of uid and generation, and the spec hash that belongs to them.
+    /// For each work, a hash of its UID and generation, and the matching spec hash.
     hashes: HashMap<WorkKey, (u64, SpecHash)>,
     labels: Option<Arc<BTreeMap<String, String>>>,
 }
 
 impl WorkReducer {
-    /// The facts of `work`, or its key where it belongs to no replica set.
+    /// Returns the facts of `work`, or only its key if it belongs to no replica set.
     pub(super) fn reduce(&mut self, work: WorkView) -> Result<OwnedWork, WorkKey> {
         let ObjectName {
             namespace: cluster,
             name,
-        } = ObjectName::of(&work.metadata);
+        } = ObjectName::from_meta(&work.metadata);
         let key = WorkKey { cluster, name };
-        let version = version_of(&work.metadata);
+        let version = parse_version(&work.metadata);
         let deletion_pending = is_unanswered(&work.metadata, &work.status.conditions);
         let labels = work.metadata.labels.unwrap_or_default();
         let Some(owner) = labels
@@ -239,7 +236,7 @@ impl WorkReducer {
                 .then(|| work.metadata.resource_version.unwrap_or_default().into()),
             deleting,
             waits_for: deleting
-                .then(|| waits_for(&work.status.conditions))
+                .then(|| deletion_blocker(&work.status.conditions))
                 .flatten(),
             conditions: WorkConditions::read(&work.status.conditions),
             trouble: trouble(&work.status.conditions, generation).map(Arc::new),
@@ -253,19 +250,19 @@ impl WorkReducer {
         })
     }
 
-    /// Forgets a work that is gone.
+    /// Forgets a deleted work.
     pub(super) fn forget(&mut self, key: &WorkKey) {
         self.hashes.remove(key);
     }
 }
 
-/// The resource version of an object, by which states of it are put in order.
-pub(super) fn version_of(meta: &ObjectMeta) -> Option<u64> {
+/// Returns the resource version as a number, for ordering the states of an object.
+pub(super) fn parse_version(meta: &ObjectMeta) -> Option<u64> {
     meta.resource_version.as_deref()?.parse().ok()
 }
 
-/// What the agent says that the deletion of a work waits for.
-fn waits_for(all: &[Condition]) -> Option<Box<str>> {
+/// Returns the agent's message on what is blocking the deletion of a work.
+fn deletion_blocker(all: &[Condition]) -> Option<Box<str>> {
     let condition = muster_api::conditions::find(all, names::WORK_DELETING)?;
     Some(condition.message.as_str().into())
 }
@@ -340,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn a_work_becomes_facts() {
+    fn a_work_is_reduced_to_facts() {
         let owned = WorkReducer::default().reduce(work(2, &json!({}))).unwrap();
         assert_eq!(
             (owned.owner.as_str(), owned.key.cluster.as_str()),
@@ -352,24 +349,25 @@ mod tests {
             (applied.status, applied.observed_generation),
             (Truth::True, Some(2))
         );
-        let values = owned.facts.report.resources().flat_map(|(_, of)| of);
+        let values = owned
+            .facts
+            .report
+            .resources()
+            .flat_map(|(_, values)| values);
         let expected = [
             ("Ready", &Value::Integer(3)),
             ("Phase", &Value::Text("Up".to_owned())),
         ];
-        // A value without content is left out.
+        // The empty value is skipped.
         assert_eq!(values.collect::<Vec<_>>(), expected);
     }
 
     #[test]
-    fn the_spec_is_hashed_once_a_generation() {
+    fn the_spec_is_hashed_once_per_generation() {
         let mut reducer = WorkReducer::default();
         let spec = |name: &str| json!({"workload": {"manifests": [{"kind": name}]}});
         let first = reducer.reduce(work(1, &spec("A"))).unwrap().facts;
-        let status_event = reducer
-            .reduce(work(1, &spec("not looked at")))
-            .unwrap()
-            .facts;
+        let status_event = reducer.reduce(work(1, &spec("ignored"))).unwrap().facts;
         assert_eq!(first.spec_hash, status_event.spec_hash);
         assert!(Arc::ptr_eq(&first.labels, &status_event.labels));
         let changed = reducer.reduce(work(2, &spec("B"))).unwrap().facts;
@@ -397,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn a_work_of_nobody_is_only_a_key() {
+    fn an_unowned_work_is_reduced_to_its_key() {
         let view: WorkView =
             serde_json::from_value(json!({"metadata": {"namespace": "c1", "name": "mine"}}))
                 .unwrap();

@@ -1,4 +1,4 @@
-//! Tells Events of works, from what their watches see.
+//! Records Kubernetes Events for changes in the state of works.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
@@ -11,15 +11,15 @@ use muster_core::events::{Happening, WorkTold, of_removed_work, of_work};
 use muster_runtime::events::{Recorder, reference};
 use muster_runtime::watching::Seen;
 
-/// Works whose last state is remembered, some 20 bytes each. With more it begins anew, and a change of
-/// each is not told.
-const REMEMBERED: usize = 200_000;
+/// Maximum number of tracked works, at about 20 bytes each. At the limit the table is cleared, so
+/// one change per work goes unreported.
+const MAX_TRACKED_WORKS: usize = 200_000;
 
-/// What was told of each work, by the hash of its uid.
+/// The last reported state of each work, keyed by the hash of its UID.
 #[derive(Debug, Default)]
 pub(super) struct WorkEvents {
     recorder: Option<Recorder>,
-    told: HashMap<u64, WorkTold>,
+    reported: HashMap<u64, WorkTold>,
     hasher: RandomState,
 }
 
@@ -31,8 +31,8 @@ impl WorkEvents {
         }
     }
 
-    /// Records an Event if this step of a watch changes the state of a work.
-    pub(super) fn follow<K: Resource>(
+    /// Records an Event if this watch event changes the state of a work.
+    pub(super) fn observe<K: Resource>(
         &mut self,
         seen: &Seen<K>,
         conditions: impl Fn(&K) -> &[Condition],
@@ -40,31 +40,31 @@ impl WorkEvents {
         if self.recorder.is_none() {
             return;
         }
-        let (work, happening) = match seen {
+        let (work, event) = match seen {
             Seen::Item(work) | Seen::Changed(work) => {
                 (work, self.changed(work.meta(), conditions(work)))
             }
             Seen::Gone(work) => (work, self.removed(work.meta())),
             Seen::Listing | Seen::Listed => return,
         };
-        if let (Some(recorder), Some(happening)) = (&self.recorder, happening) {
+        if let (Some(recorder), Some(event)) = (&self.recorder, event) {
             let (version, kind) = (ManifestWork::api_version(&()), ManifestWork::kind(&()));
-            recorder.tell(reference(&version, &kind, work.meta()), happening);
+            recorder.tell(reference(&version, &kind, work.meta()), event);
         }
     }
 
     fn changed(&mut self, metadata: &ObjectMeta, conditions: &[Condition]) -> Option<Happening> {
         let work = self.hasher.hash_one(&metadata.uid);
-        let (told, happening) = of_work(self.told.get(&work).copied(), metadata, conditions);
-        if self.told.len() >= REMEMBERED {
-            self.told.clear();
+        let (reported, event) = of_work(self.reported.get(&work).copied(), metadata, conditions);
+        if self.reported.len() >= MAX_TRACKED_WORKS {
+            self.reported.clear();
         }
-        self.told.insert(work, told);
-        happening
+        self.reported.insert(work, reported);
+        event
     }
 
     fn removed(&mut self, metadata: &ObjectMeta) -> Option<Happening> {
-        self.told.remove(&self.hasher.hash_one(&metadata.uid));
+        self.reported.remove(&self.hasher.hash_one(&metadata.uid));
         of_removed_work(metadata)
     }
 }
@@ -84,7 +84,7 @@ mod tests {
         let mut events = WorkEvents::default();
         assert_eq!(events.changed(&metadata, &[]), None);
         assert_eq!(events.removed(&metadata).unwrap().reason, "Deleted");
-        assert!(events.told.is_empty());
+        assert!(events.reported.is_empty());
 
         metadata.deletion_timestamp = None;
         assert_eq!(events.removed(&metadata), None, "only its labels changed");

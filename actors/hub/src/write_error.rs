@@ -5,13 +5,13 @@ use std::time::Duration;
 use muster_runtime::supervision::IoError;
 use muster_workqueue::Retry;
 
-/// Why a write did not happen.
+/// A failed write, or a failed read that a write depends on.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum WriteError {
-    /// The API server refused, or could not be reached.
+    /// The API server rejected the request or was unreachable.
     #[error(transparent)]
     Api(#[from] kube::Error),
-    /// The task did not end by itself.
+    /// The task panicked or was cancelled.
     #[error(transparent)]
     Io(#[from] IoError),
     /// The body could not be encoded.
@@ -25,10 +25,10 @@ pub(super) enum WriteError {
     Http(#[from] http::Error),
     /// A work of that name exists without this set's label.
     #[error("ManifestWork {0} exists and does not belong to this replica set")]
-    NotOurs(String),
-    /// A revision of that name exists and is of another owner.
+    WorkNotOwned(String),
+    /// A revision of that name exists with another owner.
     #[error("ControllerRevision {0} exists and does not belong to this replica set")]
-    RevisionNotOurs(String),
+    RevisionNotOwned(String),
 }
 
 impl WriteError {
@@ -36,7 +36,7 @@ impl WriteError {
         matches!(self, Self::Api(kube::Error::Api(status)) if status.is_not_found())
     }
 
-    /// The object has changed since it was seen.
+    /// Returns whether the object changed since it was read.
     pub(super) fn is_conflict(&self) -> bool {
         matches!(self, Self::Api(kube::Error::Api(status)) if status.is_conflict())
     }
@@ -62,7 +62,7 @@ impl WriteError {
         }
     }
 
-    /// One line for a status: the server's message without the client's wrapping.
+    /// Returns one line for a status: the server's message without the client's prefix.
     pub(super) fn text(&self) -> String {
         match self {
             Self::Api(kube::Error::Api(status)) => status.message.clone(),

@@ -1,15 +1,11 @@
-//! Finished works against an API server, without agents: the test writes what agents would report.
-//!
-//! | Upstream row | Test |
-//! |---|---|
-//! | G01, G02, G03, G05 | `a_finished_work_goes_after_its_time_and_no_other` |
-//! | G04 | `no_time_left_means_now` |
+//! Tests the TTL of finished works against an API server. There are no agents; the tests write
+//! their status. The first two tests mirror upstream's.
 
 #![allow(
     clippy::unwrap_used,
     clippy::panic,
     clippy::needless_pass_by_value,
-    reason = "test helpers panic and take their arguments by value"
+    reason = "test helpers fail by panicking and take JSON literals by value"
 )]
 
 use std::fmt::Debug;
@@ -31,46 +27,46 @@ use serde_json::{Value, json};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-/// What becomes of one deletion on its way to the server.
+/// A fault injected into one delete request.
 enum Fault {
-    /// It is refused with this code and, in seconds, `retryAfterSeconds`.
-    Refused(u16, u32),
-    /// It waits until it is let go.
+    /// Rejects it with this status code and `retryAfterSeconds`.
+    Rejected(u16, u32),
+    /// Holds it until the test releases it.
     Held,
 }
 
-/// The way of the actor to the API server: sees deletions, and disturbs the first ones.
+/// A proxy to the API server that records deletions and injects faults into the first ones.
 #[derive(Clone)]
-struct Way {
+struct Proxy {
     client: Client,
     faults: Arc<Mutex<Vec<Fault>>>,
-    /// When each deletion was sent, and the code of its answer.
+    /// The send time and response code of each deletion.
     deletions: Arc<Mutex<Vec<(Instant, u16)>>>,
     held: Arc<Notify>,
-    let_go: Arc<Notify>,
+    release: Arc<Notify>,
 }
 
-impl Way {
+impl Proxy {
     fn new(client: Client, faults: Vec<Fault>) -> Self {
         Self {
             client,
             faults: Arc::new(Mutex::new(faults)),
             deletions: Arc::default(),
             held: Arc::default(),
-            let_go: Arc::default(),
+            release: Arc::default(),
         }
     }
 
     fn client(&self) -> Client {
-        let way = self.clone();
+        let proxy = self.clone();
         let service = tower::service_fn(move |request| {
-            let way = way.clone();
-            async move { way.pass(request).await }
+            let proxy = proxy.clone();
+            async move { proxy.forward(request).await }
         });
         Client::new(service, "default")
     }
 
-    async fn pass(&self, request: Request<Body>) -> Result<Response<Body>, tower::BoxError> {
+    async fn forward(&self, request: Request<Body>) -> Result<Response<Body>, tower::BoxError> {
         if request.method() != Method::DELETE {
             return Ok(self.client.send(request).await?);
         }
@@ -79,8 +75,8 @@ impl Way {
             let mut faults = self.faults.lock().unwrap();
             (!faults.is_empty()).then(|| faults.remove(0))
         };
-        let answer = match fault {
-            Some(Fault::Refused(code, seconds)) => {
+        let response = match fault {
+            Some(Fault::Rejected(code, seconds)) => {
                 let status = json!({"kind": "Status", "apiVersion": "v1", "status": "Failure",
                     "code": code, "reason": "Test", "message": "refused by test",
                     "details": {"retryAfterSeconds": seconds}});
@@ -89,14 +85,14 @@ impl Way {
             }
             Some(Fault::Held) => {
                 self.held.notify_one();
-                self.let_go.notified().await;
+                self.release.notified().await;
                 self.client.send(request).await?
             }
             None => self.client.send(request).await?,
         };
-        let code = answer.status().as_u16();
+        let code = response.status().as_u16();
         self.deletions.lock().unwrap().push((sent, code));
-        Ok(answer)
+        Ok(response)
     }
 
     fn codes(&self) -> Vec<u16> {
@@ -108,16 +104,16 @@ impl Way {
 /// A hub with its API server; the actor runs between [`Hub::run`] and [`Hub::pause`].
 struct Hub {
     api: ApiServer,
-    way: Way,
+    proxy: Proxy,
     registry: Registry,
     health: Health,
     finished: Option<Addr<FinishedWorks>>,
 }
 
-const LIMIT: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Hub {
-    /// A hub whose actor does not run yet.
+    /// Creates a hub without starting its actor.
     async fn prepare(faults: Vec<Fault>) -> Self {
         let mut builder = ApiServer::builder().storage(Storage::Memory);
         for crd in muster_api::crds::hub() {
@@ -128,7 +124,7 @@ impl Hub {
             .await
             .unwrap();
         Self {
-            way: Way::new(api.client(), faults),
+            proxy: Proxy::new(api.client(), faults),
             api,
             registry: Registry::new(),
             health: Health::new(),
@@ -148,7 +144,7 @@ impl Hub {
 
     async fn run(&mut self) {
         self.finished = Some(FinishedWorks::start(HubDeps {
-            client: self.way.client(),
+            client: self.proxy.client(),
             io: Io::current(),
             registry: self.registry.clone(),
             health: self.health.clone(),
@@ -167,11 +163,11 @@ impl Hub {
         .await;
     }
 
-    /// Stops the actor and checks that nothing of it is left.
+    /// Stops the actor and checks that it leaves nothing running.
     async fn pause(&mut self) {
         let finished = self.finished.take().unwrap();
-        assert!(stop(&finished, LIMIT).await);
-        let ended = self.registry.ended(LIMIT).await;
+        assert!(stop(&finished, TIMEOUT).await);
+        let ended = self.registry.ended(TIMEOUT).await;
         assert_eq!((ended, self.registry.panics()), (Ok(()), 0));
         assert!(self.health.not_ready().is_empty());
     }
@@ -205,7 +201,7 @@ impl Hub {
         self.works().patch(name, &params, &patch).await.unwrap();
     }
 
-    /// Reports, as an agent would, that a work is complete or not, since so many seconds.
+    /// Reports a `Complete` condition that changed `seconds_ago`, as an agent would.
     async fn report(&self, name: &str, complete: &str, seconds_ago: i64) {
         let since = Timestamp::now().as_second() - seconds_ago;
         let since = Timestamp::from_second(since).unwrap();
@@ -219,7 +215,7 @@ impl Hub {
         patched.unwrap();
     }
 
-    async fn gone(&self, name: &str) {
+    async fn wait_for_deletion(&self, name: &str) {
         eventually("the work is gone", || async {
             match self.works().get_opt(name).await.unwrap() {
                 None => Ok(()),
@@ -229,27 +225,27 @@ impl Hub {
         .await;
     }
 
-    /// All that happened before this has been seen: a work that is due now, and so after what was
-    /// due before it, is gone.
-    async fn all_is_seen(&self) {
+    /// Waits until the actor has processed earlier changes, by creating a work that expires now and
+    /// waiting for its deletion.
+    async fn catch_up(&self) {
         self.create("fence", json!({}), Some(1)).await;
         self.report("fence", "True", 1).await;
-        self.gone("fence").await;
+        self.wait_for_deletion("fence").await;
     }
 
-    async fn is_kept(&self, name: &str) {
+    async fn assert_kept(&self, name: &str) {
         let work = self.works().get(name).await.unwrap();
         assert!(work.metadata.deletion_timestamp.is_none(), "{name}");
     }
 
-    /// What the actor says of itself.
+    /// Returns the actor's snapshot.
     async fn state(&self) -> Value {
-        let report = serde_json::to_value(self.registry.report(LIMIT).await).unwrap();
+        let report = serde_json::to_value(self.registry.report(TIMEOUT).await).unwrap();
         report[0]["state"].clone()
     }
 }
 
-/// Polls until `probe` gives `Ok`; the last `Err` is what a failure prints.
+/// Polls until `probe` returns `Ok`. Panics with the last `Err` on timeout.
 async fn eventually<T, E, F>(what: &str, mut probe: impl FnMut() -> F) -> T
 where
     E: Debug,
@@ -267,37 +263,37 @@ where
     }
 }
 
-fn of_a_set() -> Value {
+fn owned_metadata() -> Value {
     json!({"labels": {
         "work.open-cluster-management.io/manifestworkreplicaset": "default.test-replicaset"}})
 }
 
 #[actix::test]
-async fn a_finished_work_goes_after_its_time_and_no_other() {
+async fn only_finished_standalone_works_are_deleted_after_their_ttl() {
     let hub = Hub::start().await;
     for (name, metadata, ttl) in [
-        ("g01", json!({}), Some(5)),
-        ("g02", json!({}), None),
-        ("g03", json!({}), Some(5)),
-        ("g05", of_a_set(), Some(5)),
+        ("expiring", json!({}), Some(5)),
+        ("no-ttl", json!({}), None),
+        ("no-status", json!({}), Some(5)),
+        ("owned", owned_metadata(), Some(5)),
         ("not-complete", json!({}), Some(5)),
     ] {
         hub.create(name, metadata, ttl).await;
     }
-    for name in ["g02", "g05"] {
+    for name in ["no-ttl", "owned"] {
         hub.report(name, "True", 100).await;
     }
     hub.report("not-complete", "False", 100).await;
-    hub.report("g01", "True", 4).await;
-    let work = hub.works().get("g01").await.unwrap();
+    hub.report("expiring", "True", 4).await;
+    let work = hub.works().get("expiring").await.unwrap();
     let since = work.status.unwrap().conditions[0].last_transition_time.0;
-    hub.gone("g01").await;
+    hub.wait_for_deletion("expiring").await;
     assert!(Timestamp::now() >= since + SignedDuration::from_secs(5));
-    hub.all_is_seen().await;
-    for name in ["g02", "g03", "g05", "not-complete"] {
-        hub.is_kept(name).await;
+    hub.catch_up().await;
+    for name in ["no-ttl", "no-status", "owned", "not-complete"] {
+        hub.assert_kept(name).await;
     }
-    assert_eq!(hub.way.codes(), [200, 200], "g01 and the fence");
+    assert_eq!(hub.proxy.codes(), [200, 200], "expiring and the fence");
     let state = hub.state().await;
     assert_eq!(
         (&state["waiting"], &state["next"]),
@@ -307,20 +303,24 @@ async fn a_finished_work_goes_after_its_time_and_no_other() {
 }
 
 #[actix::test]
-async fn no_time_left_means_now() {
+async fn a_ttl_of_zero_or_less_deletes_immediately() {
     let hub = Hub::start().await;
-    for (name, ttl, seconds_ago) in [("g04", 0, 0), ("negative", -5, 0), ("clock-ahead", 0, -600)] {
+    for (name, ttl, seconds_ago) in [
+        ("zero", 0, 0),
+        ("negative", -5, 0),
+        ("clock-ahead", 0, -600),
+    ] {
         hub.create(name, json!({}), Some(ttl)).await;
         hub.report(name, "True", seconds_ago).await;
     }
-    for name in ["g04", "negative", "clock-ahead"] {
-        hub.gone(name).await;
+    for name in ["zero", "negative", "clock-ahead"] {
+        hub.wait_for_deletion(name).await;
     }
     hub.stop().await;
 }
 
 #[actix::test]
-async fn what_ended_while_the_hub_was_down_goes_when_it_is_back() {
+async fn works_that_expired_during_downtime_are_deleted_at_startup() {
     let mut hub = Hub::start().await;
     for (name, ttl) in [("over", 5), ("later", 600), ("removed", 600)] {
         hub.create(name, json!({}), Some(ttl)).await;
@@ -328,7 +328,7 @@ async fn what_ended_while_the_hub_was_down_goes_when_it_is_back() {
     for name in ["later", "removed"] {
         hub.report(name, "True", 10).await;
     }
-    eventually("two works wait", || async {
+    eventually("two works are queued", || async {
         let state = hub.state().await;
         if state["waiting"] == 2 {
             Ok(())
@@ -342,22 +342,22 @@ async fn what_ended_while_the_hub_was_down_goes_when_it_is_back() {
     let delete = DeleteParams::default();
     hub.works().delete("removed", &delete).await.unwrap();
     hub.run().await;
-    hub.gone("over").await;
-    hub.all_is_seen().await;
-    hub.is_kept("later").await;
+    hub.wait_for_deletion("over").await;
+    hub.catch_up().await;
+    hub.assert_kept("later").await;
     assert_eq!(hub.state().await["waiting"], 1);
     hub.stop().await;
 }
 
 #[actix::test]
-async fn a_work_that_is_no_longer_to_end_stays() {
+async fn a_work_that_no_longer_expires_is_kept() {
     let hub = Hub::start().await;
     let names = ["reopened", "kept", "extended", "adopted", "gone"];
     for name in names {
         hub.create(name, json!({}), Some(500)).await;
         hub.report(name, "True", 0).await;
     }
-    eventually("all wait for their end", || async {
+    eventually("all works are queued", || async {
         let state = hub.state().await;
         if state["waiting"] == 5 {
             Ok(())
@@ -373,11 +373,11 @@ async fn a_work_that_is_no_longer_to_end_stays() {
     };
     hub.merge("kept", ttl(json!(null))).await;
     hub.merge("extended", ttl(json!(600))).await;
-    hub.merge("adopted", json!({ "metadata": of_a_set() }))
+    hub.merge("adopted", json!({ "metadata": owned_metadata() }))
         .await;
     let delete = DeleteParams::default();
     hub.works().delete("gone", &delete).await.unwrap();
-    eventually("one waits, for long", || async {
+    eventually("only the extended work is queued", || async {
         let state = hub.state().await;
         if state["waiting"] == 1 {
             Ok(())
@@ -390,11 +390,11 @@ async fn a_work_that_is_no_longer_to_end_stays() {
     let since = work.status.unwrap().conditions[0].last_transition_time.0;
     let due = since + SignedDuration::from_secs(600);
     assert_eq!(hub.state().await["next"], json!(due));
-    hub.all_is_seen().await;
+    hub.catch_up().await;
     for name in ["reopened", "kept", "extended", "adopted"] {
-        hub.is_kept(name).await;
+        hub.assert_kept(name).await;
     }
-    assert_eq!(hub.way.codes(), [200], "the fence");
+    assert_eq!(hub.proxy.codes(), [200], "the fence");
     hub.stop().await;
 }
 
@@ -404,7 +404,7 @@ async fn a_work_with_a_finalizer_is_deleted_once() {
     let held = json!({"finalizers": ["test/hold"]});
     hub.create("held", held, Some(0)).await;
     hub.report("held", "True", 0).await;
-    eventually("the work is on its way out", || async {
+    eventually("the work is terminating", || async {
         let work = hub.works().get("held").await.unwrap();
         if work.metadata.deletion_timestamp.is_some() {
             Ok(())
@@ -413,13 +413,13 @@ async fn a_work_with_a_finalizer_is_deleted_once() {
         }
     })
     .await;
-    // The agent goes on reporting while it cleans up.
+    // The agent keeps reporting while it cleans up.
     hub.report("held", "True", 1).await;
-    hub.all_is_seen().await;
-    assert_eq!(hub.way.codes(), [200, 200], "held and the fence");
+    hub.catch_up().await;
+    assert_eq!(hub.proxy.codes(), [200, 200], "held and the fence");
     hub.merge("held", json!({"metadata": {"finalizers": null}}))
         .await;
-    hub.gone("held").await;
+    hub.wait_for_deletion("held").await;
     hub.stop().await;
 }
 
@@ -453,23 +453,23 @@ async fn a_pending_deletion_is_reported_after_a_restart_until_the_work_is_gone()
 }
 
 #[actix::test]
-async fn a_refused_deletion_is_tried_again_and_not_before_the_server_wants_it() {
-    let faults = vec![Fault::Refused(500, 0), Fault::Refused(429, 3)];
+async fn a_rejected_deletion_is_retried_and_respects_retry_after() {
+    let faults = vec![Fault::Rejected(500, 0), Fault::Rejected(429, 3)];
     let hub = Hub::start_with(faults).await;
     hub.create("work", json!({}), Some(0)).await;
     hub.report("work", "True", 0).await;
-    eventually("the first deletion is refused", || async {
-        let codes = hub.way.codes();
+    eventually("the first deletion is rejected", || async {
+        let codes = hub.proxy.codes();
         if codes == [500] { Ok(()) } else { Err(codes) }
     })
     .await;
-    // News of the work does not shorten the pause.
+    // An update to the work does not shorten the backoff.
     hub.merge("work", json!({"metadata": {"annotations": {"a": "b"}}}))
         .await;
-    hub.gone("work").await;
-    assert_eq!(hub.way.codes(), [500, 429, 200]);
+    hub.wait_for_deletion("work").await;
+    assert_eq!(hub.proxy.codes(), [500, 429, 200]);
     let sent: Vec<Instant> = {
-        let deletions = hub.way.deletions.lock().unwrap();
+        let deletions = hub.proxy.deletions.lock().unwrap();
         deletions.iter().map(|(at, _)| *at).collect()
     };
     assert!(sent[1] - sent[0] >= Duration::from_millis(600), "{sent:?}");
@@ -478,65 +478,65 @@ async fn a_refused_deletion_is_tried_again_and_not_before_the_server_wants_it() 
 }
 
 #[actix::test]
-async fn a_deletion_never_hits_another_work_of_the_name() {
+async fn a_recreated_work_is_not_deleted() {
     let hub = Hub::start_with(vec![Fault::Held]).await;
     hub.create("work", json!({}), Some(0)).await;
     hub.report("work", "True", 0).await;
-    hub.way.held.notified().await;
+    hub.proxy.held.notified().await;
     let delete = DeleteParams::default();
     hub.works().delete("work", &delete).await.unwrap();
     let second = hub.create("work", json!({}), Some(0)).await;
-    hub.way.let_go.notify_one();
-    eventually("the deletion is refused", || async {
-        let codes = hub.way.codes();
+    hub.proxy.release.notify_one();
+    eventually("the deletion is rejected", || async {
+        let codes = hub.proxy.codes();
         if codes == [409] { Ok(()) } else { Err(codes) }
     })
     .await;
-    hub.all_is_seen().await;
-    hub.is_kept("work").await;
+    hub.catch_up().await;
+    hub.assert_kept("work").await;
     let live = hub.works().get("work").await.unwrap();
     assert_eq!(live.uid(), second.uid());
     assert_eq!(hub.state().await["waiting"], 0);
-    // Its own end comes as any other's.
+    // The new work expires normally.
     hub.report("work", "True", 0).await;
-    hub.gone("work").await;
+    hub.wait_for_deletion("work").await;
     hub.stop().await;
 }
 
 #[actix::test]
-async fn a_deletion_never_hits_a_work_that_was_reopened() {
+async fn a_reopened_work_is_not_deleted() {
     let hub = Hub::start_with(vec![Fault::Held]).await;
     hub.create("work", json!({}), Some(0)).await;
     hub.report("work", "True", 0).await;
-    hub.way.held.notified().await;
+    hub.proxy.held.notified().await;
     hub.report("work", "False", 0).await;
-    hub.way.let_go.notify_one();
-    eventually("the deletion is refused", || async {
-        let codes = hub.way.codes();
+    hub.proxy.release.notify_one();
+    eventually("the deletion is rejected", || async {
+        let codes = hub.proxy.codes();
         if codes == [409] { Ok(()) } else { Err(codes) }
     })
     .await;
-    hub.all_is_seen().await;
-    hub.is_kept("work").await;
+    hub.catch_up().await;
+    hub.assert_kept("work").await;
     hub.stop().await;
 }
 
 #[actix::test]
-async fn a_change_that_does_not_matter_only_delays() {
+async fn an_unrelated_change_only_delays_the_deletion() {
     let hub = Hub::start_with(vec![Fault::Held]).await;
     hub.create("work", json!({}), Some(0)).await;
     hub.report("work", "True", 0).await;
-    hub.way.held.notified().await;
+    hub.proxy.held.notified().await;
     hub.merge("work", json!({"metadata": {"annotations": {"a": "b"}}}))
         .await;
-    hub.way.let_go.notify_one();
-    hub.gone("work").await;
-    assert_eq!(hub.way.codes(), [409, 200]);
+    hub.proxy.release.notify_one();
+    hub.wait_for_deletion("work").await;
+    assert_eq!(hub.proxy.codes(), [409, 200]);
     hub.stop().await;
 }
 
 #[actix::test]
-async fn works_that_end_together_go_in_turns() {
+async fn works_that_expire_together_are_each_deleted_once() {
     let mut hub = Hub::prepare(Vec::new()).await;
     let names: Vec<String> = (0..40).map(|n| format!("work-{n}")).collect();
     for name in &names {
@@ -545,8 +545,8 @@ async fn works_that_end_together_go_in_turns() {
     }
     hub.run().await;
     for name in &names {
-        hub.gone(name).await;
+        hub.wait_for_deletion(name).await;
     }
-    assert_eq!(hub.way.codes(), vec![200; 40]);
+    assert_eq!(hub.proxy.codes(), vec![200; 40]);
     hub.stop().await;
 }

@@ -1,12 +1,12 @@
-//! A hub that takes over from another: what it does not know yet, it does not write about.
+//! A hub that takes over from another writes nothing until the lists it needs are complete.
 //!
-//! Between the two hubs the template changes, one cluster leaves and one joins. The API server
-//! keeps back one of the lists that the second hub asks for, for longer than any retry takes.
+//! Between the two hubs, the template changes, one cluster leaves and one joins. One of the second
+//! hub's lists is blocked for longer than any retry delay.
 
 #![allow(
     clippy::unwrap_used,
     clippy::panic,
-    reason = "helpers of tests fail by panicking"
+    reason = "test helpers fail by panicking"
 )]
 
 use std::collections::BTreeMap;
@@ -31,12 +31,12 @@ use muster_runtime::supervision::{Health, Io, Registry, stop};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
-/// On the paused clock: for as long as nothing else happens.
-const LONG: Duration = Duration::from_secs(600);
-/// Objects in a page of a list, as the watches ask for it.
-const PAGE: usize = 500;
+/// Long enough on the paused clock for the hub to become idle.
+const SETTLE_TIME: Duration = Duration::from_secs(600);
+/// The page size that watches use for lists.
+const PAGE_SIZE: usize = 500;
 
-/// What of a list is kept back.
+/// The part of a list to block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Part {
     All,
@@ -44,34 +44,34 @@ enum Part {
     Rest,
 }
 
-/// The way of a hub to the API server: sees writes, and keeps a list back until it is opened.
+/// A proxy to the API server that records writes and blocks one list until `open` is set.
 #[derive(Clone)]
-struct Way {
+struct Proxy {
     client: Client,
     held: Option<(&'static str, Part)>,
     open: watch::Receiver<bool>,
-    /// Requests that were kept back.
-    kept: Arc<AtomicUsize>,
+    /// Number of blocked requests.
+    blocked: Arc<AtomicUsize>,
     /// Method and path of every write.
     writes: Arc<Mutex<Vec<(Method, String)>>>,
 }
 
-impl Way {
+impl Proxy {
     fn client(&self) -> Client {
-        let way = self.clone();
+        let proxy = self.clone();
         let service = tower::service_fn(move |request| {
-            let way = way.clone();
-            async move { way.pass(request).await }
+            let proxy = proxy.clone();
+            async move { proxy.forward(request).await }
         });
         Client::new(service, "default")
     }
 
-    async fn pass(&self, request: Request<Body>) -> Result<Response<Body>, tower::BoxError> {
+    async fn forward(&self, request: Request<Body>) -> Result<Response<Body>, tower::BoxError> {
         let (method, path) = (request.method().clone(), request.uri().path().to_owned());
         if method != Method::GET {
             self.writes.lock().unwrap().push((method, path));
         } else if self.holds(&path, request.uri().query().unwrap_or_default()) {
-            self.kept.fetch_add(1, Ordering::Relaxed);
+            self.blocked.fetch_add(1, Ordering::Relaxed);
             self.open.clone().wait_for(|open| *open).await?;
         }
         Ok(self.client.send(request).await?)
@@ -85,19 +85,19 @@ impl Way {
         })
     }
 
-    /// Writes of a resource, or of its status: `POST c4`, where the namespace is c4.
+    /// Returns the writes to a resource or its status, as method and namespace: `POST c4`.
     fn writes(&self, resource: &str) -> Vec<String> {
         let writes = self.writes.lock().unwrap();
-        let of = writes.iter().filter_map(|(method, path)| {
+        let matching = writes.iter().filter_map(|(method, path)| {
             let parts: Vec<_> = path.split('/').collect();
             let at = parts.iter().position(|part| *part == resource)?;
             Some(format!("{method} {}", parts[at - 1]))
         });
-        of.collect()
+        matching.collect()
     }
 }
 
-/// The actors of a hub that write what others read.
+/// The hub actors that write works and decisions.
 struct Hub {
     registry: Registry,
     sets: Addr<ReplicaSets>,
@@ -148,7 +148,7 @@ async fn label(client: &Client, cluster: &str, env: &str) {
     register_cluster(client, cluster, &labels).await.unwrap();
 }
 
-/// An API server with a set that selects the clusters c1 to c3 of c1 to c4.
+/// Starts an API server with clusters c1 to c4 and a set that selects c1 to c3.
 async fn server() -> ApiServer {
     let mut builder = ApiServer::builder().storage(Storage::Memory);
     for crd in muster_api::crds::hub() {
@@ -184,11 +184,11 @@ async fn server() -> ApiServer {
     api
 }
 
-/// As many works of another set as fill a page of the list, before those of the clusters.
-async fn fill_a_page(client: &Client) {
+/// Fills the first page of the work list with works of another set.
+async fn fill_first_page(client: &Client) {
     label(client, "a", "dev").await;
     let works: Api<ManifestWork> = Api::namespaced(client.clone(), "a");
-    for n in 0..PAGE {
+    for n in 0..PAGE_SIZE {
         let work: ManifestWork = serde_json::from_value(json!({
             "apiVersion": "work.open-cluster-management.io/v1", "kind": "ManifestWork",
             "metadata": {"namespace": "a", "name": format!("other-{n}"), "labels": {
@@ -199,7 +199,7 @@ async fn fill_a_page(client: &Client) {
     }
 }
 
-/// Polls until `probe` gives `Ok`; the last `Err` is what a failure prints.
+/// Polls until `probe` returns `Ok`. Panics with the last `Err` on timeout.
 async fn eventually<T, E, F>(what: &str, mut probe: impl FnMut() -> F) -> T
 where
     E: Debug,
@@ -217,20 +217,20 @@ where
     }
 }
 
-/// Waits until the works of the set are these: text by cluster. Gives their uids.
-async fn works_are(client: &Client, wanted: [(&str, &str); 3]) -> BTreeMap<String, String> {
+/// Waits until the set's works have the expected text in each cluster. Returns their UIDs.
+async fn wait_for_works(client: &Client, expected: [(&str, &str); 3]) -> BTreeMap<String, String> {
     let works: Api<ManifestWork> = Api::all(client.clone());
     let label = names::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY;
-    let of_set = ListParams::default().labels(&format!("{label}=default.web"));
-    eventually("works are as wanted", || async {
-        let all = works.list(&of_set).await.unwrap().items;
+    let selector = ListParams::default().labels(&format!("{label}=default.web"));
+    eventually("the works are as expected", || async {
+        let all = works.list(&selector).await.unwrap().items;
         let mut seen: Vec<_> = all
             .iter()
             .map(|work| (work.namespace().unwrap(), text(work)))
             .collect();
         seen.sort();
         let same = seen.iter().map(|(at, text)| (at.as_str(), text.as_str()));
-        if same.eq(wanted) {
+        if same.eq(expected) {
             let uids = all
                 .iter()
                 .map(|w| (w.namespace().unwrap(), w.uid().unwrap()));
@@ -242,12 +242,13 @@ async fn works_are(client: &Client, wanted: [(&str, &str); 3]) -> BTreeMap<Strin
     .await
 }
 
-/// Takes over while the API server keeps back this list, which those that write `silent` need.
-async fn take_over(held: &'static str, part: Part, silent: &[&str]) {
+/// Takes over while the list of `held` is blocked, and checks that the resources in `unwritten` get
+/// no writes in that time.
+async fn take_over(held: &'static str, part: Part, unwritten: &[&str]) {
     let api = server().await;
     let client = api.client();
     let first = Hub::start(client.clone());
-    let before = works_are(&client, [("c1", "old"), ("c2", "old"), ("c3", "old")]).await;
+    let before = wait_for_works(&client, [("c1", "old"), ("c2", "old"), ("c3", "old")]).await;
     first.stop().await;
 
     let patch = json!({"spec": {"manifestWorkTemplate": template("new")}});
@@ -258,46 +259,52 @@ async fn take_over(held: &'static str, part: Part, silent: &[&str]) {
     label(&client, "c3", "dev").await;
     label(&client, "c4", "prod").await;
     if part == Part::Rest {
-        fill_a_page(&client).await;
+        fill_first_page(&client).await;
     }
 
     let (opened, open) = watch::channel(false);
-    let way = Way {
+    let proxy = Proxy {
         client: client.clone(),
         held: Some((held, part)),
         open,
-        kept: Arc::default(),
+        blocked: Arc::default(),
         writes: Arc::default(),
     };
-    let second = Hub::start(way.client());
-    tokio::time::sleep(LONG).await;
-    assert!(way.kept.load(Ordering::Relaxed) > 0, "{held} not asked for");
-    for resource in silent {
-        let writes = way.writes(resource);
+    let second = Hub::start(proxy.client());
+    tokio::time::sleep(SETTLE_TIME).await;
+    assert!(
+        proxy.blocked.load(Ordering::Relaxed) > 0,
+        "{held} never listed"
+    );
+    for resource in unwritten {
+        let writes = proxy.writes(resource);
         assert!(writes.is_empty(), "{resource} without {held}: {writes:?}");
     }
 
     opened.send_replace(true);
-    let after = works_are(&client, [("c1", "new"), ("c2", "new"), ("c4", "new")]).await;
+    let after = wait_for_works(&client, [("c1", "new"), ("c2", "new"), ("c4", "new")]).await;
     for cluster in ["c1", "c2"] {
-        assert_eq!(after[cluster], before[cluster], "another work in {cluster}");
+        assert_eq!(
+            after[cluster], before[cluster],
+            "work recreated in {cluster}"
+        );
     }
-    // Whoever takes what is not listed for absent tries to create it.
-    let writes = way.writes("manifestworks");
-    let of = |method: &str| {
-        let of = writes.iter().filter(|write| write.starts_with(method));
-        of.map(String::as_str).collect::<Vec<_>>()
+    // A hub that mistook an unlisted work for a missing one would try to create it.
+    let writes = proxy.writes("manifestworks");
+    let with_method = |method: &str| {
+        let matching = writes.iter().filter(|write| write.starts_with(method));
+        matching.map(String::as_str).collect::<Vec<_>>()
     };
-    assert_eq!(of("POST"), ["POST c4"], "{writes:?}");
-    let mut deleted = of("DELETE");
-    deleted.dedup(); // asked for again until it is seen gone
+    assert_eq!(with_method("POST"), ["POST c4"], "{writes:?}");
+    let mut deleted = with_method("DELETE");
+    deleted.dedup(); // repeated until the deletion is observed
     assert_eq!(deleted, ["DELETE c3"], "{writes:?}");
     second.stop().await;
     api.shutdown().await;
 }
 
-const OF_SETS: [&str; 2] = ["manifestworks", "manifestworkreplicasets"];
-const OF_PLACEMENTS: [&str; 2] = ["placements", "placementdecisions"];
+const SET_RESOURCES: [&str; 2] = ["manifestworks", "manifestworkreplicasets"];
+const PLACEMENT_RESOURCES: [&str; 2] = ["placements", "placementdecisions"];
 const ALL: [&str; 4] = [
     "manifestworks",
     "manifestworkreplicasets",
@@ -306,17 +313,17 @@ const ALL: [&str; 4] = [
 ];
 
 #[actix::test]
-async fn nothing_is_written_of_works_before_works_and_sets_are_known() {
+async fn no_work_is_written_before_works_and_sets_are_listed() {
     tokio::time::pause();
-    for list in OF_SETS {
-        take_over(list, Part::All, &OF_SETS).await;
+    for list in SET_RESOURCES {
+        take_over(list, Part::All, &SET_RESOURCES).await;
     }
 }
 
 #[actix::test]
 async fn nothing_is_written_before_placements_and_decisions_are_known() {
     tokio::time::pause();
-    for list in OF_PLACEMENTS {
+    for list in PLACEMENT_RESOURCES {
         take_over(list, Part::All, &ALL).await;
     }
 }
@@ -324,11 +331,11 @@ async fn nothing_is_written_before_placements_and_decisions_are_known() {
 #[actix::test]
 async fn nothing_is_decided_before_the_clusters_are_known() {
     tokio::time::pause();
-    take_over("managedclusters", Part::All, &OF_PLACEMENTS).await;
+    take_over("managedclusters", Part::All, &PLACEMENT_RESOURCES).await;
 }
 
 #[actix::test]
-async fn a_list_that_has_begun_is_not_a_list() {
+async fn no_work_is_written_after_a_partial_list() {
     tokio::time::pause();
-    take_over("manifestworks", Part::Rest, &OF_SETS).await;
+    take_over("manifestworks", Part::Rest, &SET_RESOURCES).await;
 }

@@ -1,11 +1,11 @@
-//! What becomes of works that are being deleted while the agent of their cluster is away.
+//! Rules for terminating works whose agent is offline.
 //!
 //! ```text
-//! agent away ──► the condition Deleting says so ──► the agent is back: it cleans up
-//!                                  └──► the cluster is given up ──(grace)──► the finalizer goes
+//! agent offline ──► reported in Deleting ──► the agent returns and cleans up
+//!                             └──► cluster abandoned ──(grace period)──► finalizer removed
 //! ```
 //!
-//! Differs from upstream, where such a work stays until somebody edits its finalizers by hand.
+//! Differs from upstream: there, such a work remains until its finalizer is removed by hand.
 
 use std::time::Duration;
 
@@ -16,20 +16,20 @@ use muster_api::constants as names;
 
 use crate::conditions::{Status, new};
 
-/// Why a cluster is given up.
+/// The reason a cluster counts as abandoned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum GivenUp {
-    /// Its ManagedCluster is deleted.
+pub enum AbandonReason {
+    /// Its ManagedCluster was deleted.
     Deleted,
-    /// Its ManagedCluster has the annotation.
+    /// Its ManagedCluster has the annotation [`names::ABANDONED`].
     Annotated,
-    /// The work has the label.
+    /// The work has the label [`names::ABANDONED`].
     Labelled,
 }
 
-impl GivenUp {
-    /// Reads the label [`names::ABANDONED`] of a work. Unknown values, such as `false`, mean nothing.
-    pub fn by_label(metadata: &ObjectMeta) -> Option<Self> {
+impl AbandonReason {
+    /// Reads the label [`names::ABANDONED`] of a work. Ignores unknown values, such as `false`.
+    pub fn from_label(metadata: &ObjectMeta) -> Option<Self> {
         let value = metadata.labels.as_ref()?.get(names::ABANDONED)?;
         if value == names::ABANDONED_CLUSTER_DELETED {
             return Some(Self::Deleted);
@@ -38,40 +38,40 @@ impl GivenUp {
     }
 }
 
-/// How a cluster stands whose works may wait for nobody.
+/// The state of a cluster whose agent may never clean up its works.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Departure {
-    /// Its agent is away, since then.
-    Away(Timestamp),
-    /// It will not come back.
-    GivenUp(GivenUp),
-    /// It has no ManagedCluster and may never have had one. Its agent may be alive, so its works are
-    /// reported but not released.
+    /// Its agent has been offline since this time.
+    Offline(Timestamp),
+    /// It is not expected to return.
+    Abandoned(AbandonReason),
+    /// It has no ManagedCluster and may never have had one. Its agent may be alive, so its works
+    /// are reported but not released.
     Unregistered {
         /// How long the agent has to respond to a deletion.
         report_after: Duration,
     },
 }
 
-/// What to do about a work.
+/// The action to take on a work.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Step {
-    /// Nothing.
-    Leave,
-    /// Say in its status what it waits for.
-    Say(Box<Condition>),
-    /// Take the agent's finalizer away: its time is over.
-    LetGo,
+pub enum DepartureAction {
+    /// Leave the work unchanged.
+    Skip,
+    /// Report in its status what it is waiting for.
+    SetCondition(Box<Condition>),
+    /// Remove the agent's finalizer, because the grace period has ended.
+    Release,
 }
 
-/// Whether a work is terminating and still has the agent's finalizer.
+/// Returns whether a work is terminating and still has the agent's finalizer.
 fn awaits_cleanup(metadata: &ObjectMeta) -> bool {
     let mut finalizers = metadata.finalizers.iter().flatten();
     metadata.deletion_timestamp.is_some()
         && finalizers.any(|name| name == names::MANIFEST_WORK_FINALIZER)
 }
 
-/// Whether a deleted work waits for an agent that has not reported on the deletion.
+/// Returns whether a deleted work is waiting for an agent that has not reported on the deletion.
 pub fn is_unanswered(metadata: &ObjectMeta, conditions: &[Condition]) -> bool {
     let hub_reasons = [names::REASON_AGENT_AWAY, names::REASON_CLUSTER_ABANDONED];
     awaits_cleanup(metadata)
@@ -79,25 +79,25 @@ pub fn is_unanswered(metadata: &ObjectMeta, conditions: &[Condition]) -> bool {
             .is_none_or(|deleting| hub_reasons.contains(&&*deleting.reason))
 }
 
-/// Decides about a work in a cluster that stands like this. `grace`: how long after a cluster was
-/// given up its agent may still come and clean up.
+/// Returns the action for a work of a departed cluster. `grace` is how long the agent of an
+/// abandoned cluster has to return and clean up.
 pub fn decide(
     metadata: &ObjectMeta,
     conditions: &[Condition],
     departure: Departure,
     grace: Duration,
     now: Timestamp,
-) -> Step {
+) -> DepartureAction {
     if !awaits_cleanup(metadata) {
-        return Step::Leave;
+        return DepartureAction::Skip;
     }
-    let known = read::find(conditions, names::WORK_DELETING);
+    let current = read::find(conditions, names::WORK_DELETING);
     let cluster = metadata.namespace.as_deref().unwrap_or_default();
-    let say = |reason: &str, message: String, since: Timestamp| {
+    let report = |reason: &str, message: String, since: Timestamp| {
         let generation = metadata.generation;
         let message = format!("ManifestWork is being deleted: {message}");
-        if known.is_some_and(|known| known.reason == reason && known.message == message) {
-            return Step::Leave;
+        if current.is_some_and(|current| current.reason == reason && current.message == message) {
+            return DepartureAction::Skip;
         }
         let condition = new(
             names::WORK_DELETING,
@@ -107,20 +107,21 @@ pub fn decide(
             generation,
             since,
         );
-        Step::Say(Box::new(condition))
+        DepartureAction::SetCondition(Box::new(condition))
     };
-    // The label wins, or the two conditions would overwrite each other and restart the grace period.
-    let departure = match GivenUp::by_label(metadata) {
-        Some(GivenUp::Labelled) => Departure::GivenUp(GivenUp::Labelled),
+    // The label wins, or the two conditions would overwrite each other and restart the grace
+    // period.
+    let departure = match AbandonReason::from_label(metadata) {
+        Some(AbandonReason::Labelled) => Departure::Abandoned(AbandonReason::Labelled),
         _ => departure,
     };
     match departure {
-        Departure::Away(since) => say(
+        Departure::Offline(since) => report(
             names::REASON_AGENT_AWAY,
             format!(
                 "the agent of cluster {cluster} is away since {}; if it is gone for good, delete \
                  ManagedCluster {cluster} or label this work with {}=true",
-                second(since),
+                format_time(since),
                 names::ABANDONED
             ),
             now,
@@ -131,69 +132,75 @@ pub fn decide(
                     .is_ok_and(|waited| waited >= report_after)
             });
             // The condition of an abandoned work holds the start of its grace period.
-            let abandoned = GivenUp::by_label(metadata).is_some();
+            let abandoned = AbandonReason::from_label(metadata).is_some();
             if !overdue || abandoned || !is_unanswered(metadata, conditions) {
-                return Step::Leave;
+                return DepartureAction::Skip;
             }
             let message = format!(
                 "no agent has responded and the hub sees no ManagedCluster {cluster}; if the \
                  cluster is gone for good, label this work with {}=true",
                 names::ABANDONED
             );
-            say(names::REASON_AGENT_AWAY, message, now)
+            report(names::REASON_AGENT_AWAY, message, now)
         }
-        Departure::GivenUp(why) => {
-            let given_up = known
-                .filter(|known| known.reason == names::REASON_CLUSTER_ABANDONED)
-                .map(|known| known.last_transition_time.0);
-            let since = given_up.unwrap_or(now);
+        Departure::Abandoned(cause) => {
+            let abandoned_at = current
+                .filter(|current| current.reason == names::REASON_CLUSTER_ABANDONED)
+                .map(|current| current.last_transition_time.0);
+            let since = abandoned_at.unwrap_or(now);
             let grace = SignedDuration::try_from(grace).unwrap_or(SignedDuration::MAX);
             let until = since.checked_add(grace).unwrap_or(Timestamp::MAX);
-            if given_up.is_some() && until <= now {
-                return Step::LetGo;
+            if abandoned_at.is_some() && until <= now {
+                return DepartureAction::Release;
             }
-            let why = match why {
-                GivenUp::Deleted => format!("ManagedCluster {cluster} is deleted"),
-                GivenUp::Annotated => {
+            let cause = match cause {
+                AbandonReason::Deleted => format!("ManagedCluster {cluster} is deleted"),
+                AbandonReason::Annotated => {
                     format!(
                         "ManagedCluster {cluster} has the annotation {}",
                         names::ABANDONED
                     )
                 }
-                GivenUp::Labelled => format!("it has the label {}", names::ABANDONED),
+                AbandonReason::Labelled => format!("it has the label {}", names::ABANDONED),
             };
             let message = format!(
-                "{why}; unless the agent comes back, the work goes at {} without its objects",
-                second(until)
+                "{cause}; unless the agent returns, the work will be removed at {} without cleanup",
+                format_time(until)
             );
-            say(names::REASON_CLUSTER_ABANDONED, message, since)
+            report(names::REASON_CLUSTER_ABANDONED, message, since)
         }
     }
 }
 
-fn second(time: Timestamp) -> impl std::fmt::Display {
+fn format_time(time: Timestamp) -> impl std::fmt::Display {
     time.strftime("%Y-%m-%dT%H:%M:%SZ")
 }
 
-/// What the condition of a ManagedCluster is to say of an agent that says itself whether it is
-/// connected; `None` if it says so, or if somebody else looks after the condition.
+/// Returns the ManagedCluster condition that reflects an agent's presence. Returns `None` if the
+/// condition is up to date or another controller manages it.
 pub fn availability(
-    known: Option<&Condition>,
+    current: Option<&Condition>,
     connected: bool,
     since: Timestamp,
 ) -> Option<Condition> {
-    let ours = [names::REASON_AGENT_CONNECTED, names::REASON_AGENT_AWAY];
-    let reason = if connected { ours[0] } else { ours[1] };
-    match known {
-        // Nobody asks whether an agent is there that has always been.
+    let hub_reasons = [names::REASON_AGENT_CONNECTED, names::REASON_AGENT_AWAY];
+    let reason = if connected {
+        hub_reasons[0]
+    } else {
+        hub_reasons[1]
+    };
+    match current {
+        // An agent that has never been offline needs no condition.
         None if connected => return None,
-        Some(known) if !ours.contains(&&*known.reason) || known.reason == reason => return None,
+        Some(current) if !hub_reasons.contains(&&*current.reason) || current.reason == reason => {
+            return None;
+        }
         _ => {}
     }
     let (status, message) = if connected {
         (Status::True, "connected".to_owned())
     } else {
-        let message = format!("not connected since {}", second(since));
+        let message = format!("not connected since {}", format_time(since));
         (Status::Unknown, message)
     };
     let type_ = names::MANAGED_CLUSTER_CONDITION_AVAILABLE;
@@ -212,25 +219,26 @@ mod tests {
         Timestamp::from_second(1_000_000 + seconds).unwrap()
     }
 
-    fn dying() -> ObjectMeta {
+    fn terminating() -> ObjectMeta {
         serde_json::from_value(json!({"namespace": "edge-1", "name": "w", "generation": 2,
             "deletionTimestamp": "2026-01-01T00:00:00Z",
             "finalizers": ["other", names::MANIFEST_WORK_FINALIZER]}))
         .unwrap()
     }
 
-    fn said(step: Step) -> Condition {
-        let Step::Say(condition) = step else {
-            panic!("{step:?}")
+    fn expect_condition(action: DepartureAction) -> Condition {
+        let DepartureAction::SetCondition(condition) = action else {
+            panic!("{action:?}")
         };
         *condition
     }
 
     #[test]
-    fn a_work_that_waits_for_an_agent_that_is_away_names_the_cluster_and_the_way_out() {
-        let away = Departure::Away(at(0));
-        let step = |conditions: &[Condition]| decide(&dying(), conditions, away, GRACE, at(9));
-        let condition = said(step(&[]));
+    fn a_work_with_an_offline_agent_reports_the_cluster_and_the_remedy() {
+        let offline = Departure::Offline(at(0));
+        let action =
+            |conditions: &[Condition]| decide(&terminating(), conditions, offline, GRACE, at(9));
+        let condition = expect_condition(action(&[]));
         assert_eq!(
             (&*condition.type_, &*condition.status),
             ("Deleting", "True")
@@ -244,39 +252,52 @@ mod tests {
                  label this work with muster.dev/abandoned=true"
             )
         );
-        assert_eq!(step(&[condition]), Step::Leave, "said once");
+        assert_eq!(
+            action(&[condition]),
+            DepartureAction::Skip,
+            "reported only once"
+        );
     }
 
     #[test]
-    fn a_cluster_that_is_given_up_lets_its_works_go_after_the_grace() {
-        for (why, text) in [
-            (GivenUp::Deleted, "ManagedCluster edge-1 is deleted"),
+    fn works_of_an_abandoned_cluster_are_released_after_the_grace_period() {
+        for (cause, text) in [
+            (AbandonReason::Deleted, "ManagedCluster edge-1 is deleted"),
             (
-                GivenUp::Annotated,
+                AbandonReason::Annotated,
                 "ManagedCluster edge-1 has the annotation muster.dev/abandoned",
             ),
-            (GivenUp::Labelled, "it has the label muster.dev/abandoned"),
+            (
+                AbandonReason::Labelled,
+                "it has the label muster.dev/abandoned",
+            ),
         ] {
-            let departure = Departure::GivenUp(why);
-            let step = |conditions: &[Condition], seconds| {
-                decide(&dying(), conditions, departure, GRACE, at(seconds))
+            let departure = Departure::Abandoned(cause);
+            let action = |conditions: &[Condition], seconds| {
+                decide(&terminating(), conditions, departure, GRACE, at(seconds))
             };
-            // What the agent said last does not begin the grace.
-            let agents = said(decide(&dying(), &[], Departure::Away(at(0)), GRACE, at(0)));
-            let condition = said(step(&[agents], 10));
+            // An earlier condition with another reason does not start the grace period.
+            let earlier = expect_condition(decide(
+                &terminating(),
+                &[],
+                Departure::Offline(at(0)),
+                GRACE,
+                at(0),
+            ));
+            let condition = expect_condition(action(&[earlier], 10));
             assert_eq!(
                 (&*condition.reason, &*condition.message),
                 (
                     "ClusterAbandoned",
                     &*format!(
-                        "ManifestWork is being deleted: {text}; unless the agent comes back, the \
-                         work goes at 1970-01-12T13:51:50Z without its objects"
+                        "ManifestWork is being deleted: {text}; unless the agent returns, the \
+                         work will be removed at 1970-01-12T13:51:50Z without cleanup"
                     )
                 )
             );
             let conditions = [condition];
-            assert_eq!(step(&conditions, 309), Step::Leave);
-            assert_eq!(step(&conditions, 310), Step::LetGo);
+            assert_eq!(action(&conditions, 309), DepartureAction::Skip);
+            assert_eq!(action(&conditions, 310), DepartureAction::Release);
         }
     }
 
@@ -285,64 +306,67 @@ mod tests {
         let departure = Departure::Unregistered {
             report_after: Duration::from_secs(30),
         };
-        let deleted = dying().deletion_timestamp.unwrap().0;
-        let step = |metadata: &ObjectMeta, conditions: &[Condition], seconds| {
+        let deleted = terminating().deletion_timestamp.unwrap().0;
+        let action = |metadata: &ObjectMeta, conditions: &[Condition], seconds| {
             let now = deleted + SignedDuration::from_secs(seconds);
             decide(metadata, conditions, departure, GRACE, now)
         };
-        let mut work = dying();
-        assert_eq!(step(&work, &[], 29), Step::Leave);
-        let mut conditions = [said(step(&work, &[], 30))];
+        let mut work = terminating();
+        assert_eq!(action(&work, &[], 29), DepartureAction::Skip);
+        let mut conditions = [expect_condition(action(&work, &[], 30))];
         assert_eq!(conditions[0].reason, "AgentAway");
-        assert_eq!(step(&work, &conditions, 1_000_000), Step::Leave);
+        assert_eq!(action(&work, &conditions, 1_000_000), DepartureAction::Skip);
 
         // A live agent's report is kept.
         conditions[0].reason = names::WORK_DELETING_REASON.into();
-        assert_eq!(step(&work, &conditions, 30), Step::Leave);
+        assert_eq!(action(&work, &conditions, 30), DepartureAction::Skip);
 
         // So is a running grace period.
         conditions[0].reason = names::REASON_CLUSTER_ABANDONED.into();
         work.labels = Some([(names::ABANDONED.to_owned(), "cluster-deleted".to_owned())].into());
-        assert_eq!(step(&work, &conditions, 30), Step::Leave);
+        assert_eq!(action(&work, &conditions, 30), DepartureAction::Skip);
     }
 
     #[test]
-    fn works_that_nobody_deletes_or_the_agent_has_left_are_left_alone() {
-        let departure = Departure::GivenUp(GivenUp::Deleted);
-        let step = |change: fn(&mut ObjectMeta)| {
-            let mut metadata = dying();
+    fn works_that_await_no_cleanup_are_skipped() {
+        let departure = Departure::Abandoned(AbandonReason::Deleted);
+        let action = |change: fn(&mut ObjectMeta)| {
+            let mut metadata = terminating();
             change(&mut metadata);
             decide(&metadata, &[], departure, GRACE, at(0))
         };
-        assert_eq!(step(|meta| meta.deletion_timestamp = None), Step::Leave);
         assert_eq!(
-            step(|meta| meta.finalizers = Some(vec!["other".to_owned()])),
-            Step::Leave
+            action(|meta| meta.deletion_timestamp = None),
+            DepartureAction::Skip
         );
-        assert_eq!(step(|meta| meta.finalizers = None), Step::Leave);
+        assert_eq!(
+            action(|meta| meta.finalizers = Some(vec!["other".to_owned()])),
+            DepartureAction::Skip
+        );
+        assert_eq!(action(|meta| meta.finalizers = None), DepartureAction::Skip);
     }
 
     #[test]
-    fn the_condition_of_a_cluster_follows_its_agent_unless_somebody_else_writes_it() {
-        let theirs = |status: &str| -> Condition {
+    fn availability_follows_presence_unless_managed_externally() {
+        let external = |status: &str| -> Condition {
             let condition: Value = json!({"type": "ManagedClusterConditionAvailable",
                 "status": status, "reason": "ManagedClusterAvailable", "message": "m",
                 "lastTransitionTime": "2026-01-01T00:00:00Z"});
             serde_json::from_value(condition).unwrap()
         };
         assert_eq!(availability(None, true, at(0)), None);
-        assert_eq!(availability(Some(&theirs("True")), false, at(0)), None);
-        let away = availability(None, false, at(0)).unwrap();
+        assert_eq!(availability(Some(&external("True")), false, at(0)), None);
+        let offline = availability(None, false, at(0)).unwrap();
         assert_eq!(
-            (&*away.status, &*away.reason, &*away.message),
+            (&*offline.status, &*offline.reason, &*offline.message),
             (
                 "Unknown",
                 "AgentAway",
                 "not connected since 1970-01-12T13:46:40Z"
             )
         );
-        assert_eq!(availability(Some(&away), false, at(0)), None);
-        let back = availability(Some(&away), true, at(60)).unwrap();
+        assert_eq!(availability(Some(&offline), false, at(0)), None);
+        let back = availability(Some(&offline), true, at(60)).unwrap();
         assert_eq!((&*back.status, &*back.reason), ("True", "AgentConnected"));
         assert_eq!(back.last_transition_time.0, at(60));
         assert_eq!(availability(Some(&back), true, at(90)), None);
@@ -351,15 +375,15 @@ mod tests {
     #[test]
     fn only_known_values_of_the_label_abandon_a_work() {
         for (value, expected) in [
-            ("true", Some(GivenUp::Labelled)),
-            ("True", Some(GivenUp::Labelled)),
-            ("cluster-deleted", Some(GivenUp::Deleted)),
+            ("true", Some(AbandonReason::Labelled)),
+            ("True", Some(AbandonReason::Labelled)),
+            ("cluster-deleted", Some(AbandonReason::Deleted)),
             ("false", None),
             ("", None),
         ] {
-            let mut metadata = dying();
+            let mut metadata = terminating();
             metadata.labels = Some([(names::ABANDONED.to_owned(), value.to_owned())].into());
-            assert_eq!(GivenUp::by_label(&metadata), expected, "{value}");
+            assert_eq!(AbandonReason::from_label(&metadata), expected, "{value}");
         }
     }
 }

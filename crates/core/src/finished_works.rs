@@ -1,13 +1,13 @@
-//! When a finished work is deleted: `deleteOption.ttlSecondsAfterFinished`.
+//! Expiry of finished works by `deleteOption.ttlSecondsAfterFinished`.
 //!
-//! | The work | Is deleted |
+//! | Work | Expires |
 //! |---|---|
-//! | has no TTL, or is of a replica set, or is being deleted | never by this rule |
-//! | its condition `Complete` is not True | never, as long as that is so |
-//! | TTL of 0 or less | at once |
-//! | otherwise | TTL seconds after the condition became True |
+//! | has no TTL, belongs to a replica set, or is terminating | never |
+//! | `Complete` is not True | not until it is |
+//! | TTL of 0 or less | immediately |
+//! | otherwise | TTL seconds after `Complete` became True |
 //!
-//! The time is that of `lastTransitionTime`, which the agent wrote by its own clock, in whole
+//! The TTL counts from `lastTransitionTime`, which the agent sets from its own clock in whole
 //! seconds.
 
 use std::time::Duration;
@@ -17,11 +17,11 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta};
 use muster_api::conditions::{self, TRUE};
 use muster_api::constants as names;
 
-/// When the work with this metadata, `ttlSecondsAfterFinished` and these conditions is to be
-/// deleted; `None` leaves it until it changes. A time past all calendars is the last one there is.
+/// Returns when a work expires, or `None` if it does not in its current state. Saturates at
+/// [`Timestamp::MAX`].
 ///
-/// Works of replica sets are left: the set would only create them again.
-pub fn due(
+/// Works of replica sets never expire, because the set would recreate them.
+pub fn expires_at(
     metadata: &ObjectMeta,
     ttl_seconds: Option<i64>,
     conditions: &[Condition],
@@ -37,16 +37,16 @@ pub fn due(
         return None;
     }
     if ttl <= 0 {
-        return Some(Timestamp::MIN); // whatever the clock of the agent said
+        return Some(Timestamp::MIN); // regardless of the agent's clock
     }
     let since = complete.last_transition_time.0;
     let due = since.checked_add(SignedDuration::from_secs(ttl));
     Some(due.unwrap_or(Timestamp::MAX))
 }
 
-/// How long there is to wait at `now` for what is due then; zero means now.
-pub fn left(due: Timestamp, now: Timestamp) -> Duration {
-    Duration::try_from(due.duration_since(now)).unwrap_or_default() // past is negative
+/// Returns the time from `now` until `due`, or zero if it has passed.
+pub fn time_until(due: Timestamp, now: Timestamp) -> Duration {
+    Duration::try_from(due.duration_since(now)).unwrap_or_default() // fails if negative
 }
 
 #[cfg(test)]
@@ -77,67 +77,71 @@ mod tests {
     }
 
     #[test]
-    fn a_complete_work_is_due_after_its_time() {
+    fn a_complete_work_expires_after_its_ttl() {
         let plain = ObjectMeta::default();
-        let due = |ttl| due(&plain, ttl, &complete("True"));
+        let due = |ttl| expires_at(&plain, ttl, &complete("True"));
         assert_eq!(due(Some(5)), Some(at("2026-01-01T10:00:05Z")));
         assert_eq!(due(Some(86_400)), Some(at("2026-01-02T10:00:00Z")));
         assert_eq!(due(None), None);
     }
 
     #[test]
-    fn no_time_left_is_due_by_every_clock() {
+    fn a_ttl_of_zero_or_less_expires_regardless_of_the_clock() {
         let plain = ObjectMeta::default();
         for ttl in [0, -1, i64::MIN] {
-            let due = due(&plain, Some(ttl), &complete("True")).unwrap();
-            assert_eq!(left(due, at("1970-01-01T00:00:00Z")), Duration::ZERO);
+            let due = expires_at(&plain, Some(ttl), &complete("True")).unwrap();
+            assert_eq!(time_until(due, at("1970-01-01T00:00:00Z")), Duration::ZERO);
         }
     }
 
     #[test]
-    fn a_time_beyond_the_calendar_is_its_end() {
+    fn an_overflowing_expiry_saturates() {
         let plain = ObjectMeta::default();
-        let due = due(&plain, Some(i64::MAX), &complete("True"));
+        let due = expires_at(&plain, Some(i64::MAX), &complete("True"));
         assert_eq!(due, Some(Timestamp::MAX));
     }
 
     #[test]
-    fn only_the_condition_complete_counts_and_only_true() {
+    fn a_work_expires_only_if_complete_is_true() {
         let plain = ObjectMeta::default();
         for status in ["False", "Unknown", "true", ""] {
-            assert_eq!(due(&plain, Some(0), &complete(status)), None, "{status}");
+            assert_eq!(
+                expires_at(&plain, Some(0), &complete(status)),
+                None,
+                "{status}"
+            );
         }
         let other = [condition("Applied", "True"), condition("Available", "True")];
-        assert_eq!(due(&plain, Some(0), &other), None);
-        assert_eq!(due(&plain, Some(0), &[]), None);
+        assert_eq!(expires_at(&plain, Some(0), &other), None);
+        assert_eq!(expires_at(&plain, Some(0), &[]), None);
     }
 
     #[test]
-    fn works_of_a_set_and_works_on_their_way_out_are_left() {
+    fn owned_and_terminating_works_never_expire() {
         let label = "work.open-cluster-management.io/manifestworkreplicaset".to_owned();
         for value in ["default.web", ""] {
-            let of_a_set = ObjectMeta {
+            let owned = ObjectMeta {
                 labels: Some([(label.clone(), value.to_owned())].into()),
                 ..ObjectMeta::default()
             };
-            assert_eq!(due(&of_a_set, Some(0), &complete("True")), None);
+            assert_eq!(expires_at(&owned, Some(0), &complete("True")), None);
         }
-        let dying = ObjectMeta {
+        let terminating = ObjectMeta {
             deletion_timestamp: Some(Time(at(DONE))),
             ..ObjectMeta::default()
         };
-        assert_eq!(due(&dying, Some(0), &complete("True")), None);
+        assert_eq!(expires_at(&terminating, Some(0), &complete("True")), None);
     }
 
     #[test]
-    fn what_is_left_shrinks_to_nothing() {
+    fn the_remaining_time_stops_at_zero() {
         let due = at("2026-01-01T10:00:05Z");
-        assert_eq!(left(due, at(DONE)), Duration::from_secs(5));
+        assert_eq!(time_until(due, at(DONE)), Duration::from_secs(5));
         assert_eq!(
-            left(due, at("2026-01-01T10:00:04.5Z")),
+            time_until(due, at("2026-01-01T10:00:04.5Z")),
             Duration::from_millis(500)
         );
-        assert_eq!(left(due, due), Duration::ZERO);
-        assert_eq!(left(due, at("2027-01-01T00:00:00Z")), Duration::ZERO);
+        assert_eq!(time_until(due, due), Duration::ZERO);
+        assert_eq!(time_until(due, at("2027-01-01T00:00:00Z")), Duration::ZERO);
     }
 }

@@ -14,14 +14,14 @@ rules:
     resources: [manifestworkreplicasets/status]
     verbs: [patch]
   # ManifestWorks, in the namespaces of all clusters. list, watch: actors/hub/src/router/watches.rs and
-  # finished_works/mod.rs. get, create, patch, delete: actors/hub/src/aggregator/work_requests.rs, carry_out and adopt;
+  # finished_works/mod.rs. get, create, patch, delete: actors/hub/src/aggregator/work_requests.rs, send and adopt;
   # get also for what a look every ten minutes finds changed, aggregator/sweep.rs. delete
   # also of finished works, finished_works/mod.rs.
   - apiGroups: [work.open-cluster-management.io]
     resources: [manifestworks]
     verbs: [get, list, watch, create, patch, delete]
   # What works that are being deleted wait for where their agent is away:
-  # actors/hub/src/departures/round.rs, say. Over MQTT also what agents report:
+  # actors/hub/src/departures/round.rs, set_condition. Over MQTT also what agents report:
   # crates/workclient/src/events/source/status_patch.rs, write_status.
   - apiGroups: [work.open-cluster-management.io]
     resources: [manifestworks/status]

@@ -1,17 +1,16 @@
-//! One ManifestWorkReplicaSet: wants works, counts what they report, and says so in its status.
+//! The actor of one ManifestWorkReplicaSet. It writes the set's works and aggregates their status.
 //!
 //! ```text
-//! Fact ──► muster_core::replicaset::ReplicaSet ──► works: create, patch, delete (a few at a time)
-//!                                              └─► status: one merge patch, coalesced
+//! SetUpdate ──► muster_core::replicaset::ReplicaSet ──► works: create, patch, delete (bounded)
+//!                                                   └─► status: one merge patch, coalesced
 //! ```
 //!
-//! Hears [`Fact`]s from [`super::ReplicaSets`]. Writes nothing before [`Fact::Complete`], since
-//! until then an absent work means nothing. After a restart it asks for its set and placements
-//! again and lists its works itself.
+//! Receives [`SetUpdate`]s from [`crate::ReplicaSets`]. Writes nothing before
+//! [`SetUpdate::Synced`], because until then an unknown work may still exist. After a restart, it
+//! requests its set and placements from the router and lists its works.
 //!
-//! Every write ends in one of three ways: done (the API server's answer is a fact like any other),
-//! not ours (an object of that name belongs to somebody else), or failed (retried with a back-off
-//! of its own, told in the status).
+//! The response to a successful write is handled like a watch event. A write that fails, or that
+//! finds an object with another owner, is reported in the status and retried with its own backoff.
 
 mod phase_gauge;
 mod reconcile;
@@ -33,21 +32,21 @@ use tracing::{debug, error};
 
 use self::state::Listing;
 pub use self::state::ReplicaSetAggregator;
-use crate::set_messages::{Fact, TellAgain};
+use crate::set_messages::{ResendSetState, SetUpdate};
 use crate::views::ObjectName;
 use crate::{HubDeps, metrics};
 
-/// Facts that may wait. A fact takes some 10 µs, so a full mailbox is 10 ms of work; what does not
-/// fit is kept by the router, newest per object.
-const MAILBOX: usize = 1_024;
+/// An update takes about 10 µs, so a full mailbox is 10 ms of work. The router coalesces updates
+/// that do not fit.
+const MAILBOX_CAPACITY: usize = 1_024;
 
 impl ReplicaSetAggregator {
-    /// Starts the aggregator of the set `id`. `list_works`: works may exist that no fact will
-    /// tell of.
+    /// Starts the aggregator of the set `id`. Pass `list_works` if works may exist that the router
+    /// will not send.
     pub(super) fn start(
         deps: HubDeps,
         id: ObjectName,
-        again: Recipient<TellAgain>,
+        router: Recipient<ResendSetState>,
         list_works: bool,
     ) -> Addr<Self> {
         let registry: Registry = deps.registry.clone();
@@ -55,15 +54,15 @@ impl ReplicaSetAggregator {
         registry.start(
             "ReplicaSetAggregator",
             name,
-            Self::new(deps, id, again, list_works),
+            Self::new(deps, id, router, list_works),
         )
     }
 
-    /// That nothing happens is no event, so it is looked for now and then.
-    fn look_at_standing(&mut self) {
-        if self.complete() {
+    /// Updates the phase gauge. A stalled set gets no events, so this runs periodically.
+    fn refresh_phase_gauge(&mut self) {
+        if self.can_reconcile() {
             let status = self.draft();
-            self.counted.follow(&status);
+            self.phase_gauge.observe(&status);
         }
     }
 
@@ -83,15 +82,15 @@ impl Actor for ReplicaSetAggregator {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
-        ctx.set_mailbox_capacity(MAILBOX);
+        ctx.set_mailbox_capacity(MAILBOX_CAPACITY);
         let check = self.deps.settings.self_check;
         ctx.run_interval(check, |actor, ctx| {
             actor.self_check();
-            actor.look_at_standing();
+            actor.refresh_phase_gauge();
             actor.sweep(ctx);
-            actor.look_at_revisions(ctx);
+            actor.relist_revisions(ctx);
         });
-        if self.listing == Listing::First {
+        if self.listing == Listing::Initial {
             self.list_works(ctx);
         }
     }
@@ -99,11 +98,11 @@ impl Actor for ReplicaSetAggregator {
 
 impl Supervised for ReplicaSetAggregator {
     fn restarting(&mut self, ctx: &mut Self::Context) {
-        let (deps, id, again) = (self.deps.clone(), self.id.clone(), self.again.clone());
-        *self = Self::new(deps, id.clone(), again, true);
+        let (deps, id, router) = (self.deps.clone(), self.id.clone(), self.router.clone());
+        *self = Self::new(deps, id.clone(), router, true);
         // `send` waits for room in the mailbox. It fails only if the router has stopped, or has
         // panicked on this message.
-        let request = self.again.send(TellAgain(id));
+        let request = self.router.send(ResendSetState(id));
         ctx.spawn(request.into_actor(self).map(|result, actor, _| {
             if let Err(error) = result {
                 debug!(replica_set = %actor.id, %error, "failed to reach the router");
@@ -112,34 +111,34 @@ impl Supervised for ReplicaSetAggregator {
     }
 }
 
-impl Handler<Fact> for ReplicaSetAggregator {
+impl Handler<SetUpdate> for ReplicaSetAggregator {
     type Result = ();
 
-    fn handle(&mut self, fact: Fact, ctx: &mut Self::Context) {
-        match fact {
-            Fact::Set(view, template_hash) => self.set_changed(view, template_hash),
-            Fact::Placement(name, facts) => self.set.set_placement(&name, facts),
-            Fact::Work(key, facts) => self.work_changed(key, facts.map(|facts| *facts)),
-            Fact::Away(away) => self.set.set_away(away),
-            Fact::Paused(clusters) => {
+    fn handle(&mut self, update: SetUpdate, ctx: &mut Self::Context) {
+        match update {
+            SetUpdate::Set(view, template_hash) => self.set_changed(view, template_hash),
+            SetUpdate::Placement(name, facts) => self.set.set_placement(&name, facts),
+            SetUpdate::Work(key, facts) => self.work_changed(key, facts.map(|facts| *facts)),
+            SetUpdate::OfflineClusters(clusters) => self.set.set_away(clusters),
+            SetUpdate::PausedClusters(clusters) => {
                 self.paused = clusters;
-                self.pause();
+                self.update_pause();
             }
-            Fact::Complete => self.told = true,
+            SetUpdate::Synced => self.router_synced = true,
         }
-        self.status_writes.due = true;
-        self.pump(ctx);
+        self.status_schedule.dirty = true;
+        self.reconcile(ctx);
     }
 }
 
 impl Handler<Stop> for ReplicaSetAggregator {
     type Result = ResponseActFuture<Self, ()>;
 
-    /// Starts no more writes, flushes the status and ends.
+    /// Stops writing works, flushes the status and stops the actor.
     fn handle(&mut self, _: Stop, _: &mut Self::Context) -> Self::Result {
-        let flush = self.complete() && self.status_writes.due && !self.deleting();
+        let flush = self.can_reconcile() && self.status_schedule.dirty && !self.deleting();
         self.stopping = true;
-        let next = status_builder::status(self.draft(), &self.status, Timestamp::now());
+        let next = status_builder::build_status(self.draft(), &self.status, Timestamp::now());
         let task = (flush && next != self.status).then(|| self.patch_status(next));
         let flushed = async move {
             if let Some(task) = task

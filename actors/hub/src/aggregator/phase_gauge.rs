@@ -1,56 +1,56 @@
-//! The set in the metric that counts sets.
+//! Counts a set in the `muster_mwrs_sets` gauge.
 
 use muster_core::replicaset::{Standing, StatusDraft, SummaryDraft};
 use tokio::time::Instant;
 
 use crate::metrics;
 
-/// How the set is counted. One that goes, or whose actor begins anew, is not counted any more.
+/// One set's contribution to the gauge. Dropping it, on deletion or restart, removes the set.
 #[derive(Debug)]
-pub(super) struct Counted {
-    standing: Option<Standing>,
+pub(super) struct PhaseGauge {
+    phase: Option<Standing>,
     summary: SummaryDraft,
-    /// When the summary last changed.
+    /// The time the summary last changed.
     since: Instant,
 }
 
-impl Default for Counted {
+impl Default for PhaseGauge {
     fn default() -> Self {
         Self {
-            standing: None,
+            phase: None,
             summary: SummaryDraft::default(),
             since: Instant::now(),
         }
     }
 }
 
-impl Counted {
-    fn change(&mut self, standing: Option<Standing>) {
-        if self.standing == standing {
+impl PhaseGauge {
+    fn set_phase(&mut self, phase: Option<Standing>) {
+        if self.phase == phase {
             return;
         }
-        if let Some(before) = self.standing {
-            metrics::set_is_no_more(before);
+        if let Some(before) = self.phase {
+            metrics::set_left_phase(before);
         }
-        if let Some(now) = standing {
-            metrics::set_is(now);
+        if let Some(now) = phase {
+            metrics::set_entered_phase(now);
         }
-        self.standing = standing;
+        self.phase = phase;
     }
 
-    pub(super) fn follow(&mut self, status: &StatusDraft) {
+    pub(super) fn observe(&mut self, status: &StatusDraft) {
         if self.summary != status.summary {
             self.summary = status.summary;
             self.since = Instant::now();
         }
-        let standing = Standing::of(status, self.since.elapsed());
-        self.change(Some(standing));
+        let phase = Standing::of(status, self.since.elapsed());
+        self.set_phase(Some(phase));
     }
 }
 
-impl Drop for Counted {
+impl Drop for PhaseGauge {
     fn drop(&mut self) {
-        self.change(None);
+        self.set_phase(None);
     }
 }
 
@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_set_is_counted_where_it_stands_until_it_goes() {
+    async fn a_set_is_counted_in_its_phase_until_dropped() {
         let recorder = PrometheusBuilder::new().build_recorder();
         let _recording = ::metrics::set_default_local_recorder(&recorder);
         let counts = |phase: &str, number: u32| {
@@ -72,22 +72,22 @@ mod tests {
             assert!(text.contains(&line), "no {line}in {text}");
         };
         let mut status = ReplicaSet::new("ns", "a").status();
-        let (mut one, mut other) = (Counted::default(), Counted::default());
-        one.follow(&status);
-        other.follow(&status);
+        let (mut one, mut other) = (PhaseGauge::default(), PhaseGauge::default());
+        one.observe(&status);
+        other.observe(&status);
         counts("Empty", 2);
         status.phase = Some(ReplicaSetPhase::Progressing);
-        one.follow(&status);
-        one.follow(&status);
+        one.observe(&status);
+        one.observe(&status);
         counts("Empty", 1);
         counts("Progressing", 1);
 
         tokio::time::advance(STALLED_AFTER).await;
-        one.follow(&status);
+        one.observe(&status);
         counts("Progressing", 0);
         counts("Stalled", 1);
         status.summary.updated += 1;
-        one.follow(&status);
+        one.observe(&status);
         counts("Progressing", 1);
         drop(one);
         counts("Progressing", 0);

@@ -1,9 +1,9 @@
-//! Keeps the templates of a set as ControllerRevisions; which and how numbered is decided in
+//! Stores a set's templates as ControllerRevisions, as planned by
 //! [`muster_core::replicaset::plan_revisions`].
 //!
-//! Works do not wait for it: what cannot be written is tried again with a back-off of its own, and
-//! told in the status. Nobody watches revisions; they are listed when a life begins, after a write
-//! that failed, and with the regular look at the works.
+//! Works do not wait for revisions. A failed write is reported in the status and retried with its
+//! own backoff. Revisions are not watched. They are listed at startup, after a failed write and
+//! with each sweep.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -27,71 +27,73 @@ use serde_json::value::RawValue;
 use crate::views::{ObjectName, SetView};
 use crate::write_error::WriteError;
 
-/// What an aggregator knows of the revisions of its set.
+/// The revision history of one set.
 #[derive(Debug)]
 pub(super) struct Revisions {
-    /// As the API server has them; `None` while they have to be listed.
+    /// The revisions on the API server. `None` if they must be listed.
     pub(super) known: Option<Vec<Revision>>,
-    /// Something happened that may ask for a write.
-    pub(super) due: bool,
-    pub(super) stage: Stage,
+    /// Whether a change may require a write.
+    pub(super) dirty: bool,
+    pub(super) request: RequestState,
     pub(super) backoff: Backoff,
-    /// What failed last, until all is as wanted.
-    pub(super) trouble: Option<String>,
+    /// The last error. Cleared once the history is up to date.
+    pub(super) last_error: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Stage {
+pub(super) enum RequestState {
     /// A request may be sent.
     Idle,
-    /// One is under way.
+    /// A request is in flight.
     InFlight,
-    /// One failed, and its back-off has not ended.
-    Waits,
-    /// They are deleted, as their set is.
-    Gone,
+    /// A request failed and its backoff has not elapsed.
+    BackingOff,
+    /// The set is terminating and cleanup is done.
+    CleanedUp,
 }
 
 impl Default for Revisions {
     fn default() -> Self {
         Self {
             known: None,
-            due: false,
-            stage: Stage::Idle,
+            dirty: false,
+            request: RequestState::Idle,
             backoff: Backoff::new(BackoffPolicy::REQUEST),
-            trouble: None,
+            last_error: None,
         }
     }
 }
 
-/// What a request to the API server came to.
+/// The result of a revision request.
 #[derive(Debug)]
-pub(super) enum Done {
+pub(super) enum RevisionOutcome {
     Listed(Vec<Revision>),
     Written(Revision),
-    /// This one is gone.
+    /// The named revision was deleted.
     Deleted(String),
     AllDeleted,
-    /// They cannot be deleted, for this reason, which will not go away.
-    Left(String),
+    /// The revisions cannot be deleted because of this permanent error.
+    Undeletable(String),
 }
 
 impl Revisions {
-    pub(super) fn take(&mut self, done: Done) {
+    pub(super) fn apply(&mut self, outcome: RevisionOutcome) {
         let known = self.known.get_or_insert_default();
-        match done {
-            Done::Listed(revisions) => *known = revisions,
-            Done::Written(revision) => {
+        match outcome {
+            RevisionOutcome::Listed(revisions) => *known = revisions,
+            RevisionOutcome::Written(revision) => {
                 known.retain(|other| other.name != revision.name);
                 known.push(revision);
             }
-            Done::Deleted(name) => known.retain(|other| other.name != name),
-            Done::AllDeleted | Done::Left(_) => self.stage = Stage::Gone,
+            RevisionOutcome::Deleted(name) => known.retain(|other| other.name != name),
+            RevisionOutcome::AllDeleted | RevisionOutcome::Undeletable(_) => {
+                self.request = RequestState::CleanedUp;
+            }
         }
     }
 
-    /// How many there are, as far as known.
-    pub(super) fn number(&self) -> Option<usize> {
+    /// Returns the number of revisions, if known.
+    pub(super) fn count(&self) -> Option<usize> {
         self.known.as_ref().map(Vec::len)
     }
 
@@ -100,7 +102,7 @@ impl Revisions {
         let limit = view.and_then(|view| {
             history_limit(annotation(view, names::REVISION_HISTORY_LIMIT_ANNOTATION)).err()
         });
-        let failed = self.trouble.as_ref();
+        let failed = self.last_error.as_ref();
         let failed = failed.map(|text| format!("revisions are not kept: {text}"));
         failed
             .into_iter()
@@ -118,21 +120,27 @@ fn api(client: Client, id: &ObjectName) -> Api<ControllerRevision> {
     Api::namespaced(client, &id.namespace)
 }
 
-fn of_set(id: &ObjectName) -> ListParams {
+fn set_selector(id: &ObjectName) -> ListParams {
     let owner = owner_label(&id.namespace, &id.name);
     ListParams::default().labels(&format!("{}={owner}", names::REPLICA_SET_REVISION_LABEL))
 }
 
-pub(super) async fn list(client: Client, id: ObjectName, uid: String) -> Result<Done, WriteError> {
-    let list = api(client, &id).list(&of_set(&id)).await?;
-    let ours = list
+pub(super) async fn list(
+    client: Client,
+    id: ObjectName,
+    uid: String,
+) -> Result<RevisionOutcome, WriteError> {
+    let list = api(client, &id).list(&set_selector(&id)).await?;
+    let controlled = list
         .items
         .iter()
         .filter(|item| is_controlled_by(item, &uid));
-    Ok(Done::Listed(ours.map(Revision::read).collect()))
+    Ok(RevisionOutcome::Listed(
+        controlled.map(Revision::read).collect(),
+    ))
 }
 
-/// The body of a new revision, encoded on the arbiter since it borrows the template.
+/// Encodes a new revision.
 fn encode(view: &SetView, id: &ObjectName, name: &str, number: i64) -> Result<Vec<u8>, WriteError> {
     #[derive(Serialize)]
     #[serde(rename_all = "camelCase")]
@@ -196,14 +204,14 @@ fn encode(view: &SetView, id: &ObjectName, name: &str, number: i64) -> Result<Ve
     Ok(serde_json::to_vec(&body)?)
 }
 
-/// Sends one write; runs on a worker thread.
-pub(super) async fn carry_out(
+/// Encodes and sends one write. Runs on a worker.
+pub(super) async fn send(
     client: Client,
     id: ObjectName,
     uid: String,
     write: RevisionWrite,
     view: Arc<SetView>,
-) -> Result<Done, WriteError> {
+) -> Result<RevisionOutcome, WriteError> {
     let revisions = api(client.clone(), &id);
     match write {
         RevisionWrite::Create { name, number } => {
@@ -212,18 +220,18 @@ pub(super) async fn carry_out(
             let request = Request::new(url).create(&PostParams::default(), body)?;
             let object = match client.request::<ControllerRevision>(request).await {
                 Ok(object) => object,
-                // An earlier try has got through after all.
+                // An earlier attempt may have succeeded after all.
                 Err(kube::Error::Api(status)) if status.is_already_exists() => {
                     let object = revisions.get(&name).await?;
                     if !is_controlled_by(&object, &uid) {
                         let name = format!("{}/{name}", id.namespace);
-                        return Err(WriteError::RevisionNotOurs(name));
+                        return Err(WriteError::RevisionNotOwned(name));
                     }
                     object
                 }
                 Err(error) => return Err(error.into()),
             };
-            Ok(Done::Written(Revision::read(&object)))
+            Ok(RevisionOutcome::Written(Revision::read(&object)))
         }
         RevisionWrite::Update {
             name,
@@ -239,11 +247,11 @@ pub(super) async fn carry_out(
             let object = revisions
                 .patch(&name, &PatchParams::default(), &patch)
                 .await?;
-            Ok(Done::Written(Revision::read(&object)))
+            Ok(RevisionOutcome::Written(Revision::read(&object)))
         }
         RevisionWrite::Delete { name, uid } => {
             delete(&revisions, &name, uid).await?;
-            Ok(Done::Deleted(name))
+            Ok(RevisionOutcome::Deleted(name))
         }
     }
 }
@@ -264,28 +272,30 @@ async fn delete(
     }
 }
 
-/// Who may not delete revisions must not hold up the end of the set for them.
+/// Deletes all revisions of a set. A missing permission must not block the set's deletion.
 pub(super) async fn delete_all(
     client: Client,
     id: ObjectName,
     uid: String,
-) -> Result<Done, WriteError> {
-    match delete_each(api(client, &id), of_set(&id), &uid).await {
-        Err(error) if error.retry() == Retry::Never => Ok(Done::Left(error.text())),
-        other => other.map(|()| Done::AllDeleted),
+) -> Result<RevisionOutcome, WriteError> {
+    match delete_each(api(client, &id), set_selector(&id), &uid).await {
+        Err(error) if error.retry() == Retry::Never => {
+            Ok(RevisionOutcome::Undeletable(error.text()))
+        }
+        other => other.map(|()| RevisionOutcome::AllDeleted),
     }
 }
 
 async fn delete_each(
     revisions: Api<ControllerRevision>,
-    of_set: ListParams,
+    set_selector: ListParams,
     owner: &str,
 ) -> Result<(), WriteError> {
-    let list = revisions.list_metadata(&of_set).await?;
+    let list = revisions.list_metadata(&set_selector).await?;
     for meta in list.items.into_iter().map(|item| item.metadata) {
         let mut owners = meta.owner_references.iter().flatten();
-        let ours = owners.any(|reference| reference.uid == owner);
-        if let (true, Some(name), Some(uid)) = (ours, meta.name, meta.uid) {
+        let controlled = owners.any(|reference| reference.uid == owner);
+        if let (true, Some(name), Some(uid)) = (controlled, meta.name, meta.uid) {
             delete(&revisions, &name, uid).await?;
         }
     }

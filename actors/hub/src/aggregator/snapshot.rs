@@ -12,46 +12,46 @@ use serde::Serialize;
 use super::state::ReplicaSetAggregator;
 use super::status_builder;
 
-/// Most clusters that an aggregator publishes, the worst first. A page has room for no more, and
-/// `muster explain` tells of all.
-const SHOWN_CLUSTERS: usize = 500;
-/// Most values of each of them.
-const SHOWN_VALUES: usize = 8;
-/// Most refused writes that it publishes.
-const SHOWN_FAILURES: usize = 100;
+/// Maximum number of clusters in a snapshot, worst first. The dashboard has no room for more;
+/// `muster explain` covers all of them.
+const MAX_CLUSTERS: usize = 500;
+/// Maximum number of feedback values per cluster.
+const MAX_VALUES: usize = 8;
+/// Maximum number of failed writes.
+const MAX_FAILURES: usize = 100;
 
-/// What an aggregator publishes.
+/// An aggregator's snapshot.
 #[derive(Debug, Serialize)]
-struct State<'a> {
-    /// As it is to be written, which may be ahead of what the API has by a moment.
+struct AggregatorSnapshot<'a> {
+    /// The desired status, which may not have been written yet.
     status: ManifestWorkReplicaSetStatus,
-    /// How many there are; absent until they have been listed.
+    /// Number of revisions. `None` until they have been listed.
     revisions: Option<usize>,
     in_flight: usize,
-    /// Works whose writes are refused, and why.
+    /// The error of each work that cannot be written.
     failing: BTreeMap<String, &'a str>,
     complete: bool,
-    /// Numbers of clusters by how they stand.
+    /// Number of clusters in each phase.
     stands: BTreeMap<Stand, usize>,
-    clusters: Vec<ClusterState<'a>>,
+    clusters: Vec<ClusterSnapshot<'a>>,
 }
 
 /// One cluster of the set.
 #[derive(Debug, Serialize)]
-struct ClusterState<'a> {
+struct ClusterSnapshot<'a> {
     name: &'a str,
     stand: Stand,
     since: Option<Timestamp>,
     values: BTreeMap<String, String>,
 }
 
-impl<'a> From<&ClusterStanding<'a>> for ClusterState<'a> {
-    fn from(standing: &ClusterStanding<'a>) -> Self {
-        let values = standing.values().take(SHOWN_VALUES);
+impl<'a> From<&ClusterStanding<'a>> for ClusterSnapshot<'a> {
+    fn from(cluster: &ClusterStanding<'a>) -> Self {
+        let values = cluster.values().take(MAX_VALUES);
         Self {
-            name: standing.cluster,
-            stand: standing.stand,
-            since: standing.since,
+            name: cluster.cluster,
+            stand: cluster.stand,
+            since: cluster.since,
             values: values
                 .map(|(object, name, value)| (format!("{object} {name}"), value.to_string()))
                 .collect(),
@@ -64,25 +64,25 @@ impl Handler<Snapshot> for ReplicaSetAggregator {
 
     fn handle(&mut self, _: Snapshot, _: &mut Self::Context) -> Self::Result {
         let draft = self.draft();
-        let standings = self.set.standings();
+        let clusters = self.set.standings();
         let mut stands = BTreeMap::new();
-        for standing in &standings {
-            *stands.entry(standing.stand).or_default() += 1;
+        for cluster in &clusters {
+            *stands.entry(cluster.stand).or_default() += 1;
         }
-        let failing = self.failing.iter().take(SHOWN_FAILURES);
-        Snapshot::of(&State {
-            status: status_builder::status(draft, &self.status, Timestamp::now()),
-            revisions: self.revisions.number(),
+        let failing = self.failing.iter().take(MAX_FAILURES);
+        Snapshot::of(&AggregatorSnapshot {
+            status: status_builder::build_status(draft, &self.status, Timestamp::now()),
+            revisions: self.revisions.count(),
             in_flight: self.in_flight.len(),
             failing: failing
                 .map(|(key, (_, text))| (format!("{}/{}", key.cluster, key.name), &**text))
                 .collect(),
-            complete: self.complete(),
+            complete: self.can_reconcile(),
             stands,
-            clusters: standings
+            clusters: clusters
                 .iter()
-                .take(SHOWN_CLUSTERS)
-                .map(ClusterState::from)
+                .take(MAX_CLUSTERS)
+                .map(ClusterSnapshot::from)
                 .collect(),
         })
     }

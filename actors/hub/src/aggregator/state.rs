@@ -13,47 +13,47 @@ use muster_core::replicaset::{
 use muster_runtime::supervision::{Backoff, BackoffPolicy};
 use tokio::time::Instant;
 
-use super::phase_gauge::Counted;
+use super::phase_gauge::PhaseGauge;
 use super::revisions::Revisions;
 use crate::HubDeps;
-use crate::set_messages::TellAgain;
+use crate::set_messages::ResendSetState;
 use crate::views::{ObjectName, SetView, SpecHash};
 
-/// Where the set stands with its finalizer.
+/// The state of the finalizer patch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum FinalizerStep {
+pub(super) enum FinalizerState {
     Idle,
     InFlight,
 }
 
-/// Whether works are being listed.
+/// The list of works in progress, if any.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Listing {
-    Not,
-    /// The list with which this life begins is still to come.
-    First,
-    /// To compare with what is known.
+    Idle,
+    /// The list after a start or restart.
+    Initial,
+    /// The periodic check of the cache.
     Sweep,
 }
 
-/// When the status is written next.
+/// The state that decides when the status is written next.
 #[derive(Debug)]
-pub(super) struct StatusWrites {
+pub(super) struct StatusSchedule {
     pub(super) in_flight: bool,
-    /// Something happened that may show in the status.
-    pub(super) due: bool,
-    /// Set while a write waits for the coalescing time or a back-off to end.
+    /// Whether the status may have changed.
+    pub(super) dirty: bool,
+    /// Set while a write waits for the coalescing interval or a backoff.
     pub(super) timer: Option<SpawnHandle>,
     pub(super) last: Option<Instant>,
     pub(super) backoff: Backoff,
 }
 
-impl Default for StatusWrites {
+impl Default for StatusSchedule {
     fn default() -> Self {
         let backoff = Backoff::new(BackoffPolicy::REQUEST);
         Self {
             in_flight: false,
-            due: false,
+            dirty: false,
             timer: None,
             last: None,
             backoff,
@@ -61,38 +61,37 @@ impl Default for StatusWrites {
     }
 }
 
-/// The aggregator. See the module.
+/// Writes the works of one ManifestWorkReplicaSet and aggregates their status.
 #[derive(Debug)]
 pub struct ReplicaSetAggregator {
     pub(super) deps: HubDeps,
     pub(super) id: ObjectName,
-    /// The router, asked after a restart.
-    pub(super) again: Recipient<TellAgain>,
+    /// Resends the set's state after a restart.
+    pub(super) router: Recipient<ResendSetState>,
     pub(super) set: ReplicaSet,
     /// The label map of the last work written.
     shared_labels: Arc<BTreeMap<String, String>>,
     pub(super) view: Option<Arc<SetView>>,
-    /// The router has told everything.
-    pub(super) told: bool,
-    /// A list of works that is under way.
+    /// Whether the router has sent the initial state.
+    pub(super) router_synced: bool,
     pub(super) listing: Listing,
-    /// Works told or written in this life: newer than anything a list under way will say.
-    pub(super) fresher_than_list: HashSet<WorkKey>,
+    /// Works that changed during the current list. Their cached state is newer than the list.
+    pub(super) changed_during_list: HashSet<WorkKey>,
     pub(super) in_flight: HashSet<WorkKey>,
     pub(super) failing: BTreeMap<WorkKey, (Backoff, String)>,
-    pub(super) finalizer: FinalizerStep,
+    pub(super) finalizer: FinalizerState,
     pub(super) revisions: Revisions,
     /// Clusters that are paused for all sets.
     pub(super) paused: Arc<BTreeSet<String>>,
-    /// When time alone changes something, and the timer for it.
-    pub(super) wake: Option<(Timestamp, SpawnHandle)>,
-    /// Works whose deletion was asked for and has not been seen.
+    /// The end of the next soak or deadline, and its timer.
+    pub(super) requeue: Option<(Timestamp, SpawnHandle)>,
+    /// Works whose deletion was accepted but not yet observed.
     pub(super) deleted: HashSet<WorkKey>,
-    /// The status as the API server has it, as far as known.
+    /// The last known status on the API server.
     pub(super) status: ManifestWorkReplicaSetStatus,
-    pub(super) status_writes: StatusWrites,
-    pub(super) counted: Counted,
-    /// [`Stop`] was asked for.
+    pub(super) status_schedule: StatusSchedule,
+    pub(super) phase_gauge: PhaseGauge,
+    /// Set while stopping. No new writes start.
     pub(super) stopping: bool,
 }
 
@@ -100,40 +99,40 @@ impl ReplicaSetAggregator {
     pub(super) fn new(
         deps: HubDeps,
         id: ObjectName,
-        again: Recipient<TellAgain>,
+        router: Recipient<ResendSetState>,
         list_works: bool,
     ) -> Self {
         Self {
             set: ReplicaSet::new(id.namespace.clone(), id.name.clone()),
             deps,
             id,
-            again,
+            router,
             shared_labels: Arc::default(),
             view: None,
-            told: false,
+            router_synced: false,
             listing: if list_works {
-                Listing::First
+                Listing::Initial
             } else {
-                Listing::Not
+                Listing::Idle
             },
-            fresher_than_list: HashSet::new(),
+            changed_during_list: HashSet::new(),
             in_flight: HashSet::new(),
             failing: BTreeMap::new(),
-            finalizer: FinalizerStep::Idle,
+            finalizer: FinalizerState::Idle,
             revisions: Revisions::default(),
             paused: Arc::default(),
-            wake: None,
+            requeue: None,
             deleted: HashSet::new(),
             status: ManifestWorkReplicaSetStatus::default(),
-            status_writes: StatusWrites::default(),
-            counted: Counted::default(),
+            status_schedule: StatusSchedule::default(),
+            phase_gauge: PhaseGauge::default(),
             stopping: false,
         }
     }
 
-    pub(super) const fn complete(&self) -> bool {
-        self.told
-            && !matches!(self.listing, Listing::First)
+    pub(super) const fn can_reconcile(&self) -> bool {
+        self.router_synced
+            && !matches!(self.listing, Listing::Initial)
             && self.view.is_some()
             && !self.stopping
     }
@@ -169,16 +168,16 @@ impl ReplicaSetAggregator {
                 labels: view.metadata.labels.clone().unwrap_or_default(),
                 placements: PlacementRef::read_all(&view.spec.placement_refs),
             });
-            // A new input deserves a new try at once.
+            // The input changed, so retry failed writes immediately.
             self.failing.clear();
         }
         self.view = Some(view);
-        self.revisions.due = true;
-        self.pause();
+        self.revisions.dirty = true;
+        self.update_pause();
     }
 
-    /// What is not to be written, by annotations of the set and of clusters.
-    pub(super) fn pause(&mut self) {
+    /// Combines the pause annotations of the set and of the clusters.
+    pub(super) fn update_pause(&mut self) {
         let annotations = self
             .view
             .as_ref()
@@ -190,16 +189,16 @@ impl ReplicaSetAggregator {
 
     pub(super) fn work_changed(&mut self, key: WorkKey, facts: Option<WorkFacts>) {
         self.set.tick(Timestamp::now());
-        if self.listing != Listing::Not {
-            self.fresher_than_list.insert(key.clone());
+        if self.listing != Listing::Idle {
+            self.changed_during_list.insert(key.clone());
         }
         let Some(facts) = facts else {
             self.deleted.remove(&key);
             self.set.remove_work(&key);
             return;
         };
-        // The watch may be ahead of the answer to a write, and the answer of the watch: an agent can
-        // have written a status before the hub has heard that its work is there.
+        // Watch events and write responses arrive in any order. An agent's status can even arrive
+        // before the response to the create.
         let known = self.set.work(&key);
         if known.is_none_or(|known| !facts.is_before(known)) {
             self.set.set_work(key, facts);
@@ -215,7 +214,7 @@ impl ReplicaSetAggregator {
         }
     }
 
-    /// The status as it is to be, with what only the hub knows.
+    /// Returns the desired status, including the aggregator's own write errors.
     pub(super) fn draft(&mut self) -> StatusDraft {
         let first = self.failing.iter().next();
         self.set.set_hindrances(Hindrances {

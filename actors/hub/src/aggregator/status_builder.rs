@@ -1,4 +1,4 @@
-//! From a status draft to what is written: transition times are kept while a status stays.
+//! Builds a set's status and its merge patch from a draft.
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
@@ -52,14 +52,14 @@ fn feedback(sum: ResourceSum) -> ResourceFeedback {
     }
 }
 
-/// The status that `draft` asks for at `now`, seen from the status `before`. Conditions of other
-/// writers are kept.
-pub(super) fn status(
+/// Applies `draft` to the status `before`. Keeps the conditions of other writers, and the
+/// transition time of each condition whose status is unchanged.
+pub(super) fn build_status(
     draft: StatusDraft,
     before: &ManifestWorkReplicaSetStatus,
     now: Timestamp,
 ) -> ManifestWorkReplicaSetStatus {
-    // Kubernetes keeps whole seconds; comparing with what it gives back needs the same here.
+    // Kubernetes stores whole seconds. Truncate so that the stored status compares equal.
     let now = Timestamp::from_second(now.as_second()).unwrap_or(now);
     let mut all = before.conditions.clone();
     for condition in draft.conditions {
@@ -95,9 +95,9 @@ pub(super) fn status(
     }
 }
 
-/// The merge patch that turns any status into `status`: what is absent is set to null, since a
-/// merge patch leaves alone what it does not name.
-pub(super) fn patch(status: &ManifestWorkReplicaSetStatus) -> serde_json::Value {
+/// Returns the merge patch that turns any status into `status`. Absent fields are set to null,
+/// because a merge patch keeps the fields it omits.
+pub(super) fn merge_patch(status: &ManifestWorkReplicaSetStatus) -> serde_json::Value {
     let mut body = serde_json::to_value(status).unwrap_or_default();
     if let Some(fields) = body.as_object_mut() {
         for optional in ["phase", "message", "feedback"] {
@@ -135,7 +135,7 @@ mod tests {
 
     #[test]
     fn transition_times_move_only_with_the_status() {
-        let first = status(
+        let first = build_status(
             draft(false, "0/2"),
             &ManifestWorkReplicaSetStatus::default(),
             at(10),
@@ -145,19 +145,19 @@ mod tests {
             10_000
         );
         assert_eq!(first.conditions[0].observed_generation, Some(3));
-        let second = status(draft(false, "1/2"), &first, at(20));
+        let second = build_status(draft(false, "1/2"), &first, at(20));
         assert_eq!(second.conditions[0].message, "1/2");
         assert_eq!(
             second.conditions[0].last_transition_time,
             first.conditions[0].last_transition_time
         );
-        let third = status(draft(true, "2/2"), &second, at(30));
+        let third = build_status(draft(true, "2/2"), &second, at(30));
         assert_eq!(third.conditions[0].last_transition_time.0.as_second(), 30);
     }
 
     #[test]
-    fn conditions_of_others_are_kept_and_nothing_changes_twice() {
-        let mut before = status(
+    fn foreign_conditions_are_kept_and_rebuilding_changes_nothing() {
+        let mut before = build_status(
             draft(true, ""),
             &ManifestWorkReplicaSetStatus::default(),
             at(1),
@@ -169,15 +169,15 @@ mod tests {
                 ..before.conditions[0].clone()
             },
         );
-        let again = status(draft(true, ""), &before, at(99));
-        assert_eq!(again, before);
+        let rebuilt = build_status(draft(true, ""), &before, at(99));
+        assert_eq!(rebuilt, before);
     }
 
-    /// The API server would refuse the whole status for one message that is too long.
+    /// The API server rejects the whole status if one message is too long.
     #[test]
-    fn messages_are_cut_to_what_the_schema_takes() {
+    fn messages_are_truncated_to_the_schema_limit() {
         let long = "x".repeat(40_000);
-        let written = status(
+        let written = build_status(
             draft(false, &long),
             &ManifestWorkReplicaSetStatus::default(),
             at(1),
@@ -188,8 +188,8 @@ mod tests {
     }
 
     #[test]
-    fn what_is_absent_is_nulled_in_the_patch() {
-        let body = patch(&ManifestWorkReplicaSetStatus::default());
+    fn absent_fields_are_null_in_the_patch() {
+        let body = merge_patch(&ManifestWorkReplicaSetStatus::default());
         assert!(body["status"].as_object().unwrap().contains_key("phase"));
         assert!(body["status"]["phase"].is_null() && body["status"]["feedback"].is_null());
     }

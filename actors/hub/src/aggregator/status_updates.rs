@@ -1,8 +1,8 @@
-//! When and how an aggregator writes the status of its set.
+//! Schedules and sends the status patches of a set.
 
 use std::time::Duration;
 
-use actix::{ActorFutureExt, AsyncContext, Context, SpawnHandle, WrapFuture};
+use actix::{ActorFutureExt, AsyncContext, Context, WrapFuture};
 use jiff::Timestamp;
 use kube::api::{Patch, PatchParams, Request};
 use kube::core::Resource;
@@ -19,46 +19,45 @@ use crate::views::SetView;
 use crate::write_error::WriteError;
 
 impl ReplicaSetAggregator {
-    /// Writes the status at once if the last write is longer ago than the coalescing time, else at
-    /// its end: the first change is seen immediately, a burst costs one write per interval, and the
-    /// last state always arrives.
+    /// Writes the status now, or at the end of the coalescing interval. The first change appears
+    /// immediately, a burst costs one write per interval, and the final state is always written.
     pub(super) fn schedule_status(&mut self, ctx: &mut Context<Self>) {
-        if self.status_writes.in_flight
-            || self.status_writes.timer.is_some()
-            || !self.status_writes.due
+        if self.status_schedule.in_flight
+            || self.status_schedule.timer.is_some()
+            || !self.status_schedule.dirty
         {
             return;
         }
         let coalesce = self.deps.settings.coalesce;
         let elapsed = self
-            .status_writes
+            .status_schedule
             .last
             .map_or(coalesce, |last| last.elapsed());
         if elapsed >= coalesce {
             self.write_status(ctx);
         } else {
-            self.status_later(coalesce.saturating_sub(elapsed), ctx);
+            self.schedule_status_after(coalesce.saturating_sub(elapsed), ctx);
         }
     }
 
-    fn status_later(&mut self, delay: Duration, ctx: &mut Context<Self>) {
-        self.status_writes.timer = Some(ctx.run_later(delay, |actor, ctx| {
-            actor.status_writes.timer = None;
+    fn schedule_status_after(&mut self, delay: Duration, ctx: &mut Context<Self>) {
+        self.status_schedule.timer = Some(ctx.run_later(delay, |actor, ctx| {
+            actor.status_schedule.timer = None;
             actor.schedule_status(ctx);
         }));
     }
 
-    /// Starts the status patch, if it changes anything. Returns whether one is under way.
+    /// Starts a status patch if the status changed.
     fn write_status(&mut self, ctx: &mut Context<Self>) {
-        self.status_writes.due = false;
+        self.status_schedule.dirty = false;
         let draft = self.draft();
-        self.counted.follow(&draft);
-        let next = status_builder::status(draft, &self.status, Timestamp::now());
+        self.phase_gauge.observe(&draft);
+        let next = status_builder::build_status(draft, &self.status, Timestamp::now());
         if next == self.status {
             return;
         }
-        self.status_writes.in_flight = true;
-        self.status_writes.last = Some(Instant::now());
+        self.status_schedule.in_flight = true;
+        self.status_schedule.last = Some(Instant::now());
         let task = self.patch_status(next);
         ctx.spawn(task.into_actor(self).map(|result, actor, ctx| {
             actor.status_written(result, ctx);
@@ -74,7 +73,7 @@ impl ReplicaSetAggregator {
         let url = SetView::url_path(&(), Some(&self.id.namespace));
         let name = self.id.name.clone();
         let task = self.deps.io.run(async move {
-            let patch = Patch::Merge(status_builder::patch(&next));
+            let patch = Patch::Merge(status_builder::merge_patch(&next));
             let params = PatchParams::default();
             let request = Request::new(url).patch_subresource("status", &name, &params, &patch)?;
             // The watch delivers the same object, so the response is not decoded.
@@ -84,11 +83,11 @@ impl ReplicaSetAggregator {
         async move { task.await? }
     }
 
-    /// Tells what has happened to the set as an Event.
-    pub(super) fn tell(&self, happening: Happening) {
+    /// Records a Kubernetes Event for the set.
+    pub(super) fn record_event(&self, event: Happening) {
         if let (Some(events), Some(view)) = (&self.deps.events, &self.view) {
             let (version, kind) = (SetView::api_version(&()), SetView::kind(&()));
-            events.tell(reference(&version, &kind, &view.metadata), happening);
+            events.tell(reference(&version, &kind, &view.metadata), event);
         }
     }
 
@@ -97,26 +96,26 @@ impl ReplicaSetAggregator {
         result: Result<ManifestWorkReplicaSetStatus, WriteError>,
         ctx: &mut Context<Self>,
     ) {
-        self.status_writes.in_flight = false;
+        self.status_schedule.in_flight = false;
         metrics::status_patched(result.is_ok());
         match result {
             Ok(written) => {
-                self.status_writes.backoff.succeeded();
-                for happening in of_set(&self.status, &written) {
-                    self.tell(happening);
+                self.status_schedule.backoff.succeeded();
+                for event in of_set(&self.status, &written) {
+                    self.record_event(event);
                 }
                 self.status = written;
                 self.schedule_status(ctx);
             }
-            Err(error) if error.is_not_found() => {} // the set is gone; the watch will say so
+            Err(error) if error.is_not_found() => {} // the watch will report the deletion
             Err(error) => {
-                let delay = self.status_writes.backoff.failed();
+                let delay = self.status_schedule.backoff.failed();
                 warn!(
                     replica_set = %self.id, error = error.text(), ?delay,
                     "failed to write the status, retrying"
                 );
-                self.status_writes.due = true;
-                self.status_later(delay, ctx);
+                self.status_schedule.dirty = true;
+                self.schedule_status_after(delay, ctx);
             }
         }
     }

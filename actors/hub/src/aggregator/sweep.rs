@@ -1,8 +1,7 @@
-//! The regular look at which works there are, beside the watch that tells of them.
+//! Lists a set's works: at startup to fill the cache, and periodically to check it.
 //!
-//! A watch that has lost an event, or a router that has, would leave a set at odds with its works for
-//! ever. What differs is read anew, one by one, and taken like any other fact; each difference is a
-//! defect, and counted.
+//! If the watch or the router lost an event, the cache would stay stale forever. The sweep
+//! refetches each work that differs. Every difference indicates a bug and is counted.
 
 use std::collections::HashSet;
 
@@ -17,11 +16,11 @@ use tracing::{debug, warn};
 
 use super::state::{Listing, ReplicaSetAggregator};
 use crate::metrics;
-use crate::views::{ObjectName, OwnedWork, WorkReducer, WorkView, version_of};
+use crate::views::{ObjectName, OwnedWork, WorkReducer, WorkView, parse_version};
 use crate::write_error::WriteError;
 
-/// Works in one answer: names, labels and annotations only, 1 KB each.
-const PAGE: u32 = 500;
+/// Works per page. Only metadata is listed, about 1 KB per work.
+const PAGE_SIZE: u32 = 500;
 
 impl ReplicaSetAggregator {
     /// Returns the label selector for the works of this set.
@@ -31,7 +30,7 @@ impl ReplicaSetAggregator {
         format!("{label}={owner}")
     }
 
-    /// Lists the works of this set, which is how a new life begins.
+    /// Lists the works of this set to fill the cache after a start or restart.
     pub(super) fn list_works(&mut self, ctx: &mut Context<Self>) {
         let params = ListParams::default().labels(&self.work_selector());
         let works: Api<WorkView> = Api::all(self.deps.client.clone());
@@ -46,22 +45,22 @@ impl ReplicaSetAggregator {
         ctx.spawn(task.into_actor(self).map(|result, actor, ctx| {
             match result
                 .map_err(WriteError::from)
-                .and_then(|answer| answer.map_err(Into::into))
+                .and_then(|response| response.map_err(Into::into))
             {
                 Ok(list) => {
                     actor.set.tick(Timestamp::now());
                     for OwnedWork { key, facts, .. } in list {
-                        if !actor.fresher_than_list.contains(&key) {
+                        if !actor.changed_during_list.contains(&key) {
                             actor.set.set_work(key, facts);
                         }
                     }
-                    actor.listing = Listing::Not;
-                    actor.fresher_than_list.clear();
-                    actor.status_writes.due = true;
-                    actor.pump(ctx);
+                    actor.listing = Listing::Idle;
+                    actor.changed_during_list.clear();
+                    actor.status_schedule.dirty = true;
+                    actor.reconcile(ctx);
                 }
                 Err(error) => {
-                    let delay = actor.status_writes.backoff.failed();
+                    let delay = actor.status_schedule.backoff.failed();
                     warn!(
                         replica_set = %actor.id, error = error.text(),
                         "failed to list works, retrying"
@@ -72,62 +71,62 @@ impl ReplicaSetAggregator {
         }));
     }
 
-    /// Lists what there is of the works, and compares.
+    /// Lists the metadata of the set's works and compares it with the cache.
     pub(super) fn sweep(&mut self, ctx: &mut Context<Self>) {
-        if !self.complete() || self.listing != Listing::Not {
+        if !self.can_reconcile() || self.listing != Listing::Idle {
             return;
         }
         self.listing = Listing::Sweep;
-        self.fresher_than_list.clear();
+        self.changed_during_list.clear();
         let works: Api<WorkView> = Api::all(self.deps.client.clone());
         let task = self.deps.io.run(list(works, self.work_selector()));
         ctx.spawn(task.into_actor(self).map(|result, actor, ctx| {
             let listed = result.map_err(WriteError::from);
-            match listed.and_then(|answer| answer.map_err(Into::into)) {
+            match listed.and_then(|response| response.map_err(Into::into)) {
                 Ok(listed) => actor.compare(&listed, ctx),
-                // The next one is not far.
+                // The next sweep serves as the retry.
                 Err(error) => {
                     debug!(replica_set = %actor.id, error = error.text(), "periodic sweep failed");
                 }
             }
-            actor.listing = Listing::Not;
-            actor.fresher_than_list.clear();
+            actor.listing = Listing::Idle;
+            actor.changed_during_list.clear();
         }));
     }
 
     fn compare(&mut self, listed: &[ObjectMeta], ctx: &mut Context<Self>) {
-        let mut there = HashSet::new();
-        let mut differ = Vec::new();
+        let mut existing = HashSet::new();
+        let mut stale = Vec::new();
         for meta in listed {
-            let ObjectName { namespace, name } = ObjectName::of(meta);
+            let ObjectName { namespace, name } = ObjectName::from_meta(meta);
             let key = WorkKey {
                 cluster: namespace,
                 name,
             };
             let known = self.set.work(&key);
-            let version = version_of(meta);
+            let version = parse_version(meta);
             if known.is_none_or(|known| known.version != version) {
-                differ.push((key.clone(), known.and_then(|known| known.version)));
+                stale.push((key.clone(), known.and_then(|known| known.version)));
             }
-            there.insert(key);
+            existing.insert(key);
         }
-        let gone = self.set.work_keys().filter(|key| !there.contains(*key));
-        differ.extend(gone.map(|key| (key.clone(), self.version_known(key))));
-        // What was told since the list was asked for is newer than it.
-        differ.retain(|(key, _)| {
-            !self.fresher_than_list.contains(key) && !self.in_flight.contains(key)
+        let gone = self.set.work_keys().filter(|key| !existing.contains(*key));
+        stale.extend(gone.map(|key| (key.clone(), self.cached_version(key))));
+        // Updates received since the list began are newer than the list.
+        stale.retain(|(key, _)| {
+            !self.changed_during_list.contains(key) && !self.in_flight.contains(key)
         });
-        for (key, known) in differ {
-            self.read_again(key, known, ctx);
+        for (key, known) in stale {
+            self.refetch(key, known, ctx);
         }
     }
 
-    fn version_known(&self, key: &WorkKey) -> Option<u64> {
+    fn cached_version(&self, key: &WorkKey) -> Option<u64> {
         self.set.work(key).and_then(|known| known.version)
     }
 
-    /// Reads one work that is not as it was told to be, of which this version is `known`.
-    fn read_again(&self, key: WorkKey, known: Option<u64>, ctx: &mut Context<Self>) {
+    /// Refetches a work that differs from its cached version, `known`.
+    fn refetch(&self, key: WorkKey, known: Option<u64>, ctx: &mut Context<Self>) {
         let works: Api<WorkView> = Api::namespaced(self.deps.client.clone(), &key.cluster);
         let name = key.name.clone();
         let task = self.deps.io.run(async move {
@@ -139,29 +138,29 @@ impl ReplicaSetAggregator {
             let Ok(Ok(facts)) = result else {
                 return; // the next sweep finds it again
             };
-            if actor.version_known(&key) != known {
-                return; // it has been told meanwhile
+            if actor.cached_version(&key) != known {
+                return; // an update arrived in the meantime
             }
             warn!(
                 replica_set = %actor.id, cluster = key.cluster, work = key.name,
                 "sweep found a stale work in the cache"
             );
-            metrics::work_differed();
-            // Whatever was known of it: a hub that was put back to a backup has lower versions.
+            metrics::stale_work_found();
+            // Skip the version check: a hub restored from a backup has lower versions.
             actor.set.tick(Timestamp::now());
             match facts {
                 Some(facts) => actor.set.set_work(key, facts),
                 None => actor.work_changed(key, None),
             }
-            actor.status_writes.due = true;
-            actor.pump(ctx);
+            actor.status_schedule.dirty = true;
+            actor.reconcile(ctx);
         }));
     }
 }
 
 async fn list(works: Api<WorkView>, selector: String) -> kube::Result<Vec<ObjectMeta>> {
     let mut all = Vec::new();
-    let mut params = ListParams::default().labels(&selector).limit(PAGE);
+    let mut params = ListParams::default().labels(&selector).limit(PAGE_SIZE);
     loop {
         let page = works.list_metadata(&params).await?;
         let meta = |item: PartialObjectMeta<WorkView>| item.metadata;

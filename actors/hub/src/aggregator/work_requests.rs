@@ -20,18 +20,18 @@ use serde_json::value::RawValue;
 use crate::views::{WorkReducer, WorkView};
 use crate::write_error::WriteError;
 
-/// A successful write.
+/// The result of a successful write.
 #[derive(Debug)]
-pub(super) enum Written {
+pub(super) enum WriteOutcome {
     /// The stored work. `None` if it lacks the owner label.
     Work(Option<Box<WorkFacts>>),
-    /// Deletion was accepted; the watch tells when the work is gone.
+    /// The deletion was accepted. The watch reports when the work is gone.
     DeleteAccepted,
-    /// There was nothing to delete.
+    /// The work does not exist.
     Absent,
 }
 
-impl Written {
+impl WriteOutcome {
     fn stored(work: WorkView) -> Self {
         let owned = WorkReducer::default().reduce(work).ok();
         Self::Work(owned.map(|owned| Box::new(owned.facts)))
@@ -107,7 +107,7 @@ impl WorkPatch {
                     operations.push(json!({"op": "add", "path": path, "value": value}));
                 }
                 Some(version) => operations.extend([
-                    // Annotations that somebody has added since must not be replaced.
+                    // Do not overwrite annotations added in the meantime.
                     json!({"op": "test", "path": "/metadata/resourceVersion",
                                 "value": version}),
                     json!({"op": "add", "path": "/metadata/annotations",
@@ -132,18 +132,18 @@ impl WorkPatch {
             body.push(b',');
         }
         if let Some(value) = self.template.as_deref() {
-            // "add" replaces what is there and does not mind when nothing is.
+            // Unlike "replace", "add" works whether or not the field exists.
             let (op, path) = ("add", "/spec");
             serde_json::to_writer(&mut body, &Spec { op, path, value })?;
         } else {
-            body.pop(); // the last comma; there is no patch without operations
+            body.pop(); // the trailing comma; there is always at least one operation
         }
         body.push(b']');
         Ok(body)
     }
 }
 
-/// A JSON pointer (RFC 6901) to an entry of `labels` or `annotations`.
+/// Returns a JSON pointer (RFC 6901) to an entry of `labels` or `annotations`.
 fn metadata_path(map: &str, key: &str) -> String {
     let key = key.replace('~', "~0").replace('/', "~1");
     format!("/metadata/{map}/{key}")
@@ -186,20 +186,20 @@ fn encode_work(
     serde_json::to_vec(&body)
 }
 
-/// Sends one write; runs on a worker thread.
-pub(super) async fn carry_out(
+/// Encodes and sends one write. Runs on a worker.
+pub(super) async fn send(
     client: kube::Client,
     key: WorkKey,
     owner: String,
     request: WorkRequest,
-) -> Result<Written, WriteError> {
+) -> Result<WriteOutcome, WriteError> {
     let url = ManifestWork::url_path(&(), Some(&key.cluster));
     match request {
         WorkRequest::Create { labels, template } => {
             let body = encode_work(&key, &labels, &template)?;
             let request = Request::new(url).create(&PostParams::default(), body)?;
             match client.request::<WorkView>(request).await {
-                Ok(work) => Ok(Written::stored(work)),
+                Ok(work) => Ok(WriteOutcome::stored(work)),
                 Err(kube::Error::Api(status)) if status.is_already_exists() => {
                     adopt(client, &key, &owner).await
                 }
@@ -213,25 +213,29 @@ pub(super) async fn carry_out(
                 .header(http::header::ACCEPT, "application/json")
                 .body(changes.encode()?)?;
             match client.request::<WorkView>(request).await {
-                Ok(work) => Ok(Written::stored(work)),
-                // Deleted since it was seen: the comparison that follows creates it again.
-                Err(kube::Error::Api(status)) if status.is_not_found() => Ok(Written::Absent),
+                Ok(work) => Ok(WriteOutcome::stored(work)),
+                // Deleted in the meantime. The next reconcile recreates it.
+                Err(kube::Error::Api(status)) if status.is_not_found() => Ok(WriteOutcome::Absent),
                 Err(error) => Err(error.into()),
             }
         }
         WorkRequest::Delete => {
             let works: Api<WorkView> = Api::namespaced(client, &key.cluster);
             match works.delete(&key.name, &DeleteParams::default()).await {
-                Ok(_) => Ok(Written::DeleteAccepted),
-                Err(kube::Error::Api(status)) if status.is_not_found() => Ok(Written::Absent),
+                Ok(_) => Ok(WriteOutcome::DeleteAccepted),
+                Err(kube::Error::Api(status)) if status.is_not_found() => Ok(WriteOutcome::Absent),
                 Err(error) => Err(error.into()),
             }
         }
     }
 }
 
-/// A work of the wanted name exists: it is ours if it carries our label.
-async fn adopt(client: kube::Client, key: &WorkKey, owner: &str) -> Result<Written, WriteError> {
+/// Adopts an existing work of the desired name if it has this set's owner label.
+async fn adopt(
+    client: kube::Client,
+    key: &WorkKey,
+    owner: &str,
+) -> Result<WriteOutcome, WriteError> {
     let works: Api<WorkView> = Api::namespaced(client, &key.cluster);
     let work = works.get(&key.name).await?;
     let label = names::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY;
@@ -241,8 +245,11 @@ async fn adopt(client: kube::Client, key: &WorkKey, owner: &str) -> Result<Writt
         .map(String::as_str)
         == Some(owner)
     {
-        Ok(Written::stored(work))
+        Ok(WriteOutcome::stored(work))
     } else {
-        Err(WriteError::NotOurs(format!("{}/{}", key.cluster, key.name)))
+        Err(WriteError::WorkNotOwned(format!(
+            "{}/{}",
+            key.cluster, key.name
+        )))
     }
 }

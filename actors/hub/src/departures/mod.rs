@@ -1,14 +1,14 @@
-//! Clusters whose agents are away: says so where users look, and lets go the works of clusters that
-//! somebody gave up ([`muster_core::departures`] has the rules).
+//! Reports offline agents on ManagedClusters and works, and releases the works of abandoned
+//! clusters. The rules are in [`muster_core::departures`].
 //!
 //! ```text
-//! ManagedClusters, who is connected ──► clusters to look at ──► works being deleted there
-//! works with the label muster.dev/abandoned ──────────────────────┘
+//! ManagedClusters, presence, PendingDeletions ──► departed clusters ──► their terminating works
+//! works with the label muster.dev/abandoned ──────────────────────────────┘
 //! ```
 //!
-//! Works are read only where there is something to look for: in the namespaces of clusters that are
-//! away, given up, or have pending deletions but no ManagedCluster; now and then, some at a time. The
-//! grace of a work that was given up is kept in its own condition, so a restart does not begin it anew.
+//! Works are listed in periodic, bounded rounds, and only for clusters that are offline, are
+//! abandoned, or have pending deletions but no ManagedCluster. A work's condition stores the start
+//! of its grace period, so a restart does not reset it.
 
 mod round;
 
@@ -25,48 +25,48 @@ use jiff::Timestamp;
 use kube::Api;
 use kube::runtime::watcher;
 use muster_api::constants as names;
-use muster_core::departures::{Departure, GivenUp, availability};
+use muster_core::departures::{AbandonReason, Departure, availability};
 use muster_runtime::supervision::{Snapshot, Stop};
 use muster_runtime::watching::{Seen, watch};
 use serde::Serialize;
 use tokio::time::timeout;
 use tracing::debug;
 
-use self::round::{Availability, Look, look};
+use self::round::{AvailabilityUpdate, Round, run_round};
 use crate::HubDeps;
-use crate::known_keys::Known;
-use crate::managed_clusters::{ClusterEvent, ClusterSeen, watch_clusters};
+use crate::known_keys::KnownKeys;
+use crate::managed_clusters::{ClusterEvent, ClusterView, watch_clusters};
 use crate::pending_deletions::ListPendingDeletions;
-use crate::views::{FinishView, ObjectName};
+use crate::views::{DeletionView, ObjectName};
 
-/// Questions only: what this actor lives on comes from its streams.
-const MAILBOX: usize = 16;
-/// Clusters that are looked at in one round: at a list of 5 ms each it takes half a second.
-const CLUSTERS_A_ROUND: usize = 100;
-/// Works with the label that are looked at in one round; those that are let go make room.
-const WORKS_A_ROUND: usize = 500;
-/// Clusters without a ManagedCluster that are remembered; the first by name are forgotten.
-const REMEMBERED: usize = 10_000;
+/// The mailbox carries only queries. Watch events arrive through streams.
+const MAILBOX_CAPACITY: usize = 16;
+/// At 5 ms per list, a full round takes half a second.
+const CLUSTERS_PER_ROUND: usize = 100;
+/// Maximum number of labelled works per round. Released works make room for the rest.
+const WORKS_PER_ROUND: usize = 500;
+/// Maximum number of deleted clusters to remember. The first by name are evicted.
+const MAX_DELETED_CLUSTERS: usize = 10_000;
 /// How long to wait for pending deletions. A restarting actor must not hold up the round.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// One event of one of the watches.
+/// An event from one of the actor's watches.
 #[derive(Debug)]
 pub(super) enum Event {
     Cluster(ClusterEvent),
-    /// A labelled work and, if it is being deleted, what the label says.
-    Work(Seen<(ObjectName, Option<GivenUp>)>),
+    /// A labelled work and, if it is terminating, the meaning of its label.
+    Work(Seen<(ObjectName, Option<AbandonReason>)>),
 }
 
-/// What the actor publishes.
+/// The actor's snapshot.
 #[derive(Debug, Serialize)]
-struct State {
+struct DeparturesSnapshot {
     away: usize,
     given_up: usize,
     labelled_works: usize,
 }
 
-/// See the module.
+/// Reports offline agents and releases the works of abandoned clusters.
 #[derive(Debug)]
 pub struct Departures {
     deps: HubDeps,
@@ -74,14 +74,14 @@ pub struct Departures {
     work_watchers: Vec<Recipient<ListPendingDeletions>>,
     /// Clusters with pending deletions, as of the last round.
     pending_deletions: BTreeSet<String>,
-    known: Known<String>,
-    clusters: HashMap<String, ClusterSeen>,
+    known_clusters: KnownKeys<String>,
+    clusters: HashMap<String, ClusterView>,
     /// Clusters whose ManagedCluster was deleted: seen by this process, or recorded on a work.
-    gone: BTreeSet<String>,
-    /// Works with the label that are being deleted.
-    known_works: Known<ObjectName>,
-    looking: bool,
-    /// The last cluster of the last round: the next one goes on after it.
+    deleted_clusters: BTreeSet<String>,
+    /// Terminating works that a user labelled as abandoned.
+    known_works: KnownKeys<ObjectName>,
+    round_in_flight: bool,
+    /// The last cluster of the previous round. The next round continues after it.
     cursor: String,
 }
 
@@ -97,16 +97,17 @@ impl Departures {
             deps,
             work_watchers,
             pending_deletions: BTreeSet::new(),
-            known: Known::default(),
+            known_clusters: KnownKeys::default(),
             clusters: HashMap::new(),
-            gone: BTreeSet::new(),
-            known_works: Known::default(),
-            looking: false,
+            deleted_clusters: BTreeSet::new(),
+            known_works: KnownKeys::default(),
+            round_in_flight: false,
             cursor: String::new(),
         }
     }
 
-    /// What agents say of themselves: whether they are connected, and since when.
+    /// Returns whether each agent is connected, and since when. Omits agents that disconnected less
+    /// than `away_after` ago.
     fn agents(&self) -> BTreeMap<String, (bool, Timestamp)> {
         let now = Timestamp::now();
         let grace = self.deps.settings.away_after;
@@ -114,8 +115,8 @@ impl Departures {
             return BTreeMap::new();
         };
         let settled = |connected: bool, since: Timestamp| {
-            let gone_for = Duration::try_from(now.duration_since(since));
-            connected || gone_for.unwrap_or_default() >= grace
+            let elapsed = Duration::try_from(now.duration_since(since));
+            connected || elapsed.unwrap_or_default() >= grace
         };
         let agents = agents.borrow();
         let all = agents
@@ -125,28 +126,28 @@ impl Departures {
             .collect()
     }
 
-    /// Clusters whose works may wait for nobody.
+    /// Returns the clusters whose agents may never clean up their works.
     fn departures(&self) -> BTreeMap<String, Departure> {
         let agents = self.agents();
-        let connected = |cluster: &str| agents.get(cluster).is_some_and(|(is, _)| *is);
+        let connected = |cluster: &str| agents.get(cluster).is_some_and(|(online, _)| *online);
         let mut all = BTreeMap::new();
         for (cluster, (is_connected, since)) in &agents {
             if !is_connected {
-                all.insert(cluster.clone(), Departure::Away(*since));
+                all.insert(cluster.clone(), Departure::Offline(*since));
             }
         }
         for (name, cluster) in &self.clusters {
-            if connected(name) && cluster.given_up != Some(GivenUp::Annotated) {
-                continue; // it is there, and cleans up
+            if connected(name) && cluster.abandoned != Some(AbandonReason::Annotated) {
+                continue; // its agent will clean up
             }
-            if let Some(why) = cluster.given_up {
-                all.insert(name.clone(), Departure::GivenUp(why));
-            } else if let Some(since) = cluster.away {
-                all.entry(name.clone()).or_insert(Departure::Away(since));
+            if let Some(cause) = cluster.abandoned {
+                all.insert(name.clone(), Departure::Abandoned(cause));
+            } else if let Some(since) = cluster.offline_since {
+                all.entry(name.clone()).or_insert(Departure::Offline(since));
             }
         }
-        for name in self.gone.iter().filter(|name| !connected(name)) {
-            all.insert(name.clone(), Departure::GivenUp(GivenUp::Deleted));
+        for name in self.deleted_clusters.iter().filter(|name| !connected(name)) {
+            all.insert(name.clone(), Departure::Abandoned(AbandonReason::Deleted));
         }
         let report_after = self.deps.settings.away_after;
         for name in &self.pending_deletions {
@@ -158,21 +159,21 @@ impl Departures {
         all
     }
 
-    /// Conditions of ManagedClusters that are not as their agents say.
-    fn outdated(&self) -> Vec<Availability> {
+    /// Returns updates for the ManagedCluster conditions that disagree with agent presence.
+    fn availability_updates(&self) -> Vec<AvailabilityUpdate> {
         let agents = self.agents();
         let outdated = agents.iter().filter_map(|(name, (connected, since))| {
             let cluster = self.clusters.get(name)?;
-            if cluster.others_say {
+            if cluster.externally_managed {
                 return None;
             }
             let condition = availability(cluster.available.as_deref(), *connected, *since)?;
-            Some(Availability {
+            Some(AvailabilityUpdate {
                 cluster: name.clone(),
                 condition,
             })
         });
-        outdated.take(CLUSTERS_A_ROUND).collect()
+        outdated.take(CLUSTERS_PER_ROUND).collect()
     }
 
     /// Fetches the pending deletions, then starts a round.
@@ -193,43 +194,43 @@ impl Departures {
                             debug!("failed to list pending deletions, retrying next round");
                         }
                     }
-                    actor.look(ctx);
+                    actor.start_round(ctx);
                 }),
         );
     }
 
-    /// Looks at the next clusters.
-    fn look(&mut self, ctx: &mut Context<Self>) {
-        if self.looking || !self.known.synced {
+    /// Starts a round for the next clusters, unless one is running.
+    fn start_round(&mut self, ctx: &mut Context<Self>) {
+        if self.round_in_flight || !self.known_clusters.synced {
             return;
         }
         let all = self.departures();
         let clusters = next_round(&all, &self.cursor);
-        let labelled = self.known_works.all.iter().take(WORKS_A_ROUND);
+        let labelled = self.known_works.all.iter().take(WORKS_PER_ROUND);
         let labelled: Vec<ObjectName> = labelled.cloned().collect();
-        let clusters_say = self.outdated();
-        if clusters.is_empty() && labelled.is_empty() && clusters_say.is_empty() {
+        let availability_updates = self.availability_updates();
+        if clusters.is_empty() && labelled.is_empty() && availability_updates.is_empty() {
             return;
         }
         self.cursor = clusters
             .last()
             .map_or_else(String::new, |(name, _)| name.clone());
-        self.looking = true;
-        let task = self.deps.io.run(look(Look {
+        self.round_in_flight = true;
+        let task = self.deps.io.run(run_round(Round {
             client: self.deps.client.clone(),
             events: self.deps.events.clone(),
             grace: self.deps.settings.abandon_after,
             clusters,
             labelled,
-            clusters_say,
+            availability_updates,
         }));
         ctx.spawn(task.into_actor(self).map(|result, actor, _| {
-            actor.looking = false;
+            actor.round_in_flight = false;
             match result {
                 Ok(empty) => {
-                    // Nobody makes works for a cluster that does not exist.
+                    // A deleted cluster gets no new works.
                     for cluster in empty {
-                        actor.gone.remove(&cluster);
+                        actor.deleted_clusters.remove(&cluster);
                     }
                 }
                 Err(error) => debug!(%error, "failed to check departed clusters"),
@@ -239,57 +240,57 @@ impl Departures {
 
     fn cluster_changed(&mut self, event: ClusterEvent) {
         match event {
-            ClusterEvent::Seen(Seen::Listing) => self.known.begin(),
-            ClusterEvent::Seen(Seen::Item(cluster) | Seen::Changed(cluster)) => {
-                self.known.seen(&cluster.name);
-                self.gone.remove(&cluster.name);
+            ClusterEvent::Watch(Seen::Listing) => self.known_clusters.begin_list(),
+            ClusterEvent::Watch(Seen::Item(cluster) | Seen::Changed(cluster)) => {
+                self.known_clusters.insert(&cluster.name);
+                self.deleted_clusters.remove(&cluster.name);
                 self.clusters.insert(cluster.name.clone(), cluster);
             }
-            ClusterEvent::Seen(Seen::Gone(cluster)) => {
-                self.known.gone(&cluster.name);
-                self.cluster_gone(cluster.name);
+            ClusterEvent::Watch(Seen::Gone(cluster)) => {
+                self.known_clusters.remove(&cluster.name);
+                self.cluster_deleted(cluster.name);
             }
-            ClusterEvent::Seen(Seen::Listed) => {
-                for name in self.known.complete() {
-                    self.cluster_gone(name);
+            ClusterEvent::Watch(Seen::Listed) => {
+                for name in self.known_clusters.finish_list() {
+                    self.cluster_deleted(name);
                 }
             }
-            // The router has logged it; what agents and labels say holds all the same.
-            ClusterEvent::Unreadable(_) => self.known.synced = true,
+            // The router logs this. Presence and work labels still apply.
+            ClusterEvent::Unreadable(_) => self.known_clusters.synced = true,
         }
     }
 
-    fn work_changed(&mut self, work: ObjectName, why: Option<GivenUp>) {
-        if why == Some(GivenUp::Labelled) {
-            self.known_works.seen(&work);
+    fn work_changed(&mut self, work: ObjectName, cause: Option<AbandonReason>) {
+        if cause == Some(AbandonReason::Labelled) {
+            self.known_works.insert(&work);
             return;
         }
-        self.known_works.gone(&work);
-        if why == Some(GivenUp::Deleted) && !self.clusters.contains_key(&work.namespace) {
-            remember(&mut self.gone, work.namespace);
+        self.known_works.remove(&work);
+        if cause == Some(AbandonReason::Deleted) && !self.clusters.contains_key(&work.namespace) {
+            remember(&mut self.deleted_clusters, work.namespace);
         }
     }
 
-    fn cluster_gone(&mut self, name: String) {
+    fn cluster_deleted(&mut self, name: String) {
         self.clusters.remove(&name);
-        remember(&mut self.gone, name);
+        remember(&mut self.deleted_clusters, name);
     }
 }
 
-/// The clusters after `cursor`, and when there are no more the first ones.
+/// Returns the next clusters after `cursor`, wrapping around at the end.
 fn next_round(all: &BTreeMap<String, Departure>, cursor: &str) -> Vec<(String, Departure)> {
     let (before, after): (Vec<_>, Vec<_>) =
         all.iter().partition(|(name, _)| name.as_str() <= cursor);
-    let round = after.into_iter().chain(before).take(CLUSTERS_A_ROUND);
+    let round = after.into_iter().chain(before).take(CLUSTERS_PER_ROUND);
     round
         .map(|(name, departure)| (name.clone(), *departure))
         .collect()
 }
 
-fn remember(gone: &mut BTreeSet<String>, name: String) {
-    gone.insert(name);
-    if gone.len() > REMEMBERED {
-        gone.pop_first();
+fn remember(deleted_clusters: &mut BTreeSet<String>, name: String) {
+    deleted_clusters.insert(name);
+    if deleted_clusters.len() > MAX_DELETED_CLUSTERS {
+        deleted_clusters.pop_first();
     }
 }
 
@@ -297,27 +298,27 @@ impl Actor for Departures {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
-        ctx.set_mailbox_capacity(MAILBOX);
+        ctx.set_mailbox_capacity(MAILBOX_CAPACITY);
         let clusters = watch_clusters(&self.deps, "departures/managedclusters");
         ctx.add_stream(clusters.map(Event::Cluster));
-        let works: Api<FinishView> = Api::all(self.deps.client.clone());
+        let works: Api<DeletionView> = Api::all(self.deps.client.clone());
         let labelled = watcher::Config::default().labels(names::ABANDONED);
         let stream = self.deps.health.stream("departures/manifestworks");
-        let name = |work: FinishView| {
+        let name = |work: DeletionView| {
             let deleting = work.metadata.deletion_timestamp.is_some();
-            let why = GivenUp::by_label(&work.metadata).filter(|_| deleting);
-            (ObjectName::of(&work.metadata), why)
+            let cause = AbandonReason::from_label(&work.metadata).filter(|_| deleting);
+            (ObjectName::from_meta(&work.metadata), cause)
         };
         ctx.add_stream(watch(&self.deps.io, works, labelled, stream, name).map(Event::Work));
-        ctx.run_interval(self.deps.settings.departures_every, Self::tick);
+        ctx.run_interval(self.deps.settings.departures_interval, Self::tick);
     }
 }
 
 impl Supervised for Departures {
     fn restarting(&mut self, _: &mut Self::Context) {
         let mut fresh = Self::new(self.deps.clone(), self.work_watchers.clone());
-        fresh.known.all = std::mem::take(&mut self.known.all);
-        fresh.gone = std::mem::take(&mut self.gone);
+        fresh.known_clusters.all = std::mem::take(&mut self.known_clusters.all);
+        fresh.deleted_clusters = std::mem::take(&mut self.deleted_clusters);
         *self = fresh;
     }
 }
@@ -326,18 +327,18 @@ impl StreamHandler<Event> for Departures {
     fn handle(&mut self, event: Event, _: &mut Self::Context) {
         match event {
             Event::Cluster(event) => self.cluster_changed(event),
-            Event::Work(Seen::Listing) => self.known_works.begin(),
-            Event::Work(Seen::Item((work, why)) | Seen::Changed((work, why))) => {
-                self.work_changed(work, why);
+            Event::Work(Seen::Listing) => self.known_works.begin_list(),
+            Event::Work(Seen::Item((work, cause)) | Seen::Changed((work, cause))) => {
+                self.work_changed(work, cause);
             }
-            Event::Work(Seen::Gone((work, _))) => self.known_works.gone(&work),
+            Event::Work(Seen::Gone((work, _))) => self.known_works.remove(&work),
             Event::Work(Seen::Listed) => {
-                self.known_works.complete();
+                self.known_works.finish_list();
             }
         }
     }
 
-    /// The streams end only with the runtime; the default would stop this actor.
+    /// Keeps the actor running, unlike the default. The streams end only with the runtime.
     fn finished(&mut self, _: &mut Self::Context) {}
 }
 
@@ -346,9 +347,9 @@ impl Handler<Snapshot> for Departures {
 
     fn handle(&mut self, _: Snapshot, _: &mut Self::Context) -> Self::Result {
         let all = self.departures();
-        let is_away = |departure: &&Departure| !matches!(departure, Departure::GivenUp(_));
-        let away = all.values().filter(is_away).count();
-        Snapshot::of(&State {
+        let is_offline = |departure: &&Departure| !matches!(departure, Departure::Abandoned(_));
+        let away = all.values().filter(is_offline).count();
+        Snapshot::of(&DeparturesSnapshot {
             away,
             given_up: all.len() - away,
             labelled_works: self.known_works.all.len(),
@@ -359,7 +360,7 @@ impl Handler<Snapshot> for Departures {
 impl Handler<Stop> for Departures {
     type Result = ();
 
-    /// Nothing to flush: what was cut off is looked at again by the next life.
+    /// Stops immediately. An interrupted round is repeated after the next start.
     fn handle(&mut self, _: Stop, ctx: &mut Self::Context) {
         ctx.stop();
     }
@@ -370,31 +371,34 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_cluster_has_its_round_however_many_are_away() {
-        let away = Departure::Away(Timestamp::UNIX_EPOCH);
+    fn rounds_cycle_through_all_offline_clusters() {
+        let away = Departure::Offline(Timestamp::UNIX_EPOCH);
         let all: BTreeMap<String, Departure> =
             (0..250).map(|n| (format!("c{n:03}"), away)).collect();
         let mut cursor = String::new();
         let mut seen = Vec::new();
         for _ in 0..5 {
             let round = next_round(&all, &cursor);
-            assert_eq!(round.len(), CLUSTERS_A_ROUND);
+            assert_eq!(round.len(), CLUSTERS_PER_ROUND);
             cursor = round.last().unwrap().0.clone();
             seen.extend(round.into_iter().map(|(name, _)| name));
         }
         let first: BTreeSet<&String> = seen[..250].iter().collect();
-        assert_eq!(first.len(), 250, "each once before any twice");
+        assert_eq!(first.len(), 250, "no cluster repeats within a cycle");
         assert_eq!(seen[..250], seen[250..]);
         let few: BTreeMap<String, Departure> = [("c1".to_owned(), away)].into();
         assert_eq!(next_round(&few, "c1").len(), 1);
     }
 
     #[test]
-    fn only_so_many_deleted_clusters_are_remembered() {
-        let mut gone = BTreeSet::new();
-        for n in 0..REMEMBERED + 7 {
-            remember(&mut gone, format!("c{n:06}"));
+    fn the_set_of_deleted_clusters_is_bounded() {
+        let mut deleted_clusters = BTreeSet::new();
+        for n in 0..MAX_DELETED_CLUSTERS + 7 {
+            remember(&mut deleted_clusters, format!("c{n:06}"));
         }
-        assert_eq!((gone.len(), gone.contains("c000006")), (REMEMBERED, false));
+        assert_eq!(
+            (deleted_clusters.len(), deleted_clusters.contains("c000006")),
+            (MAX_DELETED_CLUSTERS, false)
+        );
     }
 }

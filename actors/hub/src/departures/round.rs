@@ -1,4 +1,4 @@
-//! One look at the works of clusters whose agents are away; runs on a worker thread.
+//! One round of checks on the works of departed clusters. Runs on a worker.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use muster_api::cluster::ManagedCluster;
 use muster_api::constants as names;
 use muster_api::work::ManifestWork;
 use muster_core::conditions::set;
-use muster_core::departures::{Departure, GivenUp, Step, decide};
+use muster_core::departures::{AbandonReason, Departure, DepartureAction, decide};
 use muster_core::events::{Happening, reasons};
 use muster_runtime::events::{Recorder, reference};
 use muster_workclient::api_text::text;
@@ -19,46 +19,45 @@ use serde_json::json;
 use tracing::{info, warn};
 
 use crate::metrics;
-use crate::views::{FinishView, ObjectName};
+use crate::views::{DeletionView, ObjectName};
 
-/// Works in one answer.
-const PAGE: u32 = 500;
+/// Works per page of a list.
+const PAGE_SIZE: u32 = 500;
 
-/// What a ManagedCluster is to say of its agent.
+/// The desired `Available` condition of a ManagedCluster.
 #[derive(Debug)]
-pub(super) struct Availability {
+pub(super) struct AvailabilityUpdate {
     pub(super) cluster: String,
     pub(super) condition: Condition,
 }
 
-/// What is looked at.
-pub(super) struct Look {
+/// The clusters and works to process in one round.
+pub(super) struct Round {
     pub(super) client: Client,
     pub(super) events: Option<Recorder>,
     pub(super) grace: Duration,
     pub(super) clusters: Vec<(String, Departure)>,
     pub(super) labelled: Vec<ObjectName>,
-    pub(super) clusters_say: Vec<Availability>,
+    pub(super) availability_updates: Vec<AvailabilityUpdate>,
 }
 
-/// Looks once at everything; gives the clusters that have no works. What fails is tried again by the
-/// next look.
-pub(super) async fn look(look: Look) -> Vec<String> {
-    for say in &look.clusters_say {
-        if let Err(error) = look.say_of_cluster(say).await {
+/// Runs the round and returns the clusters that have no works. A later round retries failures.
+pub(super) async fn run_round(round: Round) -> Vec<String> {
+    for update in &round.availability_updates {
+        if let Err(error) = round.update_availability(update).await {
             warn!(
-                cluster = say.cluster,
+                cluster = update.cluster,
                 error = text(&error),
                 "failed to update cluster availability, retrying"
             );
         }
     }
-    for name in &look.labelled {
-        let works: Api<FinishView> = Api::namespaced(look.client.clone(), &name.namespace);
+    for name in &round.labelled {
+        let works: Api<DeletionView> = Api::namespaced(round.client.clone(), &name.namespace);
         match works.get_opt(&name.name).await {
             Ok(Some(work)) => {
-                let departure = Departure::GivenUp(GivenUp::Labelled);
-                look.take_step(&work, departure).await;
+                let departure = Departure::Abandoned(AbandonReason::Labelled);
+                round.process_work(&work, departure).await;
             }
             Ok(None) => {}
             Err(error) => {
@@ -67,8 +66,8 @@ pub(super) async fn look(look: Look) -> Vec<String> {
         }
     }
     let mut empty = Vec::new();
-    for (cluster, departure) in &look.clusters {
-        match look.look_at_cluster(cluster, *departure).await {
+    for (cluster, departure) in &round.clusters {
+        match round.process_cluster(cluster, *departure).await {
             Ok(0) => empty.push(cluster.clone()),
             Ok(_) => {}
             Err(error) => warn!(
@@ -81,80 +80,85 @@ pub(super) async fn look(look: Look) -> Vec<String> {
     empty
 }
 
-impl Look {
-    async fn say_of_cluster(&self, say: &Availability) -> kube::Result<()> {
+impl Round {
+    async fn update_availability(&self, update: &AvailabilityUpdate) -> kube::Result<()> {
         let clusters: Api<ManagedCluster> = Api::all(self.client.clone());
-        let Some(cluster) = clusters.get_opt(&say.cluster).await? else {
+        let Some(cluster) = clusters.get_opt(&update.cluster).await? else {
             return Ok(());
         };
         let mut conditions = cluster.status.unwrap_or_default().conditions;
-        if set(&mut conditions, say.condition.clone()) {
+        if set(&mut conditions, update.condition.clone()) {
             let patch = json!({
                 "metadata": {"resourceVersion": cluster.metadata.resource_version},
                 "status": {"conditions": conditions}});
             let params = PatchParams::default();
             clusters
-                .patch_status(&say.cluster, &params, &Patch::Merge(patch))
+                .patch_status(&update.cluster, &params, &Patch::Merge(patch))
                 .await?;
         }
         Ok(())
     }
 
-    /// Gives the number of works that there are.
-    async fn look_at_cluster(&self, cluster: &str, departure: Departure) -> kube::Result<usize> {
-        let works: Api<FinishView> = Api::namespaced(self.client.clone(), cluster);
-        let mut number = 0;
-        let mut params = ListParams::default().limit(PAGE);
+    /// Processes all works of a cluster and returns their number.
+    async fn process_cluster(&self, cluster: &str, departure: Departure) -> kube::Result<usize> {
+        let works: Api<DeletionView> = Api::namespaced(self.client.clone(), cluster);
+        let mut count = 0;
+        let mut params = ListParams::default().limit(PAGE_SIZE);
         loop {
             let page = works.list(&params).await?;
-            number += page.items.len();
+            count += page.items.len();
             for work in &page.items {
-                self.take_step(work, departure).await;
+                self.process_work(work, departure).await;
             }
             match page.metadata.continue_ {
                 Some(token) if !token.is_empty() => params = params.continue_token(&token),
-                _ => return Ok(number),
+                _ => return Ok(count),
             }
         }
     }
 
-    async fn take_step(&self, work: &FinishView, departure: Departure) {
+    async fn process_work(&self, work: &DeletionView, departure: Departure) {
         let now = Timestamp::now();
-        let step = decide(
+        let action = decide(
             &work.metadata,
             work.conditions(),
             departure,
             self.grace,
             now,
         );
-        let done = match step {
-            Step::Leave => return,
-            Step::Say(condition) => self.say(work, departure, *condition).await,
-            Step::LetGo => self.let_go(work).await,
+        let result = match action {
+            DepartureAction::Skip => return,
+            DepartureAction::SetCondition(condition) => {
+                self.set_condition(work, departure, *condition).await
+            }
+            DepartureAction::Release => self.release(work).await,
         };
-        if let Err(error) = done {
-            let work = ObjectName::of(&work.metadata);
-            warn!(%work, error = text(&error), "failed to process a work waiting for its agent, retrying");
+        if let Err(error) = result {
+            let work = ObjectName::from_meta(&work.metadata);
+            warn!(
+                %work, error = text(&error),
+                "failed to process a work waiting for its agent, retrying"
+            );
         }
     }
 
-    /// The same object as was looked at.
-    fn api_of(&self, work: &FinishView) -> (Api<FinishView>, String) {
-        let ObjectName { namespace, name } = ObjectName::of(&work.metadata);
+    /// Returns the API and name that address `work`.
+    fn api_for(&self, work: &DeletionView) -> (Api<DeletionView>, String) {
+        let ObjectName { namespace, name } = ObjectName::from_meta(&work.metadata);
         (Api::namespaced(self.client.clone(), &namespace), name)
     }
 
-    async fn say(
+    async fn set_condition(
         &self,
-        work: &FinishView,
+        work: &DeletionView,
         departure: Departure,
         condition: Condition,
     ) -> kube::Result<()> {
-        let (works, name) = self.api_of(work);
+        let (works, name) = self.api_for(work);
         let mut version = work.metadata.resource_version.clone();
         // A deleted ManagedCluster leaves no trace, and the grace period must survive a restart.
-        if departure == Departure::GivenUp(GivenUp::Deleted)
-            && GivenUp::by_label(&work.metadata).is_none()
+        if departure == Departure::Abandoned(AbandonReason::Deleted)
+            && AbandonReason::from_label(&work.metadata).is_none()
         {
             let label = Patch::Merge(json!({"metadata": {
                 "resourceVersion": version,
@@ -164,13 +168,13 @@ impl Look {
                 .await?;
             version = labelled.metadata.resource_version;
         }
-        let happening = match &*condition.reason {
+        let event = match &*condition.reason {
             names::REASON_CLUSTER_ABANDONED => {
                 Happening::warning(reasons::CLUSTER_ABANDONED, &*condition.message)
             }
             _ => Happening::warning(reasons::AGENT_AWAY, &*condition.message),
         };
-        // Not by `set`, which keeps the time of a condition that stays True: the grace begins now.
+        // `set` would keep the old transition time, but it must mark the start of the grace period.
         let mut conditions = work.conditions().to_vec();
         conditions.retain(|known| known.type_ != condition.type_);
         conditions.push(condition);
@@ -180,12 +184,12 @@ impl Look {
         works
             .patch_status(&name, &PatchParams::default(), &Patch::Merge(patch))
             .await?;
-        self.tell(work, happening);
+        self.record_event(work, event);
         Ok(())
     }
 
-    async fn let_go(&self, work: &FinishView) -> kube::Result<()> {
-        let (works, name) = self.api_of(work);
+    async fn release(&self, work: &DeletionView) -> kube::Result<()> {
+        let (works, name) = self.api_for(work);
         let finalizers = work.metadata.finalizers.iter().flatten();
         let others: Vec<&String> = finalizers
             .filter(|name| *name != names::MANIFEST_WORK_FINALIZER)
@@ -196,16 +200,19 @@ impl Look {
             .patch_metadata(&name, &PatchParams::default(), &Patch::Merge(patch))
             .await?;
         metrics::work_abandoned();
-        let text = "the cluster was given up: the work goes, and its objects stay in the cluster";
-        info!(work = %ObjectName::of(&work.metadata), "released a work of an abandoned cluster");
-        self.tell(work, Happening::warning(reasons::CLUSTER_ABANDONED, text));
+        let text = "cluster abandoned: removed the work and left its objects in the cluster";
+        info!(
+            work = %ObjectName::from_meta(&work.metadata),
+            "released a work of an abandoned cluster"
+        );
+        self.record_event(work, Happening::warning(reasons::CLUSTER_ABANDONED, text));
         Ok(())
     }
 
-    fn tell(&self, work: &FinishView, happening: Happening) {
+    fn record_event(&self, work: &DeletionView, event: Happening) {
         if let Some(events) = &self.events {
             let (version, kind) = (ManifestWork::api_version(&()), ManifestWork::kind(&()));
-            events.tell(reference(&version, &kind, &work.metadata), happening);
+            events.tell(reference(&version, &kind, &work.metadata), event);
         }
     }
 }

@@ -1,15 +1,14 @@
-//! Deletes works some time after they have finished, where they ask for it
-//! (`deleteOption.ttlSecondsAfterFinished`; [`muster_core::finished_works`] has the rule).
+//! Deletes finished works when their `deleteOption.ttlSecondsAfterFinished` expires. The rule is in
+//! [`muster_core::finished_works`].
 //!
 //! ```text
-//! works of no replica set ──watch──► due? ──► queue by time ──► delete ──► the agent cleans up
+//! standalone works ──watch──► expiry queue ──► delete ──► the agent cleans up
 //! ```
 //!
-//! Only works that wait for their end are kept, a few words each; the works of replica sets do
-//! not even reach this process through this watch. A deletion is bound to the version of the work
-//! that was looked at: if the work has changed since, or is another one of the same name, the
-//! server refuses and the watch has the news. Nothing is lost with a restart, since all of it
-//! follows from the works themselves.
+//! Only works with an expiry time are queued, and the watch excludes the works of replica sets.
+//! Each deletion has the work's UID and resource version as preconditions. If the work changed or
+//! was recreated, the server rejects the request and the watch delivers the new state. All state
+//! comes from the works, so a restart loses nothing.
 
 mod expiry_queue;
 
@@ -26,56 +25,56 @@ use kube::runtime::watcher;
 use kube::{Api, Client};
 use muster_api::constants as names;
 use muster_core::departures::is_unanswered;
-use muster_core::finished_works::{due, left};
+use muster_core::finished_works::{expires_at, time_until};
 use muster_runtime::supervision::{IoError, Snapshot, Stop};
 use muster_runtime::watching::{Seen, watch_steps};
 use muster_workqueue::Retry;
 use serde::Serialize;
 use tracing::{debug, info, warn};
 
-use self::expiry_queue::{End, Queue};
+use self::expiry_queue::{Expiry, ExpiryQueue};
 use crate::HubDeps;
 use crate::metrics;
 use crate::pending_deletions::{DeletionTracker, ListPendingDeletions};
-use crate::views::{FinishView, ObjectName};
+use crate::views::{DeletionView, ObjectName};
 use crate::work_events::WorkEvents;
 use crate::write_error::WriteError;
 
-/// Questions only: what this actor lives on comes from its stream.
-const MAILBOX: usize = 16;
-/// Deletions under way, so that a hub that was away does not send thousands at once.
-const AT_A_TIME: usize = 16;
-/// The wall clock may be set, or run on while the machine sleeps, so it is looked at this often.
-const LONGEST_WAIT: Duration = Duration::from_secs(60);
+/// The mailbox carries only queries. Watch events arrive through a stream.
+const MAILBOX_CAPACITY: usize = 16;
+/// Maximum concurrent deletions, so that the hub does not send thousands at once after downtime.
+const MAX_IN_FLIGHT: usize = 16;
+/// Maximum timer delay. The wall clock can jump, or advance while the machine is suspended.
+const MAX_TIMER_DELAY: Duration = Duration::from_secs(60);
 
 /// A work that belongs to no replica set, reduced to what this actor needs.
 #[derive(Debug)]
 struct StandaloneWork {
     name: ObjectName,
-    end: Option<End>,
+    expiry: Option<Expiry>,
     /// Whether the work is terminating and no agent has responded.
     deletion_pending: bool,
 }
 
 type Event = Seen<StandaloneWork>;
 
-/// What the actor publishes.
+/// The actor's snapshot.
 #[derive(Debug, Serialize)]
-struct State {
+struct FinishedWorksSnapshot {
     waiting: usize,
     in_flight: usize,
     next: Option<Timestamp>,
     synced: bool,
 }
 
-/// Deletes finished works. See the module.
+/// Deletes finished works when their TTL expires.
 #[derive(Debug)]
 pub struct FinishedWorks {
     deps: HubDeps,
-    queue: Queue,
+    queue: ExpiryQueue,
     deletions: DeletionTracker,
     in_flight: usize,
-    /// Wakes this actor for the next try.
+    /// The time of the next attempt, and its timer.
     timer: Option<(Timestamp, SpawnHandle)>,
     synced: bool,
 }
@@ -90,7 +89,7 @@ impl FinishedWorks {
     fn new(deps: HubDeps) -> Self {
         Self {
             deps,
-            queue: Queue::default(),
+            queue: ExpiryQueue::default(),
             deletions: DeletionTracker::default(),
             in_flight: 0,
             timer: None,
@@ -98,23 +97,23 @@ impl FinishedWorks {
         }
     }
 
-    /// Deletes what is due, and sets the timer for what is not.
-    fn pump(&mut self, ctx: &mut Context<Self>) {
+    /// Deletes expired works and sets the timer for the next one.
+    fn reconcile(&mut self, ctx: &mut Context<Self>) {
         let now = Timestamp::now();
-        while self.in_flight < AT_A_TIME
-            && let Some((name, end)) = self.queue.take(now)
+        while self.in_flight < MAX_IN_FLIGHT
+            && let Some((name, expiry)) = self.queue.take(now)
         {
             self.in_flight += 1;
-            let deletion = delete(self.deps.client.clone(), Arc::clone(&name), end.clone());
+            let deletion = delete(self.deps.client.clone(), Arc::clone(&name), expiry.clone());
             let deletion = self.deps.io.run(deletion).into_actor(self);
-            ctx.spawn(deletion.map(move |answer, actor, ctx| {
+            ctx.spawn(deletion.map(move |response, actor, ctx| {
                 actor.in_flight -= 1;
-                actor.answered(&name, &end, flatten(answer));
-                actor.pump(ctx);
+                actor.deletion_finished(&name, &expiry, flatten(response));
+                actor.reconcile(ctx);
             }));
         }
-        // At the limit, the next answer comes back here.
-        let next = self.queue.next().filter(|_| self.in_flight < AT_A_TIME);
+        // At the limit, no timer is needed: the next response triggers a reconcile.
+        let next = self.queue.next().filter(|_| self.in_flight < MAX_IN_FLIGHT);
         if self.timer.as_ref().map(|(at, _)| *at) == next {
             return;
         }
@@ -122,32 +121,37 @@ impl FinishedWorks {
             ctx.cancel_future(timer);
         }
         if let Some(next) = next {
-            let wait = left(next, now).min(LONGEST_WAIT);
+            let wait = time_until(next, now).min(MAX_TIMER_DELAY);
             let timer = ctx.run_later(wait, |actor, ctx| {
                 actor.timer = None;
-                actor.pump(ctx);
+                actor.reconcile(ctx);
             });
             self.timer = Some((next, timer));
         }
     }
 
-    fn answered(&mut self, name: &Arc<ObjectName>, end: &End, answer: Result<(), WriteError>) {
-        match answer {
+    fn deletion_finished(
+        &mut self,
+        name: &Arc<ObjectName>,
+        expiry: &Expiry,
+        response: Result<(), WriteError>,
+    ) {
+        match response {
             Ok(()) => {
-                metrics::finished_deleted("ok");
+                metrics::finished_work_deleted("ok");
                 info!(work = %name, "deleted a finished work after its TTL");
-                self.queue.done(name, end);
+                self.queue.done(name, expiry);
             }
-            Err(error) if error.is_not_found() => self.queue.done(name, end),
+            Err(error) if error.is_not_found() => self.queue.done(name, expiry),
             Err(error) => {
                 let changed = error.is_conflict();
-                metrics::finished_deleted(if changed { "conflict" } else { "error" });
-                self.queue.failed(name, end, |backoff| {
-                    let asked = match error.retry() {
+                metrics::finished_work_deleted(if changed { "conflict" } else { "error" });
+                self.queue.failed(name, expiry, |backoff| {
+                    let retry_after = match error.retry() {
                         Retry::After(delay) => delay,
                         Retry::Never | Retry::Now | Retry::Backoff => Duration::ZERO,
                     };
-                    let pause = backoff.failed().max(asked);
+                    let pause = backoff.failed().max(retry_after);
                     let text = error.text();
                     if changed {
                         debug!(
@@ -160,49 +164,49 @@ impl FinishedWorks {
                             "failed to delete a finished work, retrying"
                         );
                     }
-                    after(pause)
+                    from_now(pause)
                 });
             }
         }
     }
 }
 
-/// The time after a pause; an API server may ask for a long one.
-fn after(pause: Duration) -> Timestamp {
+/// Returns the time `pause` from now. Saturates, because the API server may request any delay.
+fn from_now(pause: Duration) -> Timestamp {
     let pause = SignedDuration::try_from(pause).unwrap_or(SignedDuration::MAX);
     let at = Timestamp::now().checked_add(pause);
     at.unwrap_or(Timestamp::MAX)
 }
 
-fn flatten(answer: Result<Result<(), WriteError>, IoError>) -> Result<(), WriteError> {
-    answer?
+fn flatten(response: Result<Result<(), WriteError>, IoError>) -> Result<(), WriteError> {
+    response?
 }
 
-/// Deletes the work as it was looked at; runs on a worker thread. What becomes of its objects is
-/// the agent's part, by the work's own `propagationPolicy`.
-async fn delete(client: Client, name: Arc<ObjectName>, end: End) -> Result<(), WriteError> {
-    let works: Api<FinishView> = Api::namespaced(client, &name.namespace);
+/// Deletes the work if it is unchanged. Runs on a worker. The agent handles the work's objects
+/// according to its `propagationPolicy`.
+async fn delete(client: Client, name: Arc<ObjectName>, expiry: Expiry) -> Result<(), WriteError> {
+    let works: Api<DeletionView> = Api::namespaced(client, &name.namespace);
     let params = DeleteParams::default().preconditions(Preconditions {
-        uid: Some(end.uid),
-        resource_version: Some(end.resource_version),
+        uid: Some(expiry.uid),
+        resource_version: Some(expiry.resource_version),
     });
     works.delete(&name.name, &params).await?;
     Ok(())
 }
 
-/// Reduces a work to its end; runs on a worker thread.
-fn end_of(work: FinishView) -> StandaloneWork {
+/// Computes the expiry of a work. Runs on a worker.
+fn reduce_work(work: DeletionView) -> StandaloneWork {
     let deletion_pending = is_unanswered(&work.metadata, work.conditions());
-    let name = ObjectName::of(&work.metadata);
-    let due = due(&work.metadata, work.ttl_seconds(), work.conditions());
-    let end = due.map(|due| End {
+    let name = ObjectName::from_meta(&work.metadata);
+    let due = expires_at(&work.metadata, work.ttl_seconds(), work.conditions());
+    let expiry = due.map(|due| Expiry {
         uid: work.metadata.uid.unwrap_or_default(),
         resource_version: work.metadata.resource_version.unwrap_or_default(),
         due,
     });
     StandaloneWork {
         name,
-        end,
+        expiry,
         deletion_pending,
     }
 }
@@ -211,7 +215,7 @@ impl Actor for FinishedWorks {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
-        ctx.set_mailbox_capacity(MAILBOX);
+        ctx.set_mailbox_capacity(MAILBOX_CAPACITY);
         self.watch_works(ctx);
     }
 }
@@ -221,19 +225,19 @@ impl FinishedWorks {
         let HubDeps {
             client, io, health, ..
         } = &self.deps;
-        let works: Api<FinishView> = Api::all(client.clone());
+        let works: Api<DeletionView> = Api::all(client.clone());
         let label = names::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY;
-        let of_no_set = watcher::Config::default().labels(&format!("!{label}"));
+        let standalone = watcher::Config::default().labels(&format!("!{label}"));
         let stream = health.stream("finished/manifestworks");
         let mut events = WorkEvents::new(self.deps.events.clone());
         ctx.add_stream(watch_steps(
             io,
             works,
-            of_no_set,
+            standalone,
             stream,
-            move |seen: Seen<FinishView>| {
-                events.follow(&seen, FinishView::conditions);
-                seen.map(end_of)
+            move |seen: Seen<DeletionView>| {
+                events.observe(&seen, DeletionView::conditions);
+                seen.map(reduce_work)
             },
         ));
     }
@@ -249,32 +253,32 @@ impl StreamHandler<Event> for FinishedWorks {
     fn handle(&mut self, event: Event, ctx: &mut Self::Context) {
         match event {
             Seen::Listing => {
-                self.queue.listing();
+                self.queue.begin_list();
                 self.deletions.clear();
             }
             Seen::Item(work) | Seen::Changed(work) => {
                 let ObjectName { namespace, name } = &work.name;
                 self.deletions
                     .update(namespace, name, work.deletion_pending);
-                match work.end {
-                    Some(end) => self.queue.set(work.name, end),
+                match work.expiry {
+                    Some(expiry) => self.queue.set(work.name, expiry),
                     None => self.queue.remove(&work.name),
                 }
             }
-            // Gone, too, when it gets the label of a replica set.
+            // Also sent when the work gains the owner label of a replica set.
             Seen::Gone(StandaloneWork { name, .. }) => {
                 self.deletions.update(&name.namespace, &name.name, false);
                 self.queue.remove(&name);
             }
             Seen::Listed => {
                 self.synced = true;
-                self.queue.listed();
+                self.queue.finish_list();
             }
         }
-        self.pump(ctx);
+        self.reconcile(ctx);
     }
 
-    /// The stream ends only with the runtime; the default would stop this actor.
+    /// Keeps the actor running, unlike the default. The stream ends only with the runtime.
     fn finished(&mut self, _: &mut Self::Context) {}
 }
 
@@ -290,7 +294,7 @@ impl Handler<Snapshot> for FinishedWorks {
     type Result = MessageResult<Snapshot>;
 
     fn handle(&mut self, _: Snapshot, _: &mut Self::Context) -> Self::Result {
-        Snapshot::of(&State {
+        Snapshot::of(&FinishedWorksSnapshot {
             waiting: self.queue.len(),
             in_flight: self.in_flight,
             next: self.queue.next(),
@@ -302,7 +306,7 @@ impl Handler<Snapshot> for FinishedWorks {
 impl Handler<Stop> for FinishedWorks {
     type Result = ();
 
-    /// Nothing to flush: a deletion that is cut off is taken again by the next life.
+    /// Stops immediately. An interrupted deletion is repeated after the next start.
     fn handle(&mut self, _: Stop, ctx: &mut Self::Context) {
         ctx.stop();
     }

@@ -18,15 +18,15 @@ use serde_json::json;
 
 /// Writes that a placement needs.
 #[derive(Debug, Default)]
-pub(super) struct Plan {
+pub(super) struct DecisionPlan {
     pub(super) creates: Vec<PlacementDecision>,
-    /// Status patches of decisions, by name, also of those that are created.
+    /// Status patches by decision name, including those of new decisions.
     pub(super) decisions: Vec<(String, PlacementDecisionStatus)>,
     pub(super) deletes: Vec<String>,
     pub(super) status: Option<(String, PlacementStatus)>,
 }
 
-impl Plan {
+impl DecisionPlan {
     pub(super) fn is_empty(&self) -> bool {
         self.creates.is_empty()
             && self.decisions.is_empty()
@@ -34,8 +34,8 @@ impl Plan {
             && self.status.is_none()
     }
 
-    /// Decisions first, then the placement's own status, so that its count is never ahead.
-    pub(super) async fn carry_out(self, client: Client, namespace: String) -> kube::Result<()> {
+    /// Writes the decisions, then the placement's status, so that its count is never ahead.
+    pub(super) async fn apply(self, client: Client, namespace: String) -> kube::Result<()> {
         let decisions: Api<PlacementDecision> = Api::namespaced(client.clone(), &namespace);
         let placements: Api<Placement> = Api::namespaced(client, &namespace);
         for decision in &self.creates {
@@ -66,13 +66,13 @@ impl Plan {
     }
 }
 
-/// Decides one placement against its existing decisions.
+/// Selects clusters for a placement and compares the result with its existing decisions.
 pub(super) fn decide(
     placement: &Placement,
     clusters: &BTreeMap<String, ClusterFacts>,
     existing: &BTreeMap<String, PlacementDecision>,
     now: Timestamp,
-) -> Plan {
+) -> DecisionPlan {
     let name = placement.metadata.name.clone().unwrap_or_default();
     let decided =
         |decision: &PlacementDecision| decision.status.clone().unwrap_or_default().decisions;
@@ -84,16 +84,16 @@ pub(super) fn decide(
     let selected = select(&placement.spec, clusters, &previous);
     let before = placement.status.clone().unwrap_or_default();
 
-    let mut plan = Plan::default();
+    let mut plan = DecisionPlan::default();
     let mut decision_names = Vec::new();
-    // A placement that cannot be decided keeps what it has: a typo must not empty clusters.
-    let (chosen, fault) = match selected {
+    // An invalid placement keeps its clusters: a typo must not remove their workloads.
+    let (chosen, error) = match selected {
         Ok(chosen) => (chosen, None),
-        Err(fault) => (previous.into_iter().collect(), Some(fault)),
+        Err(error) => (previous.into_iter().collect(), Some(error)),
     };
     for (index, chunk) in decision_chunks(&chosen).into_iter().enumerate() {
         let decision_name = format!("{name}-decision-{}", index + 1);
-        let wanted = PlacementDecisionStatus {
+        let desired = PlacementDecisionStatus {
             decisions: chunk
                 .iter()
                 .map(|cluster| ClusterDecision {
@@ -103,12 +103,12 @@ pub(super) fn decide(
                 .collect(),
         };
         match existing.get(&decision_name) {
-            Some(decision) if decision.status.as_ref() == Some(&wanted) => {}
-            Some(_) => plan.decisions.push((decision_name.clone(), wanted)),
+            Some(decision) if decision.status.as_ref() == Some(&desired) => {}
+            Some(_) => plan.decisions.push((decision_name.clone(), desired)),
             None => {
                 plan.creates
                     .push(decision_object(placement, &decision_name));
-                plan.decisions.push((decision_name.clone(), wanted));
+                plan.decisions.push((decision_name.clone(), desired));
             }
         }
         decision_names.push(decision_name);
@@ -133,7 +133,7 @@ pub(super) fn decide(
     let status = PlacementStatus {
         number_of_selected_clusters: count,
         decision_groups: groups,
-        conditions: conditions_of(placement, &before, count, fault.as_ref(), now),
+        conditions: placement_conditions(placement, &before, count, error.as_ref(), now),
         last_score_update_time: before.last_score_update_time.clone(),
     };
     if placement.status.as_ref() != Some(&status) {
@@ -142,15 +142,15 @@ pub(super) fn decide(
     plan
 }
 
-fn conditions_of(
+fn placement_conditions(
     placement: &Placement,
     before: &PlacementStatus,
     count: i32,
-    fault: Option<&PlacementError>,
+    error: Option<&PlacementError>,
     now: Timestamp,
 ) -> Vec<Condition> {
-    let wanted = placement.spec.number_of_clusters;
-    let satisfied = match (fault, wanted) {
+    let desired = placement.spec.number_of_clusters;
+    let satisfied = match (error, desired) {
         (Some(_), _) => (
             FALSE,
             "Misconfigured",
@@ -161,10 +161,10 @@ fn conditions_of(
             "NoManagedClusterMatched",
             "No ManagedCluster matches".to_owned(),
         ),
-        (None, Some(wanted)) if count < wanted => (
+        (None, Some(desired)) if count < desired => (
             FALSE,
             "NotAllDecisionsScheduled",
-            format!("{count} of {wanted} wanted clusters match"),
+            format!("{count} of {desired} requested clusters match"),
         ),
         (None, _) => (
             TRUE,
@@ -172,8 +172,8 @@ fn conditions_of(
             "All cluster decisions scheduled".to_owned(),
         ),
     };
-    let misconfigured = match fault {
-        Some(fault) => (TRUE, "Misconfigured", fault.to_string()),
+    let misconfigured = match error {
+        Some(error) => (TRUE, "Misconfigured", error.to_string()),
         None => (
             FALSE,
             "Succeedconfigured",

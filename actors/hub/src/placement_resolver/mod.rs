@@ -1,8 +1,8 @@
-//! Decides placements on a hub that has no scheduler of its own.
+//! Resolves placements on a hub that has no scheduler.
 //!
-//! Watches ManagedClusters, Placements and PlacementDecisions; whenever one of them changes, the
-//! placements concerned are decided again by [`muster_core::placement`] and their decisions and
-//! status brought in line. Holds no state that the API does not hold, so a restart loses nothing.
+//! Watches ManagedClusters, Placements and PlacementDecisions. On each change, it evaluates the
+//! affected placements with [`muster_core::placement`] and updates their decisions and status. All
+//! state comes from the API, so a restart loses nothing.
 
 mod decision_plan;
 
@@ -27,22 +27,22 @@ use muster_workclient::api_text;
 use serde::Serialize;
 use tracing::warn;
 
-use self::decision_plan::{Plan, decide};
+use self::decision_plan::{DecisionPlan, decide};
 use crate::HubDeps;
 use crate::views::ObjectName;
 
-/// Questions only: what this actor lives on comes from its streams.
-const MAILBOX: usize = 16;
-/// A burst of cluster events, as at start, is answered once.
-const SETTLE: Duration = Duration::from_millis(5);
+/// The mailbox carries only queries. Watch events arrive through streams.
+const MAILBOX_CAPACITY: usize = 16;
+/// Batches a burst of events, such as at startup, into one reconcile.
+const BATCH_WINDOW: Duration = Duration::from_millis(5);
 
 /// A write failed.
 #[derive(Debug, thiserror::Error)]
 enum ResolveError {
-    /// The API server refused, or could not be reached.
+    /// The API server rejected the request or was unreachable.
     #[error(transparent)]
     Api(#[from] kube::Error),
-    /// The task did not end by itself.
+    /// The task panicked or was cancelled.
     #[error(transparent)]
     Io(#[from] IoError),
 }
@@ -56,7 +56,7 @@ impl ResolveError {
     }
 }
 
-/// One event of one of the watches.
+/// An event from one of the resolver's watches.
 #[derive(Debug)]
 enum Event {
     Cluster(Seen<ManagedCluster>),
@@ -64,16 +64,16 @@ enum Event {
     Decision(Seen<PlacementDecision>),
 }
 
-/// What the resolver publishes.
+/// The resolver's snapshot.
 #[derive(Debug, Serialize)]
-struct State {
+struct ResolverSnapshot {
     clusters: usize,
     placements: usize,
     waiting: usize,
     synced: bool,
 }
 
-/// The resolver. See the module.
+/// Writes the decisions and status of Placements on a hub that has no scheduler.
 #[derive(Debug)]
 pub struct PlacementResolver {
     deps: HubDeps,
@@ -81,13 +81,13 @@ pub struct PlacementResolver {
     placements: HashMap<ObjectName, Placement>,
     /// Decisions by placement and by name.
     decisions: HashMap<ObjectName, BTreeMap<String, PlacementDecision>>,
-    /// Lists that are complete, by kind.
+    /// Whether clusters, placements and decisions have been listed, in that order.
     synced: [bool; 3],
-    /// Placements to decide.
+    /// Placements to reconcile.
     waiting: HashSet<ObjectName>,
     in_flight: HashSet<ObjectName>,
     backoffs: HashMap<ObjectName, Backoff>,
-    timer: bool,
+    scheduled: bool,
 }
 
 impl PlacementResolver {
@@ -107,7 +107,7 @@ impl PlacementResolver {
             waiting: HashSet::new(),
             in_flight: HashSet::new(),
             backoffs: HashMap::new(),
-            timer: false,
+            scheduled: false,
         }
     }
 
@@ -126,22 +126,22 @@ impl PlacementResolver {
         };
         if self.clusters.get(&name) != Some(&facts) {
             self.clusters.insert(name, facts);
-            self.decide_all();
+            self.requeue_all();
         }
     }
 
-    fn decide_all(&mut self) {
+    fn requeue_all(&mut self) {
         self.waiting.extend(self.placements.keys().cloned());
     }
 
     fn placement_changed(&mut self, placement: Placement) {
-        let id = ObjectName::of(&placement.metadata);
+        let id = ObjectName::from_meta(&placement.metadata);
         self.waiting.insert(id.clone());
         self.placements.insert(id, placement);
     }
 
     fn decision_changed(&mut self, decision: PlacementDecision) {
-        let id = ObjectName::of(&decision.metadata);
+        let id = ObjectName::from_meta(&decision.metadata);
         let labels = decision.metadata.labels.as_ref();
         let Some(placement) = labels.and_then(|labels| labels.get(names::PLACEMENT_LABEL)) else {
             return;
@@ -157,8 +157,8 @@ impl PlacementResolver {
             .insert(id.name, decision);
     }
 
-    fn decision_gone(&mut self, decision: &PlacementDecision) {
-        let id = ObjectName::of(&decision.metadata);
+    fn decision_deleted(&mut self, decision: &PlacementDecision) {
+        let id = ObjectName::from_meta(&decision.metadata);
         for (placement, decisions) in &mut self.decisions {
             if placement.namespace == id.namespace && decisions.remove(&id.name).is_some() {
                 self.waiting.insert(placement.clone());
@@ -167,24 +167,24 @@ impl PlacementResolver {
         self.decisions.retain(|_, decisions| !decisions.is_empty());
     }
 
-    /// Decides what waits, soon.
-    fn pump_soon(&mut self, ctx: &mut Context<Self>) {
-        if !self.timer && self.synced() && !self.waiting.is_empty() {
-            self.timer = true;
-            ctx.run_later(SETTLE, |actor, ctx| {
-                actor.timer = false;
-                actor.pump(ctx);
+    /// Schedules a reconcile of the waiting placements.
+    fn schedule_reconcile(&mut self, ctx: &mut Context<Self>) {
+        if !self.scheduled && self.synced() && !self.waiting.is_empty() {
+            self.scheduled = true;
+            ctx.run_later(BATCH_WINDOW, |actor, ctx| {
+                actor.scheduled = false;
+                actor.reconcile(ctx);
             });
         }
     }
 
-    fn pump(&mut self, ctx: &mut Context<Self>) {
+    fn reconcile(&mut self, ctx: &mut Context<Self>) {
         if !self.synced() {
-            return; // a list has begun since; its end comes back here
+            return; // a relist has begun; its end schedules another reconcile
         }
         for id in std::mem::take(&mut self.waiting) {
             if self.in_flight.contains(&id) {
-                self.waiting.insert(id); // looked at again when its writes are done
+                self.waiting.insert(id); // reconciled when its writes are done
                 continue;
             }
             let existing = self.decisions.get(&id).cloned().unwrap_or_default();
@@ -194,7 +194,7 @@ impl PlacementResolver {
             self.in_flight.insert(id.clone());
             let client = self.deps.client.clone();
             let namespace = id.namespace.clone();
-            let task = self.deps.io.run(plan.carry_out(client, namespace));
+            let task = self.deps.io.run(plan.apply(client, namespace));
             let done = async move {
                 task.await??;
                 Ok::<_, ResolveError>(())
@@ -204,7 +204,7 @@ impl PlacementResolver {
                 match result {
                     Ok(()) => {
                         actor.backoffs.remove(&id);
-                        actor.pump_soon(ctx);
+                        actor.schedule_reconcile(ctx);
                     }
                     Err(error) => {
                         let backoff = actor.backoffs.entry(id.clone());
@@ -215,7 +215,7 @@ impl PlacementResolver {
                         warn!(placement = %id, error, ?delay, "failed to write decisions, retrying");
                         ctx.run_later(delay, move |actor, ctx| {
                             actor.waiting.insert(id);
-                            actor.pump_soon(ctx);
+                            actor.schedule_reconcile(ctx);
                         });
                     }
                 }
@@ -223,20 +223,20 @@ impl PlacementResolver {
         }
     }
 
-    /// The writes that bring the decisions of a placement in line; `None` where they are.
+    /// Returns the writes that a placement needs, or `None` if it is up to date.
     fn plan(
         &self,
         id: &ObjectName,
         existing: &BTreeMap<String, PlacementDecision>,
-    ) -> Option<Plan> {
+    ) -> Option<DecisionPlan> {
         let placement = self
             .placements
             .get(id)
             .filter(|p| p.metadata.deletion_timestamp.is_none());
         let plan = placement.map_or_else(
-            || Plan {
+            || DecisionPlan {
                 deletes: existing.keys().cloned().collect(),
-                ..Plan::default()
+                ..DecisionPlan::default()
             },
             |placement| decide(placement, &self.clusters, existing, Timestamp::now()),
         );
@@ -248,7 +248,7 @@ impl Actor for PlacementResolver {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
-        ctx.set_mailbox_capacity(MAILBOX);
+        ctx.set_mailbox_capacity(MAILBOX_CAPACITY);
         let HubDeps {
             client, io, health, ..
         } = &self.deps;
@@ -278,7 +278,7 @@ impl Supervised for PlacementResolver {
 impl StreamHandler<Event> for PlacementResolver {
     fn handle(&mut self, event: Event, ctx: &mut Self::Context) {
         match event {
-            // A list replaces what is known; nothing is decided before it is complete.
+            // A list replaces the cache. Nothing is reconciled until it is complete.
             Event::Cluster(Seen::Listing) => {
                 self.synced[0] = false;
                 self.clusters.clear();
@@ -286,11 +286,11 @@ impl StreamHandler<Event> for PlacementResolver {
             Event::Cluster(Seen::Item(c) | Seen::Changed(c)) => self.cluster_changed(c),
             Event::Cluster(Seen::Gone(c)) => {
                 self.clusters.remove(&c.metadata.name.unwrap_or_default());
-                self.decide_all();
+                self.requeue_all();
             }
             Event::Cluster(Seen::Listed) => {
                 self.synced[0] = true;
-                self.decide_all();
+                self.requeue_all();
             }
             Event::Placement(Seen::Listing) => {
                 self.synced[1] = false;
@@ -298,7 +298,7 @@ impl StreamHandler<Event> for PlacementResolver {
             }
             Event::Placement(Seen::Item(p) | Seen::Changed(p)) => self.placement_changed(p),
             Event::Placement(Seen::Gone(p)) => {
-                let id = ObjectName::of(&p.metadata);
+                let id = ObjectName::from_meta(&p.metadata);
                 self.placements.remove(&id);
                 self.waiting.insert(id);
             }
@@ -311,16 +311,16 @@ impl StreamHandler<Event> for PlacementResolver {
                 self.decisions.clear();
             }
             Event::Decision(Seen::Item(d) | Seen::Changed(d)) => self.decision_changed(d),
-            Event::Decision(Seen::Gone(d)) => self.decision_gone(&d),
+            Event::Decision(Seen::Gone(d)) => self.decision_deleted(&d),
             Event::Decision(Seen::Listed) => {
                 self.synced[2] = true;
-                self.decide_all();
+                self.requeue_all();
             }
         }
-        self.pump_soon(ctx);
+        self.schedule_reconcile(ctx);
     }
 
-    /// The streams end only with the runtime; the default would stop this actor.
+    /// Keeps the actor running, unlike the default. The streams end only with the runtime.
     fn finished(&mut self, _: &mut Self::Context) {}
 }
 
@@ -328,7 +328,7 @@ impl Handler<Snapshot> for PlacementResolver {
     type Result = MessageResult<Snapshot>;
 
     fn handle(&mut self, _: Snapshot, _: &mut Self::Context) -> Self::Result {
-        Snapshot::of(&State {
+        Snapshot::of(&ResolverSnapshot {
             clusters: self.clusters.len(),
             placements: self.placements.len(),
             waiting: self.waiting.len() + self.in_flight.len(),
@@ -340,7 +340,7 @@ impl Handler<Snapshot> for PlacementResolver {
 impl Handler<Stop> for PlacementResolver {
     type Result = ();
 
-    /// Nothing to flush: a decision under way is taken again by the next life.
+    /// Stops immediately. Interrupted writes are planned again after the next start.
     fn handle(&mut self, _: Stop, ctx: &mut Self::Context) {
         ctx.stop();
     }

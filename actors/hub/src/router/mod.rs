@@ -1,8 +1,8 @@
-//! Watches what concerns replica sets and hands each fact to the set that it is about.
+//! Watches the inputs of all replica sets and routes each change to the sets it affects.
 //!
-//! Owns one [`ReplicaSetAggregator`] for each ManifestWorkReplicaSet. Facts go out with a bounded
-//! `tell`; what a busy aggregator refuses is kept, newest per object, and offered again. After a
-//! restart the watches list again, which feeds every aggregator anew; aggregators survive it.
+//! Owns one [`ReplicaSetAggregator`] per ManifestWorkReplicaSet. If an aggregator's mailbox is
+//! full, its updates are coalesced per object and retried. Aggregators survive a restart of the
+//! router, which relists and sends them the current state.
 
 mod placement_cache;
 mod watches;
@@ -25,36 +25,35 @@ use tokio::sync::watch;
 use tracing::{info, warn};
 
 use self::placement_cache::PlacementCache;
-use self::watches::{AgentsChanged, Event, changes_of, open_watches};
+use self::watches::{AgentsChanged, Event, open_watches, presence_changes};
 use crate::HubDeps;
 use crate::aggregator::ReplicaSetAggregator;
-use crate::known_keys::Known;
-use crate::managed_clusters::{ClusterEvent, ClusterSeen};
+use crate::known_keys::KnownKeys;
+use crate::managed_clusters::{ClusterEvent, ClusterView};
 use crate::pending_deletions::{DeletionTracker, ListPendingDeletions};
-use crate::set_messages::{About, Fact, TellAgain};
+use crate::set_messages::{ResendSetState, SetUpdate, UpdateKey};
 use crate::views::{ObjectName, OwnedWork, SetView, SpecHash};
 
-/// Messages that may wait: bursts come from the streams below, which are bounded themselves, and
-/// are not mail. What remains are questions.
-const MAILBOX: usize = 64;
-/// How soon refused facts are offered again; an aggregator empties its mailbox in less.
-const RETRY_TELL: Duration = Duration::from_millis(10);
-/// How long a stop waits for one aggregator, which only has a status to flush.
-const STOP_LIMIT: Duration = Duration::from_secs(5);
-/// Most names that the router publishes of clusters that are away, or paused.
-const SHOWN: usize = 100;
+/// The mailbox carries only queries. Watch events arrive through their own bounded streams.
+const MAILBOX_CAPACITY: usize = 64;
+/// Interval at which pending updates are sent. An aggregator drains its mailbox in less.
+const FLUSH_INTERVAL: Duration = Duration::from_millis(10);
+/// How long to wait for an aggregator to stop. It only has to flush its status.
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum number of offline clusters, and of paused clusters, named in a snapshot.
+const MAX_SNAPSHOT_NAMES: usize = 100;
 
-/// What the router publishes.
+/// The router's snapshot.
 #[derive(Debug, Serialize)]
-struct State<'a> {
+struct RouterSnapshot<'a> {
     replica_sets: usize,
     placements: usize,
     /// Clusters that have works.
     clusters: usize,
-    /// Clusters whose agents are away, and since when; all of them, and the first by name.
+    /// Number of clusters with offline agents. `first_away` has the first ones by name.
     away: usize,
     first_away: BTreeMap<&'a str, Timestamp>,
-    /// Clusters in which nothing is to be written; all of them, and the first by name.
+    /// Number of paused clusters. `first_paused` has the first ones by name.
     paused: usize,
     first_paused: Vec<&'a str>,
     works: usize,
@@ -63,19 +62,19 @@ struct State<'a> {
 }
 
 #[derive(Debug)]
-struct Set {
+struct SetEntry {
     addr: Addr<ReplicaSetAggregator>,
     view: Arc<SetView>,
     template_hash: SpecHash,
     label: String,
 }
 
-/// Routes facts to aggregators. See the module.
+/// The router. Runs one aggregator per replica set and forwards watch events to it.
 #[derive(Debug)]
 pub struct ReplicaSets {
     deps: HubDeps,
-    sets: HashMap<ObjectName, Set>,
-    /// Which set an owner label means.
+    sets: HashMap<ObjectName, SetEntry>,
+    /// Sets by owner label.
     by_label: HashMap<String, ObjectName>,
     placements: PlacementCache,
     deletions: DeletionTracker,
@@ -83,25 +82,25 @@ pub struct ReplicaSets {
     owners: HashMap<WorkKey, String>,
     /// Works whose set has not been seen.
     unowned: HashMap<String, HashMap<WorkKey, WorkFacts>>,
-    known_sets: Known<ObjectName>,
-    known_works: Known<WorkKey>,
-    /// Clusters that are paused or away.
-    known_clusters: Known<String>,
-    clusters: HashMap<String, ClusterSeen>,
-    /// Why clusters cannot be read.
-    unreadable: Option<String>,
-    /// Clusters in which nothing is to be written.
+    known_sets: KnownKeys<ObjectName>,
+    known_works: KnownKeys<WorkKey>,
+    /// Clusters that are paused or offline.
+    known_clusters: KnownKeys<String>,
+    clusters: HashMap<String, ClusterView>,
+    /// The error that prevents reading ManagedClusters.
+    cluster_error: Option<String>,
+    /// Clusters to which writes are paused.
     paused: Arc<BTreeSet<String>>,
-    /// Clusters whose agents are away, and since when.
-    away: Arc<BTreeMap<String, Timestamp>>,
-    /// Those of them that say so themselves, where works travel as events.
-    agents_away: BTreeMap<String, Timestamp>,
-    /// For the next that will have been away for long enough.
-    away_timer: Option<SpawnHandle>,
-    held: Outbox<(ObjectName, About), Fact>,
-    /// Aggregators that have not been told [`Fact::Complete`].
-    incomplete: HashSet<ObjectName>,
-    /// Events that still come start nothing new.
+    /// Clusters whose agents are offline, and since when.
+    offline: Arc<BTreeMap<String, Timestamp>>,
+    /// The subset of `offline` that is known from presence on the bus.
+    offline_agents: BTreeMap<String, Timestamp>,
+    /// Fires when the next disconnected agent starts to count as offline.
+    offline_timer: Option<SpawnHandle>,
+    outbox: Outbox<(ObjectName, UpdateKey), SetUpdate>,
+    /// Sets whose aggregators have not been sent [`SetUpdate::Synced`].
+    unsynced: HashSet<ObjectName>,
+    /// Set while stopping. Further events are ignored.
     stopping: bool,
 }
 
@@ -121,17 +120,17 @@ impl ReplicaSets {
             deletions: DeletionTracker::default(),
             owners: HashMap::new(),
             unowned: HashMap::new(),
-            known_sets: Known::default(),
-            known_works: Known::default(),
-            known_clusters: Known::default(),
+            known_sets: KnownKeys::default(),
+            known_works: KnownKeys::default(),
+            known_clusters: KnownKeys::default(),
             clusters: HashMap::new(),
-            unreadable: None,
+            cluster_error: None,
             paused: Arc::default(),
-            away: Arc::default(),
-            agents_away: BTreeMap::new(),
-            away_timer: None,
-            held: Outbox::default(),
-            incomplete: HashSet::new(),
+            offline: Arc::default(),
+            offline_agents: BTreeMap::new(),
+            offline_timer: None,
+            outbox: Outbox::default(),
+            unsynced: HashSet::new(),
             stopping: false,
         }
     }
@@ -143,28 +142,28 @@ impl ReplicaSets {
             && self.known_clusters.synced
     }
 
-    fn tell(&mut self, set: &ObjectName, fact: Fact) {
-        if let Some(Set { addr, .. }) = self.sets.get(set) {
-            self.held.tell((set.clone(), fact.about()), addr, fact);
+    fn send(&mut self, set: &ObjectName, update: SetUpdate) {
+        if let Some(SetEntry { addr, .. }) = self.sets.get(set) {
+            self.outbox.tell((set.clone(), update.key()), addr, update);
         }
     }
 
-    /// Tells aggregators that everything has been told, once it has.
-    fn tell_complete(&mut self) {
+    /// Sends [`SetUpdate::Synced`] once all lists are complete and no update is pending.
+    fn send_synced(&mut self) {
         if !self.synced() {
             return;
         }
-        self.tell_placements();
-        if !self.held.is_empty() {
+        self.send_changed_placements();
+        if !self.outbox.is_empty() {
             return;
         }
-        for set in std::mem::take(&mut self.incomplete) {
-            self.tell(&set, Fact::Complete);
+        for set in std::mem::take(&mut self.unsynced) {
+            self.send(&set, SetUpdate::Synced);
         }
     }
 
-    /// Everything the router knows that concerns `set`.
-    fn tell_all(&mut self, set: &ObjectName) {
+    /// Sends all state that the router holds for `set`.
+    fn send_full_state(&mut self, set: &ObjectName) {
         let Some(entry) = self.sets.get(set) else {
             return;
         };
@@ -176,159 +175,160 @@ impl ReplicaSets {
             .iter()
             .map(|placement| placement.name.clone())
             .collect();
-        self.tell(set, Fact::Set(view, template_hash));
+        self.send(set, SetUpdate::Set(view, template_hash));
         for name in placements {
-            self.tell_placement_to(set, name);
+            self.send_placement_to(set, name);
         }
         for (key, facts) in self.unowned.remove(&label).unwrap_or_default() {
-            self.tell(set, Fact::Work(key, Some(Box::new(facts))));
+            self.send(set, SetUpdate::Work(key, Some(Box::new(facts))));
         }
-        if !self.away.is_empty() {
-            self.tell(set, Fact::Away(Arc::clone(&self.away)));
+        if !self.offline.is_empty() {
+            self.send(set, SetUpdate::OfflineClusters(Arc::clone(&self.offline)));
         }
         if !self.paused.is_empty() {
-            self.tell(set, Fact::Paused(Arc::clone(&self.paused)));
+            self.send(set, SetUpdate::PausedClusters(Arc::clone(&self.paused)));
         }
-        self.incomplete.insert(set.clone());
+        self.unsynced.insert(set.clone());
     }
 
     fn cluster_changed(&mut self, event: ClusterEvent) {
         let changed = match event {
-            ClusterEvent::Seen(Seen::Listing) => {
-                self.known_clusters.begin();
+            ClusterEvent::Watch(Seen::Listing) => {
+                self.known_clusters.begin_list();
                 false
             }
-            ClusterEvent::Seen(Seen::Item(cluster)) => {
-                self.note_cluster(cluster);
-                false // told when the list is complete
+            ClusterEvent::Watch(Seen::Item(cluster)) => {
+                self.update_cluster(cluster);
+                false // sent when the list is complete
             }
-            ClusterEvent::Seen(Seen::Changed(cluster)) => self.note_cluster(cluster),
-            ClusterEvent::Seen(Seen::Gone(cluster)) => {
-                self.known_clusters.gone(&cluster.name);
+            ClusterEvent::Watch(Seen::Changed(cluster)) => self.update_cluster(cluster),
+            ClusterEvent::Watch(Seen::Gone(cluster)) => {
+                self.known_clusters.remove(&cluster.name);
                 self.clusters.remove(&cluster.name).is_some()
             }
-            ClusterEvent::Seen(Seen::Listed) => {
-                for name in self.known_clusters.complete() {
+            ClusterEvent::Watch(Seen::Listed) => {
+                for name in self.known_clusters.finish_list() {
                     self.clusters.remove(&name);
                 }
-                self.unreadable = None;
+                self.cluster_error = None;
                 true
             }
-            ClusterEvent::Unreadable(why) => {
-                if self.unreadable.as_ref() != Some(&why) {
+            ClusterEvent::Unreadable(message) => {
+                if self.cluster_error.as_ref() != Some(&message) {
                     warn!(
-                        error = why,
+                        error = message,
                         "failed to list ManagedClusters, treating no cluster as paused or \
                          unavailable"
                     );
-                    self.unreadable = Some(why);
+                    self.cluster_error = Some(message);
                 }
                 self.known_clusters.synced = true;
                 false
             }
         };
         if changed {
-            self.tell_paused();
-            self.tell_away();
+            self.send_paused();
+            self.send_offline();
         }
     }
 
-    /// Says whether anything of it has changed that sets have to know.
-    fn note_cluster(&mut self, cluster: ClusterSeen) -> bool {
-        if cluster.paused || cluster.away.is_some() {
-            self.known_clusters.seen(&cluster.name);
+    /// Caches a cluster. Returns whether the change may affect sets.
+    fn update_cluster(&mut self, cluster: ClusterView) -> bool {
+        if cluster.paused || cluster.offline_since.is_some() {
+            self.known_clusters.insert(&cluster.name);
             if self.clusters.get(&cluster.name) == Some(&cluster) {
                 return false;
             }
             self.clusters.insert(cluster.name.clone(), cluster);
             true
         } else {
-            self.known_clusters.gone(&cluster.name);
+            self.known_clusters.remove(&cluster.name);
             self.clusters.remove(&cluster.name).is_some()
         }
     }
 
-    fn tell_paused(&mut self) {
+    fn send_paused(&mut self) {
         let paused = self.clusters.values().filter(|cluster| cluster.paused);
         let paused: BTreeSet<String> = paused.map(|cluster| cluster.name.clone()).collect();
         if paused != *self.paused {
             self.paused = Arc::new(paused);
-            self.tell_every_set(&Fact::Paused(Arc::clone(&self.paused)));
+            self.broadcast(&SetUpdate::PausedClusters(Arc::clone(&self.paused)));
         }
     }
 
-    /// What clusters' conditions say holds where no agent says that it is there.
-    fn tell_away(&mut self) {
-        let mut away = self.agents_away.clone();
+    /// Sends the offline clusters if they changed. A connected agent overrides the conditions of
+    /// its ManagedCluster.
+    fn send_offline(&mut self) {
+        let mut offline = self.offline_agents.clone();
         let agents = self.deps.agents.as_ref().map(watch::Receiver::borrow);
         for cluster in self.clusters.values() {
             let connected = agents.as_ref().is_some_and(|agents| {
                 let agent = agents.get(&cluster.name);
                 agent.is_some_and(|agent| agent.connected)
             });
-            if let (Some(since), false) = (cluster.away, connected) {
-                away.entry(cluster.name.clone()).or_insert(since);
+            if let (Some(since), false) = (cluster.offline_since, connected) {
+                offline.entry(cluster.name.clone()).or_insert(since);
             }
         }
         drop(agents);
-        if away != *self.away {
-            self.away = Arc::new(away);
-            self.tell_every_set(&Fact::Away(Arc::clone(&self.away)));
+        if offline != *self.offline {
+            self.offline = Arc::new(offline);
+            self.broadcast(&SetUpdate::OfflineClusters(Arc::clone(&self.offline)));
         }
     }
 
-    fn tell_every_set(&mut self, fact: &Fact) {
+    fn broadcast(&mut self, update: &SetUpdate) {
         let sets: Vec<_> = self.sets.keys().cloned().collect();
         for set in sets {
-            self.tell(&set, fact.clone());
+            self.send(&set, update.clone());
         }
     }
 
-    /// Agents have come or gone, or one has been away for long enough to count.
+    /// Recomputes the offline agents after a presence change or the end of a grace period.
     fn agents_changed(&mut self, ctx: &mut Context<Self>) {
         let Some(agents) = &self.deps.agents else {
             return;
         };
         let (now, grace) = (Timestamp::now(), self.deps.settings.away_after);
         let mut next: Option<Duration> = None;
-        let mut away = BTreeMap::new();
+        let mut offline = BTreeMap::new();
         for (cluster, agent) in agents.borrow().iter().filter(|(_, agent)| !agent.connected) {
-            let gone_for = Duration::try_from(now.duration_since(agent.since)).unwrap_or_default();
-            match grace.checked_sub(gone_for) {
-                Some(left) if !left.is_zero() => {
-                    next = Some(next.map_or(left, |next| next.min(left)));
+            let elapsed = Duration::try_from(now.duration_since(agent.since)).unwrap_or_default();
+            match grace.checked_sub(elapsed) {
+                Some(remaining) if !remaining.is_zero() => {
+                    next = Some(next.map_or(remaining, |next| next.min(remaining)));
                 }
                 _ => {
-                    away.insert(cluster.clone(), agent.since);
+                    offline.insert(cluster.clone(), agent.since);
                 }
             }
         }
-        if let Some(timer) = self.away_timer.take() {
+        if let Some(timer) = self.offline_timer.take() {
             ctx.cancel_future(timer);
         }
-        self.away_timer = next.map(|next| ctx.run_later(next, Self::agents_changed));
-        self.agents_away = away;
-        self.tell_away();
+        self.offline_timer = next.map(|next| ctx.run_later(next, Self::agents_changed));
+        self.offline_agents = offline;
+        self.send_offline();
     }
 
-    fn tell_placement_to(&mut self, set: &ObjectName, name: String) {
+    fn send_placement_to(&mut self, set: &ObjectName, name: String) {
         let id = ObjectName {
             namespace: set.namespace.clone(),
             name,
         };
         let facts = self.placements.facts(&id);
-        self.tell(set, Fact::Placement(id.name, facts));
+        self.send(set, SetUpdate::Placement(id.name, facts));
     }
 
-    /// Tells sets of placements that have changed.
-    fn tell_placements(&mut self) {
+    /// Sends changed placements to the sets that reference them.
+    fn send_changed_placements(&mut self) {
         for placement in self.placements.take_changed() {
-            self.tell_placement(&placement);
+            self.send_placement(&placement);
         }
     }
 
-    fn tell_placement(&mut self, placement: &ObjectName) {
-        let concerned: Vec<ObjectName> = self
+    fn send_placement(&mut self, placement: &ObjectName) {
+        let affected: Vec<ObjectName> = self
             .sets
             .iter()
             .filter(|(id, set)| {
@@ -342,55 +342,55 @@ impl ReplicaSets {
             })
             .map(|(id, _)| id.clone())
             .collect();
-        for set in concerned {
-            self.tell_placement_to(&set, placement.name.clone());
+        for set in affected {
+            self.send_placement_to(&set, placement.name.clone());
         }
     }
 
     fn set_changed(&mut self, view: SetView, template_hash: SpecHash, ctx: &Context<Self>) {
-        let id = ObjectName::of(&view.metadata);
-        self.known_sets.seen(&id);
+        let id = ObjectName::from_meta(&view.metadata);
+        self.known_sets.insert(&id);
         let view = Arc::new(view);
         if let Some(set) = self.sets.get_mut(&id) {
             let refs_changed = set.view.spec.placement_refs != view.spec.placement_refs;
             set.view = Arc::clone(&view);
             set.template_hash = template_hash;
-            self.tell(&id, Fact::Set(Arc::clone(&view), template_hash));
+            self.send(&id, SetUpdate::Set(Arc::clone(&view), template_hash));
             if refs_changed {
                 for placement in &view.spec.placement_refs {
-                    self.tell_placement_to(&id, placement.name.clone());
+                    self.send_placement_to(&id, placement.name.clone());
                 }
             }
             return;
         }
         let label = owner_label(&id.namespace, &id.name);
-        let again = ctx.address().recipient();
-        // Works may be left from a set of the same name, whose facts were told to it and are not
-        // kept here; during the first lists all of them are still to come.
+        let router = ctx.address().recipient();
+        // An earlier set of the same name may have left works behind, and the router does not cache
+        // them. During the initial list, the watch will still deliver them.
         let list_works = self.synced();
-        let addr = ReplicaSetAggregator::start(self.deps.clone(), id.clone(), again, list_works);
+        let addr = ReplicaSetAggregator::start(self.deps.clone(), id.clone(), router, list_works);
         self.by_label.insert(label.clone(), id.clone());
         self.sets.insert(
             id.clone(),
-            Set {
+            SetEntry {
                 addr,
                 view,
                 template_hash,
                 label,
             },
         );
-        self.tell_all(&id);
+        self.send_full_state(&id);
     }
 
-    fn set_gone(&mut self, id: &ObjectName, ctx: &mut Context<Self>) {
-        self.known_sets.gone(id);
+    fn set_deleted(&mut self, id: &ObjectName, ctx: &mut Context<Self>) {
+        self.known_sets.remove(id);
         let Some(set) = self.sets.remove(id) else {
             return;
         };
         self.by_label.remove(&set.label);
-        self.incomplete.remove(id);
+        self.unsynced.remove(id);
         info!(replica_set = %id, "replica set deleted");
-        let stopped = async move { stop(&set.addr, STOP_LIMIT).await };
+        let stopped = async move { stop(&set.addr, STOP_TIMEOUT).await };
         ctx.spawn(stopped.into_actor(self).map(|_, _, _| ()));
     }
 
@@ -402,13 +402,13 @@ impl ReplicaSets {
             deletion_pending,
         } = match work {
             Ok(work) => work,
-            // A selector-less fake or a label that was taken off: not ours (any more).
-            Err(key) => return self.work_gone(&key),
+            // The owner label was removed, or a fake server ignored the selector.
+            Err(key) => return self.work_deleted(&key),
         };
-        self.known_works.seen(&key);
+        self.known_works.insert(&key);
         if self.owners.get(&key).is_some_and(|before| *before != owner) {
-            self.work_gone(&key);
-            self.known_works.seen(&key);
+            self.work_deleted(&key);
+            self.known_works.insert(&key);
         }
         self.deletions
             .update(&key.cluster, &key.name, deletion_pending);
@@ -416,21 +416,21 @@ impl ReplicaSets {
             self.owners.insert(key.clone(), owner.clone());
         }
         match self.by_label.get(&owner).cloned() {
-            Some(set) => self.tell(&set, Fact::Work(key, Some(Box::new(facts)))),
+            Some(set) => self.send(&set, SetUpdate::Work(key, Some(Box::new(facts)))),
             None => {
                 self.unowned.entry(owner).or_default().insert(key, facts);
             }
         }
     }
 
-    fn work_gone(&mut self, key: &WorkKey) {
-        self.known_works.gone(key);
+    fn work_deleted(&mut self, key: &WorkKey) {
+        self.known_works.remove(key);
         self.deletions.update(&key.cluster, &key.name, false);
         let Some(owner) = self.owners.remove(key) else {
             return;
         };
         if let Some(set) = self.by_label.get(&owner).cloned() {
-            self.tell(&set, Fact::Work(key.clone(), None));
+            self.send(&set, SetUpdate::Work(key.clone(), None));
         } else if let Some(works) = self.unowned.get_mut(&owner) {
             works.remove(key);
             if works.is_empty() {
@@ -444,25 +444,25 @@ impl Actor for ReplicaSets {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
-        ctx.set_mailbox_capacity(MAILBOX);
+        ctx.set_mailbox_capacity(MAILBOX_CAPACITY);
         for stream in open_watches(&self.deps) {
             ctx.add_stream(stream);
         }
         if let Some(agents) = self.deps.agents.clone() {
-            ctx.add_stream(changes_of(agents));
+            ctx.add_stream(presence_changes(agents));
             self.agents_changed(ctx);
         }
-        ctx.run_interval(RETRY_TELL, |router, _| {
+        ctx.run_interval(FLUSH_INTERVAL, |router, _| {
             if router.synced() {
-                router.tell_placements();
+                router.send_changed_placements();
             }
-            if !router.held.is_empty() {
+            if !router.outbox.is_empty() {
                 let sets = &router.sets;
                 router
-                    .held
+                    .outbox
                     .flush(|(set, _)| sets.get(set).map(|set| set.addr.clone()));
             }
-            router.tell_complete();
+            router.send_synced();
         });
     }
 }
@@ -470,13 +470,13 @@ impl Actor for ReplicaSets {
 impl Supervised for ReplicaSets {
     fn restarting(&mut self, _: &mut Self::Context) {
         let mut fresh = Self::new(self.deps.clone());
-        // The aggregators live on; what is gone meanwhile shows when the lists are complete.
+        // The aggregators keep running. The relist reveals what was deleted in the meantime.
         fresh.known_sets.all = self.sets.keys().cloned().collect();
         fresh.known_works.all = self.owners.keys().cloned().collect();
         fresh.known_clusters.all = std::mem::take(&mut self.known_clusters.all);
         fresh.clusters = std::mem::take(&mut self.clusters);
-        fresh.away = Arc::clone(&self.away);
-        fresh.agents_away = std::mem::take(&mut self.agents_away);
+        fresh.offline = Arc::clone(&self.offline);
+        fresh.offline_agents = std::mem::take(&mut self.offline_agents);
         fresh.paused = Arc::clone(&self.paused);
         fresh.owners = std::mem::take(&mut self.owners);
         fresh.by_label = std::mem::take(&mut self.by_label);
@@ -491,40 +491,40 @@ impl StreamHandler<Event> for ReplicaSets {
             return;
         }
         match event {
-            Event::Set(Seen::Listing) => self.known_sets.begin(),
+            Event::Set(Seen::Listing) => self.known_sets.begin_list(),
             Event::Set(Seen::Item((set, hash)) | Seen::Changed((set, hash))) => {
                 self.set_changed(set, hash, ctx);
             }
             Event::Set(Seen::Gone((set, _))) => {
-                let id = ObjectName::of(&set.metadata);
-                self.set_gone(&id, ctx);
+                let id = ObjectName::from_meta(&set.metadata);
+                self.set_deleted(&id, ctx);
             }
             Event::Set(Seen::Listed) => {
-                for id in self.known_sets.complete() {
-                    self.set_gone(&id, ctx);
+                for id in self.known_sets.finish_list() {
+                    self.set_deleted(&id, ctx);
                 }
             }
             Event::Placement(event) => self.placements.observe_placement(event),
             Event::Decision(event) => self.placements.observe_decision(event),
             Event::Cluster(event) => self.cluster_changed(event),
-            Event::Work(Seen::Listing) => self.known_works.begin(),
+            Event::Work(Seen::Listing) => self.known_works.begin_list(),
             Event::Work(Seen::Item(work) | Seen::Changed(work)) => self.work_changed(work),
             Event::Work(Seen::Gone(work)) => {
                 let key = work.map_or_else(|key| key, |work| work.key);
-                self.work_gone(&key);
+                self.work_deleted(&key);
             }
             Event::Work(Seen::Listed) => {
-                for key in self.known_works.complete() {
-                    self.work_gone(&key);
+                for key in self.known_works.finish_list() {
+                    self.work_deleted(&key);
                 }
             }
         }
-        if !self.incomplete.is_empty() {
-            self.tell_complete();
+        if !self.unsynced.is_empty() {
+            self.send_synced();
         }
     }
 
-    /// The streams end only with the runtime; the default would stop this actor.
+    /// Keeps the actor running, unlike the default. The streams end only with the runtime.
     fn finished(&mut self, _: &mut Self::Context) {}
 }
 
@@ -538,12 +538,12 @@ impl StreamHandler<AgentsChanged> for ReplicaSets {
     fn finished(&mut self, _: &mut Self::Context) {}
 }
 
-impl Handler<TellAgain> for ReplicaSets {
+impl Handler<ResendSetState> for ReplicaSets {
     type Result = ();
 
-    fn handle(&mut self, TellAgain(set): TellAgain, _: &mut Self::Context) {
-        self.tell_all(&set);
-        self.tell_complete();
+    fn handle(&mut self, ResendSetState(set): ResendSetState, _: &mut Self::Context) {
+        self.send_full_state(&set);
+        self.send_synced();
     }
 }
 
@@ -560,15 +560,20 @@ impl Handler<Snapshot> for ReplicaSets {
 
     fn handle(&mut self, _: Snapshot, _: &mut Self::Context) -> Self::Result {
         let clusters: HashSet<&str> = self.owners.keys().map(|key| &*key.cluster).collect();
-        let away = self.away.iter().take(SHOWN);
-        Snapshot::of(&State {
+        let offline = self.offline.iter().take(MAX_SNAPSHOT_NAMES);
+        Snapshot::of(&RouterSnapshot {
             replica_sets: self.sets.len(),
             placements: self.placements.len(),
             clusters: clusters.len(),
-            away: self.away.len(),
-            first_away: away.map(|(name, since)| (&**name, *since)).collect(),
+            away: self.offline.len(),
+            first_away: offline.map(|(name, since)| (&**name, *since)).collect(),
             paused: self.paused.len(),
-            first_paused: self.paused.iter().take(SHOWN).map(|name| &**name).collect(),
+            first_paused: self
+                .paused
+                .iter()
+                .take(MAX_SNAPSHOT_NAMES)
+                .map(|name| &**name)
+                .collect(),
             works: self.owners.len(),
             unowned_works: self.unowned.values().map(HashMap::len).sum(),
             synced: self.synced(),
@@ -584,7 +589,7 @@ impl Handler<Stop> for ReplicaSets {
         self.stopping = true;
         let children: Vec<_> = self.sets.drain().map(|(_, set)| set.addr).collect();
         let stopped = async move {
-            join_all(children.iter().map(|child| stop(child, STOP_LIMIT))).await;
+            join_all(children.iter().map(|child| stop(child, STOP_TIMEOUT))).await;
         };
         Box::pin(stopped.into_actor(self).map(|(), _, ctx| ctx.stop()))
     }

@@ -8,20 +8,20 @@ use muster_api::placement::{Placement, PlacementDecision};
 use muster_core::replicaset::{Decision, PlacementFacts};
 use muster_runtime::watching::Seen;
 
-use crate::known_keys::Known;
+use crate::known_keys::KnownKeys;
 use crate::views::ObjectName;
 
 #[derive(Debug, Default)]
 struct PlacementState {
     /// `numberOfSelectedClusters` and the number of decision groups, once the Placement exists.
-    exists: Option<(u32, usize)>,
+    counts: Option<(u32, usize)>,
     /// Its PlacementDecisions by name.
     decisions: BTreeMap<String, Decision>,
 }
 
 impl PlacementState {
     fn facts(&self) -> Option<Arc<PlacementFacts>> {
-        self.exists.map(|(selected, decision_groups)| {
+        self.counts.map(|(selected, decision_groups)| {
             let decisions = self.decisions.values();
             Arc::new(PlacementFacts::of(selected, decision_groups, decisions))
         })
@@ -32,12 +32,12 @@ impl PlacementState {
 #[derive(Debug, Default)]
 pub(super) struct PlacementCache {
     placements: HashMap<ObjectName, PlacementState>,
-    /// Which placement a decision belongs to.
-    decision_of: HashMap<ObjectName, ObjectName>,
-    known_placements: Known<ObjectName>,
-    known_decisions: Known<ObjectName>,
-    /// Placements of which sets have not heard yet. One with many decisions changes with each of
-    /// them, and is put together once.
+    /// The placement of each decision.
+    placement_by_decision: HashMap<ObjectName, ObjectName>,
+    known_placements: KnownKeys<ObjectName>,
+    known_decisions: KnownKeys<ObjectName>,
+    /// Placements with unsent changes. Batching avoids rebuilding a large placement once for each
+    /// of its decisions.
     changed_placements: BTreeSet<ObjectName>,
 }
 
@@ -62,12 +62,14 @@ impl PlacementCache {
 
     pub(super) fn observe_placement(&mut self, event: Seen<Placement>) {
         match event {
-            Seen::Listing => self.known_placements.begin(),
-            Seen::Item(placement) | Seen::Changed(placement) => self.placement_seen(&placement),
-            Seen::Gone(placement) => self.placement_gone(&ObjectName::of(&placement.metadata)),
+            Seen::Listing => self.known_placements.begin_list(),
+            Seen::Item(placement) | Seen::Changed(placement) => self.placement_changed(&placement),
+            Seen::Gone(placement) => {
+                self.placement_deleted(&ObjectName::from_meta(&placement.metadata));
+            }
             Seen::Listed => {
-                for id in self.known_placements.complete() {
-                    self.placement_gone(&id);
+                for id in self.known_placements.finish_list() {
+                    self.placement_deleted(&id);
                 }
             }
         }
@@ -75,22 +77,24 @@ impl PlacementCache {
 
     pub(super) fn observe_decision(&mut self, event: Seen<PlacementDecision>) {
         match event {
-            Seen::Listing => self.known_decisions.begin(),
+            Seen::Listing => self.known_decisions.begin_list(),
             Seen::Item(decision) | Seen::Changed(decision) => self.decision_changed(&decision),
-            Seen::Gone(decision) => self.decision_gone(&ObjectName::of(&decision.metadata)),
+            Seen::Gone(decision) => {
+                self.decision_deleted(&ObjectName::from_meta(&decision.metadata));
+            }
             Seen::Listed => {
-                for id in self.known_decisions.complete() {
-                    self.decision_gone(&id);
+                for id in self.known_decisions.finish_list() {
+                    self.decision_deleted(&id);
                 }
             }
         }
     }
 
-    fn placement_changed(&mut self, placement: &ObjectName) {
+    fn mark_changed(&mut self, placement: &ObjectName) {
         if self
             .placements
             .get(placement)
-            .is_some_and(|p| p.exists.is_none() && p.decisions.is_empty())
+            .is_some_and(|p| p.counts.is_none() && p.decisions.is_empty())
         {
             self.placements.remove(placement);
         }
@@ -98,63 +102,63 @@ impl PlacementCache {
     }
 
     fn decision_changed(&mut self, decision: &PlacementDecision) {
-        let id = ObjectName::of(&decision.metadata);
-        self.known_decisions.seen(&id);
+        let id = ObjectName::from_meta(&decision.metadata);
+        self.known_decisions.insert(&id);
         let labels = decision.metadata.labels.as_ref();
         let Some(placement) = labels.and_then(|labels| labels.get(names::PLACEMENT_LABEL)) else {
-            return self.decision_gone(&id); // the label may have been there before
+            return self.decision_deleted(&id); // the label may have been removed
         };
         let placement = ObjectName {
             namespace: id.namespace.clone(),
             name: placement.clone(),
         };
         if self
-            .decision_of
+            .placement_by_decision
             .get(&id)
             .is_some_and(|before| *before != placement)
         {
-            self.decision_gone(&id);
-            self.known_decisions.seen(&id);
+            self.decision_deleted(&id);
+            self.known_decisions.insert(&id);
         }
         let decision = Decision::read(decision);
         let state = self.placements.entry(placement.clone()).or_default();
         let before = state.decisions.insert(id.name.clone(), decision);
         let same = before.as_ref() == state.decisions.get(&id.name);
-        self.decision_of.insert(id, placement.clone());
+        self.placement_by_decision.insert(id, placement.clone());
         if !same {
-            self.placement_changed(&placement);
+            self.mark_changed(&placement);
         }
     }
 
-    fn decision_gone(&mut self, id: &ObjectName) {
-        self.known_decisions.gone(id);
-        let Some(placement) = self.decision_of.remove(id) else {
+    fn decision_deleted(&mut self, id: &ObjectName) {
+        self.known_decisions.remove(id);
+        let Some(placement) = self.placement_by_decision.remove(id) else {
             return;
         };
         if let Some(state) = self.placements.get_mut(&placement) {
             state.decisions.remove(&id.name);
         }
-        self.placement_changed(&placement);
+        self.mark_changed(&placement);
     }
 
-    fn placement_seen(&mut self, placement: &Placement) {
-        let id = ObjectName::of(&placement.metadata);
-        self.known_placements.seen(&id);
+    fn placement_changed(&mut self, placement: &Placement) {
+        let id = ObjectName::from_meta(&placement.metadata);
+        self.known_placements.insert(&id);
         let status = placement.status.clone().unwrap_or_default();
         let selected = u32::try_from(status.number_of_selected_clusters).unwrap_or(0);
-        let exists = Some((selected, status.decision_groups.len()));
+        let counts = Some((selected, status.decision_groups.len()));
         let state = self.placements.entry(id.clone()).or_default();
-        if state.exists != exists {
-            state.exists = exists;
-            self.placement_changed(&id);
+        if state.counts != counts {
+            state.counts = counts;
+            self.mark_changed(&id);
         }
     }
 
-    fn placement_gone(&mut self, id: &ObjectName) {
-        self.known_placements.gone(id);
+    fn placement_deleted(&mut self, id: &ObjectName) {
+        self.known_placements.remove(id);
         if let Some(state) = self.placements.get_mut(id) {
-            state.exists = None;
+            state.counts = None;
         }
-        self.placement_changed(id);
+        self.mark_changed(id);
     }
 }

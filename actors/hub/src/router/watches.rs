@@ -18,7 +18,7 @@ use crate::views::{ObjectName, OwnedWork, SetView, SpecHash, WorkReducer, WorkVi
 use crate::work_events::WorkEvents;
 use crate::{Agents, HubDeps};
 
-/// One event of one of the watches.
+/// An event from one of the router's watches.
 #[derive(Debug)]
 pub(super) enum Event {
     /// A set and the hash of its template.
@@ -49,7 +49,7 @@ impl TemplateHasher {
         match &event {
             Seen::Listing => self.0.clear(),
             Seen::Gone((set, _)) => {
-                self.0.remove(&ObjectName::of(&set.metadata));
+                self.0.remove(&ObjectName::from_meta(&set.metadata));
             }
             _ => {}
         }
@@ -57,7 +57,7 @@ impl TemplateHasher {
     }
 
     fn template_hash(&mut self, set: &SetView) -> SpecHash {
-        let name = ObjectName::of(&set.metadata);
+        let name = ObjectName::from_meta(&set.metadata);
         let generation = set.metadata.generation;
         if let Some(cached) = self.0.get(&name)
             && cached.uid == set.metadata.uid
@@ -93,7 +93,7 @@ pub(super) fn open_watches(deps: &HubDeps) -> [LocalBoxStream<'static, Event>; 5
     let mut reducer = WorkReducer::default();
     let mut events = WorkEvents::new(deps.events.clone());
     let reduce_work = move |seen: Seen<WorkView>| {
-        events.follow(&seen, |work| work.status.conditions.as_slice());
+        events.observe(&seen, |work| work.status.conditions.as_slice());
         let seen = seen.map(|work| reducer.reduce(work));
         if let Seen::Gone(Ok(OwnedWork { key, .. }) | Err(key)) = &seen {
             reducer.forget(key);
@@ -128,11 +128,13 @@ pub(super) fn open_watches(deps: &HubDeps) -> [LocalBoxStream<'static, Event>; 5
     ]
 }
 
-/// Agents have come or gone; which, is in what they are watched by.
+/// Agent presence changed. The new state is in [`HubDeps::agents`].
 #[derive(Debug)]
 pub(super) struct AgentsChanged;
 
-pub(super) fn changes_of(agents: watch::Receiver<Agents>) -> impl Stream<Item = AgentsChanged> {
+pub(super) fn presence_changes(
+    agents: watch::Receiver<Agents>,
+) -> impl Stream<Item = AgentsChanged> {
     futures::stream::unfold(agents, |mut agents| async {
         agents.changed().await.ok()?;
         Some((AgentsChanged, agents))

@@ -1,4 +1,4 @@
-//! Answers to the hub's writes that come late.
+//! Write responses that arrive after newer watch events.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,19 +9,19 @@ use kube::client::Body;
 
 use super::*;
 
-/// A client whose answers to creations of works come only when the hub has counted their status,
-/// which an agent has written meanwhile.
-fn late(client: &Client, answered: &Arc<AtomicBool>) -> Client {
-    let (client, answered) = (client.clone(), Arc::clone(answered));
+/// Returns a client that delays the response to a work's creation until the work has a status and
+/// the hub has counted the work.
+fn delaying_client(client: &Client, responded: &Arc<AtomicBool>) -> Client {
+    let (client, responded) = (client.clone(), Arc::clone(responded));
     let service = tower::service_fn(move |request: Request<Body>| {
-        let (client, answered) = (client.clone(), Arc::clone(&answered));
+        let (client, responded) = (client.clone(), Arc::clone(&responded));
         async move {
             let creates = request.method() == Method::POST
                 && request.uri().path().ends_with("/c1/manifestworks");
             let response = client.send(request).await?;
             if creates {
                 report(&client).await;
-                answered.store(true, Ordering::SeqCst);
+                responded.store(true, Ordering::SeqCst);
             }
             Ok::<_, kube::Error>(response)
         }
@@ -52,7 +52,7 @@ async fn report(client: &Client) {
         .await
         .unwrap();
     let sets: Api<ManifestWorkReplicaSet> = Api::namespaced(client.clone(), "default");
-    eventually("the hub has counted it", || async {
+    eventually("the hub has counted the work", || async {
         let summary = sets
             .get("web")
             .await
@@ -70,23 +70,27 @@ async fn report(client: &Client) {
 }
 
 #[actix::test]
-async fn a_late_answer_does_not_take_back_what_the_watch_has_told() {
-    let answered = Arc::new(AtomicBool::new(false));
-    let hub = Hub::start_with(1, |client| late(client, &answered), HubSettings::default()).await;
-    hub.place("all", json!({})).await;
+async fn a_late_response_does_not_overwrite_a_newer_watch_event() {
+    let responded = Arc::new(AtomicBool::new(false));
+    let hub = Hub::start_with(
+        1,
+        |client| delaying_client(client, &responded),
+        HubSettings::default(),
+    )
+    .await;
+    hub.create_placement("all", json!({})).await;
     hub.create_set("web", &["all"], json!({})).await;
-    eventually("the answer comes", || async {
-        if answered.load(Ordering::SeqCst) {
+    eventually("the response arrives", || async {
+        if responded.load(Ordering::SeqCst) {
             Ok(())
         } else {
             Err(())
         }
     })
     .await;
-    // By the time that it has heard of two others it has heard of the answer, and written what it
-    // made of it.
-    hub.is_through("other").await;
-    hub.is_through("another").await;
+    // After two more sets, the hub has handled the response and written any resulting status.
+    hub.catch_up("other").await;
+    hub.catch_up("another").await;
     let status = hub.status("web").await;
     assert_eq!(status.phase, Some(ReplicaSetPhase::Ready), "{status:?}");
     hub.stop().await;

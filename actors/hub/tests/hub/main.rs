@@ -1,22 +1,13 @@
-//! The hub against an API server, without agents: the test writes what agents would report.
+//! Tests the hub against an API server. There are no agents; the tests write their status.
 //!
-//! | Upstream row | Test |
-//! |---|---|
-//! | R01, R02, R03 | `every_selected_cluster_gets_a_labelled_work` |
-//! | R04, C073 | `a_cluster_that_leaves_loses_its_work` |
-//! | R05, E18, C079 | `background_deletion_…`, `foreground_deletion_…` |
-//! | R06 to R10 | `status_follows_what_works_report` |
-//! | R11, R12, C061 | `another_placement_takes_over` |
-//! | C064 | `a_work_of_a_user_with_the_same_name_is_left_alone` |
-//! | R13 to R22 | `rollouts` |
-//!
-//! Revisions, pauses and sweeps are muster's own.
+//! The tests of work creation, deletion, status, placement changes and rollouts mirror upstream's.
+//! Revisions, pauses and sweeps exist only in muster.
 
 #![allow(
     clippy::unwrap_used,
     clippy::panic,
     clippy::needless_pass_by_value,
-    reason = "test helpers panic and take their arguments by value"
+    reason = "test helpers fail by panicking and take JSON literals by value"
 )]
 
 mod departures;
@@ -45,7 +36,7 @@ use muster_hub::{HubDeps, HubSettings, PlacementResolver, ReplicaSets, register_
 use muster_runtime::supervision::{Health, Io, Registry, stop};
 use serde_json::{Value, json};
 
-/// A hub with its controllers, on an API server of its own.
+/// The hub's controllers and their API server.
 struct Hub {
     api: ApiServer,
     client: Client,
@@ -57,15 +48,15 @@ struct Hub {
 }
 
 impl Hub {
-    /// A hub with clusters `c1`, `c2`, … labelled `env=prod`.
+    /// Starts a hub with clusters `c1`, `c2`, … labelled `env=prod`.
     async fn start(clusters: usize) -> Self {
         Self::start_with(clusters, Clone::clone, HubSettings::default()).await
     }
 
-    /// One whose controllers have another client than the test.
+    /// Starts a hub whose controllers use the client that `wrap_client` returns.
     async fn start_with(
         clusters: usize,
-        through: impl FnOnce(&Client) -> Client,
+        wrap_client: impl FnOnce(&Client) -> Client,
         settings: HubSettings,
     ) -> Self {
         let mut builder = ApiServer::builder().storage(Storage::Memory);
@@ -83,7 +74,7 @@ impl Hub {
         let registry = Registry::new();
         let health = Health::new();
         let deps = HubDeps {
-            client: through(&client),
+            client: wrap_client(&client),
             io: Io::current(),
             registry: registry.clone(),
             health: health.clone(),
@@ -104,7 +95,7 @@ impl Hub {
         }
     }
 
-    /// Stops in order and checks that nothing is left.
+    /// Stops the hub and checks that no actor or stream is left.
     async fn stop(self) {
         let limit = Duration::from_secs(10);
         assert!(stop(&self.sets, limit).await);
@@ -114,7 +105,7 @@ impl Hub {
         assert_eq!((ended, self.registry.panics()), (Ok(()), 0), "{report:?}");
         assert!(
             self.health.not_ready().is_empty(),
-            "streams leave with their actors"
+            "streams must end with their actors"
         );
         self.api.shutdown().await;
     }
@@ -139,7 +130,7 @@ impl Hub {
             .items
     }
 
-    async fn place(&self, name: &str, spec: Value) {
+    async fn create_placement(&self, name: &str, spec: Value) {
         let placement = json!({
             "apiVersion": "cluster.open-cluster-management.io/v1beta1", "kind": "Placement",
             "metadata": {"namespace": "default", "name": name}, "spec": spec});
@@ -150,7 +141,7 @@ impl Hub {
             .unwrap();
     }
 
-    async fn create_set(&self, name: &str, placements: &[&str], more: Value) {
+    async fn create_set(&self, name: &str, placements: &[&str], extra_spec: Value) {
         let refs: Vec<Value> = placements
             .iter()
             .map(|name| json!({"name": name}))
@@ -160,7 +151,7 @@ impl Hub {
             "kind": "ManifestWorkReplicaSet",
             "metadata": {"namespace": "default", "name": name, "labels": {"team": "a"}},
             "spec": {"placementRefs": refs, "manifestWorkTemplate": template("one")}});
-        for (key, value) in more.as_object().unwrap() {
+        for (key, value) in extra_spec.as_object().unwrap() {
             set["spec"][key] = value.clone();
         }
         let set = serde_json::from_value(set).unwrap();
@@ -186,18 +177,22 @@ impl Hub {
             .unwrap_or_default()
     }
 
-    /// Waits until exactly one work of every named cluster, and no other, exists.
-    async fn works_are_in(&self, clusters: &[&str]) -> Vec<ManifestWork> {
-        eventually("works are in the wanted clusters", || async {
+    /// Waits until each of `clusters` has exactly one work and no other works exist.
+    async fn wait_for_works(&self, clusters: &[&str]) -> Vec<ManifestWork> {
+        eventually("works are in the expected clusters", || async {
             let works = self.all_works().await;
-            let mut at: Vec<String> = works.iter().filter_map(ResourceExt::namespace).collect();
-            at.sort();
-            if at == clusters { Ok(works) } else { Err(at) }
+            let mut actual: Vec<String> = works.iter().filter_map(ResourceExt::namespace).collect();
+            actual.sort();
+            if actual == clusters {
+                Ok(works)
+            } else {
+                Err(actual)
+            }
         })
         .await
     }
 
-    /// Reports, as an agent would, conditions of the work's current generation.
+    /// Reports conditions for the work's current generation, as an agent would.
     async fn report(&self, work: &ManifestWork, reported: &[(&str, &str)], ready: i64) {
         let generation = work.metadata.generation;
         let conditions: Vec<Value> = reported
@@ -230,7 +225,7 @@ fn template(value: &str) -> Value {
         "metadata": {"namespace": "default", "name": "cm"}, "data": {"key": value}}]}})
 }
 
-/// Polls until `probe` gives `Ok`; the last `Err` is what a failure prints.
+/// Polls until `probe` returns `Ok`. Panics with the last `Err` on timeout.
 async fn eventually<T, E, F>(what: &str, mut probe: impl FnMut() -> F) -> T
 where
     E: Debug,
@@ -257,7 +252,7 @@ fn condition(status: &ManifestWorkReplicaSetStatus, kind: &str) -> String {
 async fn every_selected_cluster_gets_a_labelled_work() {
     let hub = Hub::start(3).await;
     hub.create_set("web", &["all"], json!({})).await;
-    let status = eventually("a missing placement is told", || async {
+    let status = eventually("a missing placement is reported", || async {
         let status = hub.status("web").await;
         let verified = condition(&status, "PlacementVerified");
         if verified == "False PlacementDecisionNotFound" {
@@ -270,8 +265,8 @@ async fn every_selected_cluster_gets_a_labelled_work() {
     assert_eq!(status.message, "placement all does not exist");
     assert_eq!(status.phase, None);
 
-    hub.place("all", json!({})).await;
-    for work in hub.works_are_in(&["c1", "c2", "c3"]).await {
+    hub.create_placement("all", json!({})).await;
+    for work in hub.wait_for_works(&["c1", "c2", "c3"]).await {
         let label = |key: &str| work.labels().get(key).map(String::as_str);
         assert_eq!(
             label(names::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY),
@@ -311,14 +306,14 @@ async fn every_selected_cluster_gets_a_labelled_work() {
 #[actix::test]
 async fn a_cluster_that_leaves_loses_its_work() {
     let hub = Hub::start(3).await;
-    hub.place(
+    hub.create_placement(
         "prod",
         json!({"predicates": [{"requiredClusterSelector":
         {"labelSelector": {"matchLabels": {"env": "prod"}}}}]}),
     )
     .await;
     hub.create_set("web", &["prod"], json!({})).await;
-    hub.works_are_in(&["c1", "c2", "c3"]).await;
+    hub.wait_for_works(&["c1", "c2", "c3"]).await;
     register_cluster(
         &hub.client,
         "c2",
@@ -326,7 +321,7 @@ async fn a_cluster_that_leaves_loses_its_work() {
     )
     .await
     .unwrap();
-    hub.works_are_in(&["c1", "c3"]).await;
+    hub.wait_for_works(&["c1", "c3"]).await;
     eventually("the summary counts two", || async {
         let summary = hub.status("web").await.summary;
         if (summary.total, summary.desired_total) == (2, 2) {
@@ -339,13 +334,13 @@ async fn a_cluster_that_leaves_loses_its_work() {
     hub.stop().await;
 }
 
-/// C074: a cluster vanishes with all it has while the hub is away.
+/// A cluster and its works are deleted while the hub is down.
 #[actix::test]
-async fn a_cluster_that_vanished_meanwhile_does_not_count() {
+async fn a_cluster_deleted_during_downtime_is_not_counted() {
     let mut hub = Hub::start(3).await;
-    hub.place("all", json!({})).await;
+    hub.create_placement("all", json!({})).await;
     hub.create_set("web", &["all"], json!({})).await;
-    let counts = async |hub: &Hub, total: i64| {
+    let wait_for_total = async |hub: &Hub, total: i64| {
         eventually("the summary counts them", || async {
             let summary = hub.status("web").await.summary;
             if (summary.total, summary.desired_total) == (total, total) {
@@ -356,8 +351,8 @@ async fn a_cluster_that_vanished_meanwhile_does_not_count() {
         })
         .await;
     };
-    hub.works_are_in(&["c1", "c2", "c3"]).await;
-    counts(&hub, 3).await;
+    hub.wait_for_works(&["c1", "c2", "c3"]).await;
+    wait_for_total(&hub, 3).await;
     assert!(stop(&hub.sets, Duration::from_secs(10)).await);
     let clusters: Api<ManagedCluster> = Api::all(hub.client.clone());
     clusters
@@ -368,19 +363,19 @@ async fn a_cluster_that_vanished_meanwhile_does_not_count() {
         .delete_collection(&DeleteParams::default(), &ListParams::default())
         .await
         .unwrap();
-    hub.works_are_in(&["c1", "c3"]).await;
+    hub.wait_for_works(&["c1", "c3"]).await;
     hub.sets = ReplicaSets::start(hub.deps.clone());
-    counts(&hub, 2).await;
-    hub.works_are_in(&["c1", "c3"]).await;
+    wait_for_total(&hub, 2).await;
+    hub.wait_for_works(&["c1", "c3"]).await;
     hub.stop().await;
 }
 
 #[actix::test]
-async fn a_changed_template_and_a_hand_edit_are_brought_in_line() {
+async fn template_changes_are_applied_and_manual_edits_reverted() {
     let hub = Hub::start(2).await;
-    hub.place("all", json!({})).await;
+    hub.create_placement("all", json!({})).await;
     hub.create_set("web", &["all"], json!({})).await;
-    let works = hub.works_are_in(&["c1", "c2"]).await;
+    let works = hub.wait_for_works(&["c1", "c2"]).await;
     hub.patch_set(
         "web",
         json!({"spec": {"manifestWorkTemplate": template("two")}}),
@@ -411,22 +406,22 @@ async fn a_changed_template_and_a_hand_edit_are_brought_in_line() {
         )
         .await
         .unwrap();
-    settled("the hand edit is repaired").await;
+    settled("the manual edit is reverted").await;
     hub.stop().await;
 }
 
 #[actix::test]
 async fn status_follows_what_works_report() {
     let hub = Hub::start(1).await;
-    hub.place("all", json!({})).await;
+    hub.create_placement("all", json!({})).await;
     hub.create_set("web", &["all"], json!({})).await;
-    let work = hub.works_are_in(&["c1"]).await.remove(0);
-    let until = async |what: &str, wanted: [i64; 4]| {
+    let work = hub.wait_for_works(&["c1"]).await.remove(0);
+    let until = async |what: &str, expected: [i64; 4]| {
         eventually(what, || async {
             let status = hub.status("web").await;
             let s = status.summary;
             let seen = [s.applied, s.available, s.degraded, s.progressing];
-            if s.total == 1 && seen == wanted {
+            if s.total == 1 && seen == expected {
                 Ok(status)
             } else {
                 Err(s)
@@ -480,7 +475,7 @@ async fn status_follows_what_works_report() {
         "ManifestWorks available in 0/1 clusters, 1 degraded; first degraded c1: Degraded is True"
     );
 
-    // What cannot be applied is told with its text, in one look.
+    // The set's message includes the apply error.
     let (generation, since) = (work.metadata.generation, "2026-01-01T00:00:00Z");
     let text = "Failed to apply manifest work: 1 of 1 failed, first: Widget w: no such type";
     let conditions = json!([{"type": "Applied", "status": "False", "reason": "R", "message": text,
@@ -500,8 +495,8 @@ async fn status_follows_what_works_report() {
     hub.stop().await;
 }
 
-/// What the condition of a cluster says of its agent.
-async fn agent_is(hub: &Hub, cluster: &str, status: &str) {
+/// Sets the status of a ManagedCluster's `Available` condition.
+async fn set_availability(hub: &Hub, cluster: &str, status: &str) {
     let clusters: Api<muster_api::cluster::ManagedCluster> = Api::all(hub.client.clone());
     let conditions = json!([{"type": "ManagedClusterConditionAvailable", "status": status,
         "reason": "R", "message": "", "lastTransitionTime": "2026-01-01T00:00:00Z"}]);
@@ -513,16 +508,16 @@ async fn agent_is(hub: &Hub, cluster: &str, status: &str) {
 }
 
 #[actix::test]
-async fn a_cluster_whose_condition_says_that_its_agent_is_away_is_unknown() {
+async fn an_unavailable_cluster_counts_as_unknown() {
     let hub = Hub::start(2).await;
-    hub.place("all", json!({})).await;
+    hub.create_placement("all", json!({})).await;
     hub.create_set("web", &["all"], json!({})).await;
-    for work in hub.works_are_in(&["c1", "c2"]).await {
+    for work in hub.wait_for_works(&["c1", "c2"]).await {
         hub.report(&work, &[("Applied", "True"), ("Available", "True")], 1)
             .await;
     }
-    let says = async |expected: &str| {
-        eventually("the set says so", || async {
+    let wait_for_message = async |expected: &str| {
+        eventually("the set has the expected message", || async {
             let status = hub.status("web").await;
             if status.message == expected {
                 Ok(status)
@@ -532,10 +527,10 @@ async fn a_cluster_whose_condition_says_that_its_agent_is_away_is_unknown() {
         })
         .await
     };
-    says("ManifestWorks available in 2/2 clusters").await;
+    wait_for_message("ManifestWorks available in 2/2 clusters").await;
     for unavailable in ["Unknown", "False"] {
-        agent_is(&hub, "c2", unavailable).await;
-        let status = says(
+        set_availability(&hub, "c2", unavailable).await;
+        let status = wait_for_message(
             "ManifestWorks available in 1/2 clusters, unknown in 1: the agent of c2 is away since \
              2026-01-01T00:00:00Z",
         )
@@ -543,13 +538,13 @@ async fn a_cluster_whose_condition_says_that_its_agent_is_away_is_unknown() {
         assert_eq!(status.summary.available, 1);
         assert_eq!(condition(&status, "Progressing"), "True AgentAway");
         assert_eq!(condition(&status, "Ready"), "False NotAllClustersAvailable");
-        agent_is(&hub, "c2", "True").await;
-        says("ManifestWorks available in 2/2 clusters").await;
+        set_availability(&hub, "c2", "True").await;
+        wait_for_message("ManifestWorks available in 2/2 clusters").await;
     }
     hub.stop().await;
 }
 
-/// A client that is refused whatever it asks of ManagedClusters.
+/// Returns a client that gets 403 for every request for ManagedClusters.
 fn without_clusters(client: &Client) -> Client {
     let client = client.clone();
     let service = tower::service_fn(move |request: http::Request<kube::client::Body>| {
@@ -557,10 +552,10 @@ fn without_clusters(client: &Client) -> Client {
         async move {
             if request.uri().path().contains("/managedclusters") {
                 let refused = json!({"kind": "Status", "apiVersion": "v1", "status": "Failure",
-                    "reason": "Forbidden", "message": "no right to list", "code": 403});
+                    "reason": "Forbidden", "message": "access denied", "code": 403});
                 let body = kube::client::Body::from(refused.to_string().into_bytes());
-                let answer = http::Response::builder().status(403).body(body);
-                return Ok::<_, tower::BoxError>(answer?);
+                let response = http::Response::builder().status(403).body(body);
+                return Ok::<_, tower::BoxError>(response?);
             }
             Ok(client.send(request).await?)
         }
@@ -569,10 +564,10 @@ fn without_clusters(client: &Client) -> Client {
 }
 
 #[actix::test]
-async fn a_hub_that_may_not_read_clusters_rolls_out_all_the_same() {
-    // The resolver has its own rights: the decisions are somebody else's here.
+async fn rollouts_work_without_permission_to_read_clusters() {
+    // The resolver cannot read clusters either, so the test writes the decisions.
     let hub = Hub::start_with(1, without_clusters, HubSettings::default()).await;
-    hub.place("all", json!({})).await;
+    hub.create_placement("all", json!({})).await;
     let labels = json!({"cluster.open-cluster-management.io/placement": "all",
         "cluster.open-cluster-management.io/decision-group-index": "0"});
     let decision = json!({"apiVersion": "cluster.open-cluster-management.io/v1beta1",
@@ -597,16 +592,16 @@ async fn a_hub_that_may_not_read_clusters_rolls_out_all_the_same() {
         .await
         .unwrap();
     hub.create_set("web", &["all"], json!({})).await;
-    hub.works_are_in(&["c1"]).await;
+    hub.wait_for_works(&["c1"]).await;
     hub.stop().await;
 }
 
 #[actix::test]
 async fn an_idle_hub_writes_nothing() {
     let hub = Hub::start(2).await;
-    hub.place("all", json!({})).await;
+    hub.create_placement("all", json!({})).await;
     hub.create_set("web", &["all"], json!({})).await;
-    let works = hub.works_are_in(&["c1", "c2"]).await;
+    let works = hub.wait_for_works(&["c1", "c2"]).await;
     for work in &works {
         hub.report(work, &[("Applied", "True"), ("Available", "True")], 1)
             .await;
@@ -625,12 +620,12 @@ async fn an_idle_hub_writes_nothing() {
         ["create", "update", "patch", "delete"].map(|verb| stats.count_verb(verb))
     };
     let before = writes();
-    // The same report again: the API server sees no change, so nothing is told and written.
+    // Repeating the report changes nothing, so it causes no watch event and no write.
     for work in &works {
         hub.report(work, &[("Applied", "True"), ("Available", "True")], 1)
             .await;
     }
-    // A change elsewhere that the hub must have seen by the time it shows in a status.
+    // Once a later set has a status, the hub has caught up.
     hub.create_set("other", &["none"], json!({})).await;
     eventually("the other set has a status", || async {
         let message = hub.status("other").await.message;
@@ -643,8 +638,7 @@ async fn an_idle_hub_writes_nothing() {
     })
     .await;
     let after = writes();
-    // Two reports, one create and, for the other set, a revision, a finalizer and a status: nothing
-    // for `web`.
+    // Two reports, and the other set's creation, revision, finalizer and status. Nothing for `web`.
     assert_eq!(after[0] - before[0], 2);
     assert_eq!(after[2] - before[2], 4, "{before:?} {after:?}");
     hub.stop().await;
@@ -653,13 +647,15 @@ async fn an_idle_hub_writes_nothing() {
 #[actix::test]
 async fn another_placement_takes_over() {
     let hub = Hub::start(3).await;
-    hub.place("one", json!({"numberOfClusters": 1})).await;
-    hub.place("two", json!({"numberOfClusters": 2})).await;
+    hub.create_placement("one", json!({"numberOfClusters": 1}))
+        .await;
+    hub.create_placement("two", json!({"numberOfClusters": 2}))
+        .await;
     hub.create_set("web", &["one"], json!({})).await;
-    hub.works_are_in(&["c1"]).await;
+    hub.wait_for_works(&["c1"]).await;
     hub.patch_set("web", json!({"spec": {"placementRefs": [{"name": "two"}]}}))
         .await;
-    for work in hub.works_are_in(&["c1", "c2"]).await {
+    for work in hub.wait_for_works(&["c1", "c2"]).await {
         assert_eq!(
             work.labels()[names::MANIFEST_WORK_REPLICA_SET_PLACEMENT_NAME_LABEL_KEY],
             "two"
@@ -668,8 +664,8 @@ async fn another_placement_takes_over() {
     hub.stop().await;
 }
 
-/// Puts a finalizer on every work, as agents do, so that works stay until it is taken off.
-async fn hold(hub: &Hub, finalizers: &[&str]) {
+/// Replaces the finalizers of every work.
+async fn set_finalizers(hub: &Hub, finalizers: &[&str]) {
     for work in hub.all_works().await {
         let patch = json!({"metadata": {"finalizers": finalizers}});
         hub.works(&work.namespace().unwrap())
@@ -684,22 +680,22 @@ async fn hold(hub: &Hub, finalizers: &[&str]) {
 }
 
 #[actix::test]
-async fn foreground_deletion_waits_for_the_works_and_says_so() {
+async fn foreground_deletion_waits_for_the_works_and_reports_them() {
     let hub = Hub::start(2).await;
-    hub.place("all", json!({})).await;
+    hub.create_placement("all", json!({})).await;
     hub.create_set(
         "web",
         &["all"],
         json!({"cascadeDeletionPolicy": "Foreground"}),
     )
     .await;
-    hub.works_are_in(&["c1", "c2"]).await;
-    hold(&hub, &["test/hold"]).await;
+    hub.wait_for_works(&["c1", "c2"]).await;
+    set_finalizers(&hub, &["test/hold"]).await;
     hub.sets()
         .delete("web", &DeleteParams::default())
         .await
         .unwrap();
-    let waits = async |expected: &str| {
+    let wait_for_message = async |expected: &str| {
         eventually("the status names what it waits for", || async {
             let message = hub.status("web").await.message;
             if message.contains(expected) {
@@ -710,8 +706,8 @@ async fn foreground_deletion_waits_for_the_works_and_says_so() {
         })
         .await;
     };
-    waits("deletion waits for 2 ManifestWorks, first c1/web-").await;
-    // The second says what for, as agents do.
+    wait_for_message("deletion waits for 2 ManifestWorks, first c1/web-").await;
+    // The second work reports what blocks its deletion, as an agent would.
     let works = hub.works("c2").list(&ListParams::default()).await.unwrap();
     let name = works.items[0].name_any();
     let deleting = json!({"type": "Deleting", "status": "True", "reason": "WorkDeleting",
@@ -722,13 +718,13 @@ async fn foreground_deletion_waits_for_the_works_and_says_so() {
         .patch_status(&name, &PatchParams::default(), &patch)
         .await
         .unwrap();
-    waits(&format!(
+    wait_for_message(&format!(
         "deletion waits for 2 ManifestWorks, first c2/{name}: waits for configmaps default/cm with \
          finalizer test/hold"
     ))
     .await;
-    hold(&hub, &[]).await;
-    eventually("the set goes after its works", || async {
+    set_finalizers(&hub, &[]).await;
+    eventually("the set is deleted after its works", || async {
         match (
             hub.sets().get_opt("web").await.unwrap(),
             hub.all_works().await.len(),
@@ -742,23 +738,23 @@ async fn foreground_deletion_waits_for_the_works_and_says_so() {
 }
 
 #[actix::test]
-async fn background_deletion_does_not_wait_and_a_new_set_adopts_no_dying_work() {
+async fn background_deletion_does_not_wait_and_terminating_works_are_not_adopted() {
     let hub = Hub::start(1).await;
-    hub.place("all", json!({})).await;
+    hub.create_placement("all", json!({})).await;
     hub.create_set("web", &["all"], json!({})).await;
-    hub.works_are_in(&["c1"]).await;
-    hold(&hub, &["test/hold"]).await;
+    hub.wait_for_works(&["c1"]).await;
+    set_finalizers(&hub, &["test/hold"]).await;
     hub.sets()
         .delete("web", &DeleteParams::default())
         .await
         .unwrap();
-    eventually("the set goes at once", || async {
+    eventually("the set is deleted immediately", || async {
         let set = hub.sets().get_opt("web").await.unwrap();
         if set.is_none() { Ok(()) } else { Err(()) }
     })
     .await;
-    let dying = hub.all_works().await.remove(0);
-    assert!(dying.metadata.deletion_timestamp.is_some());
+    let terminating = hub.all_works().await.remove(0);
+    assert!(terminating.metadata.deletion_timestamp.is_some());
 
     hub.create_set("web", &["all"], json!({})).await;
     let status = eventually("the new set has a status", || async {
@@ -770,11 +766,11 @@ async fn background_deletion_does_not_wait_and_a_new_set_adopts_no_dying_work() 
         }
     })
     .await;
-    assert_eq!(status.summary.total, 0, "a dying work does not count");
-    hold(&hub, &[]).await;
+    assert_eq!(status.summary.total, 0, "a terminating work does not count");
+    set_finalizers(&hub, &[]).await;
     eventually("a new work takes its place", || async {
         let works = hub.all_works().await;
-        let new = works.iter().any(|work| work.uid() != dying.uid());
+        let new = works.iter().any(|work| work.uid() != terminating.uid());
         if works.len() == 1 && new {
             Ok(())
         } else {
@@ -786,9 +782,9 @@ async fn background_deletion_does_not_wait_and_a_new_set_adopts_no_dying_work() 
 }
 
 #[actix::test]
-async fn a_cluster_without_namespace_is_told_and_others_go_on() {
+async fn a_missing_namespace_is_reported_and_does_not_block_other_clusters() {
     let hub = Hub::start(2).await;
-    // A ManagedCluster whose namespace is missing, as when somebody deleted it.
+    // A ManagedCluster without a namespace, as if the namespace had been deleted.
     let orphan = json!({"apiVersion": "cluster.open-cluster-management.io/v1",
         "kind": "ManagedCluster", "metadata": {"name": "c3"}, "spec": {"hubAcceptsClient": true}});
     let clusters: Api<muster_api::cluster::ManagedCluster> = Api::all(hub.client.clone());
@@ -799,9 +795,9 @@ async fn a_cluster_without_namespace_is_told_and_others_go_on() {
         )
         .await
         .unwrap();
-    hub.place("all", json!({})).await;
+    hub.create_placement("all", json!({})).await;
     hub.create_set("web", &["all"], json!({})).await;
-    hub.works_are_in(&["c1", "c2"]).await;
+    hub.wait_for_works(&["c1", "c2"]).await;
     let message = eventually("the status names the cluster and the error", || async {
         let message = hub.status("web").await.message;
         if message.contains("c3") {
@@ -818,7 +814,7 @@ async fn a_cluster_without_namespace_is_told_and_others_go_on() {
     register_cluster(&hub.client, "c3", &BTreeMap::new())
         .await
         .unwrap();
-    hub.works_are_in(&["c1", "c2", "c3"]).await;
+    hub.wait_for_works(&["c1", "c2", "c3"]).await;
     eventually("the message recovers", || async {
         let message = hub.status("web").await.message;
         if message.contains("c3") {
@@ -832,10 +828,10 @@ async fn a_cluster_without_namespace_is_told_and_others_go_on() {
 }
 
 #[actix::test]
-async fn a_work_of_a_user_with_the_same_name_is_left_alone() {
+async fn an_unowned_work_with_the_same_name_is_left_alone() {
     let hub = Hub::start(1).await;
-    hub.place("all", json!({})).await;
-    // The very name that the set will want, made by somebody else.
+    hub.create_placement("all", json!({})).await;
+    // A user's work with the name that the set will choose.
     let name = muster_core::replicaset::work_name("default", "web", "all");
     let foreign = json!({"apiVersion": "work.open-cluster-management.io/v1", "kind": "ManifestWork",
         "metadata": {"namespace": "c1", "name": name}, "spec": template("theirs")});
@@ -845,11 +841,11 @@ async fn a_work_of_a_user_with_the_same_name_is_left_alone() {
         .await
         .unwrap();
     hub.create_set("web", &["all"], json!({})).await;
-    eventually("the conflict is told", || async {
+    eventually("the conflict is reported", || async {
         let message = hub.status("web").await.message;
-        let wanted =
+        let expected =
             format!("ManifestWork c1/{name} exists and does not belong to this replica set");
-        if message.contains(&wanted) {
+        if message.contains(&expected) {
             Ok(())
         } else {
             Err(message)
@@ -860,7 +856,7 @@ async fn a_work_of_a_user_with_the_same_name_is_left_alone() {
         .delete("web", &DeleteParams::default())
         .await
         .unwrap();
-    eventually("the set goes", || async {
+    eventually("the set is deleted", || async {
         let set = hub.sets().get_opt("web").await.unwrap();
         if set.is_none() { Ok(()) } else { Err(()) }
     })
@@ -874,16 +870,16 @@ async fn a_work_of_a_user_with_the_same_name_is_left_alone() {
 #[actix::test]
 async fn a_bad_placement_keeps_its_clusters_and_names_the_field() {
     let hub = Hub::start(2).await;
-    hub.place("all", json!({})).await;
+    hub.create_placement("all", json!({})).await;
     hub.create_set("web", &["all"], json!({})).await;
-    hub.works_are_in(&["c1", "c2"]).await;
+    hub.wait_for_works(&["c1", "c2"]).await;
     let bad = json!({"spec": {"predicates": [{"requiredClusterSelector": {"labelSelector":
         {"matchExpressions": [{"key": "env", "operator": "Like", "values": ["x"]}]}}}]}});
     hub.placements()
         .patch("all", &PatchParams::default(), &Patch::Merge(bad))
         .await
         .unwrap();
-    let text = eventually("the placement says what is wrong", || async {
+    let text = eventually("the placement reports the error", || async {
         let status = hub
             .placements()
             .get("all")
@@ -902,6 +898,6 @@ async fn a_bad_placement_keeps_its_clusters_and_names_the_field() {
         text.starts_with("spec.predicates[0].requiredClusterSelector.labelSelector"),
         "{text}"
     );
-    hub.works_are_in(&["c1", "c2"]).await;
+    hub.wait_for_works(&["c1", "c2"]).await;
     hub.stop().await;
 }

@@ -14,7 +14,7 @@ impl Hub {
         Api::namespaced(self.client.clone(), "default")
     }
 
-    /// What the revisions of the set are: number, value in the template, and cause.
+    /// Returns the number, template value and change cause of each revision of a set.
     pub(super) async fn history(&self, set: &str) -> Vec<(i64, String, Option<String>)> {
         let label = format!("{}=default.{set}", names::REPLICA_SET_REVISION_LABEL);
         let list = self
@@ -22,12 +22,12 @@ impl Hub {
             .list(&ListParams::default().labels(&label))
             .await
             .unwrap();
-        let mut history: Vec<_> = list.items.iter().map(told).collect();
+        let mut history: Vec<_> = list.items.iter().map(summarize).collect();
         history.sort();
         history
     }
 
-    async fn history_is(&self, expected: &[(i64, &str)]) {
+    async fn wait_for_history(&self, expected: &[(i64, &str)]) {
         eventually("the revisions are as expected", || async {
             let history = self.history("web").await;
             let seen: Vec<_> = history.iter().map(|(n, v, _)| (*n, v.as_str())).collect();
@@ -40,7 +40,7 @@ impl Hub {
         .await;
     }
 
-    async fn give(&self, value: &str) {
+    async fn set_template(&self, value: &str) {
         self.patch_set(
             "web",
             json!({"spec": {"manifestWorkTemplate": template(value)}}),
@@ -53,10 +53,10 @@ impl Hub {
             .await;
     }
 
-    async fn message_is(&self, fits: impl Fn(&str) -> bool) -> String {
+    async fn wait_for_message(&self, accept: impl Fn(&str) -> bool) -> String {
         eventually("the message is as expected", || async {
             let message = self.status("web").await.message;
-            if fits(&message) {
+            if accept(&message) {
                 Ok(message)
             } else {
                 Err(message)
@@ -65,23 +65,23 @@ impl Hub {
         .await
     }
 
-    async fn with_a_set(clusters: usize) -> Self {
-        Self::with_a_set_through(clusters, Clone::clone, HubSettings::default()).await
+    async fn with_set(clusters: usize) -> Self {
+        Self::with_set_and_client(clusters, Clone::clone, HubSettings::default()).await
     }
 
-    async fn with_a_set_through(
+    async fn with_set_and_client(
         clusters: usize,
-        through: impl FnOnce(&Client) -> Client,
+        wrap_client: impl FnOnce(&Client) -> Client,
         settings: HubSettings,
     ) -> Self {
-        let hub = Self::start_with(clusters, through, settings).await;
-        hub.place("all", json!({})).await;
+        let hub = Self::start_with(clusters, wrap_client, settings).await;
+        hub.create_placement("all", json!({})).await;
         hub.create_set("web", &["all"], json!({})).await;
         hub
     }
 }
 
-fn told(revision: &ControllerRevision) -> (i64, String, Option<String>) {
+fn summarize(revision: &ControllerRevision) -> (i64, String, Option<String>) {
     let value = revision
         .data
         .0
@@ -96,18 +96,22 @@ fn told(revision: &ControllerRevision) -> (i64, String, Option<String>) {
     )
 }
 
-/// A client that may not touch revisions by these methods while it is told so.
-fn without_right(client: &Client, refuses: &Arc<AtomicBool>, methods: &'static [&str]) -> Client {
-    let (client, refuses) = (client.clone(), Arc::clone(refuses));
+/// Returns a client that gets 403 for `methods` on revisions while `forbidden` is set.
+fn forbidding_client(
+    client: &Client,
+    forbidden: &Arc<AtomicBool>,
+    methods: &'static [&str],
+) -> Client {
+    let (client, forbidden) = (client.clone(), Arc::clone(forbidden));
     let service = tower::service_fn(move |request: Request<Body>| {
-        let (client, refuses) = (client.clone(), Arc::clone(&refuses));
+        let (client, forbidden) = (client.clone(), Arc::clone(&forbidden));
         async move {
-            let concerned = request.uri().path().contains("controllerrevisions")
+            let affected = request.uri().path().contains("controllerrevisions")
                 && methods.contains(&request.method().as_str());
-            if concerned && refuses.load(Ordering::SeqCst) {
+            if affected && forbidden.load(Ordering::SeqCst) {
                 let status = json!({"kind": "Status", "apiVersion": "v1", "status": "Failure",
                     "reason": "Forbidden", "code": 403,
-                    "message": "controllerrevisions.apps is forbidden: no right"});
+                    "message": "controllerrevisions.apps is forbidden: access denied"});
                 let body = Body::from(status.to_string().into_bytes());
                 let response = Response::builder().status(StatusCode::FORBIDDEN);
                 return Ok::<_, kube::Error>(response.body(body).unwrap());
@@ -119,9 +123,9 @@ fn without_right(client: &Client, refuses: &Arc<AtomicBool>, methods: &'static [
 }
 
 #[actix::test]
-async fn each_template_has_a_revision_and_one_of_before_moves() {
-    let hub = Hub::with_a_set(1).await;
-    hub.history_is(&[(1, "one")]).await;
+async fn each_template_has_one_revision_that_is_renumbered_on_reuse() {
+    let hub = Hub::with_set(1).await;
+    hub.wait_for_history(&[(1, "one")]).await;
     let list = hub.revisions().list(&ListParams::default()).await.unwrap();
     let (revision, set) = (&list.items[0], hub.sets().get("web").await.unwrap());
     assert!(
@@ -144,15 +148,15 @@ async fn each_template_has_a_revision_and_one_of_before_moves() {
         "work.open-cluster-management.io/v1alpha1"
     );
 
-    hub.give("two").await;
-    hub.history_is(&[(1, "one"), (2, "two")]).await;
-    hub.give("three").await;
-    hub.history_is(&[(1, "one"), (2, "two"), (3, "three")])
+    hub.set_template("two").await;
+    hub.wait_for_history(&[(1, "one"), (2, "two")]).await;
+    hub.set_template("three").await;
+    hub.wait_for_history(&[(1, "one"), (2, "two"), (3, "three")])
         .await;
-    hub.give("one").await;
-    hub.history_is(&[(2, "two"), (3, "three"), (4, "one")])
+    hub.set_template("one").await;
+    hub.wait_for_history(&[(2, "two"), (3, "three"), (4, "one")])
         .await;
-    // What is no change of the template is no revision.
+    // A change outside the template creates no revision.
     hub.patch_set(
         "web",
         json!({"spec": {"cascadeDeletionPolicy": "Foreground"}}),
@@ -177,7 +181,7 @@ async fn each_template_has_a_revision_and_one_of_before_moves() {
             "spec": {"manifestWorkTemplate": template("four")}}),
     )
     .await;
-    hub.history_is(&[(2, "two"), (3, "three"), (4, "one"), (5, "four")])
+    hub.wait_for_history(&[(2, "two"), (3, "three"), (4, "one"), (5, "four")])
         .await;
     let causes: Vec<_> = hub.history("web").await.into_iter().map(|r| r.2).collect();
     assert_eq!(
@@ -188,14 +192,14 @@ async fn each_template_has_a_revision_and_one_of_before_moves() {
 }
 
 #[actix::test]
-async fn as_many_old_ones_are_kept_as_the_set_asks_for() {
-    let hub = Hub::with_a_set(1).await;
-    hub.history_is(&[(1, "one")]).await;
+async fn old_revisions_are_pruned_to_the_history_limit() {
+    let hub = Hub::with_set(1).await;
+    hub.wait_for_history(&[(1, "one")]).await;
     hub.annotate(names::REVISION_HISTORY_LIMIT_ANNOTATION, json!("1"))
         .await;
     for (number, value) in [(2, "two"), (3, "three")] {
-        hub.give(value).await;
-        eventually("the new one is there", || async {
+        hub.set_template(value).await;
+        eventually("the new revision exists", || async {
             let history = hub.history("web").await;
             match history.last() {
                 Some((n, v, _)) if *n == number && v == value => Ok(()),
@@ -204,12 +208,12 @@ async fn as_many_old_ones_are_kept_as_the_set_asks_for() {
         })
         .await;
     }
-    hub.history_is(&[(2, "two"), (3, "three")]).await;
-    // An annotation that is no number keeps ten and says so; it changes nothing else.
+    hub.wait_for_history(&[(2, "two"), (3, "three")]).await;
+    // An invalid limit is reported, and the default of ten applies.
     hub.annotate(names::REVISION_HISTORY_LIMIT_ANNOTATION, json!("few"))
         .await;
     let message = hub
-        .message_is(|message| message.contains("revision-history-limit"))
+        .wait_for_message(|message| message.contains("revision-history-limit"))
         .await;
     assert!(
         message.ends_with(
@@ -218,24 +222,24 @@ async fn as_many_old_ones_are_kept_as_the_set_asks_for() {
         ),
         "{message}"
     );
-    hub.give("four").await;
-    hub.history_is(&[(2, "two"), (3, "three"), (4, "four")])
+    hub.set_template("four").await;
+    hub.wait_for_history(&[(2, "two"), (3, "three"), (4, "four")])
         .await;
     hub.annotate(names::REVISION_HISTORY_LIMIT_ANNOTATION, json!("0"))
         .await;
-    hub.history_is(&[(4, "four")]).await;
-    hub.message_is(|message| !message.contains("revision"))
+    hub.wait_for_history(&[(4, "four")]).await;
+    hub.wait_for_message(|message| !message.contains("revision"))
         .await;
     hub.stop().await;
 }
 
 #[actix::test]
-async fn a_template_that_no_work_gets_is_no_revision() {
-    let hub = Hub::with_a_set(1).await;
-    hub.history_is(&[(1, "one")]).await;
+async fn templates_replaced_during_a_pause_get_no_revision() {
+    let hub = Hub::with_set(1).await;
+    hub.wait_for_history(&[(1, "one")]).await;
     hub.annotate(names::PAUSED_ANNOTATION, json!("true")).await;
-    hub.give("two").await;
-    hub.give("three").await;
+    hub.set_template("two").await;
+    hub.set_template("three").await;
     let generation = hub.sets().get("web").await.unwrap().metadata.generation;
     eventually("the hub has seen the template", || async {
         let status = hub.status("web").await;
@@ -248,49 +252,51 @@ async fn a_template_that_no_work_gets_is_no_revision() {
         }
     })
     .await;
-    hub.history_is(&[(1, "one")]).await;
+    hub.wait_for_history(&[(1, "one")]).await;
     hub.annotate(names::PAUSED_ANNOTATION, Value::Null).await;
-    hub.history_is(&[(1, "one"), (2, "three")]).await;
+    hub.wait_for_history(&[(1, "one"), (2, "three")]).await;
     hub.stop().await;
 }
 
 #[actix::test]
-async fn who_may_not_write_revisions_rolls_out_says_so_and_makes_up_for_it() {
-    let refuses = Arc::new(AtomicBool::new(true));
-    let through = |client: &Client| without_right(client, &refuses, &["POST"]);
-    let hub = Hub::with_a_set_through(2, through, HubSettings::default()).await;
-    for work in hub.works_are_in(&["c1", "c2"]).await {
+async fn forbidden_revision_writes_are_reported_and_retried_without_blocking_the_rollout() {
+    let forbidden = Arc::new(AtomicBool::new(true));
+    let wrap_client = |client: &Client| forbidding_client(client, &forbidden, &["POST"]);
+    let hub = Hub::with_set_and_client(2, wrap_client, HubSettings::default()).await;
+    for work in hub.wait_for_works(&["c1", "c2"]).await {
         hub.report(&work, &[("Applied", "True"), ("Available", "True")], 1)
             .await;
     }
     let message = hub
-        .message_is(|message| message.starts_with("ManifestWorks available in 2/2 clusters; "))
+        .wait_for_message(|message| {
+            message.starts_with("ManifestWorks available in 2/2 clusters; ")
+        })
         .await;
     assert_eq!(
         message,
         "ManifestWorks available in 2/2 clusters; revisions are not kept: \
-         controllerrevisions.apps is forbidden: no right"
+         controllerrevisions.apps is forbidden: access denied"
     );
     assert_eq!(
         hub.status("web").await.phase,
         Some(ReplicaSetPhase::Ready),
         "the rollout itself is done"
     );
-    refuses.store(false, Ordering::SeqCst);
-    hub.history_is(&[(1, "one")]).await;
-    hub.message_is(|message| message == "ManifestWorks available in 2/2 clusters")
+    forbidden.store(false, Ordering::SeqCst);
+    hub.wait_for_history(&[(1, "one")]).await;
+    hub.wait_for_message(|message| message == "ManifestWorks available in 2/2 clusters")
         .await;
     hub.stop().await;
 }
 
 #[actix::test]
-async fn a_hub_that_starts_again_writes_none_of_what_there_is() {
-    let hub = Hub::with_a_set(1).await;
-    hub.history_is(&[(1, "one")]).await;
-    hub.give("two").await;
-    hub.history_is(&[(1, "one"), (2, "two")]).await;
-    hub.works_are_in(&["c1"]).await;
-    // All that the change asks for is done: what is not, the next hub would do.
+async fn a_restarted_hub_does_not_rewrite_existing_objects() {
+    let hub = Hub::with_set(1).await;
+    hub.wait_for_history(&[(1, "one")]).await;
+    hub.set_template("two").await;
+    hub.wait_for_history(&[(1, "one"), (2, "two")]).await;
+    hub.wait_for_works(&["c1"]).await;
+    // Wait for all writes, or the next hub would make the remaining ones.
     eventually("the change has reached the work and the status", || async {
         let set = hub.sets().get("web").await.unwrap();
         let status = set.status.unwrap_or_default();
@@ -319,7 +325,7 @@ async fn a_hub_that_starts_again_writes_none_of_what_there_is() {
         events: None,
         settings: HubSettings::default(),
     });
-    // By the time a new set has its revision, the old one has been looked at.
+    // Once a new set has its revision, the old set has been reconciled.
     hub.create_set("other", &["none"], json!({})).await;
     eventually("another set has its revision and status", || async {
         let status = hub.status("other").await.message;
@@ -332,32 +338,32 @@ async fn a_hub_that_starts_again_writes_none_of_what_there_is() {
     })
     .await;
     let after = hub.revisions().list(&ListParams::default()).await.unwrap();
-    let of_web = |list: &kube::core::ObjectList<ControllerRevision>| -> Vec<_> {
-        let ours = list
+    let web_revisions = |list: &kube::core::ObjectList<ControllerRevision>| -> Vec<_> {
+        let owned = list
             .items
             .iter()
             .filter(|r| r.name_any().starts_with("web"));
-        ours.cloned().collect()
+        owned.cloned().collect()
     };
-    assert_eq!(of_web(&before), of_web(&after));
-    // The set and its revision; a finalizer and a status.
+    assert_eq!(web_revisions(&before), web_revisions(&after));
+    // Creates: the set and its revision. Patches: its finalizer and status.
     let now = writes();
     assert_eq!((now[0] - counted[0], now[2] - counted[2]), (2, 2));
-    // It knows what there was.
-    hub.give("one").await;
-    hub.history_is(&[(2, "two"), (3, "one")]).await;
+    // The new hub continues the existing history.
+    hub.set_template("one").await;
+    hub.wait_for_history(&[(2, "two"), (3, "one")]).await;
     assert!(stop(&sets, Duration::from_secs(10)).await);
     hub.stop().await;
 }
 
 #[actix::test]
-async fn a_revision_that_somebody_deleted_comes_back() {
+async fn a_deleted_revision_is_recreated() {
     let settings = HubSettings {
         self_check: Duration::from_millis(100),
         ..HubSettings::default()
     };
-    let hub = Hub::with_a_set_through(1, Clone::clone, settings).await;
-    hub.history_is(&[(1, "one")]).await;
+    let hub = Hub::with_set_and_client(1, Clone::clone, settings).await;
+    hub.wait_for_history(&[(1, "one")]).await;
     let name = hub
         .revisions()
         .list(&ListParams::default())
@@ -369,15 +375,15 @@ async fn a_revision_that_somebody_deleted_comes_back() {
         .delete(&name, &DeleteParams::default())
         .await
         .unwrap();
-    hub.history_is(&[(1, "one")]).await;
+    hub.wait_for_history(&[(1, "one")]).await;
     hub.stop().await;
 }
 
 #[actix::test]
-async fn a_foreign_object_of_the_same_name_stays_and_is_told() {
-    let refuses = Arc::new(AtomicBool::new(true));
-    let through = |client: &Client| without_right(client, &refuses, &["POST"]);
-    let hub = Hub::with_a_set_through(1, through, HubSettings::default()).await;
+async fn an_unowned_revision_with_the_same_name_is_kept_and_reported() {
+    let forbidden = Arc::new(AtomicBool::new(true));
+    let wrap_client = |client: &Client| forbidding_client(client, &forbidden, &["POST"]);
+    let hub = Hub::with_set_and_client(1, wrap_client, HubSettings::default()).await;
     let set = hub.sets().get("web").await.unwrap();
     let hash = muster_core::apply::spec_hash(&set.spec.manifest_work_template).unwrap();
     let uid = set.metadata.uid.unwrap();
@@ -390,23 +396,24 @@ async fn a_foreign_object_of_the_same_name_stays_and_is_told() {
         .create(&PostParams::default(), &foreign)
         .await
         .unwrap();
-    refuses.store(false, Ordering::SeqCst);
+    forbidden.store(false, Ordering::SeqCst);
     let expected = format!(
         "revisions are not kept: ControllerRevision default/{name} exists and does not belong to \
          this replica set"
     );
-    hub.message_is(|message| message.contains(&expected)).await;
+    hub.wait_for_message(|message| message.contains(&expected))
+        .await;
     hub.sets()
         .delete("web", &DeleteParams::default())
         .await
         .unwrap();
-    hub.set_is_gone().await;
+    hub.wait_for_set_deletion().await;
     assert_eq!(hub.revisions().get(&name).await.unwrap(), foreign);
     hub.stop().await;
 }
 
 impl Hub {
-    async fn set_is_gone(&self) {
+    async fn wait_for_set_deletion(&self) {
         eventually("the set is gone", || async {
             match self.sets().get_opt("web").await.unwrap() {
                 None => Ok(()),
@@ -418,12 +425,12 @@ impl Hub {
 }
 
 #[actix::test]
-async fn revisions_go_before_their_set() {
-    let hub = Hub::with_a_set(1).await;
-    hub.history_is(&[(1, "one")]).await;
-    hub.give("two").await;
-    hub.history_is(&[(1, "one"), (2, "two")]).await;
-    // One with the label, of somebody else.
+async fn revisions_are_deleted_before_their_set() {
+    let hub = Hub::with_set(1).await;
+    hub.wait_for_history(&[(1, "one")]).await;
+    hub.set_template("two").await;
+    hub.wait_for_history(&[(1, "one"), (2, "two")]).await;
+    // A revision with the set's label that the set does not own.
     let label = json!({names::REPLICA_SET_REVISION_LABEL: "default.web"});
     let foreign = json!({"apiVersion": "apps/v1", "kind": "ControllerRevision",
         "metadata": {"namespace": "default", "name": "foreign", "labels": label},
@@ -439,30 +446,39 @@ async fn revisions_go_before_their_set() {
         .delete("web", &DeleteParams::default())
         .await
         .unwrap();
-    hub.set_is_gone().await;
+    hub.wait_for_set_deletion().await;
     let left = hub.revisions().list(&ListParams::default()).await.unwrap();
     let left: Vec<_> = left.items.iter().map(ResourceExt::name_any).collect();
-    assert_eq!(left, ["foreign"], "nothing is left when the set is gone");
+    assert_eq!(
+        left,
+        ["foreign"],
+        "only the set's own revisions are deleted"
+    );
     hub.stop().await;
 }
 
 #[actix::test]
-async fn who_may_not_delete_revisions_can_delete_the_set() {
-    let refuses = Arc::new(AtomicBool::new(true));
-    let through = |client: &Client| without_right(client, &refuses, &["DELETE"]);
-    let hub = Hub::with_a_set_through(1, through, HubSettings::default()).await;
-    hub.history_is(&[(1, "one")]).await;
+async fn a_set_can_be_deleted_without_permission_to_delete_revisions() {
+    let forbidden = Arc::new(AtomicBool::new(true));
+    let wrap_client = |client: &Client| forbidding_client(client, &forbidden, &["DELETE"]);
+    let hub = Hub::with_set_and_client(1, wrap_client, HubSettings::default()).await;
+    hub.wait_for_history(&[(1, "one")]).await;
     hub.sets()
         .delete("web", &DeleteParams::default())
         .await
         .unwrap();
-    hub.set_is_gone().await;
-    assert_eq!(hub.history("web").await.len(), 1, "left for a collector");
-    // A new set of that name begins anew.
-    refuses.store(false, Ordering::SeqCst);
+    hub.wait_for_set_deletion().await;
+    assert_eq!(
+        hub.history("web").await.len(),
+        1,
+        "left for garbage collection"
+    );
+    // A new set of the same name starts its own history.
+    forbidden.store(false, Ordering::SeqCst);
     hub.create_set("web", &["all"], json!({})).await;
-    hub.history_is(&[(1, "one"), (1, "one")]).await;
-    hub.give("two").await;
-    hub.history_is(&[(1, "one"), (1, "one"), (2, "two")]).await;
+    hub.wait_for_history(&[(1, "one"), (1, "one")]).await;
+    hub.set_template("two").await;
+    hub.wait_for_history(&[(1, "one"), (1, "one"), (2, "two")])
+        .await;
     hub.stop().await;
 }

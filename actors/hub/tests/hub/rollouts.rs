@@ -1,12 +1,12 @@
-//! Rollouts under a strategy, from the API of the hub and back.
+//! Rollout strategies and pauses, tested through the hub API.
 
 use super::*;
 
 impl Hub {
-    /// A hub with a set whose placement selects all its clusters, under a strategy.
+    /// Starts a hub with a set that rolls out to all clusters with `strategy`.
     async fn with_strategy(clusters: usize, strategy: Value) -> Self {
         let hub = Self::start(clusters).await;
-        hub.place("all", json!({})).await;
+        hub.create_placement("all", json!({})).await;
         let refs = json!([{"name": "all", "rolloutStrategy": strategy}]);
         hub.create_set("web", &[], json!({"placementRefs": refs}))
             .await;
@@ -21,8 +21,8 @@ impl Hub {
         .await
     }
 
-    /// The works of the clusters report the same, as agents would.
-    async fn all_report(&self, clusters: &[&str], reported: &[(&str, &str)]) {
+    /// Reports the same conditions for the work of each cluster.
+    async fn report_all(&self, clusters: &[&str], reported: &[(&str, &str)]) {
         for cluster in clusters {
             let works = self.works(cluster);
             let works = works.list(&ListParams::default()).await.unwrap();
@@ -30,7 +30,7 @@ impl Hub {
         }
     }
 
-    async fn says(&self, kind: &str, expected: &str) -> ManifestWorkReplicaSetStatus {
+    async fn wait_for_condition(&self, kind: &str, expected: &str) -> ManifestWorkReplicaSetStatus {
         eventually(&format!("{kind} is {expected}"), || async {
             let status = self.status("web").await;
             let found = condition(&status, kind);
@@ -43,11 +43,11 @@ impl Hub {
         .await
     }
 
-    /// Whatever the hub still has to do about what it was told is done: it has looked at a set
-    /// that was made after it.
-    pub(super) async fn is_through(&self, name: &str) {
+    /// Waits until the hub has processed earlier changes, by creating the set `name` and waiting
+    /// for its status.
+    pub(super) async fn catch_up(&self, name: &str) {
         self.create_set(name, &["none"], json!({})).await;
-        eventually("another set is looked at", || async {
+        eventually("another set is reconciled", || async {
             let status = self.status(name).await;
             if status.conditions.is_empty() {
                 Err(())
@@ -70,24 +70,28 @@ const FAILED: &[(&str, &str)] = &[
     ("Degraded", "True"),
 ];
 
-/// R13 to R16.
 #[actix::test]
-async fn so_many_clusters_at_a_time() {
+async fn max_concurrency_limits_the_clusters_in_progress() {
     let hub = Hub::progressive(6, json!({"maxConcurrency": 2})).await;
-    hub.works_are_in(&["c1", "c2"]).await;
-    hub.says("PlacementRolledOut", "False Progressing").await;
-    hub.all_report(&["c1", "c2"], SUCCEEDED).await;
-    hub.works_are_in(&["c1", "c2", "c3", "c4"]).await;
-    hub.says("PlacementRolledOut", "False Progressing").await;
-    hub.all_report(&["c3", "c4"], SUCCEEDED).await;
+    hub.wait_for_works(&["c1", "c2"]).await;
+    hub.wait_for_condition("PlacementRolledOut", "False Progressing")
+        .await;
+    hub.report_all(&["c1", "c2"], SUCCEEDED).await;
+    hub.wait_for_works(&["c1", "c2", "c3", "c4"]).await;
+    hub.wait_for_condition("PlacementRolledOut", "False Progressing")
+        .await;
+    hub.report_all(&["c3", "c4"], SUCCEEDED).await;
     let all = ["c1", "c2", "c3", "c4", "c5", "c6"];
-    hub.works_are_in(&all).await;
-    hub.all_report(&["c5", "c6"], SUCCEEDED).await;
-    hub.says("PlacementRolledOut", "True Complete").await;
-    let status = hub.says("Progressing", "False AllClustersReady").await;
+    hub.wait_for_works(&all).await;
+    hub.report_all(&["c5", "c6"], SUCCEEDED).await;
+    hub.wait_for_condition("PlacementRolledOut", "True Complete")
+        .await;
+    let status = hub
+        .wait_for_condition("Progressing", "False AllClustersReady")
+        .await;
     assert_eq!(status.phase, Some(ReplicaSetPhase::Ready));
 
-    // A changed template begins again, and the works that have not had their turn keep the old one.
+    // A new template restarts the rollout. Waiting clusters keep the old template.
     let before = hub.works("c3").list(&ListParams::default()).await.unwrap();
     hub.patch_set(
         "web",
@@ -97,20 +101,25 @@ async fn so_many_clusters_at_a_time() {
     eventually("two clusters have the new template", || async {
         let works = hub.all_works().await;
         let new = template("two")["workload"]["manifests"][0].clone();
-        let has_it =
+        let is_updated =
             |work: &&ManifestWork| work.spec.workload.manifests[0].to_value().unwrap() == new;
-        let at: Vec<_> = works
+        let actual: Vec<_> = works
             .iter()
-            .filter(has_it)
+            .filter(is_updated)
             .filter_map(ResourceExt::namespace)
             .collect();
-        if at == ["c1", "c2"] { Ok(()) } else { Err(at) }
+        if actual == ["c1", "c2"] {
+            Ok(())
+        } else {
+            Err(actual)
+        }
     })
     .await;
-    hub.is_through("other").await;
+    hub.catch_up("other").await;
     let after = hub.works("c3").list(&ListParams::default()).await.unwrap();
     assert_eq!(before.items[0].spec, after.items[0].spec);
-    hub.says("Progressing", "True RollingOutToClusters").await;
+    hub.wait_for_condition("Progressing", "True RollingOutToClusters")
+        .await;
     eventually("two of six have the new template", || async {
         let summary = hub.status("web").await.summary;
         if (summary.total, summary.updated) == (6, 2) {
@@ -123,13 +132,12 @@ async fn so_many_clusters_at_a_time() {
     hub.stop().await;
 }
 
-/// R17.
 #[actix::test]
-async fn failures_stop_it() {
+async fn exceeding_max_failures_stops_the_rollout() {
     let hub = Hub::progressive(3, json!({"maxConcurrency": 2, "maxFailures": 1})).await;
-    hub.works_are_in(&["c1", "c2"]).await;
-    hub.all_report(&["c1", "c2"], FAILED).await;
-    let status = hub.says("Progressing", "True Paused").await;
+    hub.wait_for_works(&["c1", "c2"]).await;
+    hub.report_all(&["c1", "c2"], FAILED).await;
+    let status = hub.wait_for_condition("Progressing", "True Paused").await;
     assert_eq!(
         status.message,
         "ManifestWorks available in 0/3 clusters, 2 degraded; first degraded c1: Degraded is True; \
@@ -141,25 +149,25 @@ async fn failures_stop_it() {
         condition(&status, "PlacementRolledOut"),
         "False Progressing"
     );
-    hub.is_through("other").await;
-    hub.works_are_in(&["c1", "c2"]).await;
+    hub.catch_up("other").await;
+    hub.wait_for_works(&["c1", "c2"]).await;
     hub.stop().await;
 }
 
-/// R18 and R19: the end of the soak needs no event.
+/// A timer ends the soak; no watch event is needed.
 #[actix::test]
-async fn the_next_begins_when_the_soak_is_over() {
+async fn the_next_cluster_starts_after_the_soak() {
     let hub = Hub::progressive(2, json!({"maxConcurrency": 1, "minSuccessTime": "1s"})).await;
-    hub.works_are_in(&["c1"]).await;
-    hub.all_report(&["c1"], SUCCEEDED).await;
-    let status = hub.says("Progressing", "True Paused").await;
+    hub.wait_for_works(&["c1"]).await;
+    hub.report_all(&["c1"], SUCCEEDED).await;
+    let status = hub.wait_for_condition("Progressing", "True Paused").await;
     let paused = conditions::find(&status.conditions, "Progressing").unwrap();
     assert_eq!(
         paused.message,
         "Rollout is paused to wait for progressive rules"
     );
-    hub.works_are_in(&["c1", "c2"]).await;
-    let of = async |cluster| {
+    hub.wait_for_works(&["c1", "c2"]).await;
+    let started_at = async |cluster| {
         let works = hub
             .works(cluster)
             .list(&ListParams::default())
@@ -168,21 +176,22 @@ async fn the_next_begins_when_the_soak_is_over() {
         let started = &works.items[0].annotations()[names::ROLLOUT_STARTED_ANNOTATION];
         started.parse::<jiff::Timestamp>().unwrap()
     };
-    let between = of("c2").await.duration_since(of("c1").await);
+    let between = started_at("c2")
+        .await
+        .duration_since(started_at("c1").await);
     assert!(between >= jiff::SignedDuration::from_secs(1), "{between}");
     hub.stop().await;
 }
 
-/// R20 to R22.
 #[actix::test]
-async fn the_next_begins_when_the_deadline_is_over() {
+async fn the_next_cluster_starts_after_the_progress_deadline() {
     let body = json!({"maxConcurrency": 1, "maxFailures": 1, "progressDeadline": "1s"});
     let hub = Hub::progressive(2, body).await;
-    hub.works_are_in(&["c1"]).await;
-    hub.all_report(&["c1"], FAILED).await;
-    hub.works_are_in(&["c1", "c2"]).await;
-    hub.all_report(&["c2"], SUCCEEDED).await;
-    let status = eventually("all but one are there", || async {
+    hub.wait_for_works(&["c1"]).await;
+    hub.report_all(&["c1"], FAILED).await;
+    hub.wait_for_works(&["c1", "c2"]).await;
+    hub.report_all(&["c2"], SUCCEEDED).await;
+    let status = eventually("one cluster is available", || async {
         let status = hub.status("web").await;
         if status.summary.available == 1 {
             Ok(status)
@@ -204,31 +213,33 @@ async fn the_next_begins_when_the_deadline_is_over() {
 }
 
 #[actix::test]
-async fn a_strategy_that_does_not_read_writes_nothing_and_says_so() {
+async fn an_invalid_strategy_is_reported_and_creates_no_works() {
     let hub = Hub::progressive(2, json!({"maxConcurrency": 1, "minSuccessTime": "soon"})).await;
-    let status = hub.says("PlacementVerified", "False NotAsExpected").await;
-    let why = "placement all: rolloutStrategy.progressive.minSuccessTime: time: invalid duration \
+    let status = hub
+        .wait_for_condition("PlacementVerified", "False NotAsExpected")
+        .await;
+    let error = "placement all: rolloutStrategy.progressive.minSuccessTime: time: invalid duration \
                \"soon\"";
-    assert!(status.message.ends_with(why), "{}", status.message);
+    assert!(status.message.ends_with(error), "{}", status.message);
     assert!(hub.all_works().await.is_empty());
     hub.patch_set("web", json!({"spec": {"placementRefs": [{"name": "all"}]}}))
         .await;
-    hub.works_are_in(&["c1", "c2"]).await;
+    hub.wait_for_works(&["c1", "c2"]).await;
     hub.stop().await;
 }
 
 #[actix::test]
-async fn a_pause_stops_all_writes_and_no_status() {
+async fn a_pause_stops_work_writes_but_not_status_updates() {
     let hub = Hub::with_strategy(2, json!({"type": "All"})).await;
-    hub.works_are_in(&["c1", "c2"]).await;
+    hub.wait_for_works(&["c1", "c2"]).await;
     let annotate = async |value: Value| {
         let annotations = json!({names::PAUSED_ANNOTATION: value});
         hub.patch_set("web", json!({"metadata": {"annotations": annotations}}))
             .await;
     };
     annotate(json!("true")).await;
-    hub.says("Progressing", "True Paused").await;
-    // A change, a deletion and a cluster that leaves: nothing is written.
+    hub.wait_for_condition("Progressing", "True Paused").await;
+    // Neither a new template nor a deleted work causes a write.
     hub.patch_set(
         "web",
         json!({"spec": {"manifestWorkTemplate": template("two")}}),
@@ -240,7 +251,7 @@ async fn a_pause_stops_all_writes_and_no_status() {
         .delete(&name, &DeleteParams::default())
         .await
         .unwrap();
-    let status = eventually("the deletion shows", || async {
+    let status = eventually("the deletion is reported", || async {
         let status = hub.status("web").await;
         if status.summary.total == 1 {
             Ok(status)
@@ -253,14 +264,14 @@ async fn a_pause_stops_all_writes_and_no_status() {
         status.message,
         "ManifestWorks available in 0/2 clusters; paused by annotation muster.dev/paused"
     );
-    hub.is_through("other").await;
-    let works = hub.works_are_in(&["c2"]).await;
+    hub.catch_up("other").await;
+    let works = hub.wait_for_works(&["c2"]).await;
     assert_eq!(
         works[0].spec.workload.manifests[0].to_value().unwrap(),
         template("one")["workload"]["manifests"][0]
     );
     annotate(Value::Null).await;
-    for work in hub.works_are_in(&["c1", "c2"]).await {
+    for work in hub.wait_for_works(&["c1", "c2"]).await {
         eventually("the works have the new template", || async {
             let now = hub
                 .works(&work.namespace().unwrap())
@@ -280,9 +291,9 @@ async fn a_pause_stops_all_writes_and_no_status() {
 }
 
 #[actix::test]
-async fn a_paused_cluster_is_left_alone_and_the_others_go_on() {
+async fn a_paused_cluster_is_skipped_while_the_others_continue() {
     let hub = Hub::start(3).await;
-    hub.place("all", json!({})).await;
+    hub.create_placement("all", json!({})).await;
     hub.create_set("web", &[], json!({"placementRefs": [{"name": "none"}]}))
         .await;
     let annotations = json!({names::PAUSED_CLUSTERS_ANNOTATION: " c2, c9"});
@@ -291,9 +302,9 @@ async fn a_paused_cluster_is_left_alone_and_the_others_go_on() {
         json!({"metadata": {"annotations": annotations}, "spec": {"placementRefs": [{"name": "all"}]}}),
     )
     .await;
-    hub.works_are_in(&["c1", "c3"]).await;
-    hub.all_report(&["c1", "c3"], SUCCEEDED).await;
-    let status = hub.says("Progressing", "True Paused").await;
+    hub.wait_for_works(&["c1", "c3"]).await;
+    hub.report_all(&["c1", "c3"], SUCCEEDED).await;
+    let status = hub.wait_for_condition("Progressing", "True Paused").await;
     assert!(
         status.message.ends_with("; paused in 1 cluster, first c2"),
         "{}",
@@ -301,7 +312,7 @@ async fn a_paused_cluster_is_left_alone_and_the_others_go_on() {
     );
     hub.patch_set("web", json!({"metadata": {"annotations": null}}))
         .await;
-    hub.works_are_in(&["c1", "c2", "c3"]).await;
+    hub.wait_for_works(&["c1", "c2", "c3"]).await;
     hub.stop().await;
 }
 
@@ -317,10 +328,10 @@ async fn a_cluster_that_is_paused_for_all_sets_is_left_alone() {
             .unwrap();
     };
     pause(json!("true")).await;
-    hub.place("all", json!({})).await;
+    hub.create_placement("all", json!({})).await;
     hub.create_set("web", &["all"], json!({})).await;
-    hub.works_are_in(&["c2"]).await;
-    eventually("the pause shows", || async {
+    hub.wait_for_works(&["c2"]).await;
+    eventually("the pause is reported", || async {
         let status = hub.status("web").await;
         let paused = status.message.ends_with("; paused in 1 cluster, first c1");
         if paused && status.summary.total == 1 {
@@ -330,8 +341,8 @@ async fn a_cluster_that_is_paused_for_all_sets_is_left_alone() {
         }
     })
     .await;
-    hub.works_are_in(&["c2"]).await;
+    hub.wait_for_works(&["c2"]).await;
     pause(json!("false")).await;
-    hub.works_are_in(&["c1", "c2"]).await;
+    hub.wait_for_works(&["c1", "c2"]).await;
     hub.stop().await;
 }

@@ -1,4 +1,4 @@
-//! A watch that loses events.
+//! Recovery from lost watch events.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,7 +12,7 @@ use super::*;
 
 impl Hub {
     /// Waits until the summary of a set has these numbers.
-    async fn available(&self, set: &str, available: i64, updated: i64) {
+    async fn wait_for_summary(&self, set: &str, available: i64, updated: i64) {
         let what = format!("{available} available, {updated} updated");
         eventually(&what, || async {
             let summary = self.status(set).await.summary;
@@ -26,11 +26,11 @@ impl Hub {
     }
 }
 
-/// A client whose watches of works swallow what comes while they are deaf.
-fn deaf(client: &Client, deaf: &Arc<AtomicBool>) -> Client {
-    let (client, deaf) = (client.clone(), Arc::clone(deaf));
+/// Returns a client whose work watches drop all events while `dropping` is set.
+fn lossy_client(client: &Client, dropping: &Arc<AtomicBool>) -> Client {
+    let (client, dropping) = (client.clone(), Arc::clone(dropping));
     let service = tower::service_fn(move |request: Request<Body>| {
-        let (client, deaf) = (client.clone(), Arc::clone(&deaf));
+        let (client, dropping) = (client.clone(), Arc::clone(&dropping));
         async move {
             let uri = request.uri().to_string();
             let response = client.send(request).await?;
@@ -38,11 +38,11 @@ fn deaf(client: &Client, deaf: &Arc<AtomicBool>) -> Client {
             if !(uri.contains("manifestworks?") && uri.contains("watch=true")) {
                 return Ok::<_, kube::Error>(Response::from_parts(parts, body.boxed_unsync()));
             }
-            let heard = body.into_data_stream().filter(move |_| {
-                let heard = !deaf.load(Ordering::SeqCst);
-                async move { heard }
+            let delivered = body.into_data_stream().filter(move |_| {
+                let delivered = !dropping.load(Ordering::SeqCst);
+                async move { delivered }
             });
-            let frames = heard.map_ok(http_body::Frame::data);
+            let frames = delivered.map_ok(http_body::Frame::data);
             let body = StreamBody::new(frames).boxed_unsync();
             Ok(Response::from_parts(parts, body))
         }
@@ -50,12 +50,12 @@ fn deaf(client: &Client, deaf: &Arc<AtomicBool>) -> Client {
     Client::new(service, "default")
 }
 
-/// A client to which, once put back, works have the versions that they had in another life of the
-/// API server: lower ones.
-fn put_back(client: &Client, is_back: &Arc<AtomicBool>) -> Client {
-    let (client, is_back) = (client.clone(), Arc::clone(is_back));
+/// Returns a client that reads works with lower resource versions once `restored` is set, as after
+/// a restore from backup.
+fn restored_client(client: &Client, restored: &Arc<AtomicBool>) -> Client {
+    let (client, restored) = (client.clone(), Arc::clone(restored));
     let service = tower::service_fn(move |request: Request<Body>| {
-        let (client, is_back) = (client.clone(), Arc::clone(&is_back));
+        let (client, restored) = (client.clone(), Arc::clone(&restored));
         async move {
             let uri = request.uri().to_string();
             let read = request.method() == http::Method::GET
@@ -63,7 +63,7 @@ fn put_back(client: &Client, is_back: &Arc<AtomicBool>) -> Client {
                 && !uri.contains("watch=true");
             let response = client.send(request).await?;
             let (parts, body) = response.into_parts();
-            if !(read && is_back.load(Ordering::SeqCst)) {
+            if !(read && restored.load(Ordering::SeqCst)) {
                 return Ok::<_, kube::Error>(Response::from_parts(parts, body.boxed_unsync()));
             }
             let bytes = body.collect().await?.to_bytes();
@@ -82,41 +82,42 @@ fn put_back(client: &Client, is_back: &Arc<AtomicBool>) -> Client {
     Client::new(service, "default")
 }
 
-/// After a hub's API server was put back to a backup, no event tells of lower versions as newer ones.
+/// After a restore from backup, the current state has a lower resource version than the cache.
 #[actix::test]
-async fn what_is_read_counts_though_its_version_is_lower() {
-    let is_back = Arc::new(AtomicBool::new(false));
+async fn the_sweep_accepts_a_lower_resource_version() {
+    let restored = Arc::new(AtomicBool::new(false));
     let settings = HubSettings {
         self_check: Duration::from_millis(200),
         ..HubSettings::default()
     };
-    let through = |client: &Client| put_back(&deaf(client, &is_back), &is_back);
-    let hub = Hub::start_with(1, through, settings).await;
-    hub.place("all", json!({})).await;
+    let wrap_client =
+        |client: &Client| restored_client(&lossy_client(client, &restored), &restored);
+    let hub = Hub::start_with(1, wrap_client, settings).await;
+    hub.create_placement("all", json!({})).await;
     hub.create_set("web", &["all"], json!({})).await;
-    let works = hub.works_are_in(&["c1"]).await;
-    hub.available("web", 0, 1).await;
-    is_back.store(true, Ordering::SeqCst);
+    let works = hub.wait_for_works(&["c1"]).await;
+    hub.wait_for_summary("web", 0, 1).await;
+    restored.store(true, Ordering::SeqCst);
     hub.report(&works[0], &[("Applied", "True"), ("Available", "True")], 1)
         .await;
-    hub.available("web", 1, 1).await;
+    hub.wait_for_summary("web", 1, 1).await;
     hub.stop().await;
 }
 
 #[actix::test]
-async fn what_a_watch_has_lost_is_found() {
-    let is_deaf = Arc::new(AtomicBool::new(false));
+async fn the_sweep_recovers_from_lost_watch_events() {
+    let dropping = Arc::new(AtomicBool::new(false));
     let settings = HubSettings {
         self_check: Duration::from_millis(200),
         ..HubSettings::default()
     };
-    let hub = Hub::start_with(3, |client| deaf(client, &is_deaf), settings).await;
-    hub.place("all", json!({})).await;
+    let hub = Hub::start_with(3, |client| lossy_client(client, &dropping), settings).await;
+    hub.create_placement("all", json!({})).await;
     hub.create_set("web", &["all"], json!({})).await;
-    let works = hub.works_are_in(&["c1", "c2", "c3"]).await;
-    hub.available("web", 0, 3).await;
-    is_deaf.store(true, Ordering::SeqCst);
-    // One is gone, one has a status, one has another spec.
+    let works = hub.wait_for_works(&["c1", "c2", "c3"]).await;
+    hub.wait_for_summary("web", 0, 3).await;
+    dropping.store(true, Ordering::SeqCst);
+    // Delete one work, report a status for the second and change the spec of the third.
     let names: Vec<String> = works.iter().map(ResourceExt::name_any).collect();
     hub.works("c1")
         .delete(&names[0], &DeleteParams::default())
@@ -129,8 +130,8 @@ async fn what_a_watch_has_lost_is_found() {
         .patch(&names[2], &PatchParams::default(), &other)
         .await
         .unwrap();
-    hub.works_are_in(&["c1", "c2", "c3"]).await;
-    eventually("the status counts, and the spec is repaired", || async {
+    hub.wait_for_works(&["c1", "c2", "c3"]).await;
+    eventually("the status is counted and the spec is repaired", || async {
         let summary = hub.status("web").await.summary;
         let work = hub.works("c3").get(&names[2]).await.unwrap();
         let manifest = work.spec.workload.manifests[0].to_value().unwrap();

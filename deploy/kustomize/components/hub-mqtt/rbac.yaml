@@ -4,7 +4,7 @@ kind: ClusterRole
 metadata:
   name: muster-hub-mqtt
 rules:
-  # Whether the agent of a cluster is connected: actors/hub/src/departures/round.rs, say_of_cluster.
+  # Whether the agent of a cluster is connected: actors/hub/src/departures/round.rs, update_availability.
   - apiGroups: [cluster.open-cluster-management.io]
     resources: [managedclusters]
     verbs: [get]

@@ -4,7 +4,7 @@ kind: ClusterRole
 metadata:
   name: muster-hub-placements
 rules:
-  # actors/hub/src/placement_resolver/decision_plan.rs, carry_out.
+  # actors/hub/src/placement_resolver/decision_plan.rs, apply.
   - apiGroups: [cluster.open-cluster-management.io]
     resources: [placementdecisions]
     verbs: [create, delete]
