@@ -21,7 +21,7 @@ spec:
       name: Agent
       priority: 1
       type: string
-    - description: Since when it is to be evicted
+    - description: When eviction started
       jsonPath: .status.evictionStartTime
       name: Eviction
       priority: 1

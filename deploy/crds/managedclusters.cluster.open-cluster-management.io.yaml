@@ -27,7 +27,7 @@ spec:
       jsonPath: .status.conditions[?(@.type=="ManagedClusterJoined")].status
       name: Joined
       type: string
-    - description: Whether the cluster is in contact
+    - description: Whether the cluster is reachable
       jsonPath: .status.conditions[?(@.type=="ManagedClusterConditionAvailable")].status
       name: Available
       type: string

@@ -34,7 +34,7 @@ spec:
       jsonPath: .status.phase
       name: Status
       type: string
-    - description: Where the rollout stands
+    - description: Summary of the rollout
       jsonPath: .status.message
       name: Ready
       type: string

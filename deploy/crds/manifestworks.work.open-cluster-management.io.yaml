@@ -20,7 +20,7 @@ spec:
       jsonPath: .status.conditions[?(@.type=="Available")].status
       name: Available
       type: string
-    - description: What the agent says of applying it
+    - description: Message of the Applied condition
       jsonPath: .status.conditions[?(@.type=="Applied")].message
       name: Message
       priority: 1
@@ -37,7 +37,7 @@ spec:
     schema:
       openAPIV3Schema:
         description: >-
-          A set of Kubernetes objects that one managed cluster is to run. It lives on the
+          A set of Kubernetes objects to apply to one managed cluster. It lives on the
           hub, in the namespace named after that cluster, where the agent of the cluster
           finds it.
         properties:

@@ -119,7 +119,7 @@ spec:
                                     matchLabels:
                                       additionalProperties:
                                         type: string
-                                      description: Labels that have to be there with these values.
+                                      description: Required labels and their values.
                                       type: object
                                   type: object
                                   x-kubernetes-map-type: atomic
@@ -213,7 +213,7 @@ spec:
                             matchLabels:
                               additionalProperties:
                                 type: string
-                              description: Labels that have to be there with these values.
+                              description: Required labels and their values.
                               type: object
                           type: object
                           x-kubernetes-map-type: atomic

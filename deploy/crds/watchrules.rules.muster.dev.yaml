@@ -18,7 +18,7 @@ spec:
       jsonPath: .spec.destination
       name: Destination
       type: string
-    - description: Whether all that the rule selects is watched
+    - description: Whether all selected resources are watched
       jsonPath: .status.conditions[?(@.type=="Ready")].status
       name: Ready
       type: string
@@ -105,7 +105,7 @@ spec:
                         matchLabels:
                           additionalProperties:
                             type: string
-                          description: Labels that have to be there with these values.
+                          description: Required labels and their values.
                           type: object
                       type: object
                       x-kubernetes-map-type: atomic

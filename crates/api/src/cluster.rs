@@ -1,4 +1,14 @@
 //! `cluster.open-cluster-management.io/v1`: ManagedCluster.
+//!
+//! ```
+//! use muster_api::cluster::ManagedClusterSpec;
+//! use serde_json::json;
+//!
+//! let json = json!({"hubAcceptsClient": true});
+//! let spec: ManagedClusterSpec = serde_json::from_value(json)?;
+//! assert_eq!(spec.lease_duration_seconds, 60);
+//! # Ok::<(), serde_json::Error>(())
+//! ```
 
 use std::collections::BTreeMap;
 
@@ -11,7 +21,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{null_as_default, schema};
 
-/// How the hub knows a cluster.
+/// The registration of a cluster on the hub.
 #[derive(CustomResource, JsonSchema, Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[kube(
     group = "cluster.open-cluster-management.io",
@@ -28,7 +38,7 @@ use crate::{null_as_default, schema};
     printcolumn = r#"{"name":"Hub Accepted","type":"boolean","description":"Whether the hub lets the cluster join","jsonPath":".spec.hubAcceptsClient"}"#,
     printcolumn = r#"{"name":"Managed Cluster URLs","type":"string","description":"Addresses of the cluster's API server","jsonPath":".spec.managedClusterClientConfigs[*].url"}"#,
     printcolumn = r#"{"name":"Joined","type":"string","description":"Whether the cluster has joined","jsonPath":".status.conditions[?(@.type==\"ManagedClusterJoined\")].status"}"#,
-    printcolumn = r#"{"name":"Available","type":"string","description":"Whether the cluster is in contact","jsonPath":".status.conditions[?(@.type==\"ManagedClusterConditionAvailable\")].status"}"#,
+    printcolumn = r#"{"name":"Available","type":"string","description":"Whether the cluster is reachable","jsonPath":".status.conditions[?(@.type==\"ManagedClusterConditionAvailable\")].status"}"#,
     printcolumn = r#"{"name":"Age","type":"date","jsonPath":".metadata.creationTimestamp"}"#
 )]
 #[serde(rename_all = "camelCase")]
@@ -50,7 +60,7 @@ pub struct ManagedClusterSpec {
     #[schemars(extend("x-default" = 60))]
     pub lease_duration_seconds: i32,
 
-    /// Marks that keep placements without a matching toleration away.
+    /// Taints that repel placements without a matching toleration.
     #[serde(
         default,
         deserialize_with = "null_as_default",
@@ -81,13 +91,13 @@ pub struct ClientConfig {
     /// URL of the API server.
     pub url: String,
 
-    /// Certificate authorities to trust, as PEM. Absent trusts the system's.
+    /// Trusted certificate authorities, as PEM. If unset, the system's roots are used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::bytes")]
     pub ca_bundle: Option<ByteString>,
 }
 
-/// A mark that keeps placements away.
+/// Repels placements that do not tolerate it.
 #[derive(JsonSchema, Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Taint {
@@ -100,7 +110,7 @@ pub struct Taint {
     #[schemars(length(max = 1024))]
     pub value: String,
 
-    /// What it does to placements that do not tolerate it.
+    /// The effect on placements that do not tolerate it.
     pub effect: TaintEffect,
 
     /// When the taint was added.
@@ -110,18 +120,18 @@ pub struct Taint {
 }
 
 string_enum! {
-    /// What a taint does to placements that do not tolerate it.
+    /// The effect of a taint on placements that do not tolerate it.
     pub enum TaintEffect {
-        /// The cluster is not selected, and given up if it was.
+        /// The cluster is not selected, and is removed from existing decisions.
         NoSelect = "NoSelect",
         /// The cluster is selected only if others do not suffice.
         PreferNoSelect = "PreferNoSelect",
-        /// The cluster is not selected, but kept if it was.
+        /// The cluster is not newly selected, but stays in existing decisions.
         NoSelectIfNew = "NoSelectIfNew",
     }
 }
 
-/// What is known of a cluster.
+/// The observed state of a cluster.
 #[derive(JsonSchema, Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ManagedClusterStatus {
@@ -131,7 +141,7 @@ pub struct ManagedClusterStatus {
     #[schemars(schema_with = "schema::conditions")]
     pub conditions: Vec<Condition>,
 
-    /// Resources of all nodes together.
+    /// Total resources of all nodes.
     #[serde(
         default,
         deserialize_with = "null_as_default",
@@ -140,7 +150,7 @@ pub struct ManagedClusterStatus {
     #[schemars(schema_with = "schema::quantities")]
     pub capacity: BTreeMap<String, Quantity>,
 
-    /// Resources of all nodes together that workloads can use.
+    /// Total resources that are available to workloads.
     #[serde(
         default,
         deserialize_with = "null_as_default",
@@ -153,7 +163,7 @@ pub struct ManagedClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<ManagedClusterVersion>,
 
-    /// What the cluster says about itself, for placements to select by.
+    /// Properties that the cluster reports, for use in placements.
     #[serde(
         default,
         deserialize_with = "null_as_default",
@@ -180,7 +190,7 @@ pub struct ManagedClusterVersion {
     pub kubernetes: String,
 }
 
-/// Something a cluster says about itself.
+/// A property that a cluster reports.
 #[derive(JsonSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ManagedClusterClaim {

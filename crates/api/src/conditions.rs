@@ -1,12 +1,12 @@
-//! Reading condition lists.
+//! Helpers for reading condition lists.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
-/// Status text of a condition that holds.
+/// The condition status `True`.
 pub const TRUE: &str = "True";
-/// Status text of a condition that does not hold.
+/// The condition status `False`.
 pub const FALSE: &str = "False";
-/// Status text of a condition that cannot be told.
+/// The condition status `Unknown`.
 pub const UNKNOWN: &str = "Unknown";
 
 /// Finds the condition of a type.
@@ -19,22 +19,22 @@ pub fn find<'a>(conditions: &'a [Condition], type_: &str) -> Option<&'a Conditio
     conditions.iter().find(|condition| condition.type_ == type_)
 }
 
-/// Status of the condition of a type; `Unknown` where there is none.
+/// Returns the status of a condition, or `Unknown` if it is missing.
 pub fn status<'a>(conditions: &'a [Condition], type_: &str) -> &'a str {
     find(conditions, type_).map_or(UNKNOWN, |condition| condition.status.as_str())
 }
 
-/// Whether the condition of a type is there and True.
+/// Returns whether the condition is present and True.
 pub fn is_true(conditions: &[Condition], type_: &str) -> bool {
     status(conditions, type_) == TRUE
 }
 
-/// Whether the condition of a type is there and False.
+/// Returns whether the condition is present and False.
 pub fn is_false(conditions: &[Condition], type_: &str) -> bool {
     status(conditions, type_) == FALSE
 }
 
-/// Whether the condition of a type is True and was set for this generation of the object.
+/// Returns whether the condition is True and was set for this generation.
 pub fn is_true_for(conditions: &[Condition], type_: &str, generation: i64) -> bool {
     find(conditions, type_).is_some_and(|condition| {
         condition.status == TRUE && condition.observed_generation == Some(generation)

@@ -1,4 +1,4 @@
-//! Every fixed name: condition types, reasons, labels, annotations, finalizers.
+//! Condition types, reasons, labels, annotations and finalizers.
 //!
 //! Each constant is named after the Go constant it equals, in Rust's spelling; where the Go code
 //! has a bare string or the name is muster's own, the doc says so. Sources are the packages
@@ -11,7 +11,7 @@
 pub const WORK_GROUP_NAME: &str = "work.open-cluster-management.io";
 /// API group of clusters and placements. Go: `cluster/v1.GroupName`.
 pub const CLUSTER_GROUP_NAME: &str = "cluster.open-cluster-management.io";
-/// API group of watch rules. muster's.
+/// API group of watch rules. Not in upstream.
 pub const RULES_GROUP_NAME: &str = "rules.muster.dev";
 
 // --- Condition types of works and manifests ---------------------------------------------------
@@ -22,9 +22,9 @@ pub const WORK_PROGRESSING: &str = "Progressing";
 pub const WORK_APPLIED: &str = "Applied";
 /// Work condition: every object exists. Go: `WorkAvailable`.
 pub const WORK_AVAILABLE: &str = "Available";
-/// Work condition: objects are not in the wanted state. Go: `WorkDegraded`.
+/// Work condition: objects are not in the desired state. Go: `WorkDegraded`.
 pub const WORK_DEGRADED: &str = "Degraded";
-/// Work condition: the work is done for good. Go: `WorkComplete`.
+/// Work condition: the work has finished. Go: `WorkComplete`.
 pub const WORK_COMPLETE: &str = "Complete";
 /// Work condition: deletion is under way. Go: `WorkDeleting`.
 pub const WORK_DELETING: &str = "Deleting";
@@ -35,9 +35,9 @@ pub const MANIFEST_PROGRESSING: &str = "Progressing";
 pub const MANIFEST_APPLIED: &str = "Applied";
 /// Manifest condition: the object exists. Go: `ManifestAvailable`.
 pub const MANIFEST_AVAILABLE: &str = "Available";
-/// Manifest condition: the object is not in the wanted state. Go: `ManifestDegraded`.
+/// Manifest condition: the object is not in the desired state. Go: `ManifestDegraded`.
 pub const MANIFEST_DEGRADED: &str = "Degraded";
-/// Manifest condition: the object is done for good. Go: `ManifestComplete`.
+/// Manifest condition: the object has finished. Go: `ManifestComplete`.
 pub const MANIFEST_COMPLETE: &str = "Complete";
 /// Manifest condition: feedback values are up to date. A bare string in Go
 /// (`pkg/work/spoke/controllers/statuscontroller`).
@@ -60,7 +60,7 @@ pub const RESOURCES_AVAILABLE: &str = "ResourcesAvailable";
 pub const RESOURCES_NOT_AVAILABLE: &str = "ResourcesNotAvailable";
 /// Available is Unknown. A bare string in Go.
 pub const RESOURCES_STATUS_UNKNOWN: &str = "ResourcesStatusUnknown";
-/// The condition sums up rule conditions of manifests. A bare string in Go.
+/// The condition aggregates the rule conditions of manifests. A bare string in Go.
 pub const CONDITION_RULES_AGGREGATED: &str = "ConditionRulesAggregated";
 /// Deleting is True. A bare string in Go.
 pub const WORK_DELETING_REASON: &str = "WorkDeleting";
@@ -79,8 +79,7 @@ pub const WORK_PROGRESSING_REASON_FAILED: &str = "Failed";
 pub const APPLIED_MANIFEST_COMPLETE: &str = "AppliedManifestComplete";
 /// Applied is False. Go: `AppliedManifestFailed`.
 pub const APPLIED_MANIFEST_FAILED: &str = "AppliedManifestFailed";
-/// Applied is False since ignored fields could not be taken out. Go:
-/// `AppliedManifestSSAIgnoreFieldError`.
+/// Applied is False: ignored fields could not be removed. Go: `AppliedManifestSSAIgnoreFieldError`.
 pub const APPLIED_MANIFEST_SSA_IGNORE_FIELD_ERROR: &str = "AppliedManifestSSAIgnoreFieldError";
 /// Available is True. A bare string in Go.
 pub const RESOURCE_AVAILABLE: &str = "ResourceAvailable";
@@ -114,72 +113,72 @@ pub const MANIFEST_WORK_REPLICA_SET_CONDITION_PLACEMENT_VERIFIED: &str = "Placem
 /// Condition: every cluster has the current template. Go:
 /// `ManifestWorkReplicaSetConditionPlacementRolledOut`.
 pub const MANIFEST_WORK_REPLICA_SET_CONDITION_PLACEMENT_ROLLED_OUT: &str = "PlacementRolledOut";
-/// Condition: every work is applied and available. The `w` is small. Go:
+/// Condition: every work is applied and available. Note the lowercase `w`. Go:
 /// `ManifestWorkReplicaSetConditionManifestworkApplied`.
 pub const MANIFEST_WORK_REPLICA_SET_CONDITION_MANIFESTWORK_APPLIED: &str = "ManifestworkApplied";
 
-/// Condition: the rollout goes on. muster's, from the design "Progressing and Ready conditions".
+/// Condition: the rollout is in progress. Not in upstream.
 pub const MANIFEST_WORK_REPLICA_SET_CONDITION_PROGRESSING: &str = "Progressing";
-/// Condition: every cluster has the template and is available. muster's, from the same design.
+/// Condition: every cluster has the template and is available. Not in upstream.
 pub const MANIFEST_WORK_REPLICA_SET_CONDITION_READY: &str = "Ready";
-/// Annotation on a replica set, or on a ManagedCluster: with the value `true`, no replica set
-/// writes a work of it. muster's.
+/// Annotation on a replica set or ManagedCluster: `true` stops all writes to its works. Not in
+/// upstream.
 pub const PAUSED_ANNOTATION: &str = "muster.dev/paused";
-/// Annotation on a replica set: clusters, parted by commas, in which it writes no work. muster's.
+/// Annotation on a replica set: a comma-separated list of paused clusters. Not in upstream.
 pub const PAUSED_CLUSTERS_ANNOTATION: &str = "muster.dev/paused-clusters";
-/// Label on a ControllerRevision: the replica set whose template it keeps, written like the owner
-/// label of works. muster's.
+/// Label on a ControllerRevision: its replica set, in the format of the owner label of works. Not
+/// in upstream.
 pub const REPLICA_SET_REVISION_LABEL: &str = "muster.dev/replicaset";
-/// Annotation on a replica set: how many old revisions of its template are kept. muster's, after
-/// `spec.revisionHistoryLimit` of Deployments.
+/// Annotation on a replica set: the number of old revisions to keep, like a Deployment's
+/// `spec.revisionHistoryLimit`. Not in upstream.
 pub const REVISION_HISTORY_LIMIT_ANNOTATION: &str = "muster.dev/revision-history-limit";
 /// Annotation on a replica set, copied onto its revisions: why the template was changed.
 /// Kubernetes: `ChangeCauseAnnotation` of `k8s.io/kubectl`.
 pub const CHANGE_CAUSE_ANNOTATION: &str = "kubernetes.io/change-cause";
-/// Annotation on a ManagedCluster, and label on a ManifestWork: the cluster is gone for good, so a work
-/// that is being deleted need not wait for its agent. muster's.
+/// Annotation on a ManagedCluster, or label on a ManifestWork: the cluster is permanently gone, so
+/// deletions do not wait for its agent. Not in upstream.
 pub const ABANDONED: &str = "muster.dev/abandoned";
 /// Value of the label [`ABANDONED`] that the hub sets on a work whose ManagedCluster was deleted, so
 /// that the next hub process knows. Users set `true`.
 pub const ABANDONED_CLUSTER_DELETED: &str = "cluster-deleted";
-/// Annotation on a work of a replica set: when it was given its template (RFC 3339). What soak and
-/// deadline of its cluster are counted from at the earliest. muster's.
+/// Annotation on a work: when it received its template (RFC 3339). Soak time and deadline never
+/// count from earlier. Not in upstream.
 pub const ROLLOUT_STARTED_ANNOTATION: &str = "muster.dev/rollout-started";
-/// Progressing is True: works are on their way. muster's.
+/// Progressing is True: works are being rolled out. Not in upstream.
 pub const REASON_ROLLING_OUT_TO_CLUSTERS: &str = "RollingOutToClusters";
-/// Progressing is True: nothing is on its way, and clusters wait. muster's.
+/// Progressing is True: nothing is in flight, and clusters are waiting. Not in upstream.
 pub const REASON_PAUSED: &str = "Paused";
-/// Progressing is False: every cluster is done. muster's.
+/// Progressing is False: every cluster is done. Not in upstream.
 pub const REASON_ALL_CLUSTERS_READY: &str = "AllClustersReady";
-/// Every cluster has answered, and some have failed. An addition of muster.
+/// Every cluster has reported, and some have failed. Not in upstream.
 pub const REASON_CLUSTERS_FAILED: &str = "ClustersFailed";
-/// Somebody gave up the cluster of a work that is being deleted. An addition of muster.
+/// The cluster of a terminating work was abandoned. Not in upstream.
 pub const REASON_CLUSTER_ABANDONED: &str = "ClusterAbandoned";
-/// The agent of a cluster is connected. An addition of muster.
+/// The agent of a cluster is connected. Not in upstream.
 pub const REASON_AGENT_CONNECTED: &str = "AgentConnected";
-/// The agent of a cluster is away. An addition of muster.
+/// The agent of a cluster is offline. Not in upstream.
 pub const REASON_AGENT_AWAY: &str = "AgentAway";
-/// The object is being deleted. An addition of muster.
+/// The object is being deleted. Not in upstream.
 pub const REASON_DELETING: &str = "Deleting";
-/// Ready is True. muster's.
+/// Ready is True. Not in upstream.
 pub const REASON_ALL_CLUSTERS_AVAILABLE: &str = "AllClustersAvailable";
-/// Ready is False. muster's.
+/// Ready is False. Not in upstream.
 pub const REASON_NOT_ALL_CLUSTERS_AVAILABLE: &str = "NotAllClustersAvailable";
 /// A placement does not exist. Go: `ReasonPlacementDecisionNotFound`.
 pub const REASON_PLACEMENT_DECISION_NOT_FOUND: &str = "PlacementDecisionNotFound";
 /// No cluster is selected. Go: `ReasonPlacementDecisionEmpty`.
 pub const REASON_PLACEMENT_DECISION_EMPTY: &str = "PlacementDecisionEmpty";
-/// All is well. Go: `ReasonAsExpected`.
+/// The condition holds. Go: `ReasonAsExpected`.
 pub const REASON_AS_EXPECTED: &str = "AsExpected";
 /// Works are in progress. Go: `ReasonProcessing`.
 pub const REASON_PROCESSING: &str = "Processing";
-/// Works are not as wanted. Go: `ReasonNotAsExpected`.
+/// Works are not in the desired state. Go: `ReasonNotAsExpected`.
 pub const REASON_NOT_AS_EXPECTED: &str = "NotAsExpected";
-/// The rollout goes on. Go: `ReasonProgressing`.
+/// The rollout is in progress. Go: `ReasonProgressing`.
 pub const REASON_PROGRESSING: &str = "Progressing";
-/// The rollout is over. Go: `ReasonComplete`.
+/// The rollout has finished. Go: `ReasonComplete`.
 pub const REASON_COMPLETE: &str = "Complete";
-/// The name of the set is no label value. A bare string in Go.
+/// The name of the set is not a valid label value. A bare string in Go.
 pub const REASON_INVALID_MANIFEST_WORK_NAME: &str = "InvalidManifestWorkName";
 
 /// Label on a work: `<namespace>.<name>` of its replica set. Go:
@@ -228,7 +227,7 @@ pub const DECISION_GROUP_NAME_LABEL: &str =
     "cluster.open-cluster-management.io/decision-group-name";
 /// Condition: enough clusters were selected. Go: `PlacementConditionSatisfied`.
 pub const PLACEMENT_CONDITION_SATISFIED: &str = "PlacementSatisfied";
-/// Condition: the placement is wrong in itself. Go: `PlacementConditionMisconfigured`.
+/// Condition: the placement is invalid. Go: `PlacementConditionMisconfigured`.
 pub const PLACEMENT_CONDITION_MISCONFIGURED: &str = "PlacementMisconfigured";
 /// Annotation on a placement that switches scheduling off. Go: `PlacementDisableAnnotation`.
 pub const PLACEMENT_DISABLE_ANNOTATION: &str =
@@ -240,9 +239,9 @@ pub const PLACEMENT_DISABLE_ANNOTATION: &str =
 pub const MANAGED_CLUSTER_CONDITION_JOINED: &str = "ManagedClusterJoined";
 /// Condition: the hub accepts the cluster. Go: `ManagedClusterConditionHubAccepted`.
 pub const MANAGED_CLUSTER_CONDITION_HUB_ACCEPTED: &str = "HubAcceptedManagedCluster";
-/// Condition: the hub turns the cluster away. Go: `ManagedClusterConditionHubDenied`.
+/// Condition: the hub rejects the cluster. Go: `ManagedClusterConditionHubDenied`.
 pub const MANAGED_CLUSTER_CONDITION_HUB_DENIED: &str = "HubDeniedManagedCluster";
-/// Condition: the cluster is in contact. Go: `ManagedClusterConditionAvailable`.
+/// Condition: the cluster is reachable. Go: `ManagedClusterConditionAvailable`.
 pub const MANAGED_CLUSTER_CONDITION_AVAILABLE: &str = "ManagedClusterConditionAvailable";
 /// Condition: the clocks of hub and cluster agree. Go: `ManagedClusterConditionClockSynced`.
 pub const MANAGED_CLUSTER_CONDITION_CLOCK_SYNCED: &str = "ManagedClusterConditionClockSynced";
@@ -251,7 +250,7 @@ pub const MANAGED_CLUSTER_CONDITION_DELETING: &str = "Deleting";
 /// Taint on a cluster that is not available. Go: `ManagedClusterTaintUnavailable`.
 pub const MANAGED_CLUSTER_TAINT_UNAVAILABLE: &str =
     "cluster.open-cluster-management.io/unavailable";
-/// Taint on a cluster that is out of contact. Go: `ManagedClusterTaintUnreachable`.
+/// Taint on an unreachable cluster. Go: `ManagedClusterTaintUnreachable`.
 pub const MANAGED_CLUSTER_TAINT_UNREACHABLE: &str =
     "cluster.open-cluster-management.io/unreachable";
 /// Label that names a cluster. Go: `ClusterNameLabelKey`.
@@ -262,8 +261,8 @@ pub const MANAGED_CLUSTER_FINALIZER: &str =
 
 // --- Watch rules ------------------------------------------------------------------------------
 
-/// Condition of a watch rule: all that it selects is watched, and its sink takes the events.
-/// muster's, as are its reasons.
+/// Condition of a watch rule: everything it selects is watched, and its sink accepts the events.
+/// Neither it nor its reasons are in upstream.
 pub const WATCH_RULE_READY: &str = "Ready";
 /// Ready is True: every watch of the rule has delivered its first list.
 pub const REASON_WATCHING: &str = "Watching";
@@ -279,19 +278,19 @@ pub const REASON_TYPE_UNKNOWN: &str = "TypeUnknown";
 pub const REASON_AMBIGUOUS: &str = "Ambiguous";
 /// The agent's settings exclude the type from being watched.
 pub const REASON_EXCLUDED: &str = "Excluded";
-/// The sink of the rule takes nothing of the type.
+/// The rule's sink rejects the type.
 pub const REASON_REFUSED_BY_SINK: &str = "RefusedBySink";
-/// The type does not offer to be listed and watched.
+/// The type does not support both list and watch.
 pub const REASON_NOT_WATCHABLE: &str = "NotWatchable";
-/// The type has a namespace where the rule means objects without one, or the other way round.
+/// The type is namespaced and the rule is cluster-scoped, or vice versa.
 pub const REASON_WRONG_SCOPE: &str = "WrongScope";
 /// Ready is False: the cluster does not allow the agent to list or to watch a type.
 pub const REASON_FORBIDDEN: &str = "Forbidden";
-/// Ready is False: all watches that the agent may have open are in use.
+/// Ready is False: the agent has reached its watch limit.
 pub const REASON_WAITING_FOR_WATCH: &str = "WaitingForWatch";
 /// Ready is False: a watch has failed and is being opened again.
 pub const REASON_WATCH_FAILED: &str = "WatchFailed";
-/// It is not known whether a type is served: the API server did not tell.
+/// Discovery failed, so it is unknown whether the type is served.
 pub const REASON_DISCOVERY_FAILED: &str = "DiscoveryFailed";
-/// Ready is False: the sink does not take events.
+/// Ready is False: delivery to the sink is failing.
 pub const REASON_SINK_FAILING: &str = "SinkFailing";

@@ -14,7 +14,7 @@ use crate::rules::{ClusterWatchRule, WatchRule};
 use crate::schema;
 use crate::work::{AppliedManifestWork, ManifestWork};
 
-/// Why a definition has no YAML form.
+/// A CRD could not be written as YAML.
 #[derive(Debug, Error)]
 #[error("failed to write custom resource definition {name} as YAML")]
 pub struct YamlError {
@@ -23,7 +23,7 @@ pub struct YamlError {
     source: serde_saphyr::ser::Error,
 }
 
-/// All definitions, in the order in which they are printed and installed.
+/// Returns all CRDs, in the order in which they are printed and installed.
 ///
 /// ```
 /// let names: Vec<_> =
@@ -43,7 +43,7 @@ pub fn all() -> Vec<CustomResourceDefinition> {
     ]
 }
 
-/// The definitions that a hub needs: all that do not live on managed clusters.
+/// Returns the CRDs that a hub needs.
 pub fn hub() -> Vec<CustomResourceDefinition> {
     let elsewhere = [spoke(), rules()].concat();
     all()
@@ -52,23 +52,23 @@ pub fn hub() -> Vec<CustomResourceDefinition> {
         .collect()
 }
 
-/// The definitions that a managed cluster needs.
+/// Returns the CRDs that a managed cluster needs.
 pub fn spoke() -> Vec<CustomResourceDefinition> {
     vec![definition::<AppliedManifestWork>()]
 }
 
-/// The definitions that a managed cluster needs besides where its users write watch rules.
+/// Returns the additional CRDs for watch rules.
 pub fn rules() -> Vec<CustomResourceDefinition> {
     vec![definition::<WatchRule>(), definition::<ClusterWatchRule>()]
 }
 
-/// The definition of one kind.
+/// Returns the CRD of one kind.
 pub fn definition<K: CustomResourceExt + JsonSchema>() -> CustomResourceDefinition {
     let mut crd = K::crd();
     crd.spec.names.list_kind = Some(format!("{}List", crd.spec.names.kind));
     let schema = schema::typed(schema::structural::<K>());
     for version in &mut crd.spec.versions {
-        // kube's own schema has a CRD default for every field that is lenient to decode.
+        // kube's schema would turn every serde default into a CRD default.
         version.schema = Some(CustomResourceValidation {
             open_api_v3_schema: Some(schema.clone()),
         });
@@ -76,7 +76,7 @@ pub fn definition<K: CustomResourceExt + JsonSchema>() -> CustomResourceDefiniti
     crd
 }
 
-/// A definition as a YAML document, as kept under `deploy/crds`.
+/// Writes a CRD as a YAML document, as in `deploy/crds`.
 ///
 /// # Errors
 ///
@@ -88,7 +88,7 @@ pub fn to_yaml(crd: &CustomResourceDefinition) -> Result<String, YamlError> {
     })
 }
 
-/// Definitions as one stream of YAML documents.
+/// Writes CRDs as a stream of YAML documents.
 ///
 /// # Errors
 ///

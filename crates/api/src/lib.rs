@@ -9,32 +9,31 @@
 //! | [`cluster`] | `cluster.open-cluster-management.io/v1` | ManagedCluster |
 //! | [`rules`] | `rules.muster.dev/v1alpha1` | WatchRule, ClusterWatchRule: muster's own |
 //!
-//! Beside the kinds: [`constants`] (every fixed name), [`conditions`] (reading condition lists) and
-//! [`crds`] (the CustomResourceDefinitions). Nothing here does input or output.
+//! The crate also provides [`constants`], helpers for [`conditions`], and the [`crds`]. It does no
+//! I/O.
 //!
-//! # How the types meet Go
+//! # Compatibility with Go
 //!
-//! Field names and meanings are OCM's. These rules keep objects whole that Go wrote:
+//! Field names and meanings are OCM's. Objects written by Go survive a round trip:
 //!
-//! - A field that Go writes even when it is empty (no `omitempty`) is written always, too. Lists
-//!   are written as `[]` where Go writes `null` for a nil slice; both are read.
+//! - A field without `omitempty` in Go is always written. An empty list is written as `[]` where Go
+//!   writes `null`, and both are accepted.
 //! - An optional struct that Go cannot leave out (`omitempty` has no effect on Go structs) is an
 //!   `Option`, so that `{}` and absence both survive. `workload`, `resourceStatus`,
 //!   `statusFeedback` and `rolloutStrategy` are plain and always written, as Go does.
 //! - A field with a default in the CRD has that default here, and is always written, so that an
 //!   object compares equal before and after the API server filled the default in.
 //!
-//! - OCM's CRDs admit objects without `spec`, save for Placement. The other kinds therefore decode with serde's container
-//!   default. kube's derive refuses serde attributes on the type it makes and lets a conditional
-//!   one through, hence `attr = "cfg_attr(all(), serde(default))"`.
+//! - OCM's CRDs, except Placement, allow objects without `spec`, so those kinds use serde's
+//!   container default. kube's derive rejects serde attributes unless they are conditional, hence
+//!   `attr = "cfg_attr(all(), serde(default))"`.
 //!
 //! # Enumerations
 //!
-//! An enumeration keeps a value that it does not know in its `Unrecognized` variant, and writes it
-//! back as it was. A newer API server may know more values than this build; one such object must
-//! not break the decoding of the whole list it came in. Where the value matters, `Unrecognized` is
-//! an error of that one object, found by whoever acts on it. The CRD schema lists the known values
-//! only.
+//! Unknown values are kept in an `Unrecognized` variant and written back unchanged. A newer API
+//! server may have more values, and one such object must not break the decoding of a whole list. A
+//! controller that needs the value reports an error for that object. The CRD schema lists only the
+//! known values.
 
 #![allow(
     clippy::doc_markdown,

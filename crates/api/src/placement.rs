@@ -1,4 +1,14 @@
 //! `cluster.open-cluster-management.io/v1beta1`: Placement and PlacementDecision.
+//!
+//! ```
+//! use muster_api::placement::PlacementSpec;
+//! use serde_json::json;
+//!
+//! let json = json!({"clusterSets": ["edge"], "numberOfClusters": 3});
+//! let spec: PlacementSpec = serde_json::from_value(json)?;
+//! assert_eq!(spec.number_of_clusters, Some(3));
+//! # Ok::<(), serde_json::Error>(())
+//! ```
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{
     Condition, LabelSelector, LabelSelectorRequirement, Time,
@@ -11,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::TaintEffect;
 use crate::{null_as_default, schema};
 
-/// Which clusters are wanted.
+/// The clusters to select.
 #[derive(CustomResource, JsonSchema, Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[kube(
     group = "cluster.open-cluster-management.io",
@@ -37,12 +47,11 @@ pub struct PlacementSpec {
     )]
     pub cluster_sets: Vec<String>,
 
-    /// How many clusters to select. Absent selects every cluster that qualifies.
+    /// How many clusters to select. If unset, all matching clusters are selected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub number_of_clusters: Option<i32>,
 
-    /// Requirements; a cluster qualifies if it meets at least one of them. Empty lets every cluster
-    /// qualify.
+    /// A cluster matches if it meets at least one of these. If empty, all clusters match.
     #[serde(
         default,
         deserialize_with = "null_as_default",
@@ -50,7 +59,7 @@ pub struct PlacementSpec {
     )]
     pub predicates: Vec<ClusterPredicate>,
 
-    /// How qualifying clusters are ranked when fewer are wanted.
+    /// How matching clusters are ranked when there are more than needed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prioritizer_policy: Option<PrioritizerPolicy>,
 
@@ -58,7 +67,7 @@ pub struct PlacementSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spread_policy: Option<SpreadPolicy>,
 
-    /// Taints of clusters that do not stand in the way.
+    /// The cluster taints that this placement tolerates.
     #[serde(
         default,
         deserialize_with = "null_as_default",
@@ -75,7 +84,7 @@ pub struct PlacementSpec {
     #[schemars(extend("x-default" = "ClusterName"))]
     pub sort_by: PlacementSortByType,
 
-    /// Least time between two updates caused by changed scores, as a number with `h`, `m` or `s`.
+    /// Minimum time between updates caused by score changes, as a number with `h`, `m` or `s`.
     #[serde(default = "default_score_rate_limit")]
     #[schemars(regex(pattern = r"^[0-9]+[hms]$"), extend("x-default" = "1m"))]
     pub score_rate_limit: String,
@@ -100,12 +109,12 @@ string_enum! {
 #[derive(JsonSchema, Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ClusterPredicate {
-    /// What a cluster has to match.
+    /// The selector that a cluster must match.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub required_cluster_selector: Option<ClusterSelector>,
 }
 
-/// Selects clusters; all selectors given have to match.
+/// Selects clusters. All given selectors must match.
 #[derive(JsonSchema, Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ClusterSelector {
@@ -127,7 +136,7 @@ pub struct ClusterSelector {
 #[derive(JsonSchema, Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ClusterClaimSelector {
-    /// Requirements on claims; all of them have to hold.
+    /// Requirements on claims; all must match.
     #[serde(
         default,
         deserialize_with = "null_as_default",
@@ -141,7 +150,7 @@ pub struct ClusterClaimSelector {
 #[derive(JsonSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ClusterCelSelector {
-    /// Expressions over `managedCluster`; all of them have to be true.
+    /// Expressions over `managedCluster`; all of them must be true.
     #[serde(
         default,
         deserialize_with = "null_as_default",
@@ -169,11 +178,11 @@ pub struct PrioritizerPolicy {
 }
 
 string_enum! {
-    /// Whether the built-in prioritizers count.
+    /// Whether the built-in prioritizers apply.
     pub enum PrioritizerPolicyModeType {
-        /// Beside the configured ones.
+        /// In addition to the configured ones.
         Additive = "Additive",
-        /// Only where configured.
+        /// Only if configured.
         Exact = "Exact",
     }
     default Additive
@@ -188,7 +197,7 @@ pub struct PrioritizerConfig {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub score_coordinate: Option<ScoreCoordinate>,
 
-    /// Factor from -10 to 10 by which the score counts. 0 switches the prioritizer off.
+    /// Weight of the score, from -10 to 10. 0 disables the prioritizer.
     #[serde(default = "default_weight")]
     #[schemars(range(min = -10, max = 10), extend("x-default" = 1))]
     pub weight: i32,
@@ -295,7 +304,7 @@ fn default_max_skew() -> i32 {
 }
 
 string_enum! {
-    /// What a topology key names.
+    /// The type of a topology key.
     pub enum TopologyKeyType {
         /// A label of the cluster.
         Label = "Label",
@@ -334,11 +343,11 @@ pub struct Toleration {
     #[schemars(length(max = 1024))]
     pub value: String,
 
-    /// Effect of the taint. Absent matches every effect.
+    /// Effect of the taint. If unset, all effects match.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub effect: Option<TaintEffect>,
 
-    /// Seconds after the taint was added for which it is tolerated. Absent tolerates it for ever.
+    /// How many seconds the taint is tolerated after it was added. If unset, forever.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub toleration_seconds: Option<i64>,
 }
@@ -375,8 +384,8 @@ pub struct GroupStrategy {
     )]
     pub decision_groups: Vec<DecisionGroup>,
 
-    /// Most clusters that a group may have, as a number or a percentage of those selected. A group
-    /// with more is divided.
+    /// Maximum size of a group, as a number or a percentage of the selected clusters. Larger groups
+    /// are split.
     #[serde(default = "default_clusters_per_decision_group")]
     #[schemars(schema_with = "schema::group_size", extend("x-default" = "100%"))]
     pub clusters_per_decision_group: IntOrString,
@@ -424,7 +433,7 @@ pub struct GroupClusterSelector {
     pub claim_selector: Option<ClusterClaimSelector>,
 }
 
-/// What a placement has selected.
+/// The result of a placement.
 #[derive(JsonSchema, Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PlacementStatus {
@@ -447,7 +456,7 @@ pub struct PlacementStatus {
     pub last_score_update_time: Option<Time>,
 }
 
-/// A decision group as it came out.
+/// The status of a decision group.
 #[derive(JsonSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct DecisionGroupStatus {
@@ -455,7 +464,7 @@ pub struct DecisionGroupStatus {
     #[serde(default)]
     pub decision_group_index: i32,
 
-    /// Name of the group; empty for groups formed from what no named group matched.
+    /// Name of the group. Empty for groups of clusters that no named group matched.
     #[serde(default)]
     pub decision_group_name: String,
 
@@ -504,8 +513,7 @@ pub struct PlacementDecisionStatus {
 }
 
 impl PlacementDecisionStatus {
-    /// Most decisions that one object holds. A convention among its writers, which the CRD does not
-    /// enforce.
+    /// Maximum number of decisions per object. This is a convention that the CRD does not enforce.
     pub const MAX_DECISIONS: usize = 100;
 }
 

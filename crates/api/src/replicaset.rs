@@ -1,4 +1,14 @@
 //! `work.open-cluster-management.io/v1alpha1`: ManifestWorkReplicaSet.
+//!
+//! ```
+//! use muster_api::replicaset::ManifestWorkReplicaSetSpec;
+//! use serde_json::json;
+//!
+//! let json = json!({"manifestWorkTemplate": {}, "placementRefs": [{"name": "edge"}]});
+//! let spec: ManifestWorkReplicaSetSpec = serde_json::from_value(json)?;
+//! assert_eq!(spec.placement_refs[0].rollout_strategy.type_.as_str(), "All");
+//! # Ok::<(), serde_json::Error>(())
+//! ```
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::CustomResource;
@@ -28,7 +38,7 @@ use crate::{null_as_default, schema};
     printcolumn = r#"{"name":"ManifestWorks","type":"string","description":"Reason of the ManifestworkApplied condition","jsonPath":".status.conditions[?(@.type==\"ManifestworkApplied\")].reason"}"#,
     printcolumn = r#"{"name":"Applied","type":"string","description":"Whether all works are applied","jsonPath":".status.conditions[?(@.type==\"ManifestworkApplied\")].status"}"#,
     printcolumn = r#"{"name":"Status","type":"string","description":"Phase of the rollout","jsonPath":".status.phase"}"#,
-    printcolumn = r#"{"name":"Ready","type":"string","description":"Where the rollout stands","jsonPath":".status.message"}"#,
+    printcolumn = r#"{"name":"Ready","type":"string","description":"Summary of the rollout","jsonPath":".status.message"}"#,
     printcolumn = r#"{"name":"Total","type":"integer","description":"Works","jsonPath":".status.summary.total","priority":1}"#,
     printcolumn = r#"{"name":"Available","type":"integer","description":"Works that are available","jsonPath":".status.summary.available","priority":1}"#,
     printcolumn = r#"{"name":"Progressing","type":"integer","description":"Works in progress","jsonPath":".status.summary.progressing","priority":1}"#,
@@ -57,9 +67,9 @@ pub struct ManifestWorkReplicaSetSpec {
 string_enum! {
     /// Whether deletion waits for the works.
     pub enum CascadeDeletionPolicy {
-        /// The object goes at once, its works follow.
+        /// The set is deleted immediately, and its works afterwards.
         Background = "Background",
-        /// The object goes after its works.
+        /// The set is deleted after its works.
         Foreground = "Foreground",
     }
     default Background
@@ -79,7 +89,7 @@ pub struct LocalPlacementReference {
     pub rollout_strategy: RolloutStrategy,
 }
 
-/// Where the works of the set stand.
+/// The aggregated status of the set's works.
 #[derive(JsonSchema, Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ManifestWorkReplicaSetStatus {
@@ -109,11 +119,11 @@ pub struct ManifestWorkReplicaSetStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub phase: Option<ReplicaSetPhase>,
 
-    /// One line for people on where the rollout stands. An addition of muster.
+    /// A human-readable summary of the rollout. Not in upstream.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub message: String,
 
-    /// Feedback values of the works, summed up over the clusters. An addition of muster.
+    /// Feedback values of the works, summed up over the clusters. Not in upstream.
     #[serde(
         default,
         deserialize_with = "null_as_default",
@@ -130,8 +140,8 @@ string_enum! {
         Progressing = "Progressing",
         /// Rolled out, and every work available.
         Ready = "Ready",
-        /// At least one work could not be applied or is degraded, or the rollout is over and a cluster
-        /// did not get there.
+        /// A work failed to apply or is degraded, or the rollout ended before every cluster
+        /// succeeded.
         Failed = "Failed",
     }
 }
@@ -142,8 +152,7 @@ string_enum! {
 pub struct ManifestWorkReplicaSetSummary {
     /// Works of the set.
     pub total: i64,
-    /// Works on their way: their Progressing condition is True, or they have none and are not yet
-    /// available.
+    /// Works whose Progressing condition is True, or that have none and are not yet available.
     pub progressing: i64,
     /// Works whose Available condition is True.
     pub available: i64,
@@ -151,7 +160,7 @@ pub struct ManifestWorkReplicaSetSummary {
     pub degraded: i64,
     /// Works whose Applied condition is True.
     pub applied: i64,
-    /// Works there will be once the rollout is over.
+    /// The number of works once the rollout has finished.
     pub desired_total: i64,
     /// Works that carry the current template.
     pub updated: i64,
@@ -164,7 +173,7 @@ pub struct PlacementSummary {
     /// Name of the placement.
     pub name: String,
 
-    /// Progress by decision group, for people.
+    /// Human-readable progress by decision group.
     pub available_decision_groups: String,
 
     /// The counts.
@@ -183,13 +192,13 @@ pub struct ResourceFeedback {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub version: String,
 
-    /// Resource name in plural.
+    /// Plural resource name.
     pub resource: String,
 
     /// Name of the object.
     pub name: String,
 
-    /// Namespace of the object; empty for objects without one.
+    /// Namespace of the object; empty for cluster-scoped objects.
     #[serde(default)]
     pub namespace: String,
 
@@ -214,7 +223,7 @@ pub struct AggregatedValue {
     #[serde(default)]
     pub clusters: i64,
 
-    /// Sum, for integers. Stays at the bounds of a 64-bit integer instead of overflowing.
+    /// Sum, for integers. Saturates at the limits of a 64-bit integer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sum: Option<i64>,
 
@@ -241,8 +250,7 @@ pub struct AggregatedValue {
 }
 
 impl AggregatedValue {
-    /// Most entries that [`AggregatedValue::counts`] may have. Sixteen lines are what a person
-    /// reads, and they bound the status whatever the clusters report.
+    /// Maximum length of [`AggregatedValue::counts`]. It keeps the status readable and bounded.
     pub const MAX_COUNTS: usize = 16;
 }
 

@@ -1,4 +1,14 @@
 //! Rollout strategies: how a change spreads over the clusters of a placement.
+//!
+//! ```
+//! use muster_api::rollout::RolloutStrategy;
+//! use serde_json::json;
+//!
+//! let json = json!({"type": "Progressive", "progressive": {"maxConcurrency": "25%"}});
+//! let spec: RolloutStrategy = serde_json::from_value(json)?;
+//! assert_eq!(spec.progressive.unwrap().config.progress_deadline, "None");
+//! # Ok::<(), serde_json::Error>(())
+//! ```
 
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use schemars::JsonSchema;
@@ -46,14 +56,13 @@ string_enum! {
 #[derive(JsonSchema, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RolloutConfig {
-    /// How long a cluster has to stay successful before the rollout goes on, as a duration such as
-    /// `5m`.
+    /// How long a cluster must stay successful before the rollout continues, such as `5m`.
     #[serde(default = "default_min_success_time")]
     #[schemars(extend("x-default" = "0"))]
     pub min_success_time: String,
 
-    /// How long a cluster may take to become successful, as a number with `h`, `m` or `s`; beyond
-    /// it counts as failed. None waits for ever.
+    /// How long a cluster may take to succeed before it counts as failed, as a number with `h`, `m`
+    /// or `s`. None waits forever.
     #[serde(default = "default_progress_deadline")]
     #[schemars(regex(pattern = r"^(([0-9])+[h|m|s])|None$"), extend("x-default" = "None"))]
     pub progress_deadline: String,
@@ -89,7 +98,7 @@ impl Default for RolloutConfig {
 /// Settings for the All strategy.
 #[derive(JsonSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RolloutAll {
-    /// Shared settings; All makes use of the deadline only.
+    /// Shared settings. All uses only the deadline.
     #[serde(flatten)]
     pub config: RolloutConfig,
 }
@@ -102,7 +111,7 @@ pub struct RolloutProgressive {
     #[serde(flatten)]
     pub config: RolloutConfig,
 
-    /// Groups that have to succeed completely, in this order, before the rest.
+    /// Groups that must succeed completely, in this order, before the rest.
     #[serde(
         default,
         deserialize_with = "null_as_default",
@@ -110,7 +119,7 @@ pub struct RolloutProgressive {
     )]
     pub mandatory_decision_groups: Vec<MandatoryDecisionGroup>,
 
-    /// How many clusters may be in progress at a time, as a number or a percentage. Absent means
+    /// How many clusters may be in progress at a time, as a number or a percentage. Defaults to
     /// the placement's clusters per decision group.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::count_or_percent")]
@@ -125,7 +134,7 @@ pub struct RolloutProgressivePerGroup {
     #[serde(flatten)]
     pub config: RolloutConfig,
 
-    /// Groups that have to succeed completely, in this order, before the rest.
+    /// Groups that must succeed completely, in this order, before the rest.
     #[serde(
         default,
         deserialize_with = "null_as_default",
@@ -138,7 +147,7 @@ pub struct RolloutProgressivePerGroup {
 #[derive(JsonSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct MandatoryDecisionGroup {
-    /// Name of the group. Wins over the index.
+    /// Name of the group. Takes precedence over the index.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub group_name: String,
 

@@ -1,9 +1,18 @@
-//! `rules.muster.dev/v1alpha1`: WatchRule and ClusterWatchRule, kinds of muster's own.
+//! `rules.muster.dev/v1alpha1`: WatchRule and ClusterWatchRule, which are specific to muster.
 //!
-//! Users of a managed cluster write them to have changes of resources recorded by one of the sinks
-//! that the agent's settings name. Both kinds share everything but their reach: a WatchRule shows
-//! objects of its own namespace; each item of a ClusterWatchRule says whether it means objects
-//! without a namespace or those of every namespace.
+//! Users of a managed cluster create them to send resource changes to one of the agent's sinks.
+//! They differ only in scope. A WatchRule selects objects in its own namespace. Each item of a
+//! ClusterWatchRule selects either cluster-scoped objects or those in all namespaces.
+//!
+//! ```
+//! use muster_api::rules::WatchRuleSpec;
+//! use serde_json::json;
+//!
+//! let json = json!({"destination": "audit", "rules": [{"resources": ["configmaps"]}]});
+//! let spec: WatchRuleSpec = serde_json::from_value(json)?;
+//! assert!(spec.rules[0].operations.is_empty()); // all operations
+//! # Ok::<(), serde_json::Error>(())
+//! ```
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, LabelSelector, Time};
 use kube::CustomResource;
@@ -26,7 +35,7 @@ use crate::{null_as_default, schema};
     derive = "PartialEq",
     derive = "Default",
     printcolumn = r#"{"name":"Destination","type":"string","description":"The sink","jsonPath":".spec.destination"}"#,
-    printcolumn = r#"{"name":"Ready","type":"string","description":"Whether all that the rule selects is watched","jsonPath":".status.conditions[?(@.type==\"Ready\")].status"}"#,
+    printcolumn = r#"{"name":"Ready","type":"string","description":"Whether all selected resources are watched","jsonPath":".status.conditions[?(@.type==\"Ready\")].status"}"#,
     printcolumn = r#"{"name":"Reason","type":"string","description":"Reason of the Ready condition","jsonPath":".status.conditions[?(@.type==\"Ready\")].reason"}"#,
     printcolumn = r#"{"name":"Types","type":"integer","description":"Types that the rule selects","jsonPath":".status.types"}"#,
     printcolumn = r#"{"name":"Events","type":"integer","description":"Events for the sink since the agent started","jsonPath":".status.events"}"#,
@@ -40,18 +49,18 @@ pub struct WatchRuleSpec {
     #[schemars(length(min = 1, max = 253))]
     pub destination: String,
 
-    /// What to watch; an event goes to the sink if one of them selects it.
+    /// The resources to watch. An event goes to the sink if any item matches.
     #[serde(default, deserialize_with = "null_as_default")]
     #[schemars(length(min = 1, max = 100), extend("x-kubernetes-list-type" = "atomic"))]
     pub rules: Vec<WatchRuleItem>,
 }
 
-/// Selects events; all of its fields have to match.
+/// Selects events; all of its fields must match.
 #[derive(JsonSchema, Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("required" = ["resources"]))]
 pub struct WatchRuleItem {
-    /// Kinds of change; all if it is empty.
+    /// The operations to report. If empty, all are reported.
     #[serde(
         default,
         deserialize_with = "null_as_default",
@@ -70,8 +79,7 @@ pub struct WatchRuleItem {
     #[schemars(schema_with = "schema::api_groups")]
     pub api_groups: Vec<String>,
 
-    /// API versions; "*" is every version that is served. If it is empty, the version that the API
-    /// server prefers is taken.
+    /// API versions; "*" is every served version. If empty, the preferred version is used.
     #[serde(
         default,
         deserialize_with = "null_as_default",
@@ -80,12 +88,12 @@ pub struct WatchRuleItem {
     #[schemars(schema_with = "schema::api_versions")]
     pub api_versions: Vec<String>,
 
-    /// Resource names in plural; "*" is every resource that can be watched.
+    /// Plural resource names; "*" is every resource that can be watched.
     #[serde(default, deserialize_with = "null_as_default")]
     #[schemars(schema_with = "schema::watched_resources")]
     pub resources: Vec<String>,
 
-    /// Labels that the object has to have.
+    /// Selects objects by label.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::label_selector")]
     pub label_selector: Option<LabelSelector>,
@@ -104,7 +112,7 @@ pub struct WatchRuleItem {
     derive = "PartialEq",
     derive = "Default",
     printcolumn = r#"{"name":"Destination","type":"string","description":"The sink","jsonPath":".spec.destination"}"#,
-    printcolumn = r#"{"name":"Ready","type":"string","description":"Whether all that the rule selects is watched","jsonPath":".status.conditions[?(@.type==\"Ready\")].status"}"#,
+    printcolumn = r#"{"name":"Ready","type":"string","description":"Whether all selected resources are watched","jsonPath":".status.conditions[?(@.type==\"Ready\")].status"}"#,
     printcolumn = r#"{"name":"Reason","type":"string","description":"Reason of the Ready condition","jsonPath":".status.conditions[?(@.type==\"Ready\")].reason"}"#,
     printcolumn = r#"{"name":"Types","type":"integer","description":"Types that the rule selects","jsonPath":".status.types"}"#,
     printcolumn = r#"{"name":"Events","type":"integer","description":"Events for the sink since the agent started","jsonPath":".status.events"}"#,
@@ -118,21 +126,21 @@ pub struct ClusterWatchRuleSpec {
     #[schemars(length(min = 1, max = 253))]
     pub destination: String,
 
-    /// What to watch; an event goes to the sink if one of them selects it.
+    /// The resources to watch. An event goes to the sink if any item matches.
     #[serde(default, deserialize_with = "null_as_default")]
     #[schemars(length(min = 1, max = 100), extend("x-kubernetes-list-type" = "atomic"))]
     pub rules: Vec<ClusterWatchRuleItem>,
 }
 
-/// Selects events in the whole cluster; all of its fields have to match.
+/// Selects events in the whole cluster; all of its fields must match.
 #[derive(JsonSchema, Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("required" = ["resources", "scope"]))]
 pub struct ClusterWatchRuleItem {
-    /// Cluster selects objects without a namespace, Namespaced those of every namespace.
+    /// Cluster selects cluster-scoped objects. Namespaced selects objects in all namespaces.
     pub scope: WatchScope,
 
-    /// What it selects there.
+    /// The resources and operations to select.
     #[serde(flatten)]
     pub item: WatchRuleItem,
 }
@@ -144,9 +152,9 @@ string_enum! {
         Create = "CREATE",
         /// The object has changed.
         Update = "UPDATE",
-        /// The object is gone, or on its way out.
+        /// The object was deleted or is terminating.
         Delete = "DELETE",
-        /// Each of them.
+        /// All operations.
         All = "*",
     }
 }
@@ -154,18 +162,18 @@ string_enum! {
 string_enum! {
     /// Which objects of the cluster an item selects.
     pub enum WatchScope {
-        /// Those without a namespace.
+        /// Cluster-scoped objects.
         Cluster = "Cluster",
-        /// Those of every namespace.
+        /// Objects in all namespaces.
         Namespaced = "Namespaced",
     }
 }
 
-/// What the agent makes of a rule, of either kind.
+/// The observed state of a WatchRule or ClusterWatchRule.
 #[derive(JsonSchema, Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct WatchRuleStatus {
-    /// Generation of the rule that this status is of.
+    /// The generation of the rule that this status describes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
 
@@ -186,7 +194,7 @@ pub struct WatchRuleStatus {
     #[serde(default)]
     pub watches: WatchCounts,
 
-    /// What the rule names and cannot be watched, the first ten.
+    /// The first ten resources of the rule that cannot be watched.
     #[serde(
         default,
         deserialize_with = "null_as_default",
@@ -199,15 +207,14 @@ pub struct WatchRuleStatus {
     #[serde(default)]
     pub events: i64,
 
-    /// When the last of them was.
+    /// The time of the last event.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::date_time")]
     pub last_event_time: Option<Time>,
 }
 
 impl WatchRuleStatus {
-    /// Most entries that [`WatchRuleStatus::unresolved`] may have: enough to see what is wrong, and
-    /// a bound whatever a rule names.
+    /// Maximum length of [`WatchRuleStatus::unresolved`].
     pub const MAX_UNRESOLVED: usize = 10;
 }
 
@@ -217,7 +224,7 @@ impl WatchRuleStatus {
 pub struct WatchCounts {
     /// Watches that the rule needs.
     pub total: i64,
-    /// Those that have delivered their first list.
+    /// Watches that have completed their first list.
     pub synced: i64,
 }
 
@@ -227,9 +234,9 @@ pub struct WatchCounts {
 pub struct UnresolvedResource {
     /// The resource as the rule names it.
     pub resource: String,
-    /// Why, as a word for programs.
+    /// The machine-readable reason.
     pub reason: String,
-    /// Why, for people, and what to do about it.
+    /// A human-readable explanation with a hint.
     #[serde(default)]
     pub message: String,
 }

@@ -1,17 +1,17 @@
-//! From Rust types to structural schemas, and schemas of types that are not ours.
+//! Structural schemas for our types and for foreign ones.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::JSONSchemaProps;
 use schemars::generate::SchemaSettings;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde_json::{Map, Value};
 
-/// Key under which a field's schema carries the default that the CRD is to have.
+/// The schema key for a field's CRD default.
 ///
 /// schemars writes `default` for every `#[serde(default)]`. Most of these only make decoding
 /// lenient; as CRD defaults they would fill objects with empty values that OCM does not have.
 const CRD_DEFAULT: &str = "x-default";
 
-/// The structural schema of `T`.
+/// Returns the structural schema of `T`.
 pub(crate) fn structural<T: JsonSchema>() -> Value {
     let settings = SchemaSettings::draft2020_12().with(|settings| {
         settings.inline_subschemas = true;
@@ -25,16 +25,16 @@ pub(crate) fn structural<T: JsonSchema>() -> Value {
     schema
 }
 
-/// A schema value as the type that a CustomResourceDefinition holds.
+/// Converts a schema into the type used in a CustomResourceDefinition.
 pub(crate) fn typed(schema: Value) -> JSONSchemaProps {
     serde_json::from_value(schema).expect("schema keywords used here are fields of JSONSchemaProps")
 }
 
-/// Rewrites what schemars writes into what a CRD may hold, at every level.
+/// Recursively converts the output of schemars into a valid CRD schema.
 ///
 /// - `Option<T>` becomes the schema of `T`: absence is allowed by not being required, and an
 ///   explicit null is dropped by the API server unless the field is `nullable`.
-/// - Titles go, since they repeat the Rust name.
+/// - Titles are removed, because they repeat the Rust name.
 /// - Defaults are those under [`CRD_DEFAULT`] and no others.
 fn make_structural(schema: &mut Value) {
     let Value::Object(keywords) = schema else {
@@ -47,7 +47,7 @@ fn make_structural(schema: &mut Value) {
     }
     drop_null(keywords);
     if let Some(Value::String(description)) = keywords.get_mut("description") {
-        // Line breaks of the source have no meaning.
+        // Unwrap the lines of the doc comment.
         *description = description.split_whitespace().collect::<Vec<_>>().join(" ");
     }
     if let Some(Value::Object(properties)) = keywords.get_mut("properties") {
@@ -60,7 +60,7 @@ fn make_structural(schema: &mut Value) {
     }
 }
 
-/// Takes `null` out of `type`, `enum` and `anyOf`.
+/// Removes `null` from `type`, `enum` and `anyOf`.
 fn drop_null(keywords: &mut Map<String, Value>) {
     if let Some(Value::Array(types)) = keywords.get_mut("type") {
         types.retain(|type_| type_ != "null");
@@ -84,7 +84,7 @@ fn drop_null(keywords: &mut Map<String, Value>) {
     if let Some(Value::Object(inner)) = choices.pop() {
         keywords.remove("anyOf");
         for (keyword, value) in inner {
-            // What is said of the field wins over what is said of its type.
+            // The field's keywords take precedence over its type's.
             keywords.entry(keyword).or_insert(value);
         }
         make_structural_again(keywords);
@@ -123,14 +123,14 @@ pub(crate) fn conditions(_: &mut SchemaGenerator) -> Schema {
                     "enum": ["True", "False", "Unknown"],
                 },
                 "reason": {
-                    "description": "Why, as a word for programs.",
+                    "description": "The machine-readable reason.",
                     "type": "string",
                     "minLength": 1,
                     "maxLength": 1024,
                     "pattern": r"^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$",
                 },
                 "message": {
-                    "description": "Why, for people. May be empty.",
+                    "description": "A human-readable message. May be empty.",
                     "type": "string",
                     "maxLength": 32768,
                 },
@@ -174,7 +174,7 @@ pub(crate) fn count_or_percent(_: &mut SchemaGenerator) -> Schema {
     int_or_string(r"^((100|[0-9]{1,2})%|[0-9]+)$")
 }
 
-/// A number of clusters or a percentage of them, from 1 on.
+/// A number of clusters or a percentage of them, at least 1.
 pub(crate) fn group_size(_: &mut SchemaGenerator) -> Schema {
     int_or_string(r"^((100|[1-9][0-9]{0,1})%|[1-9][0-9]*)$")
 }
@@ -203,14 +203,14 @@ pub(crate) fn label_selector(generator: &mut SchemaGenerator) -> Schema {
     requirements.insert("x-kubernetes-list-type".to_owned(), "atomic".into());
     requirements.insert(
         "description".to_owned(),
-        "Requirements on labels; all of them have to hold.".into(),
+        "Requirements on labels; all must match.".into(),
     );
     json_schema!({
         "type": "object",
         "x-kubernetes-map-type": "atomic",
         "properties": {
             "matchLabels": {
-                "description": "Labels that have to be there with these values.",
+                "description": "Required labels and their values.",
                 "type": "object",
                 "additionalProperties": { "type": "string" },
             },
@@ -229,8 +229,8 @@ pub(crate) fn api_versions(_: &mut SchemaGenerator) -> Schema {
     names(&json_schema!({ "type": "string", "minLength": 1, "maxLength": 63 }))
 }
 
-/// The resources of a watch rule. A rule in CEL says why there is no slash, which a pattern could
-/// not; API servers admit it since the lengths above it are bounded.
+/// The resources of a watch rule. A CEL rule rejects slashes, because a pattern cannot have a
+/// message. Length limits keep it within the API server's cost budget.
 pub(crate) fn watched_resources(_: &mut SchemaGenerator) -> Schema {
     let name = json_schema!({
         "type": "string",

@@ -1,4 +1,4 @@
-//! Enumerations that travel as strings and keep values they do not know.
+//! String enumerations that preserve unknown values.
 
 /// Declares an enumeration with a wire text for each variant and an `Unrecognized` variant.
 ///
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn value_that_is_no_string_is_an_error() {
+    fn a_non_string_value_is_an_error() {
         let error = serde_json::from_str::<FeedbackScrapeType>("1").unwrap_err();
         assert!(error.to_string().contains("expected a string"), "{error}");
     }

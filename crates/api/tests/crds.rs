@@ -1,4 +1,4 @@
-//! The definitions under `deploy/crds` are those of the code.
+//! Checks that `deploy/crds` matches the code.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
@@ -15,7 +15,7 @@ fn directory() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy/crds")
 }
 
-/// `UPDATE_CRDS=1 cargo test -p muster-api` writes the files anew.
+/// `UPDATE_CRDS=1 cargo test -p muster-api` regenerates the files.
 #[test]
 fn files_hold_the_definitions_of_the_code() {
     let update = std::env::var_os("UPDATE_CRDS").is_some();
@@ -31,7 +31,7 @@ fn files_hold_the_definitions_of_the_code() {
         let found = fs::read_to_string(&path).unwrap_or_default();
         assert!(
             found == yaml,
-            "{name} differs; write it anew with UPDATE_CRDS=1 cargo test -p muster-api"
+            "{name} differs; regenerate it with UPDATE_CRDS=1 cargo test -p muster-api"
         );
         expected.push(name);
     }
@@ -44,7 +44,7 @@ fn files_hold_the_definitions_of_the_code() {
     assert_eq!(files, expected);
 }
 
-/// What a structural schema demands, and what no definition of ours should lack.
+/// Checks that a schema is structural and has descriptions.
 fn check(path: &str, schema: &Value) {
     let keys = schema.as_object().unwrap();
     for forbidden in [
@@ -126,7 +126,7 @@ fn hub_and_spoke_share_nothing_and_leave_nothing_out() {
 }
 
 #[test]
-fn watch_rules_show_what_people_look_for() {
+fn watch_rules_have_printer_columns() {
     for (crd, short, scope) in [
         (crds::definition::<WatchRule>(), "wr", "Namespaced"),
         (crds::definition::<ClusterWatchRule>(), "cwr", "Cluster"),
@@ -147,7 +147,7 @@ fn watch_rules_show_what_people_look_for() {
     }
 }
 
-/// What an item of either kind demands; a test of `muster-core` evaluates the rule on slashes.
+/// A test in `muster-core` evaluates the rule about slashes.
 #[test]
 fn items_of_watch_rules_are_bounded_and_name_resources() {
     let items = |crd: CustomResourceDefinition| {

@@ -31,20 +31,23 @@ fn assert_round_trip<K: DeserializeOwned + Serialize>(sample: &Value) -> K {
     let from_value: K = serde_json::from_value(sample.clone()).unwrap();
     for object in [&from_bytes, &from_value] {
         let written = serde_json::to_value(object).unwrap();
-        assert_eq!(without_nothing(written), without_nothing(sample.clone()));
+        assert_eq!(
+            without_empty_values(written),
+            without_empty_values(sample.clone())
+        );
     }
     from_bytes
 }
 
 /// Drops nulls and empty lists.
-fn without_nothing(value: Value) -> Value {
+fn without_empty_values(value: Value) -> Value {
     match value {
         Value::Object(fields) => fields
             .into_iter()
-            .map(|(key, value)| (key, without_nothing(value)))
+            .map(|(key, value)| (key, without_empty_values(value)))
             .filter(|(_, value)| !value.is_null() && *value != json!([]))
             .collect(),
-        Value::Array(items) => items.into_iter().map(without_nothing).collect(),
+        Value::Array(items) => items.into_iter().map(without_empty_values).collect(),
         other => other,
     }
 }
@@ -382,7 +385,7 @@ fn managed_cluster() {
     }));
 }
 
-/// muster's own kinds, which no Go program writes: nothing empty is there for its own sake.
+/// No Go program writes these kinds, so the samples have no empty fields.
 #[test]
 fn watch_rules() {
     let item = json!({

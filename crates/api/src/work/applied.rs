@@ -1,4 +1,4 @@
-//! AppliedManifestWork: what a work has put on the managed cluster, recorded there.
+//! AppliedManifestWork: the record on a managed cluster of the objects that a work has applied.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::CustomResource;
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{null_as_default, schema};
 
-/// Which work of which hub is recorded here.
+/// Identifies the work and its hub.
 #[derive(
     CustomResource, JsonSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize,
 )]
@@ -23,7 +23,7 @@ use crate::{null_as_default, schema};
     attr = "cfg_attr(all(), serde(default))",
     printcolumn = r#"{"name":"Work","type":"string","description":"Name of the work on the hub","jsonPath":".spec.manifestWorkName"}"#,
     printcolumn = r#"{"name":"Agent","type":"string","description":"Agent that handles it","jsonPath":".spec.agentID","priority":1}"#,
-    printcolumn = r#"{"name":"Eviction","type":"date","description":"Since when it is to be evicted","jsonPath":".status.evictionStartTime","priority":1}"#,
+    printcolumn = r#"{"name":"Eviction","type":"date","description":"When eviction started","jsonPath":".status.evictionStartTime","priority":1}"#,
     printcolumn = r#"{"name":"Age","type":"date","jsonPath":".metadata.creationTimestamp"}"#
 )]
 #[serde(rename_all = "camelCase")]
@@ -43,7 +43,7 @@ pub struct AppliedManifestWorkSpec {
     pub manifest_work_name: String,
 }
 
-/// What has been put on the managed cluster.
+/// The objects that have been applied.
 #[derive(JsonSchema, Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct AppliedManifestWorkStatus {
@@ -77,10 +77,10 @@ pub struct AppliedManifestResourceMeta {
     /// API version.
     pub version: String,
 
-    /// Resource name in plural.
+    /// Plural resource name.
     pub resource: String,
 
-    /// Namespace of the object; empty for objects without one.
+    /// Namespace of the object; empty for cluster-scoped objects.
     #[serde(default)]
     pub namespace: String,
 

@@ -7,15 +7,15 @@ use serde_json::value::RawValue;
 
 /// One Kubernetes object to be put on the managed cluster.
 ///
-/// Held as the JSON text it arrived in, since most holders of a work never look inside: parsing is
-/// left to whoever needs a field ([`Manifest::read`], [`Manifest::to_value`]).
+/// It keeps the original JSON text, because most users of a work never look inside. Parse it with
+/// [`Manifest::read`] or [`Manifest::to_value`].
 ///
 /// # Caveats
 ///
 /// Reading goes through serde's raw values: the source must be JSON (text or [`Value`]) read by
 /// `serde_json` without buffering in between. Inside `#[serde(flatten)]`, `#[serde(untagged)]` or
 /// an internally tagged enum decoding fails. `kube`'s `WatchEvent` works as long as `type` comes
-/// before `object`, which is how API servers write it. YAML has to be read into a [`Value`] first.
+/// before `object`, which is how API servers write it. YAML must be read into a [`Value`] first.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Manifest(Box<RawValue>);
@@ -35,7 +35,7 @@ impl Manifest {
         serde_json::value::to_raw_value(value).map(Self)
     }
 
-    /// The JSON text, byte for byte as it was received.
+    /// Returns the JSON text exactly as it was received.
     pub fn as_json(&self) -> &str {
         self.0.get()
     }
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn value_goes_in_and_comes_out() {
+    fn a_value_round_trips() {
         let value = json!({"kind": "A", "n": u64::MAX, "nested": {"x": null}});
         let made = Manifest::try_from(value.clone()).unwrap();
         assert_eq!(made.to_value().unwrap(), value);

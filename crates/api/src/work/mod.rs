@@ -1,4 +1,16 @@
 //! `work.open-cluster-management.io/v1`: ManifestWork and AppliedManifestWork.
+//!
+//! ```
+//! use muster_api::work::{Manifest, ManifestWork, ManifestWorkSpec};
+//! use serde_json::json;
+//!
+//! let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "web"}});
+//! let mut work = ManifestWork::new("web", ManifestWorkSpec::default());
+//! work.metadata.namespace = Some("edge-1".into()); // the target cluster
+//! work.spec.workload.manifests.push(Manifest::from_value(&namespace)?);
+//! assert_eq!(work.spec.workload.manifests[0].to_value()?, namespace);
+//! # Ok::<(), serde_json::Error>(())
+//! ```
 
 mod applied;
 mod manifest;

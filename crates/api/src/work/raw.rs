@@ -11,13 +11,13 @@ use serde_json::value::RawValue;
 
 use super::ManifestWork;
 
-/// A ManifestWork on the wire, with spec and status as the JSON that they came in.
+/// A ManifestWork whose spec and status are raw JSON.
 ///
-/// Who follows thousands of works and looks inside few decodes nothing in vain; and a work whose
-/// spec does not decode is a problem of that work: the list it came in stays readable.
+/// Use it to watch many works cheaply. An invalid spec then affects only its own work, not the
+/// whole list.
 #[derive(Clone, Deserialize, Serialize)]
 pub struct RawManifestWork {
-    /// Name, identity, versions.
+    /// Standard object metadata.
     #[serde(default)]
     pub metadata: ObjectMeta,
     /// The spec.
@@ -52,7 +52,7 @@ impl Resource for RawManifestWork {
     }
 }
 
-/// Specs hold Secrets: only which state of which work it is.
+/// Omits spec and status, which can contain Secrets.
 impl fmt::Debug for RawManifestWork {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("RawManifestWork")

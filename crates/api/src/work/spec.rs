@@ -1,4 +1,4 @@
-//! ManifestWork: what a managed cluster is to run.
+//! ManifestWork: the desired objects of a managed cluster.
 
 use kube::CustomResource;
 use schemars::JsonSchema;
@@ -15,7 +15,7 @@ use crate::null_as_default;
     version = "v1",
     kind = "ManifestWork",
     plural = "manifestworks",
-    doc = "A set of Kubernetes objects that one managed cluster is to run. It lives on the hub, in the namespace named after that cluster, where the agent of the cluster finds it.",
+    doc = "A set of Kubernetes objects to apply to one managed cluster. It lives on the hub, in the namespace named after that cluster, where the agent of the cluster finds it.",
     namespaced,
     status = "ManifestWorkStatus",
     derive = "PartialEq",
@@ -23,7 +23,7 @@ use crate::null_as_default;
     attr = "cfg_attr(all(), serde(default))",
     printcolumn = r#"{"name":"Applied","type":"string","description":"Whether every manifest was applied","jsonPath":".status.conditions[?(@.type==\"Applied\")].status"}"#,
     printcolumn = r#"{"name":"Available","type":"string","description":"Whether every applied object exists","jsonPath":".status.conditions[?(@.type==\"Available\")].status"}"#,
-    printcolumn = r#"{"name":"Message","type":"string","description":"What the agent says of applying it","jsonPath":".status.conditions[?(@.type==\"Applied\")].message","priority":1}"#,
+    printcolumn = r#"{"name":"Message","type":"string","description":"Message of the Applied condition","jsonPath":".status.conditions[?(@.type==\"Applied\")].message","priority":1}"#,
     printcolumn = r#"{"name":"Deleting","type":"string","description":"What its deletion waits for","jsonPath":".status.conditions[?(@.type==\"Deleting\")].message","priority":1}"#,
     printcolumn = r#"{"name":"Age","type":"date","jsonPath":".metadata.creationTimestamp"}"#
 )]
@@ -33,12 +33,12 @@ pub struct ManifestWorkSpec {
     #[serde(default)]
     pub workload: ManifestsTemplate,
 
-    /// What happens to the objects when the work, or a manifest in it, goes away. Absent means
-    /// Foreground deletion of all of them.
+    /// What happens to the objects when the work or one of its manifests is deleted. Defaults to
+    /// Foreground deletion.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub delete_option: Option<DeleteOption>,
 
-    /// Options for single objects of the workload.
+    /// Options for individual objects of the workload.
     #[serde(
         default,
         deserialize_with = "null_as_default",
@@ -47,8 +47,8 @@ pub struct ManifestWorkSpec {
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub manifest_configs: Vec<ManifestConfigOption>,
 
-    /// Who the agent acts as on the managed cluster. Absent means the agent itself, with no
-    /// permission check before it applies.
+    /// The identity whose permissions limit the work. If unset, the agent's own permissions apply
+    /// without a prior check.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub executor: Option<ManifestWorkExecutor>,
 }
@@ -66,7 +66,7 @@ pub struct ManifestsTemplate {
     pub manifests: Vec<Manifest>,
 }
 
-/// What happens to applied objects when they are no longer wanted.
+/// The deletion policy for applied objects.
 #[derive(JsonSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct DeleteOption {
@@ -80,8 +80,8 @@ pub struct DeleteOption {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub selectively_orphans: Option<SelectivelyOrphan>,
 
-    /// Seconds for which the work is kept after its Complete condition became True; 0 deletes it
-    /// at once. Absent keeps it.
+    /// How many seconds the work is kept after its Complete condition becomes True. If unset, it is
+    /// kept.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ttl_seconds_after_finished: Option<i64>,
 }
@@ -103,7 +103,7 @@ string_enum! {
 #[derive(JsonSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct SelectivelyOrphan {
-    /// One rule an object. Matches are exact, without wildcards.
+    /// One rule per object. Matches are exact, without wildcards.
     #[serde(
         default,
         deserialize_with = "null_as_default",
@@ -123,13 +123,13 @@ pub struct ResourceIdentifier {
     #[serde(default)]
     pub group: String,
 
-    /// Resource name in plural, for example `deployments`.
+    /// Plural resource name, for example `deployments`.
     pub resource: String,
 
     /// Name of the object.
     pub name: String,
 
-    /// Namespace of the object; empty for objects without one.
+    /// Namespace of the object; empty for cluster-scoped objects.
     #[serde(default)]
     pub namespace: String,
 }
@@ -138,11 +138,11 @@ pub struct ResourceIdentifier {
 #[derive(JsonSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ManifestConfigOption {
-    /// The objects meant. Name and namespace may hold `*` as a wildcard; an identifier that matches
-    /// no object of the workload has no effect.
+    /// The objects to configure. Name and namespace may contain `*` as a wildcard. An identifier
+    /// that matches nothing has no effect.
     pub resource_identifier: ResourceIdentifier,
 
-    /// Which values of the live object are reported back. Empty reports none.
+    /// The values of the live object to report.
     #[serde(
         default,
         deserialize_with = "null_as_default",
@@ -151,7 +151,7 @@ pub struct ManifestConfigOption {
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub feedback_rules: Vec<FeedbackRule>,
 
-    /// How the live object is brought to the wanted state. Absent means Update.
+    /// How the live object is updated. Defaults to Update.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub update_strategy: Option<UpdateStrategy>,
 
@@ -164,28 +164,27 @@ pub struct ManifestConfigOption {
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["condition"]))]
     pub condition_rules: Vec<ConditionRule>,
 
-    /// How changes of the live object are noticed: Watch reports them as they happen, Poll at the
-    /// agent's interval.
+    /// How changes of the live object are detected: Watch reports them immediately, Poll at the
+    /// agent's poll interval.
     #[serde(default)]
     #[schemars(extend("x-default" = "Poll"))]
     pub feedback_scrape_type: FeedbackScrapeType,
 }
 
 string_enum! {
-    /// How changes of a live object are noticed.
+    /// How changes of a live object are detected.
     ///
-    /// The design text of the feature spelled the values in capitals; both spellings are read, the
-    /// one of the shipped CRD is written.
+    /// The uppercase spelling of the enhancement proposal is also accepted.
     pub enum FeedbackScrapeType {
         /// Read at the agent's interval.
         Poll = "Poll" | "POLL",
-        /// Told by a watch, within the agent's cap on watches.
+        /// Use a watch, within the agent's watch limit.
         Watch = "Watch" | "WATCH",
     }
     default Poll
 }
 
-/// One rule on which values to report.
+/// Selects values to report.
 #[derive(JsonSchema, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct FeedbackRule {
@@ -225,17 +224,17 @@ pub struct JsonPath {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub version: String,
 
-    /// Kubernetes JSONPath from the root of the object, for example `.status.replicas`. It has to
-    /// lead to a single integer, string or boolean.
+    /// Kubernetes JSONPath from the root of the object, for example `.status.replicas`. It must
+    /// select a single integer, string or boolean.
     pub path: String,
 }
 
-/// How the live object is brought to the wanted state.
+/// How the live object is brought to the desired state.
 #[derive(JsonSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("required" = ["type"]))]
 pub struct UpdateStrategy {
-    /// Update writes the wanted state, CreateOnly leaves an existing object alone, ServerSideApply
+    /// Update writes the desired state, CreateOnly leaves an existing object alone, ServerSideApply
     /// owns the fields of the manifest and no others, ReadOnly never writes and only reports.
     #[serde(rename = "type", default)]
     #[schemars(extend("x-default" = "Update"))]
@@ -247,9 +246,9 @@ pub struct UpdateStrategy {
 }
 
 string_enum! {
-    /// Ways to bring a live object to the wanted state.
+    /// Ways to bring a live object to the desired state.
     pub enum UpdateStrategyType {
-        /// Write the wanted state over the live one.
+        /// Write the desired state over the live one.
         Update = "Update",
         /// Create if missing, never change.
         CreateOnly = "CreateOnly",
@@ -269,7 +268,7 @@ pub struct ServerSideApplyConfig {
     #[serde(default)]
     pub force: bool,
 
-    /// Field manager to apply as. It has to start with `work-agent`.
+    /// Field manager to apply as. It must start with `work-agent`.
     #[serde(default = "default_field_manager")]
     #[schemars(regex(pattern = r"^work-agent"), extend("x-default" = "work-agent"))]
     pub field_manager: String,
@@ -362,7 +361,7 @@ pub struct ConditionRule {
     #[serde(rename = "type")]
     pub type_: ConditionRuleType,
 
-    /// Expressions that all have to be true. The live object is `object`.
+    /// Expressions that all must be true. The live object is `object`.
     #[serde(default, deserialize_with = "null_as_default")]
     pub cel_expressions: Vec<String>,
 
@@ -370,8 +369,8 @@ pub struct ConditionRule {
     #[serde(default)]
     pub message: String,
 
-    /// CEL expression that gives the message, from `object` and `result`; used in place of
-    /// `message` unless it gives an empty string.
+    /// CEL expression that computes the message from `object` and `result`. It overrides `message`
+    /// unless the result is empty.
     #[serde(default)]
     pub message_expression: String,
 }
@@ -386,7 +385,7 @@ string_enum! {
     }
 }
 
-/// Who the agent acts as on the managed cluster.
+/// The identity whose permissions limit a work on the managed cluster.
 #[derive(JsonSchema, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ManifestWorkExecutor {

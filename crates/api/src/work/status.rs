@@ -1,4 +1,4 @@
-//! What the agent reports about a ManifestWork.
+//! The status of a ManifestWork.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use schemars::JsonSchema;
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{null_as_default, schema};
 
-/// What the agent of the managed cluster reports about a work.
+/// The status of a work, as reported by its agent.
 #[derive(JsonSchema, Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ManifestWorkStatus {
@@ -28,7 +28,7 @@ pub struct ManifestWorkStatus {
 #[derive(JsonSchema, Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ManifestResourceStatus {
-    /// One entry a manifest, in the order of the spec.
+    /// One entry per manifest, in the order of the spec.
     #[serde(
         default,
         deserialize_with = "null_as_default",
@@ -42,7 +42,7 @@ pub struct ManifestResourceStatus {
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("required" = ["resourceMeta", "conditions"]))]
 pub struct ManifestCondition {
-    /// Which object this is.
+    /// Identifies the object.
     pub resource_meta: ManifestResourceMeta,
 
     /// Values read from the live object by the feedback rules.
@@ -75,7 +75,7 @@ pub struct ManifestResourceMeta {
     #[serde(default)]
     pub kind: String,
 
-    /// Resource name in plural; empty while the type is unknown on the managed cluster.
+    /// Plural resource name; empty while the type is unknown on the managed cluster.
     #[serde(default)]
     pub resource: String,
 
@@ -83,7 +83,7 @@ pub struct ManifestResourceMeta {
     #[serde(default)]
     pub name: String,
 
-    /// Namespace of the object; empty for objects without one.
+    /// Namespace of the object; empty for cluster-scoped objects.
     #[serde(default)]
     pub namespace: String,
 }
