@@ -5,29 +5,8 @@
 
 use std::process::ExitCode;
 
+#[macro_use]
 mod support;
-
-/// Names stories after their functions and runs each on every backend.
-macro_rules! on_each_backend {
-    ($($story:ident),+ $(,)?) => { told!(on_each_backend, $($story),+) };
-}
-
-/// Names stories after their functions and runs each once: those about a part itself.
-macro_rules! once {
-    ($($story:ident),+ $(,)?) => { told!(once, $($story),+) };
-}
-
-macro_rules! told {
-    ($how:ident, $($story:ident),+) => {{
-        let subject = module_path!().trim_start_matches("stories::stories::");
-        let mut stories = Vec::new();
-        $(stories.extend($crate::support::Story::$how(
-            &format!("{subject}::{}", stringify!($story)),
-            $story,
-        ));)+
-        stories
-    }};
-}
 
 /// The subjects.
 mod stories {

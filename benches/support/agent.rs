@@ -17,11 +17,10 @@ use muster_runtime::supervision::{Health, Io, Registry};
 use serde_json::json;
 use tokio::time::sleep;
 
+pub use super::fixtures::CLUSTER;
 use super::process::{self, Process, Usage};
 use super::{ruled, servers, slow};
 
-/// The agent's cluster.
-pub const CLUSTER: &str = "c1";
 /// The program's argument that makes it an agent.
 pub const ARGUMENT: &str = "agent";
 

@@ -211,3 +211,6 @@ pub fn event_status(generation: i64) -> Value {
         }]},
     })
 }
+
+/// The agent's cluster.
+pub const CLUSTER: &str = "c1";

@@ -25,7 +25,7 @@ use muster_runtime::supervision::{Health, Io, Registry, stop};
 use serde_json::json;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-use super::agent::CLUSTER;
+use super::fixtures::CLUSTER;
 use super::servers;
 
 /// Name of the sink that the rules of benches name.

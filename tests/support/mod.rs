@@ -17,6 +17,8 @@ mod embedded;
 mod etcd;
 mod harness;
 pub(crate) mod live;
+#[macro_use]
+mod macros;
 mod mosquitto;
 pub(crate) mod muster;
 pub(crate) mod namespaces;

@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
-use super::{CRDS, LIMIT, Widgets, has};
+use super::fixtures::{CRDS, LIMIT, Widgets, has};
 use crate::support::{Story, World, eventually, unique_name};
 
 pub(super) fn stories() -> Vec<Story> {

@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use serde_json::json;
 
-use super::{Widgets, config_map, has, names, resource_version, text};
+use super::fixtures::{Widgets, config_map, has, names, resource_version, text};
 use crate::support::{Story, World};
 
 pub(super) fn stories() -> Vec<Story> {

@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
-use super::{Widgets, has, text};
+use super::fixtures::{Widgets, has, text};
 use crate::support::{Story, World};
 
 pub(super) fn stories() -> Vec<Story> {
@@ -184,10 +184,11 @@ async fn openapi_describes_a_custom_type(world: World) -> Result<()> {
     let hub = world.hub().await?;
     let widgets = Widgets::install(hub.clone()).await?;
     let path = format!("/openapi/v3/apis/{}/v1", widgets.group);
-    let document = crate::support::eventually(super::LIMIT, "the type's document", || async {
-        hub.rest().get(&path).await?.ok()
-    })
-    .await?;
+    let document =
+        crate::support::eventually(super::fixtures::LIMIT, "the type's document", || async {
+            hub.rest().get(&path).await?.ok()
+        })
+        .await?;
     let schemas = document["components"]["schemas"]
         .as_object()
         .context("no schemas")?;

@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
-use super::{CRDS, config_map};
+use super::fixtures::{CRDS, config_map};
 use crate::support::{Cluster, Story, World, eventually, unique_name};
 
 pub(super) fn stories() -> Vec<Story> {
@@ -131,7 +131,7 @@ async fn install(hub: &Cluster, definition: &Value) -> Result<String> {
     hub.rest().post(CRDS, definition).await?.created()?;
     let name = definition["metadata"]["name"].as_str().unwrap_or_default();
     let path = format!("{CRDS}/{name}");
-    eventually(super::LIMIT, "the type is served", || async {
+    eventually(super::fixtures::LIMIT, "the type is served", || async {
         let definition = hub.rest().get(&path).await?.ok()?;
         let conditions = definition.pointer("/status/conditions");
         let conditions = conditions

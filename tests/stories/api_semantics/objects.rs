@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
-use super::{Widgets, config_map, has, resource_version, text};
+use super::fixtures::{Widgets, config_map, has, resource_version, text};
 use crate::support::{Story, World, unique_name};
 
 pub(super) fn stories() -> Vec<Story> {

@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
-use super::{has, text};
+use super::fixtures::{has, text};
 use crate::support::{Cluster, Story, World};
 
 pub(super) fn stories() -> Vec<Story> {

@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use serde_json::json;
 
-use super::{Widgets, has, names, resource_version, text};
+use super::fixtures::{Widgets, has, names, resource_version, text};
 use crate::support::{Cluster, Story, World};
 
 pub(super) fn stories() -> Vec<Story> {

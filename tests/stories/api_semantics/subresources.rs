@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use serde_json::json;
 
-use super::{Widgets, has, resource_version};
+use super::fixtures::{Widgets, has, resource_version};
 use crate::support::{Story, World};
 
 pub(super) fn stories() -> Vec<Story> {

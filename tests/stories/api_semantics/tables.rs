@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
-use super::{Widgets, config_map, has, resource_version};
+use super::fixtures::{Widgets, config_map, has, resource_version};
 use crate::support::ages::is_age;
 use crate::support::{Story, World};
 
@@ -145,7 +145,10 @@ async fn a_custom_type_without_columns_has_name_and_age(world: World) -> Result<
     if let Value::Object(version) = &mut definition["spec"]["versions"][0] {
         version.remove("additionalPrinterColumns");
     }
-    hub.rest().post(super::CRDS, &definition).await?.created()?;
+    hub.rest()
+        .post(super::fixtures::CRDS, &definition)
+        .await?
+        .created()?;
     widgets.wait_until_served().await?;
     let widget = widgets.widget("a", &json!({ "size": "small" }));
     hub.rest().post(&widgets.path(), &widget).await?.created()?;

@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use regex::{Captures, Regex};
 
-use super::in_repository;
+use super::fixtures::in_repository;
 use crate::support::Prometheus;
 
 /// Two minutes become one second.

@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use super::in_repository;
+use super::fixtures::in_repository;
 use crate::support::Prometheus;
 
 /// Metrics that are quiet in the fleet of the story, and why.

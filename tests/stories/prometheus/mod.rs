@@ -4,10 +4,10 @@
 mod alerts;
 mod dashboard;
 mod defects;
+mod fixtures;
 mod fleet;
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +16,7 @@ use muster::reference;
 use muster_metrics::Metric;
 use serde_json::{Map, Value};
 
+use self::fixtures::in_repository;
 use self::fleet::Fleet;
 use crate::support::{Prometheus, Servers, Story, eventually, unique_name};
 
@@ -28,10 +29,6 @@ pub(crate) fn stories() -> Vec<Story> {
 
 /// How long the slowest alert may take: that of the cap, which has to last for half a minute.
 const LIMIT: Duration = Duration::from_secs(120);
-
-fn in_repository(file: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join(file)
-}
 
 /// As docs/monitoring.md says to, and with the settings of deploy/README.md.
 async fn promtool_takes_the_alerts_and_their_tests(servers: Arc<Servers>) -> Result<()> {

@@ -5,8 +5,8 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use futures::{StreamExt, TryStreamExt, stream};
 
+use super::fixtures::{Ruled, config_map, rule, sink_of};
 use super::lives::flags;
-use super::{Ruled, config_map, rule, sink_of};
 use crate::support::live::LIMIT;
 use crate::support::own_process::OwnProcess;
 use crate::support::{Story, World, eventually, unique_name};

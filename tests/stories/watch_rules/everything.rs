@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
+use super::fixtures::{Ruled, config_map, rule};
 use super::sinks::git;
-use super::{Ruled, config_map, rule};
 use crate::support::live::LIMIT;
 use crate::support::{Story, World, eventually, unique_name};
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::{Result, ensure};
 use serde_json::Value;
 
-use super::{Ruled, config_map, rule};
+use super::fixtures::{Ruled, config_map, rule};
 use crate::support::own_process::OwnProcess;
 use crate::support::{Story, World, unique_name};
 

@@ -12,7 +12,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
 use super::super::commands::readable_by_others;
-use super::{Ruled, config_map, rule};
+use super::fixtures::{Ruled, config_map, rule};
 use crate::support::live::LIMIT;
 use crate::support::{MosquittoConf, Story, World, eventually, unique_name};
 

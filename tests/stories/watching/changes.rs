@@ -12,7 +12,7 @@ use kube::discovery::ApiResource;
 use serde_json::{Value, json};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{map, reports, says, spec, watched, watching};
+use super::fixtures::{map, reports, says, spec, watched, watching};
 use crate::stories::conformance::basic::Guestbook;
 use crate::support::agent::Agent;
 use crate::support::live::{LIMIT, state};
@@ -167,7 +167,7 @@ async fn c052_cluster_scoped_objects_are_watched(world: World) -> Result<()> {
             "resourceIdentifier": {"group": group, "resource": resource, "name": name},
             "updateStrategy": {"type": "CreateOnly"},
             "feedbackScrapeType": "Watch",
-            "feedbackRules": super::paths(&[("zone", ".metadata.labels.zone")])})
+            "feedbackRules": super::fixtures::paths(&[("zone", ".metadata.labels.zone")])})
     };
     let node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": name}});
     let role = json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole",

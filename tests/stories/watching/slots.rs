@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use serde_json::json;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{NO_POLL, map, reports, says, spec, watched};
+use super::fixtures::{NO_POLL, map, reports, says, spec, watched};
 use crate::support::agent::Agent;
 use crate::support::live::LIMIT;
 use crate::support::works::{integer, string};

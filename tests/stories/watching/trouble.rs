@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
-use super::{NO_POLL, map, reports, says, watching};
+use super::fixtures::{NO_POLL, map, reports, says, watching};
 use crate::support::agent::Agent;
 use crate::support::live::LIMIT;
 use crate::support::works::{shows, string, values};

@@ -4,8 +4,8 @@ use anyhow::{Result, ensure};
 use http::Method;
 use serde_json::{Value, json};
 
-use super::{RBAC, Scene, binding, config_maps};
-use crate::stories::api_semantics::LIMIT;
+use super::fixtures::{RBAC, Scene, binding, config_maps};
+use crate::stories::api_semantics::fixtures::LIMIT;
 use crate::support::{Story, World, eventually};
 
 pub(super) fn stories() -> Vec<Story> {

@@ -4,14 +4,16 @@
 //! Users are made up and acted as through the administrator. Every story binds users of its own,
 //! since cluster-wide bindings of other stories would give rights to shared ones.
 
+mod fixtures;
 mod grants;
 mod reviews;
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
-use super::{LIMIT, has, text};
-use crate::support::{Cluster, Rest, Story, World, eventually, unique_name};
+use self::fixtures::{REVIEWS, Scene, allowed, config_maps, denied};
+use super::fixtures::{has, text};
+use crate::support::{Story, World};
 
 pub(super) fn stories() -> Vec<Story> {
     let own = on_each_backend![
@@ -27,146 +29,7 @@ pub(super) fn stories() -> Vec<Story> {
         .collect()
 }
 
-const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
-const REVIEWS: &str = "/apis/authorization.k8s.io/v1";
 const WHO: &str = "/apis/authentication.k8s.io/v1/selfsubjectreviews";
-
-/// A namespace with users of a story's own.
-struct Scene {
-    hub: Cluster,
-    rest: Rest,
-    namespace: String,
-    /// A user without rights, until a story gives some.
-    user: String,
-}
-
-impl Scene {
-    async fn new(world: World) -> Result<Self> {
-        let hub = world.hub().await?;
-        let (rest, namespace) = (hub.rest(), hub.namespace().await?);
-        Ok(Self {
-            hub,
-            rest,
-            namespace,
-            user: unique_name("user"),
-        })
-    }
-
-    /// The path of the namespace's objects of a type of RBAC.
-    fn local(&self, kind: &str) -> String {
-        format!("{RBAC}/namespaces/{}/{kind}", self.namespace)
-    }
-
-    fn config_maps(&self) -> String {
-        format!("/api/v1/namespaces/{}/configmaps", self.namespace)
-    }
-
-    async fn role(&self, name: &str, rules: Value) -> Result<()> {
-        let role = json!({ "metadata": { "name": name }, "rules": rules });
-        self.rest
-            .post(&self.local("roles"), &role)
-            .await?
-            .created()?;
-        Ok(())
-    }
-
-    async fn bind(&self, name: &str, role: (&str, &str), subjects: &Value) -> Result<()> {
-        let bindings = self.local("rolebindings");
-        let binding = binding(name, role, subjects);
-        self.rest.post(&bindings, &binding).await?.created()?;
-        Ok(())
-    }
-
-    /// Gives the story's user these rules, and waits until they are in force.
-    async fn grant(&self, name: &str, rules: Value) -> Result<()> {
-        self.role(name, rules).await?;
-        let subjects = json!([{ "kind": "User", "name": self.user }]);
-        self.bind(name, ("Role", name), &subjects).await?;
-        self.bound(name).await
-    }
-
-    /// Waits until the server acts by a Role with rules that it has just bound to the story's
-    /// user. The real one watches its own objects.
-    async fn bound(&self, name: &str) -> Result<()> {
-        let question = json!({ "spec": { "namespace": self.namespace } });
-        let role = format!("{}/{name}", self.local("roles"));
-        let wanted = self.rest.get(&role).await?.ok()?["rules"].clone();
-        let me = self.rest.acting("Impersonate-User", &self.user);
-        eventually(LIMIT, "the binding to be in force", || async {
-            let path = format!("{REVIEWS}/selfsubjectrulesreviews");
-            let answer = me.post(&path, &question).await?.created()?;
-            let held = answer["status"]["resourceRules"].as_array();
-            let all = wanted.as_array().is_some_and(|wanted| {
-                wanted
-                    .iter()
-                    .all(|rule| held.is_some_and(|held| held.contains(rule)))
-            });
-            ensure!(all, "{answer}");
-            Ok(())
-        })
-        .await
-    }
-
-    /// The story's user.
-    fn me(&self) -> Rest {
-        self.rest.acting("Impersonate-User", &self.user)
-    }
-
-    /// The verdict of a `SubjectAccessReview`.
-    async fn review(&self, spec: Value) -> Result<Value> {
-        let review = json!({ "spec": spec });
-        let path = format!("{REVIEWS}/subjectaccessreviews");
-        let answer = self.rest.post(&path, &review).await?.created()?;
-        Ok(answer["status"].clone())
-    }
-
-    /// Requires that reviews come to have this verdict.
-    async fn reviews(&self, cases: &[(Value, Value)]) -> Result<()> {
-        for (spec, status) in cases {
-            eventually(LIMIT, "the verdict", || async {
-                let seen = self.review(spec.clone()).await?;
-                ensure!(seen == *status, "{spec}\ngave {seen}\nand not {status}");
-                Ok(())
-            })
-            .await?;
-        }
-        Ok(())
-    }
-
-    /// What the story's user cannot do, without the place.
-    fn refusal(&self, verb: &str, resource: &str, group: &str) -> String {
-        format!(
-            "User \"{}\" cannot {verb} resource \"{resource}\" in API group \"{group}\"",
-            self.user
-        )
-    }
-
-    /// Attributes of a request for config maps in the namespace.
-    fn asked(&self, verb: &str, name: &str) -> Value {
-        let namespace = &self.namespace;
-        json!({ "namespace": namespace, "verb": verb, "resource": "configmaps", "name": name })
-    }
-}
-
-fn binding(name: &str, (kind, role): (&str, &str), subjects: &Value) -> Value {
-    json!({
-        "metadata": { "name": name },
-        "subjects": subjects,
-        "roleRef": { "apiGroup": "rbac.authorization.k8s.io", "kind": kind, "name": role },
-    })
-}
-
-fn config_maps(verbs: &[&str]) -> Value {
-    json!([{ "apiGroups": [""], "resources": ["configmaps"], "verbs": verbs }])
-}
-
-fn allowed(by: &str) -> Value {
-    json!({ "allowed": true, "reason": format!("RBAC: allowed by {by}") })
-}
-
-fn denied() -> Value {
-    json!({ "allowed": false })
-}
 
 async fn refusals_name_user_verb_and_place(world: World) -> Result<()> {
     let scene = Scene::new(world).await?;

@@ -3,8 +3,8 @@
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
-use super::{RBAC, REVIEWS, Scene, allowed, binding, config_maps, denied};
-use crate::stories::api_semantics::has;
+use super::fixtures::{RBAC, REVIEWS, Scene, allowed, binding, config_maps, denied};
+use crate::stories::api_semantics::fixtures::has;
 use crate::support::{Story, World, unique_name};
 
 pub(super) fn stories() -> Vec<Story> {

@@ -3,8 +3,8 @@
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
-use super::super::{CRDS, LIMIT, has};
-use super::{apply, owned_by, owners};
+use super::super::fixtures::{CRDS, LIMIT, has};
+use super::fixtures::{apply, owned_by, owners};
 use crate::support::{Cluster, Story, World, eventually, unique_name};
 
 pub(super) fn stories() -> Vec<Story> {

@@ -3,8 +3,8 @@
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
-use super::super::{config_map, has};
-use super::{apply, config_maps, data, deployment, owned_by, owners};
+use super::super::fixtures::{config_map, has};
+use super::fixtures::{apply, config_maps, data, deployment, owned_by, owners};
 use crate::support::{Story, World};
 
 pub(super) fn stories() -> Vec<Story> {
