@@ -1,8 +1,7 @@
-//! The highest cost that an expression can have, from the declared types of its variables.
+//! Estimates the worst-case cost of an expression from the declared types of its variables.
 //!
-//! The prices and the assumptions on sizes are those of kube-apiserver, so that a rule passes here
-//! if and only if it passes there. Types are followed as far as costs depend on them: there is no
-//! type checker.
+//! Costs and size assumptions match kube-apiserver, so the same rules pass. Types are tracked only
+//! as far as costs depend on them; there is no type checker.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,53 +9,53 @@ use std::sync::Arc;
 use kube_cel::cel::Value;
 use kube_cel::cel::objects::Key;
 
-use crate::functions::{Function, Own};
+use crate::functions::{Builtin, Function};
 use crate::program::{Loop, Node, Operator, Program};
 use crate::value::Access;
 
-/// The largest request that kube-apiserver takes, which bounds what has no declared size.
+/// kube-apiserver's request limit, which bounds values without a declared size.
 pub const MAX_REQUEST_BYTES: u64 = 3 * 1024 * 1024;
 
-/// A tenth of a unit for each byte of a text.
+/// A tenth of a unit per byte of a string.
 const TEXT: Factor = Factor { by: 1, of: 10 };
-/// Reading and writing a text.
+/// Reading a string and writing another.
 const TEXT_TWICE: Factor = Factor { by: 2, of: 10 };
-/// For each byte of a pattern.
+/// Per byte of a pattern.
 const PATTERN: Factor = Factor { by: 1, of: 4 };
-/// A list or a map that is written down.
+/// Cost of a list literal.
 const LIST: u64 = 10;
 const MAP: u64 = 30;
 
-/// What is known about a value from its declaration.
+/// The declared type and size of a value.
 #[derive(Debug, Clone)]
 pub struct Declared {
     /// Its type.
     pub kind: Kind,
-    /// Most bytes, items or entries that it can have.
+    /// Maximum number of bytes, items or entries.
     pub max_size: u64,
 }
 
 /// A type, as far as costs depend on it.
 #[derive(Debug, Clone)]
 pub enum Kind {
-    /// Not known.
+    /// An unknown type.
     Any,
-    /// Numbers, truth values, points in time and whatever else has no size.
+    /// A number, boolean, timestamp or other value without a size.
     Scalar,
-    /// A text.
+    /// A string.
     Text,
     /// Bytes.
     Bytes,
     /// A list of items of one type.
     List(Arc<Declared>),
-    /// A map with values of one type; how long its keys are.
+    /// A map, with its maximum key length and value type.
     Map(u64, Arc<Declared>),
     /// An object with known fields.
     Object(BTreeMap<String, Arc<Declared>>),
 }
 
 impl Declared {
-    /// Of an unknown type and size.
+    /// Returns a declaration of unknown type and size.
     pub fn any() -> Arc<Self> {
         Arc::new(Self {
             kind: Kind::Any,
@@ -101,7 +100,7 @@ struct Factor {
 }
 
 impl Factor {
-    /// Rounded up.
+    /// Multiplies and rounds up.
     fn times(self, size: u64) -> u64 {
         if size == u64::MAX {
             return u64::MAX;
@@ -111,7 +110,7 @@ impl Factor {
     }
 }
 
-/// Fewest and most bytes, items or entries.
+/// Minimum and maximum number of bytes, items or entries.
 #[derive(Debug, Clone, Copy)]
 struct Size {
     min: u64,
@@ -146,17 +145,17 @@ impl Size {
     }
 }
 
-/// What is known about the value of a part of an expression.
+/// The inferred type and size of a subexpression.
 #[derive(Debug, Clone)]
-struct Known {
+struct Inferred {
     /// Its type.
     of: Arc<Declared>,
     size: Size,
-    /// The declaration that its size is looked up in: none for what the expression has made.
+    /// The declaration that determines its size. `None` for computed values.
     at: Option<Arc<Declared>>,
 }
 
-impl Known {
+impl Inferred {
     fn declared(of: &Arc<Declared>) -> Self {
         Self {
             of: of.clone(),
@@ -169,7 +168,7 @@ impl Known {
         Self { of, size, at: None }
     }
 
-    /// Made, of that type and of unknown size if it has one.
+    /// Returns a computed value of this type and of unknown size.
     fn made_of(of: Arc<Declared>) -> Self {
         let size = match of.kind {
             Kind::Scalar => Size { min: 1, max: 1 },
@@ -194,10 +193,10 @@ impl Known {
         Self::made(Declared::list(of), size)
     }
 
-    /// One of the items of a list, the values of a map or the fields of an object.
+    /// Returns a list item, map value or object field.
     ///
-    /// kube-apiserver takes the sizes of elements of what the expression has made from the
-    /// declaration of `self`, whatever they are.
+    /// For elements of computed values, kube-apiserver always takes sizes from the declaration of
+    /// `self`.
     fn element(&self, name: Option<&str>, root: Option<&Arc<Declared>>) -> Self {
         let of = child(&self.of, name).unwrap_or_else(Declared::any);
         let at = match &self.at {
@@ -237,7 +236,7 @@ fn child(of: &Declared, name: Option<&str>) -> Option<Arc<Declared>> {
 }
 
 impl Program {
-    /// The highest cost that the expression can have, with variables of these types.
+    /// Returns the worst-case cost with variables of these types.
     pub fn estimate(&self, variables: &[Arc<Declared>]) -> u64 {
         let mut estimate = Estimate {
             variables,
@@ -249,7 +248,7 @@ impl Program {
 
 struct Estimate<'a> {
     variables: &'a [Arc<Declared>],
-    locals: Vec<Known>,
+    locals: Vec<Inferred>,
 }
 
 fn sum(costs: &[u64]) -> u64 {
@@ -257,18 +256,21 @@ fn sum(costs: &[u64]) -> u64 {
 }
 
 impl Estimate<'_> {
-    /// Cost and value of a part. As deep as the compiler lets expressions be.
+    /// Returns the cost and type of a node. The compiler bounds the depth of the recursion.
     #[allow(clippy::too_many_lines, reason = "one arm for each kind of node")]
-    fn node(&mut self, node: &Node) -> (u64, Known) {
+    fn node(&mut self, node: &Node) -> (u64, Inferred) {
         match node {
             Node::Literal(value) => (0, literal(value)),
             Node::Variable(at) => {
-                let known = self.variables.get(*at).map(Known::declared);
-                (1, known.unwrap_or_else(Known::any))
+                let known = self.variables.get(*at).map(Inferred::declared);
+                (1, known.unwrap_or_else(Inferred::any))
             }
             Node::Local(slot) => (
                 1,
-                self.locals.get(*slot).cloned().unwrap_or_else(Known::any),
+                self.locals
+                    .get(*slot)
+                    .cloned()
+                    .unwrap_or_else(Inferred::any),
             ),
             Node::Select(of, field, access) => {
                 let (cost, of) = self.node(of);
@@ -277,7 +279,7 @@ impl Estimate<'_> {
                     _ => None,
                 };
                 match access {
-                    Access::Has => (cost, Known::scalar()),
+                    Access::Has => (cost, Inferred::scalar()),
                     _ => (
                         cost.saturating_add(1),
                         of.element(name, self.variables.first()),
@@ -297,18 +299,18 @@ impl Estimate<'_> {
                 )
             }
             Node::Not(of) | Node::NotFalse(of) | Node::Negate(of) => {
-                (self.node(of).0.saturating_add(1), Known::scalar())
+                (self.node(of).0.saturating_add(1), Inferred::scalar())
             }
             Node::And(of) | Node::Or(of) => {
                 let cost = sum(&[self.node(&of[0]).0, self.node(&of[1]).0]);
-                (cost, Known::scalar())
+                (cost, Inferred::scalar())
             }
             Node::Choose(of) => {
                 let (condition, _) = self.node(&of[0]);
                 let ((then, a), (otherwise, b)) = (self.node(&of[1]), self.node(&of[2]));
                 let size = a.size.union(b.size);
                 let cost = condition.saturating_add(then.max(otherwise));
-                (cost, Known::made(a.of, size))
+                (cost, Inferred::made(a.of, size))
             }
             Node::Binary(operator, of) => {
                 let ((a_cost, a), (b_cost, b)) = (self.node(&of[0]), self.node(&of[1]));
@@ -324,7 +326,7 @@ impl Estimate<'_> {
                     of.get_or_insert(known);
                 }
                 let of = of.map_or_else(Declared::any, |known| known.of);
-                (cost, Known::list(of, Size::exactly(elements.len())))
+                (cost, Inferred::list(of, Size::exactly(elements.len())))
             }
             Node::Map(entries) => {
                 let mut cost = MAP;
@@ -335,17 +337,17 @@ impl Estimate<'_> {
                     kind: Kind::Map(u64::MAX, Declared::any()),
                     max_size: entries.len() as u64,
                 });
-                (cost, Known::made(of, Size::exactly(entries.len())))
+                (cost, Inferred::made(of, Size::exactly(entries.len())))
             }
             Node::Loop(of) => self.comprehension(of),
             Node::Append(_, node) => {
                 let (cost, known) = self.node(node);
-                let list = Known::list(known.of, Size::up_to(u64::MAX));
+                let list = Inferred::list(known.of, Size::up_to(u64::MAX));
                 (cost.saturating_add(LIST + 2), list)
             }
-            Node::Own(own, arguments) => {
+            Node::Builtin(own, arguments) => {
                 let (cost, arguments) = self.nodes(arguments);
-                let (own, known) = own_call(*own, &arguments);
+                let (own, known) = builtin_call(*own, &arguments);
                 (cost.saturating_add(own), known)
             }
             Node::Call(function, arguments) => {
@@ -355,7 +357,7 @@ impl Estimate<'_> {
                 };
                 let (cost, arguments) = self.nodes(arguments);
                 let Function::Library(call) = function else {
-                    return (cost.saturating_add(1), Known::any());
+                    return (cost.saturating_add(1), Inferred::any());
                 };
                 let (own, known) = library_call(&call.name, &arguments, last);
                 (cost.saturating_add(own), known)
@@ -366,13 +368,13 @@ impl Estimate<'_> {
                 self.locals.push(of);
                 let (cost, known) = self.node(outcome);
                 self.locals.truncate(*slot);
-                // Asks whether there is a value, takes it, and wraps the outcome.
+                // Checks for a value, unwraps it, and wraps the result.
                 (sum(&[of_cost, of_cost, cost, LIST + 5]), known)
             }
         }
     }
 
-    fn nodes(&mut self, nodes: &[Node]) -> (u64, Vec<Known>) {
+    fn nodes(&mut self, nodes: &[Node]) -> (u64, Vec<Inferred>) {
         let mut cost = 0_u64;
         let known = nodes.iter().map(|node| {
             let (own, known) = self.node(node);
@@ -383,12 +385,12 @@ impl Estimate<'_> {
         (cost, known)
     }
 
-    fn comprehension(&mut self, of: &Loop) -> (u64, Known) {
+    fn comprehension(&mut self, of: &Loop) -> (u64, Inferred) {
         let (range_cost, range) = self.node(&of.range);
         let (start_cost, start) = self.node(&of.start);
         let element = match &range.of.kind {
-            Kind::Map(key, _) => Known::text(Size::up_to(*key)),
-            Kind::Object(_) => Known::text(Size::up_to(MAX_REQUEST_BYTES)),
+            Kind::Map(key, _) => Inferred::text(Size::up_to(*key)),
+            Kind::Object(_) => Inferred::text(Size::up_to(MAX_REQUEST_BYTES)),
             _ => range.element(None, self.variables.first()),
         };
         self.locals.truncate(of.slot);
@@ -403,10 +405,10 @@ impl Estimate<'_> {
             .max
             .saturating_mul(condition.saturating_add(step));
         let cost = sum(&[range_cost, start_cost, result, steps]);
-        // The only results that are no scalars are lists, of at most as many items.
+        // The only non-scalar results are lists, no longer than the input.
         let known = if start.is_list() {
             let items = child(&gathered.of, None).unwrap_or_else(Declared::any);
-            Known::list(items, Size::up_to(range.size.max))
+            Inferred::list(items, Size::up_to(range.size.max))
         } else {
             answer
         };
@@ -414,35 +416,35 @@ impl Estimate<'_> {
     }
 }
 
-fn literal(value: &Value) -> Known {
+fn literal(value: &Value) -> Inferred {
     match value {
-        Value::String(text) => Known::text(Size::exactly(text.len())),
-        Value::Bytes(bytes) => Known::made(Declared::bytes(), Size::exactly(bytes.len())),
-        _ => Known::scalar(),
+        Value::String(text) => Inferred::text(Size::exactly(text.len())),
+        Value::Bytes(bytes) => Inferred::made(Declared::bytes(), Size::exactly(bytes.len())),
+        _ => Inferred::scalar(),
     }
 }
 
-fn binary(operator: Operator, a: &Known, b: &Known) -> (u64, Known) {
+fn binary(operator: Operator, a: &Inferred, b: &Inferred) -> (u64, Inferred) {
     match operator {
         Operator::Add => {
             let size = a.size.plus(b.size);
             if a.is_scalar() || b.is_scalar() {
-                (1, Known::scalar())
+                (1, Inferred::scalar())
             } else if a.is_list() || b.is_list() {
                 let of = if a.is_list() { &a.of } else { &b.of };
-                (1, Known::made(of.clone(), size))
+                (1, Inferred::made(of.clone(), size))
             } else {
-                (TEXT.times(size.max), Known::text(size))
+                (TEXT.times(size.max), Inferred::text(size))
             }
         }
         Operator::Subtract | Operator::Multiply | Operator::Divide | Operator::Modulo => {
-            (1, Known::scalar())
+            (1, Inferred::scalar())
         }
-        Operator::In if b.is_list() => (b.size.max, Known::scalar()),
-        Operator::In => (1, Known::scalar()),
+        Operator::In if b.is_list() => (b.size.max, Inferred::scalar()),
+        Operator::In => (1, Inferred::scalar()),
         Operator::Equal | Operator::NotEqual => {
             let smaller = a.size.max.min(b.size.max);
-            (TEXT.times(smaller), Known::scalar())
+            (TEXT.times(smaller), Inferred::scalar())
         }
         Operator::Less | Operator::LessOrEqual | Operator::Greater | Operator::GreaterOrEqual => {
             let smaller = a.size.max.min(b.size.max);
@@ -451,90 +453,92 @@ fn binary(operator: Operator, a: &Known, b: &Known) -> (u64, Known) {
             } else {
                 TEXT.times(smaller)
             };
-            (cost, Known::scalar())
+            (cost, Inferred::scalar())
         }
     }
 }
 
-/// A text and a pattern or part to look for, both at least one byte.
-fn search(text: &Known, text_factor: Factor, part: &Known, part_factor: Factor) -> u64 {
+/// Returns the cost of searching a string, counting string and pattern as at least one byte each.
+fn search(text: &Inferred, text_factor: Factor, part: &Inferred, part_factor: Factor) -> u64 {
     let text = text_factor.times(text.size.max);
     text.saturating_mul(part_factor.times(part.size.max))
 }
 
-fn own_call(own: Own, arguments: &[Known]) -> (u64, Known) {
+fn builtin_call(own: Builtin, arguments: &[Inferred]) -> (u64, Inferred) {
     let first = arguments.first().cloned();
     match own {
-        Own::Matches | Own::Find | Own::FindAll => {
+        Builtin::Matches | Builtin::Find | Builtin::FindAll => {
             let [text, pattern, ..] = arguments else {
-                return (1, Known::any());
+                return (1, Inferred::any());
             };
             let mut longer = text.clone();
             longer.size.max = longer.size.max.saturating_add(1);
             let cost = search(&longer, TEXT, pattern, PATTERN);
             let known = match own {
-                Own::Matches => Known::scalar(),
-                Own::Find => Known::text(Size::up_to(text.size.max)),
-                _ => Known::list(Declared::text(), Size::up_to(text.size.max)),
+                Builtin::Matches => Inferred::scalar(),
+                Builtin::Find => Inferred::text(Size::up_to(text.size.max)),
+                _ => Inferred::list(Declared::text(), Size::up_to(text.size.max)),
             };
             (cost, known)
         }
-        Own::Size | Own::Type | Own::HasConditions | Own::OptionalHasValue => (1, Known::scalar()),
-        Own::OptionalOr | Own::OptionalOrValue => match arguments {
+        Builtin::Size | Builtin::Type | Builtin::HasConditions | Builtin::OptionalHasValue => {
+            (1, Inferred::scalar())
+        }
+        Builtin::OptionalOr | Builtin::OptionalOrValue => match arguments {
             [a, b] => {
                 let size = a.size.union(b.size);
                 let of = if matches!(a.of.kind, Kind::Any) { b } else { a };
-                (1, Known::made(of.of.clone(), size))
+                (1, Inferred::made(of.of.clone(), size))
             }
-            _ => (1, Known::any()),
+            _ => (1, Inferred::any()),
         },
-        Own::Dyn
-        | Own::OptionalNone
-        | Own::OptionalOf
-        | Own::OptionalOfNonZero
-        | Own::OptionalValue => (1, first.unwrap_or_else(Known::any)),
+        Builtin::Dyn
+        | Builtin::OptionalNone
+        | Builtin::OptionalOf
+        | Builtin::OptionalOfNonZero
+        | Builtin::OptionalValue => (1, first.unwrap_or_else(Inferred::any)),
     }
 }
 
-/// `last` is the last argument, if it is a number that is written down.
-fn library_call(name: &str, arguments: &[Known], last: Option<u64>) -> (u64, Known) {
+/// `last` is the last argument, if it is a number literal.
+fn library_call(name: &str, arguments: &[Inferred], last: Option<u64>) -> (u64, Inferred) {
     let Some(first) = arguments.first() else {
-        return (1, Known::any());
+        return (1, Inferred::any());
     };
     let second = arguments.get(1).map_or(Size::up_to(u64::MAX), |k| k.size);
     let traversal = TEXT.times(first.size.max);
-    let same = || Known::text(Size::up_to(first.size.max));
+    let same = || Inferred::text(Size::up_to(first.size.max));
     match name {
-        "startsWith" | "endsWith" => (TEXT.times(second.max), Known::scalar()),
+        "startsWith" | "endsWith" => (TEXT.times(second.max), Inferred::scalar()),
         "contains" if !first.is_list() => {
-            let part = Known::text(second);
-            (search(first, TEXT, &part, TEXT), Known::scalar())
+            let part = Inferred::text(second);
+            (search(first, TEXT, &part, TEXT), Inferred::scalar())
         }
-        "bytes" => (traversal, Known::made(Declared::bytes(), first.size)),
+        "bytes" => (traversal, Inferred::made(Declared::bytes(), first.size)),
         "string" if matches!(first.of.kind, Kind::Bytes) => (traversal, same()),
         "string" if first.is_text() => (1, same()),
-        // One of unknown type can be bytes.
+        // A value of unknown type may be bytes.
         "string" if matches!(first.of.kind, Kind::Any) => {
-            (traversal, Known::text(Size::up_to(u64::MAX)))
+            (traversal, Inferred::text(Size::up_to(u64::MAX)))
         }
-        "string" => (1, Known::text(Size::up_to(u64::MAX))),
+        "string" => (1, Inferred::text(Size::up_to(u64::MAX))),
         "strings.quote" => {
             let twice = first.size.max.saturating_mul(2).saturating_add(2);
-            (traversal, Known::text(Size::up_to(twice)))
+            (traversal, Inferred::text(Size::up_to(twice)))
         }
-        "format" => (traversal, Known::text(Size::up_to(u64::MAX))),
+        "format" => (traversal, Inferred::text(Size::up_to(u64::MAX))),
         "lowerAscii" | "upperAscii" | "substring" | "trim" | "reverse" if !first.is_list() => {
             (traversal, same())
         }
-        "charAt" => (1, Known::text(Size::up_to(4))),
-        "ip.isCanonical" => (TEXT_TWICE.times(first.size.max), Known::scalar()),
+        "charAt" => (1, Inferred::text(Size::up_to(4))),
+        "ip.isCanonical" => (TEXT_TWICE.times(first.size.max), Inferred::scalar()),
         "replace" => {
             let [_, from, to, ..] = arguments else {
-                return (1, Known::any());
+                return (1, Inferred::any());
             };
             (
                 TEXT_TWICE.times(first.size.max),
-                Known::text(Size::up_to(replaced(first.size, from.size, to.size))),
+                Inferred::text(Size::up_to(replaced(first.size, from.size, to.size))),
             )
         }
         "split" => {
@@ -542,7 +546,7 @@ fn library_call(name: &str, arguments: &[Known], last: Option<u64>) -> (u64, Kno
                 (3, Some(last)) => last.min(first.size.max),
                 _ => first.size.max,
             };
-            let parts = Known::list(Declared::text(), Size::up_to(items));
+            let parts = Inferred::list(Declared::text(), Size::up_to(items));
             (TEXT_TWICE.times(first.size.max), parts)
         }
         "join" => {
@@ -551,7 +555,7 @@ fn library_call(name: &str, arguments: &[Known], last: Option<u64>) -> (u64, Kno
             let text = items
                 .saturating_mul(first.element(None, None).size.max)
                 .saturating_add(separator.saturating_mul(items.saturating_sub(1)));
-            (TEXT.times(text), Known::text(Size::up_to(text)))
+            (TEXT.times(text), Inferred::text(Size::up_to(text)))
         }
         "isSorted" | "sum" | "min" | "max" | "indexOf" | "lastIndexOf" if first.is_list() => {
             let item = first.element(None, None);
@@ -561,30 +565,30 @@ fn library_call(name: &str, arguments: &[Known], last: Option<u64>) -> (u64, Kno
                 TEXT.times(item.size.max)
             };
             let known = match name {
-                "isSorted" | "indexOf" | "lastIndexOf" => Known::scalar(),
+                "isSorted" | "indexOf" | "lastIndexOf" => Inferred::scalar(),
                 _ => item,
             };
             (first.size.max.saturating_mul(each), known)
         }
         "url" | "cidr" | "isIP" | "isCIDR" | "ip" | "quantity" | "isQuantity" | "semver"
-        | "isSemver" | "isURL" | "indexOf" | "lastIndexOf" => (traversal, Known::scalar()),
+        | "isSemver" | "isURL" | "indexOf" | "lastIndexOf" => (traversal, Inferred::scalar()),
         "sets.contains" | "sets.intersects" | "sets.equivalent" => {
             let pairs = first.size.max.saturating_mul(second.max);
             let factor = if name == "sets.equivalent" { 2 } else { 1 };
             (
                 pairs.saturating_mul(factor).saturating_add(1),
-                Known::scalar(),
+                Inferred::scalar(),
             )
         }
         "getHost" | "getHostname" | "getPort" | "getScheme" | "getEscapedPath" => {
-            (1, Known::text(Size::up_to(u64::MAX)))
+            (1, Inferred::text(Size::up_to(u64::MAX)))
         }
-        "getQuery" => (1, Known::any()),
-        _ => (1, Known::scalar()),
+        "getQuery" => (1, Inferred::any()),
+        _ => (1, Inferred::scalar()),
     }
 }
 
-/// Most bytes of a text after replacements.
+/// Returns the maximum length of a string after replacements.
 fn replaced(text: Size, from: Size, to: Size) -> u64 {
     if from.min == 0 {
         // Before each character and at the end.

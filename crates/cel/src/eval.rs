@@ -1,4 +1,4 @@
-//! Evaluating expressions within limits.
+//! Evaluates expressions within a cost limit.
 
 use std::cmp::Ordering;
 use std::collections::HashMap;
@@ -8,19 +8,17 @@ use kube_cel::cel::Value;
 use kube_cel::cel::objects::{Key, Map};
 
 use crate::failure::Failure;
-use crate::functions::{Function, Own, Patterns};
+use crate::functions::{Builtin, Function, Patterns};
+use crate::inspect::{as_optional, go_type};
 use crate::meter::Meter;
 use crate::program::{Element, Loop, Node, Operator, Program};
-use crate::value::{
-    self, as_bool, as_optional, as_text, go_type, has_conditions, index, none, select, some,
-    type_of,
-};
+use crate::value::{self, as_bool, as_text, has_conditions, index, none, select, some, type_of};
 
 type Outcome = Result<Value, Failure>;
 
-/// Cost of a list that is written down.
+/// Cost of a list literal.
 const LIST: usize = 10;
-/// Cost of a map that is written down.
+/// Cost of a map literal.
 const MAP: usize = 30;
 
 /// The state of one evaluation.
@@ -28,16 +26,16 @@ const MAP: usize = 30;
 pub struct Evaluation<'a> {
     /// Values of the environment's variables.
     variables: &'a [Value],
-    /// What loops have gathered, which can be an error that a later element makes good, and
-    /// their elements.
+    /// Loop accumulators and elements. An accumulator can hold an error that a later element
+    /// overrides.
     locals: Vec<Outcome>,
     meter: Meter,
     patterns: Patterns,
 }
 
 impl<'a> Evaluation<'a> {
-    /// Begins an evaluation that may cost `limit`. The variables are those of the environment
-    /// that the program was compiled in, in its order.
+    /// Starts an evaluation with a cost `limit`. The variables must be in the order of the
+    /// program's environment.
     pub fn new(variables: &'a [Value], limit: u64) -> Self {
         Self {
             variables,
@@ -59,16 +57,16 @@ impl<'a> Evaluation<'a> {
         self.patterns
     }
 
-    /// What has been spent.
+    /// Returns the cost so far.
     pub fn used(&self) -> u64 {
         self.meter.used()
     }
 
-    /// The answer of a rule.
+    /// Evaluates a rule to a boolean.
     ///
     /// # Errors
     ///
-    /// Says why there is none.
+    /// Fails if the evaluation fails or returns another type.
     pub fn truth(&mut self, program: &Program) -> Result<bool, Failure> {
         let node = program.node();
         let value = self.eval(node)?;
@@ -78,11 +76,11 @@ impl<'a> Evaluation<'a> {
         })
     }
 
-    /// The text of a message.
+    /// Evaluates a message expression to a string.
     ///
     /// # Errors
     ///
-    /// Says why there is none.
+    /// Fails if the evaluation fails or returns another type.
     pub fn text(&mut self, program: &Program) -> Result<String, Failure> {
         let node = program.node();
         let value = self.eval(node)?;
@@ -166,7 +164,7 @@ impl<'a> Evaluation<'a> {
                 let added = self.eval(node)?;
                 append(&mut self.locals[*slot], added)
             }
-            Node::Own(own, arguments) => self.own(*own, arguments),
+            Node::Builtin(own, arguments) => self.own(*own, arguments),
             Node::Call(function, arguments) => {
                 let arguments: Vec<Value> = arguments
                     .iter()
@@ -174,7 +172,7 @@ impl<'a> Evaluation<'a> {
                     .collect::<Result<_, _>>()?;
                 match function {
                     Function::Library(call) => call.run(arguments, &mut self.meter),
-                    Function::Own(_) => Err(Failure::no_such_overload()),
+                    Function::Builtin(_) => Err(Failure::no_such_overload()),
                 }
             }
             Node::MapOptional(wrap, of, slot, outcome) => {
@@ -364,7 +362,7 @@ impl<'a> Evaluation<'a> {
         Ok(())
     }
 
-    fn own(&mut self, own: Own, arguments: &[Node]) -> Outcome {
+    fn own(&mut self, own: Builtin, arguments: &[Node]) -> Outcome {
         let Some((first, others)) = arguments.split_first() else {
             self.meter.charge(1)?;
             return Ok(none()); // the only one without arguments
@@ -372,24 +370,26 @@ impl<'a> Evaluation<'a> {
         let first = self.eval(first)?;
         self.meter.charge(1)?;
         match own {
-            Own::Dyn => Ok(first),
-            Own::HasConditions => Ok(Value::Bool(has_conditions(&first))),
-            Own::Size => self.size(&first),
-            Own::Type => Ok(type_of(&first)),
-            Own::OptionalNone => Ok(none()),
-            Own::OptionalOfNonZero if first.is_zero() => Ok(none()),
-            Own::OptionalOf | Own::OptionalOfNonZero => Ok(some(first)),
-            Own::OptionalHasValue => Ok(Value::Bool(expect_optional(&first)?.is_some())),
-            Own::OptionalValue => expect_optional(&first)?
+            Builtin::Dyn => Ok(first),
+            Builtin::HasConditions => Ok(Value::Bool(has_conditions(&first))),
+            Builtin::Size => self.size(&first),
+            Builtin::Type => Ok(type_of(&first)),
+            Builtin::OptionalNone => Ok(none()),
+            Builtin::OptionalOfNonZero if first.is_zero() => Ok(none()),
+            Builtin::OptionalOf | Builtin::OptionalOfNonZero => Ok(some(first)),
+            Builtin::OptionalHasValue => Ok(Value::Bool(expect_optional(&first)?.is_some())),
+            Builtin::OptionalValue => expect_optional(&first)?
                 .cloned()
                 .ok_or_else(|| Failure::Error("optional.none() dereference".into())),
-            Own::OptionalOr | Own::OptionalOrValue => match (expect_optional(&first)?, others) {
-                (Some(_), _) if own == Own::OptionalOr => Ok(first),
-                (Some(inner), _) => Ok(inner.clone()),
-                (None, [other]) => self.eval(other),
-                (None, _) => Err(Failure::no_such_overload()),
-            },
-            Own::Matches | Own::Find | Own::FindAll => {
+            Builtin::OptionalOr | Builtin::OptionalOrValue => {
+                match (expect_optional(&first)?, others) {
+                    (Some(_), _) if own == Builtin::OptionalOr => Ok(first),
+                    (Some(inner), _) => Ok(inner.clone()),
+                    (None, [other]) => self.eval(other),
+                    (None, _) => Err(Failure::no_such_overload()),
+                }
+            }
+            Builtin::Matches | Builtin::Find | Builtin::FindAll => {
                 let others: Vec<Value> = others
                     .iter()
                     .map(|other| self.eval(other))
@@ -413,11 +413,11 @@ impl<'a> Evaluation<'a> {
         Ok(Value::Int(i64::try_from(size).unwrap_or(i64::MAX)))
     }
 
-    fn search(&mut self, own: Own, text: &Value, others: &[Value]) -> Outcome {
+    fn search(&mut self, own: Builtin, text: &Value, others: &[Value]) -> Outcome {
         let (text, pattern, most) = match (text, others) {
             (Value::String(text), [Value::String(pattern)]) => (text, pattern, usize::MAX),
             (Value::String(text), [Value::String(pattern), Value::Int(most)]) => {
-                // Below zero means all, as in Go.
+                // A negative limit means all, as in Go.
                 let most = usize::try_from(*most).unwrap_or(usize::MAX);
                 (text, pattern, most)
             }
@@ -425,8 +425,8 @@ impl<'a> Evaluation<'a> {
         };
         let regex = self.patterns.get(pattern, text, &mut self.meter)?;
         Ok(match own {
-            Own::Matches => Value::Bool(regex.is_match(text)),
-            Own::Find => regex.find(text).map_or("", |found| found.as_str()).into(),
+            Builtin::Matches => Value::Bool(regex.is_match(text)),
+            Builtin::Find => regex.find(text).map_or("", |found| found.as_str()).into(),
             _ => {
                 let mut all = Vec::new();
                 for found in regex.find_iter(text).take(most) {
@@ -463,7 +463,7 @@ fn expect_optional(value: &Value) -> Result<Option<&Value>, Failure> {
     Ok(optional.value())
 }
 
-/// Adds to a gathered list, which is taken out of its place and therefore not copied.
+/// Appends to an accumulator without copying it.
 fn append(gathered: &mut Outcome, added: Value) -> Outcome {
     match std::mem::replace(gathered, Ok(Value::Null))? {
         Value::List(mut items) => {
@@ -474,7 +474,7 @@ fn append(gathered: &mut Outcome, added: Value) -> Outcome {
     }
 }
 
-/// Whether a list or map that this gives is one of the expression, not of the object.
+/// Returns whether the node builds a new list or map instead of reading one from the object.
 fn makes_its_value(node: &Node) -> bool {
     matches!(node, Node::List(_) | Node::Map(_) | Node::Loop(_))
 }

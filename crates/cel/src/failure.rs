@@ -1,21 +1,21 @@
-//! Why an expression gave no value.
+//! Compilation and evaluation errors.
 
 use std::fmt;
 
 use kube_cel::cel::ExecutionError;
 
-use crate::value;
+use crate::inspect::key_text;
 
-/// Why an expression gave no value. Only [`Failure::Error`] can be made good by `||` and `&&`.
+/// Why an expression failed. `||` and `&&` can absorb only [`Failure::Error`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Failure {
-    /// What the expression did wrong, in the words of cel-go.
+    /// An error in the expression, worded as in cel-go.
     Error(String),
-    /// It costs more than one expression may.
+    /// The cost limit was exceeded.
     TooExpensive,
     /// The caller stopped waiting; see [`muster_watchdog::cancellable`].
     Cancelled,
-    /// A function of the library panicked; the text names it.
+    /// The named library function panicked.
     Broken(String),
 }
 
@@ -28,7 +28,7 @@ impl Failure {
         Self::Error(format!("no such key: {key}"))
     }
 
-    /// Whether evaluating must not go on.
+    /// Returns whether the evaluation must stop.
     pub fn is_final(&self) -> bool {
         !matches!(self, Self::Error(_))
     }
@@ -45,7 +45,7 @@ impl fmt::Display for Failure {
     }
 }
 
-/// The library has texts of its own, some with whole values in them.
+/// Replaces the library's messages, some of which contain entire values.
 impl From<ExecutionError> for Failure {
     fn from(error: ExecutionError) -> Self {
         use ExecutionError as E;
@@ -55,11 +55,15 @@ impl From<ExecutionError> for Failure {
             E::RemainderByZero(_) => "modulus by zero".into(),
             E::Overflow(..) => "integer overflow".into(),
             E::IndexOutOfBounds(index) => {
-                format!("index out of bounds: {}", value::key_text(&index))
+                format!("index out of bounds: {}", key_text(&index))
             }
             E::FunctionError { function, message } => format!("{function}: {message}"),
             E::UndeclaredReference(name) => format!("undeclared reference to '{name}'"),
             _ => return Self::no_such_overload(),
         })
     }
+}
+
+pub(crate) fn error(what: &str) -> Failure {
+    Failure::Error(format!("ERROR: <input>: {what}"))
 }

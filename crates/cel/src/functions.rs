@@ -1,4 +1,4 @@
-//! The functions that rules can call: those of the library, with what a call can cost.
+//! The functions that rules can call, and their costs.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, LazyLock};
@@ -7,13 +7,13 @@ use kube_cel::KubeCelExt;
 use kube_cel::cel::common::ast::{CallExpr, Expr, IdedExpr};
 use kube_cel::cel::{Context, Value};
 
+use crate::environment::Environment;
 use crate::failure::Failure;
 use crate::meter::Meter;
-use crate::program::Environment;
 
-/// What the evaluator does itself.
+/// Functions that the evaluator implements itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Own {
+pub(crate) enum Builtin {
     Dyn,
     HasConditions,
     Size,
@@ -23,7 +23,7 @@ pub(crate) enum Own {
     OptionalOfNonZero,
     OptionalHasValue,
     OptionalValue,
-    /// `or` and `orValue`, which look at their argument only if they need it.
+    /// `or`. Like `orValue`, it evaluates its argument lazily.
     OptionalOr,
     OptionalOrValue,
     Matches,
@@ -31,40 +31,40 @@ pub(crate) enum Own {
     FindAll,
 }
 
-/// A function by name, the same for calls on a target.
+/// A function or method.
 #[derive(Debug, Clone)]
 pub(crate) enum Function {
-    Own(Own),
+    Builtin(Builtin),
     Library(Box<Call>),
 }
 
-/// A call of a library function, ready to be evaluated once its arguments have their names.
+/// A prepared call of a library function.
 #[derive(Debug, Clone)]
 pub(crate) struct Call {
     pub(crate) name: String,
     expression: IdedExpr,
 }
 
-/// Name, fewest and most arguments with the target.
-const OWN: &[(&str, Own, usize, usize)] = &[
-    ("dyn", Own::Dyn, 1, 1),
-    ("find", Own::Find, 2, 2),
-    ("findAll", Own::FindAll, 2, 3),
-    ("hasConditions", Own::HasConditions, 1, 1),
-    ("hasValue", Own::OptionalHasValue, 1, 1),
-    ("matches", Own::Matches, 2, 2),
-    ("optional.none", Own::OptionalNone, 0, 0),
-    ("optional.of", Own::OptionalOf, 1, 1),
-    ("optional.ofNonZeroValue", Own::OptionalOfNonZero, 1, 1),
-    ("or", Own::OptionalOr, 2, 2),
-    ("orValue", Own::OptionalOrValue, 2, 2),
-    ("size", Own::Size, 1, 1),
-    ("type", Own::Type, 1, 1),
-    ("value", Own::OptionalValue, 1, 1),
+/// Name, and minimum and maximum number of arguments, including the receiver.
+const BUILTINS: &[(&str, Builtin, usize, usize)] = &[
+    ("dyn", Builtin::Dyn, 1, 1),
+    ("find", Builtin::Find, 2, 2),
+    ("findAll", Builtin::FindAll, 2, 3),
+    ("hasConditions", Builtin::HasConditions, 1, 1),
+    ("hasValue", Builtin::OptionalHasValue, 1, 1),
+    ("matches", Builtin::Matches, 2, 2),
+    ("optional.none", Builtin::OptionalNone, 0, 0),
+    ("optional.of", Builtin::OptionalOf, 1, 1),
+    ("optional.ofNonZeroValue", Builtin::OptionalOfNonZero, 1, 1),
+    ("or", Builtin::OptionalOr, 2, 2),
+    ("orValue", Builtin::OptionalOrValue, 2, 2),
+    ("size", Builtin::Size, 1, 1),
+    ("type", Builtin::Type, 1, 1),
+    ("value", Builtin::OptionalValue, 1, 1),
 ];
 
-/// Those of the library that upstream has as well: the standard ones, strings, and from
-/// Kubernetes lists, URLs, quantities, IP addresses, CIDR, named formats and semantic versions.
+/// The library functions that upstream also has: standard, strings, and Kubernetes' lists, URLs,
+/// quantities, IP addresses, CIDR, named formats and semantic versions.
 const LIBRARY: &[&str] = &[
     "add",
     "asApproximateFloat",
@@ -159,34 +159,34 @@ const LIBRARY: &[&str] = &[
     "validate",
 ];
 
-/// Of Kubernetes' rules in schemas only.
+/// Available only in CRD validation rules.
 const SETS: &[&str] = &["sets.contains", "sets.equivalent", "sets.intersects"];
 
-/// The library's functions. Making this takes longer than evaluating most rules.
+/// The library's functions. Cached, because building this is slower than most rules.
 pub(crate) static CONTEXT: LazyLock<Context<'static>> =
     LazyLock::new(|| Context::default().with_all());
 
 impl Function {
-    /// The function of a name for a call with that many arguments, with the target as the first.
+    /// Looks up a function by name and number of arguments, including the receiver.
     pub(crate) fn find(
         environment: &Environment,
         name: &str,
         on_target: bool,
         count: usize,
     ) -> Result<Option<Self>, Failure> {
-        let own = OWN.iter().find(|(known, ..)| *known == name);
+        let own = BUILTINS.iter().find(|(known, ..)| *known == name);
         let own = own.filter(|(_, own, ..)| {
-            *own != Own::HasConditions || environment.functions.contains(&name)
+            *own != Builtin::HasConditions || environment.functions.contains(&name)
         });
         if let Some((_, own, least, most)) = own {
             // Upstream declares these two as functions only.
-            let misplaced = on_target && matches!(own, Own::HasConditions | Own::Type);
+            let misplaced = on_target && matches!(own, Builtin::HasConditions | Builtin::Type);
             if misplaced || count < *least || count > *most {
                 return Err(Failure::Error(format!(
                     "ERROR: <input>: found no matching overload for '{name}'"
                 )));
             }
-            return Ok(Some(Self::Own(*own)));
+            return Ok(Some(Self::Builtin(*own)));
         }
         let is_set = SETS.contains(&name) && environment.functions.contains(&name);
         if !is_set && !LIBRARY.contains(&name) {
@@ -200,13 +200,13 @@ impl Function {
     }
 }
 
-/// No expression can have such a name in it.
+/// Returns a variable name that no expression can contain.
 fn argument(at: usize) -> String {
     format!("@{at}")
 }
 
 impl Call {
-    /// A call with that many arguments.
+    /// Prepares a call with `count` arguments.
     pub(crate) fn of(name: &str, count: usize) -> Self {
         let ident = |at| IdedExpr {
             id: 0,
@@ -223,7 +223,7 @@ impl Call {
         }
     }
 
-    /// Makes the first argument the target.
+    /// Makes the first argument the receiver.
     fn on_target(&mut self) {
         if let Expr::Call(call) = &mut self.expression.expr
             && !call.args.is_empty()
@@ -232,8 +232,8 @@ impl Call {
         }
     }
 
-    /// The price is paid before the call, as far as the library could take longer than its
-    /// arguments are long. Arguments and result are copied.
+    /// Runs the call. Work beyond the size of the arguments is charged in advance. Arguments and
+    /// result are copied.
     pub(crate) fn run(&self, arguments: Vec<Value>, meter: &mut Meter) -> Result<Value, Failure> {
         meter.charge(1)?;
         for argument in &arguments {
@@ -244,7 +244,7 @@ impl Call {
         for (at, value) in arguments.into_iter().enumerate() {
             scope.add_variable_from_value(argument(at), value);
         }
-        // Quantities of hostile sizes overflow in there.
+        // Huge quantities overflow inside the library.
         let result = catch_unwind(AssertUnwindSafe(|| {
             Value::resolve(&self.expression, &scope)
         }))
@@ -253,7 +253,7 @@ impl Call {
         Ok(result)
     }
 
-    /// Bytes that a call makes or visits beyond the length of its arguments.
+    /// Returns the bytes that a call creates or visits beyond the size of its arguments.
     fn growth(&self, arguments: &[Value]) -> usize {
         let text = |at: usize| match arguments.get(at) {
             Some(Value::String(text)) => text.as_str(),
@@ -271,9 +271,9 @@ impl Call {
                     "" => text(0).len(),
                     separator => text(0).matches(separator).count(),
                 };
-                parts.saturating_mul(6 * crate::meter::BYTES_A_UNIT)
+                parts.saturating_mul(6 * crate::meter::BYTES_PER_UNIT)
             }
-            // Compares at each place.
+            // Compares at every position.
             ("indexOf" | "lastIndexOf", _) => text(0).len().saturating_mul(text(1).len()) / 10,
             ("format", _) => precision(text(0)),
             // Each item of one list is compared with each of the other one.
@@ -283,7 +283,7 @@ impl Call {
                     _ => 0,
                 };
                 let pairs = size(a).saturating_mul(size(b));
-                pairs.saturating_mul(2 * crate::meter::BYTES_A_UNIT)
+                pairs.saturating_mul(2 * crate::meter::BYTES_PER_UNIT)
             }
             _ => 0,
         }
@@ -334,11 +334,11 @@ pub fn with_ascii_classes(pattern: &str) -> String {
 #[derive(Debug, Default)]
 pub struct Patterns {
     known: Vec<(Arc<String>, regex::Regex, usize)>,
-    /// Whether one has been compiled, or could not be.
+    /// Whether a compilation has been attempted.
     tried: bool,
 }
 
-/// Sizes that a compiled pattern can have, in bytes, with what each ten bytes of text cost.
+/// Size classes of compiled patterns in bytes, each with its cost per ten bytes searched.
 ///
 /// At worst a search visits each state of the pattern for each byte of the text.
 const PATTERN_SIZES: [(usize, usize); 3] = [(4 << 10, 2), (16 << 10, 16), (64 << 10, 256)];
@@ -348,7 +348,7 @@ const COMPILE: usize = 500;
 const MAX_CACHED_PATTERNS: usize = 64;
 
 impl Patterns {
-    /// A pattern, paid for searching `text`.
+    /// Returns the compiled pattern and charges for searching `text`.
     pub(crate) fn get(
         &mut self,
         pattern: &Arc<String>,
@@ -360,12 +360,12 @@ impl Patterns {
             None => self.compile(pattern, meter)?,
         };
         let (_, regex, price) = &self.known[at];
-        meter.charge(1 + (text.len() / crate::meter::BYTES_A_UNIT).saturating_mul(*price))?;
+        meter.charge(1 + (text.len() / crate::meter::BYTES_PER_UNIT).saturating_mul(*price))?;
         Ok(regex)
     }
 
     fn compile(&mut self, pattern: &Arc<String>, meter: &mut Meter) -> Result<usize, Failure> {
-        // The first is on the house: most rules have one, the same each time.
+        // The first compilation is free, because most rules have one constant pattern.
         let free = !std::mem::replace(&mut self.tried, true);
         for (size, price) in PATTERN_SIZES {
             if !free {

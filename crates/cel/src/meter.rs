@@ -1,23 +1,21 @@
-//! What an evaluation may cost.
+//! Cost accounting.
 //!
-//! The unit is that of cel-go, and so are the prices of what rules are made of: a variable, a
-//! field, an operator costs 1, a list that is written down 10, a map 30, text a tenth a byte.
-//! The library's evaluator knows no costs, which is why this crate walks expressions itself.
+//! Units and costs match cel-go: a variable, field or operator costs 1, a list literal 10, a map
+//! literal 30, and a string a tenth per byte.
 //!
-//! Differs from upstream: copying lists, comparing values and handing them to functions costs as
-//! much as there is to visit, and regular expressions what they can take, so that the limit
-//! bounds time and memory.
+//! Differs from upstream: copies, comparisons and function arguments are charged by size, and
+//! regular expressions by their worst case, so that the limit bounds time and memory.
 
 use kube_cel::cel::Value;
 use kube_cel::cel::objects::{Key, OptionalValue};
 
 use crate::failure::Failure;
-use crate::value::as_optional;
+use crate::inspect::as_optional;
 
 /// Bytes of text for one unit.
-pub(crate) const BYTES_A_UNIT: usize = 10;
+pub(crate) const BYTES_PER_UNIT: usize = 10;
 
-/// How much longer the library takes to copy an element than this crate to look at one.
+/// The cost of a copy in the library, relative to a visit in this crate.
 const COPY: u64 = 5;
 
 /// Evaluating this many nodes costs at least one unit, even if cel-go prices all of them at zero.
@@ -26,7 +24,7 @@ const STEPS_PER_UNIT: u64 = 8;
 /// Bytes of a key or an error message per unit. Ordinary ones are shorter and stay free.
 const LONG_TEXT_BYTES: usize = 256;
 
-/// Counts what an evaluation costs, up to a limit.
+/// Counts the cost of an evaluation, up to a limit.
 #[derive(Debug)]
 pub(crate) struct Meter {
     limit: u64,
@@ -78,12 +76,12 @@ impl Meter {
         self.charge(text.len() / LONG_TEXT_BYTES)
     }
 
-    /// For something that takes time with each of so many bytes.
+    /// Charges for processing this many bytes.
     pub(crate) fn charge_bytes(&mut self, bytes: usize) -> Result<(), Failure> {
-        self.charge(bytes / BYTES_A_UNIT)
+        self.charge(bytes / BYTES_PER_UNIT)
     }
 
-    /// For handing a value to the library, or taking one from it.
+    /// Charges for copying a value to or from the library.
     pub(crate) fn charge_copy(&mut self, value: &Value) -> Result<(), Failure> {
         let before = self.used;
         self.charge_visit(value)?;
@@ -93,8 +91,8 @@ impl Meter {
         self.charge(0)
     }
 
-    /// For visiting all that `value` consists of. Parts that it holds twice count twice: a small
-    /// expression can make a value that nothing can walk through.
+    /// Charges for visiting all of `value`. Shared parts count each time, because a small
+    /// expression can build an exponentially large value.
     pub(crate) fn charge_visit(&mut self, value: &Value) -> Result<(), Failure> {
         match value {
             Value::String(text) => self.charge_bytes(text.len()),

@@ -1,4 +1,4 @@
-//! From the text of an expression to what can be evaluated.
+//! Compiles expressions.
 
 use std::thread;
 
@@ -10,46 +10,35 @@ use kube_cel::cel::common::ast::{
 use kube_cel::cel::objects::Key;
 use kube_cel::cel::parser::Parser;
 
-use crate::failure::Failure;
-use crate::functions::{Function, Own};
+use crate::environment::Environment;
+use crate::failure::{Failure, error};
+use crate::functions::{Builtin, Function};
 use crate::source;
 use crate::value::{Access, TYPES, type_named};
 
-/// Most levels of a tree, as in cel-go.
+/// Maximum depth of the syntax tree, as in cel-go.
 const MAX_LEVELS: usize = 250;
-/// Stack for parsing, of which only what is used takes memory: a level takes the parser up to a
-/// dozen calls, 50 KiB where nothing is optimized.
+/// Stack size of the parser thread. One level takes up to 50 KiB in a debug build, and only used
+/// pages take memory.
 const PARSER_STACK_BYTES: usize = 64 << 20;
 
-/// What expressions can refer to.
-#[derive(Debug, Clone, Copy)]
-pub struct Environment {
-    /// The variables, in the order of their values.
-    pub variables: &'static [&'static str],
-    /// Functions beyond those that all environments have: `hasConditions`, `sets.contains`,
-    /// `sets.equivalent`, `sets.intersects`.
-    pub functions: &'static [&'static str],
-    /// Longest text of an expression, in characters.
-    pub max_characters: usize,
-}
-
-/// A compiled expression. Cheap enough to keep, not to make: see [`Program::compile`].
+/// A compiled expression. [Compiling](Program::compile) is expensive, so keep it.
 #[derive(Debug, Clone)]
 pub struct Program {
     node: Node,
 }
 
 impl Program {
-    /// Parses an expression, on a thread of its own and within the bounds on its size and depth.
+    /// Compiles an expression on a separate thread, within the size and depth limits.
     ///
     /// # Errors
     ///
-    /// Says what is wrong with the expression.
+    /// Fails if the expression is invalid or exceeds a limit.
     pub fn compile(source: &str, environment: &Environment) -> Result<Self, Failure> {
         compile(source, environment).map(|node| Self { node })
     }
 
-    /// Whether the expression refers to the variable at this place of its environment.
+    /// Returns whether the expression uses the variable at this index of its environment.
     pub fn refers_to(&self, variable: usize) -> bool {
         self.node.refers_to(variable)
     }
@@ -80,14 +69,14 @@ pub(crate) enum Node {
     Loop(Box<Loop>),
     /// Adds an element to the list of the loop.
     Append(usize, Box<Self>),
-    Own(Own, Vec<Self>),
+    Builtin(Builtin, Vec<Self>),
     Call(Function, Vec<Self>),
-    /// `optMap` and `optFlatMap`: whether the outcome becomes an optional, the optional, the
-    /// variable, the outcome.
+    /// `optMap` and `optFlatMap`: whether to wrap the result, the optional, the variable and the
+    /// body.
     MapOptional(bool, Box<Self>, usize, Box<Self>),
 }
 
-/// An element of a list or a map that is written down.
+/// An element of a list or map literal.
 #[derive(Debug, Clone)]
 pub(crate) struct Element {
     pub(crate) node: Node,
@@ -111,7 +100,7 @@ pub(crate) enum Operator {
     In,
 }
 
-/// What a macro (`all`, `exists`, `map`, …) stands for.
+/// The expansion of a macro such as `all`, `exists` or `map`.
 #[derive(Debug, Clone)]
 pub(crate) struct Loop {
     pub(crate) range: Node,
@@ -119,7 +108,7 @@ pub(crate) struct Loop {
     pub(crate) condition: Node,
     pub(crate) step: Node,
     pub(crate) result: Node,
-    /// Position of what the loop gathers. The element is the one after.
+    /// Stack slot of the accumulator. The element is in the next one.
     pub(crate) slot: usize,
 }
 
@@ -146,7 +135,7 @@ impl Node {
                 let parts = [&of.range, &of.start, &of.condition, &of.step, &of.result];
                 parts.iter().any(|node| node.refers_to(variable))
             }
-            Self::Own(_, arguments) | Self::Call(_, arguments) => any(arguments),
+            Self::Builtin(_, arguments) | Self::Call(_, arguments) => any(arguments),
             Self::MapOptional(_, of, _, outcome) => {
                 of.refers_to(variable) || outcome.refers_to(variable)
             }
@@ -175,7 +164,7 @@ fn parse(source: &str, environment: &Environment) -> Result<Node, Failure> {
         .enable_optional_syntax(true)
         .max_recursion_depth(source::MAX_DEPTH)
         .parse(source)
-        // Upstream's lines of source are indented.
+        // Upstream indents the source lines.
         .map_err(|errors| Failure::Error(errors.to_string().replace("\n| ", "\n | ")))?;
     let mut scope = Scope {
         environment,
@@ -185,21 +174,17 @@ fn parse(source: &str, environment: &Environment) -> Result<Node, Failure> {
     scope.node(&parsed)
 }
 
-pub(crate) fn error(what: &str) -> Failure {
-    Failure::Error(format!("ERROR: <input>: {what}"))
-}
-
 fn undeclared(name: &str) -> Failure {
     error(&format!(
         "undeclared reference to '{name}' (in container '')"
     ))
 }
 
-/// The variables that can be seen, innermost last.
+/// The variables in scope, innermost last.
 struct Scope<'a> {
     environment: &'a Environment,
     names: Vec<String>,
-    /// How deep the node at hand is.
+    /// Depth of the current node.
     level: usize,
 }
 
@@ -320,8 +305,8 @@ impl Scope<'_> {
         inner.map(|inner| Node::Loop(Box::new(inner)))
     }
 
-    /// A step that adds to the list of the loop in place: what the loop has gathered would be
-    /// copied for each element otherwise.
+    /// Compiles a loop step. Appends happen in place, or the accumulator would be copied for each
+    /// element.
     fn step(&mut self, expr: &IdedExpr, slot: usize) -> Result<Node, Failure> {
         let Expr::Call(call) = &expr.expr else {
             return self.node(expr);
@@ -333,7 +318,7 @@ impl Scope<'_> {
                 self.node(otherwise)?,
             ]))),
             (operators::ADD, [gathered, added]) => match (&gathered.expr, &added.expr) {
-                // No expression can have the name of what a loop gathers in it.
+                // User expressions cannot name the accumulator.
                 (Expr::Ident(name), Expr::List(list))
                     if *name == self.names[slot] && list.elements.len() == 1 =>
                 {
@@ -455,7 +440,7 @@ impl Scope<'_> {
 
 fn calling(function: Function, arguments: Vec<Node>) -> Node {
     match function {
-        Function::Own(own) => Node::Own(own, arguments),
+        Function::Builtin(own) => Node::Builtin(own, arguments),
         library @ Function::Library(_) => Node::Call(library, arguments),
     }
 }

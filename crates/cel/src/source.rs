@@ -1,12 +1,11 @@
-//! Bounds on the text of an expression, before anything parses it.
+//! Limits on the source of an expression, checked before parsing.
 //!
-//! The parser recurses once a bracket, an operator of a chain and a field, and visits the operand
-//! of two prefix operators in a row twice, which nested is twice as often with each level.
+//! The parser recurses for each bracket, chained operator and field. It also visits the operand of
+//! two consecutive prefix operators twice, which is exponential when nested.
 
 use std::borrow::Cow;
 
-use crate::failure::Failure;
-use crate::program::error;
+use crate::failure::{Failure, error};
 
 /// Deepest nesting of an expression, as in cel-go.
 pub(crate) const MAX_DEPTH: u16 = 250;
@@ -15,12 +14,11 @@ pub(crate) fn too_deep() -> Failure {
     error(&format!("expression recursion limit exceeded: {MAX_DEPTH}"))
 }
 
-/// Refuses a text that is too long or nests too deep, and gives it without pairs of prefix
-/// operators, which change nothing.
+/// Checks length and depth, and removes pairs of prefix operators that cancel out.
 ///
 /// # Errors
 ///
-/// In the words of cel-go.
+/// Fails with cel-go's message if a limit is exceeded.
 pub(crate) fn check(source: &str, max_characters: usize) -> Result<Cow<'_, str>, Failure> {
     let characters = source.chars().count();
     if characters > max_characters {
@@ -48,7 +46,7 @@ pub(crate) fn check(source: &str, max_characters: usize) -> Result<Cow<'_, str>,
     Ok(String::from_utf8_lossy(&text).into_owned().into())
 }
 
-/// The first token of a text, roughly: a literal, a word, spaces, or one sign.
+/// Returns the next token, roughly: a literal, word, whitespace or symbol.
 fn next(text: &str) -> Option<&str> {
     let first = text.chars().next()?;
     let is_word = |c: char| c.is_alphanumeric() || c == '_';
@@ -60,7 +58,7 @@ fn next(text: &str) -> Option<&str> {
         let end = text.find(|c| !is_word(c)).unwrap_or(text.len());
         let prefix = text[..end].to_ascii_lowercase();
         match text[end..].chars().next() {
-            // Raw texts and bytes.
+            // Raw string and byte literals.
             Some('"' | '\'') if matches!(&*prefix, "r" | "b" | "rb" | "br") => {
                 Some(end + literal(&text[end..], prefix.contains('r')))
             }
@@ -76,7 +74,7 @@ fn next(text: &str) -> Option<&str> {
     Some(&text[..length.unwrap_or(text.len())])
 }
 
-/// Length of the literal that a text begins with, of which `text` has the opening quote.
+/// Returns the length of the literal at the start of `text`.
 fn literal(text: &str, raw: bool) -> usize {
     let quote = &text[..1];
     let tripled = quote.repeat(3);
@@ -98,12 +96,12 @@ fn literal(text: &str, raw: bool) -> usize {
     text.len()
 }
 
-/// How deep the parser recurses at most.
+/// An upper bound on the parser's recursion depth.
 #[derive(Default)]
 struct Depth {
     outer: Vec<Chain>,
     inner: Chain,
-    /// Levels of all that is around.
+    /// Depth of the enclosing brackets.
     around: usize,
     previous: Option<char>,
 }
@@ -141,7 +139,7 @@ impl Depth {
             }
             ',' => self.inner = Chain::default(),
             '&' | '|' | ':' => self.inner.others = 0,
-            // Those of optional fields and elements are no choice.
+            // The `?` of an optional field or element is not a conditional.
             '?' if matches!(self.previous, Some('.' | '[' | '{' | ',')) => {}
             '?' => {
                 self.inner.choices += 1;
@@ -165,9 +163,9 @@ impl Depth {
 #[derive(Default)]
 struct Prefixes {
     pairs: Vec<[usize; 2]>,
-    /// Where one stands that has no other yet.
+    /// The position of an unpaired operator.
     open: Option<(usize, char)>,
-    /// Whether a value has just ended: what follows is no prefix.
+    /// Whether a value has just ended, so that the next operator is not a prefix.
     after_value: bool,
 }
 
@@ -200,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn pairs_of_prefix_operators_go() {
+    fn pairs_of_prefix_operators_are_removed() {
         let cases = [
             ("!!a", "  a"),
             ("!!!a", "  !a"),
@@ -220,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nests_counts_and_what_stands_side_by_side_does_not() {
+    fn depth_counts_nesting_but_not_siblings() {
         let chain = |part: &str, count: usize| format!("a{}", part.repeat(count));
         for part in ["+1", ".a", "[0]", " in [1]", ".?a", "-(1)", ".f(1)"] {
             assert!(depth_is_fine(&chain(part, 100)), "{part}");

@@ -16,7 +16,7 @@ fn declared(kind: Kind, max_size: u64) -> Arc<Declared> {
     Arc::new(Declared { kind, max_size })
 }
 
-/// Texts, numbers and lists as a schema without any limits declares them.
+/// Strings, numbers and lists as declared by a schema without limits.
 fn unbounded() -> Arc<Declared> {
     let number = declared(Kind::Scalar, 1);
     let items = (MAX_REQUEST_BYTES - 2) / 2;
@@ -30,7 +30,8 @@ fn unbounded() -> Arc<Declared> {
     declared(Kind::Object(fields.into()), 0)
 }
 
-/// Read off kube-apiserver 1.36, which tells by which factor an estimate exceeds ten millions.
+/// Expected values are from kube-apiserver 1.36, which reports by what factor an estimate exceeds
+/// ten million.
 #[test]
 fn estimates_are_those_of_the_reference() {
     let cases = [
@@ -88,7 +89,7 @@ fn sets_and_own_functions_need_their_environment() {
     );
 }
 
-/// The parser looks at the operand of each pair twice, nested 2^n times.
+/// The parser visits the operand of each pair twice, so nesting costs 2^n.
 #[test]
 fn pairs_of_prefix_operators_cost_nothing() {
     let nested = |open: &str, inner: &str| {
@@ -109,9 +110,9 @@ fn pairs_of_prefix_operators_cost_nothing() {
     }
 }
 
-/// What grows is refused before it is made.
+/// A large result is rejected before it is allocated.
 #[test]
-fn values_that_grow_are_paid_before_they_are_made() {
+fn large_results_are_charged_in_advance() {
     let long = "ab".repeat(1 << 20);
     let object = [from_json(&serde_json::json!({"s": long, "l": [1, 2, 3]}))];
     let growing = [

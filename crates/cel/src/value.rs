@@ -1,4 +1,4 @@
-//! Values: from JSON, their types, their fields and elements.
+//! CEL values: conversion from JSON, types, fields and elements.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -9,9 +9,10 @@ use serde_json::Value as Json;
 
 use crate::failure::Failure;
 use crate::functions::Call;
+use crate::inspect::{as_optional, go_type};
 use crate::meter::Meter;
 
-/// What `type(x)` gives: the name of a type.
+/// The result of `type(x)`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct TypeName(String);
 
@@ -38,7 +39,7 @@ pub(crate) const TYPES: &[&str] = &[
     "uint",
 ];
 
-/// The value that stands for the type of that name.
+/// Returns the type value with this name.
 pub(crate) fn type_named(name: &str) -> Value {
     Value::Opaque(Arc::new(TypeName(name.into())))
 }
@@ -61,39 +62,9 @@ pub(crate) fn type_of(value: &Value) -> Value {
     })
 }
 
-/// Name of the Go type that upstream's messages call a result by. A list or map that the
-/// expression has `made` has another one than a list or map of the object.
-pub(crate) fn go_type(value: &Value, made: bool) -> String {
-    let name = match value {
-        Value::Bool(_) => "bool",
-        Value::Bytes(_) => "[]uint8",
-        Value::Float(_) => "float64",
-        Value::Duration(_) => "time.Duration",
-        Value::Timestamp(_) => "time.Time",
-        Value::Int(_) => "int64",
-        Value::List(_) if made => "[]ref.Val",
-        Value::List(_) => "[]interface {}",
-        Value::Map(_) if made => "map[ref.Val]ref.Val",
-        Value::Map(_) => "map[string]interface {}",
-        Value::Null => "structpb.NullValue",
-        Value::String(_) | Value::Function(..) => "string",
-        Value::UInt(_) => "uint64",
-        Value::Opaque(opaque) => match as_optional(value).map(OptionalValue::value) {
-            Some(Some(inner)) => return go_type(inner, false),
-            Some(None) => "<nil>",
-            None => match opaque.runtime_type_name() {
-                "type" => "string",
-                "kubernetes.Quantity" => "*resource.Quantity",
-                other => other,
-            },
-        },
-    };
-    name.into()
-}
-
-/// Numbers as the agent reads them: what fits into 64 bits with sign is an integer.
+/// Converts JSON. A number that fits into an `i64` becomes an integer.
 ///
-/// The caller bounds the depth; parsing JSON does.
+/// The caller must bound the depth, as the JSON parser does.
 pub fn from_json(json: &Json) -> Value {
     match json {
         Json::Null => Value::Null,
@@ -119,13 +90,13 @@ pub(crate) fn map(entries: HashMap<Key, Value>) -> Value {
     })
 }
 
-/// A map with texts as keys.
+/// Creates a map with string keys.
 pub fn object(fields: impl IntoIterator<Item = (String, Value)>) -> Value {
     let entry = |(name, value): (String, Value)| (Key::from(name), value);
     map(fields.into_iter().map(entry).collect())
 }
 
-/// A field of a map that has texts as keys.
+/// Returns a field of a map with string keys.
 pub fn field<'a>(of: &'a Value, name: &str) -> Option<&'a Value> {
     match of {
         Value::Map(map) => map.map.get(&Key::from(name)),
@@ -133,7 +104,7 @@ pub fn field<'a>(of: &'a Value, name: &str) -> Option<&'a Value> {
     }
 }
 
-/// The items of a list; none of anything else.
+/// Returns the items of a list, or nothing for any other value.
 pub fn items(of: &Value) -> &[Value] {
     match of {
         Value::List(items) => items,
@@ -141,32 +112,32 @@ pub fn items(of: &Value) -> &[Value] {
     }
 }
 
-/// A list.
+/// Creates a list.
 pub fn list(items: Vec<Value>) -> Value {
     Value::List(Arc::new(items))
 }
 
-/// A text.
+/// Creates a string.
 pub fn text(text: &str) -> Value {
     text.into()
 }
 
-/// Bytes.
+/// Creates a byte string.
 pub fn bytes(bytes: Vec<u8>) -> Value {
     bytes.into()
 }
 
-/// The point in time that a text in RFC 3339 names.
+/// Parses an RFC 3339 timestamp.
 pub fn as_timestamp(text: &str) -> Option<Value> {
     convert("timestamp", text)
 }
 
-/// The duration that a text names, such as `1h30m`.
+/// Parses a duration such as `1h30m`.
 pub fn as_duration(text: &str) -> Option<Value> {
     convert("duration", text)
 }
 
-/// The result of a conversion of the library.
+/// Calls a conversion function of the library.
 fn convert(function: &str, text: &str) -> Option<Value> {
     let call = Call::of(function, 1);
     let mut meter = Meter::new(u64::MAX);
@@ -183,15 +154,7 @@ pub fn none() -> Value {
     Value::Opaque(Arc::new(OptionalValue::none()))
 }
 
-/// The optional that a value is, if it is one.
-pub(crate) fn as_optional(value: &Value) -> Option<&OptionalValue> {
-    match value {
-        Value::Opaque(opaque) => opaque.downcast_ref::<OptionalValue>(),
-        _ => None,
-    }
-}
-
-/// A bool, also within an optional, as upstream takes it.
+/// Returns a bool, unwrapping an optional as upstream does.
 pub(crate) fn as_bool(value: &Value) -> Option<bool> {
     match value {
         Value::Bool(bool) => Some(*bool),
@@ -199,7 +162,7 @@ pub(crate) fn as_bool(value: &Value) -> Option<bool> {
     }
 }
 
-/// A string, also within an optional.
+/// Returns a string, unwrapping an optional.
 pub(crate) fn as_text(value: &Value) -> Option<&str> {
     match value {
         Value::String(text) => Some(text),
@@ -207,20 +170,14 @@ pub(crate) fn as_text(value: &Value) -> Option<&str> {
     }
 }
 
-/// A key as messages show it.
-pub(crate) fn key_text(value: &Value) -> String {
-    let key: Result<Key, _> = value.clone().try_into();
-    key.map_or_else(|_| go_type(value, false), |key| key.to_string())
-}
-
-/// How a field or an element is asked for.
+/// The kind of access to a field or element.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Access {
-    /// The value; an error if it is not there.
+    /// Returns the value, or fails if it is missing.
     Get,
-    /// Whether it is there.
+    /// Tests for presence.
     Has,
-    /// An optional.
+    /// Returns an optional.
     Optional,
 }
 
@@ -238,7 +195,7 @@ impl Access {
     }
 }
 
-/// `of.field`. What follows an optional is optional.
+/// Evaluates `of.field`. The result is optional if `of` is.
 pub(crate) fn select(of: &Value, field: &Key, access: Access) -> Result<Value, Failure> {
     let missing = || Failure::no_such_key(field);
     match (of, as_optional(of)) {
@@ -253,7 +210,7 @@ pub(crate) fn select(of: &Value, field: &Key, access: Access) -> Result<Value, F
     }
 }
 
-/// `of[at]`. What follows an optional is optional.
+/// Evaluates `of[at]`. The result is optional if `of` is.
 pub(crate) fn index(of: &Value, at: &Value, access: Access) -> Result<Value, Failure> {
     match (of, as_optional(of)) {
         (_, Some(optional)) => match optional.value() {
@@ -285,9 +242,9 @@ pub(crate) fn index(of: &Value, at: &Value, access: Access) -> Result<Value, Fai
     }
 }
 
-/// The integer that a number is, if it is one.
+/// Converts a whole number to an integer.
 fn whole(value: &Value) -> Option<i64> {
-    /// Up to here every whole double is one integer.
+    /// Doubles represent integers exactly up to this value.
     const EXACT: f64 = 9_007_199_254_740_992.0;
     match value {
         Value::Int(int) => Some(*int),

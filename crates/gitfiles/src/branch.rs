@@ -1,4 +1,4 @@
-//! One branch of one repository: its files, and commits to it.
+//! Reads files from a branch and commits to it.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,7 +8,7 @@ use std::time::UNIX_EPOCH;
 use gix_hash::ObjectId;
 use gix_object::Kind;
 
-use crate::branches::{Branches, Claim};
+use crate::branches::{Branches, Claim, lock};
 use crate::config::Config;
 use crate::error::{GitError, GitErrorKind, Result};
 use crate::local::Local;
@@ -16,75 +16,49 @@ use crate::location::{Location, redacted};
 use crate::objects::NewObjects;
 use crate::pace::back_off;
 use crate::path::FilePath;
-use crate::remote::{Look, Pushed, Start};
+use crate::remote::{Pushed, RemoteState, Start};
+use crate::shared::Shared;
 use crate::store::Store;
 use crate::tree::{self, Wanted};
 use crate::wire::Wire;
 
-/// What a file is to be.
+/// The desired state of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
     /// The file, below the base folder.
     pub path: FilePath,
-    /// What it is to hold; nothing to delete it.
+    /// The content, or `None` to delete the file.
     pub content: Option<Vec<u8>>,
 }
 
-/// What a commit did.
+/// The result of a commit.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Outcome {
-    /// The id of the commit; none if all files were as wanted.
+    /// The commit id, or `None` if nothing changed.
     pub commit: Option<String>,
     /// How many files it wrote or deleted.
     pub changed: usize,
-    /// Whether it was pushed. A commit that is not pushed is none, so that this is `false` only
-    /// where there was nothing to do.
+    /// Whether a commit was pushed. False only if nothing changed.
     pub pushed: bool,
-    /// How often it was tried, 1 if nobody came in between.
+    /// The number of attempts. 1 if there was no conflict.
     pub tries: u32,
 }
 
-/// A writer on a branch. All calls block, and wait for other writers of the same branch that came
+/// A writer on a branch. All calls block, and are serialized with the other writers of the branch
 /// from the same [`Branches`].
 ///
-/// Each call looks at the remote first, and keeps nothing that the remote does not have: after an
-/// error, the same call can be made again.
+/// Each call starts from the remote's tip and keeps nothing unpushed, so a failed call can be
+/// repeated.
 pub struct Branch {
     config: Config,
     location: Location,
     /// The full name of the branch.
     reference: String,
     shared: Arc<Mutex<Shared>>,
-    /// How often this writer knows it to have vanished.
+    /// The number of branch deletions that this writer has reported.
     vanished: AtomicU64,
-    // Last, since it gives back `shared` when nobody else has it any more.
+    // Declared last, so that it is dropped after `shared`.
     _claim: Claim,
-}
-
-/// What all writers of one branch share.
-pub(crate) struct Shared {
-    /// Nothing for a repository of this machine.
-    store: Option<Store>,
-    /// Whether the branch was there at the last look.
-    pub(crate) was_there: bool,
-    /// How often it was not there any more: each writer has to hear of that.
-    pub(crate) vanished: u64,
-}
-
-impl Shared {
-    pub(crate) fn open(config: &Config, location: &Location) -> Result<Self> {
-        let store = if location.is_local() {
-            None
-        } else {
-            let key = format!("{}\0{}", location.key(), config.branch);
-            Some(Store::open(&config.work_dir, &key)?)
-        };
-        Ok(Self {
-            store,
-            was_there: config.was_there,
-            vanished: 0,
-        })
-    }
 }
 
 impl fmt::Debug for Branch {
@@ -97,17 +71,35 @@ impl fmt::Debug for Branch {
     }
 }
 
-impl Branch {
-    /// Opens a branch that no one else in this process writes to. Does not look at the remote yet.
+impl Branches {
+    /// Opens a writer without contacting the remote.
     ///
     /// # Errors
     ///
-    /// A setting or the working folder cannot be used.
+    /// Fails if a setting or the working folder is unusable, or if the base folder overlaps another
+    /// writer's.
+    pub fn open(&self, config: Config) -> Result<Branch, GitError> {
+        match self.claim(&config) {
+            Ok((location, shared, claim)) => {
+                let vanished = lock(&shared).vanished;
+                Ok(Branch::new(config, location, shared, vanished, claim))
+            }
+            Err(kind) => Err(error(&config, kind)),
+        }
+    }
+}
+
+impl Branch {
+    /// Opens the only writer of a branch in this process, without contacting the remote.
+    ///
+    /// # Errors
+    ///
+    /// Fails if a setting or the working folder is unusable.
     pub fn open(config: Config) -> Result<Self, GitError> {
         Branches::default().open(config)
     }
 
-    pub(crate) fn new(
+    fn new(
         config: Config,
         location: Location,
         shared: Arc<Mutex<Shared>>,
@@ -124,41 +116,42 @@ impl Branch {
         }
     }
 
-    /// The regular files below the base folder, sorted; none if there is no branch yet, though
-    /// those of the default branch if there is one, since the first commit starts from there.
+    /// Lists the regular files below the base folder, sorted. If the branch does not exist yet,
+    /// lists the default branch that it would start from.
     ///
     /// # Errors
     ///
-    /// The remote cannot be looked at.
+    /// Fails if the remote cannot be read.
     pub fn files(&self) -> Result<Vec<FilePath>, GitError> {
-        self.at_tip(|look, tree| tree::files(&look.objects, tree, self.config.base.as_ref()))
-            .map(Option::unwrap_or_default)
+        self.at_tip(|remote_state, tree| {
+            tree::files(&remote_state.objects, tree, self.config.base.as_ref())
+        })
+        .map(Option::unwrap_or_default)
     }
 
-    /// The bytes of the regular file at `path` below the base folder, if there is one.
+    /// Reads the regular file at `path` below the base folder, if it exists.
     ///
     /// # Errors
     ///
-    /// The remote cannot be looked at.
+    /// Fails if the remote cannot be read.
     pub fn read(&self, path: &FilePath) -> Result<Option<Vec<u8>>, GitError> {
-        self.at_tip(|look, tree| {
+        self.at_tip(|remote_state, tree| {
             let path = path.below(self.config.base.as_ref())?;
-            tree::read(&look.objects, tree, &path)
+            tree::read(&remote_state.objects, tree, &path)
         })
         .map(Option::flatten)
     }
 
-    /// Makes files be as `changes` want them, by one commit on the remote's tip, and pushes it.
-    /// Of several changes of one path the last counts.
+    /// Applies `changes` in one commit on the remote's tip, and pushes it. The last change of a
+    /// path wins.
     ///
-    /// Equal bytes are no change, nor is the deletion of what is not there; if nothing changes
-    /// there is no commit and no push. If others push in between, all is done anew on what they
-    /// pushed. Nothing is merged, and nothing of others is undone but the content of the same files.
+    /// Nothing is committed if no file changes. If someone else pushes first, the commit is rebuilt
+    /// on their tip. There is no merge, and only the changed files are overwritten.
     ///
     /// # Errors
     ///
-    /// None of the changes are on the remote, unless the connection broke when the server's answer
-    /// was due.
+    /// After an error the remote is unchanged, unless the connection broke while waiting for the
+    /// server's reply.
     pub fn commit(&self, changes: &[Change], message: &str) -> Result<Outcome, GitError> {
         self.try_commit(changes, message)
             .map_err(|kind| error(&self.config, kind))
@@ -179,22 +172,22 @@ impl Branch {
         let tries = self.config.limits.tries;
         let mut shared = self.lock();
         for tried in 1..=tries {
-            let look = self.look(&mut shared)?;
-            let root = look
+            let remote_state = self.remote_state(&mut shared)?;
+            let root = remote_state
                 .start
                 .commit()
-                .map(|tip| look.objects.tree_of(tip))
+                .map(|tip| remote_state.objects.tree_of(tip))
                 .transpose()?;
-            let mut edited = tree::apply(&look.objects, root, &wanted)?;
+            let mut edited = tree::apply(&remote_state.objects, root, &wanted)?;
             if edited.changed == 0 {
                 return Ok(Outcome {
                     tries: tried,
                     ..Outcome::default()
                 });
             }
-            let bytes = self.commit_bytes(edited.root, look.start, message);
+            let bytes = self.commit_bytes(edited.root, remote_state.start, message);
             let commit = edited.objects.add(Kind::Commit, &bytes)?;
-            match self.push(&shared, look.start, commit, &edited.objects)? {
+            match self.push(&shared, remote_state.start, commit, &edited.objects)? {
                 Pushed::Done => {
                     shared.was_there = true;
                     return Ok(Outcome {
@@ -211,7 +204,7 @@ impl Branch {
                 }
                 Pushed::Moved if tried < tries => {
                     let pace = &self.config.pace;
-                    pace.sleep(back_off(self.config.limits.back_off, tried, pace.chance()));
+                    pace.sleep(back_off(self.config.limits.back_off, tried, pace.random()));
                 }
                 Pushed::Moved => {}
             }
@@ -220,43 +213,44 @@ impl Branch {
     }
 
     fn lock(&self) -> MutexGuard<'_, Shared> {
-        // A panic leaves nothing half done here: each call begins at the remote.
+        // A panic cannot leave partial state, because each call starts from the remote.
         self.shared.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Asks `question` of the tree to start from, if there is one.
+    /// Calls `question` with the current tree, if there is one.
     fn at_tip<T>(
         &self,
-        question: impl Fn(&Look, ObjectId) -> Result<T>,
+        question: impl Fn(&RemoteState, ObjectId) -> Result<T>,
     ) -> Result<Option<T>, GitError> {
         let answer = || {
-            let look = self.look(&mut self.lock())?;
-            let Some(tip) = look.start.commit() else {
+            let remote_state = self.remote_state(&mut self.lock())?;
+            let Some(tip) = remote_state.start.commit() else {
                 return Ok(None);
             };
-            let tree = look.objects.tree_of(tip)?;
-            question(&look, tree).map(Some)
+            let tree = remote_state.objects.tree_of(tip)?;
+            question(&remote_state, tree).map(Some)
         };
         answer().map_err(|kind| error(&self.config, kind))
     }
 
-    fn look(&self, shared: &mut Shared) -> Result<Look> {
-        let look = match (&self.location, &shared.store) {
+    fn remote_state(&self, shared: &mut Shared) -> Result<RemoteState> {
+        let remote_state = match (&self.location, &shared.store) {
             (Location::Path(path), _) => {
-                Local::open(path, &self.reference, self.config.limits.object_bytes)?.look()?
+                Local::open(path, &self.reference, self.config.limits.object_bytes)?
+                    .remote_state()?
             }
-            (_, Some(store)) => self.wire(store).look()?,
+            (_, Some(store)) => self.wire(store).remote_state()?,
             (_, None) => return Err(no_store()),
         };
-        self.note(shared, look.start.branch().is_some())?;
-        Ok(look)
+        self.note(shared, remote_state.start.branch().is_some())?;
+        Ok(remote_state)
     }
 
-    /// Notes whether the branch is there.
+    /// Records whether the branch exists.
     ///
     /// # Errors
     ///
-    /// It has vanished since this writer looked last, whether or not it is there again.
+    /// Fails if it was deleted since this writer's last call, even if it has been recreated.
     fn note(&self, shared: &mut Shared, is_there: bool) -> Result<()> {
         if shared.was_there && !is_there {
             shared.vanished += 1;
@@ -314,15 +308,15 @@ impl Branch {
     }
 }
 
-/// Cannot be, since each location that is not of this machine gets a store.
+/// Returns the error for a remote without a store, which cannot happen.
 fn no_store() -> GitErrorKind {
     GitErrorKind::Damaged {
-        reason: "nothing is kept of this repository".to_owned(),
+        reason: "the repository has no cache".to_owned(),
     }
 }
 
-/// Adds where it happened.
-pub(crate) fn error(config: &Config, kind: GitErrorKind) -> GitError {
+/// Adds the URL and branch to an error.
+fn error(config: &Config, kind: GitErrorKind) -> GitError {
     GitError {
         url: redacted(&config.url),
         branch: config.branch.clone(),

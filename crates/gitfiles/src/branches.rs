@@ -1,36 +1,48 @@
-//! Who writes to which branch and folder in this process.
+//! Tracks the writers in this process by branch and folder.
+//!
+//! ```
+//! use muster_gitfiles::{Branches, Config, FilePath};
+//!
+//! let cache = tempfile::tempdir()?;
+//! let mut config = Config::new("https://git.example.com/fleet.git", "main", cache.path().into());
+//! config.base = Some(FilePath::new("clusters/edge-1")?);
+//! let branches = Branches::default();
+//! let _writer = branches.open(config.clone())?;
+//! assert!(branches.open(config).is_err()); // the folder already has a writer
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::branch::{Branch, Shared, error};
 use crate::config::{Config, Credentials};
-use crate::error::{GitError, GitErrorKind, Result};
+use crate::error::{GitErrorKind, Result};
 use crate::location::Location;
 use crate::path::FilePath;
+use crate::shared::Shared;
 
-/// Hands out the writers of a process. Those of one branch share what is kept of it and take
-/// turns, so that they do not get in each other's way; a folder has one writer only.
+/// A registry of writers. Writers of one branch share its cache and take turns. Each folder has
+/// only one writer.
 ///
-/// What a branch takes is given back with its last writer.
+/// A branch's resources are released with its last writer.
 #[derive(Clone, Debug, Default)]
 pub struct Branches {
-    lines: Arc<Mutex<HashMap<Key, Line>>>,
+    open_branches: Arc<Mutex<HashMap<Key, Writers>>>,
 }
 
 /// The repository and the branch.
 type Key = (String, String);
 
 /// The writers of one branch.
-struct Line {
+struct Writers {
     shared: Arc<Mutex<Shared>>,
-    /// The repository, whether or not it was written with `.git`.
+    /// The repository, ignoring a `.git` suffix.
     loose_key: String,
     /// Each writer's folder.
     bases: Vec<Option<FilePath>>,
 }
 
-impl std::fmt::Debug for Line {
+impl std::fmt::Debug for Writers {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Line")
             .field("bases", &self.bases)
@@ -39,43 +51,27 @@ impl std::fmt::Debug for Line {
 }
 
 impl Branches {
-    /// Opens a writer. Does not look at the remote yet.
-    ///
-    /// # Errors
-    ///
-    /// A setting or the working folder cannot be used, or a writer exists whose base folder is the
-    /// same, contains this one, or lies in it.
-    pub fn open(&self, config: Config) -> Result<Branch, GitError> {
-        match self.claim(&config) {
-            Ok((location, shared, claim)) => {
-                let vanished = lock(&shared).vanished;
-                Ok(Branch::new(config, location, shared, vanished, claim))
-            }
-            Err(kind) => Err(error(&config, kind)),
-        }
-    }
-
-    /// On how many branches there are writers.
+    /// Returns the number of branches that have writers.
     pub fn count(&self) -> usize {
-        lock(&self.lines).len()
+        lock(&self.open_branches).len()
     }
 
-    fn claim(&self, config: &Config) -> Result<(Location, Arc<Mutex<Shared>>, Claim)> {
+    pub(crate) fn claim(&self, config: &Config) -> Result<(Location, Arc<Mutex<Shared>>, Claim)> {
         config.check()?;
         let location = Location::parse(&config.url)?;
         if config.credentials != Credentials::None && !location.takes_credentials() {
             return Err(GitErrorKind::Setting {
                 field: "credentials",
-                reason: "only http and https know any".to_owned(),
+                reason: "only http and https support credentials".to_owned(),
             });
         }
         let loose_key = location.loose_key();
         let key = (location.key(), config.branch.clone());
-        let mut lines = lock(&self.lines);
-        let taken = lines
+        let mut open_branches = lock(&self.open_branches);
+        let taken = open_branches
             .iter()
-            .filter(|((_, branch), line)| *branch == key.1 && line.loose_key == loose_key)
-            .flat_map(|(_, line)| &line.bases)
+            .filter(|((_, branch), writers)| *branch == key.1 && writers.loose_key == loose_key)
+            .flat_map(|(_, writers)| &writers.bases)
             .find(|other| overlap(config.base.as_ref(), other.as_ref()));
         if let Some(other) = taken {
             let shown = |base: &Option<FilePath>| {
@@ -86,21 +82,21 @@ impl Branches {
                 other: shown(other),
             });
         }
-        let shared = if let Some(line) = lines.get_mut(&key) {
-            line.bases.push(config.base.clone());
-            lock(&line.shared).was_there |= config.was_there;
-            line.shared.clone()
+        let shared = if let Some(writers) = open_branches.get_mut(&key) {
+            writers.bases.push(config.base.clone());
+            lock(&writers.shared).was_there |= config.was_there;
+            writers.shared.clone()
         } else {
             let shared = Arc::new(Mutex::new(Shared::open(config, &location)?));
-            let line = Line {
+            let writers = Writers {
                 shared: shared.clone(),
                 loose_key,
                 bases: vec![config.base.clone()],
             };
-            lines.insert(key.clone(), line);
+            open_branches.insert(key.clone(), writers);
             shared
         };
-        drop(lines);
+        drop(open_branches);
         let claim = Claim {
             branches: self.clone(),
             key,
@@ -117,7 +113,7 @@ fn overlap(one: Option<&FilePath>, other: Option<&FilePath>) -> bool {
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -130,12 +126,12 @@ pub(crate) struct Claim {
 
 impl Drop for Claim {
     fn drop(&mut self) {
-        let mut lines = lock(&self.branches.lines);
-        if let Some(line) = lines.get_mut(&self.key) {
-            line.bases.retain(|base| *base != self.base);
-            if line.bases.is_empty() {
-                // Under the lock, so that who opens the branch next finds the store free.
-                lines.remove(&self.key);
+        let mut open_branches = lock(&self.branches.open_branches);
+        if let Some(writers) = open_branches.get_mut(&self.key) {
+            writers.bases.retain(|base| *base != self.base);
+            if writers.bases.is_empty() {
+                // Drop it under the lock, so that the next writer finds the store unlocked.
+                open_branches.remove(&self.key);
             }
         }
     }
@@ -144,6 +140,7 @@ impl Drop for Claim {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{Branch, GitError};
 
     struct Bench {
         folder: tempfile::TempDir,
@@ -203,7 +200,7 @@ mod tests {
                 "{text}"
             );
         }
-        // The same repository with nearly every server.
+        // Almost all servers treat these as the same repository.
         assert!(bench.open("https://host/a", "main", "a").is_err());
         let _sibling = bench.open(URL, "main", "a/bc").unwrap();
         let _elsewhere = bench.open("https://host/b", "main", "a").unwrap();
@@ -239,7 +236,7 @@ mod tests {
         let bench = Bench::new();
         let _a = bench.open(URL, "main", "a").unwrap();
         let config = Config::new(URL, "main", bench.folder.path().to_owned());
-        // A registry of its own stands for another process.
+        // A separate registry simulates another process.
         let error = Branch::open(config).unwrap_err();
         assert!(
             matches!(error.kind, GitErrorKind::FolderInUse { .. }),

@@ -1,4 +1,4 @@
-//! Where a branch is, who writes to it, and how much that may take.
+//! The configuration of a writer.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -9,36 +9,34 @@ use crate::error::{GitErrorKind, Result};
 use crate::pace::{Pace, SystemPace};
 use crate::path::FilePath;
 
-/// One writer on one branch.
+/// The configuration of one writer on one branch.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// The repository: a path of this machine, or a URL with `file`, `git`, `http` or `https`.
-    /// Credentials in it are refused.
+    /// A local path, or a `file`, `git`, `http` or `https` URL. It must not contain credentials.
     pub url: String,
-    /// The branch, such as `main`. It is started from the default branch if there is none yet.
+    /// The branch, such as `main`. It is created from the default branch if necessary.
     pub branch: String,
-    /// Whether it had files of this writer in an earlier life. If it is not there at the first look,
-    /// then, it has vanished with them.
+    /// Whether this writer had files on the branch before a restart. If so, a missing branch is
+    /// reported as vanished.
     pub was_there: bool,
-    /// The folder that all paths are below; the whole repository if there is none.
+    /// The folder that paths are relative to. `None` is the repository root.
     pub base: Option<FilePath>,
-    /// Who commits.
+    /// The author of commits.
     pub author: Author,
-    /// What to show an HTTP server; other remotes know no credentials.
+    /// Credentials, for HTTP remotes only.
     pub credentials: Credentials,
     /// Certificates (PEM) of the authorities to trust with `https` instead of the system's.
     pub authorities: Option<PathBuf>,
-    /// The folder below which the objects of remotes are kept, each branch in a folder of its own.
-    /// All of it can be got again.
+    /// The folder for cached objects, with a subfolder per branch. It is safe to lose.
     pub work_dir: PathBuf,
-    /// How much it may take.
+    /// Size, time and retry limits.
     pub limits: Limits,
-    /// Clock and waiting.
+    /// The source of time and randomness.
     pub pace: Arc<dyn Pace>,
 }
 
 impl Config {
-    /// A writer on the whole repository, without credentials, with the usual limits.
+    /// Creates a configuration for the whole repository, with no credentials and default limits.
     pub fn new(url: impl Into<String>, branch: impl Into<String>, work_dir: PathBuf) -> Self {
         Self {
             url: url.into(),
@@ -57,7 +55,7 @@ impl Config {
         }
     }
 
-    /// Checks what can be checked without the remote.
+    /// Validates the settings without contacting the remote.
     pub(crate) fn check(&self) -> Result<()> {
         let setting = |field, reason: &str| {
             Err(GitErrorKind::Setting {
@@ -68,7 +66,7 @@ impl Config {
         if gix_ref::FullName::try_from(format!("refs/heads/{}", self.branch)).is_err()
             || self.branch.starts_with('-')
         {
-            return setting("branch", "it is no name of a branch");
+            return setting("branch", "it is not a valid branch name");
         }
         let is_odd = |text: &str| {
             text.trim().is_empty() || text.contains(|c: char| c.is_control() || "<>".contains(c))
@@ -97,22 +95,22 @@ impl Config {
     }
 }
 
-/// Who commits: author and committer of every commit.
+/// The author and committer of every commit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Author {
     /// The name.
     pub name: String,
-    /// The address.
+    /// The email address.
     pub email: String,
 }
 
-/// What to show an HTTP server.
+/// Credentials for an HTTP server.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub enum Credentials {
-    /// Nothing.
+    /// Anonymous access.
     #[default]
     None,
-    /// User and password, or what stands for them: most servers take a token as the password.
+    /// Basic authentication. Most servers accept a token as the password.
     Basic {
         /// The user, without a colon.
         user: String,
@@ -133,31 +131,30 @@ impl fmt::Debug for Credentials {
     }
 }
 
-/// How much a writer may take.
+/// The limits of a writer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// How often a commit is tried when others push in between.
+    /// Maximum number of attempts when pushes conflict.
     pub tries: u32,
-    /// The wait before the second try. It doubles with each, and half of it is left to chance, so
-    /// that writers who met once do not meet again.
+    /// The delay before the second attempt. It doubles each time, with up to 50% jitter.
     pub back_off: Duration,
-    /// What one fetch may bring, in bytes.
+    /// Maximum size of a fetch, in bytes.
     pub fetch_bytes: u64,
-    /// What one object of the repository may have, in bytes; objects are held in memory one at a
-    /// time. Also what the paths of all files may have together where they are listed.
+    /// Maximum size of an object in bytes; one is in memory at a time. Also limits the total size
+    /// of listed paths.
     pub object_bytes: usize,
-    /// How many packs are kept in the working folder. Each commit and each fetch adds one; above
-    /// this, all are dropped and the tip is fetched anew.
+    /// Maximum number of cached packs. Each commit and fetch adds one. Beyond this, the cache is
+    /// cleared.
     pub packs: usize,
-    /// How long to wait for a connection, and for each piece of an answer.
+    /// Timeout for connecting and for each read or write.
     pub stall: Duration,
-    /// How long one conversation with the server may take: a look, a fetch, or a push.
+    /// Timeout for a whole exchange, such as a fetch or a push.
     pub conversation: Duration,
 }
 
 impl Default for Limits {
-    /// Five tries. 1 GiB is what the larger configuration repositories have; 256 MiB is above
-    /// what the public servers take in one file.
+    /// 1 GiB covers large configuration repositories, and 256 MiB exceeds the file limit of public
+    /// hosts.
     fn default() -> Self {
         Self {
             tries: 5,

@@ -1,11 +1,13 @@
-//! What can go wrong, by what the caller can do about it.
+//! Errors, grouped by how the caller can respond.
 
 use std::path::PathBuf;
 
+use muster_workqueue::Retry;
+
 use crate::path::{FilePath, PathError};
 
-/// A call on a branch failed. The remote has none of it, or all of it where the connection broke
-/// while the answer was due; the next call looks at the remote anew and so knows.
+/// A call on a branch failed. The remote has none of its changes, or all of them if only the reply
+/// was lost. The next call finds out which.
 #[derive(Debug, thiserror::Error)]
 #[error("branch {branch} of {url}: {kind}")]
 pub struct GitError {
@@ -13,106 +15,105 @@ pub struct GitError {
     pub url: String,
     /// The branch as configured.
     pub branch: String,
-    /// What is wrong.
+    /// The cause.
     #[source]
     pub kind: GitErrorKind,
 }
 
 impl GitError {
-    /// Whether the same call may succeed later without anybody changing anything.
-    pub const fn is_transient(&self) -> bool {
-        matches!(
-            self.kind,
+    /// Returns whether the same call may succeed later without intervention.
+    pub const fn retry(&self) -> Retry {
+        match self.kind {
             GitErrorKind::HostNotReachable { .. }
-                | GitErrorKind::Broken { .. }
-                | GitErrorKind::ServerError { .. }
-                | GitErrorKind::UnknownCommits { .. }
-                | GitErrorKind::BranchVanished
-                | GitErrorKind::Folder { .. }
-        )
+            | GitErrorKind::Broken { .. }
+            | GitErrorKind::ServerError { .. }
+            | GitErrorKind::UnknownCommits { .. }
+            | GitErrorKind::BranchVanished
+            | GitErrorKind::Folder { .. } => Retry::Backoff,
+            _ => Retry::Never,
+        }
     }
 }
 
-/// What is wrong.
+/// The cause of a [`GitError`].
 #[derive(Debug, thiserror::Error)]
 pub enum GitErrorKind {
-    /// A setting cannot be used.
+    /// A setting is invalid.
     #[error("{field} cannot be used: {reason}")]
     Setting {
-        /// Which, as named in [`crate::Config`].
+        /// The field of [`crate::Config`].
         field: &'static str,
-        /// What is wrong with it; never with a password in it.
+        /// Why it is invalid. Never contains a password.
         reason: String,
     },
-    /// A path is refused.
+    /// A path is invalid.
     #[error(transparent)]
     Path(#[from] PathError),
-    /// Another writer of this process has the folder, or one that contains it or lies in it.
+    /// The base folder overlaps that of another writer in this process.
     #[error("the base folder {base:?} overlaps with {other:?}, which another writer has")]
     Overlap {
-        /// The folder asked for; empty for the whole repository.
+        /// The requested folder. Empty for the whole repository.
         base: String,
-        /// The folder that is taken.
+        /// The other writer's folder.
         other: String,
     },
-    /// The folder for the clone cannot be used.
+    /// The cache folder is unusable.
     #[error("the working folder {path} cannot be used: {source}")]
     Folder {
         /// The folder or file.
         path: PathBuf,
-        /// Why.
+        /// The I/O error.
         source: std::io::Error,
     },
-    /// Another process, or another writer of this one, has the folder for the clone.
+    /// Another process or writer has locked the cache folder.
     #[error("the working folder {path} is in use by another writer")]
     FolderInUse {
         /// The folder.
         path: PathBuf,
     },
-    /// No connection comes about.
+    /// The connection could not be established.
     #[error("the host cannot be reached: {reason}")]
     HostNotReachable {
-        /// Why.
+        /// The network error.
         reason: String,
     },
-    /// The connection ended or stalled within a conversation.
+    /// The connection closed or timed out during an exchange.
     #[error("the connection broke: {reason}")]
     Broken {
-        /// Where and how.
+        /// The network error.
         reason: String,
     },
-    /// The server wants other credentials, or forbids it to these.
+    /// The credentials are missing, wrong or lack permission.
     #[error("authentication failed: {reason}")]
     AuthenticationFailed {
-        /// What the server said.
+        /// The server's response.
         reason: String,
     },
-    /// There is no repository, or it is not shown to these credentials.
+    /// The repository does not exist or is hidden from these credentials.
     #[error("not a repository: {reason}")]
     NotARepository {
         /// What was found instead.
         reason: String,
     },
-    /// The repository or server has something that is not supported.
+    /// The repository or server uses an unsupported feature.
     #[error("not supported: {what}")]
     Unsupported {
-        /// What.
+        /// The feature.
         what: String,
     },
-    /// The server has a problem of its own.
+    /// The server reported an internal error.
     #[error("the server answered {status}")]
     ServerError {
-        /// The status of HTTP.
+        /// The HTTP status code.
         status: u16,
     },
-    /// The server does not keep to Git's protocol.
-    #[error("unexpected answer of the server: {reason}")]
+    /// The server violated Git's protocol.
+    #[error("unexpected response from the server: {reason}")]
     Protocol {
-        /// Where and how.
+        /// The violation.
         reason: String,
     },
-    /// The repository, or what is kept of it in the working folder, lacks objects or has broken
-    /// ones.
+    /// The repository or its cache has missing or corrupt objects.
     #[error("damaged objects: {reason}")]
     Damaged {
         /// What is missing or broken.
@@ -121,40 +122,38 @@ pub enum GitErrorKind {
     /// Something is larger than [`crate::Limits`] allow.
     #[error("{what} is larger than {limit} bytes")]
     TooLarge {
-        /// What.
+        /// The oversized item.
         what: &'static str,
         /// The limit, in bytes.
         limit: u64,
     },
-    /// A file is to be written where the repository has something that is not a regular file, or
-    /// below such a thing.
+    /// A path or one of its parents is occupied by an entry of another type.
     #[error("{path} cannot be written: {by} is in the way")]
     Occupied {
         /// The path, with the base folder.
         path: FilePath,
-        /// What is there.
+        /// The type of the existing entry.
         by: &'static str,
     },
-    /// The branch is checked out in a repository with a work tree, which a push would put out of
-    /// step.
+    /// The branch is checked out in a work tree, which a push would make inconsistent.
     #[error(
         "the branch is checked out in this repository; use a bare one, or check out another there"
     )]
     CheckedOut,
-    /// The branch was there at the last call and is not any more. Its files are gone with it, so
-    /// that the caller has to bring all of them; the next call starts the branch anew.
+    /// The branch was deleted since the last call. The caller must resend all its files, and the
+    /// next call recreates the branch.
     #[error("the branch vanished from the remote")]
     BranchVanished,
-    /// The remote got commits of others while ours were on the way, at every try.
-    #[error("the remote has unknown commits, at {tries} tries")]
+    /// Every attempt conflicted with another push.
+    #[error("the remote has unknown commits after {tries} attempts")]
     UnknownCommits {
-        /// How often it was tried.
+        /// The number of attempts.
         tries: u32,
     },
-    /// The server refuses the push, though the branch has not moved: a hook, a protected branch.
+    /// The server rejected the push without a conflict, for example by a hook or branch protection.
     #[error("the server refuses the push: {reason}")]
     Refused {
-        /// What it said.
+        /// The server's reason.
         reason: String,
     },
 }

@@ -1,41 +1,50 @@
-//! Where an object of Kubernetes is in the repository:
-//! `[group/]version/resource/[namespace/]name.yaml`, without a group for the core's.
+//! Maps Kubernetes objects to paths: `[group/]version/resource/[namespace/]name.yaml`. The core
+//! group is omitted.
 //!
-//! A name may have what a file name may not, on Windows at least: `system:node`, `aux`. Such
-//! characters are written as `%` and the two digits of each byte, as in URLs. No name of
-//! Kubernetes has a `%`, so that the way back is unambiguous.
+//! Names that are invalid as file names on some system, such as `system:node` and `aux`, are
+//! percent-encoded. Kubernetes names cannot contain `%`, so decoding is unambiguous.
+//!
+//! ```
+//! use muster_gitfiles::{FilePath, ObjectName};
+//!
+//! let path = FilePath::new("rbac.authorization.k8s.io/v1/clusterroles/system%3Anode.yaml")?;
+//! let object = ObjectName::parse(&path).unwrap();
+//! assert_eq!(object.name, "system:node");
+//! assert_eq!(object.path()?, path);
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
 
 use std::fmt::Write as _;
 
 use crate::path::{FilePath, PathError, is_ignored_by_hfs, is_reserved};
 
-/// What every file ends in.
+/// The extension of every file.
 const SUFFIX: &str = ".yaml";
-/// The only version of the core group. What tells a path with a group from one without.
+/// The only version of the core group. It identifies paths without a group.
 const CORE_VERSION: &str = "v1";
 
-/// What names an object in the repository.
+/// Identifies an object in the repository.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct ObjectName {
-    /// The API group, empty for the core's.
+    /// The API group. Empty for the core group.
     pub group: String,
     /// The version, such as `v1`.
     pub version: String,
     /// The plural of the resource, such as `deployments`.
     pub resource: String,
-    /// The namespace, of objects that have one.
+    /// The namespace, unless the object is cluster-scoped.
     pub namespace: Option<String>,
     /// The name.
     pub name: String,
 }
 
 impl ObjectName {
-    /// The path of the object's file, below the base folder.
+    /// Returns the path of the object's file, relative to the base folder.
     ///
     /// # Errors
     ///
-    /// A part is empty, a name is too long for a file (250 bytes with what the encoding adds), or
-    /// group and version could not be told apart: a group `v1`, or a core group in another version.
+    /// Fails if a part is empty, the encoded name exceeds 250 bytes, or the path would be
+    /// ambiguous: a group named `v1`, or the core group in another version.
     pub fn path(&self) -> Result<FilePath, PathError> {
         let name = encode(&self.name, SUFFIX);
         let mut segments = Vec::with_capacity(5);
@@ -56,13 +65,13 @@ impl ObjectName {
             return Err(PathError { path, reason });
         }
         if self.group.is_empty() != (segments[0] == CORE_VERSION) {
-            let reason = "v1 is the core group's only version, and no group";
+            let reason = "v1 is reserved as the only version of the core group";
             return Err(PathError { path, reason });
         }
         FilePath::new(path)
     }
 
-    /// The object that `path` is for, if it is one that [`Self::path`] gives.
+    /// Reverses [`Self::path`]. Returns `None` for any other path.
     pub fn parse(path: &FilePath) -> Option<Self> {
         let mut segments: Vec<&str> = path.segments().collect();
         let name = decode(segments.pop()?.strip_suffix(SUFFIX)?)?;
@@ -83,12 +92,12 @@ impl ObjectName {
             namespace,
             name,
         };
-        // Another way to write the same name is a file of someone else.
+        // A different spelling of the same name is not our file.
         (parsed.path().as_ref() == Ok(path)).then_some(parsed)
     }
 }
 
-/// `text` as a segment that ends in `suffix`, so that the two together can be held everywhere.
+/// Encodes `text` so that it is a portable file name together with `suffix`.
 fn encode(text: &str, suffix: &str) -> String {
     let mut encoded = String::with_capacity(text.len());
     let last = text.char_indices().last().map(|(at, _)| at);
@@ -104,7 +113,7 @@ fn encode(text: &str, suffix: &str) -> String {
             encoded.push(character);
         }
     }
-    // What is left are names that mean something as a whole: devices, Git's own folder.
+    // Reserved names remain: devices and `.git`.
     if encoded.len() + suffix.len() <= 255 && FilePath::new(format!("{encoded}{suffix}")).is_err() {
         let mut characters = encoded.chars();
         if let Some(first) = characters.next() {
@@ -223,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_what_has_no_path_of_its_own() {
+    fn rejects_names_without_a_unique_path() {
         for (name, part) in [
             (object("v1", "pods", "x", "", "a"), "core group"),
             (object("", "v2", "pods", "", "a"), "core group"),
@@ -245,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn files_of_others_are_no_objects() {
+    fn foreign_files_are_not_objects() {
         for path in [
             "README.md",
             "a.yaml",

@@ -1,35 +1,35 @@
 //! Files on a branch of a Git repository, without a work tree and without the `git` program.
 //!
-//! A caller says what files are to hold; one commit on the remote's tip makes it so. Others may
-//! write to the same branch: what they pushed is what the commit is built on, and if they push in
-//! between, it is built anew. The repository is a server's (`http`, `https`, `git`) or a folder of
-//! this machine. All calls block.
+//! The caller gives the desired content of files, and the crate commits it on the remote's tip.
+//! Others may write to the same branch: after a conflict, the commit is rebuilt. The repository can
+//! be remote (`http`, `https`, `git`) or local. All calls block.
 //!
-//! | Module | What |
+//! | Module | Contents |
 //! |---|---|
-//! | [`branch`] | one writer: its files, its commits |
-//! | [`branches`] | who writes to which branch and folder in this process |
-//! | [`config`] | where, who, and how much |
-//! | [`path`] | paths that every system can hold |
-//! | [`layout`] | where an object of Kubernetes is in the repository |
-//! | [`mod@message`] | what a commit says of such objects |
-//! | [`error`] | what can go wrong |
-//! | [`pace`] | clock and waiting |
+//! | [`branch`] | reading and committing |
+//! | [`branches`] | the writers of this process |
+//! | [`config`] | settings and limits |
+//! | [`path`] | portable paths |
+//! | [`layout`] | paths of Kubernetes objects |
+//! | [`mod@message`] | commit messages for Kubernetes objects |
+//! | [`error`] | errors |
+//! | [`pace`] | time and randomness |
 //! | `tree` | changes to trees, blob by blob |
-//! | `objects`, `store` | objects read and written, and those kept of a remote |
-//! | `location`, `remote` | where a repository is, what is asked of it |
-//! | `local` | a repository of this machine |
-//! | `wire` | a repository of a server: Git's protocol over TCP and HTTP |
+//! | `objects`, `store` | the object database and the cache of a remote |
+//! | `location`, `remote` | repository URLs and the results of fetches and pushes |
+//! | `local` | local repositories |
+//! | `wire` | Git's protocol over TCP and HTTP |
 //!
-//! ```
-//! # fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! use muster_gitfiles::{Config, FilePath};
+//! ```no_run
+//! use muster_gitfiles::{Branch, Change, Config, FilePath};
 //!
-//! let mut config = Config::new("https://git.example.com/fleet.git", "main", "/tmp/git".into());
-//! config.base = Some(FilePath::new("clusters/c1")?);
-//! // Branches::open(config)?.commit(&changes, "message")? writes to it.
-//! # Ok(())
-//! # }
+//! let config = Config::new("https://git.example.com/fleet.git", "main", "cache".into());
+//! let branch = Branch::open(config)?;
+//! let path = FilePath::new("greeting.txt")?;
+//! let change = Change { path: path.clone(), content: Some(b"hello".to_vec()) };
+//! branch.commit(&[change], "Add a greeting")?;
+//! assert_eq!(branch.read(&path)?, Some(b"hello".to_vec()));
+//! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
 pub mod branch;
@@ -44,6 +44,7 @@ mod objects;
 pub mod pace;
 pub mod path;
 mod remote;
+mod shared;
 mod store;
 mod tree;
 mod wire;
@@ -54,6 +55,7 @@ pub use config::{Author, Config, Credentials, Limits};
 pub use error::{GitError, GitErrorKind};
 pub use layout::ObjectName;
 pub use message::{Operation, message};
+pub use muster_workqueue::Retry;
 pub use pace::{Pace, SystemPace};
 pub use path::{FilePath, PathError};
 pub use wire::check_authorities;

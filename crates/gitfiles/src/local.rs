@@ -1,5 +1,5 @@
-//! A repository of this machine, without Git's protocol: objects are written to where they belong,
-//! and the reference is moved under Git's own lock if it is what it was. Hooks do not run.
+//! Direct access to a local repository. Objects are written first, then the reference is compared
+//! and swapped under Git's lock. Hooks do not run.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,12 +12,12 @@ use gix_ref::{FullName, Target};
 
 use crate::error::{GitErrorKind, Result};
 use crate::objects::{HASH, NewObjects, Objects};
-use crate::remote::{Look, Pushed, Start};
+use crate::remote::{Pushed, RemoteState, Start};
 
-/// How long to wait for who holds the lock of a reference; Git itself waits 100 ms.
+/// How long to wait for a locked reference. Git waits 100 ms.
 const LOCK_WAIT: Duration = Duration::from_secs(1);
 
-/// A repository of this machine.
+/// A local repository.
 pub(crate) struct Local {
     git_dir: PathBuf,
     reference: FullName,
@@ -57,17 +57,17 @@ impl Local {
         })
     }
 
-    /// Looks at the branch.
-    pub(crate) fn look(&self) -> Result<Look> {
+    /// Reads the tip of the branch.
+    pub(crate) fn remote_state(&self) -> Result<RemoteState> {
         let start = match self.tip()? {
             Some(tip) => Start::Branch(tip),
             None => self.default_tip()?.map_or(Start::Empty, Start::Default),
         };
         let objects = Objects::open(&self.git_dir.join("objects"), self.object_bytes)?;
-        Ok(Look { start, objects })
+        Ok(RemoteState { start, objects })
     }
 
-    /// Moves the branch from `old` to `new`, if it is still there.
+    /// Moves the branch to `new` if it still points to `old`.
     pub(crate) fn push(
         &self,
         old: Option<ObjectId>,
@@ -79,7 +79,9 @@ impl Local {
         }
         Objects::open(&self.git_dir.join("objects"), self.object_bytes)?
             .write(objects)
-            .map_err(|reason| GitErrorKind::Refused { reason })?;
+            .map_err(|error| GitErrorKind::Refused {
+                reason: error.to_string(),
+            })?;
         let expected = match old {
             Some(old) => PreviousValue::MustExistAndMatch(Target::Object(old)),
             None => PreviousValue::MustNotExist,
@@ -105,7 +107,7 @@ impl Local {
 
     fn refs(&self) -> gix_ref::file::Store {
         let options = gix_ref::store::init::Options {
-            // A log entry needs a name of who pushed; the commit has it already.
+            // A reflog entry would only repeat the commit's author.
             write_reflog: gix_ref::store::WriteReflog::Disable,
             ..Default::default()
         };
@@ -116,7 +118,7 @@ impl Local {
         self.resolve(&self.reference)
     }
 
-    /// The tip of what HEAD names.
+    /// Returns the tip of the default branch.
     fn default_tip(&self) -> Result<Option<ObjectId>> {
         match self.target("HEAD")? {
             Some(Target::Object(id)) => Ok(Some(id)),
@@ -168,7 +170,7 @@ fn read_config(git_dir: &Path) -> Result<gix_config::File> {
     };
     let text = match fs::read_to_string(&path) {
         Ok(text) => text,
-        // Git does without one, too.
+        // Git does not require a config file either.
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
         Err(error) => return Err(unreadable(error.to_string())),
     };
@@ -194,7 +196,7 @@ fn check_format(git_dir: &Path) -> Result<()> {
 
 fn is_bare(git_dir: &Path) -> Result<bool> {
     let is_bare = read_config(git_dir)?.boolean("core.bare").ok().flatten();
-    // As Git does: what is not said is told by the name.
+    // Without the setting, infer it from the folder name, as Git does.
     Ok(is_bare.unwrap_or_else(|| !git_dir.ends_with(".git")))
 }
 
@@ -222,28 +224,28 @@ mod tests {
         }
         fs::write(file("HEAD"), "ref: refs/heads/main\n").unwrap();
         let local = Local::open(folder.path(), "refs/heads/main", 1 << 20).unwrap();
-        assert_eq!(local.look().unwrap().start, Start::Empty);
+        assert_eq!(local.remote_state().unwrap().start, Start::Empty);
 
         let [(a, of_a), (b, of_b), (c, of_c)] = ["a", "b", "c"].map(commit);
         assert_eq!(local.push(None, a, &of_a).unwrap(), Pushed::Done);
         assert_eq!(local.push(None, b, &of_b).unwrap(), Pushed::Moved);
-        assert_eq!(local.look().unwrap().start, Start::Branch(a));
+        assert_eq!(local.remote_state().unwrap().start, Start::Branch(a));
         assert_eq!(local.push(Some(a), b, &of_b).unwrap(), Pushed::Done);
         assert_eq!(local.push(Some(a), c, &of_c).unwrap(), Pushed::Moved);
-        assert_eq!(local.look().unwrap().start, Start::Branch(b));
+        assert_eq!(local.remote_state().unwrap().start, Start::Branch(b));
 
         let other = Local::open(folder.path(), "refs/heads/other", 1 << 20).unwrap();
-        assert_eq!(other.look().unwrap().start, Start::Default(b));
+        assert_eq!(other.remote_state().unwrap().start, Start::Default(b));
         fs::remove_file(file("refs/heads/main")).unwrap();
         assert_eq!(local.push(Some(b), c, &of_c).unwrap(), Pushed::Vanished);
-        assert_eq!(local.look().unwrap().start, Start::Empty);
+        assert_eq!(local.remote_state().unwrap().start, Start::Empty);
 
         fs::create_dir_all(file("refs/heads")).unwrap();
         fs::write(file("refs/heads/main"), "ref: refs/heads/other\n").unwrap();
-        let error = local.look().err().unwrap();
+        let error = local.remote_state().err().unwrap();
         assert!(matches!(error, GitErrorKind::Unsupported { .. }), "{error}");
         fs::write(file("refs/heads/main"), "nonsense\n").unwrap();
-        let error = local.look().err().unwrap();
+        let error = local.remote_state().err().unwrap();
         assert!(matches!(error, GitErrorKind::Damaged { .. }), "{error}");
     }
 }

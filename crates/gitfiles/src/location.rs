@@ -1,4 +1,4 @@
-//! Where a repository is: what a URL or a path says.
+//! Parses repository URLs and paths.
 
 use std::path::PathBuf;
 
@@ -6,27 +6,27 @@ use url::Url;
 
 use crate::error::{GitErrorKind, Result};
 
-/// Git's own port.
+/// The default port of `git://`.
 const DAEMON_PORT: u16 = 9418;
 
-/// Where a repository is.
+/// The location of a repository.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Location {
-    /// On this machine.
+    /// A local path.
     Path(PathBuf),
-    /// At a `git daemon`.
+    /// A `git daemon`.
     Daemon {
-        /// Name or address; of IPv6 without brackets.
+        /// Host name or address. IPv6 addresses have no brackets.
         host: String,
         port: u16,
         path: String,
     },
-    /// At an HTTP server, without a slash at the end.
+    /// An HTTP URL without a trailing slash.
     Http(Url),
 }
 
 impl Location {
-    /// Reads `text`, which is a URL if it has a scheme, and else a path.
+    /// Parses a URL, or a path if there is no scheme.
     pub(crate) fn parse(text: &str) -> Result<Self> {
         if !text.contains("://") {
             return Self::parse_path(text);
@@ -34,7 +34,7 @@ impl Location {
         let mut url = Url::parse(text).map_err(|error| refused(&error.to_string()))?;
         if !url.username().is_empty() || url.password().is_some() {
             return Err(refused(
-                "it has credentials in it, which belong in credentials",
+                "it contains credentials; set them in credentials instead",
             ));
         }
         if url.query().is_some() || url.fragment().is_some() {
@@ -44,8 +44,8 @@ impl Location {
             "file" => url
                 .to_file_path()
                 .map(Self::Path)
-                .map_err(|()| refused("it is no path of this machine")),
-            // Whether the server would decode it is not said anywhere.
+                .map_err(|()| refused("it is not a local path")),
+            // The protocol does not specify whether the server decodes the path.
             "git" if url.path().contains('%') => Err(refused(
                 "its path has spaces or characters that need an encoding",
             )),
@@ -85,7 +85,7 @@ impl Location {
             .map_err(|error| refused(&error.to_string()))
     }
 
-    /// Equal for texts that surely mean the same repository.
+    /// Returns a key that is equal only for the same repository.
     pub(crate) fn key(&self) -> String {
         match self {
             Self::Path(path) => {
@@ -102,19 +102,18 @@ impl Location {
         }
     }
 
-    /// Equal also for texts that mean the same repository with nearly every server: with and
-    /// without `.git` at the end.
+    /// Like the key, but ignores a `.git` suffix, as almost all servers do.
     pub(crate) fn loose_key(&self) -> String {
         let key = self.key();
         key.strip_suffix(".git").map(str::to_owned).unwrap_or(key)
     }
 
-    /// Whether there is a way to show it credentials.
+    /// Returns whether the transport supports credentials.
     pub(crate) const fn takes_credentials(&self) -> bool {
         matches!(self, Self::Http(_))
     }
 
-    /// Whether it is on this machine.
+    /// Returns whether the repository is local.
     pub(crate) const fn is_local(&self) -> bool {
         matches!(self, Self::Path(_))
     }
@@ -129,7 +128,7 @@ fn refused(reason: &str) -> GitErrorKind {
     }
 }
 
-/// `url` without what may be a password in it.
+/// Returns `url` without any credentials.
 pub(crate) fn redacted(url: &str) -> String {
     let Some((scheme, rest)) = url.split_once("://") else {
         return match url.rsplit_once('@') {
@@ -137,7 +136,7 @@ pub(crate) fn redacted(url: &str) -> String {
             _ => url.to_owned(),
         };
     };
-    // Not only up to the first slash: who writes a password into a URL may forget to encode it.
+    // Search past the first slash, because the password may not be encoded.
     match rest.rsplit_once('@') {
         Some((_, host)) => format!("{scheme}://…@{host}"),
         None => url.to_owned(),
@@ -209,7 +208,7 @@ mod tests {
             ("https://", "empty host"),
             ("git:///a", "no host"),
             ("git://host/a b", "need an encoding"),
-            ("file://host/a", "no path of this machine"),
+            ("file://host/a", "not a local path"),
         ] {
             let error = Location::parse(text).expect_err(text).to_string();
             assert!(

@@ -1,20 +1,28 @@
-//! What a commit says of the objects in it.
+//! Commit messages for Kubernetes objects.
+//!
+//! ```
+//! use muster_gitfiles::{FilePath, ObjectName, Operation, message};
+//!
+//! let web = ObjectName::parse(&FilePath::new("apps/v1/deployments/prod/web.yaml")?).unwrap();
+//! assert_eq!(message(&[(Operation::Create, web)]), "[CREATE] apps/v1/deployments/prod/web");
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
 
 use std::fmt;
 
 use crate::layout::ObjectName;
 
-/// How many objects a message lists.
+/// Maximum number of objects listed in a message.
 const LISTED: usize = 100;
 
-/// What happened to an object.
+/// The kind of change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Operation {
-    /// It is new.
+    /// The object was created.
     Create,
-    /// It changed.
+    /// The object was updated.
     Update,
-    /// It is gone.
+    /// The object was deleted.
     Delete,
 }
 
@@ -28,7 +36,7 @@ impl fmt::Display for Operation {
     }
 }
 
-/// The message for a commit of `objects`.
+/// Returns the message for a commit of `objects`.
 ///
 /// One object is a line, such as `[CREATE] apps/v1/deployments/prod/web`. Several are counted in the
 /// first line and listed below it, up to 100.
@@ -78,7 +86,7 @@ fn shown(object: &ObjectName) -> String {
         Some(object.name.as_str()),
     ];
     let path = parts.into_iter().flatten().collect::<Vec<_>>().join("/");
-    // A name must not begin a line of its own.
+    // A name must not be able to inject a line.
     let mut text = String::with_capacity(path.len());
     for character in path.chars() {
         if character.is_control() {

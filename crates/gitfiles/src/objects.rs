@@ -1,4 +1,4 @@
-//! Objects of a repository: those it has, and those of a commit to come.
+//! Existing objects of a repository, and the new objects of a commit.
 
 use std::collections::HashSet;
 use std::path::Path;
@@ -69,22 +69,22 @@ impl Objects {
             })
     }
 
-    /// Writes `new` as loose objects, what is pointed to before what points to it.
-    pub(crate) fn write(&self, new: &NewObjects) -> Result<(), String> {
+    /// Writes `new` as loose objects, children before their parents.
+    pub(crate) fn write(&self, new: &NewObjects) -> std::io::Result<()> {
         for object in &new.objects {
             self.database
                 .write_buf_with_known_id(object.kind, &object.bytes, object.id)
-                .map_err(|error| error.to_string())?;
+                .map_err(|error| std::io::Error::other(error.to_string()))?;
         }
         Ok(())
     }
 
-    /// What one object may have, in bytes.
+    /// Returns the size limit of an object, in bytes.
     pub(crate) const fn object_bytes(&self) -> usize {
         self.object_bytes
     }
 
-    /// For looking up what a thin pack builds on.
+    /// Returns the database, for resolving the bases of a thin pack.
     pub(crate) const fn database(&self) -> &gix_odb::Handle {
         &self.database
     }
@@ -96,7 +96,7 @@ struct NewObject {
     bytes: Vec<u8>,
 }
 
-/// The objects of a commit to come, each once. They are in memory only until they are pushed.
+/// The deduplicated objects of a new commit, held in memory until it is pushed.
 #[derive(Default)]
 pub(crate) struct NewObjects {
     objects: Vec<NewObject>,
@@ -104,7 +104,7 @@ pub(crate) struct NewObjects {
 }
 
 impl NewObjects {
-    /// Takes in an object and gives back its id.
+    /// Adds an object and returns its id.
     pub(crate) fn add(&mut self, kind: Kind, bytes: &[u8]) -> Result<ObjectId> {
         let id = id_of(kind, bytes)?;
         if self.known.insert(id) {
@@ -114,7 +114,7 @@ impl NewObjects {
         Ok(id)
     }
 
-    /// All of them as a pack.
+    /// Encodes the objects as a pack.
     pub(crate) fn pack(&self) -> Result<Vec<u8>> {
         let failed = |error: gix_object::bstr::BString| GitErrorKind::Damaged {
             reason: format!("the pack of new objects: {error}"),
@@ -139,15 +139,15 @@ impl NewObjects {
     }
 }
 
-/// What `git hash-object` gives.
+/// Computes an id like `git hash-object`.
 pub(crate) fn id_of(kind: Kind, bytes: &[u8]) -> Result<ObjectId> {
     gix_object::compute_hash(HASH, kind, bytes).map_err(|error| GitErrorKind::Damaged {
-        // The hash detects bytes that were made to collide.
+        // Hashing fails on a SHA-1 collision attack.
         reason: format!("a {kind} cannot be hashed: {error}"),
     })
 }
 
-/// Reads `id` from the text that Git has for it.
+/// Parses a hexadecimal id.
 pub(crate) fn parse_id(hex: &[u8]) -> Option<ObjectId> {
     // 64 digits would be an id of SHA-256.
     (hex.len() == HASH.len_in_hex())

@@ -1,4 +1,4 @@
-//! Clock and waiting, so that tests need neither.
+//! Time and randomness, replaceable in tests.
 
 use std::fmt;
 use std::time::{Duration, SystemTime};
@@ -6,17 +6,17 @@ use std::time::{Duration, SystemTime};
 use muster_workqueue::BackoffPolicy;
 use rand::Rng as _;
 
-/// What a writer asks for time and chance.
+/// A source of time and randomness.
 pub trait Pace: fmt::Debug + Send + Sync {
-    /// The time of a commit.
+    /// Returns the time for a commit.
     fn now(&self) -> SystemTime;
     /// Blocks the thread.
     fn sleep(&self, wait: Duration);
-    /// A number from 0 up to, not including, 1.
-    fn chance(&self) -> f64;
+    /// Returns a random number in `0.0..1.0`.
+    fn random(&self) -> f64;
 }
 
-/// The system's clock and chance.
+/// The system's clock and random numbers.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SystemPace;
 
@@ -27,23 +27,23 @@ impl Pace for SystemPace {
 
     #[expect(
         clippy::disallowed_methods,
-        reason = "the calls of this crate block; they run on a thread that is for it"
+        reason = "the calls of this crate block; callers use a blocking thread"
     )]
     fn sleep(&self, wait: Duration) {
         std::thread::sleep(wait);
     }
 
-    fn chance(&self) -> f64 {
+    fn random(&self) -> f64 {
         rand::rng().random()
     }
 }
 
-/// The wait after try number `tried`, from 1 on: between half and all of `first`, doubled with
-/// each try, 30 s at most.
-pub(crate) fn back_off(first: Duration, tried: u32, chance: f64) -> Duration {
+/// Returns the delay after attempt `tried`, counted from 1. It starts at `first`, doubles up to 30
+/// s, and has up to 50% jitter.
+pub(crate) fn back_off(first: Duration, tried: u32, random: f64) -> Duration {
     BackoffPolicy::new(first, Duration::from_secs(30))
         .delay(tried)
-        .mul_f64(0.5 + chance / 2.0)
+        .mul_f64(0.5 + random / 2.0)
 }
 
 #[cfg(test)]
@@ -52,7 +52,7 @@ mod tests {
 
     #[test]
     fn waits_double_and_are_bounded() {
-        let wait = |tried, chance| back_off(Duration::from_millis(200), tried, chance);
+        let wait = |tried, random| back_off(Duration::from_millis(200), tried, random);
         assert_eq!(wait(1, 0.0), Duration::from_millis(100));
         assert_eq!(wait(2, 0.0), Duration::from_millis(200));
         assert_eq!(wait(2, 0.5), Duration::from_millis(300));

@@ -1,48 +1,56 @@
-//! Paths of files in a repository that every system which may clone it can hold.
+//! File paths that are valid on every system that may clone the repository.
+//!
+//! ```
+//! use muster_gitfiles::FilePath;
+//!
+//! assert_eq!(FilePath::new("apps/web.yaml")?.segments().count(), 2);
+//! assert!(FilePath::new("../web.yaml").is_err());
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
 
 use std::fmt;
 
-/// What one segment may have in bytes on the common file systems.
+/// Maximum length of a segment on common file systems, in bytes.
 const SEGMENT_BYTES: usize = 255;
-/// What a path may have in bytes on Linux, with room for where the clone lies.
+/// Linux's path limit in bytes, minus room for the location of the clone.
 const PATH_BYTES: usize = 3840;
 
 /// A path of a file or folder, relative, with `/` between its segments.
 ///
-/// What cannot be held by Git, or by Windows or macOS when the repository is cloned there, is
-/// refused and never rewritten: two names must not end in one file. Refused are
+/// Paths that are invalid in Git, on Windows or on macOS are rejected. They are never rewritten,
+/// which could map two names to one file. This excludes:
 ///
 /// - absolute paths, empty segments, `.` and `..`;
-/// - `.git` in every form that a file system takes for it (`.GIT`, `git~1`);
+/// - `.git` and its aliases (`.GIT`, `git~1`);
 /// - backslashes, control characters and the other characters that Windows reserves
 ///   (`< > : " | ? *`), so that a Kubernetes name such as `system:node` needs an encoding, see
 ///   [`crate::layout`];
 /// - segments that end in a dot or a space, which Windows cuts off;
 /// - names of devices on Windows (`con`, `aux.yaml`);
-/// - characters that macOS does not see in names, where they could hide a `.git`;
+/// - characters that macOS ignores, which could hide a `.git`;
 /// - segments above 255 bytes, paths above 3,840.
 ///
-/// Names that differ in case only are let through. Git and Linux hold them both; where a clone
-/// cannot, `git clone` warns.
+/// Names that differ only in case are allowed. Git and Linux support them, and `git clone` warns
+/// elsewhere.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct FilePath(String);
 
-/// A path is refused.
+/// An invalid path.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("path {path:?} is refused: {reason}")]
 pub struct PathError {
     /// The path.
     pub path: String,
-    /// What is wrong with it.
+    /// Why it is invalid.
     pub reason: &'static str,
 }
 
 impl FilePath {
-    /// Takes `path` if it can be held everywhere.
+    /// Validates a path.
     ///
     /// # Errors
     ///
-    /// It cannot.
+    /// Fails if the path is not portable.
     pub fn new(path: impl Into<String>) -> Result<Self, PathError> {
         let path = path.into();
         let refused = if path.is_empty() {
@@ -60,21 +68,21 @@ impl FilePath {
         }
     }
 
-    /// The path as text.
+    /// Returns the path as a string.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    /// Its names, the folders first.
+    /// Iterates over the segments.
     pub fn segments(&self) -> impl Iterator<Item = &str> {
         self.0.split('/')
     }
 
-    /// This path below `base`, or as it is where there is no base.
+    /// Joins this path to `base`, if there is one.
     ///
     /// # Errors
     ///
-    /// Both together are too long.
+    /// Fails if the result is too long.
     pub fn below(&self, base: Option<&Self>) -> Result<Self, PathError> {
         match base {
             Some(base) => Self::new(format!("{base}/{self}")),
@@ -82,7 +90,7 @@ impl FilePath {
         }
     }
 
-    /// Whether this folder is `other`, or has it below it.
+    /// Returns whether this path equals `other` or is one of its parents.
     pub fn contains(&self, other: &Self) -> bool {
         other
             .0
@@ -102,7 +110,7 @@ pub(crate) fn is_reserved(character: char) -> bool {
     character.is_control() || matches!(character, '<' | '>' | ':' | '"' | '|' | '?' | '*' | '\\')
 }
 
-/// Whether Windows takes a file of this name for a device, whatever comes after the first dot.
+/// Returns whether Windows treats this name as a device, regardless of its extension.
 pub(crate) fn is_device(name: &str) -> bool {
     let stem = name.split('.').next().unwrap_or(name).trim_end_matches(' ');
     let stem = stem.to_ascii_lowercase();
@@ -139,7 +147,7 @@ fn refused_segment(segment: &str) -> Option<&'static str> {
     } else if segment.contains('\\') {
         Some("it has a backslash")
     } else if segment.contains(is_reserved) {
-        Some("it has a character that Windows cannot hold")
+        Some("it has a character that Windows does not allow")
     } else if segment.contains(is_ignored_by_hfs) {
         Some("it has a character that macOS ignores")
     } else if segment.eq_ignore_ascii_case(".git") || segment.eq_ignore_ascii_case("git~1") {
@@ -158,7 +166,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn takes_what_every_system_can_hold() {
+    fn accepts_portable_paths() {
         for path in [
             "a",
             "a/b.yaml",
@@ -178,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_what_leaves_the_folder_or_cannot_be_held() {
+    fn rejects_escaping_and_unportable_paths() {
         for (path, part) in [
             ("", "empty"),
             ("/a", "absolute"),
@@ -191,10 +199,10 @@ mod tests {
             ("a/.git/config", "Git's own"),
             (".GIT", "Git's own"),
             ("a/Git~1/b", "Git's own"),
-            ("system:node.yaml", "Windows cannot"),
-            ("a\nb", "Windows cannot"),
-            ("a\0b", "Windows cannot"),
-            ("a?/b", "Windows cannot"),
+            ("system:node.yaml", "Windows does not allow"),
+            ("a\nb", "Windows does not allow"),
+            ("a\0b", "Windows does not allow"),
+            ("a?/b", "Windows does not allow"),
             (".git./b", "dot or a space"),
             ("a /b", "dot or a space"),
             ("con", "device"),

@@ -1,17 +1,17 @@
-//! What a branch asks of a repository, wherever it is.
+//! The results of fetches and pushes, for any kind of repository.
 
 use gix_hash::ObjectId;
 
 use crate::objects::Objects;
 
-/// What the next commit builds on.
+/// The parent of the next commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Start {
     /// The tip of the branch.
     Branch(ObjectId),
-    /// There is no such branch: the tip of the default branch.
+    /// The tip of the default branch, because the branch does not exist.
     Default(ObjectId),
-    /// There is neither.
+    /// Neither branch exists.
     Empty,
 }
 
@@ -24,7 +24,7 @@ impl Start {
         }
     }
 
-    /// What the branch points to.
+    /// Returns the tip of the branch, if it exists.
     pub(crate) const fn branch(self) -> Option<ObjectId> {
         match self {
             Self::Branch(tip) => Some(tip),
@@ -33,21 +33,21 @@ impl Start {
     }
 }
 
-/// What a look at the remote gives.
-pub(crate) struct Look {
-    /// Where to begin.
+/// The state of the remote.
+pub(crate) struct RemoteState {
+    /// The parent of the next commit.
     pub(crate) start: Start,
     /// The objects, with all of that commit's trees.
     pub(crate) objects: Objects,
 }
 
-/// What became of a push that nobody refused.
+/// The result of a push that was not rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Pushed {
     /// The branch points to the new commit.
     Done,
-    /// It pointed to another commit than the one that was built on.
+    /// Another push moved the branch first.
     Moved,
-    /// It was there and is not any more.
+    /// The branch was deleted.
     Vanished,
 }

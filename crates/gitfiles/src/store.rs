@@ -1,4 +1,4 @@
-//! The objects of a remote that are kept on this machine.
+//! The local cache of a remote's objects.
 //!
 //! ```text
 //! {work_dir}/{hash of url and branch}/
@@ -7,8 +7,7 @@
 //!   objects/    packs
 //! ```
 //!
-//! All of it can be got again: whatever seems wrong is dropped, and the next look at the remote
-//! begins with nothing.
+//! If anything looks wrong, the cache is cleared and fetched again.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, BufRead, Write};
@@ -29,8 +28,8 @@ pub(crate) struct Store {
 
 impl Drop for Store {
     fn drop(&mut self) {
-        // Closing the file is not enough: a process that is just being started by another thread
-        // has it, too, until it is under way. If this fails, closing is what is left.
+        // Unlock explicitly, because a child process that is being spawned shares the descriptor
+        // until it execs. If this fails, closing the file is the fallback.
         let _ = self.lock.unlock();
     }
 }
@@ -60,7 +59,7 @@ impl Store {
         self.folder.join("objects")
     }
 
-    /// The objects as they are now.
+    /// Opens the cached objects.
     pub(crate) fn objects(&self, limits: &Limits) -> Result<Objects> {
         let folder = self.objects_folder();
         let packs = folder.join("pack");
@@ -70,7 +69,7 @@ impl Store {
         Objects::open(&folder, limits.object_bytes)
     }
 
-    /// The commit whose tree is here.
+    /// Returns the commit whose tree is fully cached.
     pub(crate) fn tip(&self) -> Result<Option<ObjectId>> {
         let path = self.folder.join("tip");
         match fs::read(&path) {
@@ -80,7 +79,7 @@ impl Store {
         }
     }
 
-    /// Notes that the tree of `tip` is here, or that none is known to be.
+    /// Records which commit's tree is fully cached, if any.
     pub(crate) fn set_tip(&self, tip: Option<ObjectId>) -> Result<()> {
         let path = self.folder.join("tip");
         match tip {
@@ -97,16 +96,16 @@ impl Store {
         }
     }
 
-    /// Takes in a pack, which may build on objects that are here already.
+    /// Adds a pack, which may refer to cached objects.
     ///
     /// # Errors
     ///
-    /// `Ok(Err(text))` if it is the pack that is wrong, or reading it.
+    /// The outer error is a problem with the cache. The inner one is an invalid or unreadable pack.
     pub(crate) fn add_pack(
         &self,
         pack: &mut dyn BufRead,
         limits: &Limits,
-    ) -> Result<Result<(), String>> {
+    ) -> Result<io::Result<()>> {
         let objects = self.objects(limits)?;
         let packs = self.objects_folder().join("pack");
         let options = gix_pack::bundle::write::Options {
@@ -136,7 +135,10 @@ impl Store {
                 }
                 Ok(Ok(()))
             }
-            Err(error) => Ok(Err(format!("{error:#}"))),
+            Err(error) => Ok(Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                format!("{error:#}"),
+            ))),
         }
     }
 
@@ -157,7 +159,7 @@ impl Store {
         }
     }
 
-    /// Drops all that is kept.
+    /// Clears the cache.
     pub(crate) fn clear(&self) -> Result<()> {
         self.set_tip(None)?;
         let objects = self.objects_folder();
@@ -191,7 +193,7 @@ mod tests {
         let error = Store::open(folder.path(), "key").err().unwrap();
         assert!(matches!(error, GitErrorKind::FolderInUse { .. }), "{error}");
         Store::open(folder.path(), "another").unwrap();
-        // As a process has it that is just being started.
+        // Simulate a child process that inherited the descriptor.
         let inherited = store.lock.try_clone().unwrap();
         drop(store);
         Store::open(folder.path(), "key").unwrap();

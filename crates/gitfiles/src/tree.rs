@@ -1,5 +1,5 @@
-//! Changes of files to a tree, without a work tree: only the folders on the way to a change are
-//! read and written.
+//! Applies file changes to a tree without a work tree. Only the parents of changed files are read
+//! and written.
 
 use std::collections::BTreeMap;
 
@@ -12,10 +12,10 @@ use crate::error::{GitErrorKind, Result};
 use crate::objects::{HASH, NewObjects, Objects, id_of};
 use crate::path::FilePath;
 
-/// Full paths and what they are to hold; nothing to delete the file.
+/// The desired content by full path. `None` deletes the file.
 pub(crate) type Wanted<'a> = BTreeMap<FilePath, Option<&'a [u8]>>;
 
-/// What came of the changes.
+/// The result of applying changes.
 pub(crate) struct Edited {
     /// The new tree of the repository.
     pub(crate) root: ObjectId,
@@ -25,8 +25,8 @@ pub(crate) struct Edited {
     pub(crate) objects: NewObjects,
 }
 
-/// Makes the files of the tree `root` be as wanted. Equal bytes are no change, nor is the
-/// deletion of what is not there. A file keeps its mode, and everything else is left as it is.
+/// Applies the changes to the tree `root`. Identical content and deletions of missing files do not
+/// count. Files keep their mode.
 pub(crate) fn apply(
     objects: &Objects,
     root: Option<ObjectId>,
@@ -47,7 +47,7 @@ pub(crate) fn apply(
     let tree = edit.folder(root, &top)?;
     let root = match tree {
         Some(tree) => tree,
-        // Git has no empty folders, but for the root.
+        // Only the root tree may be empty.
         None => edit.new.add(Kind::Tree, &[])?,
     };
     Ok(Edited {
@@ -57,7 +57,8 @@ pub(crate) fn apply(
     })
 }
 
-/// What is wanted of one name in a folder. Both may be: a file that makes way for a folder.
+/// The changes for one name in a folder. A file can be deleted and a folder created under the same
+/// name.
 #[derive(Default)]
 struct Node<'a> {
     file: Option<(&'a FilePath, Option<&'a [u8]>)>,
@@ -83,7 +84,7 @@ struct Edit<'o> {
 }
 
 impl Edit<'_> {
-    /// The tree that comes of the folder `id`, if anything is left in it.
+    /// Applies the changes to the folder `id`. Returns `None` if it becomes empty.
     fn folder(&mut self, id: Option<ObjectId>, wanted: &Node<'_>) -> Result<Option<ObjectId>> {
         let before = entries(self.objects, id)?;
         let mut entries = before.clone();
@@ -138,7 +139,7 @@ impl Edit<'_> {
         let below = match entries.get(name) {
             None => None,
             Some((mode, id)) if mode.is_tree() => Some(*id),
-            // Nothing of ours can be below it, hence nothing is to be deleted there.
+            // It cannot contain our files, so there is nothing to delete.
             Some((mode, _)) => {
                 return match node.first_write() {
                     Some(path) => Err(occupied(path, *mode)),
@@ -240,8 +241,8 @@ pub(crate) fn read(objects: &Objects, root: ObjectId, path: &FilePath) -> Result
     }
 }
 
-/// The regular files below `base`, as paths relative to it, sorted. Those whose names could not
-/// have been written here are left out.
+/// Lists the regular files below `base` as sorted relative paths, skipping names that are not
+/// portable.
 pub(crate) fn files(
     objects: &Objects,
     root: ObjectId,
@@ -254,7 +255,7 @@ pub(crate) fn files(
             _ => return Ok(Vec::new()),
         },
     };
-    // A tree that holds another many times over may list more than there is memory.
+    // A tree that repeats a subtree can list more paths than fit in memory.
     let mut bytes_left = objects.object_bytes();
     let mut found = Vec::new();
     let mut folders = vec![(String::new(), top)];
@@ -269,7 +270,7 @@ pub(crate) fn files(
                     what: "the list of files",
                     limit: objects.object_bytes() as u64,
                 })?;
-            // Also bounds how deep a tree is followed that was made to go on forever.
+            // The path limit also bounds the depth of a malicious tree.
             let Ok(path) = FilePath::new(path) else {
                 continue;
             };

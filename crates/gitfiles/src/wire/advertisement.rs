@@ -1,4 +1,4 @@
-//! What a server shows of its references before anything is asked for, gitprotocol-pack(5).
+//! Parses the reference advertisement; see gitprotocol-pack(5).
 
 use std::io::{self, Read};
 
@@ -8,12 +8,12 @@ use super::packet::{self, Packet};
 use crate::error::{GitErrorKind, Result};
 use crate::objects::parse_id;
 
-/// What is of interest in it. The rest is read and dropped, however many branches there are.
+/// The parts of an advertisement that we need. Other references are skipped.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Advertisement {
-    /// The tip of the branch that was asked for.
+    /// The tip of the requested branch.
     pub(crate) branch: Option<ObjectId>,
-    /// The tip of the default branch. Servers show it to readers only.
+    /// The tip of the default branch. It is advertised only for fetches.
     pub(crate) head: Option<ObjectId>,
     capabilities: Vec<String>,
 }
@@ -60,14 +60,14 @@ impl Advertisement {
             match &name[1..] {
                 b"HEAD" => read.head = Some(id),
                 name if name == reference.as_bytes() => read.branch = Some(id),
-                // With the line of an empty repository, `capabilities^{}`, among them.
+                // This includes `capabilities^{}`, the only line of an empty repository.
                 _ => {}
             }
         }
         Ok(read)
     }
 
-    /// Whether the server can do `capability`.
+    /// Returns whether the server supports `capability`.
     pub(crate) fn can(&self, capability: &str) -> bool {
         self.capabilities.iter().any(|known| known == capability)
     }
@@ -86,7 +86,7 @@ impl Advertisement {
     }
 }
 
-/// What an error while reading means.
+/// Classifies a read error.
 pub(crate) fn broken(error: &io::Error) -> GitErrorKind {
     if error.kind() == io::ErrorKind::InvalidData {
         GitErrorKind::Protocol {

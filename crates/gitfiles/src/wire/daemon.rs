@@ -1,4 +1,4 @@
-//! Conversations with a `git daemon`, gitprotocol-pack(5): one connection, no credentials.
+//! The `git://` transport: one connection, no credentials. See gitprotocol-pack(5).
 
 use std::io::{Read, Write as _};
 
@@ -6,7 +6,8 @@ use tokio::net::TcpStream;
 
 use super::advertisement::broken;
 use super::net::{Blocking, Waiter};
-use super::{Conversation, Service, packet};
+use super::packet;
+use super::transport::{Conversation, Service};
 use crate::config::Limits;
 use crate::error::Result;
 

@@ -1,4 +1,5 @@
-//! Conversations over HTTP, gitprotocol-http(5): one request to look, one to fetch or push.
+//! The HTTP transport: one request to discover references, one to fetch or push. See
+//! gitprotocol-http(5).
 
 use std::io::{self, Read};
 use std::path::Path;
@@ -18,14 +19,14 @@ use url::Url;
 use super::advertisement::broken;
 use super::net::{Stream, Waiter};
 use super::packet::{self, Packet};
-use super::{Conversation, Service};
+use super::transport::{Conversation, Service};
 use crate::config::{Credentials, Limits};
 use crate::error::{GitErrorKind, Result};
 
-/// As many as the git program follows.
+/// The same limit as git's.
 const REDIRECTS: usize = 20;
 
-/// How to talk to an HTTP server.
+/// The settings for HTTP requests.
 pub(super) struct Client<'c> {
     pub(super) credentials: &'c Credentials,
     pub(super) authorities: Option<&'c Path>,
@@ -33,7 +34,7 @@ pub(super) struct Client<'c> {
 }
 
 impl Client<'_> {
-    /// Looks at the repository at `url`.
+    /// Requests the advertisement of the repository at `url`.
     pub(super) fn open(&self, url: &Url, service: Service) -> Result<Box<dyn Conversation>> {
         let mut base = url.clone();
         let mut with_credentials = true;
@@ -111,7 +112,7 @@ impl Client<'_> {
                         .await
                         .map_err(io::Error::other)?;
                 tokio::spawn(async move {
-                    // Its error comes out of the request or the body, too.
+                    // Connection errors also surface in the request or the body.
                     let _ = connection.await;
                 });
                 sender.send_request(request).await.map_err(io::Error::other)
@@ -193,7 +194,7 @@ impl Conversation for HttpConversation {
     fn advertisement(&mut self) -> Result<&mut dyn Read> {
         if !self.begun {
             self.begun = true;
-            // A section that says what it is comes first.
+            // The first section names the service.
             let expected = format!("# service={}", self.service.name());
             match packet::read(&mut self.body).map_err(|error| broken(&error))? {
                 Packet::Line(line) if line.trim_ascii_end() == expected.as_bytes() => {}
@@ -236,7 +237,7 @@ fn target(base: &Url, rest: &str) -> String {
     format!("{}{rest}", base.path().trim_end_matches('/'))
 }
 
-/// Where the repository is that was asked for at `base`.
+/// Returns the repository URL that a redirect points to.
 fn redirected(base: &Url, service: Service, location: Option<&str>) -> Result<Url> {
     let protocol = |reason: String| GitErrorKind::Protocol { reason };
     let location = location.ok_or_else(|| protocol("a redirect to nowhere".to_owned()))?;
@@ -257,18 +258,18 @@ fn redirected(base: &Url, service: Service, location: Option<&str>) -> Result<Ur
         .strip_suffix("/info/refs")
         .filter(|_| next.query() == Some(query.as_str()))
         .map(str::to_owned)
-        // As of a server that sends everyone without a session to a page for logging in.
+        // For example, a redirect to a login page.
         .ok_or_else(|| GitErrorKind::NotARepository {
-            reason: "the server redirects to something that is no repository".to_owned(),
+            reason: "the server redirects to something that is not a repository".to_owned(),
         })?;
     next.set_path(&repository);
     next.set_query(None);
     let no_user = next.set_username("").and_then(|()| next.set_password(None));
-    no_user.map_err(|()| protocol("a redirect to no host".to_owned()))?;
+    no_user.map_err(|()| protocol("a redirect without a host".to_owned()))?;
     Ok(next)
 }
 
-/// The head of an answer, and its body to be read.
+/// A response whose body has not been read yet.
 struct Response {
     status: StatusCode,
     content_type: Option<String>,
@@ -300,7 +301,7 @@ impl Response {
     }
 }
 
-/// A body that blocks whoever reads it.
+/// A blocking reader for a response body.
 struct Body {
     waiter: Waiter,
     incoming: Incoming,

@@ -1,11 +1,12 @@
-//! Repositories of a server: version 0 of Git's protocol, which all servers speak, and which is
-//! all there is for a push.
+//! Remote repositories. Uses version 0 of Git's protocol, which all servers support and pushes
+//! require.
 
 mod advertisement;
 mod daemon;
 mod http;
 mod net;
 mod packet;
+mod transport;
 
 use std::io::{self, BufReader, Read};
 
@@ -14,42 +15,17 @@ use gix_hash::ObjectId;
 use self::advertisement::{Advertisement, broken};
 pub use self::http::check_authorities;
 use self::packet::{Packet, SideBand};
+use self::transport::{Conversation, Service};
 use crate::config::Config;
 use crate::error::{GitErrorKind, Result};
 use crate::location::Location;
 use crate::objects::{HASH, NewObjects};
-use crate::remote::{Look, Pushed, Start};
+use crate::remote::{Pushed, RemoteState, Start};
 use crate::store::Store;
 
 const AGENT: &str = concat!("agent=muster/", env!("CARGO_PKG_VERSION"));
 
-/// What is asked of a server.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Service {
-    UploadPack,
-    ReceivePack,
-}
-
-impl Service {
-    const fn name(self) -> &'static str {
-        match self {
-            Self::UploadPack => "git-upload-pack",
-            Self::ReceivePack => "git-receive-pack",
-        }
-    }
-}
-
-/// One look at a repository, and at most one request after it.
-trait Conversation {
-    /// Where to read what references the server shows.
-    fn advertisement(&mut self) -> Result<&mut dyn Read>;
-    /// Sends all there is to say, and gives back where to read the answer.
-    fn exchange(self: Box<Self>, request: Vec<u8>) -> Result<Box<dyn Read>>;
-    /// Ends it with nothing to ask for.
-    fn leave(self: Box<Self>);
-}
-
-/// A repository of a server.
+/// A remote repository.
 pub(crate) struct Wire<'c> {
     pub(crate) config: &'c Config,
     pub(crate) location: &'c Location,
@@ -58,19 +34,19 @@ pub(crate) struct Wire<'c> {
 }
 
 impl Wire<'_> {
-    /// Looks at the remote and gets what is missing of the commit to start from.
-    pub(crate) fn look(&self) -> Result<Look> {
-        match self.try_look() {
-            // What was kept is of no use; without it, all of the tree comes anew.
+    /// Finds the parent of the next commit and fetches its missing objects.
+    pub(crate) fn remote_state(&self) -> Result<RemoteState> {
+        match self.try_remote_state() {
+            // The cache is corrupt. Clear it and fetch the whole tree.
             Err(GitErrorKind::Damaged { .. }) if self.store.tip()?.is_some() => {
                 self.store.clear()?;
-                self.try_look()
+                self.try_remote_state()
             }
             other => other,
         }
     }
 
-    fn try_look(&self) -> Result<Look> {
+    fn try_remote_state(&self) -> Result<RemoteState> {
         let (shown, conversation) = self.open(Service::UploadPack)?;
         let start = match (shown.branch, shown.head) {
             (Some(tip), _) => Start::Branch(tip),
@@ -92,7 +68,7 @@ impl Wire<'_> {
         if let Some(tip) = start.commit() {
             objects.tree_of(tip)?;
         }
-        Ok(Look { start, objects })
+        Ok(RemoteState { start, objects })
     }
 
     fn open(&self, service: Service) -> Result<(Advertisement, Box<dyn Conversation>)> {
@@ -113,13 +89,13 @@ impl Wire<'_> {
                 });
             }
         };
-        // A bound for a server that shows references without end; a line is about 100 bytes.
+        // Bound an endless advertisement. A line is about 100 bytes.
         let mut from = conversation.advertisement()?.take(limits.fetch_bytes);
         let shown = Advertisement::read(&mut from, self.reference)?;
         Ok((shown, conversation))
     }
 
-    /// Gets commit `tip` without its history, less what commit `kept` has.
+    /// Fetches commit `tip` without its history or the objects of commit `kept`.
     fn fetch(
         &self,
         shown: &Advertisement,
@@ -131,7 +107,7 @@ impl Wire<'_> {
         let side_band = shown.can("side-band-64k");
         let mut answer = conversation.exchange(fetch_request(shown, tip, kept))?;
         if shallow {
-            // Which commits have no history here is of no interest: none is ever looked at.
+            // Skip the shallow list, because we never read history.
             while let Packet::Line(line) =
                 packet::read(&mut answer).map_err(|error| broken(&error))?
             {
@@ -148,7 +124,7 @@ impl Wire<'_> {
             }
             Packet::Flush => {
                 return Err(GitErrorKind::Protocol {
-                    reason: "no pack came".to_owned(),
+                    reason: "the response has no pack".to_owned(),
                 });
             }
         }
@@ -157,12 +133,12 @@ impl Wire<'_> {
         } else {
             answer
         };
-        self.take_in(pack)
+        self.store_pack(pack)
     }
 
-    fn take_in(&self, pack: Box<dyn Read>) -> Result<()> {
+    fn store_pack(&self, pack: Box<dyn Read>) -> Result<()> {
         let limits = &self.config.limits;
-        let mut pack = BufReader::new(Watched {
+        let mut pack = BufReader::new(LimitedReader {
             from: pack,
             left: limits.fetch_bytes,
             failed: None,
@@ -171,7 +147,7 @@ impl Wire<'_> {
         match (taken, pack.into_inner().failed) {
             (Ok(()), _) => Ok(()),
             (Err(_), Some(Failure::TooLarge)) => Err(GitErrorKind::TooLarge {
-                what: "what the server sends",
+                what: "the server's response",
                 limit: limits.fetch_bytes,
             }),
             (Err(_), Some(Failure::Read(error))) => Err(broken(&error)),
@@ -181,7 +157,7 @@ impl Wire<'_> {
         }
     }
 
-    /// Moves the branch from `old` to `new`, if it is still there.
+    /// Moves the branch to `new` if it still points to `old`.
     pub(crate) fn push(
         &self,
         old: Option<ObjectId>,
@@ -195,7 +171,7 @@ impl Wire<'_> {
         }
         if !shown.can("report-status") {
             return Err(GitErrorKind::Unsupported {
-                what: "a server that does not tell what became of a push".to_owned(),
+                what: "a server without report-status".to_owned(),
             });
         }
         let pack = objects.pack()?;
@@ -213,7 +189,7 @@ impl Wire<'_> {
                 Ok(Pushed::Done)
             }
             Some(reason) => {
-                // Servers word it in many ways that the branch has moved; a look tells.
+                // Servers word a conflict in many ways, so compare the tip instead.
                 let (shown, conversation) = self.open(Service::ReceivePack)?;
                 conversation.leave();
                 if shown.branch == old && !is_about_a_lock(&reason) {
@@ -228,21 +204,21 @@ impl Wire<'_> {
         }
     }
 
-    /// Keeps what was pushed, so that the next look need not fetch it. If that fails, it will.
+    /// Caches the pushed objects. If that fails, the next call fetches them.
     fn keep(&self, tip: ObjectId, mut pack: &[u8]) {
         let kept = self.store.add_pack(&mut pack, &self.config.limits);
         if !matches!(kept, Ok(Ok(()))) || self.store.set_tip(Some(tip)).is_err() {
-            // The tip that is noted is complete still, or nothing is noted any more.
+            // Even if this fails, the recorded tip is still complete.
             let _ = self.store.set_tip(None);
         }
     }
 }
 
-/// Asks for commit `tip` without its history, less what commit `kept` has.
+/// Builds the request for commit `tip`, without its history or the objects of commit `kept`.
 fn fetch_request(shown: &Advertisement, tip: ObjectId, kept: Option<ObjectId>) -> Vec<u8> {
     let mut request = Vec::new();
-    // Without thin packs a server sends all of a shallow commit, whatever we have.
-    let wished = [
+    // Without thin packs, the server sends a shallow commit in full.
+    let requested = [
         "side-band-64k",
         "thin-pack",
         "ofs-delta",
@@ -250,12 +226,12 @@ fn fetch_request(shown: &Advertisement, tip: ObjectId, kept: Option<ObjectId>) -
         "shallow",
     ];
     let mut want = format!("want {tip}");
-    for capability in wished.into_iter().filter(|known| shown.can(known)) {
+    for capability in requested.into_iter().filter(|known| shown.can(known)) {
         want = format!("{want} {capability}");
     }
     packet::write(&mut request, &format!("{want} {AGENT}\n"));
     if shown.can("shallow") {
-        // Else the server may leave out what only the history of the commit has.
+        // Otherwise the server may omit objects that exist only in the commit's history.
         if let Some(kept) = kept {
             packet::write(&mut request, &format!("shallow {kept}\n"));
         }
@@ -276,7 +252,7 @@ const fn moved(branch: Option<ObjectId>) -> Pushed {
     }
 }
 
-/// Another push held the reference just then, and may not have moved it by now.
+/// Returns whether another push held the reference's lock. It may not have moved the branch yet.
 fn is_about_a_lock(reason: &str) -> bool {
     reason.contains("failed to update ref") || reason.contains("lock")
 }
@@ -290,7 +266,7 @@ fn refuse_error(line: &[u8]) -> Result<()> {
     }
 }
 
-/// Reads what became of a push: nothing if the branch has moved, else the server's reason.
+/// Reads the report of a push. Returns the server's reason if it was rejected.
 fn read_report(from: &mut dyn Read, reference: &str) -> Result<Option<String>> {
     let mut told = None;
     loop {
@@ -313,12 +289,12 @@ fn read_report(from: &mut dyn Read, reference: &str) -> Result<Option<String>> {
         }
     }
     told.ok_or_else(|| GitErrorKind::Protocol {
-        reason: "the server does not tell what became of the push".to_owned(),
+        reason: "the server did not report the result of the push".to_owned(),
     })
 }
 
-/// A reader with a limit, that remembers why it failed.
-struct Watched {
+/// A size-limited reader that remembers why it failed.
+struct LimitedReader {
     from: Box<dyn Read>,
     left: u64,
     failed: Option<Failure>,
@@ -329,7 +305,7 @@ enum Failure {
     Read(io::Error),
 }
 
-impl Read for Watched {
+impl Read for LimitedReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         match self.from.read(buffer) {
             Ok(count) if count as u64 > self.left => {
@@ -396,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fetch_asks_for_one_commit_and_tells_what_is_here() {
+    fn a_fetch_requests_one_commit_and_names_the_cached_one() {
         let [tip, kept] = ["1", "2"].map(|digit| parse_id(digit.repeat(40).as_bytes()).unwrap());
         let asked = |capabilities: &str, kept| {
             let mut bytes = Vec::new();

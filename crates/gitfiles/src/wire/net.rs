@@ -1,4 +1,4 @@
-//! A connection that blocks, with a limit for each wait and one for the whole conversation.
+//! Blocking connections, with a timeout per operation and a deadline per exchange.
 
 use std::future::Future;
 use std::io::{self, Read, Write};
@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use crate::config::Limits;
 use crate::error::{GitErrorKind, Result};
 
-/// What waits for the network on a thread that may block.
+/// Runs network futures on a blocking thread.
 pub(super) struct Waiter {
     runtime: Runtime,
     stall: Duration,
@@ -36,20 +36,20 @@ impl Waiter {
         })
     }
 
-    /// Waits for `work` as long as one wait may take, and no longer than the conversation may.
+    /// Waits for `work` until the operation timeout or the deadline.
     pub(super) fn wait<T>(&self, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
         let stalled = Instant::now() + self.stall;
         if stalled < self.until {
-            let text = format!("nothing came or went for {:?}", self.stall);
+            let text = format!("no data was transferred for {:?}", self.stall);
             self.wait_until(stalled, &text, work)
         } else {
             self.wait_long(work)
         }
     }
 
-    /// Waits for `work` as long as the conversation may take, as for a server that checks a push.
+    /// Waits for `work` until the deadline, for slow steps such as a server checking a push.
     pub(super) fn wait_long<T>(&self, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-        self.wait_until(self.until, "the conversation took too long", work)
+        self.wait_until(self.until, "the exchange timed out", work)
     }
 
     fn wait_until<T>(

@@ -1,14 +1,14 @@
-//! Git's lines with a length in front, gitprotocol-common(5).
+//! The pkt-line format; see gitprotocol-common(5).
 
 use std::io::{self, Read};
 
-/// The most that a line has, with its length.
+/// Maximum size of a packet, including its length prefix.
 const MAX: usize = 65_520;
 
-/// One line, or what ends a section.
+/// A data packet or a flush packet.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Packet {
-    /// Bytes, as they are.
+    /// The payload.
     Line(Vec<u8>),
     /// `0000`.
     Flush,
@@ -52,7 +52,7 @@ pub(crate) fn flush(to: &mut Vec<u8>) {
     to.extend_from_slice(b"0000");
 }
 
-/// The data of a stream that has progress and errors beside it.
+/// Reads the data channel of a side-band stream.
 pub(crate) struct SideBand<R> {
     from: R,
     line: Vec<u8>,
@@ -89,7 +89,7 @@ impl<R: Read> Read for SideBand<R> {
                     Some(_) => {
                         return Err(io::Error::new(
                             io::ErrorKind::InvalidData,
-                            "a side band that there is not",
+                            "unknown side band",
                         ));
                     }
                 },

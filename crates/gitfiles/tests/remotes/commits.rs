@@ -1,20 +1,21 @@
-//! What a commit does, on every way to a repository.
+//! Tests of commits, over every transport.
 
 use std::fs;
 
 use muster_gitfiles::{Branch, Branches, Config, GitErrorKind, Outcome};
 
 use crate::lab::{
-    Lab, WAYS, Way, assert_sound, count, delete, git, git_with_input, ls, path, set, tip,
+    Lab, TRANSPORTS, Transport, assert_sound, count, delete, git, git_with_input, ls, path, set,
+    tip,
 };
 
 #[test]
 fn the_first_commit_creates_the_branch_of_an_empty_repository() {
     let Some(lab) = Lab::new() else { return };
-    for way in WAYS {
-        let name = format!("{way:?}.git");
+    for transport in TRANSPORTS {
+        let name = format!("{transport:?}.git");
         let bare = lab.bare(&name);
-        let branch = lab.open(way, &name);
+        let branch = lab.open(transport, &name);
         assert_eq!(branch.files().unwrap(), []);
         assert_eq!(branch.read(&path("a")).unwrap(), None);
         let done = branch
@@ -26,7 +27,7 @@ fn the_first_commit_creates_the_branch_of_an_empty_repository() {
         assert_eq!(
             (done.changed, done.pushed, done.tries),
             (2, true, 1),
-            "{way:?}"
+            "{transport:?}"
         );
         assert_eq!(done.commit, tip(&bare, "main"));
         assert_eq!(ls(&bare, "main"), ["b", "v1/a.yaml"]);
@@ -55,14 +56,14 @@ fn the_first_commit_creates_the_branch_of_an_empty_repository() {
 }
 
 #[test]
-fn what_is_as_wanted_makes_no_commit_and_no_push() {
+fn unchanged_files_cause_no_commit_or_push() {
     let Some(lab) = Lab::new() else { return };
-    for way in WAYS {
-        let name = format!("{way:?}.git");
+    for transport in TRANSPORTS {
+        let name = format!("{transport:?}.git");
         let bare = lab.bare(&name);
         lab.other_pushes(&bare, "main", &[("a", "1"), ("d/b", "2")]);
         let before = tip(&bare, "main");
-        let branch = lab.open(way, &name);
+        let branch = lab.open(transport, &name);
         lab.http.take_served();
         for changes in [
             vec![],
@@ -75,7 +76,7 @@ fn what_is_as_wanted_makes_no_commit_and_no_push() {
                 tries: 1,
                 ..Outcome::default()
             };
-            assert_eq!(done, nothing, "{way:?} {changes:?}");
+            assert_eq!(done, nothing, "{transport:?} {changes:?}");
         }
         assert_eq!(tip(&bare, "main"), before);
         let asked = lab.http.take_served();
@@ -87,7 +88,7 @@ fn what_is_as_wanted_makes_no_commit_and_no_push() {
         );
         assert_eq!(
             asked.iter().any(|(method, _, _)| method == "POST"),
-            way == Way::Http
+            transport == Transport::Http
         );
     }
 }
@@ -95,12 +96,12 @@ fn what_is_as_wanted_makes_no_commit_and_no_push() {
 #[test]
 fn a_new_branch_starts_from_the_default_branch() {
     let Some(lab) = Lab::new() else { return };
-    for way in WAYS {
-        let name = format!("{way:?}.git");
+    for transport in TRANSPORTS {
+        let name = format!("{transport:?}.git");
         let bare = lab.bare(&name);
         lab.other_pushes(&bare, "main", &[("a", "1")]);
         let before = tip(&bare, "main");
-        let branch = Branch::open(lab.config(way, &name, "clusters/c1")).unwrap();
+        let branch = Branch::open(lab.config(transport, &name, "clusters/c1")).unwrap();
         assert_eq!(branch.files().unwrap(), [path("a")]);
         branch.commit(&[set("b", "2")], "new").unwrap();
         assert_eq!(ls(&bare, "clusters/c1"), ["a", "b"]);
@@ -113,8 +114,8 @@ fn a_new_branch_starts_from_the_default_branch() {
 #[test]
 fn files_outside_the_base_folder_are_never_touched() {
     let Some(lab) = Lab::new() else { return };
-    for way in WAYS {
-        let name = format!("{way:?}.git");
+    for transport in TRANSPORTS {
+        let name = format!("{transport:?}.git");
         let bare = lab.bare(&name);
         lab.other_pushes(
             &bare,
@@ -126,7 +127,7 @@ fn files_outside_the_base_folder_are_never_touched() {
                 ("x/base/a", "4"),
             ],
         );
-        let mut config = lab.config(way, &name, "main");
+        let mut config = lab.config(transport, &name, "main");
         config.base = Some(path("base"));
         let branch = Branch::open(config).unwrap();
         assert_eq!(branch.files().unwrap(), [path("a")]);
@@ -134,7 +135,7 @@ fn files_outside_the_base_folder_are_never_touched() {
         let done = branch.commit(&[delete("a"), set("n/m", "5")], "x").unwrap();
         assert_eq!(done.changed, 2);
         assert_eq!(ls(&bare, "main"), ["a", "base/n/m", "base2/a", "x/base/a"]);
-        // Deletes that empty a folder take it along, up to and with the base.
+        // Folders that become empty are removed, including the base.
         branch.commit(&[delete("n/m")], "x").unwrap();
         assert_eq!(ls(&bare, "main"), ["a", "base2/a", "x/base/a"]);
         assert_eq!(
@@ -149,10 +150,10 @@ fn files_outside_the_base_folder_are_never_touched() {
 #[test]
 fn the_last_file_can_go() {
     let Some(lab) = Lab::new() else { return };
-    for way in WAYS {
-        let name = format!("{way:?}.git");
+    for transport in TRANSPORTS {
+        let name = format!("{transport:?}.git");
         let bare = lab.bare(&name);
-        let branch = lab.open(way, &name);
+        let branch = lab.open(transport, &name);
         branch.commit(&[set("a/b/c", "1")], "x").unwrap();
         branch.commit(&[delete("a/b/c")], "y").unwrap();
         assert_eq!(ls(&bare, "main"), [""; 0]);
@@ -167,7 +168,7 @@ fn the_last_file_can_go() {
 fn files_and_folders_make_way_for_each_other() {
     let Some(lab) = Lab::new() else { return };
     let bare = lab.bare("r.git");
-    let branch = lab.open(Way::Http, "r.git");
+    let branch = lab.open(Transport::Http, "r.git");
     // Git sorts a.b before a/ and a/ before a0.
     branch
         .commit(&[set("a", "1"), set("a.b", "2"), set("a0", "3")], "x")
@@ -197,8 +198,8 @@ fn files_and_folders_make_way_for_each_other() {
 #[test]
 fn entries_of_others_are_left_as_they_are() {
     let Some(lab) = Lab::new() else { return };
-    for way in WAYS {
-        let name = format!("{way:?}.git");
+    for transport in TRANSPORTS {
+        let name = format!("{transport:?}.git");
         let bare = lab.bare(&name);
         let blob = git(&bare, &["hash-object", "-w", "--stdin"]);
         let sub = "1".repeat(40);
@@ -230,7 +231,7 @@ fn entries_of_others_are_left_as_they_are() {
         }
         git(clone.path(), &["commit", "-q", "-m", "odd"]);
         git(clone.path(), &["push", "-q", "origin", "HEAD:main"]);
-        let branch = lab.open(way, &name);
+        let branch = lab.open(transport, &name);
         assert_eq!(branch.files().unwrap(), [path("d/file"), path("d/run")]);
         assert_eq!(branch.read(&path("d/link")).unwrap(), None);
         branch
@@ -279,7 +280,7 @@ fn names_that_could_not_have_been_written_are_not_listed() {
         "main",
         &[("a:b", "1"), ("ok", "2"), ("con/x", "3"), ("ü", "4")],
     );
-    let branch = lab.open(Way::Daemon, "r.git");
+    let branch = lab.open(Transport::Daemon, "r.git");
     assert_eq!(branch.files().unwrap(), [path("ok"), path("ü")]);
     branch.commit(&[delete("ok")], "x").unwrap();
     assert_eq!(
@@ -306,7 +307,7 @@ fn writers_of_one_branch_take_turns() {
     let config = |base: &str| Config {
         base: Some(path(base)),
         work_dir: lab.folder.path().join("work"),
-        ..lab.config(Way::Http, "r.git", "main")
+        ..lab.config(Transport::Http, "r.git", "main")
     };
     let writers: Vec<_> = (0..4)
         .map(|n| branches.open(config(&format!("w{n}"))).unwrap())
@@ -328,7 +329,7 @@ fn writers_of_one_branch_take_turns() {
 fn bad_messages_are_refused() {
     let Some(lab) = Lab::new() else { return };
     let bare = lab.bare("r.git");
-    let branch = lab.open(Way::Path, "r.git");
+    let branch = lab.open(Transport::Path, "r.git");
     for message in ["", " \n", "a\0b"] {
         let error = branch
             .commit(&[set("a", "1")], message)
@@ -343,14 +344,14 @@ fn bad_messages_are_refused() {
 fn an_empty_folder_of_others_stays() {
     let Some(lab) = Lab::new() else { return };
     let bare = lab.bare("r.git");
-    // The git program makes none, but it keeps them.
+    // git never creates empty trees, but it preserves them.
     let empty = git(&bare, &["mktree"]);
     let tree = format!("040000 tree {empty}\te\n");
     fs::write(lab.folder.path().join("tree"), tree).unwrap();
     let root = git_with_input(&bare, &["mktree"], &lab.folder.path().join("tree"));
     let commit = git(&bare, &["commit-tree", "-m", "x", &root]);
     git(&bare, &["update-ref", "refs/heads/main", &commit]);
-    let branch = lab.open(Way::Path, "r.git");
+    let branch = lab.open(Transport::Path, "r.git");
     let done = branch.commit(&[set("a", "1"), delete("e/x")], "x").unwrap();
     assert_eq!(done.changed, 1);
     assert_eq!(git(&bare, &["ls-tree", "--name-only", "main"]), "a\ne");

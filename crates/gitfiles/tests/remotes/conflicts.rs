@@ -5,26 +5,26 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use muster_gitfiles::{Branch, Branches, Config, FilePath, GitErrorKind};
+use muster_gitfiles::{Branch, Branches, Config, FilePath, GitErrorKind, Retry};
 
 use crate::lab::{
-    Lab, WAYS, Way, assert_sound, count, delete, git, ls, path, push_by_git, set, tip,
+    Lab, TRANSPORTS, Transport, assert_sound, count, delete, git, ls, path, push_by_git, set, tip,
 };
 
-/// The other pushes at this request: before the branch is looked at for the push, and after that,
-/// where only the server can notice.
+/// The requests at which the competitor pushes: before our last check of the tip, and after it,
+/// when only the server can notice.
 const BETWEEN: [&str; 2] = [
     "GET /r.git/info/refs?service=git-receive-pack",
     "POST /r.git/git-receive-pack",
 ];
 
 #[test]
-fn a_commit_is_built_anew_on_what_another_pushed() {
+fn a_commit_is_rebuilt_after_a_conflict() {
     for (between, packs_sent) in BETWEEN.into_iter().zip([1, 2]) {
         let Some(lab) = Lab::new() else { return };
         let bare = lab.bare("r.git");
         lab.other_pushes(&bare, "main", &[("a", "1"), ("b", "1")]);
-        let branch = lab.open(Way::Http, "r.git");
+        let branch = lab.open(Transport::Http, "r.git");
         let (clones, there) = (lab.folder.path().join("clones"), bare.clone());
         lab.http.before_first(between, move || {
             push_by_git(&clones, &there, "main", &[("a", "2"), ("theirs", "2")]);
@@ -62,7 +62,7 @@ fn nothing_is_left_to_do_if_another_did_the_same() {
         let Some(lab) = Lab::new() else { return };
         let bare = lab.bare("r.git");
         lab.other_pushes(&bare, "main", &[("a", "1")]);
-        let branch = lab.open(Way::Http, "r.git");
+        let branch = lab.open(Transport::Http, "r.git");
         let (clones, there) = (lab.folder.path().join("clones"), bare.clone());
         lab.http.before_first(between, move || {
             push_by_git(&clones, &there, "main", &[("a", "2")]);
@@ -78,7 +78,7 @@ fn another_may_create_the_branch_first() {
     for between in BETWEEN {
         let Some(lab) = Lab::new() else { return };
         let bare = lab.bare("r.git");
-        let branch = lab.open(Way::Http, "r.git");
+        let branch = lab.open(Transport::Http, "r.git");
         let (clones, there) = (lab.folder.path().join("clones"), bare.clone());
         lab.http.before_first(between, move || {
             push_by_git(&clones, &there, "main", &[("theirs", "2")]);
@@ -90,11 +90,11 @@ fn another_may_create_the_branch_first() {
 }
 
 #[test]
-fn one_who_always_loses_gives_up_and_can_begin_again() {
+fn repeated_conflicts_fail_and_can_be_retried() {
     let Some(lab) = Lab::new() else { return };
     let bare = lab.bare("r.git");
     lab.other_pushes(&bare, "main", &[("a", "0")]);
-    let mut config = lab.config(Way::Http, "r.git", "main");
+    let mut config = lab.config(Transport::Http, "r.git", "main");
     config.limits.tries = 3;
     let branch = Branch::open(config).unwrap();
     let pushed = Arc::new(AtomicUsize::new(0));
@@ -120,10 +120,10 @@ fn one_who_always_loses_gives_up_and_can_begin_again() {
         matches!(error.kind, GitErrorKind::UnknownCommits { tries: 3 }),
         "{error}"
     );
-    assert!(error.is_transient());
+    assert_eq!(error.retry(), Retry::Backoff);
     let text = error.to_string();
     assert!(
-        text.contains(&lab.url(Way::Http, "r.git")) && text.contains("branch main"),
+        text.contains(&lab.url(Transport::Http, "r.git")) && text.contains("branch main"),
         "{text}"
     );
     assert_eq!(pushed.load(Ordering::SeqCst), 3);
@@ -147,12 +147,12 @@ fn one_who_always_loses_gives_up_and_can_begin_again() {
 #[test]
 fn three_writers_at_once_all_succeed() {
     let Some(lab) = Lab::new() else { return };
-    for way in WAYS {
-        let name = format!("{way:?}.git");
+    for transport in TRANSPORTS {
+        let name = format!("{transport:?}.git");
         let bare = lab.bare(&name);
         lab.other_pushes(&bare, "main", &[("a", "1")]);
-        // Each with a clone of its own, as three processes have.
-        let writers: Vec<Branch> = (0..3).map(|_| lab.open(way, &name)).collect();
+        // Separate caches simulate three processes.
+        let writers: Vec<Branch> = (0..3).map(|_| lab.open(transport, &name)).collect();
         std::thread::scope(|scope| {
             for (n, writer) in writers.iter().enumerate() {
                 scope.spawn(move || {
@@ -163,24 +163,24 @@ fn three_writers_at_once_all_succeed() {
                 });
             }
         });
-        assert_eq!(count(&bare, "main"), 1 + 3, "{way:?}");
+        assert_eq!(count(&bare, "main"), 1 + 3, "{transport:?}");
         assert_eq!(
             ls(&bare, "main"),
             ["a", "all", "by/0", "by/1", "by/2"],
-            "{way:?}"
+            "{transport:?}"
         );
         assert_sound(&bare);
     }
 }
 
 #[test]
-fn a_branch_that_vanishes_is_told_once_and_then_begun_anew() {
+fn a_deleted_branch_is_reported_once_and_recreated() {
     let Some(lab) = Lab::new() else { return };
-    for way in WAYS {
-        let name = format!("{way:?}.git");
+    for transport in TRANSPORTS {
+        let name = format!("{transport:?}.git");
         let bare = lab.bare(&name);
         lab.other_pushes(&bare, "main", &[("a", "1")]);
-        let branch = Branch::open(lab.config(way, &name, "ours")).unwrap();
+        let branch = Branch::open(lab.config(transport, &name, "ours")).unwrap();
         branch.commit(&[set("b", "1")], "x").unwrap();
         git(&bare, &["branch", "-D", "ours"]);
         let error = branch.commit(&[set("c", "1")], "x").unwrap_err();
@@ -201,17 +201,17 @@ fn a_branch_that_vanishes_is_told_once_and_then_begun_anew() {
 
 /// Each writer has had files there.
 #[test]
-fn every_writer_is_told_that_its_branch_has_vanished() {
+fn a_deleted_branch_is_reported_to_every_writer() {
     let Some(lab) = Lab::new() else { return };
-    for way in WAYS {
-        let name = format!("{way:?}.git");
+    for transport in TRANSPORTS {
+        let name = format!("{transport:?}.git");
         let bare = lab.bare(&name);
         let branches = Branches::default();
         let open = |base: &str, was_there| {
             let config = Config {
                 base: Some(FilePath::new(base).unwrap()),
                 was_there,
-                ..lab.config(way, &name, "ours")
+                ..lab.config(transport, &name, "ours")
             };
             branches.open(config).unwrap()
         };
@@ -228,10 +228,10 @@ fn every_writer_is_told_that_its_branch_has_vanished() {
         git(&bare, &["branch", "-D", "ours"]);
         vanished(&one, "b");
         one.commit(&[set("b", "1")], "x").unwrap();
-        // It is there again, and not with what the other had.
+        // The branch is recreated, but without the other writer's files.
         vanished(&two, "b");
         two.commit(&[set("b", "1")], "x").unwrap();
-        // Who comes later has had nothing, unless it says so.
+        // A new writer gets no error unless it sets `was_there`.
         drop((one, two));
         git(&bare, &["branch", "-D", "ours"]);
         let (new, old) = (open("new", false), open("old", true));
@@ -249,7 +249,7 @@ fn a_branch_may_vanish_between_fetch_and_push() {
         let Some(lab) = Lab::new() else { return };
         let bare = lab.bare("r.git");
         lab.other_pushes(&bare, "main", &[("a", "1")]);
-        let branch = Branch::open(lab.config(Way::Http, "r.git", "ours")).unwrap();
+        let branch = Branch::open(lab.config(Transport::Http, "r.git", "ours")).unwrap();
         branch.commit(&[set("b", "1")], "x").unwrap();
         let there = bare.clone();
         lab.http.before_first(between, move || {
@@ -269,18 +269,18 @@ fn a_branch_may_vanish_between_fetch_and_push() {
 #[test]
 fn history_may_be_rewritten_by_others() {
     let Some(lab) = Lab::new() else { return };
-    for way in WAYS {
-        let name = format!("{way:?}.git");
+    for transport in TRANSPORTS {
+        let name = format!("{transport:?}.git");
         let bare = lab.bare(&name);
         lab.other_pushes(&bare, "main", &[("a", "1")]);
         let first = tip(&bare, "main").unwrap();
-        let branch = lab.open(way, &name);
+        let branch = lab.open(transport, &name);
         branch.commit(&[set("b", "1"), delete("a")], "x").unwrap();
         branch.commit(&[set("c", "1")], "x").unwrap();
         git(&bare, &["update-ref", "refs/heads/main", &first]);
-        // Back to a commit that this machine may have had, and does not have the tree of.
+        // Reset to an older commit whose tree is not cached.
         branch.commit(&[set("d", "1")], "x").unwrap();
-        assert_eq!(ls(&bare, "main"), ["a", "d"], "{way:?}");
+        assert_eq!(ls(&bare, "main"), ["a", "d"], "{transport:?}");
         assert_eq!(count(&bare, "main"), 2);
         assert_sound(&bare);
     }
@@ -291,7 +291,7 @@ fn a_reference_that_is_locked_just_then_is_tried_again() {
     let Some(lab) = Lab::new() else { return };
     let bare = lab.bare("r.git");
     lab.other_pushes(&bare, "main", &[("a", "1")]);
-    let branch = lab.open(Way::Http, "r.git");
+    let branch = lab.open(Transport::Http, "r.git");
     let lock = bare.join("refs/heads/main.lock");
     let mut pushes = 0;
     lab.http.intercept(move |method, target| {
@@ -310,15 +310,15 @@ fn a_reference_that_is_locked_just_then_is_tried_again() {
 }
 
 #[test]
-fn another_may_take_back_what_was_before_the_first_look() {
+fn a_revert_to_unfetched_history_is_handled() {
     let Some(lab) = Lab::new() else { return };
-    for way in WAYS {
-        let name = format!("{way:?}.git");
+    for transport in TRANSPORTS {
+        let name = format!("{transport:?}.git");
         let bare = lab.bare(&name);
         lab.other_pushes(&bare, "main", &[("d/a", "old")]);
         lab.other_pushes(&bare, "main", &[("d/a", "new")]);
         git(&bare, &["repack", "-q", "-a", "-d", "-b"]);
-        let branch = lab.open(way, &name);
+        let branch = lab.open(transport, &name);
         assert_eq!(branch.files().unwrap(), [path("d/a")]);
         // Tree and blob are those of the history that was not fetched.
         lab.other_pushes(&bare, "main", &[("d/a", "old")]);

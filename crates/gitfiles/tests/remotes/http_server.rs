@@ -1,4 +1,4 @@
-//! A server of HTTP for `git http-backend`, with passwords, TLS, and a say in each request.
+//! An HTTP server for `git http-backend`, with passwords, TLS and request interception.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
@@ -8,18 +8,18 @@ use std::sync::{Arc, Mutex};
 use base64::Engine as _;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 
-use crate::lab::isolate;
-use crate::servers::Door;
+use crate::isolation::isolate;
+use crate::servers::Listener;
 
-/// What to do before a request is served; gets its method and target, and may answer itself.
+/// Runs before each request with its method and target, and may return a response.
 type Interceptor = Box<dyn FnMut(&str, &str) -> Option<String> + Send>;
 
 #[derive(Default)]
 struct State {
-    /// User and password that everyone has to show.
+    /// The required user and password.
     login: Option<String>,
     interceptor: Option<Interceptor>,
-    /// Of answers to which requests only so many bytes are sent.
+    /// Truncates the responses to matching requests to this many bytes.
     cut: Option<(&'static str, usize)>,
     /// Method, target, and how many bytes the answer had.
     served: Vec<(String, String, usize)>,
@@ -28,7 +28,7 @@ struct State {
 }
 
 pub(crate) struct HttpServer {
-    door: Door,
+    listener: Listener,
     state: Arc<Mutex<State>>,
 }
 
@@ -36,8 +36,8 @@ impl HttpServer {
     pub(crate) fn start(root: PathBuf, tls: Option<Arc<ServerConfig>>) -> Self {
         let state = Arc::new(Mutex::new(State::default()));
         let shared = state.clone();
-        let door = Door::open(move |stream| {
-            // A client that is gone is no problem of the server's.
+        let listener = Listener::open(move |stream| {
+            // Ignore clients that disconnect.
             let _ = match &tls {
                 None => serve(stream, &root, &shared),
                 Some(config) => {
@@ -46,11 +46,11 @@ impl HttpServer {
                 }
             };
         });
-        Self { door, state }
+        Self { listener, state }
     }
 
     pub(crate) fn port(&self) -> u16 {
-        self.door.port()
+        self.listener.port()
     }
 
     pub(crate) fn require_login(&self, user: &str, password: &str) {
@@ -58,7 +58,7 @@ impl HttpServer {
         self.state.lock().unwrap().login = Some(format!("Basic {pair}"));
     }
 
-    /// `interceptor` is called before each request is served; what it gives is the whole answer.
+    /// Calls `interceptor` before each request. If it returns a response, that is sent instead.
     pub(crate) fn intercept(
         &self,
         interceptor: impl FnMut(&str, &str) -> Option<String> + Send + 'static,
@@ -66,7 +66,7 @@ impl HttpServer {
         self.state.lock().unwrap().interceptor = Some(Box::new(interceptor));
     }
 
-    /// Calls `action` once, before the first request whose method and target begin so.
+    /// Calls `action` once, before the first request with this prefix of method and target.
     pub(crate) fn before_first(
         &self,
         wanted: &'static str,
@@ -88,7 +88,7 @@ impl HttpServer {
         self.state.lock().unwrap().cut = cut;
     }
 
-    /// Gives and forgets what was served.
+    /// Returns and clears the log of requests.
     pub(crate) fn take_served(&self) -> Vec<(String, String, usize)> {
         std::mem::take(&mut self.state.lock().unwrap().served)
     }

@@ -1,4 +1,4 @@
-//! A folder with repositories, the `git` program to look at them, and servers for them.
+//! Test repositories, their servers, and helpers that run `git`.
 
 use std::ffi::OsStr;
 use std::fmt::Write as _;
@@ -11,25 +11,26 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use muster_gitfiles::{Author, Branch, Change, Config, FilePath, Pace};
 
 use crate::http_server::HttpServer;
+use crate::isolation::isolate;
 use crate::servers::DaemonServer;
 
-/// The ways to a repository that every test of behaviour goes.
-pub(crate) const WAYS: [Way; 3] = [Way::Path, Way::Daemon, Way::Http];
+/// The transports that every behaviour test covers.
+pub(crate) const TRANSPORTS: [Transport; 3] = [Transport::Path, Transport::Daemon, Transport::Http];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Way {
+pub(crate) enum Transport {
     Path,
     Daemon,
     Http,
 }
 
-/// A clock that stands, and waiting that takes no time.
+/// A frozen clock whose sleeps return immediately.
 #[derive(Debug, Default)]
-pub(crate) struct StillPace {
+pub(crate) struct FrozenPace {
     pub(crate) waited: Mutex<Vec<Duration>>,
 }
 
-impl Pace for StillPace {
+impl Pace for FrozenPace {
     fn now(&self) -> SystemTime {
         UNIX_EPOCH + Duration::from_secs(1_700_000_000)
     }
@@ -38,20 +39,20 @@ impl Pace for StillPace {
         self.waited.lock().unwrap().push(wait);
     }
 
-    fn chance(&self) -> f64 {
+    fn random(&self) -> f64 {
         0.5
     }
 }
 
 pub(crate) struct Lab {
     pub(crate) folder: tempfile::TempDir,
-    pub(crate) pace: Arc<StillPace>,
+    pub(crate) pace: Arc<FrozenPace>,
     daemon: DaemonServer,
     pub(crate) http: HttpServer,
 }
 
 impl Lab {
-    /// Nothing, with a word on why, if there is no `git` here. In CI there has to be one.
+    /// Returns `None` with a message if `git` is missing. In CI that is a failure.
     pub(crate) fn new() -> Option<Self> {
         let has_git = Command::new("git").arg("--version").output().is_ok();
         if !has_git {
@@ -80,7 +81,7 @@ impl Lab {
         self.folder.path().join("repositories")
     }
 
-    /// Makes a bare repository with nothing in it.
+    /// Creates an empty bare repository.
     pub(crate) fn bare(&self, name: &str) -> PathBuf {
         let path = self.root().join(name);
         git(
@@ -92,19 +93,19 @@ impl Lab {
         path
     }
 
-    /// How to name repository `name` on `way`.
-    pub(crate) fn url(&self, way: Way, name: &str) -> String {
-        match way {
-            Way::Path => self.root().join(name).display().to_string(),
-            Way::Daemon => format!("git://127.0.0.1:{}/{name}", self.daemon.port()),
-            Way::Http => format!("http://127.0.0.1:{}/{name}", self.http.port()),
+    /// Returns the URL of repository `name` for a transport.
+    pub(crate) fn url(&self, transport: Transport, name: &str) -> String {
+        match transport {
+            Transport::Path => self.root().join(name).display().to_string(),
+            Transport::Daemon => format!("git://127.0.0.1:{}/{name}", self.daemon.port()),
+            Transport::Http => format!("http://127.0.0.1:{}/{name}", self.http.port()),
         }
     }
 
-    /// Settings with a working folder that nobody else has.
-    pub(crate) fn config(&self, way: Way, name: &str, branch: &str) -> Config {
+    /// Returns a configuration with its own working folder.
+    pub(crate) fn config(&self, transport: Transport, name: &str, branch: &str) -> Config {
         let work_dir = tempfile::tempdir_in(self.folder.path()).unwrap().keep();
-        let mut config = Config::new(self.url(way, name), branch, work_dir);
+        let mut config = Config::new(self.url(transport, name), branch, work_dir);
         config.pace = self.pace.clone();
         config.author = Author {
             name: "Ann".to_owned(),
@@ -113,8 +114,8 @@ impl Lab {
         config
     }
 
-    pub(crate) fn open(&self, way: Way, name: &str) -> Branch {
-        Branch::open(self.config(way, name, "main")).unwrap()
+    pub(crate) fn open(&self, transport: Transport, name: &str) -> Branch {
+        Branch::open(self.config(transport, name, "main")).unwrap()
     }
 
     /// Someone else commits and pushes with the git program.
@@ -158,18 +159,7 @@ fn command(dir: &Path, args: &[impl AsRef<OsStr>]) -> Command {
     command
 }
 
-/// Keeps the machine's settings of Git out.
-pub(crate) fn isolate(command: &mut Command) {
-    for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("GIT_")) {
-        command.env_remove(name);
-    }
-    command
-        .env("GIT_CONFIG_NOSYSTEM", "1")
-        .env("GIT_CONFIG_GLOBAL", "/dev/null")
-        .env("GIT_TERMINAL_PROMPT", "0");
-}
-
-/// What `git` prints; nothing if it fails.
+/// Runs `git` and returns its output, or `None` if it fails.
 pub(crate) fn try_git(dir: &Path, args: &[&str]) -> Option<String> {
     let output = command(dir, args).output().unwrap();
     let text = String::from_utf8_lossy(&output.stdout)
@@ -178,12 +168,12 @@ pub(crate) fn try_git(dir: &Path, args: &[&str]) -> Option<String> {
     output.status.success().then_some(text)
 }
 
-/// What `git` prints. It has to succeed.
+/// Runs `git`, asserts success and returns its output.
 pub(crate) fn git(dir: &Path, args: &[&str]) -> String {
     git_with_input(dir, args, Path::new("/dev/null"))
 }
 
-/// What `git` prints when it reads a file. It has to succeed.
+/// Like [`git`], with a file as input.
 pub(crate) fn git_with_input(dir: &Path, args: &[&str], input: &Path) -> String {
     let input = fs::File::open(input).unwrap();
     let output = command(dir, args).stdin(input).output().unwrap();
@@ -220,12 +210,12 @@ pub(crate) fn tip(bare: &Path, branch: &str) -> Option<String> {
     )
 }
 
-/// What Git itself has to say against a repository.
+/// Asserts that git finds no corruption.
 pub(crate) fn assert_sound(bare: &Path) {
     git(bare, &["fsck", "--strict", "--full"]);
 }
 
-/// Some 600,000 bytes that no compression makes much smaller.
+/// About 600,000 incompressible bytes.
 pub(crate) fn noise() -> String {
     let mut text = String::new();
     for n in 0..40_000_u64 {

@@ -1,4 +1,4 @@
-//! Many files, many commits, and what is kept on this machine.
+//! Tests with many files and commits, and of the cache.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -9,7 +9,8 @@ use std::process::{Command, Stdio};
 
 use muster_gitfiles::{Branch, Change, Config};
 
-use crate::lab::{Lab, WAYS, Way, assert_sound, count, git, isolate, ls, noise, path, set, tip};
+use crate::isolation::isolate;
+use crate::lab::{Lab, TRANSPORTS, Transport, assert_sound, count, git, ls, noise, path, set, tip};
 
 /// 100 folders with 100 files each.
 fn name(n: usize) -> String {
@@ -60,13 +61,13 @@ fn new_objects(bare: &Path, before: &str) -> usize {
 }
 
 #[test]
-fn a_commit_costs_what_changes_and_not_what_is_there() {
+fn commit_cost_depends_only_on_the_changes() {
     let Some(lab) = Lab::new() else { return };
-    for way in WAYS {
-        let repository = format!("{way:?}.git");
+    for transport in TRANSPORTS {
+        let repository = format!("{transport:?}.git");
         let bare = lab.bare(&repository);
         import(&bare, 10_000);
-        let branch = lab.open(way, &repository);
+        let branch = lab.open(transport, &repository);
         assert_eq!(branch.files().unwrap().len(), 10_000);
         let before = tip(&bare, "main").unwrap();
         // One in each folder: all 100 folders, and the four above them.
@@ -74,10 +75,10 @@ fn a_commit_costs_what_changes_and_not_what_is_there() {
         assert_eq!(branch.commit(&changes, "x").unwrap().changed, 100);
         let written = new_objects(&bare, &before);
         // The content is the same everywhere: a commit, its trees, and one blob.
-        assert_eq!(written, 1 + 104 + 1, "{way:?}");
+        assert_eq!(written, 1 + 104 + 1, "{transport:?}");
         let before = tip(&bare, "main").unwrap();
         branch.commit(&[set(&name(5), "one")], "x").unwrap();
-        assert_eq!(new_objects(&bare, &before), 1 + 5 + 1, "{way:?}");
+        assert_eq!(new_objects(&bare, &before), 1 + 5 + 1, "{transport:?}");
         assert_eq!(ls(&bare, "main").len(), 10_000);
         assert_sound(&bare);
     }
@@ -87,12 +88,12 @@ fn a_commit_costs_what_changes_and_not_what_is_there() {
 fn a_fetch_brings_what_is_new_and_no_history() {
     let Some(lab) = Lab::new() else { return };
     let bare = lab.bare("r.git");
-    // A history that is large, under a tip that is not.
+    // A small tip with a large history.
     let noise = noise();
     lab.other_pushes(&bare, "main", &[("large", &noise)]);
     lab.other_pushes(&bare, "main", &[("large", "small now")]);
     import_on_top(&lab, &bare, 2_000);
-    let branch = lab.open(Way::Http, "r.git");
+    let branch = lab.open(Transport::Http, "r.git");
     lab.http.take_served();
     let fetched = || {
         let served = lab.http.take_served();
@@ -145,11 +146,11 @@ fn packs(store: &Path) -> BTreeSet<String> {
 }
 
 fn with_work_dir(lab: &Lab) -> Config {
-    lab.config(Way::Http, "r.git", "main")
+    lab.config(Transport::Http, "r.git", "main")
 }
 
 #[test]
-fn what_is_kept_is_bounded_and_whole() {
+fn the_cache_is_bounded_and_consistent() {
     let Some(lab) = Lab::new() else { return };
     let bare = lab.bare("r.git");
     let mut config = with_work_dir(&lab);
@@ -158,7 +159,7 @@ fn what_is_kept_is_bounded_and_whole() {
     let branch = Branch::open(config).unwrap();
     for n in 0..10 {
         branch.commit(&[set(&format!("d{n}/a"), "1")], "x").unwrap();
-        // With its index each, and no leftovers.
+        // Each pack has its index, and there are no leftovers.
         let packs = packs(&store_of(&work_dir));
         assert!(packs.len() <= 2 * (3 + 1), "{packs:?}");
         assert!(
@@ -172,7 +173,7 @@ fn what_is_kept_is_bounded_and_whole() {
 }
 
 #[test]
-fn what_is_kept_outlives_the_writer() {
+fn the_cache_outlives_the_writer() {
     let Some(lab) = Lab::new() else { return };
     lab.bare("r.git");
     let config = with_work_dir(&lab);
@@ -191,7 +192,7 @@ fn what_is_kept_outlives_the_writer() {
 }
 
 #[test]
-fn what_is_damaged_here_is_fetched_anew() {
+fn a_corrupt_cache_is_refetched() {
     let Some(lab) = Lab::new() else { return };
     let bare = lab.bare("r.git");
     let config = with_work_dir(&lab);

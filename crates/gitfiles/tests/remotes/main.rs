@@ -1,5 +1,5 @@
-//! Branches against the real `git`: it serves the repositories, pushes in between, and is the
-//! witness of what became of them.
+//! Tests against the real `git`, which serves the repositories, competes with pushes and verifies
+//! the results.
 //!
 //! Needs the `git` program with `git daemon` and `git http-backend` on the PATH.
 
@@ -12,6 +12,7 @@
 mod commits;
 mod conflicts;
 mod http_server;
+mod isolation;
 mod lab;
 mod large;
 mod local;

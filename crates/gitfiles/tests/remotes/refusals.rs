@@ -1,4 +1,4 @@
-//! What fails, and what it says.
+//! Tests of failures and their messages.
 
 use std::fs;
 use std::net::{Ipv4Addr, TcpListener};
@@ -6,13 +6,13 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::sync::Arc;
 use std::time::Duration;
 
-use muster_gitfiles::{Branch, Credentials, GitError, GitErrorKind};
+use muster_gitfiles::{Branch, Credentials, GitError, GitErrorKind, Retry};
 use rustls::ServerConfig;
 use rustls::pki_types::PrivateKeyDer;
 
 use crate::http_server::HttpServer;
-use crate::lab::{Lab, WAYS, Way, count, git, ls, noise, path, set, tip};
-use crate::servers::Door;
+use crate::lab::{Lab, TRANSPORTS, Transport, count, git, ls, noise, path, set, tip};
+use crate::servers::Listener;
 
 fn fails(branch: &Branch) -> GitError {
     branch
@@ -28,12 +28,12 @@ fn basic(user: &str, password: &str) -> Credentials {
 }
 
 #[test]
-fn a_wrong_password_is_told_and_never_shown() {
+fn a_wrong_password_is_reported_but_never_shown() {
     let Some(lab) = Lab::new() else { return };
     let bare = lab.bare("r.git");
     lab.http.require_login("ann", "right");
     for credentials in [Credentials::None, basic("ann", "wr0ng")] {
-        let mut config = lab.config(Way::Http, "r.git", "main");
+        let mut config = lab.config(Transport::Http, "r.git", "main");
         config.credentials = credentials;
         let shown = format!("{config:?}");
         let branch = Branch::open(config).unwrap();
@@ -42,17 +42,17 @@ fn a_wrong_password_is_told_and_never_shown() {
             matches!(error.kind, GitErrorKind::AuthenticationFailed { .. }),
             "{error}"
         );
-        assert!(!error.is_transient());
+        assert_eq!(error.retry(), Retry::Never);
         let text = format!("{error} {error:?} {branch:?} {shown}");
         assert!(
-            text.contains(&lab.url(Way::Http, "r.git")) && text.contains("main"),
+            text.contains(&lab.url(Transport::Http, "r.git")) && text.contains("main"),
             "{text}"
         );
         assert!(!text.contains("wr0ng") && !text.contains("YW5u"), "{text}");
         assert!(branch.files().is_err());
     }
     assert_eq!(tip(&bare, "main"), None);
-    let mut config = lab.config(Way::Http, "r.git", "main");
+    let mut config = lab.config(Transport::Http, "r.git", "main");
     config.credentials = basic("ann", "right");
     Branch::open(config)
         .unwrap()
@@ -64,7 +64,7 @@ fn a_wrong_password_is_told_and_never_shown() {
 #[test]
 fn a_password_in_the_url_is_refused_and_not_shown() {
     let Some(lab) = Lab::new() else { return };
-    let mut config = lab.config(Way::Http, "r.git", "main");
+    let mut config = lab.config(Transport::Http, "r.git", "main");
     config.url = config.url.replace("http://", "http://ann:secret@");
     let error = Branch::open(config).unwrap_err();
     let text = format!("{error} {error:?}");
@@ -75,17 +75,17 @@ fn a_password_in_the_url_is_refused_and_not_shown() {
 }
 
 #[test]
-fn a_right_to_read_only_is_told() {
+fn read_only_access_is_reported() {
     let Some(lab) = Lab::new() else { return };
     let bare = lab.bare("r.git");
     git(&bare, &["config", "http.receivepack", "false"]);
-    let error = fails(&lab.open(Way::Http, "r.git"));
+    let error = fails(&lab.open(Transport::Http, "r.git"));
     assert!(
         matches!(error.kind, GitErrorKind::AuthenticationFailed { .. }),
         "{error}"
     );
     git(&bare, &["config", "daemon.receivepack", "false"]);
-    let error = fails(&lab.open(Way::Daemon, "r.git"));
+    let error = fails(&lab.open(Transport::Daemon, "r.git"));
     assert!(
         matches!(error.kind, GitErrorKind::NotARepository { .. }),
         "{error}"
@@ -93,16 +93,16 @@ fn a_right_to_read_only_is_told() {
 }
 
 #[test]
-fn a_host_that_is_not_there_is_told() {
+fn an_unreachable_host_is_reported() {
     let Some(lab) = Lab::new() else { return };
-    // Bound and given back, so that nobody listens there.
+    // Bind and release a port, so that nothing listens on it.
     let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
         .unwrap()
         .local_addr()
         .unwrap()
         .port();
     for scheme in ["http", "https", "git"] {
-        let mut config = lab.config(Way::Http, "r.git", "main");
+        let mut config = lab.config(Transport::Http, "r.git", "main");
         config.url = format!("{scheme}://127.0.0.1:{port}/r.git");
         if scheme == "https" {
             config.authorities = Some(certificate(&lab).1);
@@ -112,7 +112,7 @@ fn a_host_that_is_not_there_is_told() {
             matches!(error.kind, GitErrorKind::HostNotReachable { .. }),
             "{error}"
         );
-        assert!(error.is_transient());
+        assert_eq!(error.retry(), Retry::Backoff);
         assert!(
             error.to_string().contains(&format!("127.0.0.1:{port}")),
             "{error}"
@@ -121,17 +121,17 @@ fn a_host_that_is_not_there_is_told() {
 }
 
 #[test]
-fn what_is_no_repository_is_told() {
+fn a_missing_repository_is_reported() {
     let Some(lab) = Lab::new() else { return };
-    for way in WAYS {
-        let error = fails(&lab.open(way, "none.git"));
+    for transport in TRANSPORTS {
+        let error = fails(&lab.open(transport, "none.git"));
         assert!(
             matches!(error.kind, GitErrorKind::NotARepository { .. }),
-            "{way:?}: {error}"
+            "{transport:?}: {error}"
         );
         assert!(error.to_string().contains("none.git"), "{error}");
     }
-    // A web server that knows nothing of Git, one of the old dumb protocol, one for logging in.
+    // A plain web server, one with the dumb protocol, and a login page.
     let ok = "HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 4\r\n";
     for answer in [
         format!("{ok}\r\n<htm"),
@@ -141,7 +141,7 @@ fn what_is_no_repository_is_told() {
         "HTTP/1.1 410 Gone\r\n\r\n".to_owned(),
     ] {
         lab.http.intercept(move |_, _| Some(answer.clone()));
-        let error = fails(&lab.open(Way::Http, "r.git"));
+        let error = fails(&lab.open(Transport::Http, "r.git"));
         assert!(
             matches!(error.kind, GitErrorKind::NotARepository { .. }),
             "{error}"
@@ -150,7 +150,7 @@ fn what_is_no_repository_is_told() {
 }
 
 #[test]
-fn other_answers_are_told_apart() {
+fn other_responses_are_classified() {
     let Some(lab) = Lab::new() else { return };
     for (answer, is_transient, part) in [
         ("HTTP/1.1 503 Busy\r\n\r\n", true, "503"),
@@ -166,13 +166,13 @@ fn other_answers_are_told_apart() {
         ),
     ] {
         lab.http.intercept(move |_, _| Some(answer.to_owned()));
-        let error = fails(&lab.open(Way::Http, "r.git"));
-        assert_eq!(error.is_transient(), is_transient, "{error}");
+        let error = fails(&lab.open(Transport::Http, "r.git"));
+        assert_eq!(error.retry() == Retry::Backoff, is_transient, "{error}");
         assert!(error.to_string().contains(part), "{error}");
     }
     let around = "HTTP/1.1 302 Found\r\nlocation: /r.git/info/refs?service=git-upload-pack\r\n\r\n";
     lab.http.intercept(move |_, _| Some(around.to_owned()));
-    let error = fails(&lab.open(Way::Http, "r.git"));
+    let error = fails(&lab.open(Transport::Http, "r.git"));
     assert!(error.to_string().contains("redirects"), "{error}");
 }
 
@@ -187,7 +187,7 @@ fn redirects_are_followed_without_credentials_for_another_host() {
             "HTTP/1.1 307 Moved\r\nlocation: http://127.0.0.1:{port}{target}\r\n\r\n"
         ))
     });
-    let mut config = lab.config(Way::Http, "r.git", "main");
+    let mut config = lab.config(Transport::Http, "r.git", "main");
     config.url = format!("http://127.0.0.1:{}/r.git", front.port());
     config.credentials = basic("ann", "secret");
     Branch::open(config)
@@ -199,7 +199,7 @@ fn redirects_are_followed_without_credentials_for_another_host() {
     assert!(!lab.http.shown().is_empty());
     assert!(lab.http.shown().iter().all(Option::is_none));
 
-    // Within a host they stay.
+    // Redirects within a host keep the credentials.
     lab.bare("moved.git");
     lab.http.intercept(|method, target| {
         (method == "GET" && target.starts_with("/old")).then(|| {
@@ -208,7 +208,7 @@ fn redirects_are_followed_without_credentials_for_another_host() {
         })
     });
     lab.http.require_login("ann", "secret");
-    let mut config = lab.config(Way::Http, "old", "main");
+    let mut config = lab.config(Transport::Http, "old", "main");
     config.credentials = basic("ann", "secret");
     Branch::open(config)
         .unwrap()
@@ -218,36 +218,36 @@ fn redirects_are_followed_without_credentials_for_another_host() {
 }
 
 #[test]
-fn a_server_that_stalls_is_given_up() {
+fn a_stalled_server_times_out() {
     let Some(lab) = Lab::new() else { return };
     let (keep, kept) = std::sync::mpsc::channel();
-    let silent = Door::open(move |stream| keep.send(stream).unwrap());
+    let silent = Listener::open(move |stream| keep.send(stream).unwrap());
     for (scheme, stall, conversation) in [
         ("git", 50, 60_000),
         ("git", 60_000, 50),
         ("http", 60_000, 50),
     ] {
-        let mut config = lab.config(Way::Http, "r.git", "main");
+        let mut config = lab.config(Transport::Http, "r.git", "main");
         config.url = format!("{scheme}://127.0.0.1:{}/r.git", silent.port());
         config.limits.stall = Duration::from_millis(stall);
         config.limits.conversation = Duration::from_millis(conversation);
         let error = fails(&Branch::open(config).unwrap());
         assert!(matches!(error.kind, GitErrorKind::Broken { .. }), "{error}");
-        assert!(error.is_transient());
+        assert_eq!(error.retry(), Retry::Backoff);
     }
     drop(silent);
     assert_eq!(kept.try_iter().count(), 3);
 }
 
 #[test]
-fn a_hook_that_declines_is_told_with_its_reason() {
+fn a_hook_rejection_is_reported_with_its_reason() {
     let Some(lab) = Lab::new() else { return };
     let bare = lab.bare("r.git");
     let hook = bare.join("hooks/pre-receive");
     fs::write(&hook, "#!/bin/sh\nexit 1\n").unwrap();
     fs::set_permissions(&hook, fs::Permissions::from_mode(0o755)).unwrap();
-    for way in [Way::Daemon, Way::Http] {
-        let branch = lab.open(way, "r.git");
+    for transport in [Transport::Daemon, Transport::Http] {
+        let branch = lab.open(transport, "r.git");
         let error = fails(&branch);
         assert!(
             matches!(error.kind, GitErrorKind::Refused { .. }),
@@ -257,10 +257,10 @@ fn a_hook_that_declines_is_told_with_its_reason() {
             error.to_string().contains("pre-receive hook declined"),
             "{error}"
         );
-        assert!(!error.is_transient());
+        assert_eq!(error.retry(), Retry::Never);
         assert_eq!(tip(&bare, "main"), None);
     }
-    let branch = lab.open(Way::Http, "r.git");
+    let branch = lab.open(Transport::Http, "r.git");
     fails(&branch);
     fs::remove_file(&hook).unwrap();
     branch.commit(&[set("a", "1")], "x").unwrap();
@@ -268,7 +268,7 @@ fn a_hook_that_declines_is_told_with_its_reason() {
 }
 
 #[test]
-fn damaged_objects_are_told() {
+fn damaged_objects_are_reported() {
     let Some(lab) = Lab::new() else { return };
     let bare = lab.bare("r.git");
     lab.other_pushes(&bare, "main", &[("a", "0")]);
@@ -276,23 +276,23 @@ fn damaged_objects_are_told() {
     let object = bare.join("objects").join(&tree[..2]).join(&tree[2..]);
     fs::set_permissions(&object, fs::Permissions::from_mode(0o644)).unwrap();
     fs::write(&object, b"garbage").unwrap();
-    let error = fails(&lab.open(Way::Path, "r.git"));
+    let error = fails(&lab.open(Transport::Path, "r.git"));
     assert!(
         matches!(error.kind, GitErrorKind::Damaged { .. }),
         "{error}"
     );
     assert!(error.to_string().contains(&tree), "{error}");
-    for way in [Way::Daemon, Way::Http] {
+    for transport in [Transport::Daemon, Transport::Http] {
         // The server notices by itself, and cannot send it.
-        let error = fails(&lab.open(way, "r.git"));
+        let error = fails(&lab.open(transport, "r.git"));
         let is_told = matches!(
             error.kind,
             GitErrorKind::Broken { .. } | GitErrorKind::Protocol { .. }
         );
-        assert!(is_told, "{way:?}: {error}");
+        assert!(is_told, "{transport:?}: {error}");
     }
     fs::remove_file(&object).unwrap();
-    let error = fails(&lab.open(Way::Path, "r.git"));
+    let error = fails(&lab.open(Transport::Path, "r.git"));
     assert!(error.to_string().contains("is missing"), "{error}");
 }
 
@@ -304,24 +304,24 @@ fn a_repository_with_another_hash_is_not_supported() {
     let init = ["init", "-q", "--bare", format, bare.to_str().unwrap()];
     git(lab.folder.path(), &init);
     git(&bare, &["config", "http.receivepack", "true"]);
-    for way in WAYS {
-        let error = fails(&lab.open(way, "sha256.git"));
+    for transport in TRANSPORTS {
+        let error = fails(&lab.open(transport, "sha256.git"));
         assert!(
             matches!(error.kind, GitErrorKind::Unsupported { .. }),
-            "{way:?}: {error}"
+            "{transport:?}: {error}"
         );
         assert!(error.to_string().contains("sha256"), "{error}");
     }
 }
 
 #[test]
-fn what_is_too_large_is_told() {
+fn size_limits_are_enforced() {
     let Some(lab) = Lab::new() else { return };
     let bare = lab.bare("r.git");
     let noise = noise();
     lab.other_pushes(&bare, "main", &[("large", &noise)]);
-    for way in [Way::Daemon, Way::Http] {
-        let mut config = lab.config(way, "r.git", "main");
+    for transport in [Transport::Daemon, Transport::Http] {
+        let mut config = lab.config(transport, "r.git", "main");
         config.limits.fetch_bytes = 100_000;
         let error = fails(&Branch::open(config).unwrap());
         assert!(
@@ -329,11 +329,11 @@ fn what_is_too_large_is_told() {
             "{error}"
         );
     }
-    let mut config = lab.config(Way::Path, "r.git", "main");
+    let mut config = lab.config(Transport::Path, "r.git", "main");
     config.limits.object_bytes = 100_000;
     let branch = Branch::open(config).unwrap();
     assert!(branch.read(&path("large")).is_err());
-    // Nobody has to read it to write something else.
+    // Writing another file does not need to read it.
     branch.commit(&[set("a", "1")], "x").unwrap();
     assert_eq!(ls(&bare, "main"), ["a", "large"]);
 }
@@ -360,7 +360,7 @@ fn tls_needs_an_authority_that_is_trusted() {
         .with_single_cert(vec![made.cert.der().clone()], key)
         .unwrap();
     let server = HttpServer::start(lab.root(), Some(Arc::new(tls)));
-    let mut config = lab.config(Way::Http, "r.git", "main");
+    let mut config = lab.config(Transport::Http, "r.git", "main");
     config.url = format!("https://127.0.0.1:{}/r.git", server.port());
     config.authorities = Some(path);
     let mut other = config.clone();
@@ -393,15 +393,15 @@ fn an_answer_that_ends_early_leaves_nothing_half_done() {
     let Some(lab) = Lab::new() else { return };
     let bare = lab.bare("r.git");
     lab.other_pushes(&bare, "main", &[("large", &noise())]);
-    let branch = lab.open(Way::Http, "r.git");
+    let branch = lab.open(Transport::Http, "r.git");
     lab.http.cut(Some(("POST /r.git/git-upload-pack", 10_000)));
     let error = fails(&branch);
     assert!(matches!(error.kind, GitErrorKind::Broken { .. }), "{error}");
-    assert!(error.is_transient());
+    assert_eq!(error.retry(), Retry::Backoff);
     lab.http.cut(None);
     assert_eq!(branch.files().unwrap(), [path("large")]);
 
-    // The push is done, and its answer lost. Whoever asks again finds it as wanted.
+    // The push succeeds but its reply is lost. The retry finds nothing to change.
     lab.http.cut(Some(("POST /r.git/git-receive-pack", 0)));
     let error = fails(&branch);
     assert!(matches!(error.kind, GitErrorKind::Broken { .. }), "{error}");
@@ -413,11 +413,11 @@ fn an_answer_that_ends_early_leaves_nothing_half_done() {
 }
 
 #[test]
-fn a_list_of_files_without_end_is_given_up() {
+fn an_oversized_file_list_is_rejected() {
     let Some(lab) = Lab::new() else { return };
     let bare = lab.bare("r.git");
     lab.other_pushes(&bare, "main", &[("a/b/c/d", "1"), ("a/b/c/e", "2")]);
-    let mut config = lab.config(Way::Path, "r.git", "main");
+    let mut config = lab.config(Transport::Path, "r.git", "main");
     // More than any object here has, and less than all paths.
     config.limits.object_bytes = 250;
     let branch = Branch::open(config.clone()).unwrap();

@@ -1,4 +1,4 @@
-//! A server of Git's own protocol: each connection is handed to a `git daemon` as inetd would.
+//! A `git://` server that hands each connection to `git daemon`, like inetd.
 
 use std::io;
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
@@ -9,16 +9,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 
-use crate::lab::isolate;
+use crate::isolation::isolate;
 
 /// Accepts connections until it is dropped.
-pub(crate) struct Door {
+pub(crate) struct Listener {
     port: u16,
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
 
-impl Door {
+impl Listener {
     /// Calls `serve` with each connection, on a thread of its own.
     pub(crate) fn open(serve: impl Fn(TcpStream) + Send + Sync + 'static) -> Self {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
@@ -47,7 +47,7 @@ impl Door {
     }
 }
 
-impl Drop for Door {
+impl Drop for Listener {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::SeqCst);
         // Wakes the thread up.
@@ -59,21 +59,21 @@ impl Drop for Door {
 }
 
 pub(crate) struct DaemonServer {
-    door: Door,
+    listener: Listener,
 }
 
 impl DaemonServer {
     pub(crate) fn start(root: PathBuf) -> Self {
         Self {
-            door: Door::open(move |stream| {
-                // A client that is gone is no problem of the server's.
+            listener: Listener::open(move |stream| {
+                // Ignore clients that disconnect.
                 let _ = run_daemon(stream, &root);
             }),
         }
     }
 
     pub(crate) fn port(&self) -> u16 {
-        self.door.port()
+        self.listener.port()
     }
 }
 
