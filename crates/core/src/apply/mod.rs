@@ -12,6 +12,7 @@
 //! as it is; upstream sends the manifest's, which resets what was tuned on the cluster.
 
 mod contains;
+mod error;
 mod hash;
 mod kinds;
 mod metadata;
@@ -22,8 +23,8 @@ pub mod server_side;
 use std::sync::LazyLock;
 
 use serde_json::{Map, Value};
-use thiserror::Error;
 
+pub use error::ApplyError;
 pub use hash::{canonical_spec_hash, raw_spec_hash, spec_hash, strip_creation_timestamps};
 pub(crate) use hash::{strip_empty, value_hash};
 pub use order::{apply_order, kind_rank};
@@ -31,17 +32,6 @@ pub use order::{apply_order, kind_rank};
 use crate::manifest::ParsedManifest;
 use crate::ownership::OwnerChange;
 use kinds::{Object, Rule};
-
-/// Why a manifest cannot be made ready to be applied.
-#[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub enum ApplyError {
-    /// A Secret that gives one key two values.
-    #[error("secret has different values for key {key} in data and stringData")]
-    SecretDataConflict {
-        /// The key.
-        key: String,
-    },
-}
 
 /// A manifest, ready to be compared and sent.
 #[derive(Debug, Clone)]
@@ -55,7 +45,7 @@ impl Desired {
     /// Prepares a manifest: what the server owns (uid, resource version, status …) is dropped,
     /// and so is the namespace of a kind that has none.
     pub fn new(manifest: ParsedManifest, namespaced: bool) -> Result<Self, ApplyError> {
-        let rule = kinds::rule(manifest.gvk());
+        let rule = kinds::rule_for(manifest.gvk());
         let mut object = match manifest.object {
             Value::Object(object) => object,
             // Parsing has made sure of an object.

@@ -10,9 +10,11 @@
 //! beyond 64 bits is reported with all its digits or as an error, never rounded; errors name the
 //! type that was found and those that can be reported.
 
+mod error;
 mod refused;
 mod secret;
 mod truncation;
+mod value_query;
 mod well_known;
 
 use std::collections::HashSet;
@@ -25,14 +27,16 @@ use muster_api::constants::{
 };
 use muster_api::work::{FeedBackType, FeedbackRule, FeedbackValue, FieldValue, ManifestCondition};
 use muster_apimachinery::go_format::{NotExact, Numeric, write_exact_json};
-use muster_apimachinery::jsonpath::{Found, JsonPath, MAX_VISITS, Matches};
+use muster_apimachinery::jsonpath::{Found, MAX_VISITS, Matches};
 use serde_json::Value;
 
 use crate::conditions::{self, Status};
 use crate::manifest::Gvk;
+use error::ValueError;
 pub use refused::RefusedValues;
 use secret::SecretGuard;
 pub use truncation::{StatusBudget, is_truncated};
+use value_query::ValueQuery;
 
 /// Most values that all paths of one manifest together may visit in one object: some 40 ms of
 /// work. The paths that come after are errors.
@@ -51,21 +55,9 @@ pub struct FeedbackPlan {
 #[derive(Debug, Clone)]
 enum Rule {
     WellKnown,
-    Paths(Vec<Wanted>),
+    Paths(Vec<ValueQuery>),
     /// A rule of a type that this version does not know gives nothing and no error, as upstream.
     Unrecognized,
-}
-
-/// A value to report.
-#[derive(Debug, Clone)]
-struct Wanted {
-    name: String,
-    /// The API version that the object has to have; empty for any.
-    version: String,
-    /// What is wrong with the path is reported at each evaluation.
-    path: Result<JsonPath, String>,
-    /// Several matches always mean the first one.
-    first_only: bool,
 }
 
 /// Settings of the agent that change how values are read.
@@ -107,16 +99,9 @@ impl FeedbackPlan {
             FeedBackType::JsonPaths => Rule::Paths(
                 rule.json_paths
                     .iter()
-                    .map(|wanted| Wanted {
-                        name: wanted.name.clone(),
+                    .map(|wanted| ValueQuery {
                         version: wanted.version.clone(),
-                        path: JsonPath::parse(&wanted.path).map_err(|error| {
-                            let (path, name) = (&wanted.path, &wanted.name);
-                            format!(
-                                "failed to parse json path {path} of {name} with error: {error}"
-                            )
-                        }),
-                        first_only: false,
+                        ..ValueQuery::new(&wanted.name, &wanted.path)
                     })
                     .collect(),
             ),
@@ -136,7 +121,7 @@ impl FeedbackPlan {
     /// What they do not depend on, [`FeedbackPlan::evaluate`] does not need, save for `apiVersion`
     /// and `kind`; of a Secret it needs everything.
     pub fn may_read(&self, gvk: Gvk<'_>, field: &str) -> bool {
-        let any = |wanted: &[Wanted]| {
+        let any = |wanted: &[ValueQuery]| {
             let mut paths = wanted.iter().filter_map(|wanted| wanted.path.as_ref().ok());
             paths.any(|path| path.may_read(field))
         };
@@ -193,12 +178,12 @@ struct Evaluation<'o> {
 }
 
 impl Evaluation<'_> {
-    fn read_all(&mut self, wanted: &[Wanted]) {
+    fn read_all(&mut self, wanted: &[ValueQuery]) {
         for wanted in wanted {
             match self.read(wanted) {
                 Ok(None) => {}
                 Ok(Some(value)) => self.report(&wanted.name, value),
-                Err(error) => self.fail(error),
+                Err(error) => self.fail(&error),
             }
         }
     }
@@ -221,13 +206,15 @@ impl Evaluation<'_> {
 
     fn report(&mut self, name: &str, value: FieldValue) {
         if self.names.contains(name) {
-            self.fail(format!("the value name {name} is used more than once"));
+            self.fail(&ValueError::DuplicateName {
+                name: name.to_owned(),
+            });
             return;
         }
         let texts = [&value.string, &value.json_raw].into_iter().flatten();
         let bytes = name.len() + texts.map(String::len).sum::<usize>();
         let Some(left) = self.bytes.checked_sub(bytes) else {
-            self.fail(left_out(name));
+            self.fail(&left_out(name));
             return;
         };
         self.bytes = left;
@@ -238,28 +225,29 @@ impl Evaluation<'_> {
         });
     }
 
-    fn fail(&mut self, error: String) {
+    fn fail(&mut self, error: &ValueError) {
+        let error = error.to_string();
         if self.told.insert(error.clone()) {
             self.feedback.errors.push(error);
         }
     }
 
-    fn read(&mut self, wanted: &Wanted) -> Result<Option<FieldValue>, String> {
+    fn read(&mut self, wanted: &ValueQuery) -> Result<Option<FieldValue>, ValueError> {
         let name = &wanted.name;
         if !wanted.version.is_empty() && wanted.version != self.version {
-            return Err(format!(
-                "version set in the path {name} is not matched for the related resource"
-            ));
+            return Err(ValueError::VersionMismatch { name: name.clone() });
         }
         let path = wanted.path.as_ref().map_err(Clone::clone)?;
         let found = path.eval_within(self.object, &mut self.visits);
         if let Some(secret) = &self.secret
             && secret.shows_in(&found, path)
         {
-            return Err(format!("the value for {name} would show data of a secret"));
+            return Err(ValueError::ExposesSecret { name: name.clone() });
         }
-        let blocks = found
-            .map_err(|error| format!("failed to find value for {name} with error: {error}"))?;
+        let blocks = found.map_err(|source| ValueError::Evaluation {
+            name: name.clone(),
+            source,
+        })?;
         field_value(name, &blocks, wanted.first_only, self.limits, self.bytes)
     }
 }
@@ -271,7 +259,7 @@ fn field_value(
     first_only: bool,
     limits: FeedbackLimits,
     room: usize,
-) -> Result<Option<FieldValue>, String> {
+) -> Result<Option<FieldValue>, ValueError> {
     let Some(matches) = blocks.first() else {
         return Ok(None);
     };
@@ -295,19 +283,18 @@ fn field_value(
             Ok(Some(FieldValue::integer(integer)))
         }
         value if limits.raw_json => raw_json(name, value, limits).map(Some),
-        _ => Err(format!(
-            "the value for {name} is {}, but only a string, a boolean or an integer of 64 bits can \
-             be reported without the feature gate RawFeedbackJsonString",
-            type_of(*first)
-        )),
+        _ => Err(ValueError::UnsupportedType {
+            name: name.to_owned(),
+            found: type_of(*first),
+        }),
     }
 }
 
-fn left_out(name: &str) -> String {
-    format!(
-        "the value for {name} is left out: the values of a manifest take at most {MAX_VALUE_BYTES} \
-         bytes"
-    )
+fn left_out(name: &str) -> ValueError {
+    ValueError::TotalSizeExceeded {
+        name: name.to_owned(),
+        limit: MAX_VALUE_BYTES,
+    }
 }
 
 /// The type of a value that is no string, boolean or integer of 64 bits, for people.
@@ -324,7 +311,7 @@ fn type_of(found: Found<'_>) -> &'static str {
     }
 }
 
-fn raw_json(name: &str, value: &Value, limits: FeedbackLimits) -> Result<FieldValue, String> {
+fn raw_json(name: &str, value: &Value, limits: FeedbackLimits) -> Result<FieldValue, ValueError> {
     let mut json = String::new();
     write_exact_json(&mut json, value, limits.max_json_raw_bytes)
         .map_err(|error| not_exact(name, error, limits))?;
@@ -335,7 +322,7 @@ fn raw_json_list(
     name: &str,
     matches: &Matches<'_>,
     limits: FeedbackLimits,
-) -> Result<FieldValue, String> {
+) -> Result<FieldValue, ValueError> {
     let most = limits.max_json_raw_bytes;
     let mut json = String::from("[");
     for (position, found) in matches.iter().enumerate() {
@@ -350,16 +337,14 @@ fn raw_json_list(
     Ok(FieldValue::json_raw(json))
 }
 
-fn not_exact(name: &str, error: NotExact, limits: FeedbackLimits) -> String {
+fn not_exact(name: &str, error: NotExact, limits: FeedbackLimits) -> ValueError {
+    let name = name.to_owned();
     match error {
-        NotExact::TooLong => format!(
-            "the length of returned json raw string for name {name} is larger than the maximum \
-             length {}",
-            limits.max_json_raw_bytes
-        ),
-        NotExact::Rounded => format!(
-            "the value for {name} holds a number beyond 64 bits, whose digits are not all known"
-        ),
+        NotExact::TooLong => ValueError::RawJsonTooLong {
+            name,
+            limit: limits.max_json_raw_bytes,
+        },
+        NotExact::Rounded => ValueError::PrecisionLost { name },
     }
 }
 

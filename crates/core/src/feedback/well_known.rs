@@ -2,19 +2,18 @@
 
 use std::sync::LazyLock;
 
-use muster_apimachinery::jsonpath::JsonPath;
 use serde_json::Value;
 
-use super::Wanted;
+use super::value_query::ValueQuery;
 use crate::manifest::Gvk;
 
 struct Kind {
     gvk: Gvk<'static>,
-    values: Vec<Wanted>,
+    values: Vec<ValueQuery>,
 }
 
 /// The values of a kind, in the order they are reported; `None` for a kind that has none.
-pub(super) fn values_of(gvk: Gvk<'_>) -> Option<&'static [Wanted]> {
+pub(super) fn values_of(gvk: Gvk<'_>) -> Option<&'static [ValueQuery]> {
     KINDS
         .iter()
         .find(|kind| kind.gvk == gvk)
@@ -118,12 +117,10 @@ static KINDS: LazyLock<Vec<Kind>> = LazyLock::new(|| {
     .collect()
 });
 
-fn wanted(gvk: Gvk<'static>, (name, path): &(&str, &str)) -> Wanted {
-    Wanted {
-        name: (*name).into(),
-        version: String::new(),
-        path: JsonPath::parse(path).map_err(|error| error.to_string()),
+fn wanted(gvk: Gvk<'static>, (name, path): &(&str, &str)) -> ValueQuery {
+    ValueQuery {
         // A load balancer with several addresses is known by its first.
         first_only: gvk.kind == "Service",
+        ..ValueQuery::new(name, path)
     }
 }

@@ -1,5 +1,6 @@
 //! `conditions.json`: the records of condition rules.
 
+use anyhow::anyhow;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use muster_api::work::ConditionRule;
@@ -74,7 +75,7 @@ fn rules_give_the_conditions_of_the_reference() {
         let ours = evaluate(&data["objects"], record);
         if let Some((_, status, reason, message)) = OURS.iter().find(|(known, ..)| *known == id) {
             let [condition] = ours.as_slice() else {
-                return Err(format!("{} conditions", ours.len()));
+                return Err(anyhow!("{} conditions", ours.len()));
             };
             let got = (&*condition.status, &*condition.reason, &*condition.message);
             return expect_same(&(*status, *reason, *message), &got);

@@ -1,5 +1,6 @@
 //! `feedback.json`: feedback rules against objects, one at a time and all of a manifest.
 
+use anyhow::anyhow;
 use jiff::Timestamp;
 use muster_api::work::{FeedbackRule, FeedbackValue};
 use muster_core::feedback::{
@@ -163,7 +164,7 @@ fn every_rule_gives_what_the_reference_gives() {
             return if outcomes.iter().any(is_ours) {
                 Ok(())
             } else {
-                Err(ours.to_string())
+                Err(anyhow!("{ours}"))
             };
         }
         let reference = || {

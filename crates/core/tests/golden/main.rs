@@ -13,6 +13,7 @@ mod feedback;
 mod names;
 mod rollout;
 
+use anyhow::anyhow;
 use serde_json::Value;
 
 /// The text of one file of the golden data, parsed.
@@ -34,7 +35,7 @@ fn text<'a>(record: &'a Value, field: &str) -> &'a str {
 fn check_all<'a>(
     records: impl IntoIterator<Item = &'a Value>,
     least: usize,
-    check: impl Fn(&'a Value) -> Result<(), String>,
+    check: impl Fn(&'a Value) -> anyhow::Result<()>,
 ) {
     let mut count = 0;
     let mut failures = Vec::new();
@@ -54,10 +55,10 @@ fn check_all<'a>(
 }
 
 /// `Ok` if both are the same; else what was expected and what came.
-fn expect_same<T: PartialEq + std::fmt::Debug>(expected: &T, actual: &T) -> Result<(), String> {
+fn expect_same<T: PartialEq + std::fmt::Debug>(expected: &T, actual: &T) -> anyhow::Result<()> {
     if expected == actual {
         Ok(())
     } else {
-        Err(format!("\n  expected {expected:?}\n  got      {actual:?}"))
+        Err(anyhow!("\n  expected {expected:?}\n  got      {actual:?}"))
     }
 }

@@ -1,5 +1,6 @@
 //! `names.json`, as far as the agent is concerned.
 
+use anyhow::anyhow;
 use muster_api::work::{
     AppliedManifestResourceMeta, DeleteOption, ManifestConfigOption, ServerSideApplyConfig,
     UpdateStrategyType,
@@ -24,7 +25,7 @@ const DATA: &str = include_str!(concat!(
     "/../../tests/golden/names.json"
 ));
 
-fn check(name: &str, least: usize, check: impl Fn(&Value) -> Result<(), String>) {
+fn check(name: &str, least: usize, check: impl Fn(&Value) -> anyhow::Result<()>) {
     check_all(section(&load(DATA), name), least, check);
 }
 
@@ -131,7 +132,7 @@ fn orphaning_rules_match_exactly() {
 fn patterns_match_like_those_of_the_reference() {
     check("wildcard", 157, |record| {
         let matches = wildcard_match(text(record, "pattern"), text(record, "text"));
-        expect_same(&record["match"], &json!(matches)).map_err(|error| format!("{record}: {error}"))
+        expect_same(&record["match"], &json!(matches)).map_err(|error| anyhow!("{record}: {error}"))
     });
 }
 
@@ -178,7 +179,7 @@ fn specs_of_services_have_the_hash_of_the_reference() {
         };
         let plan = plan_update(&desired, None, &OwnerChange::Own(owner), History::Unapplied);
         let UpdatePlan::Create(created) = plan else {
-            return Err(format!("expected a creation, got {plan:?}"));
+            return Err(anyhow!("expected a creation, got {plan:?}"));
         };
         let annotation = text(record, "annotation");
         expect_same(
@@ -224,7 +225,7 @@ fn ignored_fields_are_removed_and_the_rest_is_hashed() {
                 let start = expected.split("': ").next().unwrap_or_default();
                 expect_same(&true, &ours.starts_with(start))
             }
-            (ours, expected) => Err(format!("expected {expected:?}, got {ours:?}")),
+            (ours, expected) => Err(anyhow!("expected {expected:?}, got {ours:?}")),
         }
     });
 }

@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use anyhow::anyhow;
 use jiff::{SignedDuration, Timestamp};
 use muster_api::rollout::RolloutStrategy;
 use muster_core::rollout::{ClusterState, Group, Groups, Report, Rollout, Strategy, Turn};
@@ -57,7 +58,7 @@ fn clusters_begin_as_the_reference_lets_them() {
         let Some(groups) = groups(record) else {
             // Labels are read where decisions are.
             let index = error.is_some_and(|error| error.starts_with("incorrect group index"));
-            return index.then_some(()).ok_or_else(|| format!("{error:?}"));
+            return index.then_some(()).ok_or_else(|| anyhow!("{error:?}"));
         };
         let strategy = match (Strategy::read(&strategy), error) {
             (Err(_), None) if record["strategy"]["type"].is_null() => return Ok(()),
@@ -68,7 +69,7 @@ fn clusters_begin_as_the_reference_lets_them() {
                 let ours = ours.to_string();
                 let said = ["must be more than 0", "must not be negative"];
                 let said = said.iter().any(|why| ours.contains(why));
-                return said.then_some(()).ok_or(ours);
+                return said.then_some(()).ok_or_else(|| anyhow!(ours));
             }
             (Err(ours), Some(theirs)) => {
                 // After the name of the field, which each writes in its own way.
@@ -78,9 +79,9 @@ fn clusters_begin_as_the_reference_lets_them() {
                 let same = ours.to_string().ends_with(why);
                 return same
                     .then_some(())
-                    .ok_or_else(|| format!("{ours} and not {theirs}"));
+                    .ok_or_else(|| anyhow!("{ours} and not {theirs}"));
             }
-            (ours, theirs) => return Err(format!("{ours:?} and not {theirs:?}")),
+            (ours, theirs) => return Err(anyhow!("{ours:?} and not {theirs:?}")),
         };
         let statuses: Vec<Status<'_>> = section(record, "statuses")
             .iter()
@@ -134,7 +135,7 @@ fn compare(
     statuses: &[Status<'_>],
     expected: &Expected,
     now: Timestamp,
-) -> Result<(), String> {
+) -> anyhow::Result<()> {
     let mut rollout = Rollout::new(strategy, groups);
     let mut known = BTreeSet::new();
     for status in statuses {
@@ -149,7 +150,7 @@ fn compare(
                 rollout.hold(cluster, true);
                 continue;
             }
-            other => return Err(format!("status {other}")),
+            other => return Err(anyhow!("status {other}")),
         };
         let since = status.seconds_ago;
         let since = since.map(|seconds| now - SignedDuration::from_secs(seconds));
@@ -166,7 +167,7 @@ fn compare(
         .collect();
     let expected_begin: BTreeSet<String> = expected.listed.difference(&known).cloned().collect();
     if begin != expected_begin {
-        return Err(format!("{begin:?} begin and not {expected_begin:?}"));
+        return Err(anyhow!("{begin:?} begin and not {expected_begin:?}"));
     }
     let turn_is = |turns: &[Turn]| -> BTreeSet<String> {
         let is = |cluster: &&String| {
@@ -178,7 +179,7 @@ fn compare(
     // The reference stops looking once its list is full, or one pass decided.
     let timed_out = &expected.timed_out;
     if !timed_out.is_subset(&turn_is(&[Turn::TimedOut])) {
-        return Err(format!("{timed_out:?} timed out"));
+        return Err(anyhow!("{timed_out:?} timed out"));
     }
     let moving = turn_is(&[
         Turn::Started,
@@ -188,7 +189,7 @@ fn compare(
     ]);
     let expected_moving: BTreeSet<String> = expected.listed.intersection(&known).cloned().collect();
     if !expected_moving.is_subset(&moving) {
-        return Err(format!(
+        return Err(anyhow!(
             "{moving:?} are on their way and not {expected_moving:?}"
         ));
     }
@@ -196,7 +197,7 @@ fn compare(
         let again = expected.again;
         let again = again.map(|seconds| now + SignedDuration::from_secs(seconds));
         if wake != again {
-            return Err(format!("looks again at {wake:?} and not {again:?}"));
+            return Err(anyhow!("looks again at {wake:?} and not {again:?}"));
         }
     }
     expect_same(&rollout.recounted().tally(), &rollout.tally())
@@ -322,6 +323,6 @@ fn the_engines_vectors_hold() {
             again,
         };
         let same = compare(&strategy, &groups, &statuses, &expected, now);
-        assert_eq!(same, Ok(()), "{id}");
+        assert!(same.is_ok(), "{id}: {same:?}");
     }
 }

@@ -1,6 +1,7 @@
 //! ConfigMap: every entry is the manifest's, save for certificates that the cluster injects.
 
-use super::{Object, Rule, entries, keep, metadata_text};
+use super::fields::{Object, entries, keep, metadata_text};
+use super::rule::Rule;
 
 /// Where OpenShift puts the certificates that the cluster trusts, into a ConfigMap that asks for
 /// them by [`TRUSTED_CA_LABEL`].

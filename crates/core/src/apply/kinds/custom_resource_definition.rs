@@ -2,9 +2,9 @@
 
 use serde_json::{Value, json};
 
-use super::defaults::{fill, object, object_at};
+use super::fields::{Object, fill, object, object_at};
+use super::rule::Rule;
 use super::webhooks::keep_ca;
-use super::{Object, Rule};
 
 const CONVERSION_CLIENT: [&str; 4] = ["spec", "conversion", "webhook", "clientConfig"];
 

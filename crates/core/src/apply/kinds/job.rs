@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
-use super::defaults::object;
-use super::{Object, Rule, entries, keep};
+use super::fields::{Object, entries, keep, object};
+use super::rule::Rule;
 
 /// Labels of the pods by which the cluster finds those of the Job.
 const GENERATED_LABELS: [&str; 4] = [

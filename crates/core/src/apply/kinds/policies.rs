@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 
-use super::defaults::{fill, object, objects};
-use super::{Object, Rule};
+use super::fields::{Object, fill, object, objects};
+use super::rule::Rule;
 
 #[derive(Debug)]
 pub(super) struct NetworkPolicy;

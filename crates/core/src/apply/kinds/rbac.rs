@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
-use super::defaults::objects;
-use super::{Object, Rule};
+use super::fields::{Object, objects};
+use super::rule::Rule;
 use crate::apply::ApplyError;
 
 const GROUP: &str = "rbac.authorization.k8s.io";

@@ -4,8 +4,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 
-use super::defaults::fill;
-use super::{Object, Rule, entries, keep};
+use super::fields::{Object, entries, fill, keep};
+use super::rule::Rule;
 use crate::apply::ApplyError;
 
 /// The type that a Secret without one has.

@@ -4,8 +4,9 @@ use std::collections::HashMap;
 
 use serde_json::{Map, Value};
 
+use super::fields::{Object, keep};
+use super::rule::{Rule, has_what_is_asked_for, rest_is_equal};
 use super::spec_hash::{self, Spec};
-use super::{Object, Rule, has_what_is_asked_for, keep, rest_is_equal};
 use crate::apply::ApplyError;
 
 /// Differs from upstream: upstream writes the spec when the hash of the manifest's spec (which it

@@ -11,7 +11,7 @@ use muster_apimachinery::go_format::write_json;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use super::{Object, entries, metadata_text};
+use super::fields::{Object, entries, metadata_text};
 
 /// Where the hash is (`openshift/library-go`: `resourceapply.SetSpecHashAnnotation`).
 const ANNOTATION: &str = "operator.openshift.io/spec-hash";

@@ -2,13 +2,11 @@
 
 use serde_json::json;
 
-use super::defaults::{fill, object};
+use super::fields::{Object, entries, fill, metadata_text, object};
+use super::rule::{Rule, has_what_is_asked_for, owned_fields_are_same, rest_is_equal};
 use super::spec_hash::{self, Spec};
-use super::{
-    Object, Rule, entries, has_what_is_asked_for, metadata_text, owned_fields_are_same,
-    rest_is_equal, same,
-};
 use crate::apply::ApplyError;
+use crate::apply::same::same;
 
 /// Which class is the default is decided on the cluster, once somebody there has.
 const DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";

@@ -2,7 +2,8 @@
 
 use serde_json::Value;
 
-use super::{Object, Rule, keep};
+use super::fields::{Object, keep};
+use super::rule::Rule;
 
 /// Keeps fields of the spec that the cluster fills in and the manifest leaves open.
 fn keep_in_spec(wanted: &mut Object, live: &Object, fields: &[&str]) {

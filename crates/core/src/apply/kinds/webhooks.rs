@@ -5,9 +5,9 @@ use std::collections::HashMap;
 
 use serde_json::Value;
 
-use super::defaults::{fill, object, object_at, objects};
+use super::fields::{Object, fill, keep, object, object_at, objects};
 use super::policies::fill_match_defaults;
-use super::{Object, Rule, keep};
+use super::rule::Rule;
 
 /// ValidatingWebhookConfiguration and MutatingWebhookConfiguration.
 #[derive(Debug)]

@@ -10,22 +10,24 @@
 //! steps and sizes ends it. Definitions, assignments, multiplication and functions that have no
 //! use for pointing at fields (input, dates, encodings, …) are refused.
 
+mod error;
 mod guard;
+mod runtime;
 
 use std::cell::Cell;
 use std::fmt;
 
-use jaq_core::data::{DataT, HasLut};
 use jaq_core::load::lex::{StrPart, Tok, Token};
 use jaq_core::load::parse::{Def, Term};
 use jaq_core::load::{Arena, File, Lexer, Loader, Parser};
-use jaq_core::{Compiler, Ctx, Filter, Lut, Vars, unwrap_valr};
+use jaq_core::{Compiler, Ctx, Filter, Vars, unwrap_valr};
 use jaq_json::Val;
 use muster_apimachinery::go_format::prefix;
 use serde_json::{Number, Value};
-use thiserror::Error;
 
+pub use error::JqError;
 use guard::Guard;
+use runtime::{Paths, Run};
 
 use super::removal::{Place, Step, TooManyPlaces, remove_places};
 
@@ -45,32 +47,6 @@ const MAX_SHOWN_BYTES: usize = 512;
 /// Name under which the expression is called. No user can write it.
 const ENTRY: &str = "!fields";
 
-/// Why a jq expression cannot be used, or failed on an object.
-#[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub enum JqError {
-    /// No jq.
-    #[error("failed to parse jq expression: {0}")]
-    Syntax(String),
-    /// A name that means nothing, or nothing here.
-    #[error("failed to compile jq expression: {0} is not defined")]
-    Undefined(String),
-    /// Something that jq has and path expressions here do not.
-    #[error("failed to compile jq expression: {0} cannot be used to name fields")]
-    Refused(&'static str),
-    /// An expression beyond 1,024 bytes, 100 tokens or 32 nested brackets.
-    #[error("failed to parse jq expression: it is too long or nests too deep")]
-    TooLong,
-    /// An error while it ran: null cannot be iterated, a text has no keys …
-    #[error("failed to execute jq expression: {0}")]
-    Failed(String),
-    /// It used up its steps. The text is upstream's, which has a clock instead.
-    #[error("jq expression timed out after 1s")]
-    TimedOut,
-    /// Without the field nothing would be left.
-    #[error("jq expression result is not a valid object")]
-    NotAnObject,
-}
-
 /// A compiled path expression.
 pub(super) struct JqPath {
     /// For manifests: what the user wrote.
@@ -83,26 +59,6 @@ pub(super) struct JqPath {
 impl fmt::Debug for JqPath {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("JqPath")
-    }
-}
-
-/// What the interpreter works on: JSON values, and a budget.
-struct Paths;
-
-#[derive(Clone, Copy)]
-struct Run<'a> {
-    lut: &'a Lut<Paths>,
-    budget: &'a Cell<u64>,
-}
-
-impl DataT for Paths {
-    type V<'a> = Val;
-    type Data<'a> = Run<'a>;
-}
-
-impl<'a> HasLut<'a, Paths> for Run<'a> {
-    fn lut(&self) -> &'a Lut<Paths> {
-        self.lut
     }
 }
 
@@ -121,12 +77,12 @@ impl JqPath {
 
     /// Removes the fields from a manifest.
     pub(super) fn remove(&self, manifest: &mut Value) -> Result<(), JqError> {
-        remove(&self.strict, manifest, guard::STEPS)
+        remove(&self.strict, manifest, runtime::STEPS)
     }
 
     /// Removes the fields from a live object.
     pub(super) fn remove_from_live(&self, live: &mut Value) -> Result<(), JqError> {
-        remove(&self.lenient, live, guard::STEPS)
+        remove(&self.lenient, live, runtime::STEPS)
     }
 }
 
@@ -145,7 +101,7 @@ fn compiled<'s>(term: Term<&'s str>, guard: Guard) -> Result<Filter<Paths>, JqEr
         .load(&arena, program)
         .map_err(|_| JqError::Syntax("unexpected end".to_owned()))?;
     let filter = Compiler::default()
-        .with_funs(guard::functions())
+        .with_funs(runtime::functions())
         .compile(modules)
         .map_err(|errors| {
             let name = errors.first().and_then(|(_, errors)| errors.first());

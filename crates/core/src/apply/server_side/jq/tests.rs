@@ -254,7 +254,7 @@ fn deep_expressions_do_not_exhaust_the_stack() {
 }
 
 /// What ends at a tenth of the steps ends at all of them.
-const FEW_STEPS: u64 = guard::STEPS / 10;
+const FEW_STEPS: u64 = runtime::STEPS / 10;
 
 #[test]
 fn whatever_would_not_end_is_given_up() {
