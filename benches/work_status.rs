@@ -13,10 +13,10 @@ use jiff::Timestamp;
 use muster_api::work::{
     ManifestCondition, ManifestResourceMeta, ManifestWorkStatus, StatusFeedbackResult,
 };
-use muster_core::availability::{Sighting, available_of_manifest};
+use muster_core::availability::{FetchOutcome, manifest_available};
 use muster_core::conditions::{
-    self, aggregate, applied_of_manifest, applied_of_work, merge_manifest_conditions,
-    prune_rule_conditions,
+    self, aggregate, manifest_applied, merge_manifest_conditions, prune_rule_conditions,
+    work_applied,
 };
 use muster_core::feedback::{self, Feedback, FeedbackLimits, FeedbackPlan};
 use serde_json::json;
@@ -110,18 +110,18 @@ fn compose(before: &ManifestWorkStatus, seen: &[Seen], plan: &FeedbackPlan) -> M
         .map(|seen| ManifestCondition {
             resource_meta: seen.meta.clone(),
             status_feedback: StatusFeedbackResult::default(),
-            conditions: vec![applied_of_manifest(Ok(()), GENERATION, NOW)],
+            conditions: vec![manifest_applied(Ok(()), GENERATION, NOW)],
         })
         .collect();
     let mut manifests = merge_manifest_conditions(&before.resource_status.manifests, applied);
     for (manifest, seen) in manifests.iter_mut().zip(seen) {
-        let available = available_of_manifest(Sighting::Found, NOW);
+        let available = manifest_available(FetchOutcome::Found, NOW);
         conditions::set(&mut manifest.conditions, available);
         feedback::record(manifest, plan, seen.feedback.clone(), NOW);
         prune_rule_conditions(&mut manifest.conditions, GENERATION);
     }
     let mut status = before.clone();
-    for condition in applied_of_work(&manifests, GENERATION, NOW)
+    for condition in work_applied(&manifests, GENERATION, NOW)
         .into_iter()
         .chain(aggregate(&manifests, GENERATION, NOW))
     {

@@ -4,8 +4,8 @@ use muster_api::conditions as read;
 use muster_api::constants::MANIFEST_COMPLETE;
 use muster_api::work::UpdateStrategyType;
 use muster_core::apply::server_side::{
-    IgnoreFieldsError, Intent, IntentError, IntentPlan, LastIntent, is_with_own_updates,
-    take_over_updates,
+    IgnoreFieldsError, Intent, IntentError, IntentPlan, LastIntent,
+    conflicts_only_with_own_updates, take_over_updates,
 };
 use muster_core::apply::{self, Desired, History, LastApplied, UpdatePlan, plan_update};
 use muster_core::condition_rules::RulePlan;
@@ -67,7 +67,7 @@ pub(super) enum ApplyError {
     /// The executor is no identity.
     #[error(transparent)]
     Executor(#[from] ExecutorError),
-    /// The executor lacks a permission; see [`muster_core::executor::refusal`].
+    /// The executor lacks a permission; see [`muster_core::executor::denial_message`].
     #[error("{0}")]
     Denied(String),
     /// The cluster could not be asked what the executor may do, without which nothing is applied
@@ -311,7 +311,7 @@ pub(super) async fn apply_on_server(
                 .apply(target, &object, intent.manager(), intent.force())
                 .await;
             let applied = match applied {
-                Err(error) if is_with_own_updates(intent.manager(), error.causes()) => {
+                Err(error) if conflicts_only_with_own_updates(intent.manager(), error.causes()) => {
                     spoke.apply(target, &object, intent.manager(), true).await?
                 }
                 applied => applied?,

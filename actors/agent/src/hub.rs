@@ -118,7 +118,7 @@ impl Hub {
             let present = work.status();
             let mut wanted = compose(&present);
             let now = Timestamp::now();
-            refused.values.take_out(
+            refused.values.remove_from(
                 &mut wanted.resource_status.manifests,
                 &present.resource_status.manifests,
                 now,
@@ -149,10 +149,10 @@ impl Hub {
                     let sent = &wanted.resource_status.manifests;
                     let learned = if error.is_too_large() {
                         // Large values go first, whole entries only if that does not help.
-                        (attempt < TRIES && refused.values.learn_too_large(sent))
+                        (attempt < TRIES && refused.values.record_too_large(sent))
                             || refused.budget.shrink(&wanted)
                     } else {
-                        refused.values.learn(sent, error.fields())
+                        refused.values.record_invalid(sent, error.fields())
                     };
                     if attempt >= TRIES || !learned {
                         return Err(error);

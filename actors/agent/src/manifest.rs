@@ -389,8 +389,8 @@ impl<'a> Pass<'a> {
             Ok((Ok(()), _)) => (Ok(()), None),
             Ok((Err(denial), readable)) => {
                 self.requeue.denied = true;
-                let text = executor::refusal(&executor, id_of(meta), &denial);
-                let hidden = || hide(executor::unreadable(&executor, id_of(meta)));
+                let text = executor::denial_message(&executor, id_of(meta), &denial);
+                let hidden = || hide(executor::read_denied_message(&executor, id_of(meta)));
                 (Err(ApplyError::Denied(text)), (!readable).then(hidden))
             }
             Err(error) => {

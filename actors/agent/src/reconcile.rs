@@ -349,7 +349,7 @@ async fn look(
                 .manifest_configs
                 .iter()
                 .any(|config| completes(&config.condition_rules)),
-        executor: spec.executor.as_ref().map(Executor::of),
+        executor: spec.executor.as_ref().map(Executor::from_spec),
         lost: None,
         gave_up: false,
         objects: HashMap::new(),
@@ -358,7 +358,7 @@ async fn look(
         compiled: HashMap::new(),
         ignore_fields: HashMap::new(),
         configs: configs_for(&work, spec),
-        orphans: Orphans::of(spec.delete_option.as_ref()),
+        orphans: Orphans::new(spec.delete_option.as_ref()),
         known: KnownManifests::of(&before.resource_status.manifests),
     };
     let owner = record.as_ref().map(Record::owner);

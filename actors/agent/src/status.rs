@@ -9,10 +9,10 @@ use muster_api::constants::{MANIFEST_COMPLETE, STATUS_TRUNCATED};
 use muster_api::work::{
     ManifestCondition, ManifestResourceMeta, ManifestWorkStatus, StatusFeedbackResult,
 };
-use muster_core::availability::{Sighting, available_of_manifest};
+use muster_core::availability::{FetchOutcome, manifest_available};
 use muster_core::conditions::{
-    self, ApplyFailure, Status, aggregate, applied_of_manifest, applied_of_work, deleting_of_work,
-    merge_manifest_conditions, prune_rule_conditions,
+    self, ApplyFailure, Status, aggregate, manifest_applied, merge_manifest_conditions,
+    prune_rule_conditions, work_applied, work_deleting,
 };
 use muster_core::feedback::{self, Feedback};
 
@@ -28,12 +28,12 @@ pub(super) enum Seen {
 }
 
 impl Seen {
-    fn sighting(&self) -> Sighting<'_> {
+    fn sighting(&self) -> FetchOutcome<'_> {
         match self {
-            Self::Found => Sighting::Found,
-            Self::NotFound => Sighting::NotFound,
-            Self::Failed(error) => Sighting::Failed(error),
-            Self::Unidentified => Sighting::Unidentified,
+            Self::Found => FetchOutcome::Found,
+            Self::NotFound => FetchOutcome::NotFound,
+            Self::Failed(error) => FetchOutcome::Failed(error),
+            Self::Unidentified => FetchOutcome::Unidentified,
         }
     }
 }
@@ -84,7 +84,7 @@ pub(super) fn compose(
             ManifestCondition {
                 resource_meta: report.meta.clone(),
                 status_feedback: StatusFeedbackResult::default(),
-                conditions: vec![applied_of_manifest(outcome, generation, now)],
+                conditions: vec![manifest_applied(outcome, generation, now)],
             }
         })
         .collect();
@@ -149,7 +149,7 @@ fn record_sight(
     generation: i64,
     now: Timestamp,
 ) {
-    let available = available_of_manifest(report.seen.sighting(), now);
+    let available = manifest_available(report.seen.sighting(), now);
     conditions::set(&mut manifest.conditions, available);
     record_feedback(manifest, report, now);
     let derived = match (&report.derived, &report.seen) {
@@ -176,7 +176,7 @@ fn of_manifests(
     let mut status = before.clone();
     // All manifests are here, so the status is no longer truncated.
     status.conditions.retain(|it| it.type_ != STATUS_TRUNCATED);
-    for condition in applied_of_work(&manifests, generation, now)
+    for condition in work_applied(&manifests, generation, now)
         .into_iter()
         .chain(aggregate(&manifests, generation, now))
     {
@@ -242,7 +242,7 @@ pub(super) fn deleting(
     now: Timestamp,
 ) -> ManifestWorkStatus {
     let mut status = before.clone();
-    let mut condition = deleting_of_work(generation, now);
+    let mut condition = work_deleting(generation, now);
     if let Some(waits_for) = waits_for {
         condition.message = format!("{}: waiting for {waits_for}", condition.message);
     }

@@ -4,13 +4,12 @@ use std::fmt::Write as _; // Writing to a String cannot fail.
 
 use sha2::{Digest, Sha256};
 
-/// Longest name of a work whose `AppliedManifestWork` still has a valid name: 253 bytes, less the
-/// hash and the hyphen.
+/// Maximum length of a work name that yields a valid `AppliedManifestWork` name: 253 bytes minus
+/// the hash and the hyphen.
 pub const MAX_WORK_NAME_BYTES: usize = 253 - 64 - 1;
 
-/// The hash of a hub: SHA-256, in lower-case hex, of the URL of its API server, or of the
-/// broker's address, exactly as it is written in the agent's settings. Two spellings of one URL
-/// make two hubs.
+/// Returns the lowercase hex SHA-256 of the hub's API server URL or broker address, exactly as
+/// configured. Two spellings of one URL count as different hubs.
 pub fn hub_hash(url: &str) -> String {
     Sha256::digest(url)
         .iter()
@@ -20,18 +19,18 @@ pub fn hub_hash(url: &str) -> String {
         })
 }
 
-/// The name of the `AppliedManifestWork` of a work.
+/// Returns the name of a work's `AppliedManifestWork`.
 pub fn applied_work_name(hub_hash: &str, work: &str) -> String {
     format!("{hub_hash}-{work}")
 }
 
-/// Whether an `AppliedManifestWork` belongs to a hub. As in the reference only its first
-/// characters decide.
+/// Returns whether an `AppliedManifestWork` belongs to a hub. Like upstream, this only checks the
+/// name's prefix.
 pub fn belongs_to_hub(hub_hash: &str, applied_work: &str) -> bool {
     applied_work.starts_with(hub_hash)
 }
 
-/// The name of the work of an `AppliedManifestWork`, if that belongs to the hub.
+/// Returns the work name of an `AppliedManifestWork`, if it belongs to the hub.
 pub fn work_name<'a>(hub_hash: &str, applied_work: &'a str) -> Option<&'a str> {
     let rest = applied_work.strip_prefix(hub_hash)?;
     Some(rest.strip_prefix('-').unwrap_or(applied_work))

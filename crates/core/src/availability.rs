@@ -1,4 +1,4 @@
-//! Is the object of a manifest there: the manifest's `Available` condition.
+//! The `Available` condition of a manifest, which reports whether its object exists.
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
@@ -10,44 +10,44 @@ use muster_api::work::ManifestResourceMeta;
 
 use crate::conditions::{self, Status};
 
-/// What came of looking for an object.
+/// The result of fetching an object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Sighting<'a> {
-    /// It is there.
+pub enum FetchOutcome<'a> {
+    /// The object exists.
     Found,
-    /// The server says that it does not exist.
+    /// The object does not exist.
     NotFound,
-    /// It could not be read; the error's text.
+    /// The request failed with this message.
     Failed(&'a str),
-    /// Nobody looked, since the manifest names no object that could be looked for.
+    /// No request was made, because the manifest does not identify an object.
     Unidentified,
 }
 
-/// Whether the entry of a manifest says enough to look for its object. It does not for a manifest
-/// that could not be parsed, or whose kind the server does not know.
+/// Returns whether `meta` is complete enough to fetch the object. It is not if the manifest failed
+/// to parse or the server does not know its kind.
 pub fn is_identified(meta: &ManifestResourceMeta) -> bool {
     !(meta.resource.is_empty() || meta.version.is_empty() || meta.name.is_empty())
 }
 
-/// The manifest's `Available` condition. It carries no generation, as upstream.
-pub fn available_of_manifest(sighting: Sighting<'_>, now: Timestamp) -> Condition {
-    let (status, reason, message) = match sighting {
-        Sighting::Found => (
+/// Returns the manifest's `Available` condition. As in upstream, it has no observed generation.
+pub fn manifest_available(outcome: FetchOutcome<'_>, now: Timestamp) -> Condition {
+    let (status, reason, message) = match outcome {
+        FetchOutcome::Found => (
             Status::True,
             RESOURCE_AVAILABLE,
             "Resource is available".into(),
         ),
-        Sighting::NotFound => (
+        FetchOutcome::NotFound => (
             Status::False,
             RESOURCE_NOT_AVAILABLE,
             "Resource is not available".into(),
         ),
-        Sighting::Failed(error) => (
+        FetchOutcome::Failed(error) => (
             Status::Unknown,
             FETCHING_RESOURCE_FAILED,
             format!("Failed to fetch resource: {error}"),
         ),
-        Sighting::Unidentified => (
+        FetchOutcome::Unidentified => (
             Status::Unknown,
             INCOMPLETE_RESOURCE_META,
             "Resource meta is incomplete".into(),
@@ -61,18 +61,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_sighting_has_its_condition() {
-        for (sighting, expected) in [
+    fn each_fetch_outcome_maps_to_a_condition() {
+        for (outcome, expected) in [
             (
-                Sighting::Found,
+                FetchOutcome::Found,
                 ("True", "ResourceAvailable", "Resource is available"),
             ),
             (
-                Sighting::NotFound,
+                FetchOutcome::NotFound,
                 ("False", "ResourceNotAvailable", "Resource is not available"),
             ),
             (
-                Sighting::Failed("forbidden"),
+                FetchOutcome::Failed("forbidden"),
                 (
                     "Unknown",
                     "FetchingResourceFailed",
@@ -80,7 +80,7 @@ mod tests {
                 ),
             ),
             (
-                Sighting::Unidentified,
+                FetchOutcome::Unidentified,
                 (
                     "Unknown",
                     "IncompleteResourceMeta",
@@ -88,7 +88,7 @@ mod tests {
                 ),
             ),
         ] {
-            let condition = available_of_manifest(sighting, Timestamp::UNIX_EPOCH);
+            let condition = manifest_available(outcome, Timestamp::UNIX_EPOCH);
             let text = (&*condition.status, &*condition.reason, &*condition.message);
             assert_eq!((text, condition.observed_generation), (expected, None));
             assert_eq!(condition.type_, "Available");
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_kind_is_not_looked_for() {
+    fn an_unknown_kind_is_not_identified() {
         let known = ManifestResourceMeta {
             version: "v1".into(),
             resource: "configmaps".into(),

@@ -1,4 +1,4 @@
-//! Who may name whom as the executor of a work: the hub's check when a work is written.
+//! The hub's admission check that a user may set the executor of a work.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use muster_api::work::ManifestWorkExecutor;
 /// The verb on `manifestworks` that lets a user name an executor.
 pub const EXECUTE_AS: &str = "execute-as";
 
-/// Who writes a work.
+/// The user who writes a work.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Requester {
     /// User name.
@@ -18,20 +18,20 @@ pub struct Requester {
     pub uid: String,
     /// Groups of the user.
     pub groups: Vec<String>,
-    /// What else is known of the user. Policy may decide by it, so all of it is passed on.
+    /// Extra user attributes. All are forwarded, because authorizers may depend on them.
     pub extra: BTreeMap<String, Vec<String>>,
 }
 
-/// The question about one write.
+/// The authorization check for one write.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ExecutorCheck {
-    /// What the access review has to ask.
+    /// The access review to submit.
     pub review: SubjectAccessReviewSpec,
-    /// The refusal, should the review deny it.
+    /// The error to return if the review is denied.
     pub refusal: ExecutorError,
 }
 
-/// Why a work with an executor is refused.
+/// The reason a work's executor is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ExecutorError {
     /// The subject names no service account.
@@ -51,8 +51,8 @@ pub enum ExecutorError {
     },
 }
 
-/// Gives the question to ask before a work in namespace `cluster` is written; none when it
-/// names no executor, or the same as before the write.
+/// Returns the check to run before writing a work in the namespace `cluster`. Returns `None` if the
+/// executor is unset or unchanged.
 ///
 /// # Errors
 ///
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn the_review_carries_all_that_is_known_of_the_user() {
+    fn the_review_includes_all_user_attributes() {
         let check = executor_check(&requester(), "c1", Some(&executor("sa")), None)
             .unwrap()
             .unwrap();
@@ -144,25 +144,26 @@ mod tests {
     }
 
     #[test]
-    fn only_a_changed_executor_is_asked_about() {
+    fn only_a_changed_executor_is_reviewed() {
         let (a, b) = (executor("a"), executor("b"));
-        let asks = |new: Option<&ManifestWorkExecutor>, old: Option<&ManifestWorkExecutor>| {
+        let needs_review = |new: Option<&ManifestWorkExecutor>,
+                            old: Option<&ManifestWorkExecutor>| {
             executor_check(&requester(), "c1", new, old)
                 .unwrap()
                 .is_some()
         };
-        assert!(!asks(None, None));
-        assert!(!asks(None, Some(&a)));
-        assert!(!asks(Some(&a), Some(&a)));
-        assert!(asks(Some(&a), None));
-        assert!(asks(Some(&b), Some(&a)));
+        assert!(!needs_review(None, None));
+        assert!(!needs_review(None, Some(&a)));
+        assert!(!needs_review(Some(&a), Some(&a)));
+        assert!(needs_review(Some(&a), None));
+        assert!(needs_review(Some(&b), Some(&a)));
     }
 
     #[test]
     fn an_executor_needs_a_service_account() {
-        let nobody: ManifestWorkExecutor =
+        let incomplete: ManifestWorkExecutor =
             from_value(json!({"subject": {"type": "ServiceAccount"}})).unwrap();
-        let error = executor_check(&requester(), "c1", Some(&nobody), None).unwrap_err();
+        let error = executor_check(&requester(), "c1", Some(&incomplete), None).unwrap_err();
         assert_eq!(error.to_string(), "executor service account can not be nil");
     }
 }

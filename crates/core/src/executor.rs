@@ -1,7 +1,7 @@
-//! In whose name a work is applied, and what that identity must be allowed to do.
+//! The executor of a work, and the permissions it needs.
 //!
-//! The agent writes with its own rights; an executor is an identity that must have them, too. So
-//! before an object is touched the cluster is asked whether the executor could have done it.
+//! The agent writes with its own credentials, but the executor must also be authorized. Before
+//! touching an object, the agent asks the cluster whether the executor could do the same.
 
 use k8s_openapi::api::authorization::v1::{
     ResourceAttributes, SubjectAccessReview, SubjectAccessReviewSpec,
@@ -11,16 +11,16 @@ use thiserror::Error;
 
 use crate::ownership::ObjectId;
 
-/// Group whose objects give rights.
+/// API group of the objects that grant permissions.
 const RBAC_GROUP: &str = "rbac.authorization.k8s.io";
 
-/// Seconds after which a refused manifest is tried again without a reason.
+/// Delay before a denied manifest is retried, if nothing triggers a retry earlier.
 pub const RETRY_SECONDS: u64 = 60;
 
-/// Why the executor of a work names no identity. The texts are upstream's.
+/// An invalid executor. The messages match upstream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum ExecutorError {
-    /// A kind of subject that is not known.
+    /// The subject type is not supported.
     #[error("only support ServiceAccount type for the executor")]
     Type,
     /// The service account is missing.
@@ -28,7 +28,7 @@ pub enum ExecutorError {
     NoServiceAccount,
 }
 
-/// A service account of the managed cluster, as the identity that a work is applied for.
+/// The service account on the managed cluster on whose behalf a work is applied.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Executor {
     namespace: String,
@@ -40,8 +40,8 @@ impl Executor {
     ///
     /// # Errors
     ///
-    /// The executor names none.
-    pub fn of(executor: &ManifestWorkExecutor) -> Result<Self, ExecutorError> {
+    /// Fails if the subject does not name a service account.
+    pub fn from_spec(executor: &ManifestWorkExecutor) -> Result<Self, ExecutorError> {
         let subject = &executor.subject;
         if subject.type_ != ManifestWorkExecutorSubjectType::ServiceAccount {
             return Err(ExecutorError::Type);
@@ -54,12 +54,12 @@ impl Executor {
         })
     }
 
-    /// Its user name for the API server.
+    /// Returns the service account's user name.
     pub fn user(&self) -> String {
         format!("system:serviceaccount:{}:{}", self.namespace, self.name)
     }
 
-    /// The groups that the API server gives every service account.
+    /// Returns the groups that the API server gives every service account.
     pub fn groups(&self) -> [String; 3] {
         [
             "system:serviceaccounts".to_owned(),
@@ -68,7 +68,7 @@ impl Executor {
         ]
     }
 
-    /// The question whether it may do this to an object of this version.
+    /// Builds an access review for `verb` on `object`.
     pub fn review(&self, verb: Verb, object: ObjectId<'_>, version: &str) -> SubjectAccessReview {
         SubjectAccessReview {
             spec: SubjectAccessReviewSpec {
@@ -90,23 +90,23 @@ impl Executor {
     }
 }
 
-/// What an executor may need to be allowed.
+/// An RBAC verb that an executor may need.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Verb {
     /// Create the object.
     Create,
     /// Replace it.
     Update,
-    /// Change it.
+    /// Patch it.
     Patch,
-    /// Read it, and so its feedback.
+    /// Read it, which feedback requires.
     Get,
     /// Delete it.
     Delete,
 }
 
 impl Verb {
-    /// As RBAC has it.
+    /// Returns the verb's name in RBAC rules.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Create => "create",
@@ -118,9 +118,9 @@ impl Verb {
     }
 }
 
-/// What applying a manifest takes, in the order in which it is asked; the first refusal ends it.
-/// An object that goes with the work needs `delete`, too.
-pub const fn verbs_to_apply(goes_with_work: bool) -> &'static [Verb] {
+/// Returns the verbs needed to apply a manifest, in the order they are checked. Checking stops at
+/// the first denial. An object that is deleted with its work also needs `delete`.
+pub const fn verbs_to_apply(deleted_with_work: bool) -> &'static [Verb] {
     const VERBS: [Verb; 5] = [
         Verb::Create,
         Verb::Update,
@@ -128,16 +128,15 @@ pub const fn verbs_to_apply(goes_with_work: bool) -> &'static [Verb] {
         Verb::Get,
         Verb::Delete,
     ];
-    if goes_with_work {
+    if deleted_with_work {
         &VERBS
     } else {
         VERBS.split_at(4).0
     }
 }
 
-/// Whether writing an object of this kind could give the executor rights that it lacks. The API
-/// server refuses that to the executor itself, but not to the agent, so it is asked in the
-/// executor's name.
+/// Returns whether writing this object could escalate the executor's privileges. The API server
+/// would stop the executor but not the agent, so the check must impersonate the executor.
 pub fn could_escalate(object: ObjectId<'_>) -> bool {
     object.group == RBAC_GROUP
         && matches!(
@@ -146,27 +145,27 @@ pub fn could_escalate(object: ObjectId<'_>) -> bool {
         )
 }
 
-/// What is in the way of an executor.
+/// The reason an executor may not apply an object.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Denial {
-    /// It may not do this to the object.
+    /// The executor lacks this verb on the object.
     Verb(Verb),
-    /// The object would give it rights that it does not have; the server's text.
+    /// The object would escalate the executor's privileges. Holds the server's message.
     Escalation(String),
 }
 
-/// The text of a refusal, as upstream's up to the last colon.
+/// Formats a denial. The message matches upstream up to the last colon.
 ///
-/// Differs from upstream: the text goes on with who lacks what. Upstream's names the object alone,
-/// so that five verbs have to be tried out to find the one that is missing.
-pub fn refusal(executor: &Executor, object: ObjectId<'_>, denial: &Denial) -> String {
+/// Differs from upstream: the message also names the user and the missing permission. Upstream
+/// names only the object, which leaves five verbs to try.
+pub fn denial_message(executor: &Executor, object: ObjectId<'_>, denial: &Denial) -> String {
     let ObjectId {
         group,
         resource,
         namespace,
         name,
     } = object;
-    let (escalation, why) = match denial {
+    let (escalation, detail) = match denial {
         Denial::Verb(verb) => (
             "",
             format!("{} has no permission to {}", executor.user(), verb.as_str()),
@@ -175,12 +174,12 @@ pub fn refusal(executor: &Executor, object: ObjectId<'_>, denial: &Denial) -> St
     };
     format!(
         "not allowed to apply the resource {group} {resource}, {namespace} {name}{escalation}, \
-         will try again in 1m0s: {why}"
+         will try again in 1m0s: {detail}"
     )
 }
 
-/// The error of feedback that the executor may not see.
-pub fn unreadable(executor: &Executor, object: ObjectId<'_>) -> String {
+/// Formats the feedback error for an object that the executor may not read.
+pub fn read_denied_message(executor: &Executor, object: ObjectId<'_>) -> String {
     format!(
         "{} has no permission to get {} {}",
         executor.user(),
@@ -195,7 +194,7 @@ mod tests {
 
     use super::*;
 
-    const CM: ObjectId<'static> = ObjectId {
+    const CONFIG_MAP: ObjectId<'static> = ObjectId {
         group: "",
         resource: "configmaps",
         namespace: "ns1",
@@ -228,23 +227,23 @@ mod tests {
             name: "sa".to_owned(),
         };
         let other = ManifestWorkExecutorSubjectType::Unrecognized("User".to_owned());
-        let error = Executor::of(&spec(other, Some(account.clone()))).unwrap_err();
+        let error = Executor::from_spec(&spec(other, Some(account.clone()))).unwrap_err();
         assert_eq!(
             error.to_string(),
             "only support ServiceAccount type for the executor"
         );
         let type_ = ManifestWorkExecutorSubjectType::ServiceAccount;
-        let error = Executor::of(&spec(type_.clone(), None)).unwrap_err();
+        let error = Executor::from_spec(&spec(type_.clone(), None)).unwrap_err();
         assert_eq!(error.to_string(), "the executor service account is nil");
         assert_eq!(
-            Executor::of(&spec(type_, Some(account))).unwrap(),
+            Executor::from_spec(&spec(type_, Some(account))).unwrap(),
             executor()
         );
     }
 
     #[test]
     fn a_review_names_the_full_identity_and_the_object() {
-        let review = executor().review(Verb::Patch, CM, "v1");
+        let review = executor().review(Verb::Patch, CONFIG_MAP, "v1");
         let expected = serde_json::json!({
             "user": "system:serviceaccount:ns:sa",
             "groups": [
@@ -259,18 +258,18 @@ mod tests {
     }
 
     #[test]
-    fn deleting_is_asked_only_of_what_goes_with_the_work() {
+    fn delete_is_required_only_for_objects_deleted_with_the_work() {
         assert!(verbs_to_apply(true).contains(&Verb::Delete));
         assert!(!verbs_to_apply(false).contains(&Verb::Delete));
         assert_eq!(verbs_to_apply(false).len(), 4);
     }
 
     #[test]
-    fn only_kinds_that_give_rights_can_escalate() {
-        let of = |group, resource| ObjectId {
+    fn only_rbac_kinds_can_escalate() {
+        let object = |group, resource| ObjectId {
             group,
             resource,
-            ..CM
+            ..CONFIG_MAP
         };
         for resource in [
             "roles",
@@ -278,26 +277,26 @@ mod tests {
             "clusterroles",
             "clusterrolebindings",
         ] {
-            assert!(could_escalate(of(RBAC_GROUP, resource)));
-            assert!(!could_escalate(of("example.io", resource)));
+            assert!(could_escalate(object(RBAC_GROUP, resource)));
+            assert!(!could_escalate(object("example.io", resource)));
         }
-        assert!(!could_escalate(CM));
+        assert!(!could_escalate(CONFIG_MAP));
     }
 
     #[test]
-    fn a_refusal_says_who_lacks_what() {
+    fn a_denial_names_the_user_and_the_missing_permission() {
         assert_eq!(
-            refusal(&executor(), CM, &Denial::Verb(Verb::Delete)),
+            denial_message(&executor(), CONFIG_MAP, &Denial::Verb(Verb::Delete)),
             "not allowed to apply the resource  configmaps, ns1 cm1, will try again in 1m0s: \
              system:serviceaccount:ns:sa has no permission to delete"
         );
         let role = ObjectId {
             group: RBAC_GROUP,
             resource: "roles",
-            ..CM
+            ..CONFIG_MAP
         };
         assert_eq!(
-            refusal(&executor(), role, &Denial::Escalation("no".to_owned())),
+            denial_message(&executor(), role, &Denial::Escalation("no".to_owned())),
             "not allowed to apply the resource rbac.authorization.k8s.io roles, ns1 cm1, error: \
              permission escalation, will try again in 1m0s: no"
         );

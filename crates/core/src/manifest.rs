@@ -1,4 +1,4 @@
-//! Reading raw manifests, and what makes a list of them acceptable.
+//! Parses and validates raw manifests.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -9,10 +9,10 @@ use muster_apimachinery::go_format::prefix;
 use serde_json::Value;
 use thiserror::Error;
 
-/// Most bytes of a manifest that an error shows. A condition's message holds 32 KiB.
-const MAX_SHOWN_BYTES: usize = 1024;
+/// Maximum length of a manifest quoted in an error. A condition's message holds 32 KiB.
+const MAX_QUOTED_BYTES: usize = 1024;
 
-/// How deep a manifest may nest: as deep as JSON is read here.
+/// Maximum nesting depth of a manifest, which is the JSON parser's limit.
 pub const MAX_MANIFEST_DEPTH: usize = 127;
 
 /// Group, version and kind of an object.
@@ -27,7 +27,7 @@ pub struct Gvk<'a> {
 }
 
 impl<'a> Gvk<'a> {
-    /// Reads `apiVersion` and `kind` of an object; what is missing is empty.
+    /// Reads `apiVersion` and `kind` from an object. Missing fields are empty.
     pub fn of(object: &'a Value) -> Self {
         let text = |field| {
             object
@@ -38,7 +38,7 @@ impl<'a> Gvk<'a> {
         Self::new(text("apiVersion"), text("kind"))
     }
 
-    /// Splits an `apiVersion`. One with several slashes names no group and no version.
+    /// Splits an `apiVersion`. With more than one slash, both group and version are empty.
     pub fn new(api_version: &'a str, kind: &'a str) -> Self {
         let (group, version) = match api_version.split_once('/') {
             None => ("", api_version),
@@ -53,38 +53,38 @@ impl<'a> Gvk<'a> {
     }
 }
 
-/// As Go prints it, e.g. `apps/v1, Kind=Deployment`.
+/// Uses Go's format, e.g. `apps/v1, Kind=Deployment`.
 impl fmt::Display for Gvk<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}, Kind={}", self.group, self.version, self.kind)
     }
 }
 
-/// Why a manifest cannot be applied. The texts that users of the reference know are the same.
+/// An invalid manifest. Messages that upstream also has use its wording.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ManifestError {
-    /// Nothing at all.
+    /// The manifest is empty.
     #[error("unexpected end of JSON input")]
     Empty,
-    /// No JSON.
-    #[error("manifest is no valid JSON: {0}")]
+    /// The manifest is not valid JSON.
+    #[error("manifest is not valid JSON: {0}")]
     Syntax(String),
-    /// JSON that nests too deep to be read.
+    /// The manifest is nested too deeply to parse.
     #[error("manifest nests more than {MAX_MANIFEST_DEPTH} levels deep")]
     TooDeep,
-    /// JSON, and no object.
+    /// The manifest is not a JSON object.
     #[error("json: cannot unmarshal {0} into Go value of type map[string]interface {{}}")]
     NotAnObject(&'static str),
-    /// No `kind`, or one that is no text. Shows the manifest.
+    /// `kind` is missing or not a string. Holds an excerpt of the manifest.
     #[error("Object 'Kind' is missing in '{0}'")]
     NoKind(String),
-    /// No `apiVersion`, or one that is no text. Shows the manifest.
+    /// `apiVersion` is missing or not a string. Holds an excerpt of the manifest.
     #[error("Object 'apiVersion' is missing in '{0}'")]
     NoApiVersion(String),
-    /// No `metadata.name`, without which the object cannot be found again.
+    /// `metadata.name` is missing, so the object cannot be tracked.
     #[error("name must be set in manifest")]
     NoName,
-    /// A `metadata.generateName`.
+    /// `metadata.generateName` is set.
     #[error("generateName must not be set in manifest")]
     GenerateName,
 }
@@ -92,22 +92,21 @@ pub enum ManifestError {
 /// A manifest whose kind is known.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ParsedManifest {
-    /// Position in the work's spec, from 0.
+    /// Zero-based position in the work's spec.
     pub ordinal: usize,
     /// The object as it was written.
     pub object: Value,
 }
 
 impl ParsedManifest {
-    /// Reads the manifest at a position of the spec. Whether it can be applied says
-    /// [`Self::check_name`].
+    /// Parses the manifest at `ordinal`. Use [`Self::check_name`] to check that it can be applied.
     pub fn parse(ordinal: usize, json: &str) -> Result<Self, ManifestError> {
         if json.trim().is_empty() {
             return Err(ManifestError::Empty);
         }
         let object: Value = serde_json::from_str(json).map_err(|error| {
             let text = error.to_string();
-            // The library has no other way to tell.
+            // serde_json exposes this case only through its message.
             if text.starts_with("recursion limit exceeded") {
                 ManifestError::TooDeep
             } else {
@@ -124,20 +123,20 @@ impl ParsedManifest {
         }
         let manifest = Self { ordinal, object };
         if manifest.gvk().kind.is_empty() {
-            return Err(ManifestError::NoKind(shown(json)));
+            return Err(ManifestError::NoKind(excerpt(json)));
         }
         if manifest.api_version().is_empty() {
-            return Err(ManifestError::NoApiVersion(shown(json)));
+            return Err(ManifestError::NoApiVersion(excerpt(json)));
         }
         Ok(manifest)
     }
 
-    /// Group, version and kind.
+    /// Returns the group, version and kind.
     pub fn gvk(&self) -> Gvk<'_> {
         Gvk::of(&self.object)
     }
 
-    /// The `apiVersion`.
+    /// Returns the `apiVersion`.
     pub fn api_version(&self) -> &str {
         self.object
             .get("apiVersion")
@@ -145,18 +144,18 @@ impl ParsedManifest {
             .unwrap_or_default()
     }
 
-    /// The name; empty if there is none.
+    /// Returns the name, or an empty string.
     pub fn name(&self) -> &str {
         self.metadata("name")
     }
 
-    /// The namespace as written; empty if there is none. For a cluster-scoped kind it means
-    /// nothing.
+    /// Returns the namespace as written, or an empty string. It is meaningless for a cluster-scoped
+    /// kind.
     pub fn namespace(&self) -> &str {
         self.metadata("namespace")
     }
 
-    /// Refuses names that the server would have to invent: such an object cannot be tracked.
+    /// Rejects missing and generated names, because such objects cannot be tracked.
     pub fn check_name(&self) -> Result<(), ManifestError> {
         if self.name().is_empty() {
             return Err(ManifestError::NoName);
@@ -167,8 +166,8 @@ impl ParsedManifest {
         Ok(())
     }
 
-    /// The entry of the manifest in the status of its work. `resource` is empty where the server
-    /// does not know the kind; a cluster-scoped object has no namespace, whatever is written.
+    /// Returns the manifest's identity for the work's status. `resource` is empty if the server
+    /// does not know the kind. The namespace of a cluster-scoped object is dropped.
     pub fn resource_meta(&self, resource: &str, namespaced: bool) -> ManifestResourceMeta {
         let Gvk {
             group,
@@ -198,37 +197,37 @@ impl ParsedManifest {
     }
 }
 
-/// The entry of a manifest that could not be parsed: nothing but its position.
+/// Returns the identity of a manifest that failed to parse, which is only its ordinal.
 pub fn unparsed_resource_meta(ordinal: usize) -> ManifestResourceMeta {
     ManifestResourceMeta {
-        // No hub admits a work of two thousand million manifests.
+        // No hub admits a work with two billion manifests.
         ordinal: i32::try_from(ordinal).unwrap_or(i32::MAX),
         ..ManifestResourceMeta::default()
     }
 }
 
-fn shown(json: &str) -> String {
-    let shown = prefix(json, MAX_SHOWN_BYTES);
-    if shown.len() == json.len() {
+fn excerpt(json: &str) -> String {
+    let excerpt = prefix(json, MAX_QUOTED_BYTES);
+    if excerpt.len() == json.len() {
         json.into()
     } else {
-        format!("{shown}…")
+        format!("{excerpt}…")
     }
 }
 
-/// Why a hub refuses a list of manifests, with the reference's texts
-/// (`ocm`: `pkg/work/webhook/common/validator.go`). All are bad requests (HTTP 400).
+/// The reason a hub rejects a list of manifests, with upstream's messages (`ocm`:
+/// `pkg/work/webhook/common/validator.go`). All are bad requests (HTTP 400).
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum AdmissionError {
-    /// No manifest.
+    /// The list is empty.
     #[error("manifests should not be empty")]
     NoManifests,
-    /// More bytes than the hub admits.
+    /// The manifests exceed the size limit.
     #[error("the size of manifests is {bytes} bytes which exceeds the {limit} limit")]
     TooLarge {
-        /// What the manifests take, as [`size_bytes`] counts.
+        /// Total size, as computed by [`size_bytes`].
         bytes: usize,
-        /// What is admitted.
+        /// Maximum allowed size.
         limit: usize,
     },
     /// A manifest that cannot be applied.
@@ -239,7 +238,7 @@ pub enum AdmissionError {
     Duplicate(#[from] DuplicateManifest),
 }
 
-/// Two manifests of a work are for one object. The text begins as upstream's.
+/// Two manifests of a work describe the same object. The message starts with upstream's wording.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error(
     "duplicate manifest for resource {namespace}/{name} with resource type {api_version}.{kind}: \
@@ -260,8 +259,8 @@ pub struct DuplicateManifest {
     pub name: String,
 }
 
-/// The identity of a manifest's object: group, kind, namespace and name. The version is no part of it,
-/// since all versions show the same objects, nor does a namespace where the kind has none.
+/// The identity of a manifest's object: group, kind, namespace and name. The version is excluded,
+/// since all versions serve the same objects. The namespace is empty for cluster-scoped kinds.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct ObjectIdentity {
     group: String,
@@ -270,17 +269,17 @@ pub struct ObjectIdentity {
     name: String,
 }
 
-/// The objects that the manifests of a work are for.
+/// The set of objects that a work's manifests describe.
 #[derive(Debug, Default)]
 pub struct ManifestObjects(HashMap<ObjectIdentity, usize>);
 
 impl ManifestObjects {
-    /// Takes the next manifest. `namespaced` says whether its kind has namespaces; where that is not
-    /// known, the built-in kinds of Kubernetes are.
+    /// Adds a manifest. If `namespaced` is `None`, every kind except the built-in cluster-scoped
+    /// ones counts as namespaced.
     ///
     /// # Errors
     ///
-    /// An earlier one is for the same object.
+    /// Fails if an earlier manifest describes the same object.
     pub fn add(
         &mut self,
         manifest: &ParsedManifest,
@@ -302,11 +301,11 @@ impl ManifestObjects {
                 vacant.insert(manifest.ordinal);
                 Ok(())
             }
-            Entry::Occupied(known) if *known.get() == manifest.ordinal => Ok(()),
-            Entry::Occupied(known) => {
-                let identity = known.key().clone();
+            Entry::Occupied(existing) if *existing.get() == manifest.ordinal => Ok(()),
+            Entry::Occupied(existing) => {
+                let identity = existing.key().clone();
                 Err(DuplicateManifest {
-                    first: *known.get(),
+                    first: *existing.get(),
                     second: manifest.ordinal,
                     api_version: manifest.api_version().to_owned(),
                     kind: identity.kind,
@@ -318,7 +317,7 @@ impl ManifestObjects {
     }
 }
 
-/// Whether a built-in kind of Kubernetes has no namespaces.
+/// Returns whether this is a built-in cluster-scoped kind.
 fn is_cluster_scoped(group: &str, kind: &str) -> bool {
     matches!(
         (group, kind),
@@ -369,7 +368,7 @@ fn is_cluster_scoped(group: &str, kind: &str) -> bool {
     )
 }
 
-/// Bytes that the manifests of a work may take unless configured otherwise.
+/// Default limit on the total size of a work's manifests.
 pub const DEFAULT_MANIFEST_LIMIT_BYTES: usize = 500 * 1024;
 
 /// Decides whether a hub admits the manifests of a work.
@@ -396,8 +395,8 @@ pub fn validate_manifests(
     Ok(())
 }
 
-/// The size of manifests as the reference counts it: that of each as a field of a protobuf
-/// message, i.e. its bytes, their number as a varint, and one byte for the field.
+/// Returns the size of the manifests as upstream computes it. Each counts as a protobuf field: its
+/// bytes, a varint length and a one-byte tag.
 pub fn size_bytes(manifests: &[Manifest]) -> usize {
     let varint_bytes = |length: usize| length.checked_ilog2().map_or(1, |bits| bits / 7 + 1);
     manifests
@@ -420,7 +419,7 @@ mod tests {
             .collect()
     }
 
-    fn refusal(objects: impl IntoIterator<Item = Value>) -> String {
+    fn admission_error(objects: impl IntoIterator<Item = Value>) -> String {
         let limit = DEFAULT_MANIFEST_LIMIT_BYTES;
         validate_manifests(&manifests(objects), limit)
             .unwrap_err()
@@ -435,9 +434,9 @@ mod tests {
     }
 
     #[test]
-    fn an_object_may_be_named_once_in_a_work() {
+    fn duplicate_manifests_are_rejected() {
         assert_eq!(
-            refusal([
+            admission_error([
                 config_map("default", "a", "1"),
                 config_map("default", "a", "2")
             ]),
@@ -456,14 +455,14 @@ mod tests {
     }
 
     #[test]
-    fn an_object_is_the_same_in_every_version_and_without_its_meaningless_namespace() {
+    fn identity_ignores_the_version_and_the_namespace_of_cluster_scoped_kinds() {
         let object = |api_version: &str, kind: &str, namespace: &str| {
             json!({"apiVersion": api_version, "kind": kind,
                 "metadata": {"name": "a", "namespace": namespace}})
         };
         let other = config_map("d", "a", "1");
         assert_eq!(
-            refusal([
+            admission_error([
                 object("batch/v1", "CronJob", "d"),
                 other.clone(),
                 object("batch/v1beta1", "CronJob", "d"),
@@ -473,7 +472,7 @@ mod tests {
         );
         let rbac = "rbac.authorization.k8s.io/v1";
         assert_eq!(
-            refusal([
+            admission_error([
                 object(rbac, "ClusterRole", "d"),
                 object(rbac, "ClusterRole", ""),
             ]),
@@ -486,7 +485,7 @@ mod tests {
                 object(rbac, "ClusterRole", ""),
                 object("example.org/v1", "ClusterRole", ""),
             ],
-            // Whether objects of this kind have a namespace is the cluster's to say.
+            // Only the cluster knows whether this kind is namespaced.
             [
                 object("example.org/v1", "Odd", ""),
                 object("example.org/v1", "Odd", "d"),
@@ -497,49 +496,49 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_tracked_is_refused() {
+    fn untrackable_manifests_are_rejected() {
         let pod =
             |metadata: Value| json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata});
-        assert_eq!(refusal([]), "manifests should not be empty");
+        assert_eq!(admission_error([]), "manifests should not be empty");
         assert_eq!(
-            refusal([pod(json!({"generateName": "a-"}))]),
+            admission_error([pod(json!({"generateName": "a-"}))]),
             "name must be set in manifest"
         );
         assert_eq!(
-            refusal([pod(json!({"name": 1}))]),
+            admission_error([pod(json!({"name": 1}))]),
             "name must be set in manifest"
         );
         assert_eq!(
-            refusal([pod(json!({"name": "a", "generateName": "a-"}))]),
+            admission_error([pod(json!({"name": "a", "generateName": "a-"}))]),
             "generateName must not be set in manifest"
         );
         assert_eq!(
-            refusal([json!({"apiVersion": "v1", "metadata": {"name": "a"}})]),
+            admission_error([json!({"apiVersion": "v1", "metadata": {"name": "a"}})]),
             r#"Object 'Kind' is missing in '{"apiVersion":"v1","metadata":{"name":"a"}}'"#
         );
         assert_eq!(
-            refusal([json!({"kind": "Pod"})]),
+            admission_error([json!({"kind": "Pod"})]),
             r#"Object 'apiVersion' is missing in '{"kind":"Pod"}'"#
         );
         assert_eq!(
-            refusal([
+            admission_error([
                 json!({"apiVersion": "v1", "kind": "List", "items": [config_map("a", "b", "")]})
             ]),
             "name must be set in manifest"
         );
         assert_eq!(
-            refusal([json!(true)]),
+            admission_error([json!(true)]),
             "json: cannot unmarshal bool into Go value of type map[string]interface {}"
         );
         assert_eq!(
-            refusal([json!(1.5)]),
+            admission_error([json!(1.5)]),
             "json: cannot unmarshal number into Go value of type map[string]interface {}"
         );
     }
 
     #[test]
     fn the_size_limit_counts_the_framing() {
-        // 2 bytes of length from 128 on: 1 + 2 + 200.
+        // Lengths of 128 and above take two bytes: 1 + 2 + 200.
         let one = manifests([json!("x".repeat(198))]);
         assert_eq!(size_bytes(&one), 203);
         assert_eq!(size_bytes(&manifests([json!("x".repeat(125))])), 129);
@@ -556,20 +555,20 @@ mod tests {
         assert!(
             error
                 .to_string()
-                .starts_with("manifest is no valid JSON: EOF"),
+                .starts_with("manifest is not valid JSON: EOF"),
             "{error}"
         );
         let long = json!({ "a": "é".repeat(2000) }).to_string();
         let error = ParsedManifest::parse(0, &long).unwrap_err().to_string();
         assert!(
-            error.len() < MAX_SHOWN_BYTES + 50 && error.ends_with("…'"),
+            error.len() < MAX_QUOTED_BYTES + 50 && error.ends_with("…'"),
             "{error}"
         );
     }
 
     #[test]
-    fn a_manifest_may_nest_so_deep_and_no_deeper() {
-        // The object, `spec`, and what is in it.
+    fn manifest_depth_is_limited() {
+        // The root object counts as one level.
         let nested = |depth: usize| {
             let (open, close) = ("[".repeat(depth - 1), "]".repeat(depth - 1));
             let json = format!(r#"{{"apiVersion": "v1", "kind": "X", "spec": {open}{close}}}"#);

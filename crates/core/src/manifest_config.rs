@@ -1,4 +1,4 @@
-//! Which options of a work apply to which of its objects.
+//! Matches a work's `manifestConfigs` to its objects.
 
 use std::collections::HashMap;
 
@@ -11,7 +11,7 @@ use thiserror::Error;
 
 use crate::ownership::ObjectId;
 
-/// The options that apply to one object, put together from the entries that match it.
+/// The options for one object, merged from all matching entries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EffectiveConfig<'a> {
     /// Rules of the first matching entry that has any.
@@ -33,18 +33,18 @@ impl EffectiveConfig<'_> {
         scrape: &FeedbackScrapeType::Poll,
     };
 
-    /// How the object is written; Update unless configured otherwise.
+    /// Returns the update strategy, which defaults to `Update`.
     pub fn strategy(&self) -> &UpdateStrategyType {
         self.update_strategy
             .map_or(&UpdateStrategyType::Update, |strategy| &strategy.type_)
     }
 }
 
-/// Most characters that are compared with wildcards in one pass over the manifests of a work: some
-/// hundredths of a second.
+/// Maximum number of character comparisons for wildcards in one pass over a work. This takes a few
+/// tens of milliseconds.
 pub const MAX_WILDCARD_STEPS: usize = 10_000_000;
 
-/// The options of an object could not be found within [`MAX_WILDCARD_STEPS`].
+/// Wildcard matching exceeded [`MAX_WILDCARD_STEPS`].
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error(
     "manifestConfigs: matching the wildcards of resourceIdentifier with the objects of the work \
@@ -59,11 +59,11 @@ pub struct TooManyWildcards {
     pub name: String,
 }
 
-/// The options of a work, to be found by object.
+/// A work's options, indexed by object.
 #[derive(Debug)]
 pub struct ManifestConfigs<'a> {
     entries: &'a [ManifestConfigOption],
-    /// Positions of the entries for one object each.
+    /// Positions of the entries without wildcards, by object.
     exact: HashMap<ObjectId<'a>, Vec<usize>>,
     /// Positions of the entries with wildcards, by group and resource.
     wildcards: HashMap<(&'a str, &'a str), Vec<usize>>,
@@ -73,7 +73,7 @@ pub struct ManifestConfigs<'a> {
 }
 
 impl<'a> ManifestConfigs<'a> {
-    /// The options of one work, for one pass over its manifests.
+    /// Indexes the options of a work for one pass over its manifests.
     pub fn new(entries: &'a [ManifestConfigOption]) -> Self {
         let mut exact: HashMap<_, Vec<_>> = HashMap::new();
         let mut wildcards: HashMap<_, Vec<_>> = HashMap::new();
@@ -82,8 +82,8 @@ impl<'a> ManifestConfigs<'a> {
             let (group, resource) = (&*identifier.group, &*identifier.resource);
             let (namespace, name) = (&*identifier.namespace, &*identifier.name);
             if namespace.contains('*') || name.contains('*') {
-                let of_type = wildcards.entry((group, resource)).or_default();
-                of_type.push(position);
+                let candidates = wildcards.entry((group, resource)).or_default();
+                candidates.push(position);
             } else {
                 let object = ObjectId {
                     group,
@@ -103,7 +103,7 @@ impl<'a> ManifestConfigs<'a> {
         }
     }
 
-    /// Options that apply to any object, regardless of their resource identifiers.
+    /// Returns options that apply to any object, regardless of their resource identifiers.
     pub fn for_any_object(entries: &'a [ManifestConfigOption]) -> Self {
         Self {
             entries,
@@ -116,18 +116,18 @@ impl<'a> ManifestConfigs<'a> {
     ///
     /// Group and resource of an entry match exactly, name and namespace by [`wildcard_match`].
     ///
-    /// Differs from upstream: an object is watched if any matching entry says so, where upstream
-    /// takes the last matching entry's word and ignores an entry that says nothing else. Since the
-    /// CRD fills in `Poll`, an entry about something else would otherwise end a watch.
+    /// Differs from upstream: an object is watched if any matching entry requests it. Upstream uses
+    /// the last matching entry, and ignores an entry that sets nothing else. Since the CRD defaults
+    /// to `Poll`, an unrelated entry would otherwise disable the watch.
     ///
     /// # Errors
     ///
-    /// All objects of the pass together take more than [`MAX_WILDCARD_STEPS`].
+    /// Fails once the lookups of this pass exceed [`MAX_WILDCARD_STEPS`] in total.
     pub fn find(&mut self, object: ObjectId<'_>) -> Result<EffectiveConfig<'a>, TooManyWildcards> {
         let mut matching = self.exact.get(&object).cloned().unwrap_or_default();
         matching.extend_from_slice(&self.unconditional);
-        let of_type = self.wildcards.get(&(object.group, object.resource));
-        for position in of_type.into_iter().flatten() {
+        let candidates = self.wildcards.get(&(object.group, object.resource));
+        for position in candidates.into_iter().flatten() {
             let identifier = &self.entries[*position].resource_identifier;
             let steps_left = &mut self.steps_left;
             let namespace = &identifier.namespace;
@@ -149,13 +149,13 @@ impl<'a> ManifestConfigs<'a> {
         }
         matching.sort_unstable();
         let entries = self.entries;
-        Ok(put_together(
+        Ok(merge_entries(
             matching.into_iter().map(|position| &entries[position]),
         ))
     }
 }
 
-fn put_together<'a>(
+fn merge_entries<'a>(
     matching: impl Iterator<Item = &'a ManifestConfigOption>,
 ) -> EffectiveConfig<'a> {
     let mut found: EffectiveConfig<'a> = EffectiveConfig::NONE;
@@ -174,14 +174,14 @@ fn put_together<'a>(
     found
 }
 
-/// Whether a text matches a pattern in which `*` stands for any run of characters and everything
-/// else for itself. A `*` that is not the whole pattern stays within a line.
+/// Returns whether `text` matches `pattern`, in which `*` matches any sequence of characters and
+/// everything else is literal. A `*` does not match newlines unless it is the whole pattern.
 pub fn wildcard_match(pattern: &str, text: &str) -> bool {
     let mut unlimited = usize::MAX;
     wildcard_match_within(pattern, text, &mut unlimited).unwrap_or(false)
 }
 
-/// [`wildcard_match`], as far as there are steps left.
+/// Matches like [`wildcard_match`], but returns `None` if the steps run out.
 fn wildcard_match_within(pattern: &str, text: &str, steps_left: &mut usize) -> Option<bool> {
     *steps_left = steps_left.checked_sub(1)?;
     if pattern == "*" {
@@ -199,26 +199,26 @@ fn wildcard_match_within(pattern: &str, text: &str, steps_left: &mut usize) -> O
     Some(lines.next().is_none())
 }
 
-/// Goes through the text once; where it stops to match, the last star takes one byte more.
+/// Matches one line. On a mismatch, backtracks and lets the last `*` consume one more byte.
 fn line_matches(pattern: &[u8], text: &[u8], steps_left: &mut usize) -> Option<bool> {
-    let (mut at, mut read) = (0, 0);
+    let (mut pattern_pos, mut text_pos) = (0, 0);
     let mut last_star: Option<(usize, usize)> = None;
-    while read < text.len() {
+    while text_pos < text.len() {
         *steps_left = steps_left.checked_sub(1)?;
-        if pattern.get(at) == Some(&b'*') {
-            at += 1;
-            last_star = Some((at, read));
-        } else if pattern.get(at) == Some(&text[read]) {
-            at += 1;
-            read += 1;
+        if pattern.get(pattern_pos) == Some(&b'*') {
+            pattern_pos += 1;
+            last_star = Some((pattern_pos, text_pos));
+        } else if pattern.get(pattern_pos) == Some(&text[text_pos]) {
+            pattern_pos += 1;
+            text_pos += 1;
         } else if let Some((after, taken)) = last_star {
-            (at, read) = (after, taken + 1);
+            (pattern_pos, text_pos) = (after, taken + 1);
             last_star = Some((after, taken + 1));
         } else {
             return Some(false);
         }
     }
-    Some(pattern[at..].iter().all(|&rest| rest == b'*'))
+    Some(pattern[pattern_pos..].iter().all(|&rest| rest == b'*'))
 }
 
 #[cfg(test)]
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn options_by_name_cost_nothing_of_the_budget_of_wildcards() {
+    fn exact_names_do_not_use_the_wildcard_budget() {
         let names: Vec<String> = (0..20_000).map(|n| format!("cm-{n}")).collect();
         let configs = configs(names.iter().cloned());
         let mut found = ManifestConfigs::new(&configs);
@@ -259,8 +259,8 @@ mod tests {
     }
 
     #[test]
-    fn wildcards_that_take_too_long_are_given_up_with_the_objects_name() {
-        // Each takes a step for each pair of characters.
+    fn expensive_wildcards_fail_with_the_object_name() {
+        // Each pattern takes a quadratic number of steps.
         let hard = "a".repeat(2_000);
         let patterns = (0..100).map(|n| format!("*{hard}{n}"));
         let hard = configs(patterns);

@@ -1,5 +1,5 @@
-//! Who an applied object belongs to: owner references, orphaning, and what to do with objects
-//! that left a work.
+//! Ownership of applied objects: owner references, orphaning, and cleanup of objects that were
+//! removed from a work.
 
 use std::collections::HashSet;
 
@@ -16,21 +16,21 @@ const OWNER_KIND: &str = "AppliedManifestWork";
 pub struct Owner {
     /// Name of the `AppliedManifestWork`.
     pub name: String,
-    /// Its uid.
+    /// Its UID.
     pub uid: String,
 }
 
-/// What is to become of the owner reference of an object.
+/// The desired change to an object's owner reference.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum OwnerChange {
-    /// The object goes when the work goes.
+    /// The object is deleted with the work.
     Own(Owner),
-    /// The object stays when the work goes; a reference from earlier is removed.
+    /// The object outlives the work. An existing reference is removed.
     Disown(Owner),
 }
 
 impl OwnerChange {
-    /// The change for an object that the work owns or not; see [`owned_by_the_work`].
+    /// Creates the change for an owned or orphaned object; see [`owned_by_the_work`].
     pub fn new(owner: Owner, owns: bool) -> Self {
         if owns {
             Self::Own(owner)
@@ -39,8 +39,8 @@ impl OwnerChange {
         }
     }
 
-    /// The reference as the reference implementation writes it into a patch: to disown, the uid
-    /// ends in `-`.
+    /// Returns the reference as upstream writes it in a patch. A UID ending in `-` requests
+    /// removal.
     pub fn reference(&self) -> OwnerReference {
         match self {
             Self::Own(owner) => owner.reference(),
@@ -54,25 +54,25 @@ impl OwnerChange {
         }
     }
 
-    /// The references of an object after the change; `None` if it changes nothing.
+    /// Returns the object's references after the change, or `None` if they are unchanged.
     ///
-    /// A reference is the same one if kind, API group and name are: after the
-    /// `AppliedManifestWork` was made anew its uid differs, and the old reference is replaced.
+    /// References match by kind, API group and name. A recreated `AppliedManifestWork` has a new
+    /// UID, so its old reference is replaced.
     pub fn merge(&self, references: &[OwnerReference]) -> Option<Vec<OwnerReference>> {
         let (Self::Own(owner) | Self::Disown(owner)) = self;
-        let wanted = owner.reference();
-        let position = references.iter().position(|known| {
-            known.kind == wanted.kind
-                && known.name == wanted.name
-                && group(&known.api_version) == WORK_GROUP_NAME
+        let desired = owner.reference();
+        let position = references.iter().position(|existing| {
+            existing.kind == desired.kind
+                && existing.name == desired.name
+                && group(&existing.api_version) == WORK_GROUP_NAME
         });
         let mut merged = references.to_vec();
         match (self, position) {
-            (Self::Own(_), Some(at)) if merged[at] == wanted => return None,
-            (Self::Own(_), Some(at)) => merged[at] = wanted,
-            (Self::Own(_), None) => merged.push(wanted),
-            (Self::Disown(_), Some(at)) => {
-                merged.remove(at);
+            (Self::Own(_), Some(index)) if merged[index] == desired => return None,
+            (Self::Own(_), Some(index)) => merged[index] = desired,
+            (Self::Own(_), None) => merged.push(desired),
+            (Self::Disown(_), Some(index)) => {
+                merged.remove(index);
             }
             (Self::Disown(_), None) => return None,
         }
@@ -81,8 +81,8 @@ impl OwnerChange {
 }
 
 impl Owner {
-    /// The reference that makes it an owner. Neither controller nor blocking: several works may
-    /// own one object.
+    /// Returns the owner reference. It sets neither `controller` nor `blockOwnerDeletion`, because
+    /// several works may own one object.
     pub fn reference(&self) -> OwnerReference {
         OwnerReference {
             api_version: OWNER_API_VERSION.into(),
@@ -103,7 +103,7 @@ fn group(api_version: &str) -> &str {
 pub struct ObjectId<'a> {
     /// API group; empty for the core group.
     pub group: &'a str,
-    /// Resource, in the plural.
+    /// Plural resource name.
     pub resource: &'a str,
     /// Namespace; empty for a cluster-scoped object.
     pub namespace: &'a str,
@@ -129,19 +129,19 @@ impl<'a> From<&'a AppliedManifestResourceMeta> for ObjectId<'a> {
     }
 }
 
-/// The objects that stay when their work goes (`ocm`: `pkg/work/helper.OwnedByTheWork`).
+/// The objects that outlive their work (`ocm`: `pkg/work/helper.OwnedByTheWork`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Orphans<'a> {
-    /// All of them.
+    /// Every object of the work.
     All,
-    /// These.
+    /// Only the listed objects.
     Only(HashSet<ObjectId<'a>>),
 }
 
 impl<'a> Orphans<'a> {
-    /// What a work says. Orphaning rules know no wildcards. A policy that this version does not know
-    /// owns, as no policy does.
-    pub fn of(option: Option<&'a DeleteOption>) -> Self {
+    /// Reads a work's delete option. Orphaning rules do not support wildcards. An unknown or
+    /// missing policy orphans nothing.
+    pub fn new(option: Option<&'a DeleteOption>) -> Self {
         let rules = match option {
             None => return Self::Only(HashSet::new()),
             Some(option) => match option.propagation_policy {
@@ -151,7 +151,9 @@ impl<'a> Orphans<'a> {
                 | DeletePropagationPolicyType::Unrecognized(_) => &None,
             },
         };
-        let rules = rules.iter().flat_map(|some| &some.orphaning_rules);
+        let rules = rules
+            .iter()
+            .flat_map(|selective| &selective.orphaning_rules);
         let objects = rules.map(|rule| ObjectId {
             group: &rule.group,
             resource: &rule.resource,
@@ -161,7 +163,7 @@ impl<'a> Orphans<'a> {
         Self::Only(objects.collect())
     }
 
-    /// Whether an object stays.
+    /// Returns whether an object is orphaned.
     pub fn contains(&self, object: ObjectId<'_>) -> bool {
         match self {
             Self::All => true,
@@ -170,13 +172,13 @@ impl<'a> Orphans<'a> {
     }
 }
 
-/// Whether an object goes when its work goes.
+/// Returns whether an object is deleted with its work.
 pub fn owned_by_the_work(option: Option<&DeleteOption>, object: ObjectId<'_>) -> bool {
-    !Orphans::of(option).contains(object)
+    !Orphans::new(option).contains(object)
 }
 
-/// The recorded objects that are no longer part of the work. Version and uid do not count: the
-/// same object may be served in another version or have been made anew.
+/// Returns the recorded objects that are no longer part of the work. Version and UID are ignored,
+/// because an object may be served in another version or have been recreated.
 pub fn untracked(
     recorded: &[AppliedManifestResourceMeta],
     current: &[AppliedManifestResourceMeta],
@@ -184,29 +186,29 @@ pub fn untracked(
     let current: HashSet<ObjectId<'_>> = current.iter().map(ObjectId::from).collect();
     recorded
         .iter()
-        .filter(|known| !current.contains(&ObjectId::from(*known)))
+        .filter(|existing| !current.contains(&ObjectId::from(*existing)))
         .cloned()
         .collect()
 }
 
-/// What to do with an object that is no longer part of a work.
+/// The action for an object that is no longer part of a work.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Removal {
     /// It is gone, or no longer ours: drop it from the record.
     Forget,
     /// Another work owns it, too: write these owner references, then drop it from the record.
     Disown(Vec<OwnerReference>),
-    /// It is being deleted already: look again.
+    /// It is already being deleted: check again later.
     Wait,
-    /// Delete it, if it still has this uid.
+    /// Delete it with a UID precondition.
     Delete {
-        /// The uid to delete.
+        /// The expected UID.
         uid: String,
     },
 }
 
-/// Decides what becomes of a recorded object (`ocm`: `pkg/work/helper.DeleteAppliedResources`).
-/// `live` is what the cluster has under its name.
+/// Decides how to remove a recorded object (`ocm`: `pkg/work/helper.DeleteAppliedResources`).
+/// `live` is the current object of that name.
 pub fn plan_removal(
     recorded: &AppliedManifestResourceMeta,
     live: Option<&Value>,
@@ -249,7 +251,7 @@ pub fn plan_removal(
     Removal::Delete { uid: uid.into() }
 }
 
-/// The owner references in the metadata of an object. Entries that are none are left out.
+/// Returns the owner references in `metadata`, skipping malformed entries.
 pub(crate) fn references(metadata: &Map<String, Value>) -> Vec<OwnerReference> {
     let list = metadata.get("ownerReferences").and_then(Value::as_array);
     list.into_iter()
@@ -303,9 +305,9 @@ mod tests {
         assert_eq!(disown.merge(&both), Some(vec![other.clone()]));
         assert_eq!(disown.merge(from_ref(&other)), None);
 
-        let remade = OwnerChange::Own(owner("hash-w", "9"));
+        let recreated = OwnerChange::Own(owner("hash-w", "9"));
         assert_eq!(
-            remade.merge(&both),
+            recreated.merge(&both),
             Some(vec![other.clone(), owner("hash-w", "9").reference()])
         );
         let foreign = OwnerReference {

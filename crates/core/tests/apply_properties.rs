@@ -1,4 +1,4 @@
-//! What holds for every manifest and every live object.
+//! Properties that hold for every manifest and live object.
 
 #![allow(
     clippy::unwrap_used,
@@ -70,7 +70,7 @@ fn any_json() -> impl Strategy<Value = Value> {
     })
 }
 
-/// Objects of the kinds that have rules of their own, with anything in their fields.
+/// Generates objects of the given kind with arbitrary field values.
 fn any_object((api_version, kind): Kind) -> impl Strategy<Value = Value> {
     let field = prop::sample::select(vec![
         "spec",
@@ -170,11 +170,11 @@ proptest! {
     })]
 
     #[test]
-    fn what_was_sent_needs_no_second_write((manifest, live) in any_pair(), owned in any::<bool>()) {
+    fn one_write_is_enough_to_converge((manifest, live) in any_pair(), owned in any::<bool>()) {
         let parsed = ParsedManifest::parse(0, &manifest.to_string()).unwrap();
         let owner = Owner { name: "hash-w".into(), uid: "1".into() };
         let owner = OwnerChange::new(owner, owned);
-        // A Secret may contradict itself.
+        // A Secret's `data` and `stringData` may conflict.
         let Ok(desired) = Desired::new(parsed, true) else { return Ok(()) };
         let stored = match plan_update(&desired, live.as_ref(), &owner, History::Unapplied) {
             UpdatePlan::Create(sent) | UpdatePlan::Replace(sent) | UpdatePlan::Recreate(sent) => sent,

@@ -94,7 +94,7 @@ async fn a_path_to_a_list_costs_only_its_own_value() {
     assert_eq!(
         text,
         "Sync status feedback failed with error \
-         the value for wrong is a list, but only a string, a boolean or an integer of 64 bits can \
+         the value for wrong is a list, but only a string, a boolean or a 64-bit integer can \
          be reported without the feature gate RawFeedbackJsonString"
     );
     assert!(current(&work, WORK_APPLIED, "True") && current(&work, WORK_AVAILABLE, "True"));
@@ -218,7 +218,7 @@ async fn a_value_that_the_hub_refuses_hides_no_other() {
     let text = message(&work, 0, STATUS_FEEDBACK_SYNCED);
     assert!(
         text.starts_with(
-            "Sync status feedback failed with error the hub refuses the value for all: Too long"
+            "Sync status feedback failed with error the hub rejected the value for all: Too long"
         ),
         "{text}"
     );

@@ -7,7 +7,7 @@ use muster_api::replicaset::{
     AggregatedValue, ManifestWorkReplicaSetStatus, ManifestWorkReplicaSetSummary, PlacementSummary,
     ResourceFeedback, ValueCount,
 };
-use muster_core::conditions::fitting;
+use muster_core::conditions::truncate_message;
 use muster_core::replicaset::{ResourceSum, StatusDraft, SummaryDraft, ValueSum};
 
 fn summary(draft: SummaryDraft) -> ManifestWorkReplicaSetSummary {
@@ -71,7 +71,7 @@ pub(super) fn build_status(
             type_: condition.kind.to_owned(),
             status: status.to_owned(),
             reason: condition.reason.to_owned(),
-            message: fitting(condition.message),
+            message: truncate_message(condition.message),
             observed_generation: Some(draft.generation),
             last_transition_time: since,
         };
@@ -90,7 +90,7 @@ pub(super) fn build_status(
         summary: summary(draft.summary),
         placements_summary: draft.placements.into_iter().map(placement).collect(),
         phase: draft.phase,
-        message: fitting(draft.message),
+        message: truncate_message(draft.message),
         feedback: draft.feedback.into_iter().map(feedback).collect(),
     }
 }

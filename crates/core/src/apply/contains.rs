@@ -1,9 +1,9 @@
-//! Whether a live object has everything that a manifest asks for.
+//! Checks whether a live object contains every field of a manifest.
 
 use muster_apimachinery::go_format::Numeric;
 use serde_json::{Number, Value};
 
-/// Fields whose texts and numbers are quantities, as are those of everything below them.
+/// Fields under which all strings and numbers are quantities.
 const QUANTITIES: [&str; 6] = [
     "limits",
     "requests",
@@ -13,12 +13,12 @@ const QUANTITIES: [&str; 6] = [
     "sizeLimit",
 ];
 
-/// Whether `live` has every field of `desired` with the same value. What else it has does not
-/// count: the server fills in defaults.
+/// Returns whether `live` has every field of `desired` with the same value. Extra fields are
+/// ignored, because the server fills in defaults.
 ///
-/// Null, an empty list and an empty object equal a field that is not there. Lists are the same if
-/// they are as long and each element has what is asked for. Numbers compare by value, and within
-/// resource requirements so do quantities (`1000m` is `1`).
+/// Null, an empty list and an empty object equal an absent field. Lists must have the same length
+/// and match element by element. Numbers compare by value, as do quantities in resource
+/// requirements (`1000m` equals `1`).
 pub(super) fn contains(live: Option<&Value>, desired: &Value) -> bool {
     contains_as(live, desired, false)
 }
@@ -62,7 +62,7 @@ fn is_empty(value: &Value) -> bool {
     }
 }
 
-/// Whether two numbers have the same value, however they are written.
+/// Returns whether two numbers are equal, regardless of representation.
 pub(super) fn same_number(live: &Number, desired: &Number) -> bool {
     match (live.into(), desired.into()) {
         (Numeric::Integer(live), Numeric::Integer(desired)) => live == desired,
@@ -70,21 +70,21 @@ pub(super) fn same_number(live: &Number, desired: &Number) -> bool {
     }
 }
 
-/// A quantity as a number: what Kubernetes reads from `0.5`, `500m`, `1Gi`, `1e3`.
+/// Parses a Kubernetes quantity such as `0.5`, `500m`, `1Gi` or `1e3`.
 ///
-/// In doubles, which is exact for what people write; where it is not, the texts of manifest and
-/// object are most likely the same, and else one update too many is sent.
+/// `f64` is exact for typical values. For others, the two strings are most likely identical anyway.
+/// At worst, an unnecessary update is sent.
 fn parse_quantity(value: &Value) -> Option<f64> {
     let (number, scale) = match value {
         Value::Number(number) => (number.as_f64()?, 1.0),
         Value::String(text) => {
-            // An exponent ends in a digit, so that it stays with the number.
+            // An exponent ends in a digit, so it is not mistaken for a suffix.
             let number = text.trim_end_matches(|character: char| character.is_ascii_alphabetic());
             (number.parse().ok()?, suffix_scale(&text[number.len()..])?)
         }
         _ => return None,
     };
-    // Billionths are the finest unit; rounding to them makes `0.1` and `100m` the same.
+    // Round to nano, the smallest unit, so that `0.1` equals `100m`.
     Some((number * scale * 1e9).round())
 }
 
@@ -115,28 +115,31 @@ mod tests {
 
     use super::*;
 
-    fn holds(live: &Value, desired: &Value) -> bool {
+    fn satisfies(live: &Value, desired: &Value) -> bool {
         contains(Some(live), desired)
     }
 
     #[test]
-    fn what_the_server_adds_does_not_count() {
+    fn fields_added_by_the_server_are_ignored() {
         let live =
             json!({"replicas": 3, "strategy": {"type": "R"}, "list": [{"name": "a", "x": 1}]});
-        assert!(holds(
+        assert!(satisfies(
             &live,
             &json!({"replicas": 3, "list": [{"name": "a"}]})
         ));
-        assert!(holds(&live, &json!({"replicas": 3.0})));
-        assert!(!holds(&live, &json!({"replicas": 4})));
-        assert!(!holds(&live, &json!({"replicas": "3"})));
-        assert!(!holds(&live, &json!({"list": []})), "an element too many");
-        assert!(!holds(
+        assert!(satisfies(&live, &json!({"replicas": 3.0})));
+        assert!(!satisfies(&live, &json!({"replicas": 4})));
+        assert!(!satisfies(&live, &json!({"replicas": "3"})));
+        assert!(
+            !satisfies(&live, &json!({"list": []})),
+            "the live list has an extra element"
+        );
+        assert!(!satisfies(
             &live,
             &json!({"list": [{"name": "a"}, {"name": "b"}]})
         ));
-        assert!(!holds(&live, &json!({"paused": false})));
-        assert!(!holds(&json!(1), &json!({"a": 1})));
+        assert!(!satisfies(&live, &json!({"paused": false})));
+        assert!(!satisfies(&json!(1), &json!({"a": 1})));
     }
 
     #[test]
@@ -149,22 +152,22 @@ mod tests {
             json!({"a": {"b": {"c": null}}}),
             json!({"e": null, "l": null}),
         ] {
-            assert!(holds(&live, &desired), "{desired}");
+            assert!(satisfies(&live, &desired), "{desired}");
         }
-        assert!(!holds(&json!({"a": 1}), &json!({"a": null})));
-        assert!(!holds(&json!({}), &json!({"a": {"b": 1}})));
-        assert!(!holds(&json!({}), &json!({"a": [1]})));
+        assert!(!satisfies(&json!({"a": 1}), &json!({"a": null})));
+        assert!(!satisfies(&json!({}), &json!({"a": {"b": 1}})));
+        assert!(!satisfies(&json!({}), &json!({"a": [1]})));
     }
 
     #[test]
     fn large_integers_keep_their_last_digit() {
         let n = 9_007_199_254_740_993_i64;
-        assert!(!holds(&json!(n), &json!(n - 1)));
-        assert!(holds(&json!(n), &json!(n)));
+        assert!(!satisfies(&json!(n), &json!(n - 1)));
+        assert!(satisfies(&json!(n), &json!(n)));
     }
 
     #[test]
-    fn quantities_compare_by_value_where_they_are_quantities() {
+    fn quantities_compare_by_value_only_in_quantity_fields() {
         let pairs = [
             (json!("1"), json!("1000m")),
             (json!("100m"), json!(0.1)),
@@ -175,17 +178,17 @@ mod tests {
         for (live, desired) in pairs {
             let at = |field: &str, value: &Value| json!({"resources": {field: {"cpu": value}}});
             assert!(
-                holds(&at("limits", &live), &at("limits", &desired)),
+                satisfies(&at("limits", &live), &at("limits", &desired)),
                 "{live} {desired}"
             );
             assert!(
-                !holds(&at("env", &live), &at("env", &desired)),
+                !satisfies(&at("env", &live), &at("env", &desired)),
                 "{live} {desired}"
             );
         }
         let limit = |value: &str| json!({"limits": {"memory": value}});
-        assert!(!holds(&limit("1Gi"), &limit("1G")));
-        assert!(!holds(&limit("1Gi"), &limit("x")));
-        assert!(!holds(&limit("x"), &limit("y")));
+        assert!(!satisfies(&limit("1Gi"), &limit("1G")));
+        assert!(!satisfies(&limit("1Gi"), &limit("x")));
+        assert!(!satisfies(&limit("x"), &limit("y")));
     }
 }

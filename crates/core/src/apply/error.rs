@@ -2,10 +2,10 @@
 
 use thiserror::Error;
 
-/// Why a manifest cannot be made ready to be applied.
+/// A failure to prepare a manifest.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ApplyError {
-    /// A Secret that gives one key two values.
+    /// A Secret has two different values for one key.
     #[error("secret has different values for key {key} in data and stringData")]
     SecretDataConflict {
         /// The key.

@@ -1,4 +1,4 @@
-//! Comparing specs and manifests by what they mean, not by how they are written.
+//! Hashes for comparing specs and manifests semantically.
 
 use muster_api::work::ManifestWorkSpec;
 use serde::Serialize;
@@ -6,23 +6,23 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 use sha2::{Digest, Sha256};
 
-/// A hash that two values share exactly if they are equal; the order of keys means nothing.
+/// Returns a hash that is equal only for equal values, ignoring key order.
 pub(crate) fn value_hash(value: &impl Serialize) -> [u8; 32] {
     let mut hasher = Sha256::new();
-    // serde_json keeps the keys of a map sorted; a hasher takes every byte.
+    // serde_json keeps map keys sorted, and writing to a hasher cannot fail.
     serde_json::to_writer(&mut hasher, value).expect("a JSON value can be written to a hasher");
     hasher.finalize().into()
 }
 
-/// Hash of a work's spec, to tell whether a work carries a template.
+/// Hashes a work's spec, to check whether the work matches a template.
 ///
-/// Equal for specs that mean the same: defaults are filled in, the order of keys does not count,
-/// and creation times inside manifests do not either, since clients write empty ones
-/// (`ocm`: `pkg/work/helper`, comparison of specs in the work applier).
+/// Equivalent specs have the same hash. Defaults are filled in and key order is ignored. So are
+/// creation timestamps in manifests, since clients write null ones (`ocm`: `pkg/work/helper`, spec
+/// comparison in the work applier).
 ///
 /// # Errors
 ///
-/// A manifest that is no JSON.
+/// Fails if a manifest is not valid JSON.
 pub fn spec_hash(spec: &ManifestWorkSpec) -> serde_json::Result<[u8; 32]> {
     let mut spec = serde_json::to_value(spec)?;
     let manifests = spec
@@ -34,35 +34,35 @@ pub fn spec_hash(spec: &ManifestWorkSpec) -> serde_json::Result<[u8; 32]> {
     Ok(value_hash(&spec))
 }
 
-/// [`spec_hash`] of a spec as JSON text; an absent or malformed spec equals no template.
+/// Returns the [`spec_hash`] of raw JSON. An absent or malformed spec matches no template.
 pub fn raw_spec_hash(spec: Option<&RawValue>) -> [u8; 32] {
     spec.and_then(|raw| serde_json::from_str::<ManifestWorkSpec>(raw.get()).ok())
         .and_then(|spec| spec_hash(&spec).ok())
         .unwrap_or_default()
 }
 
-/// [`spec_hash`] of a spec that is not decoded yet.
+/// Returns the [`spec_hash`] of an untyped spec.
 ///
 /// # Errors
 ///
-/// A value that is no spec of a work.
+/// Fails if the value is not a valid work spec.
 pub fn canonical_spec_hash(spec: &Value) -> serde_json::Result<[u8; 32]> {
     spec_hash(&serde_json::from_value(spec.clone())?)
 }
 
-/// Removes creation times from a manifest: its own, that of its pod template, and empty ones at
-/// any depth, which make an API server count a change (kubernetes issue 67610).
+/// Removes the creation timestamps of a manifest and its pod template, and null ones at any depth.
+/// The API server would count those as a change (Kubernetes issue 67610).
 pub fn strip_creation_timestamps(manifest: &mut Value) {
     for metadata in ["/metadata", "/spec/template/metadata"] {
         if let Some(Value::Object(metadata)) = manifest.pointer_mut(metadata) {
             metadata.remove("creationTimestamp");
         }
     }
-    strip_empty(manifest);
+    strip_null_timestamps(manifest);
 }
 
-/// Removes empty creation times at any depth.
-pub(crate) fn strip_empty(value: &mut Value) {
+/// Removes null creation timestamps at any depth.
+pub(crate) fn strip_null_timestamps(value: &mut Value) {
     match value {
         Value::Object(entries) => {
             for (key, value) in entries {
@@ -74,10 +74,10 @@ pub(crate) fn strip_empty(value: &mut Value) {
                 {
                     metadata.remove("creationTimestamp");
                 }
-                strip_empty(value);
+                strip_null_timestamps(value);
             }
         }
-        Value::Array(items) => items.iter_mut().for_each(strip_empty),
+        Value::Array(items) => items.iter_mut().for_each(strip_null_timestamps),
         _ => {}
     }
 }
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn specs_that_mean_the_same_have_one_hash() {
+    fn equivalent_specs_have_the_same_hash() {
         let deployment = json!({
             "apiVersion": "apps/v1", "kind": "Deployment",
             "metadata": {"name": "a"},
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_spec_is_an_error() {
+    fn a_malformed_spec_is_an_error() {
         assert!(canonical_spec_hash(&json!({"workload": {"manifests": 5}})).is_err());
     }
 }

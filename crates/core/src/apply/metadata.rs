@@ -1,12 +1,11 @@
-//! Merging the metadata of a manifest into that of the live object, so that what others put there
-//! stays.
+//! Merges a manifest's metadata into the live object's, preserving entries that others added.
 
 use serde_json::{Map, Value, json};
 
 use crate::ownership::{OwnerChange, references};
 
-/// Fields of `metadata` that the server fills in; in a manifest they come from an export and
-/// would fail as preconditions or be refused.
+/// Metadata fields that the server sets. Exported manifests contain them, and the server would
+/// reject them or treat them as failed preconditions.
 const SERVER_FIELDS: [&str; 9] = [
     "uid",
     "resourceVersion",
@@ -26,12 +25,12 @@ pub(super) fn strip_server_fields(metadata: &mut Map<String, Value>) {
     }
 }
 
-/// Removes what a manifest has no say in: fields of the server, and owner references, which are
-/// the agent's business.
+/// Removes fields that a manifest may not set: server fields, and owner references, which the agent
+/// manages.
 pub(super) fn strip(metadata: &mut Map<String, Value>) {
     strip_server_fields(metadata);
     metadata.remove("ownerReferences");
-    // A key that is both set and removed is removed; otherwise each pass would do the other half.
+    // If a key is both set and removed, removal wins. Otherwise it would flip on every pass.
     for field in ["labels", "annotations"] {
         if let Some(Value::Object(entries)) = metadata.get_mut(field) {
             let removed: Vec<String> = entries
@@ -45,7 +44,7 @@ pub(super) fn strip(metadata: &mut Map<String, Value>) {
     }
 }
 
-/// The metadata to create an object with: without the keys that ask for a removal.
+/// Returns the metadata for a new object, without removal markers (`key-`).
 pub(super) fn for_create(desired: &Map<String, Value>, owner: &OwnerChange) -> Map<String, Value> {
     let mut metadata = desired.clone();
     for field in ["labels", "annotations"] {
@@ -59,10 +58,10 @@ pub(super) fn for_create(desired: &Map<String, Value>, owner: &OwnerChange) -> M
     metadata
 }
 
-/// The metadata to replace that of a live object with; `None` if it has all that is wanted.
+/// Returns the merged metadata, or `None` if the live object needs no change.
 ///
-/// Labels and annotations of the manifest are set, those of others stay; a key that ends in `-`
-/// removes the key without it. Finalizers are the live object's.
+/// The manifest's labels and annotations are set and others are preserved. A key `name-` removes
+/// the key `name`. Finalizers come from the live object.
 pub(super) fn merge(
     live: &Map<String, Value>,
     desired: &Map<String, Value>,
@@ -89,9 +88,9 @@ pub(super) fn merge(
     Some(merged)
 }
 
-/// The metadata to create an object anew with: as for any other, with the labels, annotations and
-/// owners that the live one has. Finalizers are not taken along: those who set them have let go of
-/// the object by the time it is gone.
+/// Returns the metadata for a recreated object, including the live object's labels, annotations and
+/// owners. Finalizers are not copied, because their controllers have released the object by the
+/// time it is deleted.
 pub(super) fn for_recreate(
     live: &Map<String, Value>,
     desired: &Map<String, Value>,
@@ -105,17 +104,16 @@ pub(super) fn for_recreate(
             None => metadata.remove(field),
         };
     }
-    let known = references(live);
-    let owners = owner.merge(&known).unwrap_or(known);
+    let existing = references(live);
+    let owners = owner.merge(&existing).unwrap_or(existing);
     if !owners.is_empty() {
         metadata.insert("ownerReferences".into(), json!(owners));
     }
     metadata
 }
 
-/// The metadata of a live object as an update carries it: with its resource version, which
-/// guards the update, and its finalizers; without the record of managed fields, which an update
-/// does not need.
+/// Returns the live metadata for use in an update. It keeps the finalizers and the resource
+/// version, which guards the update. It drops `managedFields`, which an update does not need.
 pub(super) fn live_for_update(live: &Map<String, Value>) -> Map<String, Value> {
     let mut metadata = live.clone();
     metadata.remove("managedFields");

@@ -1,15 +1,15 @@
-//! What to send to the cluster to apply a manifest, and in which order.
+//! Plans the writes that apply manifests to a cluster, and their order.
 //!
-//! A manifest is prepared once for each work spec ([`Desired`]); each pass then compares it with
-//! the live object ([`plan_update`]). Kinds whose content needs its own rule have it in `kinds`.
+//! A manifest is prepared once per work spec ([`Desired`]). Each pass then compares it with the
+//! live object ([`plan_update`]). Kind-specific rules are in `kinds`.
 //!
 //! Differs from upstream: upstream sends an update whenever the live object differs from the
-//! manifest in anything outside metadata and status, so that server defaults cause an update on
-//! every pass. Here an update is sent if the manifest changed since it was applied, or if the
-//! live object lacks something that the manifest asks for. A field that somebody adds and the
-//! manifest does not mention therefore stays, unless the kind's rule says that it is the
-//! manifest's. Where nothing but metadata is missing (a label, an owner), the content is sent back
-//! as it is; upstream sends the manifest's, which resets what was tuned on the cluster.
+//! manifest outside metadata and status, so server defaults cause an update on every pass. Here an
+//! update is sent only if the manifest changed since it was applied, or if the live object lacks
+//! something that the manifest specifies. Fields added by others are therefore preserved, unless
+//! the kind's rule assigns them to the manifest. If only metadata such as a label or an owner is
+//! missing, the live content is sent back unchanged. Upstream sends the manifest's content, which
+//! resets changes made on the cluster.
 
 mod contains;
 mod error;
@@ -26,7 +26,7 @@ use serde_json::{Map, Value};
 
 pub use error::ApplyError;
 pub use hash::{canonical_spec_hash, raw_spec_hash, spec_hash, strip_creation_timestamps};
-pub(crate) use hash::{strip_empty, value_hash};
+pub(crate) use hash::{strip_null_timestamps, value_hash};
 pub use order::{apply_order, kind_rank};
 
 use crate::manifest::ParsedManifest;
@@ -42,13 +42,13 @@ pub struct Desired {
 }
 
 impl Desired {
-    /// Prepares a manifest: what the server owns (uid, resource version, status …) is dropped,
-    /// and so is the namespace of a kind that has none.
+    /// Prepares a manifest. Drops server-owned fields (UID, resource version, status, …) and the
+    /// namespace of a cluster-scoped kind.
     pub fn new(manifest: ParsedManifest, namespaced: bool) -> Result<Self, ApplyError> {
         let rule = kinds::rule_for(manifest.gvk());
         let mut object = match manifest.object {
             Value::Object(object) => object,
-            // Parsing has made sure of an object.
+            // Parsing guarantees an object.
             _ => Map::new(),
         };
         object.remove("status");
@@ -66,8 +66,8 @@ impl Desired {
         Ok(Self { object, rule, hash })
     }
 
-    /// The memory to keep once the manifest is applied, from the object that the server returned;
-    /// of an object that needed no update, the live one.
+    /// Returns the state to remember after applying. `returned` is the server's response, or the
+    /// live object if no update was needed.
     pub fn applied(&self, returned: &Value) -> LastApplied {
         let metadata = returned.get("metadata").and_then(Value::as_object);
         LastApplied {
@@ -80,14 +80,13 @@ impl Desired {
         }
     }
 
-    /// Whether the live object still has the content that it had when this very manifest was
-    /// applied.
-    fn still_holds(&self, live_metadata: &Object, history: History<'_>) -> bool {
+    /// Returns whether the live content is unchanged since this exact manifest was applied.
+    fn is_unchanged(&self, live_metadata: &Object, history: History<'_>) -> bool {
         matches!(history, History::Applied(last)
-            if last.manifest_hash == self.hash && last.still_holds(live_metadata))
+            if last.manifest_hash == self.hash && last.is_unchanged(live_metadata))
     }
 
-    /// Whether this very manifest was applied, if that is known.
+    /// Returns whether this exact manifest was applied, if known.
     fn was_applied(&self, history: History<'_>) -> Option<bool> {
         match history {
             History::Unapplied => None,
@@ -97,21 +96,21 @@ impl Desired {
     }
 }
 
-/// What this process remembers of the last time it applied a manifest.
+/// In-memory state from the last time this process applied a manifest.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LastApplied {
     /// Hash of the manifest.
     pub manifest_hash: [u8; 32],
-    /// Resource version of the object afterwards.
+    /// Resource version of the object after the apply.
     pub resource_version: String,
-    /// Generation of the object afterwards, for kinds that count it. It moves with the content
-    /// only, not with the status.
+    /// Generation of the object after the apply, if its kind has one. Status changes do not affect
+    /// it.
     pub generation: Option<i64>,
 }
 
 impl LastApplied {
-    /// Whether the content of the live object is still the one it had afterwards.
-    fn still_holds(&self, live: &Object) -> bool {
+    /// Returns whether the live content is unchanged since the apply.
+    fn is_unchanged(&self, live: &Object) -> bool {
         resource_version(live) == Some(self.resource_version.as_str())
             || self.generation.is_some() && self.generation == generation(live)
     }
@@ -130,32 +129,33 @@ fn generation(metadata: &Object) -> Option<i64> {
 pub enum History<'a> {
     /// This generation of the work was never applied to the object.
     Unapplied,
-    /// An earlier process applied this generation: the work's status says so.
+    /// An earlier process applied this generation, according to the work's status.
     AppliedBefore,
-    /// This process did, and remembers.
+    /// This process applied a manifest to the object.
     Applied(&'a LastApplied),
 }
 
-/// What to send to the cluster.
+/// The write needed to apply a manifest.
 #[derive(Debug, Clone, PartialEq)]
 pub enum UpdatePlan {
     /// Create this object.
     Create(Value),
-    /// Replace the live object by this one. It carries the resource version of the live object,
-    /// so that a change in between is a conflict.
+    /// Replace the live object with this one. It carries the live resource version, so a concurrent
+    /// change causes a conflict.
     Replace(Value),
-    /// Delete the live object, if it still is the same one, and create this one: what the manifest
-    /// changes cannot be changed. Labels, annotations and owners of others are taken along.
+    /// Delete the live object, unless it has been replaced, and create this one. Used when the
+    /// manifest changes an immutable field. Labels, annotations and owners added by others are
+    /// carried over.
     Recreate(Value),
-    /// Nothing.
+    /// The object is up to date.
     Unchanged,
 }
 
-/// Decides how to bring an object to what its manifest says, by the strategy `Update`
+/// Decides how to reconcile an object with its manifest under the `Update` strategy
 /// (`openshift/library-go`: `resourceapply`).
 ///
-/// Labels, annotations and finalizers that others put on the object stay, and so does its status.
-/// An idle work sends nothing.
+/// Preserves the status, and any labels, annotations and finalizers that others added. An idle work
+/// sends nothing.
 pub fn plan_update(
     desired: &Desired,
     live: Option<&Value>,
@@ -167,30 +167,30 @@ pub fn plan_update(
         return UpdatePlan::Create(assemble(desired.object.clone(), metadata));
     };
     let live_metadata = metadata(live);
-    let still_holds = desired.still_holds(live_metadata, history);
-    // The quick way out of nearly every pass.
-    if still_holds && metadata::merge(live_metadata, metadata(&desired.object), owner).is_none() {
+    let is_unchanged = desired.is_unchanged(live_metadata, history);
+    // Fast path for nearly every pass.
+    if is_unchanged && metadata::merge(live_metadata, metadata(&desired.object), owner).is_none() {
         return UpdatePlan::Unchanged;
     }
     let Desired { rule, .. } = desired;
-    let mut wanted = desired.object.clone();
-    // Where status is no resource of its own, an update without it would erase it.
-    kinds::keep(&mut wanted, live, "status");
-    rule.keep(&mut wanted, live);
-    let applied = rule.is_applied(live, &wanted, desired.was_applied(history));
-    let is_current = still_holds || rule.is_current(live, &wanted, applied);
-    let merged = metadata::merge(live_metadata, metadata(&wanted), owner);
+    let mut target = desired.object.clone();
+    // Without a status subresource, an update that omits the status would erase it.
+    kinds::preserve(&mut target, live, "status");
+    rule.preserve(&mut target, live);
+    let applied = rule.is_applied(live, &target, desired.was_applied(history));
+    let is_current = is_unchanged || rule.is_current(live, &target, applied);
+    let merged = metadata::merge(live_metadata, metadata(&target), owner);
     match merged {
         None if is_current => UpdatePlan::Unchanged,
-        // Only metadata is missing: content that the manifest does not mention stays.
+        // Only metadata differs, so keep the live content.
         Some(merged) if is_current => UpdatePlan::Replace(assemble(live.clone(), merged)),
-        _ if rule.must_recreate(live, &wanted) => {
-            let metadata = metadata::for_recreate(live_metadata, metadata(&wanted), owner);
-            UpdatePlan::Recreate(assemble(wanted, metadata))
+        _ if rule.must_recreate(live, &target) => {
+            let metadata = metadata::for_recreate(live_metadata, metadata(&target), owner);
+            UpdatePlan::Recreate(assemble(target, metadata))
         }
         merged => {
             let metadata = merged.unwrap_or_else(|| metadata::live_for_update(live_metadata));
-            UpdatePlan::Replace(assemble(wanted, metadata))
+            UpdatePlan::Replace(assemble(target, metadata))
         }
     }
 }
@@ -200,7 +200,7 @@ fn assemble(mut object: Object, metadata: Object) -> Value {
     Value::Object(object)
 }
 
-/// The metadata of an object; empty if it has none.
+/// Returns the metadata of an object, or an empty map.
 fn metadata(object: &Object) -> &Object {
     static NONE: LazyLock<Object> = LazyLock::new(Object::new);
     let metadata = object.get("metadata").and_then(Value::as_object);

@@ -8,9 +8,9 @@ const OTHER_RANK: u32 = 1000;
 /// Rank of a manifest that could not be parsed.
 const UNPARSED_RANK: u32 = 1001;
 
-/// Kinds in the order that lets what is needed come first (`ocm`:
-/// `pkg/work/spoke/controllers/manifestcontroller`, the apply reconciler). Only the name of the
-/// kind counts, not its group.
+/// Kinds grouped so that dependencies come first (`ocm`:
+/// `pkg/work/spoke/controllers/manifestcontroller`, the apply reconciler). The API group is
+/// ignored.
 const RANKS: [&[&str]; 7] = [
     &[
         "PriorityClass",
@@ -50,7 +50,7 @@ const RANKS: [&[&str]; 7] = [
     ],
 ];
 
-/// Rank of a kind; lower ranks are applied first.
+/// Returns the rank of a kind. Lower ranks are applied first.
 pub fn kind_rank(kind: &str) -> u32 {
     (0..)
         .zip(RANKS)
@@ -58,8 +58,8 @@ pub fn kind_rank(kind: &str) -> u32 {
         .map_or(OTHER_RANK, |(rank, _)| rank)
 }
 
-/// The positions of the manifests in the order to apply them: by rank, then as written. Those that
-/// could not be parsed come last, so that their errors are reported in their turn.
+/// Returns the manifests' indexes in apply order: by rank, then by position. Manifests that failed
+/// to parse are included last, so that their errors are reported.
 pub fn apply_order(manifests: &[Result<ParsedManifest, ManifestError>]) -> Vec<usize> {
     let rank = |position: &usize| match &manifests[*position] {
         Ok(manifest) => kind_rank(manifest.gvk().kind),

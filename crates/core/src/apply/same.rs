@@ -1,23 +1,23 @@
-//! Whether two fields mean the same to an API server.
+//! Semantic equality of fields, as an API server sees it.
 
 use serde_json::Value;
 
 use super::contains::same_number;
 
-/// Fields that hold a map of texts, of which servers do not store an empty one.
+/// String map fields that the server does not store when empty.
 const MAPS: [&str; 4] = ["data", "binaryData", "parameters", "matchLabels"];
 
-/// Whether two values of a field mean the same, nothing more and nothing less.
+/// Returns whether two values of a field are equivalent. Neither may have extra fields.
 ///
-/// Null and an empty list equal a field that is not there, since servers store neither. An empty
-/// object does so only in a field that holds a map: a label selector `{}` selects everything, none
-/// at all selects nothing. Numbers compare by value.
+/// Null and an empty list equal an absent field, since servers store neither. An empty object does
+/// so only in a map field: the label selector `{}` selects everything, while an absent one selects
+/// nothing. Numbers compare by value.
 pub(super) fn same(field: &str, a: Option<&Value>, b: Option<&Value>) -> bool {
     same_counted(field, a, b, &mut 0)
 }
 
-/// The same, adding to `steps` one for each pair of values that is compared. Each value of either
-/// side is part of one pair at most, so that the cost is linear in their size.
+/// Implements [`same`] and counts the compared pairs in `steps`. Each value is in at most one pair,
+/// so the cost is linear.
 fn same_counted(field: &str, a: Option<&Value>, b: Option<&Value>, steps: &mut usize) -> bool {
     *steps += 1;
     match (stored(field, a), stored(field, b)) {
@@ -39,7 +39,7 @@ fn same_counted(field: &str, a: Option<&Value>, b: Option<&Value>, steps: &mut u
     }
 }
 
-/// The value of a field as a server keeps it.
+/// Returns the value as the server would store it.
 fn stored<'a>(field: &str, value: Option<&'a Value>) -> Option<&'a Value> {
     value.filter(|value| match value {
         Value::Null => false,
@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_more_and_nothing_less() {
+    fn equality_ignores_only_values_that_are_not_stored() {
         let same = |a: Value, b: Value| {
             assert_eq!(
                 super::same("f", Some(&a), Some(&b)),
@@ -75,7 +75,10 @@ mod tests {
             json!({"x": 1, "matchLabels": null})
         ));
         assert!(!same(json!({"a": 1, "b": 1}), json!({"a": 1})));
-        assert!(!same(json!([{}]), json!([])), "all is not nothing");
+        assert!(
+            !same(json!([{}]), json!([])),
+            "match-all differs from match-none"
+        );
         assert!(!same(json!({"namespaceSelector": {}}), json!({})));
         assert!(!same(json!({"a": false}), json!({})));
         assert!(!same(json!({"a": ""}), json!({})));
@@ -83,11 +86,11 @@ mod tests {
         assert!(!same(json!([1, 2]), json!([2, 1])));
     }
 
-    /// Comparing deep objects once took 2^depth steps.
+    /// Regression test: comparing deep objects used to take 2^depth steps.
     #[test]
     fn each_value_is_compared_once_however_deep_and_wide() {
         let nested = |depth: usize, leaf: Value| {
-            (0..depth).fold(leaf, |below, _| json!({"properties": {"p": below}}))
+            (0..depth).fold(leaf, |child, _| json!({"properties": {"p": child}}))
         };
         let (deep, other) = (nested(60, json!(1)), nested(60, json!(2)));
         let wide: Value = (0..20_000).map(|n| json!({"n": n, "x": null})).collect();
@@ -107,6 +110,6 @@ mod tests {
             Some(&deep),
             &mut steps
         ));
-        assert_eq!(steps, 2, "what one side lacks is not looked into");
+        assert_eq!(steps, 2, "values missing on one side are not traversed");
     }
 }

@@ -15,7 +15,7 @@ fn desired(object: &Value) -> Desired {
     Desired::new(manifest, true).unwrap()
 }
 
-/// What a server makes of an object: metadata filled in, and what `defaults` adds.
+/// Returns the object as a server would store it, with metadata and `defaults` filled in.
 fn stored(object: &Value, defaults: &Value) -> Value {
     let mut live = object.clone();
     let server = json!({"metadata": {
@@ -27,16 +27,16 @@ fn stored(object: &Value, defaults: &Value) -> Value {
     live
 }
 
-fn fill(object: &mut Value, more: &Value) {
-    match (object, more) {
-        (Value::Object(object), Value::Object(more)) => {
-            for (key, value) in more {
+fn fill(object: &mut Value, extra: &Value) {
+    match (object, extra) {
+        (Value::Object(object), Value::Object(extra)) => {
+            for (key, value) in extra {
                 fill(object.entry(key).or_insert(Value::Null), value);
             }
         }
-        (object, more) => {
+        (object, extra) => {
             if object.is_null() {
-                *object = more.clone();
+                *object = extra.clone();
             }
         }
     }
@@ -45,7 +45,7 @@ fn fill(object: &mut Value, more: &Value) {
 fn create(desired: &Desired) -> Value {
     match plan_update(desired, None, &owner(), History::Unapplied) {
         UpdatePlan::Create(object) => object,
-        other => panic!("expected a creation, got {other:?}"),
+        other => panic!("expected a create, got {other:?}"),
     }
 }
 
@@ -73,7 +73,7 @@ fn deployment_defaults() -> Value {
 }
 
 #[test]
-fn what_comes_from_an_export_is_not_sent() {
+fn server_fields_of_an_exported_manifest_are_not_sent() {
     let mut exported = deployment("a:1");
     fill(
         &mut exported,
@@ -108,23 +108,23 @@ fn an_idle_work_sends_nothing() {
             UpdatePlan::Unchanged
         );
     }
-    // The status moves, and somebody else adds labels, annotations and finalizers.
-    let mut moved = live.clone();
-    moved["metadata"]["resourceVersion"] = "8".into();
-    moved["metadata"]["labels"]["team"] = "blue".into();
-    moved["metadata"]["annotations"] = json!({"example.io/x": "1"});
-    moved["metadata"]["finalizers"] = json!(["example.io/hold"]);
-    moved["status"]["replicas"] = 2.into();
+    // The status changes, and another client adds labels, annotations and finalizers.
+    let mut modified = live.clone();
+    modified["metadata"]["resourceVersion"] = "8".into();
+    modified["metadata"]["labels"]["team"] = "blue".into();
+    modified["metadata"]["annotations"] = json!({"example.io/x": "1"});
+    modified["metadata"]["finalizers"] = json!(["example.io/hold"]);
+    modified["status"]["replicas"] = 2.into();
     for history in [History::Applied(&last), History::AppliedBefore] {
         assert_eq!(
-            plan_update(&manifest, Some(&moved), &owner(), history),
+            plan_update(&manifest, Some(&modified), &owner(), history),
             UpdatePlan::Unchanged
         );
     }
 }
 
 #[test]
-fn a_new_label_joins_those_of_others() {
+fn a_new_label_is_merged_with_existing_labels() {
     let mut manifest = deployment("a:1");
     let mut live = stored(&create(&desired(&manifest)), &deployment_defaults());
     let last = desired(&manifest).applied(&live);
@@ -146,27 +146,28 @@ fn a_new_label_joins_those_of_others() {
     assert_eq!(
         create(&desired(&manifest))["metadata"]["labels"],
         json!({"app": "web", "tier": "a"}),
-        "what asks for a removal is not created"
+        "removal markers are not created"
     );
 }
 
 #[test]
-fn a_changed_manifest_is_sent_even_if_it_only_asks_for_less() {
+fn a_changed_manifest_is_sent_even_if_it_only_removes_fields() {
     let mut manifest = deployment("a:1");
     manifest["spec"]["paused"] = true.into();
     let live = stored(&create(&desired(&manifest)), &deployment_defaults());
     let last = desired(&manifest).applied(&live);
 
-    let less = desired(&deployment("a:1"));
+    let reduced = desired(&deployment("a:1"));
     assert!(
-        less.rule
-            .is_current(live.as_object().unwrap(), &less.object, true)
+        reduced
+            .rule
+            .is_current(live.as_object().unwrap(), &reduced.object, true)
     );
-    let sent = replace(&less, &live, History::Applied(&last));
+    let sent = replace(&reduced, &live, History::Applied(&last));
     assert_eq!(sent["spec"], deployment("a:1")["spec"]);
-    replace(&less, &live, History::Unapplied);
-    // Without memory, a manifest that the object has already counts as applied.
-    let plan = plan_update(&less, Some(&live), &owner(), History::AppliedBefore);
+    replace(&reduced, &live, History::Unapplied);
+    // After a restart, a manifest whose fields the object already has counts as applied.
+    let plan = plan_update(&reduced, Some(&live), &owner(), History::AppliedBefore);
     assert_eq!(plan, UpdatePlan::Unchanged);
 }
 
@@ -184,7 +185,7 @@ fn drift_is_repaired() {
         assert_eq!(sent["spec"], deployment("a:1")["spec"]);
         assert_eq!(sent["metadata"]["resourceVersion"], "8");
     }
-    // A lost owner reference or label is drift, too, and shows in no generation.
+    // A lost owner reference or label is also drift, but does not change the generation.
     let mut stripped = live.clone();
     stripped["metadata"]["ownerReferences"] = json!([]);
     assert_eq!(
@@ -199,7 +200,7 @@ fn an_orphaned_object_loses_its_reference_once() {
     let live = stored(&create(&manifest), &deployment_defaults());
     let last = manifest.applied(&live);
     let OwnerChange::Own(owner) = owner() else {
-        panic!("it owns")
+        panic!("expected an owning reference")
     };
     let disown = OwnerChange::Disown(owner);
     let plan = plan_update(&manifest, Some(&live), &disown, History::Applied(&last));
@@ -214,7 +215,7 @@ fn an_orphaned_object_loses_its_reference_once() {
 }
 
 #[test]
-fn an_object_that_is_exactly_as_wanted_is_taken_over_without_a_write() {
+fn a_matching_object_is_adopted_without_a_write() {
     let manifest = desired(&deployment("a:1"));
     let live = stored(&create(&manifest), &json!({}));
     let plan = plan_update(&manifest, Some(&live), &owner(), History::Unapplied);
@@ -246,7 +247,7 @@ fn content_that_the_cluster_fills_in_is_never_replaced() {
 }
 
 #[test]
-fn data_of_a_config_map_is_the_manifests() {
+fn the_manifest_owns_config_map_data() {
     let map = |data: Value| json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}, "data": data});
     let manifest = desired(&map(json!({"k": "1"})));
     let live = stored(&create(&manifest), &json!({"immutable": false}));
@@ -254,9 +255,9 @@ fn data_of_a_config_map_is_the_manifests() {
         plan_update(&manifest, Some(&live), &owner(), History::AppliedBefore),
         UpdatePlan::Unchanged
     );
-    let mut more = live.clone();
-    more["data"]["added"] = "x".into();
-    let sent = replace(&manifest, &more, History::AppliedBefore);
+    let mut extra = live.clone();
+    extra["data"]["added"] = "x".into();
+    let sent = replace(&manifest, &extra, History::AppliedBefore);
     assert_eq!(
         (&sent["data"], &sent["immutable"]),
         (&json!({"k": "1"}), &json!(false))
@@ -272,11 +273,11 @@ fn data_of_a_config_map_is_the_manifests() {
 }
 
 #[test]
-fn texts_of_a_secret_are_compared_as_data() {
-    let secret = |data: Value, texts: Value| {
+fn secret_string_data_is_compared_as_data() {
+    let secret = |data: Value, strings: Value| {
         json!({
             "apiVersion": "v1", "kind": "Secret", "metadata": {"name": "a"},
-            "data": data, "stringData": texts,
+            "data": data, "stringData": strings,
         })
     };
     let manifest = desired(&secret(
@@ -299,8 +300,8 @@ fn texts_of_a_secret_are_compared_as_data() {
         (&created["data"], &json!("Opaque"))
     );
 
-    let only_texts = desired(&secret(Value::Null, json!({"b": "hush"})));
-    assert_eq!(create(&only_texts)["data"], json!({"b": "aHVzaA=="}));
+    let only_strings = desired(&secret(Value::Null, json!({"b": "hush"})));
+    assert_eq!(create(&only_strings)["data"], json!({"b": "aHVzaA=="}));
     let conflict = secret(json!({"a": "MQ=="}), json!({"a": "2"}));
     let manifest = ParsedManifest::parse(0, &conflict.to_string()).unwrap();
     assert_eq!(
@@ -310,7 +311,7 @@ fn texts_of_a_secret_are_compared_as_data() {
 }
 
 #[test]
-fn the_token_of_a_service_account_stays() {
+fn a_service_account_token_is_preserved() {
     let secret = json!({
         "apiVersion": "v1", "kind": "Secret", "metadata": {"name": "a"},
         "type": "kubernetes.io/service-account-token", "data": {"extra": "MQ=="},
@@ -328,12 +329,12 @@ fn the_token_of_a_service_account_stays() {
 }
 
 #[test]
-fn addresses_and_ports_of_a_service_stay() {
+fn service_addresses_and_ports_are_preserved() {
     let service = |spec: Value| json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "a"}, "spec": spec});
     let ports = json!([{"port": 80}, {"port": 53, "protocol": "UDP", "nodePort": 30053}]);
-    let wanted = service(json!({"type": "NodePort", "selector": {"a": "b"}, "ports": ports}));
+    let manifest = service(json!({"type": "NodePort", "selector": {"a": "b"}, "ports": ports}));
     let mut live = stored(
-        &create(&desired(&wanted)),
+        &create(&desired(&manifest)),
         &json!({"spec": {
             "clusterIP": "10.0.0.1", "clusterIPs": ["10.0.0.1"], "ipFamilies": ["IPv4"],
             "ipFamilyPolicy": "SingleStack", "sessionAffinity": "None",
@@ -343,7 +344,7 @@ fn addresses_and_ports_of_a_service_stay() {
         {"port": 53, "protocol": "TCP", "nodePort": 30054},
         {"port": 80, "protocol": "TCP", "nodePort": 30080, "targetPort": 80},
     ]);
-    let sent = replace(&desired(&wanted), &live, History::Unapplied);
+    let sent = replace(&desired(&manifest), &live, History::Unapplied);
     assert_eq!(
         sent["spec"],
         json!({
@@ -358,7 +359,7 @@ fn addresses_and_ports_of_a_service_stay() {
     assert_eq!(
         sent["spec"]["ports"],
         json!([{"port": 80}]),
-        "no node port without a node"
+        "a ClusterIP Service has no node ports"
     );
     let headless = service(json!({"clusterIP": "None", "ports": [{"port": 80}]}));
     let sent = replace(&desired(&headless), &live, History::Unapplied);
@@ -377,10 +378,10 @@ fn addresses_and_ports_of_a_service_stay() {
     assert_eq!(sent["spec"]["healthCheckNodePort"], 30999);
 }
 
-/// Comparing each with each would take billions of steps here.
+/// Pairwise comparison would take billions of steps here.
 #[test]
-fn thousands_of_ports_and_webhooks_find_what_the_cluster_assigned() {
-    const MANY: usize = 50_000;
+fn ports_and_webhooks_are_matched_in_linear_time() {
+    const COUNT: usize = 50_000;
     let ports = |assigned: bool| -> Value {
         let port = |n: usize| {
             if assigned {
@@ -389,7 +390,7 @@ fn thousands_of_ports_and_webhooks_find_what_the_cluster_assigned() {
                 json!({"port": n})
             }
         };
-        (0..MANY).map(port).collect()
+        (0..COUNT).map(port).collect()
     };
     let service = |ports: Value| {
         json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "a"},
@@ -398,11 +399,14 @@ fn thousands_of_ports_and_webhooks_find_what_the_cluster_assigned() {
     let mut live = service(ports(true));
     live["spec"]["ports"].as_array_mut().unwrap().reverse();
     let sent = replace(&desired(&service(ports(false))), &live, History::Unapplied);
-    assert_eq!(sent["spec"]["ports"][MANY - 1]["nodePort"], json!(MANY - 1));
+    assert_eq!(
+        sent["spec"]["ports"][COUNT - 1]["nodePort"],
+        json!(COUNT - 1)
+    );
 
     let webhooks = |ca: Value| -> Value {
         let webhook = |n: usize| json!({"name": format!("w{n}"), "clientConfig": {"caBundle": ca}});
-        (0..MANY).map(webhook).collect()
+        (0..COUNT).map(webhook).collect()
     };
     let configuration = |ca: Value| {
         json!({"apiVersion": "admissionregistration.k8s.io/v1", "metadata": {"name": "a"},
@@ -415,6 +419,6 @@ fn thousands_of_ports_and_webhooks_find_what_the_cluster_assigned() {
         &live,
         History::Unapplied,
     );
-    let config = &sent["webhooks"][MANY - 1]["clientConfig"];
+    let config = &sent["webhooks"][COUNT - 1]["clientConfig"];
     assert_eq!(config["caBundle"], json!("TUlORQ=="));
 }

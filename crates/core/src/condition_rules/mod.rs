@@ -1,8 +1,8 @@
-//! Conditions that the user of a work derives from live objects
-//! (`manifestConfigs[].conditionRules`; `ocm`: `pkg/work/spoke/conditions`).
+//! User-defined conditions derived from live objects (`manifestConfigs[].conditionRules`; `ocm`:
+//! `pkg/work/spoke/conditions`).
 //!
-//! Rules are CEL expressions over `object`, or well-known ones. `muster_cel` evaluates them within
-//! a budget, which bounds time and memory of a hostile rule.
+//! A rule is either well-known or a list of CEL expressions over `object`. `muster_cel` evaluates
+//! rules within a budget, which bounds the time and memory that a hostile rule can use.
 
 #[cfg(test)]
 mod tests;
@@ -22,46 +22,45 @@ use crate::conditions::{self, Status};
 use crate::manifest::Gvk;
 use muster_cel::{Environment, Evaluation, Failure, Patterns, Program, Value};
 
-/// What one expression may cost, in units of cel-go.
+/// Cost limit of one expression, in cel-go units.
 pub const EXPRESSION_BUDGET: u64 = 1_000_000;
-/// What all rules of a manifest may cost together. Their messages may cost as much once more.
+/// Cost limit of all rules of a manifest. Their messages have a separate budget of the same size.
 pub const MANIFEST_BUDGET: u64 = 10_000_000;
-/// Most rules of a manifest.
+/// Maximum number of rules per manifest.
 pub const MAX_RULES: usize = 100;
-/// Most bytes of all expressions of a manifest, of which each counts `EXPRESSION_BYTES` more:
-/// compiling them takes tenths of a second at most.
+/// Maximum total size of a manifest's expressions, including `EXPRESSION_OVERHEAD_BYTES` for each.
+/// This limits compilation to a few tenths of a second.
 pub const MAX_EXPRESSIONS_BYTES: usize = 64 << 10;
-/// What an expression counts beside its text.
-const EXPRESSION_BYTES: usize = 64;
-/// How long whoever evaluates on a blocking thread should wait for it. The budgets end an
-/// evaluation long before; a machine that is that slow has other work to do.
+/// Fixed overhead added to the length of each expression.
+const EXPRESSION_OVERHEAD_BYTES: usize = 64;
+/// Timeout for an evaluation on a blocking thread. The budgets stop an evaluation much earlier,
+/// unless the machine is overloaded.
 pub const EVALUATION_DEADLINE: Duration = Duration::from_secs(5);
 
-/// Longest text of an expression, in characters.
+/// Maximum length of an expression, in characters.
 const MAX_EXPRESSION_CHARACTERS: usize = 16 << 10;
 
-/// What a rule can refer to.
-const OF_RULES: Environment = Environment {
+/// Variables and functions available to a rule.
+const RULE_ENVIRONMENT: Environment = Environment {
     variables: &["object"],
     functions: &["hasConditions"],
     max_characters: MAX_EXPRESSION_CHARACTERS,
 };
 
-/// What a message can refer to: also the answer of its rule.
-const OF_MESSAGES: Environment = Environment {
+/// The environment of a message, which can also refer to the rule's result.
+const MESSAGE_ENVIRONMENT: Environment = Environment {
     variables: &["object", "result"],
-    ..OF_RULES
+    ..RULE_ENVIRONMENT
 };
 
-/// Type of the condition that names the rules which are not evaluated, muster's. It is True
-/// while there are such rules.
+/// Type of the muster-specific condition that lists skipped rules. It is True while there are any.
 ///
-/// Differs from upstream, where a rule may set the agent's own conditions, and the two overwrite
-/// each other at each sync.
+/// Differs from upstream: there, a rule may set one of the agent's own conditions, and the two
+/// overwrite each other on every sync.
 pub const CONDITION_RULES_REFUSED: &str = "ConditionRulesRefused";
 
-/// Conditions that the agent sets, on a manifest or on the work that sums it up.
-const OWN_CONDITIONS: [&str; 6] = [
+/// Conditions that the agent itself sets on a manifest or a work.
+const RESERVED_CONDITIONS: [&str; 6] = [
     names::MANIFEST_APPLIED,
     names::WORK_AVAILABLE,
     names::STATUS_FEEDBACK_SYNCED,
@@ -70,10 +69,10 @@ const OWN_CONDITIONS: [&str; 6] = [
     CONDITION_RULES_REFUSED,
 ];
 
-/// Longest type of a condition that the API admits.
+/// Maximum length of a condition type that the API accepts.
 const MAX_TYPE_BYTES: usize = 316;
 
-/// What the API admits as the type of a condition. With another, no status would be written.
+/// Condition types that the API accepts. Any other type would make the whole status write fail.
 static CONDITION_TYPE: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(concat!(
         r"^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?",
@@ -82,40 +81,41 @@ static CONDITION_TYPE: LazyLock<Regex> = LazyLock::new(|| {
     .expect("the pattern is a constant")
 });
 
-/// The rules of one manifest, compiled. Cheap to clone.
+/// The compiled rules of one manifest. Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub struct RulePlan {
     rules: Arc<[Rule]>,
-    /// Why rules are not evaluated; empty if all are.
+    /// The reasons why rules were skipped. Empty if none were.
     refused: Arc<str>,
 }
 
 #[derive(Debug)]
 struct Rule {
     condition: String,
-    test: Test,
+    predicate: Predicate,
     message: String,
-    /// As what a failure to compile it says.
+    /// The compiled message expression. A compile error becomes the message.
     message_expression: Option<Result<Program, Failure>>,
 }
 
 #[derive(Debug)]
-enum Test {
-    /// All have to hold. One that does not compile is only told when it is reached.
+enum Predicate {
+    /// All expressions must be true. A compile error is only reported when evaluation reaches it.
     All(Vec<Result<Program, Failure>>),
-    /// The rule is wrong in itself; why.
+    /// The rule is invalid for the given reason.
     Invalid(String),
 }
 
 impl RulePlan {
-    /// Whether both are the same compilation.
+    /// Returns whether both plans come from the same compilation.
     pub fn is_same(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.rules, &other.rules)
     }
 
-    /// Compiles rules for objects of one type. What is wrong with a rule is told by its condition.
+    /// Compiles rules for objects of one type. An invalid rule reports its error in its condition.
     ///
-    /// A rule without a name, and a well-known one for which nothing is known, gives no condition.
+    /// An unnamed rule produces no condition, nor does a well-known rule without a built-in
+    /// definition.
     ///
     /// ```
     /// use muster_api::work::{ConditionRule, ConditionRuleType};
@@ -150,7 +150,7 @@ impl RulePlan {
             .filter_map(|rule| {
                 let Some(left) = bytes_left.checked_sub(expression_bytes(rule)) else {
                     refused.push(format!(
-                        "conditionRules: with those of {:?} the expressions have more than \
+                        "conditionRules: rule {:?} brings the total expression size above \
                          {MAX_EXPRESSIONS_BYTES} bytes",
                         rule.condition
                     ));
@@ -158,9 +158,9 @@ impl RulePlan {
                 };
                 bytes_left = left;
                 let compiled = Rule::compile(rule, gvk)?;
-                match objection(&rule.condition) {
-                    Some(why) => {
-                        refused.push(why);
+                match rejection_reason(&rule.condition) {
+                    Some(cause) => {
+                        refused.push(cause);
                         None
                     }
                     None => Some(compiled),
@@ -173,18 +173,18 @@ impl RulePlan {
         }
     }
 
-    /// Whether evaluating gives no conditions.
+    /// Returns whether the plan produces no conditions.
     pub fn is_empty(&self) -> bool {
         self.rules.is_empty() && self.refused.is_empty()
     }
 
-    /// The conditions of an object, in the order of the rules. Rules that spend all of the
-    /// budgets take seconds where nothing is optimized; see [`EVALUATION_DEADLINE`].
+    /// Returns the conditions of an object, in rule order. Exhausting the budgets takes seconds in
+    /// a debug build; see [`EVALUATION_DEADLINE`].
     pub fn evaluate(&self, object: &Json, generation: i64, now: Timestamp) -> Vec<Condition> {
         self.evaluate_within(MANIFEST_BUDGET, object, generation, now)
     }
 
-    /// The same, with another budget for all rules together.
+    /// Evaluates like [`Self::evaluate`], with a custom total budget for the rules.
     pub fn evaluate_within(
         &self,
         budget: u64,
@@ -193,25 +193,27 @@ impl RulePlan {
         now: Timestamp,
     ) -> Vec<Condition> {
         let object = muster_cel::from_json(object);
-        let mut purse = Purse {
+        let mut budgets = Budgets {
             rules: budget,
             messages: MANIFEST_BUDGET,
             patterns: Patterns::default(),
         };
         let rules = self.rules.iter().map(|rule| {
-            let verdict = rule.judge(&object, &mut purse);
+            let verdict = rule.evaluate(&object, &mut budgets);
             verdict.condition(&rule.condition, generation, now)
         });
-        rules.chain(self.refusal(generation, now)).collect()
+        rules
+            .chain(self.refused_condition(generation, now))
+            .collect()
     }
 
-    /// The conditions while the object is not there: nothing can be told about it, except that
-    /// what is complete stays so. An object that is complete is not written again, and may well
-    /// be removed by its cluster, as finished Jobs are.
+    /// Returns the conditions for a missing object. All are Unknown, except that `Complete=True` is
+    /// kept. A completed object is not written again, and the cluster may remove it, as it does
+    /// finished Jobs.
     ///
-    /// `known` are the conditions that the manifest has.
+    /// `known` holds the manifest's current conditions.
     ///
-    /// Differs from upstream, where all conditions keep what they said last.
+    /// Differs from upstream: there, all conditions keep their last value.
     pub fn without_object(
         &self,
         known: &[Condition],
@@ -227,17 +229,21 @@ impl RulePlan {
             },
             _ => rule.unknown("the object does not exist", generation, now),
         });
-        rules.chain(self.refusal(generation, now)).collect()
+        rules
+            .chain(self.refused_condition(generation, now))
+            .collect()
     }
 
-    /// The conditions where evaluating came to no end.
-    pub fn unknown(&self, why: &str, generation: i64, now: Timestamp) -> Vec<Condition> {
+    /// Returns Unknown conditions for an evaluation that did not finish.
+    pub fn unknown(&self, cause: &str, generation: i64, now: Timestamp) -> Vec<Condition> {
         let rules = self.rules.iter();
-        let rules = rules.map(|rule| rule.unknown(why, generation, now));
-        rules.chain(self.refusal(generation, now)).collect()
+        let rules = rules.map(|rule| rule.unknown(cause, generation, now));
+        rules
+            .chain(self.refused_condition(generation, now))
+            .collect()
     }
 
-    fn refusal(&self, generation: i64, now: Timestamp) -> Option<Condition> {
+    fn refused_condition(&self, generation: i64, now: Timestamp) -> Option<Condition> {
         let refused = Verdict {
             status: Status::True,
             reason: names::CONDITION_RULE_INVALID,
@@ -253,30 +259,34 @@ fn expression_bytes(rule: &ConditionRule) -> usize {
         .cel_expressions
         .iter()
         .chain([&rule.message_expression]);
-    expressions.map(|text| text.len() + EXPRESSION_BYTES).sum()
+    expressions
+        .map(|text| text.len() + EXPRESSION_OVERHEAD_BYTES)
+        .sum()
 }
 
-/// Why a rule cannot set a condition of that name.
-fn objection(condition: &str) -> Option<String> {
+/// Returns the reason why a rule may not set this condition type, if any.
+fn rejection_reason(condition: &str) -> Option<String> {
     let field = "conditionRules.condition";
-    if OWN_CONDITIONS.contains(&condition) {
+    if RESERVED_CONDITIONS.contains(&condition) {
         Some(format!("{field}: {condition} is set by the agent"))
     } else if condition.len() > MAX_TYPE_BYTES || !CONDITION_TYPE.is_match(condition) {
-        Some(format!("{field}: {condition:?} is no type of a condition"))
+        Some(format!(
+            "{field}: {condition:?} is not a valid condition type"
+        ))
     } else {
         None
     }
 }
 
-/// What is left of the budgets.
-struct Purse {
+/// The remaining budgets of one evaluation.
+struct Budgets {
     rules: u64,
     messages: u64,
     /// Shared by all expressions, so that a manifest gets only one free compilation.
     patterns: Patterns,
 }
 
-/// A condition but for its type, generation and time.
+/// A condition without its type, generation and timestamp.
 struct Verdict {
     status: Status,
     reason: &'static str,
@@ -315,28 +325,28 @@ impl Verdict {
 }
 
 impl Rule {
-    fn unknown(&self, why: &str, generation: i64, now: Timestamp) -> Condition {
+    fn unknown(&self, cause: &str, generation: i64, now: Timestamp) -> Condition {
         let verdict = Verdict {
             status: Status::Unknown,
             reason: names::CONDITION_RULE_INTERNAL_ERROR,
-            message: why.to_owned(),
+            message: cause.to_owned(),
         };
         verdict.condition(&self.condition, generation, now)
     }
 
-    /// `None` for a rule that gives no condition.
+    /// Compiles a rule. Returns `None` if it produces no condition.
     fn compile(rule: &ConditionRule, gvk: Gvk<'_>) -> Option<Self> {
         if rule.condition.is_empty() {
             return None;
         }
         let mut message_expression = rule.message_expression.as_str();
         let compile = |expressions: &[&str]| {
-            let compile = |source: &&str| Program::compile(source, &OF_RULES);
-            Test::All(expressions.iter().map(compile).collect())
+            let compile = |source: &&str| Program::compile(source, &RULE_ENVIRONMENT);
+            Predicate::All(expressions.iter().map(compile).collect())
         };
-        let test = match &rule.type_ {
-            // Differs from upstream, where a rule without expressions holds.
-            ConditionRuleType::Cel if rule.cel_expressions.is_empty() => Test::Invalid(
+        let predicate = match &rule.type_ {
+            // Differs from upstream, where a rule without expressions is true.
+            ConditionRuleType::Cel if rule.cel_expressions.is_empty() => Predicate::Invalid(
                 "conditionRules.celExpressions: a rule of type CEL needs an expression".into(),
             ),
             ConditionRuleType::Cel => {
@@ -345,29 +355,29 @@ impl Rule {
                 compile(&expressions)
             }
             ConditionRuleType::WellKnownConditions => {
-                let known = well_known::rule_of(gvk, &rule.condition)?;
+                let known = well_known::rule_for(gvk, &rule.condition)?;
                 if message_expression.is_empty() {
                     message_expression = known.message;
                 }
                 compile(&[known.expression])
             }
             ConditionRuleType::Unrecognized(text) => {
-                Test::Invalid(format!("unrecognized condition rule type {text}"))
+                Predicate::Invalid(format!("unrecognized condition rule type {text}"))
             }
         };
         Some(Self {
             condition: rule.condition.clone(),
-            test,
+            predicate,
             message: rule.message.clone(),
             message_expression: (!message_expression.is_empty())
-                .then(|| Program::compile(message_expression, &OF_MESSAGES)),
+                .then(|| Program::compile(message_expression, &MESSAGE_ENVIRONMENT)),
         })
     }
 
-    fn judge(&self, object: &Value, purse: &mut Purse) -> Verdict {
-        let expressions = match &self.test {
-            Test::All(expressions) => expressions,
-            Test::Invalid(message) => {
+    fn evaluate(&self, object: &Value, budgets: &mut Budgets) -> Verdict {
+        let expressions = match &self.predicate {
+            Predicate::All(expressions) => expressions,
+            Predicate::Invalid(message) => {
                 return Verdict {
                     status: Status::Unknown,
                     reason: names::CONDITION_RULE_INVALID,
@@ -375,48 +385,48 @@ impl Rule {
                 };
             }
         };
-        let mut holds = true;
+        let mut satisfied = true;
         for expression in expressions {
-            let node = match expression {
-                Ok(node) => node,
+            let program = match expression {
+                Ok(program) => program,
                 Err(failure) => return Verdict::failed(failure),
             };
-            let limit = purse.rules.min(EXPRESSION_BUDGET);
+            let limit = budgets.rules.min(EXPRESSION_BUDGET);
             let mut evaluation = Evaluation::new(std::slice::from_ref(object), limit)
-                .with_patterns(std::mem::take(&mut purse.patterns));
-            let outcome = evaluation.truth(node);
+                .with_patterns(std::mem::take(&mut budgets.patterns));
+            let outcome = evaluation.truth(program);
             // Differs from upstream, where an expression that fails costs nothing.
-            purse.rules = purse.rules.saturating_sub(evaluation.used());
-            purse.patterns = evaluation.into_patterns();
-            holds = match outcome {
-                Ok(holds) => holds,
+            budgets.rules = budgets.rules.saturating_sub(evaluation.used());
+            budgets.patterns = evaluation.into_patterns();
+            satisfied = match outcome {
+                Ok(satisfied) => satisfied,
                 Err(Failure::TooExpensive) if limit < EXPRESSION_BUDGET => {
                     return Verdict::over_budget();
                 }
                 Err(failure) => return Verdict::failed(&failure),
             };
-            if !holds {
+            if !satisfied {
                 break;
             }
         }
         Verdict {
-            status: holds.into(),
+            status: satisfied.into(),
             reason: names::CONDITION_RULE_EVALUATED,
-            message: self.message(object, holds, purse),
+            message: self.message(object, satisfied, budgets),
         }
     }
 
-    fn message(&self, object: &Value, holds: bool, purse: &mut Purse) -> String {
+    fn message(&self, object: &Value, satisfied: bool, budgets: &mut Budgets) -> String {
         let text = match &self.message_expression {
             None => Ok(String::new()),
-            Some(Ok(node)) => {
-                let limit = purse.messages.min(EXPRESSION_BUDGET);
-                let variables = [object.clone(), Value::Bool(holds)];
+            Some(Ok(program)) => {
+                let limit = budgets.messages.min(EXPRESSION_BUDGET);
+                let variables = [object.clone(), Value::Bool(satisfied)];
                 let mut evaluation = Evaluation::new(&variables, limit)
-                    .with_patterns(std::mem::take(&mut purse.patterns));
-                let text = evaluation.text(node);
-                purse.messages = purse.messages.saturating_sub(evaluation.used());
-                purse.patterns = evaluation.into_patterns();
+                    .with_patterns(std::mem::take(&mut budgets.patterns));
+                let text = evaluation.text(program);
+                budgets.messages = budgets.messages.saturating_sub(evaluation.used());
+                budgets.patterns = evaluation.into_patterns();
                 text
             }
             Some(Err(failure)) => Err(failure.clone()),
@@ -424,9 +434,9 @@ impl Rule {
         match text {
             Ok(text) if !text.is_empty() => text,
             Ok(_) if !self.message.is_empty() => self.message.clone(),
-            Ok(_) if holds => format!("Manifest is {}", self.condition),
+            Ok(_) if satisfied => format!("Manifest is {}", self.condition),
             Ok(_) => format!("Manifest is not {}", self.condition),
-            // Without the lines that show the source.
+            // Drop the lines that quote the source.
             Err(failure) => {
                 let text = failure.to_string();
                 text.lines().next().unwrap_or_default().into()

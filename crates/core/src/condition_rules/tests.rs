@@ -6,10 +6,10 @@ use serde_json::json;
 use super::*;
 
 const NOW: Timestamp = Timestamp::UNIX_EPOCH;
-/// Several times what the slowest takes without optimization.
-const SOON: Duration = Duration::from_secs(1);
+/// Several times the duration of the slowest case in a debug build.
+const TIME_LIMIT: Duration = Duration::from_secs(1);
 
-/// How much CPU time of its thread something takes: on a busy machine the clock says nothing.
+/// Measures the thread's CPU time, because wall time is unreliable on a busy machine.
 fn timed<T>(run: impl FnOnce() -> T) -> (T, Duration) {
     let cpu = || {
         let stat = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap();
@@ -42,7 +42,7 @@ fn plan(rules: &[ConditionRule]) -> RulePlan {
     RulePlan::compile(rules, Gvk::new("example.org/v1", "Widget"))
 }
 
-/// `status reason: message`.
+/// Formats a condition as `status reason: message`.
 fn outcome(condition: &Condition) -> String {
     let Condition {
         status,
@@ -53,7 +53,7 @@ fn outcome(condition: &Condition) -> String {
     format!("{status} {reason}: {message}")
 }
 
-/// The outcome of one expression as the rule `Ready`.
+/// Evaluates one expression as a rule for `Ready`.
 fn ready(expression: &str, object: &Json) -> String {
     let conditions = plan(&[rule("Ready", &[expression])]).evaluate(object, 1, NOW);
     let [condition] = conditions.as_slice() else {
@@ -62,12 +62,12 @@ fn ready(expression: &str, object: &Json) -> String {
     outcome(condition)
 }
 
-const HOLDS: &str = "True ConditionRuleEvaluated: Manifest is Ready";
+const SATISFIED: &str = "True ConditionRuleEvaluated: Manifest is Ready";
 const TOO_EXPENSIVE: &str =
     "False ConditionRuleExpressionError: operation cancelled: actual cost limit exceeded";
 
 #[test]
-fn expressions_beyond_the_records_hold() {
+fn expressions_not_covered_by_golden_data_evaluate_correctly() {
     let object = json!({
         "labels": {"b": "2", "a": "1"},
         "spec": {"list": [3, 1, 2], "name": "Straße", "nested": {"on": true}},
@@ -111,12 +111,12 @@ fn expressions_beyond_the_records_hold() {
         "object.labels.all(object, object in ['a', 'b'])",
     ];
     for expression in expressions {
-        assert_eq!(ready(expression, &object), HOLDS, "{expression}");
+        assert_eq!(ready(expression, &object), SATISFIED, "{expression}");
     }
 }
 
 #[test]
-fn mistakes_are_named() {
+fn invalid_expressions_report_their_error() {
     let object = json!({"list": [1], "text": "a"});
     let cases = [
         (
@@ -168,15 +168,15 @@ fn mistakes_are_named() {
     ];
     for (expression, message) in cases {
         let expected = format!("False ConditionRuleExpressionError: {message}");
-        let ours = ready(expression, &object);
-        // A method of a library that is not there may also be one on a variable.
-        let ours = ours.replace("'sets'", "'contains'");
-        assert_eq!(ours, expected, "{expression}");
+        let actual = ready(expression, &object);
+        // A call into a missing library can also be parsed as a method call on a variable.
+        let actual = actual.replace("'sets'", "'contains'");
+        assert_eq!(actual, expected, "{expression}");
     }
 }
 
 #[test]
-fn prices_are_those_of_the_reference() {
+fn costs_match_upstream() {
     let object = muster_cel::from_json(&json!({
         "status": {"list": (0..100).collect::<Vec<_>>(), "phase": "Running"},
     }));
@@ -188,20 +188,20 @@ fn prices_are_those_of_the_reference() {
         ("object.status.list.map(x, x).size() == 100", 16 + 100 * 13),
         ("object.status.phase in ['Failed']", 15),
     ];
-    for (expression, price) in cases {
-        let program = Program::compile(expression, &OF_RULES).unwrap();
+    for (expression, cost) in cases {
+        let program = Program::compile(expression, &RULE_ENVIRONMENT).unwrap();
         let mut evaluation = Evaluation::new(std::slice::from_ref(&object), EXPRESSION_BUDGET);
         evaluation.truth(&program).unwrap();
         let used = evaluation.used();
         assert!(
-            used.abs_diff(price) <= 2 + price / 10,
-            "{expression}: {used}, not {price}"
+            used.abs_diff(cost) <= 2 + cost / 10,
+            "{expression}: {used}, not {cost}"
         );
     }
 }
 
 #[test]
-fn hostile_expressions_come_back_soon() {
+fn hostile_expressions_are_aborted_quickly() {
     let thousand: Vec<usize> = (0..1000).collect();
     let long = "a".repeat(1 << 20);
     let object = json!({"list": thousand, "long": long, "pattern": "(a*)*".repeat(100)});
@@ -238,9 +238,9 @@ fn hostile_expressions_come_back_soon() {
         format!("{sharing}.isSorted()"),
     ];
     for expression in expressions {
-        let (ours, took) = timed(|| ready(&expression, &object));
-        assert_eq!(ours, TOO_EXPENSIVE, "{expression:.100}");
-        assert!(took < SOON, "{expression:.100} took {took:?}");
+        let (actual, took) = timed(|| ready(&expression, &object));
+        assert_eq!(actual, TOO_EXPENSIVE, "{expression:.100}");
+        assert!(took < TIME_LIMIT, "{expression:.100} took {took:?}");
     }
 }
 
@@ -264,11 +264,11 @@ fn deep_expressions_do_not_exhaust_the_stack() {
             format!("1{}", repeat(" in [1]", count)),
         ];
         for source in nested {
-            let ours = ready(&source, &object);
-            assert!(ours.contains("ConditionRule"), "{ours}");
-            let refused = ours.contains("expression recursion limit exceeded")
-                || ours.contains("expression code point size exceeds limit");
-            assert!(refused || count < 250, "{source:.20}: {ours}");
+            let actual = ready(&source, &object);
+            assert!(actual.contains("ConditionRule"), "{actual}");
+            let refused = actual.contains("expression recursion limit exceeded")
+                || actual.contains("expression code point size exceeds limit");
+            assert!(refused || count < 250, "{source:.20}: {actual}");
         }
         // As in cel-go, these do not nest.
         let flat = [
@@ -279,7 +279,7 @@ fn deep_expressions_do_not_exhaust_the_stack() {
             format!("'{}' != ''", repeat("(", count)),
         ];
         for source in flat {
-            assert_eq!(ready(&source, &object), HOLDS, "{source:.20}");
+            assert_eq!(ready(&source, &object), SATISFIED, "{source:.20}");
         }
     }
     let long = format!("'{}' == ''", repeat("x", 20_000));
@@ -290,16 +290,17 @@ fn deep_expressions_do_not_exhaust_the_stack() {
 fn many_rules_share_a_budget() {
     let object = json!({"list": (0..1000).collect::<Vec<_>>()});
     let slow = "object.list.all(a, object.list.all(b, a >= 0 || a.x))";
-    let mut rules: Vec<ConditionRule> =
-        (0..30).map(|at| rule(&format!("R{at}"), &[slow])).collect();
+    let mut rules: Vec<ConditionRule> = (0..30)
+        .map(|index| rule(&format!("R{index}"), &[slow]))
+        .collect();
     for rule in &mut rules {
         rule.message_expression = slow.into();
     }
     rules.push(rule("Last", &["object.list.size() == 1000"]));
     let (conditions, took) = timed(|| plan(&rules).evaluate(&object, 1, NOW));
-    assert!(took < 10 * SOON, "{took:?}");
+    assert!(took < 10 * TIME_LIMIT, "{took:?}");
     assert_eq!(outcome(&conditions[0]), TOO_EXPENSIVE);
-    // Ten of them have taken all there was.
+    // The first ten rules exhaust the budget.
     let exceeded = "False ConditionRuleExpressionError: CEL evaluation budget exceeded";
     assert_eq!(outcome(&conditions[29]), exceeded);
     assert_eq!(outcome(&conditions[30]), exceeded);
@@ -319,8 +320,8 @@ fn a_message_has_its_own_limit() {
 }
 
 #[test]
-fn a_panic_of_the_library_is_an_internal_error() {
-    // Adding them would need more digits than there are.
+fn a_library_panic_is_an_internal_error() {
+    // The sum overflows the available precision.
     let hostile = "quantity('1e38').add(quantity('1e-38')).isInteger()";
     assert_eq!(
         ready(hostile, &json!({})),
@@ -329,7 +330,7 @@ fn a_panic_of_the_library_is_an_internal_error() {
 }
 
 #[test]
-fn conditions_of_the_agent_are_refused() {
+fn reserved_and_invalid_condition_types_are_rejected() {
     let plan = plan(&[
         rule("Available", &["false"]),
         rule("Ready", &["true"]),
@@ -349,33 +350,33 @@ fn conditions_of_the_agent_are_refused() {
     assert_eq!(
         outcome(refused),
         "True ConditionRuleInvalid: conditionRules.condition: Available is set by the agent; \
-         conditionRules.condition: \"not a type\" is no type of a condition"
+         conditionRules.condition: \"not a type\" is not a valid condition type"
     );
-    for own in [
+    for reserved in [
         "Applied",
         "StatusFeedbackSynced",
         "StatusTruncated",
         "Deleting",
     ] {
-        assert!(objection(own).is_some(), "{own}");
+        assert!(rejection_reason(reserved).is_some(), "{reserved}");
     }
-    for fine in [
+    for valid in [
         "Complete",
         "Progressing",
         "Degraded",
         "example.org/Ready",
         "a.b_c-D",
     ] {
-        assert_eq!(objection(fine), None);
+        assert_eq!(rejection_reason(valid), None);
     }
     let long = "a".repeat(317);
-    for wrong in ["-a", "a/b/c", "Example/a", "é", "a ", &long] {
-        assert!(objection(wrong).is_some(), "{wrong}");
+    for invalid in ["-a", "a/b/c", "Example/a", "é", "a ", &long] {
+        assert!(rejection_reason(invalid).is_some(), "{invalid}");
     }
 }
 
 #[test]
-fn there_may_be_so_many_rules_and_bytes_of_expressions_and_no_more() {
+fn rule_count_and_expression_size_are_limited() {
     let many = |count: usize| {
         let rules: Vec<_> = (0..count)
             .map(|n| rule(&format!("C{n}"), &["true"]))
@@ -391,9 +392,9 @@ fn there_may_be_so_many_rules_and_bytes_of_expressions_and_no_more() {
          evaluated"
     );
 
-    // Each counts 128 bytes more, for itself and for the expression of a message.
+    // Each rule has 128 bytes of overhead: 64 each for its expression and its message expression.
     let expression = |bytes: usize| format!("{:bytes$}", "true");
-    let quarter = expression((MAX_EXPRESSIONS_BYTES / 4) - 2 * EXPRESSION_BYTES);
+    let quarter = expression((MAX_EXPRESSIONS_BYTES / 4) - 2 * EXPRESSION_OVERHEAD_BYTES);
     let five = |last: &str| {
         let names = ["A", "B", "C", "D"];
         let mut rules: Vec<_> = names.iter().map(|name| rule(name, &[&quarter])).collect();
@@ -405,8 +406,8 @@ fn there_may_be_so_many_rules_and_bytes_of_expressions_and_no_more() {
     assert!(conditions[..4].iter().all(|c| c.status == "True"));
     assert_eq!(
         outcome(&conditions[4]),
-        "True ConditionRuleInvalid: conditionRules: with those of \"E\" the expressions have more \
-         than 65536 bytes"
+        "True ConditionRuleInvalid: conditionRules: rule \"E\" brings the total expression size above \
+         65536 bytes"
     );
 }
 
@@ -418,7 +419,7 @@ fn a_plan_without_rules_is_empty() {
 }
 
 #[test]
-fn without_its_object_only_completion_stays() {
+fn only_completion_survives_deletion_of_the_object() {
     let rules = [rule("Complete", &["object.done"]), rule("Ready", &["true"])];
     let plan = plan(&rules);
     let done = plan.evaluate(&json!({"done": true}), 1, NOW);
@@ -429,15 +430,18 @@ fn without_its_object_only_completion_stays() {
     let unknown = "Unknown ConditionRuleInternalError: the object does not exist";
     assert_eq!(outcome(&gone[1]), unknown);
     assert!(gone.iter().all(|gone| gone.observed_generation == Some(2)));
-    // What was not complete, and what was never told, is not known.
-    let open = plan.evaluate(&json!({"done": false}), 1, NOW);
-    assert_eq!(outcome(&plan.without_object(&open, 1, later)[0]), unknown);
+    // An incomplete or never reported condition becomes Unknown.
+    let incomplete = plan.evaluate(&json!({"done": false}), 1, NOW);
+    assert_eq!(
+        outcome(&plan.without_object(&incomplete, 1, later)[0]),
+        unknown
+    );
     assert_eq!(outcome(&plan.without_object(&[], 1, later)[0]), unknown);
 }
 
-/// Bad expressions give defined conditions.
+/// Invalid expressions produce well-defined conditions.
 #[test]
-fn bad_rules_of_a_deployment() {
+fn invalid_deployment_rules_report_errors() {
     let object = json!({"status": {"conditions": [{"type": "Available", "status": "True"}]}});
     let first = r#"object.status.conditions.filter(c, c.type=="Available")[0].status"#;
     assert_eq!(
@@ -458,7 +462,7 @@ fn bad_rules_of_a_deployment() {
     );
 }
 
-/// The work sums up what rules give, and forgets it with its generation.
+/// Rule conditions are aggregated on the work and pruned when its generation changes.
 #[test]
 fn rules_are_aggregated_and_pruned() {
     use muster_api::work::ManifestCondition;
@@ -469,9 +473,9 @@ fn rules_are_aggregated_and_pruned() {
     };
     let status = |manifests: &[Json]| {
         let manifests: Vec<_> = manifests.iter().cloned().map(manifest).collect();
-        let summed = conditions::aggregate(&manifests, 3, NOW);
+        let aggregated = conditions::aggregate(&manifests, 3, NOW);
         let mut text = String::new();
-        for condition in summed {
+        for condition in aggregated {
             let _ = write!(text, "{}={} ", condition.type_, condition.status);
         }
         text
@@ -492,7 +496,7 @@ fn rules_are_aggregated_and_pruned() {
 }
 
 #[test]
-fn plans_can_go_to_another_thread() {
+fn plans_are_send_and_sync() {
     fn check<T: Send + Sync + Clone + 'static>(_: &T) {}
     check(&plan(&[]));
 }
@@ -508,7 +512,7 @@ fn a_manifest_gets_only_one_free_pattern_compilation() {
         // Compiling a pattern costs at least 1,000.
         outcome(&rules.evaluate_within(500, &json!({}), 1, NOW)[1])
     };
-    assert_eq!(second_outcome("'ab'.matches('a')"), HOLDS);
+    assert_eq!(second_outcome("'ab'.matches('a')"), SATISFIED);
     assert_eq!(
         second_outcome("'ab'.matches('b')"),
         "False ConditionRuleExpressionError: CEL evaluation budget exceeded"

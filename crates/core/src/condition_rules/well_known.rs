@@ -1,10 +1,10 @@
-//! Rules for types that the agent knows.
+//! Built-in condition rules for well-known kinds.
 
 use muster_api::constants::WORK_COMPLETE;
 
 use crate::manifest::Gvk;
 
-/// A rule as a user could write it.
+/// A built-in rule, written in CEL like a user's rule.
 #[derive(Debug)]
 pub(super) struct WellKnown {
     group: &'static str,
@@ -15,8 +15,8 @@ pub(super) struct WellKnown {
     pub(super) message: &'static str,
 }
 
-/// The rule for a condition of a type, in exactly that version.
-pub(super) fn rule_of(gvk: Gvk<'_>, condition: &str) -> Option<&'static WellKnown> {
+/// Returns the rule for a kind and condition. The API version must match exactly.
+pub(super) fn rule_for(gvk: Gvk<'_>, condition: &str) -> Option<&'static WellKnown> {
     RULES.iter().find(|rule| {
         (rule.group, rule.version, rule.kind, rule.condition)
             == (gvk.group, gvk.version, gvk.kind, condition)

@@ -1,4 +1,4 @@
-//! The conditions of a work, from those of its manifests.
+//! Aggregates manifest conditions into work conditions.
 
 use std::collections::BTreeMap;
 
@@ -14,14 +14,14 @@ use muster_api::work::{ManifestCondition, ManifestResourceMeta};
 
 use super::{Status, manifest::APPLY_FAILED, new};
 
-/// What the reasons of all conditions begin with that come from condition rules.
+/// Reason prefix of all conditions produced by condition rules.
 const RULE_REASON_PREFIX: &str = "ConditionRule";
 
-/// The work's `Applied`; `None` while no manifest has been tried.
+/// Returns the work's `Applied` condition, or `None` if no manifest has been tried yet.
 ///
-/// Differs from upstream: where the work failed, the message goes on after upstream's text with
-/// how many manifests failed and which one first, and why.
-pub fn applied_of_work(
+/// Differs from upstream: on failure, upstream's message is followed by the number of failed
+/// manifests, the first of them and its error.
+pub fn work_applied(
     manifests: &[ManifestCondition],
     generation: i64,
     now: Timestamp,
@@ -67,7 +67,7 @@ pub fn applied_of_work(
     ))
 }
 
-/// `ConfigMap ns/name`; an object that cannot be named is called by its position.
+/// Formats an object as `ConfigMap ns/name`, or by ordinal if it has no kind or name.
 fn describe(meta: &ManifestResourceMeta) -> String {
     let ManifestResourceMeta {
         ordinal,
@@ -83,8 +83,8 @@ fn describe(meta: &ManifestResourceMeta) -> String {
     }
 }
 
-/// The work's `Deleting`.
-pub fn deleting_of_work(generation: i64, now: Timestamp) -> Condition {
+/// Returns the work's `Deleting` condition.
+pub fn work_deleting(generation: i64, now: Timestamp) -> Condition {
     let message = "ManifestWork is being deleted";
     new(
         WORK_DELETING,
@@ -96,11 +96,11 @@ pub fn deleting_of_work(generation: i64, now: Timestamp) -> Condition {
     )
 }
 
-/// The work's `Available` and what its condition rules sum up to, sorted by type
+/// Returns the work's `Available` condition and its aggregated rule conditions, sorted by type
 /// (`ocm`: `pkg/work/spoke/controllers/statuscontroller`).
 ///
-/// Differs from upstream: where objects are not available, or that is not known, the message goes on
-/// after upstream's text with the first of them, and what its manifest's condition says.
+/// Differs from upstream: if objects are unavailable or unknown, upstream's message is followed by
+/// the first such object and its condition's message.
 pub fn aggregate(
     manifests: &[ManifestCondition],
     generation: i64,
@@ -109,7 +109,7 @@ pub fn aggregate(
     let mut tallies = BTreeMap::from([(WORK_AVAILABLE, Tally::default())]);
     for manifest in manifests {
         for condition in &manifest.conditions {
-            if condition.type_ == WORK_AVAILABLE || is_rule_made(condition) {
+            if condition.type_ == WORK_AVAILABLE || is_from_rule(condition) {
                 tallies
                     .entry(&condition.type_)
                     .or_default()
@@ -131,61 +131,70 @@ pub fn aggregate(
         .collect()
 }
 
-/// Removes the conditions of rules that another generation of the work had.
+/// Removes rule conditions left over from other generations of the work.
 pub fn prune_rule_conditions(conditions: &mut Vec<Condition>, generation: i64) {
     conditions.retain(|condition| {
-        !is_rule_made(condition) || condition.observed_generation == Some(generation)
+        !is_from_rule(condition) || condition.observed_generation == Some(generation)
     });
 }
 
-/// Whether a condition comes from condition rules.
-pub(crate) fn is_rule_made(condition: &Condition) -> bool {
+/// Returns whether a condition comes from condition rules.
+pub(crate) fn is_from_rule(condition: &Condition) -> bool {
     condition.reason.starts_with(RULE_REASON_PREFIX)
 }
 
-/// How often each status was met. A status outside the three is none.
+/// Counts of conditions by status. Invalid statuses are ignored.
 #[derive(Default)]
 struct Tally<'a> {
-    holds: usize,
-    fails: usize,
-    unknown: usize,
+    true_count: usize,
+    false_count: usize,
+    unknown_count: usize,
     /// Message of the condition that was counted last.
     message: &'a str,
-    /// The first object of which the condition is False, and what that says.
+    /// The first object whose condition is False, with the message.
     first_failed: Option<(&'a ManifestResourceMeta, &'a str)>,
-    /// The first object of which the condition is Unknown, and what that says.
+    /// The first object whose condition is Unknown, with the message.
     first_unknown: Option<(&'a ManifestResourceMeta, &'a str)>,
 }
 
 impl<'a> Tally<'a> {
-    fn count(&mut self, of: &'a ManifestResourceMeta, condition: &'a Condition) {
+    fn count(&mut self, object: &'a ManifestResourceMeta, condition: &'a Condition) {
         let (counter, first) = match condition.status.as_str() {
-            TRUE => (&mut self.holds, None),
-            FALSE => (&mut self.fails, Some(&mut self.first_failed)),
-            UNKNOWN => (&mut self.unknown, Some(&mut self.first_unknown)),
+            TRUE => (&mut self.true_count, None),
+            FALSE => (&mut self.false_count, Some(&mut self.first_failed)),
+            UNKNOWN => (&mut self.unknown_count, Some(&mut self.first_unknown)),
             _ => return,
         };
         *counter += 1;
         if let Some(first) = first {
-            first.get_or_insert((of, &condition.message));
+            first.get_or_insert((object, &condition.message));
         }
         self.message = &condition.message;
     }
 
-    /// False beats Unknown beats True; where one True is enough, True beats Unknown beats False.
+    /// Returns the aggregate status. The precedence is False, Unknown, True, or the reverse if
+    /// `one_is_enough`.
     fn status(&self, one_is_enough: bool) -> Status {
         match self {
-            Self { holds: 1.., .. } if one_is_enough => Status::True,
-            Self { fails: 1.., .. } if !one_is_enough => Status::False,
-            Self { unknown: 1.., .. } => Status::Unknown,
+            Self {
+                true_count: 1.., ..
+            } if one_is_enough => Status::True,
+            Self {
+                false_count: 1.., ..
+            } if !one_is_enough => Status::False,
+            Self {
+                unknown_count: 1.., ..
+            } => Status::Unknown,
             _ if one_is_enough => Status::False,
-            Self { holds: 1.., .. } => Status::True,
+            Self {
+                true_count: 1.., ..
+            } => Status::True,
             _ => Status::Unknown,
         }
     }
 
     fn message(&self) -> String {
-        match self.holds + self.fails + self.unknown {
+        match self.true_count + self.false_count + self.unknown_count {
             1 if !self.message.is_empty() => self.message.into(),
             count => format!("Aggregated from {count} manifest conditions"),
         }
@@ -199,19 +208,19 @@ impl<'a> Tally<'a> {
                 RESOURCES_NOT_AVAILABLE,
                 format!(
                     "{} of {total} resources are not available{}",
-                    self.fails,
-                    first(self.first_failed)
+                    self.false_count,
+                    describe_first(self.first_failed)
                 ),
             ),
-            Status::Unknown if self.unknown > 0 => (
+            Status::Unknown if self.unknown_count > 0 => (
                 RESOURCES_STATUS_UNKNOWN,
                 format!(
                     "{} of {total} resources have unknown status{}",
-                    self.unknown,
-                    first(self.first_unknown)
+                    self.unknown_count,
+                    describe_first(self.first_unknown)
                 ),
             ),
-            // The space at the end is upstream's.
+            // The trailing space matches upstream.
             Status::Unknown => (
                 RESOURCES_STATUS_UNKNOWN,
                 "cannot get any available resource ".into(),
@@ -221,16 +230,16 @@ impl<'a> Tally<'a> {
     }
 }
 
-/// `, first: ConfigMap ns/name: TEXT`.
-fn first(of: Option<(&ManifestResourceMeta, &str)>) -> String {
-    of.map_or_else(String::new, |(meta, message)| {
+/// Formats the suffix `, first: ConfigMap ns/name: MESSAGE`.
+fn describe_first(object: Option<(&ManifestResourceMeta, &str)>) -> String {
+    object.map_or_else(String::new, |(meta, message)| {
         format!(", first: {}: {message}", describe(meta))
     })
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::{ApplyFailure, applied_of_manifest};
+    use super::super::{ApplyFailure, manifest_applied};
     use super::*;
 
     fn manifest(kind: &str, namespace: &str, outcome: Result<(), &str>) -> ManifestCondition {
@@ -243,13 +252,13 @@ mod tests {
                 name: "a".into(),
                 ..Default::default()
             },
-            conditions: vec![applied_of_manifest(outcome, 3, Timestamp::UNIX_EPOCH)],
+            conditions: vec![manifest_applied(outcome, 3, Timestamp::UNIX_EPOCH)],
             ..Default::default()
         }
     }
 
     fn message(manifests: &[ManifestCondition]) -> String {
-        let applied = applied_of_work(manifests, 3, Timestamp::UNIX_EPOCH).unwrap();
+        let applied = work_applied(manifests, 3, Timestamp::UNIX_EPOCH).unwrap();
         assert_eq!(applied.observed_generation, Some(3));
         format!("{} {}: {}", applied.status, applied.reason, applied.message)
     }
@@ -280,8 +289,8 @@ mod tests {
     }
 
     #[test]
-    fn a_work_that_is_not_available_names_the_first_object_that_is_not() {
-        let seen = |ordinal: usize, status: Status, text: &str| {
+    fn an_unavailable_work_names_the_first_unavailable_object() {
+        let observed = |ordinal: usize, status: Status, text: &str| {
             let mut manifest = manifest("Deployment", "ns", Ok(()));
             manifest.resource_meta.name = format!("d{ordinal}");
             let now = Timestamp::UNIX_EPOCH;
@@ -303,14 +312,14 @@ mod tests {
             format!("{status} {reason}: {message}")
         };
         let missing = "Resource is not available";
-        let mut ten: Vec<_> = (0..10).map(|n| seen(n, Status::True, "")).collect();
+        let mut ten: Vec<_> = (0..10).map(|n| observed(n, Status::True, "")).collect();
         assert_eq!(
             available(&ten),
             "True ResourcesAvailable: All resources are available"
         );
-        ten[7] = seen(7, Status::False, missing);
-        ten[4] = seen(4, Status::False, missing);
-        ten[2] = seen(2, Status::Unknown, "Failed to fetch resource: no");
+        ten[7] = observed(7, Status::False, missing);
+        ten[4] = observed(4, Status::False, missing);
+        ten[2] = observed(2, Status::Unknown, "Failed to fetch resource: no");
         assert_eq!(
             available(&ten),
             "False ResourcesNotAvailable: 2 of 10 resources are not available, first: Deployment \
@@ -324,8 +333,8 @@ mod tests {
     }
 
     #[test]
-    fn deletion_has_its_condition() {
-        let deleting = deleting_of_work(2, Timestamp::UNIX_EPOCH);
+    fn deletion_sets_the_deleting_condition() {
+        let deleting = work_deleting(2, Timestamp::UNIX_EPOCH);
         let text = (
             &*deleting.type_,
             &*deleting.status,

@@ -9,24 +9,24 @@ use muster_api::constants::{
 
 use super::new;
 
-/// What the message begins with when a manifest could not be applied.
+/// Message prefix for a manifest that failed to apply.
 pub(super) const APPLY_FAILED: &str = "Failed to apply manifest: ";
 
-/// What the message begins with when the fields to ignore could not be found.
+/// Message prefix for a failure to process `ignoreFields`.
 const IGNORE_FIELDS_FAILED: &str = "Failed to process ignoreFields: ";
 
-/// What went wrong with a manifest that is not applied.
+/// The step at which applying a manifest failed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum ApplyFailure {
-    /// Applying it.
+    /// The apply itself.
     #[default]
     Apply,
-    /// Finding the fields that server-side apply is to ignore.
+    /// Processing `ignoreFields` for server-side apply.
     IgnoreFields,
 }
 
-/// The manifest's `Applied`, from the outcome of applying it: what went wrong, and its text.
-pub fn applied_of_manifest(
+/// Returns the manifest's `Applied` condition. A failed `outcome` holds the step and the message.
+pub fn manifest_applied(
     outcome: Result<(), (ApplyFailure, &str)>,
     generation: i64,
     now: Timestamp,
@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_went_wrong_shows_in_the_reason() {
+    fn the_reason_identifies_the_failed_step() {
         for (failure, reason, message) in [
             (
                 ApplyFailure::Apply,
@@ -69,7 +69,7 @@ mod tests {
                 "Failed to process ignoreFields: e",
             ),
         ] {
-            let condition = applied_of_manifest(Err((failure, "e")), 1, Timestamp::UNIX_EPOCH);
+            let condition = manifest_applied(Err((failure, "e")), 1, Timestamp::UNIX_EPOCH);
             assert_eq!(condition.status, "False");
             assert_eq!((&*condition.reason, &*condition.message), (reason, message));
         }

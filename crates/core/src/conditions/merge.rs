@@ -1,4 +1,4 @@
-//! Merging the manifest conditions of an apply pass into those of the status.
+//! Merges the manifest conditions from an apply pass into the existing status.
 
 use std::collections::HashMap;
 
@@ -7,53 +7,53 @@ use muster_api::work::{ManifestCondition, ManifestResourceMeta};
 
 use super::set;
 
-/// Merges what an apply pass found into what the status said before
-/// (`ocm`: `pkg/work/helper.MergeManifestConditions`).
+/// Merges the results of an apply pass into the previous status (`ocm`:
+/// `pkg/work/helper.MergeManifestConditions`).
 ///
-/// The result has the entries of `new`, in their order. An entry that was there before keeps its
-/// feedback values and its other conditions; one that is gone vanishes.
+/// Returns the entries of `new`, in order. Existing entries keep their feedback values and other
+/// conditions. Entries missing from `new` are dropped.
 pub fn merge_manifest_conditions(
     old: &[ManifestCondition],
     new: Vec<ManifestCondition>,
 ) -> Vec<ManifestCondition> {
-    let known = Entries::of(old);
+    let existing = EntryIndex::new(old);
     new.into_iter()
-        .map(|manifest| match known.find(&manifest.resource_meta) {
+        .map(|manifest| match existing.find(&manifest.resource_meta) {
             None => manifest,
-            Some(known) => ManifestCondition {
+            Some(existing) => ManifestCondition {
                 resource_meta: manifest.resource_meta,
-                status_feedback: known.status_feedback.clone(),
-                conditions: merge_conditions(known.conditions.clone(), manifest.conditions),
+                status_feedback: existing.status_feedback.clone(),
+                conditions: merge_conditions(existing.conditions.clone(), manifest.conditions),
             },
         })
         .collect()
 }
 
-/// The entries of a status, found by what they are for. A work may have thousands.
-struct Entries<'a> {
+/// An index of status entries by object. A work may have thousands.
+struct EntryIndex<'a> {
     exact: HashMap<&'a ManifestResourceMeta, &'a ManifestCondition>,
-    /// Wherever they are in the list; `None` if there are several for one object.
+    /// Entries regardless of ordinal. `None` if an object has several.
     by_object: HashMap<[&'a str; 6], Option<&'a ManifestCondition>>,
 }
 
-impl<'a> Entries<'a> {
-    fn of(entries: &'a [ManifestCondition]) -> Self {
-        let mut known = Self {
+impl<'a> EntryIndex<'a> {
+    fn new(entries: &'a [ManifestCondition]) -> Self {
+        let mut existing = Self {
             exact: HashMap::with_capacity(entries.len()),
             by_object: HashMap::with_capacity(entries.len()),
         };
         for entry in entries {
-            known.exact.entry(&entry.resource_meta).or_insert(entry);
-            known
+            existing.exact.entry(&entry.resource_meta).or_insert(entry);
+            existing
                 .by_object
-                .entry(object_of(&entry.resource_meta))
+                .entry(object_key(&entry.resource_meta))
                 .and_modify(|only| *only = None)
                 .or_insert(Some(entry));
         }
-        known
+        existing
     }
 
-    /// The entry of the same object: at the same position, or the only one of that object anywhere.
+    /// Returns the object's entry at the same ordinal, or else its only entry at any ordinal.
     fn find(&self, meta: &ManifestResourceMeta) -> Option<&'a ManifestCondition> {
         if let Some(same) = self.exact.get(meta) {
             return Some(same);
@@ -62,11 +62,11 @@ impl<'a> Entries<'a> {
         if meta.name.is_empty() {
             return None;
         }
-        self.by_object.get(&object_of(meta)).copied().flatten()
+        self.by_object.get(&object_key(meta)).copied().flatten()
     }
 }
 
-fn object_of(meta: &ManifestResourceMeta) -> [&str; 6] {
+fn object_key(meta: &ManifestResourceMeta) -> [&str; 6] {
     let ManifestResourceMeta {
         ordinal: _,
         group,
@@ -79,16 +79,16 @@ fn object_of(meta: &ManifestResourceMeta) -> [&str; 6] {
     [group, version, kind, resource, name, namespace].map(String::as_str)
 }
 
-/// A condition of another generation is replaced and goes to the end, so that its transition time
-/// tells when this generation was applied.
-fn merge_conditions(mut known: Vec<Condition>, new: Vec<Condition>) -> Vec<Condition> {
+/// Merges two lists of conditions. A condition from another generation is replaced and moved to the
+/// end, so that its transition time shows when this generation was applied.
+fn merge_conditions(mut existing: Vec<Condition>, new: Vec<Condition>) -> Vec<Condition> {
     for condition in new {
-        known.retain(|old| {
+        existing.retain(|old| {
             old.type_ != condition.type_ || old.observed_generation == condition.observed_generation
         });
-        set(&mut known, condition);
+        set(&mut existing, condition);
     }
-    known
+    existing
 }
 
 #[cfg(test)]
@@ -97,9 +97,9 @@ mod tests {
 
     use super::*;
 
-    /// Comparing each with each, with copies, would take hours here.
+    /// Pairwise comparison with cloning would take hours here.
     #[test]
-    fn thousands_of_entries_keep_what_they_said_when_one_is_put_before_them() {
+    fn shifted_entries_are_matched_in_linear_time() {
         const ENTRIES: i32 = 50_000;
         let entry = |ordinal: i32, name: i32| ManifestCondition {
             resource_meta: ManifestResourceMeta {
@@ -112,12 +112,12 @@ mod tests {
         };
         let old: Vec<_> = (0..ENTRIES)
             .map(|n| {
-                let mut known = entry(n, n);
-                known.status_feedback.values.push(FeedbackValue {
+                let mut existing = entry(n, n);
+                existing.status_feedback.values.push(FeedbackValue {
                     name: "v".into(),
                     value: FieldValue::integer(i64::from(n)),
                 });
-                known
+                existing
             })
             .collect();
         let new = (0..=ENTRIES).map(|n| entry(n, n - 1)).collect();

@@ -7,27 +7,27 @@ mod merge;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
-pub(crate) use aggregate::is_rule_made;
-pub use aggregate::{aggregate, applied_of_work, deleting_of_work, prune_rule_conditions};
-pub use manifest::{ApplyFailure, applied_of_manifest};
+pub(crate) use aggregate::is_from_rule;
+pub use aggregate::{aggregate, prune_rule_conditions, work_applied, work_deleting};
+pub use manifest::{ApplyFailure, manifest_applied};
 pub use merge::merge_manifest_conditions;
 
-/// Longest message that the schema of conditions admits, in characters.
+/// Maximum message length that the condition schema allows, in characters.
 const MAX_MESSAGE_CHARS: usize = 32_768;
 
-/// What a condition says.
+/// The status of a condition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Status {
-    /// It holds.
+    /// The condition is met.
     True,
-    /// It does not hold.
+    /// The condition is not met.
     False,
-    /// It cannot be told.
+    /// The status cannot be determined.
     Unknown,
 }
 
 impl Status {
-    /// The text on the wire.
+    /// Returns the serialized form.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::True => muster_api::conditions::TRUE,
@@ -38,14 +38,14 @@ impl Status {
 }
 
 impl From<bool> for Status {
-    fn from(holds: bool) -> Self {
-        if holds { Self::True } else { Self::False }
+    fn from(value: bool) -> Self {
+        if value { Self::True } else { Self::False }
     }
 }
 
-/// A message cut to what the schema of conditions takes, 32,768 characters.
-pub fn fitting(mut message: String) -> String {
-    // Bytes first: counting characters of a short text would be for nothing.
+/// Truncates a message to the schema's limit of 32,768 characters.
+pub fn truncate_message(mut message: String) -> String {
+    // Check the byte length first, to avoid counting the characters of short messages.
     if message.len() > MAX_MESSAGE_CHARS
         && let Some((end, _)) = message.char_indices().nth(MAX_MESSAGE_CHARS - 1)
         && message[end..].chars().nth(1).is_some()
@@ -56,7 +56,7 @@ pub fn fitting(mut message: String) -> String {
     message
 }
 
-/// Builds a condition that has changed now. A message that is too long for the schema is cut.
+/// Builds a condition with `now` as its transition time. Truncates the message to fit the schema.
 pub fn new(
     type_: &str,
     status: Status,
@@ -69,33 +69,33 @@ pub fn new(
         type_: type_.into(),
         status: status.as_str().into(),
         reason: reason.into(),
-        message: fitting(message.into()),
+        message: truncate_message(message.into()),
         observed_generation,
         last_transition_time: Time(now),
     }
 }
 
-/// Sets a condition; says whether anything changed. The transition time moves only when the
-/// status does.
+/// Sets a condition and returns whether anything changed. The transition time is only updated if
+/// the status changes.
 pub fn set(conditions: &mut Vec<Condition>, mut condition: Condition) -> bool {
-    let Some(known) = conditions
+    let Some(existing) = conditions
         .iter_mut()
-        .find(|known| known.type_ == condition.type_)
+        .find(|existing| existing.type_ == condition.type_)
     else {
         conditions.push(condition);
         return true;
     };
-    if known.status == condition.status {
-        condition.last_transition_time = known.last_transition_time.clone();
+    if existing.status == condition.status {
+        condition.last_transition_time = existing.last_transition_time.clone();
     }
-    let changed = *known != condition;
-    *known = condition;
+    let changed = *existing != condition;
+    *existing = condition;
     changed
 }
 
-/// Sets a condition as one that has changed, whatever was there; it moves to the end of the list.
+/// Replaces a condition, including its transition time, and moves it to the end of the list.
 pub fn replace(conditions: &mut Vec<Condition>, condition: Condition) {
-    conditions.retain(|known| known.type_ != condition.type_);
+    conditions.retain(|existing| existing.type_ != condition.type_);
     conditions.push(condition);
 }
 
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn the_transition_time_moves_with_the_status_only() {
+    fn the_transition_time_changes_only_with_the_status() {
         let mut conditions = Vec::new();
         assert!(set(&mut conditions, ready(Status::True, "", 1)));
         assert!(

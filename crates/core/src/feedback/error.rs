@@ -16,24 +16,22 @@ pub(super) enum ValueError {
     VersionMismatch { name: String },
     #[error("failed to find value for {name} with error: {source}")]
     Evaluation { name: String, source: EvalError },
-    #[error("the value for {name} would show data of a secret")]
+    #[error("the value for {name} would expose Secret data")]
     ExposesSecret { name: String },
     #[error("the value name {name} is used more than once")]
     DuplicateName { name: String },
     #[error(
-        "the value for {name} is {found}, but only a string, a boolean or an integer of 64 bits can \
+        "the value for {name} is {found}, but only a string, a boolean or a 64-bit integer can \
          be reported without the feature gate RawFeedbackJsonString"
     )]
     UnsupportedType { name: String, found: &'static str },
-    #[error(
-        "the value for {name} is left out: the values of a manifest take at most {limit} bytes"
-    )]
+    #[error("the value for {name} is omitted: a manifest's values are limited to {limit} bytes")]
     TotalSizeExceeded { name: String, limit: usize },
     #[error(
         "the length of returned json raw string for name {name} is larger than the maximum \
          length {limit}"
     )]
     RawJsonTooLong { name: String, limit: usize },
-    #[error("the value for {name} holds a number beyond 64 bits, whose digits are not all known")]
+    #[error("the value for {name} contains a number too large to report exactly")]
     PrecisionLost { name: String },
 }

@@ -1,14 +1,14 @@
-//! Which values a work reports of its live objects (`ocm`: `pkg/work/spoke/statusfeedback`).
+//! Status feedback: values that a work reports from its live objects (`ocm`:
+//! `pkg/work/spoke/statusfeedback`).
 //!
-//! The feedback rules of a manifest are compiled once for each work spec into a
-//! [`FeedbackPlan`]; each look at the object then evaluates the plan and gives the values, and the
-//! errors beside them: a path that fails does not hide the values of the others.
+//! A manifest's feedback rules are compiled into a [`FeedbackPlan`] once per work spec. Evaluating
+//! the plan returns both values and errors, so one failing path does not hide the other values.
 //!
-//! Differs from upstream: a value whose name was used before is left out with an error, since the
-//! API server would refuse the whole status over it; values that would show data of a Secret are
-//! refused; more kinds have well-known values, and a kind without any is no error; an integer
-//! beyond 64 bits is reported with all its digits or as an error, never rounded; errors name the
-//! type that was found and those that can be reported.
+//! Differs from upstream: a value with a duplicate name is omitted with an error, since the API
+//! server would reject the whole status. Values that would expose Secret data are rejected. More
+//! kinds have well-known values, and a kind without any is not an error. An integer beyond 64 bits
+//! is reported exactly or as an error, never rounded. Type errors name the actual type and the
+//! supported ones.
 
 mod error;
 mod refused;
@@ -38,12 +38,12 @@ use secret::SecretGuard;
 pub use truncation::{StatusBudget, is_truncated};
 use value_query::ValueQuery;
 
-/// Most values that all paths of one manifest together may visit in one object: some 40 ms of
-/// work. The paths that come after are errors.
+/// Maximum number of values that all paths of a manifest may visit in one object, about 40 ms of
+/// work. Any remaining paths report errors.
 pub const MAX_PLAN_VISITS: usize = 2 * MAX_VISITS;
 
-/// Most bytes that the values of one manifest take together. An API server stores no work that is
-/// larger than 1.5 MB.
+/// Maximum total size of a manifest's values. The API server cannot store a work larger than 1.5
+/// MB.
 pub const MAX_VALUE_BYTES: usize = 1 << 20;
 
 /// The feedback rules of a manifest, compiled.
@@ -56,18 +56,18 @@ pub struct FeedbackPlan {
 enum Rule {
     WellKnown,
     Paths(Vec<ValueQuery>),
-    /// A rule of a type that this version does not know gives nothing and no error, as upstream.
+    /// An unknown rule type. As in upstream, it produces neither values nor an error.
     Unrecognized,
 }
 
-/// Settings of the agent that change how values are read.
+/// Agent settings that affect how values are read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FeedbackLimits {
-    /// Report lists, objects and fractions as raw JSON, too (upstream's feature gate
+    /// Whether to report lists, objects and floats as raw JSON (upstream's feature gate
     /// `RawFeedbackJsonString`).
     pub raw_json: bool,
-    /// Longest raw JSON, in bytes (upstream's flag `--max-json-raw-length`). The CRD of works
-    /// admits 1,024.
+    /// Maximum length of raw JSON in bytes (upstream's flag `--max-json-raw-length`). The
+    /// ManifestWork CRD allows 1,024.
     pub max_json_raw_bytes: usize,
 }
 
@@ -80,28 +80,28 @@ impl Default for FeedbackLimits {
     }
 }
 
-/// What one look at an object gave.
+/// The result of evaluating a plan against an object.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Feedback {
-    /// The values, in the order of the rules; each name once.
+    /// The values in rule order, with unique names.
     pub values: Vec<FeedbackValue>,
-    /// What could not be reported, in the same order; each text once.
+    /// Error messages in rule order, without duplicates.
     pub errors: Vec<String>,
-    /// What else there is to say about the values and how they come, for people.
+    /// Human-readable notes about the values and how they are collected.
     pub notes: Vec<String>,
 }
 
 impl FeedbackPlan {
-    /// Compiles the rules. A bad path costs only its own value.
+    /// Compiles the rules. An invalid path affects only its own value.
     pub fn compile(rules: &[FeedbackRule]) -> Self {
         let compile_rule = |rule: &FeedbackRule| match rule.type_ {
             FeedBackType::WellKnownStatus => Rule::WellKnown,
             FeedBackType::JsonPaths => Rule::Paths(
                 rule.json_paths
                     .iter()
-                    .map(|wanted| ValueQuery {
-                        version: wanted.version.clone(),
-                        ..ValueQuery::new(&wanted.name, &wanted.path)
+                    .map(|query| ValueQuery {
+                        version: query.version.clone(),
+                        ..ValueQuery::new(&query.name, &query.path)
                     })
                     .collect(),
             ),
@@ -112,23 +112,22 @@ impl FeedbackPlan {
         }
     }
 
-    /// No rule at all: nothing is to be reported.
+    /// Returns whether the plan has no rules.
     pub fn is_empty(&self) -> bool {
         self.rules.is_empty()
     }
 
-    /// Whether the values of an object of this type may depend on this field of the object itself.
-    /// What they do not depend on, [`FeedbackPlan::evaluate`] does not need, save for `apiVersion`
-    /// and `kind`; of a Secret it needs everything.
+    /// Returns whether the values may depend on this top-level field. [`FeedbackPlan::evaluate`]
+    /// needs only those fields, plus `apiVersion` and `kind`. For a Secret it needs every field.
     pub fn may_read(&self, gvk: Gvk<'_>, field: &str) -> bool {
-        let any = |wanted: &[ValueQuery]| {
-            let mut paths = wanted.iter().filter_map(|wanted| wanted.path.as_ref().ok());
+        let any = |queries: &[ValueQuery]| {
+            let mut paths = queries.iter().filter_map(|query| query.path.as_ref().ok());
             paths.any(|path| path.may_read(field))
         };
-        SecretGuard::is_for(gvk)
+        SecretGuard::applies_to(gvk)
             || self.rules.iter().any(|rule| match rule {
-                Rule::WellKnown => well_known::values_of(gvk).map_or(field == "status", any),
-                Rule::Paths(wanted) => any(wanted),
+                Rule::WellKnown => well_known::values_for(gvk).map_or(field == "status", any),
+                Rule::Paths(queries) => any(queries),
                 Rule::Unrecognized => false,
             })
     }
@@ -140,20 +139,20 @@ impl FeedbackPlan {
             object,
             version: gvk.version,
             limits,
-            secret: SecretGuard::of(object, gvk),
+            secret: SecretGuard::new(object, gvk),
             visits: MAX_PLAN_VISITS,
             bytes: MAX_VALUE_BYTES,
             names: HashSet::new(),
-            told: HashSet::new(),
+            seen_errors: HashSet::new(),
             feedback: Feedback::default(),
         };
         for rule in &self.rules {
             match rule {
-                Rule::WellKnown => match well_known::values_of(gvk) {
+                Rule::WellKnown => match well_known::values_for(gvk) {
                     Some(values) => evaluation.read_all(values),
                     None => evaluation.read_common(gvk),
                 },
-                Rule::Paths(wanted) => evaluation.read_all(wanted),
+                Rule::Paths(queries) => evaluation.read_all(queries),
                 Rule::Unrecognized => {}
             }
         }
@@ -166,30 +165,30 @@ struct Evaluation<'o> {
     version: &'o str,
     limits: FeedbackLimits,
     secret: Option<SecretGuard>,
-    /// How many more values may be visited.
+    /// Remaining budget of visited values.
     visits: usize,
-    /// How many more bytes the values may take.
+    /// Remaining size budget.
     bytes: usize,
     /// Names of the values so far.
     names: HashSet<String>,
     /// The errors so far.
-    told: HashSet<String>,
+    seen_errors: HashSet<String>,
     feedback: Feedback,
 }
 
 impl Evaluation<'_> {
-    fn read_all(&mut self, wanted: &[ValueQuery]) {
-        for wanted in wanted {
-            match self.read(wanted) {
+    fn read_all(&mut self, queries: &[ValueQuery]) {
+        for query in queries {
+            match self.read(query) {
                 Ok(None) => {}
-                Ok(Some(value)) => self.report(&wanted.name, value),
+                Ok(Some(value)) => self.report(&query.name, value),
                 Err(error) => self.fail(&error),
             }
         }
     }
 
-    /// Reads the values that any kind may have. A kind without them is as good as one where they
-    /// are not set yet, but the user should know that there is nothing to wait for.
+    /// Reads the values that any kind may have. Their absence is not an error, but adds a note so
+    /// that the user does not wait for them.
     fn read_common(&mut self, gvk: Gvk<'_>) {
         let mut any = false;
         for (name, integer) in well_known::common_values(self.object) {
@@ -214,7 +213,7 @@ impl Evaluation<'_> {
         let texts = [&value.string, &value.json_raw].into_iter().flatten();
         let bytes = name.len() + texts.map(String::len).sum::<usize>();
         let Some(left) = self.bytes.checked_sub(bytes) else {
-            self.fail(&left_out(name));
+            self.fail(&total_size_exceeded(name));
             return;
         };
         self.bytes = left;
@@ -227,20 +226,20 @@ impl Evaluation<'_> {
 
     fn fail(&mut self, error: &ValueError) {
         let error = error.to_string();
-        if self.told.insert(error.clone()) {
+        if self.seen_errors.insert(error.clone()) {
             self.feedback.errors.push(error);
         }
     }
 
-    fn read(&mut self, wanted: &ValueQuery) -> Result<Option<FieldValue>, ValueError> {
-        let name = &wanted.name;
-        if !wanted.version.is_empty() && wanted.version != self.version {
+    fn read(&mut self, query: &ValueQuery) -> Result<Option<FieldValue>, ValueError> {
+        let name = &query.name;
+        if !query.version.is_empty() && query.version != self.version {
             return Err(ValueError::VersionMismatch { name: name.clone() });
         }
-        let path = wanted.path.as_ref().map_err(Clone::clone)?;
+        let path = query.path.as_ref().map_err(Clone::clone)?;
         let found = path.eval_within(self.object, &mut self.visits);
         if let Some(secret) = &self.secret
-            && secret.shows_in(&found, path)
+            && secret.is_exposed_by(&found, path)
         {
             return Err(ValueError::ExposesSecret { name: name.clone() });
         }
@@ -248,23 +247,23 @@ impl Evaluation<'_> {
             name: name.clone(),
             source,
         })?;
-        field_value(name, &blocks, wanted.first_only, self.limits, self.bytes)
+        field_value(name, &blocks, query.first_only, self.limits, self.bytes)
     }
 }
 
-/// Converts what a path found. Only the first block of a path counts.
+/// Converts the matches of a path to a value. Only the first block is used.
 fn field_value(
     name: &str,
     blocks: &[Matches<'_>],
     first_only: bool,
     limits: FeedbackLimits,
-    room: usize,
+    bytes_left: usize,
 ) -> Result<Option<FieldValue>, ValueError> {
     let Some(matches) = blocks.first() else {
         return Ok(None);
     };
-    let mut set = matches.iter().filter(|found| !found.value().is_null());
-    let Some(first) = set.next() else {
+    let mut non_null = matches.iter().filter(|found| !found.value().is_null());
+    let Some(first) = non_null.next() else {
         return Ok(None);
     };
     let several = !first_only && (blocks.len() > 1 || matches.len() > 1);
@@ -273,8 +272,8 @@ fn field_value(
     }
     match first.value() {
         Value::Null => Ok(None),
-        // Not even copied.
-        Value::String(text) if text.len() > room => Err(left_out(name)),
+        // Check the size before copying.
+        Value::String(text) if text.len() > bytes_left => Err(total_size_exceeded(name)),
         Value::String(text) => Ok(Some(FieldValue::string(text))),
         Value::Bool(flag) => Ok(Some(FieldValue::boolean(*flag))),
         Value::Number(number)
@@ -285,20 +284,20 @@ fn field_value(
         value if limits.raw_json => raw_json(name, value, limits).map(Some),
         _ => Err(ValueError::UnsupportedType {
             name: name.to_owned(),
-            found: type_of(*first),
+            found: describe_type(*first),
         }),
     }
 }
 
-fn left_out(name: &str) -> ValueError {
+fn total_size_exceeded(name: &str) -> ValueError {
     ValueError::TotalSizeExceeded {
         name: name.to_owned(),
         limit: MAX_VALUE_BYTES,
     }
 }
 
-/// The type of a value that is no string, boolean or integer of 64 bits, for people.
-fn type_of(found: Found<'_>) -> &'static str {
+/// Describes the type of an unsupported value for an error message.
+fn describe_type(found: Found<'_>) -> &'static str {
     match (found, found.value()) {
         (_, Value::Null) => "null",
         (_, Value::Bool(_)) => "a boolean",
@@ -306,15 +305,15 @@ fn type_of(found: Found<'_>) -> &'static str {
         (_, Value::Array(_)) => "a list",
         (_, Value::Object(_)) => "an object",
         (_, Value::Number(number)) if number.is_f64() => "a floating-point number",
-        (Found::Literal(_), Value::Number(_)) => "a number of the path itself",
-        (Found::Object(_), Value::Number(_)) => "an integer beyond 64 bits signed",
+        (Found::Literal(_), Value::Number(_)) => "a numeric literal in the path",
+        (Found::Object(_), Value::Number(_)) => "an integer outside the int64 range",
     }
 }
 
 fn raw_json(name: &str, value: &Value, limits: FeedbackLimits) -> Result<FieldValue, ValueError> {
     let mut json = String::new();
     write_exact_json(&mut json, value, limits.max_json_raw_bytes)
-        .map_err(|error| not_exact(name, error, limits))?;
+        .map_err(|error| raw_json_error(name, error, limits))?;
     Ok(FieldValue::json_raw(json))
 }
 
@@ -323,21 +322,21 @@ fn raw_json_list(
     matches: &Matches<'_>,
     limits: FeedbackLimits,
 ) -> Result<FieldValue, ValueError> {
-    let most = limits.max_json_raw_bytes;
+    let limit = limits.max_json_raw_bytes;
     let mut json = String::from("[");
     for (position, found) in matches.iter().enumerate() {
         if position > 0 {
             json.push(',');
         }
-        // The bracket that is still to come counts.
-        write_exact_json(&mut json, found.value(), most.saturating_sub(1))
-            .map_err(|error| not_exact(name, error, limits))?;
+        // Reserve one byte for the closing bracket.
+        write_exact_json(&mut json, found.value(), limit.saturating_sub(1))
+            .map_err(|error| raw_json_error(name, error, limits))?;
     }
     json.push(']');
     Ok(FieldValue::json_raw(json))
 }
 
-fn not_exact(name: &str, error: NotExact, limits: FeedbackLimits) -> ValueError {
+fn raw_json_error(name: &str, error: NotExact, limits: FeedbackLimits) -> ValueError {
     let name = name.to_owned();
     match error {
         NotExact::TooLong => ValueError::RawJsonTooLong {
@@ -348,11 +347,10 @@ fn not_exact(name: &str, error: NotExact, limits: FeedbackLimits) -> ValueError 
     }
 }
 
-/// Puts what a look at the object gave into the status of its manifest; says whether the status
-/// changed.
+/// Stores feedback in a manifest's status and returns whether the status changed.
 ///
-/// Without rules the values of earlier rules vanish. When values change, the condition's
-/// transition time moves even though it stays True, so that a reader sees when.
+/// An empty plan clears earlier values. When values change, the transition time is updated even if
+/// the condition stays True, so that readers can see when they changed.
 pub fn record(
     status: &mut ManifestCondition,
     plan: &FeedbackPlan,
@@ -368,7 +366,7 @@ pub fn record(
     true
 }
 
-/// The condition `StatusFeedbackSynced` of a manifest.
+/// Returns the manifest's `StatusFeedbackSynced` condition.
 pub fn feedback_condition(plan: &FeedbackPlan, feedback: &Feedback, now: Timestamp) -> Condition {
     let notes = feedback.notes.join("; ");
     let (status, reason, message) = match feedback.errors.as_slice() {
@@ -386,7 +384,7 @@ pub fn feedback_condition(plan: &FeedbackPlan, feedback: &Feedback, now: Timesta
     conditions::new(STATUS_FEEDBACK_SYNCED, status, reason, message, None, now)
 }
 
-/// Several errors in one text, as Go's aggregate prints them.
+/// Joins error messages in the format of Go's aggregate errors.
 pub fn join_errors(errors: &[String]) -> String {
     match errors {
         [error] => error.clone(),

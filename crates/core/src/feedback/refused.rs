@@ -1,8 +1,8 @@
-//! Values that the hub does not take.
+//! Feedback values that the hub rejects.
 //!
-//! The agent and the definition of works on the hub may disagree about what a value may be: how long
-//! raw JSON is, or whether there is raw JSON at all. An API server then refuses the whole status for
-//! one value. It names the value, so the agent leaves that one out, says so, and sends the others.
+//! The agent and the hub's ManifestWork CRD may disagree on whether raw JSON is allowed, or how
+//! long it may be. The API server then rejects the whole status because of one value. Its error
+//! names the value, so the agent omits it, reports that, and sends the rest.
 
 use std::cmp::Reverse;
 
@@ -14,11 +14,11 @@ use muster_apimachinery::go_format::prefix;
 
 use crate::conditions::{self, Status};
 
-/// Bytes of a refusal that are shown: it may quote the value.
-const MAX_SHOWN_BYTES: usize = 200;
+/// Maximum length of a rejection message, which may quote the value.
+const MAX_QUOTED_BYTES: usize = 200;
 
-/// The most bytes of values to keep after a status was too large. etcd stores 1.5 MiB by default,
-/// and the spec needs its share.
+/// Maximum total size of values to keep after a status was too large. etcd stores 1.5 MiB by
+/// default, and the spec needs its share.
 const MAX_KEPT_BYTES: usize = 512 << 10;
 
 /// Leaving out a value smaller than this saves too little to make up for the error that names it.
@@ -26,43 +26,43 @@ const MIN_DROPPED_BYTES: usize = 256;
 
 #[derive(Debug, Clone)]
 struct RefusedValue {
-    of: ManifestResourceMeta,
+    resource: ManifestResourceMeta,
     value: FeedbackValue,
-    why: String,
+    message: String,
 }
 
-/// The values of one work that the hub has refused. A value that changes is offered again.
+/// The values of one work that the hub has rejected. A value is sent again once it changes.
 #[derive(Debug, Clone, Default)]
 pub struct RefusedValues(Vec<RefusedValue>);
 
 impl RefusedValues {
-    /// Learns from a refusal of a status with these manifests: `causes` are the fields that the API
-    /// server names, each with what it says. Says whether any of them is a value.
-    pub fn learn<'a>(
+    /// Records the values that caused `sent` to be rejected. `causes` are the fields and messages
+    /// from the API server's error. Returns whether any cause refers to a value.
+    pub fn record_invalid<'a>(
         &mut self,
         sent: &[ManifestCondition],
         causes: impl Iterator<Item = (&'a str, &'a str)>,
     ) -> bool {
-        let mut learned = false;
-        for (field, why) in causes {
-            let Some((manifest, position)) = place_of(field) else {
+        let mut recorded = false;
+        for (field, message) in causes {
+            let Some((manifest, position)) = parse_indexes(field) else {
                 continue;
             };
-            let Some((of, value)) = sent.get(manifest).and_then(|manifest| {
+            let Some((resource, value)) = sent.get(manifest).and_then(|manifest| {
                 let value = manifest.status_feedback.values.get(position)?;
                 Some((&manifest.resource_meta, value))
             }) else {
                 continue;
             };
-            self.refuse(of, value, why);
-            learned = true;
+            self.refuse(resource, value, message);
+            recorded = true;
         }
-        learned
+        recorded
     }
 
-    /// Learns that a status was too large as a whole: refuses its largest values until at most half
-    /// of their bytes remain. Returns whether any value was refused.
-    pub fn learn_too_large(&mut self, sent: &[ManifestCondition]) -> bool {
+    /// Records that the whole status was too large. Marks its largest values as rejected until at
+    /// most half of their bytes remain. Returns whether any value was marked.
+    pub fn record_too_large(&mut self, sent: &[ManifestCondition]) -> bool {
         let mut values = Vec::new();
         for manifest in sent {
             for value in &manifest.status_feedback.values {
@@ -75,33 +75,33 @@ impl RefusedValues {
         let total: usize = values.iter().map(|(bytes, ..)| bytes).sum();
         let target = MAX_KEPT_BYTES.min(total / 2);
         let mut kept = total;
-        for (bytes, of, value) in values {
+        for (bytes, resource, value) in values {
             if kept <= target || bytes < MIN_DROPPED_BYTES {
                 break;
             }
-            self.refuse(of, value, "the status of the work is too large");
+            self.refuse(resource, value, "the status of the work is too large");
             kept -= bytes;
         }
         kept < total
     }
 
-    fn refuse(&mut self, of: &ManifestResourceMeta, value: &FeedbackValue, why: &str) {
-        // One a name, so that there are never more than the work has values.
+    fn refuse(&mut self, resource: &ManifestResourceMeta, value: &FeedbackValue, message: &str) {
+        // Keep one entry per name, so that the list is bounded by the work's number of values.
         self.0
-            .retain(|it| it.of != *of || it.value.name != value.name);
+            .retain(|entry| entry.resource != *resource || entry.value.name != value.name);
         self.0.push(RefusedValue {
-            of: of.clone(),
+            resource: resource.clone(),
             value: value.clone(),
-            why: prefix(why, MAX_SHOWN_BYTES).to_owned(),
+            message: prefix(message, MAX_QUOTED_BYTES).to_owned(),
         });
     }
 
-    /// Takes the values out of a status, and names them in the condition of their manifest.
-    /// `present` is what the hub has: a condition that says there what it says here keeps its time.
-    pub fn take_out(
+    /// Removes the rejected values from a status and lists them in their manifest's condition. A
+    /// condition that is unchanged from `on_hub` keeps its transition time.
+    pub fn remove_from(
         &self,
         manifests: &mut [ManifestCondition],
-        present: &[ManifestCondition],
+        on_hub: &[ManifestCondition],
         now: Timestamp,
     ) {
         if self.0.is_empty() {
@@ -109,28 +109,28 @@ impl RefusedValues {
         }
         for manifest in manifests {
             let mut errors = Vec::new();
-            let of = &manifest.resource_meta;
+            let resource = &manifest.resource_meta;
             let values = &mut manifest.status_feedback.values;
-            for refused in self.0.iter().filter(|it| it.of == *of) {
+            for refused in self.0.iter().filter(|entry| entry.resource == *resource) {
                 let count = values.len();
                 values.retain(|value| *value != refused.value);
                 if values.len() < count {
-                    let (name, why) = (&refused.value.name, &refused.why);
-                    errors.push(format!("the hub refuses the value for {name}: {why}"));
+                    let (name, message) = (&refused.value.name, &refused.message);
+                    errors.push(format!("the hub rejected the value for {name}: {message}"));
                 }
             }
             if errors.is_empty() {
                 continue;
             }
             let errors = super::join_errors(&errors);
-            let before = read::find(&manifest.conditions, STATUS_FEEDBACK_SYNCED);
-            let message = match before {
-                Some(before) if before.status == read::FALSE => {
-                    format!("{}; {errors}", before.message)
+            let previous = read::find(&manifest.conditions, STATUS_FEEDBACK_SYNCED);
+            let message = match previous {
+                Some(previous) if previous.status == read::FALSE => {
+                    format!("{}; {errors}", previous.message)
                 }
-                Some(before) if !before.message.is_empty() => format!(
+                Some(previous) if !previous.message.is_empty() => format!(
                     "Sync status feedback failed with error {errors}; {}",
-                    before.message
+                    previous.message
                 ),
                 _ => format!("Sync status feedback failed with error {errors}"),
             };
@@ -142,13 +142,16 @@ impl RefusedValues {
                 None,
                 now,
             );
-            let known = present.iter().find(|known| known.resource_meta == *of);
-            let as_before = known.filter(|known| known.status_feedback == manifest.status_feedback);
-            let known = as_before.and_then(|known| {
-                let known = read::find(&known.conditions, STATUS_FEEDBACK_SYNCED)?;
-                (known.status == condition.status).then_some(known)
+            let existing = on_hub
+                .iter()
+                .find(|existing| existing.resource_meta == *resource);
+            let unchanged =
+                existing.filter(|existing| existing.status_feedback == manifest.status_feedback);
+            let existing = unchanged.and_then(|existing| {
+                let existing = read::find(&existing.conditions, STATUS_FEEDBACK_SYNCED)?;
+                (existing.status == condition.status).then_some(existing)
             });
-            let time = known.map(|known| known.last_transition_time.clone());
+            let time = existing.map(|existing| existing.last_transition_time.clone());
             let condition = k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition {
                 last_transition_time: time.unwrap_or(condition.last_transition_time),
                 ..condition
@@ -158,8 +161,8 @@ impl RefusedValues {
     }
 }
 
-/// The manifest and the value that a field of a status belongs to.
-fn place_of(field: &str) -> Option<(usize, usize)> {
+/// Parses the manifest index and the value index from a status field path.
+fn parse_indexes(field: &str) -> Option<(usize, usize)> {
     let rest = field.strip_prefix("status.resourceStatus.manifests[")?;
     let (manifest, rest) = rest.split_once(']')?;
     let rest = rest.strip_prefix(".statusFeedback.values[")?;
@@ -211,47 +214,49 @@ mod tests {
             manifest(1, &[("long", "[1]"), ("ok", "2")], 1),
         ];
         let mut refused = RefusedValues::default();
-        assert!(!refused.learn(&sent, [("status.conditions[0].reason", "no")].into_iter()));
-        assert!(!refused.learn(&sent, [(&*FIELD.replace('1', "7"), "no")].into_iter()));
-        assert!(refused.learn(&sent, [(FIELD, "Too long")].into_iter()));
+        assert!(
+            !refused.record_invalid(&sent, [("status.conditions[0].reason", "no")].into_iter())
+        );
+        assert!(!refused.record_invalid(&sent, [(&*FIELD.replace('1', "7"), "no")].into_iter()));
+        assert!(refused.record_invalid(&sent, [(FIELD, "Too long")].into_iter()));
 
-        let mut wanted = sent.to_vec();
-        refused.take_out(&mut wanted, &[], at(5));
-        assert_eq!(wanted[0], sent[0]);
-        assert_eq!(wanted[1].status_feedback.values[0].name, "ok");
-        let condition = &wanted[1].conditions[0];
+        let mut desired = sent.to_vec();
+        refused.remove_from(&mut desired, &[], at(5));
+        assert_eq!(desired[0], sent[0]);
+        assert_eq!(desired[1].status_feedback.values[0].name, "ok");
+        let condition = &desired[1].conditions[0];
         assert_eq!(
             (&*condition.status, &*condition.message),
             (
                 "False",
-                "Sync status feedback failed with error the hub refuses the value for long: \
+                "Sync status feedback failed with error the hub rejected the value for long: \
                  Too long"
             )
         );
-        // The next pass sees the same: nothing is to be written.
+        // The next pass produces the same status, so no write is needed.
         let mut again = vec![
             sent[0].clone(),
             manifest(1, &[("long", "[1]"), ("ok", "2")], 9),
         ];
-        refused.take_out(&mut again, &wanted, at(9));
-        assert_eq!(again, wanted);
-        // Another value is offered again.
+        refused.remove_from(&mut again, &desired, at(9));
+        assert_eq!(again, desired);
+        // A changed value is sent again.
         let changed = manifest(1, &[("long", "[2]"), ("ok", "2")], 9);
-        let mut offered = vec![changed.clone()];
-        refused.take_out(&mut offered, &wanted, at(9));
-        assert_eq!(offered, [changed]);
+        let mut resent = vec![changed.clone()];
+        refused.remove_from(&mut resent, &desired, at(9));
+        assert_eq!(resent, [changed]);
     }
 
     #[test]
-    fn what_the_condition_said_before_is_kept() {
+    fn the_previous_message_is_preserved() {
         let mut sent = manifest(1, &[("long", "[1]")], 1);
         let mut refused = RefusedValues::default();
         let all = [manifest(0, &[], 1), sent.clone()];
-        assert!(refused.learn(&all, [(FIELD, &*"x".repeat(5_000))].into_iter()));
+        assert!(refused.record_invalid(&all, [(FIELD, &*"x".repeat(5_000))].into_iter()));
         sent.conditions[0].message = "polled instead of watched".to_owned();
-        let mut wanted = [sent.clone()];
-        refused.take_out(&mut wanted, &[], at(2));
-        let message = &wanted[0].conditions[0].message;
+        let mut desired = [sent.clone()];
+        refused.remove_from(&mut desired, &[], at(2));
+        let message = &desired[0].conditions[0].message;
         assert!(
             message.ends_with("x; polled instead of watched"),
             "{message}"
@@ -259,11 +264,11 @@ mod tests {
         assert!(message.len() < 400, "a value may be quoted");
         sent.conditions[0].status = "False".to_owned();
         sent.conditions[0].message = "failed".to_owned();
-        let mut wanted = [sent];
-        refused.take_out(&mut wanted, &[], at(2));
-        let message = &wanted[0].conditions[0].message;
+        let mut desired = [sent];
+        refused.remove_from(&mut desired, &[], at(2));
+        let message = &desired[0].conditions[0].message;
         assert!(
-            message.starts_with("failed; the hub refuses the value for long"),
+            message.starts_with("failed; the hub rejected the value for long"),
             "{message}"
         );
     }
@@ -278,13 +283,16 @@ mod tests {
             manifest(2, &[("medium", medium.as_str())], 1),
         ];
         let mut refused = RefusedValues::default();
-        assert!(refused.learn_too_large(&sent));
-        refused.take_out(&mut sent, &[], at(2));
-        let kept = sent.iter().flat_map(|it| &it.status_feedback.values);
+        assert!(refused.record_too_large(&sent));
+        refused.remove_from(&mut sent, &[], at(2));
+        let kept = sent.iter().flat_map(|entry| &entry.status_feedback.values);
         let kept: Vec<&str> = kept.map(|value| value.name.as_str()).collect();
         assert_eq!(kept, ["small", "medium"]);
         let message = &sent[1].conditions[0].message;
         assert!(message.ends_with("large: the status of the work is too large"));
-        assert!(!refused.learn_too_large(&sent[..2]), "nothing left to drop");
+        assert!(
+            !refused.record_too_large(&sent[..2]),
+            "nothing left to drop"
+        );
     }
 }

@@ -5,35 +5,35 @@ use serde_json::Value;
 
 use crate::manifest::Gvk;
 
-/// Where `kubectl apply` keeps a copy of what was applied, data included.
+/// Annotation in which `kubectl apply` stores the applied object, including its data.
 const LAST_APPLIED_ANNOTATION: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
-/// Most values of a path that are compared: the texts among them may be long. A path that finds more
-/// counts as one that shows data.
+/// Maximum number of matches to compare, since strings may be long. A path with more matches is
+/// assumed to expose data.
 const MAX_COMPARED: usize = 1_000;
 
-/// A Secret without what is secret about it.
+/// A copy of a Secret without its data.
 ///
-/// A path shows secret data exactly if its result changes when the data is taken away. That holds
-/// for any way to reach the data (`.data.x`, `..x`, `.*`, a filter, an error that prints it) and
-/// leaves everything else readable.
+/// A path exposes secret data if and only if its result changes when the data is removed. This
+/// covers every way to reach the data (`.data.x`, `..x`, `.*`, a filter, an error that prints it)
+/// and leaves everything else readable.
 #[derive(Debug)]
 pub(super) struct SecretGuard {
     without_data: Value,
 }
 
 impl SecretGuard {
-    /// Whether objects of this type need a guard.
-    pub(super) fn is_for(gvk: Gvk<'_>) -> bool {
+    /// Returns whether objects of this type need a guard.
+    pub(super) fn applies_to(gvk: Gvk<'_>) -> bool {
         gvk.group.is_empty() && gvk.kind == "Secret"
     }
 
-    /// The guard of an object, if it is a Secret.
-    pub(super) fn of(object: &Value, gvk: Gvk<'_>) -> Option<Self> {
-        if !Self::is_for(gvk) {
+    /// Returns a guard if the object is a Secret.
+    pub(super) fn new(object: &Value, gvk: Gvk<'_>) -> Option<Self> {
+        if !Self::applies_to(gvk) {
             return None;
         }
-        // Entry by entry, so that the data is not even copied.
+        // Clone field by field, so that the data is never copied.
         let without_data = object
             .as_object()?
             .iter()
@@ -51,28 +51,28 @@ impl SecretGuard {
         Some(Self { without_data })
     }
 
-    /// Whether the result of a path over the whole Secret shows data.
-    pub(super) fn shows_in(
+    /// Returns whether the result of `path` on the full Secret exposes data.
+    pub(super) fn is_exposed_by(
         &self,
-        whole: &Result<Few<Matches<'_>>, EvalError>,
+        full: &Result<Few<Matches<'_>>, EvalError>,
         path: &JsonPath,
     ) -> bool {
-        let found = whole.iter().flat_map(|blocks| blocks.iter());
+        let found = full.iter().flat_map(|blocks| blocks.iter());
         if found.map(|matches| matches.len()).sum::<usize>() > MAX_COMPARED {
             return true;
         }
-        match (whole, path.eval(&self.without_data)) {
-            (Ok(whole), Ok(without)) => {
-                let differ = |(whole, without): (&Matches<'_>, &Matches<'_>)| {
-                    whole.len() != without.len()
-                        || whole
+        match (full, path.eval(&self.without_data)) {
+            (Ok(full), Ok(redacted)) => {
+                let differ = |(full, redacted): (&Matches<'_>, &Matches<'_>)| {
+                    full.len() != redacted.len()
+                        || full
                             .iter()
-                            .zip(without.iter())
+                            .zip(redacted.iter())
                             .any(|(a, b)| a.value() != b.value())
                 };
-                whole.len() != without.len() || whole.iter().zip(without.iter()).any(differ)
+                full.len() != redacted.len() || full.iter().zip(redacted.iter()).any(differ)
             }
-            (Err(whole), Err(without)) => *whole != without,
+            (Err(full), Err(redacted)) => *full != redacted,
             _ => true,
         }
     }

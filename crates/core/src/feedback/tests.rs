@@ -26,8 +26,8 @@ fn well_known(object: &Value) -> Feedback {
     FeedbackPlan::compile(&[rule]).evaluate(object, FeedbackLimits::default())
 }
 
-/// The values, all of which have to be texts.
-fn texts(feedback: &Feedback) -> Vec<(&str, &str)> {
+/// Returns the values, asserting that all are strings.
+fn strings(feedback: &Feedback) -> Vec<(&str, &str)> {
     let text = |value: &'_ FeedbackValue| value.value.string.is_some();
     assert!(feedback.values.iter().all(text), "{feedback:?}");
     feedback
@@ -38,7 +38,7 @@ fn texts(feedback: &Feedback) -> Vec<(&str, &str)> {
 }
 
 #[test]
-fn values_of_our_own_kinds_are_known() {
+fn additional_kinds_have_well_known_values() {
     let service = json!({"apiVersion": "v1", "kind": "Service", "status": {"loadBalancer": {
         "ingress": [{"hostname": "a.example.org"}, {"ip": "192.0.2.1"}, {"ip": "192.0.2.2"}],
     }}});
@@ -46,7 +46,7 @@ fn values_of_our_own_kinds_are_known() {
         ("LoadBalancerIP", "192.0.2.1"),
         ("LoadBalancerHostname", "a.example.org"),
     ];
-    assert_eq!(texts(&well_known(&service)), expected);
+    assert_eq!(strings(&well_known(&service)), expected);
     let raw = FeedbackLimits {
         raw_json: true,
         ..FeedbackLimits::default()
@@ -57,9 +57,9 @@ fn values_of_our_own_kinds_are_known() {
     };
     let feedback = FeedbackPlan::compile(&[rule]).evaluate(&service, raw);
     assert_eq!(
-        texts(&feedback),
+        strings(&feedback),
         expected,
-        "the first address, also where lists are allowed"
+        "only the first address, even with raw JSON"
     );
 
     let empty = json!({"apiVersion": "v1", "kind": "Service", "status": {"loadBalancer": {}}});
@@ -67,24 +67,24 @@ fn values_of_our_own_kinds_are_known() {
 
     let claim =
         json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "status": {"phase": "Bound"}});
-    assert_eq!(texts(&well_known(&claim)), [("Phase", "Bound")]);
+    assert_eq!(strings(&well_known(&claim)), [("Phase", "Bound")]);
 
     let cron = json!({"apiVersion": "batch/v1", "kind": "CronJob", "status": {
         "lastScheduleTime": "2026-03-01T10:00:00Z", "active": [{"name": "x"}],
     }});
     assert_eq!(
-        texts(&well_known(&cron)),
+        strings(&well_known(&cron)),
         [("LastScheduleTime", "2026-03-01T10:00:00Z")]
     );
 }
 
 #[test]
-fn every_well_known_path_is_a_path() {
+fn every_well_known_path_parses() {
     for kind in ["Deployment", "StatefulSet", "DaemonSet"] {
         let gvk = Gvk::new("apps/v1", kind);
-        let values = well_known::values_of(gvk).unwrap();
+        let values = well_known::values_for(gvk).unwrap();
         assert!(
-            values.len() == 3 && values.iter().all(|wanted| wanted.path.is_ok()),
+            values.len() == 3 && values.iter().all(|query| query.path.is_ok()),
             "{kind}"
         );
     }
@@ -95,13 +95,13 @@ fn every_well_known_path_is_a_path() {
         ("v1", "PersistentVolumeClaim"),
         ("v1", "Service"),
     ] {
-        let values = well_known::values_of(Gvk::new(api_version, kind)).unwrap();
-        assert!(values.iter().all(|wanted| wanted.path.is_ok()), "{kind}");
+        let values = well_known::values_for(Gvk::new(api_version, kind)).unwrap();
+        assert!(values.iter().all(|query| query.path.is_ok()), "{kind}");
     }
 }
 
 #[test]
-fn no_way_leads_to_the_data_of_a_secret() {
+fn no_path_exposes_secret_data() {
     let secret = json!({
         "apiVersion": "v1", "kind": "Secret", "type": "Opaque",
         "metadata": {
@@ -139,7 +139,7 @@ fn no_way_leads_to_the_data_of_a_secret() {
             assert_eq!(feedback.values, [], "{path}");
             assert_eq!(
                 feedback.errors,
-                ["the value for v would show data of a secret"],
+                ["the value for v would expose Secret data"],
                 "{path}"
             );
         }
@@ -158,7 +158,7 @@ fn no_way_leads_to_the_data_of_a_secret() {
         ("label", "harmless"),
         ("note", "fine"),
     ];
-    assert_eq!(texts(&feedback), expected);
+    assert_eq!(strings(&feedback), expected);
     assert_eq!(feedback.errors, [""; 0]);
     assert_eq!(
         well_known(&secret).notes,
@@ -169,14 +169,14 @@ fn no_way_leads_to_the_data_of_a_secret() {
     other["apiVersion"] = "example.org/v1".into();
     let feedback = paths(&[("v", ".data.token")]).evaluate(&other, FeedbackLimits::default());
     assert_eq!(
-        texts(&feedback),
+        strings(&feedback),
         [("v", "aHVzaA==")],
         "only Secrets of the core group"
     );
 }
 
 #[test]
-fn the_condition_moves_when_values_do() {
+fn the_transition_time_changes_with_the_values() {
     let at = |second| Timestamp::from_second(second).unwrap();
     let plan = paths(&[("phase", ".status.phase")]);
     let read = |phase: &str| {
@@ -204,13 +204,13 @@ fn the_condition_moves_when_values_do() {
 }
 
 #[test]
-fn an_error_leaves_the_other_values() {
+fn an_error_does_not_affect_other_values() {
     let plan = paths(&[("a", ".["), ("b", ".kind"), ("c", ".metadata")]);
     let feedback = plan.evaluate(
         &json!({"kind": "K", "metadata": {}}),
         FeedbackLimits::default(),
     );
-    assert_eq!(texts(&feedback), [("b", "K")]);
+    assert_eq!(strings(&feedback), [("b", "K")]);
     let condition = feedback_condition(&plan, &feedback, Timestamp::UNIX_EPOCH);
     assert_eq!(
         (&*condition.status, &*condition.reason),
@@ -219,13 +219,13 @@ fn an_error_leaves_the_other_values() {
     assert_eq!(
         condition.message,
         "Sync status feedback failed with error [failed to parse json path .[ of a with error: \
-         unterminated array, the value for c is an object, but only a string, a boolean or an \
-         integer of 64 bits can be reported without the feature gate RawFeedbackJsonString]"
+         unterminated array, the value for c is an object, but only a string, a boolean or a \
+         64-bit integer can be reported without the feature gate RawFeedbackJsonString]"
     );
 }
 
 #[test]
-fn a_type_mismatch_names_the_type_that_was_found_and_those_that_can_be_reported() {
+fn a_type_mismatch_names_the_actual_and_supported_types() {
     let object: Value = serde_json::from_str(
         r#"{"o": {}, "l": [], "f": 1.5, "b": 9223372036854775808, "n": null, "i": 1}"#,
     )
@@ -234,12 +234,12 @@ fn a_type_mismatch_names_the_type_that_was_found_and_those_that_can_be_reported(
         (".o", "an object"),
         (".l", "a list"),
         (".f", "a floating-point number"),
-        (".b", "an integer beyond 64 bits signed"),
-        ("5", "a number of the path itself"),
+        (".b", "an integer outside the int64 range"),
+        ("5", "a numeric literal in the path"),
     ] {
         let feedback = paths(&[("v", path)]).evaluate(&object, FeedbackLimits::default());
         let expected = format!(
-            "the value for v is {found}, but only a string, a boolean or an integer of 64 bits can \
+            "the value for v is {found}, but only a string, a boolean or a 64-bit integer can \
              be reported without the feature gate RawFeedbackJsonString"
         );
         assert_eq!((feedback.values, feedback.errors), (vec![], vec![expected]));
@@ -279,12 +279,11 @@ fn integers_beyond_64_bits_are_reported_with_all_digits_or_as_an_error() {
         assert_eq!(raw(path), (Some(digits.to_owned()), vec![]), "{path}");
     }
     for path in [".c", ".d", ".bad", ".bad.l", ".bad.l[*]"] {
-        let unknown =
-            "the value for v holds a number beyond 64 bits, whose digits are not all known";
+        let unknown = "the value for v contains a number too large to report exactly";
         assert_eq!(raw(path), (None, vec![unknown.to_owned()]), "{path}");
     }
-    let least = paths(&[("v", ".least")]).evaluate(&object, RAW);
-    assert_eq!(least.values[0].value.integer, Some(i64::MIN));
+    let minimum = paths(&[("v", ".least")]).evaluate(&object, RAW);
+    assert_eq!(minimum.values[0].value.integer, Some(i64::MIN));
 }
 
 #[test]
@@ -307,7 +306,7 @@ fn a_kind_without_well_known_values_has_a_note_and_no_error() {
         let condition = feedback_condition(&plan, &feedback, Timestamp::UNIX_EPOCH);
         assert_eq!((&*condition.status, &*condition.message), ("True", note));
     }
-    // What such a kind has in common with a Deployment is reported.
+    // The replica counts of such a kind are still reported.
     let set = json!({"apiVersion": "apps/v1", "kind": "ReplicaSet",
         "status": {"replicas": 3, "readyReplicas": 2}});
     let feedback = well_known(&set);
@@ -322,7 +321,7 @@ fn a_kind_without_well_known_values_has_a_note_and_no_error() {
 }
 
 #[test]
-fn a_note_is_told_beside_errors() {
+fn notes_are_appended_to_errors() {
     let plan = paths(&[("a", ".metadata")]);
     let mut feedback = plan.evaluate(&json!({"metadata": {}}), FeedbackLimits::default());
     feedback.notes = vec!["polled".to_owned(), "other".to_owned()];
@@ -340,7 +339,7 @@ fn a_note_is_told_beside_errors() {
 }
 
 #[test]
-fn raw_json_is_written_no_further_than_its_limit() {
+fn raw_json_serialization_stops_at_the_limit() {
     let limits = |max_json_raw_bytes| FeedbackLimits {
         raw_json: true,
         max_json_raw_bytes,
@@ -381,13 +380,13 @@ fn all_paths_of_a_manifest_share_one_budget() {
 }
 
 #[test]
-fn a_path_with_very_many_results_counts_as_showing_data_of_a_secret() {
+fn a_path_with_too_many_matches_counts_as_exposing_secret_data() {
     let secret = json!({"apiVersion": "v1", "kind": "Secret", "type": "Opaque"});
     let path = |members: usize| format!("['{}']", vec!["type"; members].join("','"));
     let evaluate = |path: &str| paths(&[("v", path)]).evaluate(&secret, RAW);
     assert_eq!(
         evaluate(&path(1_001)).errors,
-        ["the value for v would show data of a secret"]
+        ["the value for v would expose Secret data"]
     );
     let at_limit = evaluate(&path(1_000)).errors;
     assert!(
@@ -397,7 +396,7 @@ fn a_path_with_very_many_results_counts_as_showing_data_of_a_secret() {
 }
 
 #[test]
-fn the_example_in_the_documents_is_a_work_whose_paths_find_values() {
+fn the_documented_example_produces_values() {
     let page = include_str!("../../../../docs/feedback.md");
     let (_, rest) = page.split_once("```yaml\n").unwrap();
     let (yaml, _) = rest.split_once("```").unwrap();
@@ -422,19 +421,26 @@ fn the_example_in_the_documents_is_a_work_whose_paths_find_values() {
 }
 
 #[test]
-fn the_values_of_a_manifest_are_bounded_together() {
+fn the_total_size_of_values_is_limited() {
     let object = json!({ "long": "x".repeat(300_000), "short": "s" });
-    let wanted: Vec<(String, &str)> = (0..10_000)
+    let queries: Vec<(String, &str)> = (0..10_000)
         .map(|n| (format!("v{n}"), ".long"))
         .chain([("last".to_owned(), ".short")])
         .collect();
-    let wanted: Vec<(&str, &str)> = wanted.iter().map(|(name, path)| (&**name, *path)).collect();
-    let feedback = paths(&wanted).evaluate(&object, FeedbackLimits::default());
+    let queries: Vec<(&str, &str)> = queries
+        .iter()
+        .map(|(name, path)| (&**name, *path))
+        .collect();
+    let feedback = paths(&queries).evaluate(&object, FeedbackLimits::default());
     let names: Vec<&str> = feedback.values.iter().map(|value| &*value.name).collect();
-    assert_eq!(names, ["v0", "v1", "v2", "last"], "what fits is reported");
+    assert_eq!(
+        names,
+        ["v0", "v1", "v2", "last"],
+        "every value that fits is reported"
+    );
     assert_eq!(feedback.errors.len(), 9_997);
     assert_eq!(
         feedback.errors[0],
-        "the value for v3 is left out: the values of a manifest take at most 1048576 bytes"
+        "the value for v3 is omitted: a manifest's values are limited to 1048576 bytes"
     );
 }

@@ -19,7 +19,7 @@ use crate::conditions::{self, Status};
 const MESSAGE: &str = "The status is too large for the hub, so parts of it are left out; \
                        split the work or request fewer values";
 
-/// How many characters a truncated status keeps of each work condition's message.
+/// Maximum length of each work condition's message in a truncated status.
 const MAX_MESSAGE_CHARS: usize = 512;
 
 /// Conditions that the hub acts on, even if they come from rules.
@@ -31,12 +31,12 @@ const ESSENTIAL: [&str; 5] = [
     names::WORK_PROGRESSING,
 ];
 
-/// Whether parts of a status were left out.
+/// Returns whether parts of a status were left out.
 pub fn is_truncated(status: &ManifestWorkStatus) -> bool {
     read::find(&status.conditions, STATUS_TRUNCATED).is_some()
 }
 
-/// How much of a work's status may be sent.
+/// The size limit for a work's status.
 #[derive(Debug, Clone, Default)]
 pub enum StatusBudget {
     /// Everything.
@@ -63,22 +63,23 @@ impl StatusBudget {
         true
     }
 
-    /// Leaves out what does not fit, and says so. `present` is the status on the hub.
+    /// Omits whatever does not fit and sets `StatusTruncated`. `on_hub` is the hub's current
+    /// status.
     pub fn truncate(
         &self,
         status: &mut ManifestWorkStatus,
-        present: &ManifestWorkStatus,
+        on_hub: &ManifestWorkStatus,
         now: Timestamp,
     ) {
-        let (mut left, message_chars) = match *self {
+        let (mut remaining, message_chars) = match *self {
             Self::Unlimited => return,
             Self::Bytes(bytes) => (bytes, MAX_MESSAGE_CHARS),
             Self::Exhausted => (0, 0),
         };
         let mut spend = |cost: usize| {
-            let fits = cost <= left;
+            let fits = cost <= remaining;
             if fits {
-                left -= cost;
+                remaining -= cost;
             }
             fits
         };
@@ -101,16 +102,16 @@ impl StatusBudget {
             })
             .collect();
         if matches!(self, Self::Exhausted) {
-            let on_hub = present.resource_status.manifests.iter();
-            let recorded: HashSet<_> = on_hub
+            let hub_entries = on_hub.resource_status.manifests.iter();
+            let recorded: HashSet<_> = hub_entries
                 .filter(|entry| read::is_true(&entry.conditions, MANIFEST_COMPLETE))
-                .map(object_of)
+                .map(object_key)
                 .collect();
-            entries.retain(|entry| recorded.contains(&object_of(entry)));
+            entries.retain(|entry| recorded.contains(&object_key(entry)));
         }
         if *status != full {
-            let since = read::find(&present.conditions, STATUS_TRUNCATED)
-                .map_or(now, |known| known.last_transition_time.0);
+            let since = read::find(&on_hub.conditions, STATUS_TRUNCATED)
+                .map_or(now, |existing| existing.last_transition_time.0);
             let condition = conditions::new(
                 STATUS_TRUNCATED,
                 Status::True,
@@ -124,7 +125,7 @@ impl StatusBudget {
     }
 }
 
-/// The part of an entry that keeps a finished Job from running again, if it is complete.
+/// Returns the part of an entry that keeps a finished Job from running again, if it is complete.
 fn completion(entry: &ManifestCondition) -> Option<ManifestCondition> {
     let complete = read::find(&entry.conditions, MANIFEST_COMPLETE)?;
     (complete.status == read::TRUE).then(|| ManifestCondition {
@@ -138,20 +139,21 @@ fn completion(entry: &ManifestCondition) -> Option<ManifestCondition> {
 }
 
 /// Identifies an entry's object regardless of its position and API version.
-fn object_of(entry: &ManifestCondition) -> [String; 4] {
+fn object_key(entry: &ManifestCondition) -> [String; 4] {
     let meta = &entry.resource_meta;
     [&meta.group, &meta.kind, &meta.namespace, &meta.name].map(String::clone)
 }
 
-/// The bytes that an entry takes from the budget. Its completion is free.
+/// Returns the bytes that an entry takes from the budget. Its completion is free.
 fn entry_cost(entry: &ManifestCondition) -> usize {
-    let len = |it: &ManifestCondition| serde_json::to_vec(it).map_or(0, |json| json.len());
+    let len = |entry: &ManifestCondition| serde_json::to_vec(entry).map_or(0, |json| json.len());
     len(entry).saturating_sub(completion(entry).as_ref().map_or(0, len))
 }
 
-/// The bytes that a work condition takes from the budget. Only custom rule conditions take any.
+/// Returns the bytes that a work condition takes from the budget. Only custom rule conditions take
+/// any.
 fn condition_cost(condition: &Condition) -> usize {
-    if conditions::is_rule_made(condition) && !ESSENTIAL.contains(&condition.type_.as_str()) {
+    if conditions::is_from_rule(condition) && !ESSENTIAL.contains(&condition.type_.as_str()) {
         serde_json::to_vec(condition).map_or(0, |json| json.len())
     } else {
         0
@@ -204,11 +206,11 @@ mod tests {
     }
 
     /// Returns what a hub that accepts 8 KiB ends up with, and checks that it stays that way.
-    fn deliver(full: &ManifestWorkStatus, present: &ManifestWorkStatus) -> ManifestWorkStatus {
+    fn deliver(full: &ManifestWorkStatus, on_hub: &ManifestWorkStatus) -> ManifestWorkStatus {
         let mut budget = StatusBudget::default();
         loop {
             let mut sent = full.clone();
-            budget.truncate(&mut sent, present, Timestamp::UNIX_EPOCH);
+            budget.truncate(&mut sent, on_hub, Timestamp::UNIX_EPOCH);
             if serde_json::to_vec(&sent).unwrap().len() <= 8192 {
                 assert!(is_truncated(&sent));
                 for mut next in [full.clone(), sent.clone()] {
@@ -242,8 +244,8 @@ mod tests {
         let completed = |status: &ManifestWorkStatus| -> Vec<String> {
             let manifests = status.resource_status.manifests.iter();
             manifests
-                .filter(|it| read::is_true(&it.conditions, MANIFEST_COMPLETE))
-                .map(|it| it.resource_meta.name.clone())
+                .filter(|entry| read::is_true(&entry.conditions, MANIFEST_COMPLETE))
+                .map(|entry| entry.resource_meta.name.clone())
                 .collect()
         };
         let first = deliver(&with_jobs(10, 90), &ManifestWorkStatus::default());

@@ -1,4 +1,4 @@
-//! The values that are worth reporting for well-known kinds.
+//! Built-in feedback values for well-known kinds.
 
 use std::sync::LazyLock;
 
@@ -12,18 +12,18 @@ struct Kind {
     values: Vec<ValueQuery>,
 }
 
-/// The values of a kind, in the order they are reported; `None` for a kind that has none.
-pub(super) fn values_of(gvk: Gvk<'_>) -> Option<&'static [ValueQuery]> {
+/// Returns the values of a kind in reporting order, or `None` if the kind is not well-known.
+pub(super) fn values_for(gvk: Gvk<'_>) -> Option<&'static [ValueQuery]> {
     KINDS
         .iter()
         .find(|kind| kind.gvk == gvk)
         .map(|kind| kind.values.as_slice())
 }
 
-/// The values of a kind that is not listed here, as far as the object has them.
+/// Returns whichever replica counts an object of an unlisted kind has.
 ///
-/// Differs from upstream, where any other kind is an error: here it is as the design of status
-/// feedback says, which names these for every kind, and reports what does not exist not at all.
+/// Differs from upstream: there, any other kind is an error. We follow the status feedback design,
+/// which defines these values for every kind and omits missing ones.
 pub(super) fn common_values(object: &Value) -> impl Iterator<Item = (&'static str, i64)> {
     REPLICAS.iter().filter_map(|&(name, path)| {
         let field = path.strip_prefix(".status.")?;
@@ -40,8 +40,7 @@ const REPLICAS: &[(&str, &str)] = &[
 /// Upstream knows `Deployment`, `DaemonSet`, `Job` and `Pod`, in exactly these versions
 /// (`pkg/work/spoke/statusfeedback/rules/rule.go`).
 ///
-/// Differs from upstream: `StatefulSet`, `CronJob`, `PersistentVolumeClaim` and `Service` are
-/// ours.
+/// Differs from upstream: we add `StatefulSet`, `CronJob`, `PersistentVolumeClaim` and `Service`.
 static KINDS: LazyLock<Vec<Kind>> = LazyLock::new(|| {
     let apps = |kind| Gvk {
         group: "apps",
@@ -112,14 +111,14 @@ static KINDS: LazyLock<Vec<Kind>> = LazyLock::new(|| {
     .into_iter()
     .map(|(gvk, values)| Kind {
         gvk,
-        values: values.iter().map(|value| wanted(gvk, value)).collect(),
+        values: values.iter().map(|value| query(gvk, value)).collect(),
     })
     .collect()
 });
 
-fn wanted(gvk: Gvk<'static>, (name, path): &(&str, &str)) -> ValueQuery {
+fn query(gvk: Gvk<'static>, (name, path): &(&str, &str)) -> ValueQuery {
     ValueQuery {
-        // A load balancer with several addresses is known by its first.
+        // Report only the first address of a load balancer.
         first_only: gvk.kind == "Service",
         ..ValueQuery::new(name, path)
     }

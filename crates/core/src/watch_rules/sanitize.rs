@@ -22,7 +22,7 @@ use serde::Serialize;
 use serde::ser::{SerializeMap, Serializer};
 use serde_json::{Map, Value};
 
-use crate::apply::{strip_empty, value_hash};
+use crate::apply::{strip_null_timestamps, value_hash};
 use crate::manifest::Gvk;
 
 /// Fields of `metadata` that the server or controllers set.
@@ -175,7 +175,7 @@ pub fn sanitize(object: &Value, gvk: Gvk<'_>) -> Value {
     clean.insert("kind".to_owned(), gvk.kind.into());
     let mut clean = Value::Object(clean);
     // Go writes them into templates of pods and claims.
-    strip_empty(&mut clean);
+    strip_null_timestamps(&mut clean);
     clean
 }
 

@@ -1,8 +1,8 @@
-//! One case for each kind: a manifest, what a server makes of it, and what may happen to it.
+//! Test cases per kind: a manifest, its server defaults, and edits with their expected writes.
 
 use serde_json::{Value, json};
 
-/// How an object is written.
+/// The type of write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Write {
     Replace,
@@ -18,17 +18,17 @@ pub(crate) type Edit = (&'static str, Value);
 pub(crate) struct Case {
     pub(crate) name: String,
     pub(crate) manifest: Value,
-    /// What the server adds.
+    /// Defaults that the server adds.
     pub(crate) defaults: Value,
-    /// Whether the server counts changes of the content.
+    /// Whether the kind has `metadata.generation`.
     pub(crate) has_generation: bool,
-    /// Whether an object that is as wanted is known as such without memory of having applied it.
-    pub(crate) idle_without_memory: bool,
-    /// Changes of the manifest.
+    /// Whether an up-to-date object is recognized without any apply history.
+    pub(crate) idle_without_history: bool,
+    /// Changes to the manifest.
     pub(crate) changes: Vec<(Edit, Write)>,
-    /// Changes of the live object that are repaired.
+    /// Changes to the live object that are repaired.
     pub(crate) drifts: Vec<(Edit, Write)>,
-    /// Changes of the live object that stay.
+    /// Changes to the live object that are preserved.
     pub(crate) tolerated: Vec<Edit>,
 }
 
@@ -46,7 +46,7 @@ impl Case {
             manifest,
             defaults: json!({}),
             has_generation: false,
-            idle_without_memory: true,
+            idle_without_history: true,
             changes: Vec::new(),
             drifts: Vec::new(),
             tolerated: Vec::new(),
@@ -63,8 +63,8 @@ impl Case {
         self
     }
 
-    fn writes_without_memory(mut self) -> Self {
-        self.idle_without_memory = false;
+    fn writes_without_history(mut self) -> Self {
+        self.idle_without_history = false;
         self
     }
 
@@ -84,7 +84,7 @@ impl Case {
     }
 }
 
-/// All kinds with rules of their own, and some without.
+/// Returns cases for all kinds that have their own rule, and for some that do not.
 pub(crate) fn all() -> Vec<Case> {
     let mut cases = core();
     cases.extend(rbac());
@@ -426,7 +426,7 @@ fn storage() -> Vec<Case> {
             .tolerates("/spec/resources/requests/storage", json!("1024Mi")),
         Case::new("v1", "PersistentVolume", json!({"spec": {"capacity": {"storage": "1Gi"}, "hostPath": {"path": "/x"}}}))
             .defaults(json!({"spec": {"claimRef": {"name": "c", "namespace": "n"}, "volumeMode": "Filesystem"}}))
-            .writes_without_memory()
+            .writes_without_history()
             .change("/spec/capacity/storage", json!("2Gi"), Replace)
             .drift("/spec/capacity/storage", json!("3Gi"), Replace)
             .tolerates("/spec/claimRef/name", json!("d")),
@@ -475,7 +475,7 @@ fn custom_resources() -> Vec<Case> {
         .drift("/spec/versions/0/served", json!(false), Replace)
         .drift("/spec/versions/0/schema/openAPIV3Schema/properties/more", json!({}), Replace)
         .drift("/spec/conversion", json!({"strategy": "Webhook", "webhook": {}}), Replace),
-        named("CustomResourceDefinition that converts", Case::new("apiextensions.k8s.io/v1", "CustomResourceDefinition", json!({"spec": {
+        named("CustomResourceDefinition with a conversion webhook", Case::new("apiextensions.k8s.io/v1", "CustomResourceDefinition", json!({"spec": {
             "names": {"kind": "Widget", "plural": "widgets"},
             "conversion": {"strategy": "Webhook", "webhook": {"conversionReviewVersions": ["v1"], "clientConfig": {"service": {"name": "s", "namespace": "n"}}}},
         }}))
@@ -493,7 +493,7 @@ fn custom_resources() -> Vec<Case> {
         custom("monitoring.coreos.com/v1", "Alertmanager"),
         custom("example.io/v1", "Widget")
             .defaults(json!({"spec": {"size": 1}}))
-            .writes_without_memory(),
+            .writes_without_history(),
     ]
 }
 
@@ -503,7 +503,7 @@ fn workloads() -> Vec<Case> {
         Case::new("apps/v1", kind, json!({"spec": template}))
             .defaults(json!({"spec": {"replicas": 1, "template": {"spec": {"dnsPolicy": "ClusterFirst", "containers": [{"imagePullPolicy": "Always"}]}}}}))
             .generation()
-            .writes_without_memory()
+            .writes_without_history()
             .change("/spec/template/spec/containers/0/image", json!("a:2"), Replace)
             .change("/spec/replicas", json!(3), Replace)
             .drift("/spec/template/spec/containers/0/image", json!("evil:1"), Replace)

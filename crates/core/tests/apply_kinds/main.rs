@@ -1,5 +1,5 @@
-//! What holds for the objects of every kind: an idle work writes nothing, a changed manifest and
-//! drift are written once, and what others put on an object stays.
+//! Invariants for every kind: an idle work writes nothing, a manifest change or drift causes one
+//! write, and additions by other clients are preserved.
 
 #![allow(
     clippy::unwrap_used,
@@ -35,11 +35,11 @@ fn plan(manifest: &Value, live: Option<&Value>, history: History<'_>) -> UpdateP
 fn create(manifest: &Value) -> Value {
     match plan(manifest, None, History::Unapplied) {
         UpdatePlan::Create(object) => object,
-        other => panic!("expected a creation, got {other:?}"),
+        other => panic!("expected a create, got {other:?}"),
     }
 }
 
-/// What is sent, and how.
+/// Returns the type of write and the object to send.
 fn sent(plan: UpdatePlan) -> (Write, Value) {
     match plan {
         UpdatePlan::Create(object) | UpdatePlan::Recreate(object) => (Write::Recreate, object),
@@ -48,8 +48,7 @@ fn sent(plan: UpdatePlan) -> (Write, Value) {
     }
 }
 
-/// What a server makes of an object: its metadata and the kind's defaults filled in, and a
-/// generation that moves.
+/// Returns the object as a server would store it, with metadata, defaults and generation set.
 fn stored(case: &Case, object: &Value, version: u32) -> Value {
     let mut live = object.clone();
     fill(&mut live, &case.defaults);
@@ -64,21 +63,21 @@ fn stored(case: &Case, object: &Value, version: u32) -> Value {
     live
 }
 
-fn fill(object: &mut Value, more: &Value) {
-    match (object, more) {
-        (Value::Object(object), Value::Object(more)) => {
-            for (key, value) in more {
+fn fill(object: &mut Value, defaults: &Value) {
+    match (object, defaults) {
+        (Value::Object(object), Value::Object(defaults)) => {
+            for (key, value) in defaults {
                 fill(object.entry(key).or_insert(Value::Null), value);
             }
         }
-        (Value::Array(items), Value::Array(more)) => {
-            for (item, more) in items.iter_mut().zip(more) {
-                fill(item, more);
+        (Value::Array(items), Value::Array(defaults)) => {
+            for (item, defaults) in items.iter_mut().zip(defaults) {
+                fill(item, defaults);
             }
         }
-        (object, more) => {
+        (object, defaults) => {
             if object.is_null() {
-                *object = more.clone();
+                *object = defaults.clone();
             }
         }
     }
@@ -88,49 +87,49 @@ fn fill(object: &mut Value, more: &Value) {
 fn edit(object: &Value, (pointer, value): &Edit) -> Value {
     let mut edited = object.clone();
     let (parent, field) = pointer.rsplit_once('/').unwrap();
-    let mut at = &mut edited;
+    let mut node = &mut edited;
     for step in parent.split('/').skip(1) {
-        at = if let Ok(index) = step.parse::<usize>() {
-            &mut at[index]
+        node = if let Ok(index) = step.parse::<usize>() {
+            &mut node[index]
         } else {
-            if at[step].is_null() {
-                at[step] = Value::Object(Map::new());
+            if node[step].is_null() {
+                node[step] = Value::Object(Map::new());
             }
-            &mut at[step]
+            &mut node[step]
         };
     }
     let field = field.replace("~1", "/");
     match value {
-        Value::Null => drop(at.as_object_mut().unwrap().remove(&field)),
+        Value::Null => drop(node.as_object_mut().unwrap().remove(&field)),
         value => match field.parse::<usize>() {
-            Ok(index) => at[index] = value.clone(),
-            Err(_) => at[field.as_str()] = value.clone(),
+            Ok(index) => node[index] = value.clone(),
+            Err(_) => node[field.as_str()] = value.clone(),
         },
     }
     edited
 }
 
-/// The histories under which nothing may be sent for an object that was written.
-fn check_idle(case: &Case, manifest: &Value, live: &Value, what: &str) {
+/// Asserts that a written object needs no further write, under every applicable history.
+fn check_idle(case: &Case, manifest: &Value, live: &Value, context: &str) {
     let last = desired(manifest).applied(live);
     let mut histories = vec![History::Applied(&last), History::AppliedBefore];
-    if case.idle_without_memory {
+    if case.idle_without_history {
         histories.push(History::Unapplied);
     }
-    // Something moves the version and the generation, so that memory does not help.
-    let mut moved = live.clone();
-    moved["metadata"]["resourceVersion"] = "999".into();
+    // Bump the resource version and generation to bypass the fast path.
+    let mut bumped = live.clone();
+    bumped["metadata"]["resourceVersion"] = "999".into();
     if case.has_generation {
-        moved["metadata"]["generation"] = 999.into();
+        bumped["metadata"]["generation"] = 999.into();
     }
-    moved["status"]["moved"] = true.into();
-    for live in [live, &moved] {
+    bumped["status"]["moved"] = true.into();
+    for live in [live, &bumped] {
         for history in &histories {
             let plan = plan(manifest, Some(live), *history);
             assert_eq!(
                 plan,
                 UpdatePlan::Unchanged,
-                "{}: {what}: {history:?}",
+                "{}: {context}: {history:?}",
                 case.name
             );
         }
@@ -162,7 +161,7 @@ fn check_metadata(case: &Case, sent: &Value, live: &Value, write: Write) {
     assert_eq!(sent["annotations"]["example.io/x"], "1", "{}", case.name);
 }
 
-/// Adds what controllers of the cluster put on objects.
+/// Adds metadata as another controller would.
 fn touched_by_others(live: &Value) -> Value {
     [
         ("/metadata/labels/team", json!("blue")),
@@ -202,17 +201,17 @@ fn a_changed_manifest_is_written_once() {
         for (change, expected) in &case.changes {
             let manifest = edit(&case.manifest, change);
             for history in [History::Applied(&last), History::Unapplied] {
-                let what = format!("{}: {change:?}: {history:?}", case.name);
+                let context = format!("{}: {change:?}: {history:?}", case.name);
                 let (write, object) = sent(plan(&manifest, Some(&live), history));
-                assert_eq!(write, *expected, "{what}: {object}");
+                assert_eq!(write, *expected, "{context}: {object}");
                 if write == Write::Nothing {
                     continue;
                 }
                 let (pointer, value) = change;
                 let found = object.pointer(pointer).unwrap_or(&Value::Null);
-                assert_eq!(found, value, "{what}: {object}");
+                assert_eq!(found, value, "{context}: {object}");
                 check_metadata(&case, &object, &live, write);
-                check_idle(&case, &manifest, &stored(&case, &object, 8), &what);
+                check_idle(&case, &manifest, &stored(&case, &object, 8), &context);
             }
         }
     }
@@ -230,14 +229,18 @@ fn drift_is_repaired_once() {
                 drifted["metadata"]["generation"] = 8.into();
             }
             for history in [History::Applied(&last), History::AppliedBefore] {
-                let what = format!("{}: {drift:?}: {history:?}", case.name);
+                let context = format!("{}: {drift:?}: {history:?}", case.name);
                 let (write, object) = sent(plan(&case.manifest, Some(&drifted), history));
-                assert_eq!(write, *expected, "{what}: {object}");
+                assert_eq!(write, *expected, "{context}: {object}");
                 let repaired = stored(&case, &object, 9);
                 let pointer = drift.0;
-                assert_eq!(repaired.pointer(pointer), live.pointer(pointer), "{what}");
+                assert_eq!(
+                    repaired.pointer(pointer),
+                    live.pointer(pointer),
+                    "{context}"
+                );
                 check_metadata(&case, &object, &drifted, write);
-                check_idle(&case, &case.manifest, &repaired, &what);
+                check_idle(&case, &case.manifest, &repaired, &context);
             }
         }
     }
@@ -268,7 +271,7 @@ fn metadata_is_merged() {
 #[test]
 fn an_orphan_gets_no_reference_whatever_its_kind() {
     let OwnerChange::Own(owner) = owner() else {
-        panic!("it owns")
+        panic!("expected an owning reference")
     };
     let disown = OwnerChange::Disown(owner);
     for case in all() {

@@ -15,8 +15,8 @@ const DATA: &str = include_str!(concat!(
     "/../../tests/golden/conditions.json"
 ));
 
-/// Records that end otherwise here, with what they end in.
-const OURS: &[(&str, &str, &str, &str)] = &[
+/// Records where we differ from upstream, with our status, reason and message.
+const DEVIATIONS: &[(&str, &str, &str, &str)] = &[
     // A Job without a status is not finished.
     (
         "co020",
@@ -24,21 +24,21 @@ const OURS: &[(&str, &str, &str, &str)] = &[
         "ConditionRuleEvaluated",
         "Job is not finished",
     ),
-    // A rule without expressions is no rule.
+    // A rule without expressions is invalid.
     (
         "co138",
         "Unknown",
         "ConditionRuleInvalid",
         "conditionRules.celExpressions: a rule of type CEL needs an expression",
     ),
-    // Text of the library.
+    // The message comes from the library.
     (
         "co211",
         "False",
         "ConditionRuleExpressionError",
         "sum: cannot sum values of this type",
     ),
-    // Types are not checked before the evaluation: values of two types are not equal.
+    // There is no static type check, so values of different types are simply unequal.
     (
         "co205",
         "False",
@@ -47,8 +47,8 @@ const OURS: &[(&str, &str, &str, &str)] = &[
     ),
 ];
 
-/// Texts of the CEL runtime that are its own business, by what upstream says.
-const RUNTIME_TEXTS: &[&str] = &[
+/// Prefixes of CEL runtime errors that must match upstream exactly.
+const RUNTIME_ERRORS: &[&str] = &[
     "no such key",
     "no such overload",
     "division by zero",
@@ -68,12 +68,14 @@ fn evaluate(objects: &Value, record: &Value) -> Vec<Condition> {
 }
 
 #[test]
-fn rules_give_the_conditions_of_the_reference() {
+fn rule_conditions_match_upstream() {
     let data = load(DATA);
     check_all(section(&data, "records"), 265, |record| {
         let id = text(record, "id");
         let ours = evaluate(&data["objects"], record);
-        if let Some((_, status, reason, message)) = OURS.iter().find(|(known, ..)| *known == id) {
+        if let Some((_, status, reason, message)) =
+            DEVIATIONS.iter().find(|(known, ..)| *known == id)
+        {
             let [condition] = ours.as_slice() else {
                 return Err(anyhow!("{} conditions", ours.len()));
             };
@@ -90,7 +92,7 @@ fn rules_give_the_conditions_of_the_reference() {
             let upstream = text(expected, "message");
             let exactly = kind == "fixed"
                 || kind == "celCost"
-                || RUNTIME_TEXTS
+                || RUNTIME_ERRORS
                     .iter()
                     .any(|known| upstream.starts_with(known));
             let message = if exactly { upstream } else { &*ours.message };

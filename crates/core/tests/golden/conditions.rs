@@ -1,4 +1,4 @@
-//! `conditions.json`, except the records of CEL: aggregating, pruning and merging conditions.
+//! `conditions.json`, except for the CEL records: aggregating, pruning and merging conditions.
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
@@ -6,7 +6,7 @@ use muster_api::work::{
     FeedbackValue, FieldValue, ManifestCondition, ManifestResourceMeta, StatusFeedbackResult,
 };
 use muster_core::conditions::{
-    aggregate, applied_of_work, merge_manifest_conditions, prune_rule_conditions,
+    aggregate, merge_manifest_conditions, prune_rule_conditions, work_applied,
 };
 use serde_json::{Value, json};
 
@@ -23,7 +23,7 @@ fn generation(record: &Value) -> i64 {
     record["generation"].as_i64().unwrap()
 }
 
-/// The conditions of a record, which come without time.
+/// Parses the conditions of a record, which have no timestamps.
 fn conditions(list: &Value) -> Vec<Condition> {
     let condition = |value: &Value| {
         let mut whole = json!({"reason": "", "message": "", "lastTransitionTime": NOW});
@@ -45,13 +45,13 @@ fn manifests(record: &Value) -> Vec<ManifestCondition> {
 }
 
 #[test]
-fn the_work_sums_up_its_manifests() {
+fn manifest_conditions_are_aggregated() {
     check_all(section(&load(DATA), "aggregate"), 74, |record| {
         let mut ours = aggregate(&manifests(record), generation(record), NOW);
         for condition in &mut ours {
-            // Ours goes on after upstream's text.
-            if let Some((upstreams, _)) = condition.message.split_once(", first: ") {
-                condition.message = upstreams.to_owned();
+            // Strip the details that we append to upstream's message.
+            if let Some((prefix, _)) = condition.message.split_once(", first: ") {
+                condition.message = prefix.to_owned();
             }
         }
         expect_same(&conditions(&record["conditions"]), &ours)
@@ -59,7 +59,7 @@ fn the_work_sums_up_its_manifests() {
 }
 
 #[test]
-fn conditions_of_former_rules_are_pruned() {
+fn stale_rule_conditions_are_pruned() {
     check_all(section(&load(DATA), "prune"), 7, |record| {
         let mut ours = conditions(&record["before"]);
         prune_rule_conditions(&mut ours, generation(record));
@@ -74,7 +74,7 @@ fn conditions_of_former_rules_are_pruned() {
 #[test]
 fn the_work_is_applied_once_no_manifest_failed() {
     check_all(section(&load(DATA), "applied"), 8, |record| {
-        let ours = applied_of_work(&manifests(record), 1, NOW);
+        let ours = work_applied(&manifests(record), 1, NOW);
         let all_true = ours
             .as_ref()
             .is_some_and(|applied| applied.status == "True");

@@ -1,4 +1,4 @@
-//! `feedback.json`: feedback rules against objects, one at a time and all of a manifest.
+//! `feedback.json`: feedback rules, evaluated individually and per manifest.
 
 use anyhow::anyhow;
 use jiff::Timestamp;
@@ -15,8 +15,8 @@ const DATA: &str = include_str!(concat!(
     "/../../tests/golden/feedback.json"
 ));
 
-/// What we give, on purpose, where the reference gives something else.
-fn departure(id: &str) -> Option<(Value, Option<&'static str>)> {
+/// Returns our result for records where we deliberately differ from upstream.
+fn deviation(id: &str) -> Option<(Value, Option<&'static str>)> {
     let integer =
         |name: &str, value: i64| json!({"name": name, "type": "Integer", "integer": value});
     let string = |name: &str, value: &str| json!({"name": name, "type": "String", "string": value});
@@ -28,7 +28,7 @@ fn departure(id: &str) -> Option<(Value, Option<&'static str>)> {
         ("AvailableReplicas", 2),
     ];
     Some(match id {
-        // Kinds for which we have well-known values and the reference has none.
+        // Kinds that have well-known values here but not upstream.
         "fb038" => (ready, None),
         "fb039" => (json!([string("LoadBalancerIP", "203.0.113.10")]), None),
         "fs09" => (
@@ -55,7 +55,7 @@ fn departure(id: &str) -> Option<(Value, Option<&'static str>)> {
                  failed to parse json path ..x[0 of c with error: unterminated array]",
             ),
         ),
-        // A kind without well-known values has those that any kind may have, or none.
+        // Other kinds report only the common values, if they have any.
         "fb014" | "fb015" => (
             json!([
                 integer("ReadyReplicas", 2),
@@ -65,14 +65,13 @@ fn departure(id: &str) -> Option<(Value, Option<&'static str>)> {
             None,
         ),
         "fb031" | "fb037" | "fb040" | "fb041" | "fb042"
-        // A wildcard on a text gives nothing, not its bytes.
+        // A wildcard on a string matches nothing, rather than its bytes.
         | "fb160" | "fb161"
-        // Null, missing and empty are one thing, and no error. (The reference crashes at the last
-        // four.)
+        // Null, missing and empty are equivalent and not errors. Upstream panics on the last four.
         | "fb092" | "fb093" | "fb172" | "fb173" | "fb182" | "fb183" | "fb184" | "fb185" => {
             (json!([]), None)
         }
-        // Integers beyond 64 bits signed keep their digits, or are errors.
+        // Integers that overflow `i64` are reported exactly or as errors.
         "fb045" => (
             json!([
                 integer("ReadyReplicas", i64::MAX),
@@ -85,33 +84,33 @@ fn departure(id: &str) -> Option<(Value, Option<&'static str>)> {
         "fb013" => (
             json!([integer("ReadyReplicas", i64::MAX), integer("Replicas", -1)]),
             Some(
-                "the value for AvailableReplicas is an integer beyond 64 bits signed, but only a \
-                 string, a boolean or an integer of 64 bits can be reported without the feature \
+                "the value for AvailableReplicas is an integer outside the int64 range, but only a \
+                 string, a boolean or a 64-bit integer can be reported without the feature \
                  gate RawFeedbackJsonString",
             ),
         ),
         "fb058" => (
             json!([]),
             Some(
-                "the value for v is an integer beyond 64 bits signed, but only a string, a boolean \
-                 or an integer of 64 bits can be reported without the feature gate \
+                "the value for v is an integer outside the int64 range, but only a string, a boolean \
+                 or a 64-bit integer can be reported without the feature gate \
                  RawFeedbackJsonString",
             ),
         ),
-        // The first of several values that is not null.
+        // The first non-null match is used.
         "fb126" => (json!([integer("v", 1)]), None),
         "fb061" | "fb203" => (
             json!([]),
-            Some("the value for v holds a number beyond 64 bits, whose digits are not all known"),
+            Some("the value for v contains a number too large to report exactly"),
         ),
-        // Limits are unsigned here; the reference's flag admits -1.
+        // Limits are unsigned here, while upstream's flag accepts -1.
         "fb208" => (
             json!([]),
             Some(
                 "the length of returned json raw string for name m is larger than the maximum length 0",
             ),
         ),
-        // The second value of a name would make the API server refuse the status.
+        // A duplicate name would make the API server reject the status.
         "fb221" | "fb222" => (
             json!([integer("a", 3)]),
             Some("the value name a is used more than once"),
@@ -127,21 +126,21 @@ fn departure(id: &str) -> Option<(Value, Option<&'static str>)> {
     })
 }
 
-/// An error of the reference in our words: ours say what was found and what can be reported.
-fn in_our_words(error: &str) -> String {
+/// Translates an upstream type error to ours, which names the actual and the supported types.
+fn translate_error(error: &str) -> String {
     const FOUND: [(&str, &str); 4] = [
         ("map[string]interface {}", "an object"),
         ("[]interface {}", "a list"),
         ("float64", "a floating-point number"),
-        ("int", "a number of the path itself"),
+        ("int", "a numeric literal in the path"),
     ];
     let parts = error.split("the type ").map(|part| {
         let ours = FOUND.iter().find_map(|(go, ours)| {
             let rest = part.strip_prefix(go)?.strip_prefix(" of the value for ")?;
             let (name, rest) = rest.split_once(" is not found")?;
             Some(format!(
-                "the value for {name} is {ours}, but only a string, a boolean or an integer of 64 \
-                 bits can be reported without the feature gate RawFeedbackJsonString{rest}"
+                "the value for {name} is {ours}, but only a string, a boolean or a 64-bit \
+                 integer can be reported without the feature gate RawFeedbackJsonString{rest}"
             ))
         });
         ours.unwrap_or_else(|| part.to_owned())
@@ -150,16 +149,16 @@ fn in_our_words(error: &str) -> String {
 }
 
 #[test]
-fn every_rule_gives_what_the_reference_gives() {
+fn rule_results_match_upstream() {
     let data = load(DATA);
     check_all(section(&data, "records"), 238, |record| {
         let (values, error) = evaluate(&data, record, &json!([record["rule"]]));
         if let Some(outcomes) = record["outcomes"].as_array() {
-            // Random in the reference; ours is one of its outcomes, always the same.
+            // Upstream is nondeterministic here. We always produce the same one of its outcomes.
             let ours = json!({"values": values, "error": error});
             let is_ours = |outcome: &Value| {
-                let words = outcome["error"].as_str().map(in_our_words);
-                json!({"values": outcome["values"], "error": words}) == ours
+                let translated = outcome["error"].as_str().map(translate_error);
+                json!({"values": outcome["values"], "error": translated}) == ours
             };
             return if outcomes.iter().any(is_ours) {
                 Ok(())
@@ -167,11 +166,11 @@ fn every_rule_gives_what_the_reference_gives() {
                 Err(anyhow!("{ours}"))
             };
         }
-        let reference = || {
-            let error = record["error"].as_str().map(in_our_words);
+        let upstream = || {
+            let error = record["error"].as_str().map(translate_error);
             (record["values"].clone(), error)
         };
-        let expected = departure(text(record, "id")).map_or_else(reference, |(values, error)| {
+        let expected = deviation(text(record, "id")).map_or_else(upstream, |(values, error)| {
             (values, error.map(str::to_owned))
         });
         expect_same(&expected, &(values, error))
@@ -179,7 +178,7 @@ fn every_rule_gives_what_the_reference_gives() {
 }
 
 #[test]
-fn every_sync_gives_the_condition_of_the_reference() {
+fn sync_conditions_match_upstream() {
     let data = load(DATA);
     check_all(section(&data, "syncs"), 16, |record| {
         let (values, error) = evaluate(&data, record, &record["rules"]);
@@ -194,15 +193,15 @@ fn every_sync_gives_the_condition_of_the_reference() {
             "type": condition.type_, "status": condition.status,
             "reason": condition.reason, "message": condition.message,
         });
-        let Some((departed, error)) = departure(text(record, "id")) else {
-            let mut reference = record["condition"].clone();
-            if let Some(message) = reference["message"].as_str() {
-                reference["message"] = in_our_words(message).into();
+        let Some((expected, error)) = deviation(text(record, "id")) else {
+            let mut upstream = record["condition"].clone();
+            if let Some(message) = upstream["message"].as_str() {
+                upstream["message"] = translate_error(message).into();
             }
-            return expect_same(&(&record["values"], &reference), &(&values, &condition));
+            return expect_same(&(&record["values"], &upstream), &(&values, &condition));
         };
         expect_same(
-            &(&departed, error.is_none()),
+            &(&expected, error.is_none()),
             &(&values, condition["status"] == "True"),
         )
     });
@@ -221,11 +220,11 @@ fn evaluate(data: &Value, record: &Value, rules: &Value) -> (Value, Option<Strin
     let object = &data["objects"][text(record, "object")];
     let feedback = plan(rules).evaluate(object, limits);
     let error = (!feedback.errors.is_empty()).then(|| join_errors(&feedback.errors));
-    (plain(&feedback.values), error)
+    (flatten(&feedback.values), error)
 }
 
-/// The values in the form of the records.
-fn plain(values: &[FeedbackValue]) -> Value {
+/// Converts values to the format of the golden records.
+fn flatten(values: &[FeedbackValue]) -> Value {
     let flat = |value: &FeedbackValue| {
         let mut flat = serde_json::to_value(&value.value).unwrap();
         flat["name"] = value.name.clone().into();

@@ -1,5 +1,5 @@
-//! The records of the Go reference in `tests/golden`, each as a case; see its README for the
-//! meaning of the fields and flags.
+//! Tests against results recorded from upstream's Go code in `tests/golden`. Its README explains
+//! the fields and flags.
 
 #![allow(
     clippy::unwrap_used,
@@ -16,25 +16,25 @@ mod rollout;
 use anyhow::anyhow;
 use serde_json::Value;
 
-/// The text of one file of the golden data, parsed.
+/// Parses a golden data file.
 fn load(text: &str) -> Value {
     serde_json::from_str(text).expect("golden data is JSON")
 }
 
-/// The entries of one section.
+/// Returns the entries of one section.
 fn section<'a>(data: &'a Value, name: &str) -> &'a [Value] {
     data[name].as_array().expect("a section is a list")
 }
 
-/// The text of a field of a record.
+/// Returns a string field of a record.
 fn text<'a>(record: &'a Value, field: &str) -> &'a str {
-    record[field].as_str().expect("the field is a text")
+    record[field].as_str().expect("the field is a string")
 }
 
 /// Runs every record and reports all failures at once, by record.
 fn check_all<'a>(
     records: impl IntoIterator<Item = &'a Value>,
-    least: usize,
+    min_records: usize,
     check: impl Fn(&'a Value) -> anyhow::Result<()>,
 ) {
     let mut count = 0;
@@ -45,7 +45,10 @@ fn check_all<'a>(
             failures.push(format!("{}: {failure}", record.get("id").unwrap_or(record)));
         }
     }
-    assert!(count >= least, "only {count} of {least} records found");
+    assert!(
+        count >= min_records,
+        "only {count} of {min_records} records found"
+    );
     assert!(
         failures.is_empty(),
         "{} failures:\n{}",
@@ -54,7 +57,7 @@ fn check_all<'a>(
     );
 }
 
-/// `Ok` if both are the same; else what was expected and what came.
+/// Fails with both values if they differ.
 fn expect_same<T: PartialEq + std::fmt::Debug>(expected: &T, actual: &T) -> anyhow::Result<()> {
     if expected == actual {
         Ok(())

@@ -1,4 +1,4 @@
-//! `names.json`, as far as the agent is concerned.
+//! The parts of `names.json` that concern the agent.
 
 use anyhow::anyhow;
 use muster_api::work::{
@@ -25,8 +25,8 @@ const DATA: &str = include_str!(concat!(
     "/../../tests/golden/names.json"
 ));
 
-fn check(name: &str, least: usize, check: impl Fn(&Value) -> anyhow::Result<()>) {
-    check_all(section(&load(DATA), name), least, check);
+fn check(name: &str, min_records: usize, check: impl Fn(&Value) -> anyhow::Result<()>) {
+    check_all(section(&load(DATA), name), min_records, check);
 }
 
 fn read<T: DeserializeOwned>(value: &Value) -> T {
@@ -66,7 +66,7 @@ fn applied_works_are_named_after_hub_and_work() {
 }
 
 #[test]
-fn applied_works_of_other_hubs_are_told_apart() {
+fn applied_works_are_filtered_by_hub() {
     check("appliedManifestWorkFilter", 10, |record| {
         let (hash, name) = (text(record, "hubHash"), text(record, "name"));
         let keys: Value = work_name(hash, name).into_iter().collect();
@@ -79,7 +79,7 @@ fn applied_works_of_other_hubs_are_told_apart() {
 }
 
 #[test]
-fn owner_references_are_written_like_the_reference_writes_them() {
+fn owner_references_match_upstream() {
     check("ownerReference", 2, |record| {
         let owner = Owner {
             name: text(record, "name").into(),
@@ -91,14 +91,14 @@ fn owner_references_are_written_like_the_reference_writes_them() {
 }
 
 #[test]
-fn kinds_have_their_ranks() {
+fn kind_ranks_match_upstream() {
     check("kindRank", 46, |r| {
         expect_same(&r["rank"], &json!(kind_rank(text(r, "kind"))))
     });
 }
 
 #[test]
-fn manifests_are_applied_in_the_order_of_the_reference() {
+fn apply_order_matches_upstream() {
     check("applyOrder", 12, |record| {
         let parsed: Vec<_> = section(record, "manifests")
             .iter()
@@ -107,10 +107,10 @@ fn manifests_are_applied_in_the_order_of_the_reference() {
             .collect();
         let order = apply_order(&parsed);
         expect_same(&record["order"], &json!(order))?;
-        // Errors are listed in the order of application.
+        // Errors are listed in apply order.
         let errors: Vec<Option<String>> = order
             .iter()
-            .map(|&at| parsed[at].as_ref().err().map(ToString::to_string))
+            .map(|&index| parsed[index].as_ref().err().map(ToString::to_string))
             .collect();
         match record.get("errors") {
             Some(expected) => expect_same(expected, &json!(errors)),
@@ -129,7 +129,7 @@ fn orphaning_rules_match_exactly() {
 }
 
 #[test]
-fn patterns_match_like_those_of_the_reference() {
+fn wildcards_match_as_upstream_does() {
     check("wildcard", 157, |record| {
         let matches = wildcard_match(text(record, "pattern"), text(record, "text"));
         expect_same(&record["match"], &json!(matches)).map_err(|error| anyhow!("{record}: {error}"))
@@ -137,7 +137,7 @@ fn patterns_match_like_those_of_the_reference() {
 }
 
 #[test]
-fn options_are_put_together_from_the_entries_that_match() {
+fn options_are_merged_from_matching_entries() {
     check("manifestConfig", 75, |record| {
         let configs: Vec<ManifestConfigOption> = read(&record["configs"]);
         let found = ManifestConfigs::new(&configs).find(object(record)).unwrap();
@@ -148,7 +148,7 @@ fn options_are_put_together_from_the_entries_that_match() {
             "watch": *found.scrape == muster_api::work::FeedbackScrapeType::Watch,
         });
         let expected = |key| record["result"].get(key).cloned().unwrap_or_default();
-        // Where the reference ignores a wish to watch, we do not.
+        // We honor some watch requests that upstream ignores.
         let watch = expected("scrape") == "Watch" || record.get("departs").is_some();
         let expected = json!({
             "feedback": expected("feedback"),
@@ -165,7 +165,7 @@ fn options_are_put_together_from_the_entries_that_match() {
 }
 
 #[test]
-fn specs_of_services_have_the_hash_of_the_reference() {
+fn service_spec_hashes_match_upstream() {
     check("serviceSpecHash", 5, |record| {
         let service = json!({
             "apiVersion": "v1", "kind": "Service", "metadata": {"name": "a"},
@@ -179,7 +179,7 @@ fn specs_of_services_have_the_hash_of_the_reference() {
         };
         let plan = plan_update(&desired, None, &OwnerChange::Own(owner), History::Unapplied);
         let UpdatePlan::Create(created) = plan else {
-            return Err(anyhow!("expected a creation, got {plan:?}"));
+            return Err(anyhow!("expected a create, got {plan:?}"));
         };
         let annotation = text(record, "annotation");
         expect_same(
@@ -190,7 +190,7 @@ fn specs_of_services_have_the_hash_of_the_reference() {
 }
 
 #[test]
-fn what_left_the_work_is_found() {
+fn objects_removed_from_the_work_are_untracked() {
     check("untracked", 8, |record| {
         let list = |name: &str| -> Vec<AppliedManifestResourceMeta> { read(&record[name]) };
         expect_same(
@@ -219,7 +219,7 @@ fn ignored_fields_are_removed_and_the_rest_is_hashed() {
                 expect_same(&record["remaining"], &remaining)?;
                 expect_same(&text(record, "hash"), &&*hash)
             }
-            // What follows the first colon is the words of the jq library.
+            // The text after the first colon depends on the jq library.
             (Err(error), Some(expected)) => {
                 let ours = error.to_string();
                 let start = expected.split("': ").next().unwrap_or_default();

@@ -1,40 +1,38 @@
-//! ConfigMap: every entry is the manifest's, save for certificates that the cluster injects.
+//! ConfigMap: the manifest owns every entry, except for certificates that the cluster injects.
 
-use super::fields::{Object, entries, keep, metadata_text};
+use super::fields::{Object, entries, metadata_value, preserve};
 use super::rule::Rule;
 
-/// Where OpenShift puts the certificates that the cluster trusts, into a ConfigMap that asks for
-/// them by [`TRUSTED_CA_LABEL`].
+/// Key under which OpenShift injects the trusted CA bundle if [`TRUSTED_CA_LABEL`] is set.
 const TRUSTED_CA: &str = "ca-bundle.crt";
 const TRUSTED_CA_LABEL: &str = "config.openshift.io/inject-trusted-cabundle";
 
-/// Where OpenShift puts the certificate that signs those of Services, into a ConfigMap that asks
-/// for it by [`SERVICE_CA_ANNOTATION`].
+/// Key under which OpenShift injects the service CA if [`SERVICE_CA_ANNOTATION`] is set.
 const SERVICE_CA: &str = "service-ca.crt";
 const SERVICE_CA_ANNOTATION: &str = "service.beta.openshift.io/inject-cabundle";
 
-/// An immutable ConfigMap is not made anew: the server's refusal tells the user.
+/// An immutable ConfigMap is not recreated. The user sees the server's error instead.
 #[derive(Debug)]
 pub(super) struct ConfigMap;
 
 impl Rule for ConfigMap {
-    fn keep(&self, wanted: &mut Object, live: &Object) {
-        keep(wanted, live, "immutable");
-        let asks = |field, key| metadata_text(wanted, field, key) == Some("true");
-        let trusted = asks("labels", TRUSTED_CA_LABEL);
-        let service = asks("annotations", SERVICE_CA_ANNOTATION);
+    fn preserve(&self, desired: &mut Object, live: &Object) {
+        preserve(desired, live, "immutable");
+        let is_enabled = |field, key| metadata_value(desired, field, key) == Some("true");
+        let trusted = is_enabled("labels", TRUSTED_CA_LABEL);
+        let service = is_enabled("annotations", SERVICE_CA_ANNOTATION);
         let injected = live.get("data").and_then(|data| data.as_object());
         let Some(injected) = injected.filter(|_| trusted || service) else {
             return;
         };
-        let Some(data) = entries(wanted, "data") else {
+        let Some(data) = entries(desired, "data") else {
             return;
         };
         if trusted {
-            keep(data, injected, TRUSTED_CA);
+            preserve(data, injected, TRUSTED_CA);
         }
         if service && let Some(certificate) = injected.get(SERVICE_CA) {
-            // Whatever the manifest says would be overwritten again.
+            // The cluster would overwrite the manifest's value anyway.
             data.insert(SERVICE_CA.into(), certificate.clone());
         }
     }
@@ -50,14 +48,14 @@ mod tests {
 
     use super::*;
 
-    fn kept(wanted: &Value, live: &Value) -> Value {
-        let mut wanted = wanted.as_object().unwrap().clone();
-        ConfigMap.keep(&mut wanted, live.as_object().unwrap());
-        wanted.remove("data").unwrap_or_default()
+    fn kept(desired: &Value, live: &Value) -> Value {
+        let mut desired = desired.as_object().unwrap().clone();
+        ConfigMap.preserve(&mut desired, live.as_object().unwrap());
+        desired.remove("data").unwrap_or_default()
     }
 
     #[test]
-    fn injected_certificates_stay_where_they_were_asked_for() {
+    fn injected_certificates_are_preserved_if_requested() {
         let live = json!({"data": {"ca-bundle.crt": "C", "service-ca.crt": "S", "other": "x"}});
         let label = json!({"labels": {TRUSTED_CA_LABEL: "true"}});
         let annotation = json!({"annotations": {SERVICE_CA_ANNOTATION: "true"}});
@@ -90,16 +88,20 @@ mod tests {
                 json!({"k": "v"}),
             ),
         ] {
-            let wanted = json!({"metadata": metadata, "data": data});
-            assert_eq!(kept(&wanted, &live), expected, "{wanted}");
+            let desired = json!({"metadata": metadata, "data": data});
+            assert_eq!(kept(&desired, &live), expected, "{desired}");
         }
-        let wanted = json!({"metadata": annotation, "data": {"service-ca.crt": "M"}});
+        let desired = json!({"metadata": annotation, "data": {"service-ca.crt": "M"}});
         assert_eq!(
-            kept(&wanted, &json!({"data": {}})),
+            kept(&desired, &json!({"data": {}})),
             json!({"service-ca.crt": "M"})
         );
-        assert_eq!(kept(&wanted, &json!({})), json!({"service-ca.crt": "M"}));
-        let odd = json!({"metadata": annotation, "data": "text"});
-        assert_eq!(kept(&odd, &live), "text", "left to the server to refuse");
+        assert_eq!(kept(&desired, &json!({})), json!({"service-ca.crt": "M"}));
+        let malformed = json!({"metadata": annotation, "data": "text"});
+        assert_eq!(
+            kept(&malformed, &live),
+            "text",
+            "left for the server to reject"
+        );
     }
 }

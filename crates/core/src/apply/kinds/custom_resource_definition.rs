@@ -1,14 +1,14 @@
-//! CustomResourceDefinition: the spec is the manifest's, save for the CA that the cluster injects.
+//! CustomResourceDefinition: the manifest owns the spec, except for an injected CA bundle.
 
 use serde_json::{Value, json};
 
 use super::fields::{Object, fill, object, object_at};
 use super::rule::Rule;
-use super::webhooks::keep_ca;
+use super::webhooks::preserve_ca_bundle;
 
 const CONVERSION_CLIENT: [&str; 4] = ["spec", "conversion", "webhook", "clientConfig"];
 
-/// Fields of a schema that hold any JSON, which means what it says.
+/// Schema fields that hold arbitrary JSON, in which zero values are significant.
 const RAW: [&str; 3] = ["default", "example", "enum"];
 
 /// Fields of a schema whose keys are names and whose values are schemas.
@@ -19,20 +19,20 @@ const NAMED_SCHEMAS: [&str; 4] = [
     "dependencies",
 ];
 
-/// Differs from upstream: a CA that the cluster has put into the conversion webhook stays if the
-/// manifest has none, as with other webhooks. Upstream removes it at each pass.
+/// Differs from upstream: a CA bundle injected into the conversion webhook is preserved if the
+/// manifest has none, as for other webhooks. Upstream removes it on every pass.
 #[derive(Debug)]
 pub(super) struct CustomResourceDefinition;
 
 impl Rule for CustomResourceDefinition {
-    fn keep(&self, wanted: &mut Object, live: &Object) {
-        let known = CONVERSION_CLIENT
+    fn preserve(&self, desired: &mut Object, live: &Object) {
+        let existing = CONVERSION_CLIENT
             .iter()
             .try_fold(live, |object, field| object.get(*field)?.as_object());
-        if let Some(known) = known
-            && let Some(config) = object_at(wanted, &CONVERSION_CLIENT)
+        if let Some(existing) = existing
+            && let Some(config) = object_at(desired, &CONVERSION_CLIENT)
         {
-            keep_ca(config, known);
+            preserve_ca_bundle(config, existing);
         }
     }
 
@@ -56,13 +56,14 @@ impl Rule for CustomResourceDefinition {
             fill(names, "singular", kind.to_lowercase());
             fill(names, "listKind", format!("{kind}List"));
         }
-        spec.values_mut().for_each(|value| tidy(value, false));
+        spec.values_mut()
+            .for_each(|value| prune_zero_values(value, false));
         spec.retain(|field, value| !is_dropped(field, value));
     }
 }
 
-/// Removes what a server does not store: fields with the zero value of their type.
-fn tidy(value: &mut Value, named: bool) {
+/// Removes zero-valued fields, which the server does not store.
+fn prune_zero_values(value: &mut Value, named: bool) {
     match value {
         Value::Object(fields) => {
             if !named {
@@ -70,11 +71,13 @@ fn tidy(value: &mut Value, named: bool) {
             }
             for (field, value) in fields {
                 if named || !RAW.contains(&field.as_str()) {
-                    tidy(value, !named && NAMED_SCHEMAS.contains(&field.as_str()));
+                    prune_zero_values(value, !named && NAMED_SCHEMAS.contains(&field.as_str()));
                 }
             }
         }
-        Value::Array(items) => items.iter_mut().for_each(|item| tidy(item, false)),
+        Value::Array(items) => items
+            .iter_mut()
+            .for_each(|item| prune_zero_values(item, false)),
         _ => {}
     }
 }
@@ -102,14 +105,14 @@ mod tests {
     }
 
     #[test]
-    fn zero_values_are_dropped_where_they_are_zero_values() {
+    fn zero_values_are_dropped_unless_significant() {
         let schema = json!({
             "nullable": false, "format": "", "minLength": 0, "items": {},
             "default": {"nullable": false, "properties": {}}, "enum": [false, ""],
             "additionalProperties": false,
             "properties": {"properties": {}, "default": {"type": "", "nullable": false}},
         });
-        let tidied = filled(json!({"preserveUnknownFields": false, "versions": [{
+        let pruned = filled(json!({"preserveUnknownFields": false, "versions": [{
             "name": "v1", "served": false, "schema": {"openAPIV3Schema": schema},
             "additionalPrinterColumns": [{"priority": 0, "name": "a"}, {"priority": 1, "name": "b"}],
             "subresources": {"status": {}},
@@ -125,6 +128,6 @@ mod tests {
             "additionalPrinterColumns": [{"name": "a"}, {"priority": 1, "name": "b"}],
             "subresources": {"status": {}},
         }]});
-        assert_eq!(tidied, expected);
+        assert_eq!(pruned, expected);
     }
 }

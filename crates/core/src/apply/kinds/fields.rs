@@ -1,35 +1,35 @@
-//! Filling in what a server fills in.
+//! Helpers for reading, defaulting and copying the fields of JSON objects.
 
 use serde_json::{Map, Value};
 
-/// An object, from `apiVersion` to `status`.
+/// A JSON object, usually a whole Kubernetes object.
 pub(in crate::apply) type Object = Map<String, Value>;
 
-/// Sets a field that a server would set: one that is missing, null or empty.
+/// Sets `field` to `default` if it is missing, null or empty, as the server would.
 pub(super) fn fill(object: &mut Object, field: &str, default: impl Into<Value>) {
-    let is_open = match object.get(field) {
+    let is_unset = match object.get(field) {
         None | Some(Value::Null) => true,
         Some(Value::String(text)) => text.is_empty(),
         Some(Value::Array(items)) => items.is_empty(),
         Some(_) => false,
     };
-    if is_open {
+    if is_unset {
         object.insert(field.into(), default.into());
     }
 }
 
-/// The object in a field.
+/// Returns the object in a field.
 pub(super) fn object<'a>(parent: &'a mut Object, field: &str) -> Option<&'a mut Object> {
     parent.get_mut(field)?.as_object_mut()
 }
 
-/// The object at the end of a path of fields.
+/// Returns the object at the end of a path of fields.
 pub(super) fn object_at<'a>(parent: &'a mut Object, path: &[&str]) -> Option<&'a mut Object> {
     path.iter()
         .try_fold(parent, |parent, field| object(parent, field))
 }
 
-/// The objects in a list.
+/// Returns the objects in a list.
 pub(super) fn objects<'a>(
     parent: &'a mut Object,
     field: &str,
@@ -38,8 +38,8 @@ pub(super) fn objects<'a>(
     items.into_iter().flatten().filter_map(Value::as_object_mut)
 }
 
-/// Copies a field that `object` lacks.
-pub(in crate::apply) fn keep(object: &mut Object, live: &Object, field: &str) {
+/// Copies `field` from `live` if `object` lacks it.
+pub(in crate::apply) fn preserve(object: &mut Object, live: &Object, field: &str) {
     if !object.contains_key(field)
         && let Some(value) = live.get(field)
     {
@@ -47,7 +47,7 @@ pub(in crate::apply) fn keep(object: &mut Object, live: &Object, field: &str) {
     }
 }
 
-/// The map in a field, made if there is none; `None` if there is something else.
+/// Returns the map in `field`, creating it if needed. Returns `None` if the field has another type.
 pub(super) fn entries<'a>(object: &'a mut Object, field: &str) -> Option<&'a mut Object> {
     let value = object.entry(field).or_insert(Value::Null);
     if value.is_null() {
@@ -56,7 +56,7 @@ pub(super) fn entries<'a>(object: &'a mut Object, field: &str) -> Option<&'a mut
     value.as_object_mut()
 }
 
-/// The text of a label or annotation.
-pub(super) fn metadata_text<'a>(object: &'a Object, field: &str, key: &str) -> Option<&'a str> {
+/// Returns the value of a label or annotation.
+pub(super) fn metadata_value<'a>(object: &'a Object, field: &str, key: &str) -> Option<&'a str> {
     object.get("metadata")?.get(field)?.get(key)?.as_str()
 }

@@ -1,11 +1,11 @@
-//! Job: what the cluster has generated stays, and a Job is never made anew: it would run again.
+//! Job: generated fields are preserved. A Job is never recreated, because it would run again.
 
 use serde_json::Value;
 
-use super::fields::{Object, entries, keep, object};
+use super::fields::{Object, entries, object, preserve};
 use super::rule::Rule;
 
-/// Labels of the pods by which the cluster finds those of the Job.
+/// Labels that the cluster generates to identify a Job's pods.
 const GENERATED_LABELS: [&str; 4] = [
     "batch.kubernetes.io/controller-uid",
     "batch.kubernetes.io/job-name",
@@ -13,26 +13,26 @@ const GENERATED_LABELS: [&str; 4] = [
     "job-name",
 ];
 
-/// Differs from upstream: upstream's updates lack the generated selector and labels, so that the
-/// server refuses every one of them, even one that only suspends the Job. Here a change is refused
-/// only if it is one that the server does not allow, and the refusal names the field.
+/// Differs from upstream: upstream's updates lack the generated selector and labels, so the server
+/// rejects all of them, even one that only suspends the Job. Here only changes that the server
+/// forbids are rejected, and the error names the field.
 #[derive(Debug)]
 pub(super) struct Job;
 
 impl Rule for Job {
-    fn keep(&self, wanted: &mut Object, live: &Object) {
+    fn preserve(&self, desired: &mut Object, live: &Object) {
         let Some(Value::Object(live)) = live.get("spec") else {
             return;
         };
-        let Some(spec) = object(wanted, "spec") else {
+        let Some(spec) = object(desired, "spec") else {
             return;
         };
-        // Set once and for all when neither it nor `parallelism` was given.
-        keep(spec, live, "completions");
+        // The server sets this permanently if neither it nor `parallelism` was specified.
+        preserve(spec, live, "completions");
         if spec.get("manualSelector") == Some(&Value::Bool(true)) {
             return;
         }
-        keep(spec, live, "selector");
+        preserve(spec, live, "selector");
         let labels = live
             .get("template")
             .and_then(|template| template.get("metadata")?.get("labels")?.as_object());
@@ -40,16 +40,17 @@ impl Rule for Job {
             && GENERATED_LABELS.iter().any(|key| labels.contains_key(*key))
             && let Some(template) = object(spec, "template")
             && let Some(metadata) = entries(template, "metadata")
-            && let Some(wanted) = entries(metadata, "labels")
+            && let Some(desired) = entries(metadata, "labels")
         {
             for key in GENERATED_LABELS {
-                keep(wanted, labels, key);
+                preserve(desired, labels, key);
             }
         }
     }
 
-    /// Nothing can be taken from the template, so that there is nothing to try.
-    fn is_applied(&self, _live: &Object, _wanted: &Object, known: Option<bool>) -> bool {
+    /// Defaults to applied: fields cannot be removed from the template, so an update would not
+    /// help.
+    fn is_applied(&self, _live: &Object, _desired: &Object, known: Option<bool>) -> bool {
         known.unwrap_or(true)
     }
 }
@@ -60,33 +61,33 @@ mod tests {
 
     use super::*;
 
-    fn kept(wanted: &Value, live: &Value) -> Value {
-        let mut wanted = wanted.as_object().unwrap().clone();
-        Job.keep(&mut wanted, live.as_object().unwrap());
-        wanted.into()
+    fn kept(desired: &Value, live: &Value) -> Value {
+        let mut desired = desired.as_object().unwrap().clone();
+        Job.preserve(&mut desired, live.as_object().unwrap());
+        desired.into()
     }
 
     #[test]
-    fn what_the_cluster_has_set_for_good_stays() {
+    fn generated_immutable_fields_are_preserved() {
         let labels = json!({"job-name": "pi", "controller-uid": "u"});
         let live = json!({"spec": {"completions": 1, "parallelism": 1,
             "selector": {"matchLabels": {"controller-uid": "u"}},
             "template": {"metadata": {"labels": labels}}}});
-        let wanted = json!({"spec": {"parallelism": 2, "template": {}}});
+        let desired = json!({"spec": {"parallelism": 2, "template": {}}});
         let mut expected = live.clone();
         expected["spec"]["parallelism"] = 2.into();
-        assert_eq!(kept(&wanted, &live), expected);
-        let given = json!({"spec": {"completions": 5, "template": {}}});
-        assert_eq!(kept(&given, &live)["spec"]["completions"], 5);
+        assert_eq!(kept(&desired, &live), expected);
+        let explicit = json!({"spec": {"completions": 5, "template": {}}});
+        assert_eq!(kept(&explicit, &live)["spec"]["completions"], 5);
     }
 
     #[test]
-    fn a_selector_by_hand_is_taken_as_it_is() {
+    fn a_manual_selector_is_not_merged() {
         let live = json!({"spec": {"completions": 1, "selector": {"matchLabels": {"a": "b"}},
             "template": {"metadata": {"labels": {"a": "b", "job-name": "pi"}}}}});
-        let wanted = json!({"spec": {"manualSelector": true, "template": {}}});
-        let mut expected = wanted.clone();
+        let desired = json!({"spec": {"manualSelector": true, "template": {}}});
+        let mut expected = desired.clone();
         expected["spec"]["completions"] = 1.into();
-        assert_eq!(kept(&wanted, &live), expected);
+        assert_eq!(kept(&desired, &live), expected);
     }
 }

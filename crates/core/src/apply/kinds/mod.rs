@@ -1,22 +1,22 @@
-//! What is the manifest's, what is the cluster's and what cannot be changed, by kind.
+//! Per-kind rules: which fields the manifest owns, which the cluster owns, and which are immutable.
 //!
-//! | Kind | An existing object |
+//! | Kind | Handling of an existing object |
 //! | --- | --- |
 //! | Namespace, ServiceAccount, Pod | only its metadata is merged |
-//! | ConfigMap, Secret | every entry is the manifest's, save for those that the cluster writes |
-//! | Service | addresses and ports that the cluster assigned stay |
-//! | Role, ClusterRole and their bindings | every rule and subject is the manifest's |
-//! | NetworkPolicy, PodDisruptionBudget, ValidatingAdmissionPolicy and its binding, CustomResourceDefinition | the spec is the manifest's |
-//! | ValidatingWebhookConfiguration, MutatingWebhookConfiguration | the webhooks are the manifest's, save for the CA that the cluster writes |
-//! | StorageClass, CSIDriver | as above; made anew where an update would be refused |
-//! | Job, PersistentVolume, PersistentVolumeClaim | what the cluster filled in stays |
-//! | all others | has what the manifest asks for |
+//! | ConfigMap, Secret | the manifest owns every entry, except those that the cluster writes |
+//! | Service | addresses and ports assigned by the cluster are preserved |
+//! | Role, ClusterRole and their bindings | the manifest owns every rule and subject |
+//! | NetworkPolicy, PodDisruptionBudget, ValidatingAdmissionPolicy and its binding, CustomResourceDefinition | the manifest owns the spec |
+//! | ValidatingWebhookConfiguration, MutatingWebhookConfiguration | the manifest owns the webhooks, except for an injected CA bundle |
+//! | StorageClass, CSIDriver | the manifest owns the content; recreated if an update would be rejected |
+//! | Job, PersistentVolume, PersistentVolumeClaim | fields filled in by the cluster are preserved |
+//! | all others | must contain every field of the manifest |
 //!
-//! Of the others, upstream has rules for ServiceMonitor, PrometheusRule, Prometheus, Alertmanager
-//! and VolumeSnapshotClass, which replace what the general rule replaces.
+//! Upstream also has rules for ServiceMonitor, PrometheusRule, Prometheus, Alertmanager and
+//! VolumeSnapshotClass. They replace the same fields as the general rule.
 //!
-//! Differs from upstream: with those rules upstream creates orphans with an owner reference whose
-//! uid ends in `-`. Here a reference is written or removed, whatever the kind.
+//! Differs from upstream: those rules create orphaned objects with an owner reference whose UID
+//! ends in `-`. Here the reference is either written or removed, for every kind.
 
 mod config_map;
 mod custom_resource_definition;
@@ -32,12 +32,12 @@ mod storage;
 mod volumes;
 mod webhooks;
 
-pub(super) use fields::{Object, keep};
+pub(super) use fields::{Object, preserve};
 pub(super) use rule::Rule;
 
 use crate::manifest::Gvk;
 
-/// The rule for a kind.
+/// Returns the rule for a kind.
 pub(super) fn rule_for(gvk: Gvk<'_>) -> &'static dyn Rule {
     match (gvk.group, gvk.kind) {
         ("", "Namespace" | "ServiceAccount" | "Pod") => &MetadataOnly,
@@ -75,15 +75,15 @@ struct General;
 
 impl Rule for General {}
 
-/// Content is written once, on creation: it cannot be changed or is filled in by the cluster.
+/// Content is only written on creation, because it is immutable or filled in by the cluster.
 #[derive(Debug)]
 struct MetadataOnly;
 
 impl Rule for MetadataOnly {
-    fn keep(&self, wanted: &mut Object, live: &Object) {
-        wanted.retain(|field, _| field == "metadata");
+    fn preserve(&self, desired: &mut Object, live: &Object) {
+        desired.retain(|field, _| field == "metadata");
         for field in live.keys() {
-            keep(wanted, live, field);
+            preserve(desired, live, field);
         }
     }
 }

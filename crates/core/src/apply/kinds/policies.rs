@@ -1,4 +1,4 @@
-//! Policies: what somebody adds to the spec on the cluster is taken away again.
+//! Policies: spec fields added on the cluster are removed.
 
 use serde_json::{Value, json};
 
@@ -18,7 +18,7 @@ impl Rule for NetworkPolicy {
             return;
         };
         fill(spec, "podSelector", json!({}));
-        // A policy that has rules for traffic that leaves applies to it.
+        // The server adds the `Egress` type if the policy has egress rules.
         let egress = spec.get("egress").and_then(Value::as_array);
         let types = match egress {
             Some(rules) if !rules.is_empty() => json!(["Ingress", "Egress"]),
@@ -57,7 +57,7 @@ impl Rule for AdmissionPolicy {
         let Some(spec) = object(policy, "spec") else {
             return;
         };
-        // A binding has none; on both sides it does not count.
+        // Bindings lack this field. Filling it in on both sides does not affect the comparison.
         fill(spec, "failurePolicy", "Fail");
         for field in ["matchConstraints", "matchResources"] {
             let Some(criteria) = object(spec, field) else {
@@ -73,7 +73,7 @@ impl Rule for AdmissionPolicy {
     }
 }
 
-/// What admission policies and webhooks have in common.
+/// Fills in the defaults shared by admission policies and webhooks.
 pub(super) fn fill_match_defaults(criteria: &mut Object) {
     fill(criteria, "matchPolicy", "Equivalent");
     fill(criteria, "namespaceSelector", json!({}));

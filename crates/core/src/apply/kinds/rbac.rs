@@ -1,4 +1,4 @@
-//! Roles and their bindings: rights that somebody adds on the cluster are taken away again.
+//! Roles and their bindings: permissions added on the cluster are removed.
 
 use serde_json::Value;
 
@@ -8,7 +8,7 @@ use crate::apply::ApplyError;
 
 const GROUP: &str = "rbac.authorization.k8s.io";
 
-/// Role: every rule is the manifest's.
+/// Role: the manifest owns every rule.
 #[derive(Debug)]
 pub(super) struct Role;
 
@@ -18,18 +18,18 @@ impl Rule for Role {
     }
 }
 
-/// ClusterRole: as Role, unless the cluster gathers the rules from other roles.
+/// ClusterRole: like Role, unless its rules are aggregated from other roles.
 #[derive(Debug)]
 pub(super) struct ClusterRole;
 
 impl Rule for ClusterRole {
-    fn keep(&self, wanted: &mut Object, live: &Object) {
-        if wanted.get("aggregationRule").is_none_or(Value::is_null) {
+    fn preserve(&self, desired: &mut Object, live: &Object) {
+        if desired.get("aggregationRule").is_none_or(Value::is_null) {
             return;
         }
         match live.get("rules") {
-            Some(rules) => wanted.insert("rules".into(), rules.clone()),
-            None => wanted.remove("rules"),
+            Some(rules) => desired.insert("rules".into(), rules.clone()),
+            None => desired.remove("rules"),
         };
     }
 
@@ -38,13 +38,13 @@ impl Rule for ClusterRole {
     }
 }
 
-/// RoleBinding and ClusterRoleBinding. The role of a binding cannot be changed; an update that
-/// tries is sent all the same, so that the server's text tells the user.
+/// RoleBinding and ClusterRoleBinding. `roleRef` is immutable, but an update that changes it is
+/// still sent, so that the user sees the server's error.
 #[derive(Debug)]
 pub(super) struct Binding;
 
 impl Rule for Binding {
-    /// Sets the API groups, of which there is but one choice.
+    /// Sets the API groups, each of which has only one valid value.
     fn prepare(&self, manifest: &mut Object) -> Result<(), ApplyError> {
         if let Some(Value::Object(role)) = manifest.get_mut("roleRef") {
             role.insert("apiGroup".into(), GROUP.into());

@@ -7,60 +7,59 @@ use crate::apply::ApplyError;
 use crate::apply::contains::contains;
 use crate::apply::same::same;
 
-/// Fields outside the content.
-const HEADER: [&str; 4] = ["apiVersion", "kind", "metadata", "status"];
+/// Top-level fields that do not count as content.
+const NON_CONTENT_FIELDS: [&str; 4] = ["apiVersion", "kind", "metadata", "status"];
 
-/// How objects of a kind are compared and replaced. Kinds with needs of their own overrule parts
-/// of the general rule.
+/// The rule for comparing and updating objects of one kind. The default methods implement the
+/// general rule.
 pub(in crate::apply) trait Rule: Debug + Sync {
-    /// Brings a manifest into the form in which it is compared and sent.
+    /// Normalizes a manifest before it is compared and sent.
     fn prepare(&self, _manifest: &mut Object) -> Result<(), ApplyError> {
         Ok(())
     }
 
-    /// Takes over from the live object what is not the manifest's to say.
-    fn keep(&self, _wanted: &mut Object, _live: &Object) {}
+    /// Copies fields that the cluster owns from the live object.
+    fn preserve(&self, _desired: &mut Object, _live: &Object) {}
 
-    /// The fields that are as the manifest says and nothing else: what is added there is drift.
-    /// In all other fields, what the manifest does not mention may be anything.
+    /// Returns the fields that must match the manifest exactly. Additions to them are drift.
+    /// Additions to other fields are ignored.
     fn owned(&self) -> &'static [&'static str] {
         &[]
     }
 
-    /// Fills in the owned fields what a server fills in, so that the manifest and the object
-    /// compare. It is not sent: a default that a server has and this does not know costs one write
-    /// that changes nothing each time that an agent starts.
+    /// Fills server defaults into the owned fields, for comparison only. A default missing here
+    /// costs one no-op write each time the agent starts.
     fn fill_defaults(&self, _object: &mut Object) {}
 
-    /// Whether what is wanted was applied before, so that what the manifest does not mention is
-    /// not left from an earlier manifest. `known` is what the agent knows, if anything.
-    fn is_applied(&self, _live: &Object, _wanted: &Object, known: Option<bool>) -> bool {
+    /// Returns whether this manifest was applied before, in which case extra fields are not left
+    /// over from an earlier one. `known` is the answer from the agent's history, if any.
+    fn is_applied(&self, _live: &Object, _desired: &Object, known: Option<bool>) -> bool {
         known.unwrap_or(false)
     }
 
-    /// Whether the live object has the content that is wanted: all of it, and if it was not
-    /// `applied` before, nothing else.
-    fn is_current(&self, live: &Object, wanted: &Object, applied: bool) -> bool {
+    /// Returns whether the live object has all the desired content. Unless the manifest was
+    /// `applied` before, it must also have nothing else.
+    fn is_current(&self, live: &Object, desired: &Object, applied: bool) -> bool {
         let owned = self.owned();
-        owned_fields_are_same(self, live, wanted)
+        owned_fields_match(self, live, desired)
             && if applied {
-                has_what_is_asked_for(live, wanted, owned)
+                contains_desired_fields(live, desired, owned)
             } else {
-                rest_is_equal(live, wanted, owned)
+                other_fields_match(live, desired, owned)
             }
     }
 
-    /// Whether the server would refuse to change the live object, whose content is not current,
-    /// and deleting and creating it is what users of the kind expect.
-    fn must_recreate(&self, _live: &Object, _wanted: &Object) -> bool {
+    /// Returns whether an outdated object must be deleted and recreated. This is the case if the
+    /// server would reject the update and users of the kind expect recreation.
+    fn must_recreate(&self, _live: &Object, _desired: &Object) -> bool {
         false
     }
 }
 
-pub(super) fn owned_fields_are_same(
+pub(super) fn owned_fields_match(
     rule: &(impl Rule + ?Sized),
     live: &Object,
-    wanted: &Object,
+    desired: &Object,
 ) -> bool {
     let owned = rule.owned();
     let filled = |object: &Object| {
@@ -76,26 +75,26 @@ pub(super) fn owned_fields_are_same(
     if owned.is_empty() {
         return true;
     }
-    let (live, wanted) = (filled(live), filled(wanted));
+    let (live, desired) = (filled(live), filled(desired));
     owned
         .iter()
-        .all(|field| same(field, live.get(*field), wanted.get(*field)))
+        .all(|field| same(field, live.get(*field), desired.get(*field)))
 }
 
 fn is_content(field: &str, except: &[&str]) -> bool {
-    !HEADER.contains(&field) && !except.contains(&field)
+    !NON_CONTENT_FIELDS.contains(&field) && !except.contains(&field)
 }
 
-pub(super) fn has_what_is_asked_for(live: &Object, wanted: &Object, except: &[&str]) -> bool {
-    wanted
+pub(super) fn contains_desired_fields(live: &Object, desired: &Object, except: &[&str]) -> bool {
+    desired
         .iter()
         .filter(|(field, _)| is_content(field, except))
         .all(|(field, value)| contains(live.get(field), value))
 }
 
-pub(super) fn rest_is_equal(live: &Object, wanted: &Object, except: &[&str]) -> bool {
+pub(super) fn other_fields_match(live: &Object, desired: &Object, except: &[&str]) -> bool {
     live.keys()
-        .chain(wanted.keys())
+        .chain(desired.keys())
         .filter(|field| is_content(field, except))
-        .all(|field| live.get(field) == wanted.get(field))
+        .all(|field| live.get(field) == desired.get(field))
 }

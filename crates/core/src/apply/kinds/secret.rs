@@ -1,21 +1,20 @@
-//! Secret: every entry is the manifest's, save for tokens that the cluster writes.
+//! Secret: the manifest owns every entry, except for tokens that the cluster writes.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 
-use super::fields::{Object, entries, fill, keep};
+use super::fields::{Object, entries, fill, preserve};
 use super::rule::Rule;
 use crate::apply::ApplyError;
 
-/// The type that a Secret without one has.
+/// Default Secret type.
 const OPAQUE: &str = "Opaque";
 
-/// Into a Secret of this type the cluster writes a token, beside what the manifest has.
+/// Type of Secret to which the cluster adds a token.
 const SERVICE_ACCOUNT_TOKEN: &str = "kubernetes.io/service-account-token";
 
-/// The type of a Secret cannot be changed, and no entry of an immutable one can: such a Secret is
-/// made anew.
+/// A Secret is recreated if its type changes, or if it is immutable and its content changes.
 #[derive(Debug)]
 pub(super) struct Secret;
 
@@ -24,18 +23,18 @@ impl Rule for Secret {
         fold_string_data(manifest)
     }
 
-    fn keep(&self, wanted: &mut Object, live: &Object) {
-        keep(wanted, live, "immutable");
-        if secret_type(wanted) != secret_type(live) {
+    fn preserve(&self, desired: &mut Object, live: &Object) {
+        preserve(desired, live, "immutable");
+        if secret_type(desired) != secret_type(live) {
             return;
         }
-        keep(wanted, live, "type");
-        if secret_type(wanted) == SERVICE_ACCOUNT_TOKEN
-            && let Some(Value::Object(known)) = live.get("data")
-            && let Some(data) = entries(wanted, "data")
+        preserve(desired, live, "type");
+        if secret_type(desired) == SERVICE_ACCOUNT_TOKEN
+            && let Some(Value::Object(existing)) = live.get("data")
+            && let Some(data) = entries(desired, "data")
         {
-            for key in known.keys() {
-                keep(data, known, key);
+            for key in existing.keys() {
+                preserve(data, existing, key);
             }
         }
     }
@@ -48,8 +47,8 @@ impl Rule for Secret {
         fill(object, "type", OPAQUE);
     }
 
-    fn must_recreate(&self, live: &Object, wanted: &Object) -> bool {
-        secret_type(live) != secret_type(wanted)
+    fn must_recreate(&self, live: &Object, desired: &Object) -> bool {
+        secret_type(live) != secret_type(desired)
             || live.get("immutable") == Some(&Value::Bool(true))
     }
 }
@@ -61,10 +60,10 @@ fn secret_type(secret: &Object) -> &str {
     }
 }
 
-/// The server never shows `stringData`; to compare, it has to be where the server puts it. What is
-/// not made of texts stays as it is, for the server to refuse.
+/// Moves `stringData` into `data` for comparison, as the server does. Malformed values are left for
+/// the server to reject.
 fn fold_string_data(secret: &mut Object) -> Result<(), ApplyError> {
-    let Some(texts) = secret.get("stringData").and_then(Value::as_object) else {
+    let Some(string_data) = secret.get("stringData").and_then(Value::as_object) else {
         return Ok(());
     };
     let mut data = match secret.get("data") {
@@ -72,12 +71,12 @@ fn fold_string_data(secret: &mut Object) -> Result<(), ApplyError> {
         Some(Value::Object(data)) => data.clone(),
         Some(_) => return Ok(()),
     };
-    for (key, text) in texts {
+    for (key, text) in string_data {
         let Some(text) = text.as_str() else {
             return Ok(());
         };
         let encoded = Value::from(STANDARD.encode(text));
-        if data.get(key).is_some_and(|known| *known != encoded) {
+        if data.get(key).is_some_and(|existing| *existing != encoded) {
             return Err(ApplyError::SecretDataConflict { key: key.clone() });
         }
         data.insert(key.clone(), encoded);

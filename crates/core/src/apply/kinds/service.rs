@@ -1,18 +1,18 @@
-//! Service: addresses and ports that the cluster assigned stay.
+//! Service: addresses and ports assigned by the cluster are preserved.
 
 use std::collections::HashMap;
 
 use serde_json::{Map, Value};
 
-use super::fields::{Object, keep};
-use super::rule::{Rule, has_what_is_asked_for, rest_is_equal};
+use super::fields::{Object, preserve};
+use super::rule::{Rule, contains_desired_fields, other_fields_match};
 use super::spec_hash::{self, Spec};
 use crate::apply::ApplyError;
 
-/// Differs from upstream: upstream writes the spec when the hash of the manifest's spec (which it
-/// keeps in an annotation, as we do), the selector or the type differ, so that a port which is
-/// changed or removed on the cluster is never repaired. Here it is repaired like everything that
-/// the manifest asks for. What others add beside that stays, as upstream.
+/// Differs from upstream: upstream writes the spec only if the spec hash annotation, the selector
+/// or the type differs. It never repairs a port that was changed or removed on the cluster. Here
+/// ports are repaired like any other field of the manifest. As upstream does, we set the annotation
+/// and keep fields that others add.
 #[derive(Debug)]
 pub(super) struct Service;
 
@@ -22,32 +22,32 @@ impl Rule for Service {
         Ok(())
     }
 
-    fn keep(&self, wanted: &mut Object, live: &Object) {
-        if let Some(Value::Object(spec)) = wanted.get_mut("spec")
+    fn preserve(&self, desired: &mut Object, live: &Object) {
+        if let Some(Value::Object(spec)) = desired.get_mut("spec")
             && let Some(Value::Object(live)) = live.get("spec")
         {
-            keep_assigned(spec, live);
+            preserve_assigned(spec, live);
         }
     }
 
-    fn is_applied(&self, live: &Object, wanted: &Object, known: Option<bool>) -> bool {
-        let recorded = spec_hash::is_recorded(live, wanted);
+    fn is_applied(&self, live: &Object, desired: &Object, known: Option<bool>) -> bool {
+        let recorded = spec_hash::matches_recorded(live, desired);
         recorded.or(known).unwrap_or(false)
     }
 
-    fn is_current(&self, live: &Object, wanted: &Object, applied: bool) -> bool {
-        let same = |field: fn(&Object) -> Option<&Value>| field(live) == field(wanted);
+    fn is_current(&self, live: &Object, desired: &Object, applied: bool) -> bool {
+        let same = |field: fn(&Object) -> Option<&Value>| field(live) == field(desired);
         if applied {
             same(selector)
-                && service_type(live) == service_type(wanted)
-                && has_what_is_asked_for(live, wanted, &[])
+                && service_type(live) == service_type(desired)
+                && contains_desired_fields(live, desired, &[])
         } else {
-            rest_is_equal(live, wanted, &[])
+            other_fields_match(live, desired, &[])
         }
     }
 }
 
-/// What selects the pods; `None` if nothing does.
+/// Returns the pod selector, or `None` if it is missing or empty.
 fn selector(service: &Object) -> Option<&Value> {
     let selector = service.get("spec")?.get("selector")?;
     let is_empty = selector.is_null() || selector.as_object().is_some_and(Map::is_empty);
@@ -59,7 +59,7 @@ fn service_type(service: &Object) -> &str {
     spec.map_or(CLUSTER_IP, spec_type)
 }
 
-/// The type that a Service without one has.
+/// Default Service type.
 const CLUSTER_IP: &str = "ClusterIP";
 
 fn spec_type(spec: &Object) -> &str {
@@ -69,29 +69,29 @@ fn spec_type(spec: &Object) -> &str {
     }
 }
 
-/// Copies what the cluster has assigned to a Service and the manifest leaves open; an update
-/// without it would be refused or would assign anew.
-fn keep_assigned(spec: &mut Object, live: &Object) {
-    let (wanted, was) = (spec_type(spec).to_owned(), spec_type(live));
-    if wanted == "ExternalName" || was == "ExternalName" {
+/// Copies fields that the cluster assigned and the manifest leaves unset. Without them, the server
+/// would reject the update or assign new values.
+fn preserve_assigned(spec: &mut Object, live: &Object) {
+    let (desired, current) = (spec_type(spec).to_owned(), spec_type(live));
+    if desired == "ExternalName" || current == "ExternalName" {
         return;
     }
-    // The list begins with the single address: one without the other would contradict it.
+    // `clusterIPs` must start with `clusterIP`, so copy both or neither.
     if !spec.contains_key("clusterIP") && !spec.contains_key("clusterIPs") {
-        keep(spec, live, "clusterIP");
-        keep(spec, live, "clusterIPs");
+        preserve(spec, live, "clusterIP");
+        preserve(spec, live, "clusterIPs");
     }
-    keep(spec, live, "ipFamilies");
-    keep(spec, live, "ipFamilyPolicy");
-    if wanted == "ClusterIP" {
+    preserve(spec, live, "ipFamilies");
+    preserve(spec, live, "ipFamilyPolicy");
+    if desired == "ClusterIP" {
         return;
     }
-    if wanted == "LoadBalancer"
+    if desired == "LoadBalancer"
         && spec
             .get("externalTrafficPolicy")
             .is_some_and(|p| p == "Local")
     {
-        keep(spec, live, "healthCheckNodePort");
+        preserve(spec, live, "healthCheckNodePort");
     }
     let Some(Value::Array(live_ports)) = live.get("ports") else {
         return;
@@ -103,12 +103,12 @@ fn keep_assigned(spec: &mut Object, live: &Object) {
     let ports = spec.get_mut("ports").and_then(Value::as_array_mut);
     for port in ports.into_iter().flatten().filter_map(Value::as_object_mut) {
         if let Some(assigned) = known.get(&port_identity(port)) {
-            keep(port, assigned, "nodePort");
+            preserve(port, assigned, "nodePort");
         }
     }
 }
 
-/// What makes two ports of a Service the same one.
+/// Returns the key that identifies a Service port.
 fn port_identity(port: &Object) -> (Option<i64>, &str) {
     (
         port.get("port").and_then(Value::as_i64),

@@ -1,9 +1,8 @@
-//! The hash of a manifest's spec that upstream leaves in an annotation of Services and CSIDrivers.
+//! The spec hash that upstream stores in an annotation on Services and CSIDrivers.
 //!
-//! It is over the JSON that Go writes for the typed spec: fields in the order of the Go struct,
-//! unknown ones dropped, empty ones left out, `<`, `>` and `&` escaped. With the same hash, an
-//! object that upstream's agent has applied needs no write when this one takes over, and vice
-//! versa.
+//! The hash covers the JSON that Go writes for the typed spec: fields in struct order, unknown and
+//! empty fields omitted, and `<`, `>` and `&` escaped. Because the hashes match, either agent can
+//! take over the other's objects without a write.
 
 use std::fmt::Write as _;
 
@@ -11,9 +10,9 @@ use muster_apimachinery::go_format::write_json;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use super::fields::{Object, entries, metadata_text};
+use super::fields::{Object, entries, metadata_value};
 
-/// Where the hash is (`openshift/library-go`: `resourceapply.SetSpecHashAnnotation`).
+/// Annotation that holds the hash (`openshift/library-go`: `resourceapply.SetSpecHashAnnotation`).
 const ANNOTATION: &str = "operator.openshift.io/spec-hash";
 
 /// The types whose spec is hashed.
@@ -24,25 +23,25 @@ pub(super) enum Spec {
 }
 
 /// A field of a Go struct, and how its value is written.
-type Field = (&'static str, Kind);
+type Field = (&'static str, Encoding);
 
 #[derive(Debug, Clone, Copy)]
-enum Kind {
-    /// Left out when it is the zero value of its type.
+enum Encoding {
+    /// Omitted if it has its type's zero value.
     OmitEmpty,
-    /// Left out when it is not there.
+    /// Omitted if absent.
     Pointer,
-    /// A number, 0 if it is not there.
+    /// A number that defaults to 0.
     Number,
-    /// A text, empty if it is not there.
+    /// A string that defaults to empty.
     Text,
     /// A struct behind a pointer.
     Struct(&'static [Field]),
-    /// A list of structs, left out when it is empty.
+    /// A list of structs, omitted if empty.
     Structs(&'static [Field]),
 }
 
-use Kind::{Number, OmitEmpty, Pointer, Struct, Structs, Text};
+use Encoding::{Number, OmitEmpty, Pointer, Struct, Structs, Text};
 
 /// `k8s.io/api/core/v1.ServiceSpec`.
 const SERVICE: [Field; 20] = [
@@ -97,8 +96,8 @@ const CSI_DRIVER: [Field; 9] = [
     ("nodeAllocatableUpdatePeriodSeconds", Pointer),
 ];
 
-/// Writes the hash of the manifest's spec into its annotations. What is no spec is left to the
-/// server to refuse.
+/// Adds the spec hash to the manifest's annotations. A malformed spec is left for the server to
+/// reject.
 pub(super) fn annotate(manifest: &mut Object, spec: Spec) {
     let fields: &[Field] = match spec {
         Spec::Service => &SERVICE,
@@ -120,10 +119,10 @@ pub(super) fn annotate(manifest: &mut Object, spec: Spec) {
     }
 }
 
-/// Whether the live object carries the hash of what is wanted; `None` if it carries none.
-pub(super) fn is_recorded(live: &Object, wanted: &Object) -> Option<bool> {
-    let hash = |object| metadata_text(object, "annotations", ANNOTATION);
-    hash(live).map(|recorded| hash(wanted) == Some(recorded))
+/// Returns whether the live object has the desired hash, or `None` if it has no hash.
+pub(super) fn matches_recorded(live: &Object, desired: &Object) -> Option<bool> {
+    let hash = |object| metadata_value(object, "annotations", ANNOTATION);
+    hash(live).map(|recorded| hash(desired) == Some(recorded))
 }
 
 fn hex(bytes: &[u8]) -> String {
@@ -134,13 +133,13 @@ fn hex(bytes: &[u8]) -> String {
     text
 }
 
-/// Writes an object as Go writes the struct of these fields.
+/// Serializes `object` the way Go serializes a struct with these fields.
 fn write_struct(out: &mut String, object: &Object, fields: &[Field]) {
-    let open = out.len();
-    for (name, kind) in fields {
+    let start = out.len();
+    for (name, encoding) in fields {
         let value = object.get(*name).filter(|value| !value.is_null());
         let mut field = String::new();
-        match (kind, value) {
+        match (encoding, value) {
             (Number, None) => field.push('0'),
             (Text, None) => field.push_str("\"\""),
             (OmitEmpty | Structs(_), Some(value)) if is_zero(value) => {}
@@ -152,11 +151,11 @@ fn write_struct(out: &mut String, object: &Object, fields: &[Field]) {
             (_, None) => {}
         }
         if !field.is_empty() {
-            out.push(if out.len() == open { '{' } else { ',' });
+            out.push(if out.len() == start { '{' } else { ',' });
             let _ = write!(out, "\"{name}\":{field}");
         }
     }
-    out.push_str(if out.len() == open { "{}" } else { "}" });
+    out.push_str(if out.len() == start { "{}" } else { "}" });
 }
 
 fn write_structs(out: &mut String, items: &[Value], fields: &[Field]) {
@@ -215,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_spec_has_no_hash() {
+    fn a_malformed_spec_gets_no_hash() {
         let manifest = json!({"spec": "text", "metadata": {"name": "a"}});
         let mut annotated = manifest.as_object().unwrap().clone();
         annotate(&mut annotated, Spec::Service);

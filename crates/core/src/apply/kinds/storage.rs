@@ -1,19 +1,19 @@
-//! StorageClass and CSIDriver: most of them cannot be changed, so they are made anew.
+//! StorageClass and CSIDriver: most fields are immutable, so changes recreate the object.
 
 use serde_json::json;
 
-use super::fields::{Object, entries, fill, metadata_text, object};
-use super::rule::{Rule, has_what_is_asked_for, owned_fields_are_same, rest_is_equal};
+use super::fields::{Object, entries, fill, metadata_value, object};
+use super::rule::{Rule, contains_desired_fields, other_fields_match, owned_fields_match};
 use super::spec_hash::{self, Spec};
 use crate::apply::ApplyError;
 use crate::apply::same::same;
 
-/// Which class is the default is decided on the cluster, once somebody there has.
+/// Marks the default class. A value already set on the cluster takes precedence.
 const DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
 const REMOVE_DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class-";
 
-/// Fields of a StorageClass that the server never changes.
-const FIXED: [&str; 4] = [
+/// Immutable fields of a StorageClass.
+const IMMUTABLE_FIELDS: [&str; 4] = [
     "provisioner",
     "parameters",
     "reclaimPolicy",
@@ -24,13 +24,13 @@ const FIXED: [&str; 4] = [
 pub(super) struct StorageClass;
 
 impl Rule for StorageClass {
-    fn keep(&self, wanted: &mut Object, live: &Object) {
-        if let Some(decided) = metadata_text(live, "annotations", DEFAULT_CLASS)
-            && let Some(metadata) = entries(wanted, "metadata")
+    fn preserve(&self, desired: &mut Object, live: &Object) {
+        if let Some(is_default) = metadata_value(live, "annotations", DEFAULT_CLASS)
+            && let Some(metadata) = entries(desired, "metadata")
             && let Some(annotations) = entries(metadata, "annotations")
         {
             annotations.remove(REMOVE_DEFAULT_CLASS);
-            annotations.insert(DEFAULT_CLASS.into(), decided.into());
+            annotations.insert(DEFAULT_CLASS.into(), is_default.into());
         }
     }
 
@@ -51,22 +51,22 @@ impl Rule for StorageClass {
         fill(class, "volumeBindingMode", "Immediate");
     }
 
-    fn must_recreate(&self, live: &Object, wanted: &Object) -> bool {
-        let (mut live, mut wanted) = (live.clone(), wanted.clone());
+    fn must_recreate(&self, live: &Object, desired: &Object) -> bool {
+        let (mut live, mut desired) = (live.clone(), desired.clone());
         self.fill_defaults(&mut live);
-        self.fill_defaults(&mut wanted);
-        !FIXED
+        self.fill_defaults(&mut desired);
+        !IMMUTABLE_FIELDS
             .iter()
-            .all(|field| same(field, live.get(*field), wanted.get(*field)))
+            .all(|field| same(field, live.get(*field), desired.get(*field)))
     }
 }
 
-/// The hash in the annotation says which manifest made the driver; what it says is checked all the
-/// same.
+/// The spec hash annotation identifies the manifest that created the driver. The spec is checked
+/// even if the hash matches.
 ///
-/// Differs from upstream: a driver whose annotation is missing or differs, but whose spec does not,
-/// gets the annotation. Upstream makes it anew, and does not repair a spec whose annotation is
-/// right.
+/// Differs from upstream: if the spec matches but the annotation is missing or different, only the
+/// annotation is updated. Upstream recreates the driver, and does not repair a spec whose
+/// annotation matches.
 #[derive(Debug)]
 pub(super) struct CsiDriver;
 
@@ -87,33 +87,34 @@ impl Rule for CsiDriver {
         fill(spec, "attachRequired", true);
         fill(spec, "fsGroupPolicy", "ReadWriteOnceWithFSType");
         fill(spec, "volumeLifecycleModes", json!(["Persistent"]));
-        for off in [
+        for flag in [
             "podInfoOnMount",
             "storageCapacity",
             "requiresRepublish",
             "seLinuxMount",
         ] {
-            fill(spec, off, false);
+            fill(spec, flag, false);
         }
     }
 
-    /// Without a hash, a driver that has what is asked for is left alone.
-    fn is_applied(&self, live: &Object, wanted: &Object, known: Option<bool>) -> bool {
-        let recorded = spec_hash::is_recorded(live, wanted);
+    /// Treats a driver without a hash as applied, so it is left alone if it has the desired fields.
+    fn is_applied(&self, live: &Object, desired: &Object, known: Option<bool>) -> bool {
+        let recorded = spec_hash::matches_recorded(live, desired);
         recorded.or(known).unwrap_or(true)
     }
 
-    /// An unknown default of a newer server must not cost a driver: having what is asked for is
-    /// enough if this manifest made it.
-    fn is_current(&self, live: &Object, wanted: &Object, applied: bool) -> bool {
+    /// Requires only the desired fields if this manifest created the driver. An unknown default
+    /// from a newer server must not cause it to be recreated.
+    fn is_current(&self, live: &Object, desired: &Object, applied: bool) -> bool {
         if applied {
-            has_what_is_asked_for(live, wanted, &[])
+            contains_desired_fields(live, desired, &[])
         } else {
-            owned_fields_are_same(self, live, wanted) && rest_is_equal(live, wanted, self.owned())
+            owned_fields_match(self, live, desired)
+                && other_fields_match(live, desired, self.owned())
         }
     }
 
-    fn must_recreate(&self, _live: &Object, _wanted: &Object) -> bool {
+    fn must_recreate(&self, _live: &Object, _desired: &Object) -> bool {
         true
     }
 }

@@ -1,17 +1,17 @@
-//! Volumes and claims: which belongs to which is the cluster's to say.
+//! Volumes and claims: the cluster decides how they are bound.
 
 use serde_json::Value;
 
-use super::fields::{Object, keep};
+use super::fields::{Object, preserve};
 use super::rule::Rule;
 
-/// Keeps fields of the spec that the cluster fills in and the manifest leaves open.
-fn keep_in_spec(wanted: &mut Object, live: &Object, fields: &[&str]) {
-    if let Some(Value::Object(spec)) = wanted.get_mut("spec")
+/// Preserves spec fields that the cluster fills in and the manifest leaves unset.
+fn preserve_in_spec(desired: &mut Object, live: &Object, fields: &[&str]) {
+    if let Some(Value::Object(spec)) = desired.get_mut("spec")
         && let Some(Value::Object(live)) = live.get("spec")
     {
         for field in fields {
-            keep(spec, live, field);
+            preserve(spec, live, field);
         }
     }
 }
@@ -21,29 +21,30 @@ fn keep_in_spec(wanted: &mut Object, live: &Object, fields: &[&str]) {
 pub(super) struct PersistentVolume;
 
 impl Rule for PersistentVolume {
-    fn keep(&self, wanted: &mut Object, live: &Object) {
-        keep_in_spec(wanted, live, &["claimRef"]);
+    fn preserve(&self, desired: &mut Object, live: &Object) {
+        preserve_in_spec(desired, live, &["claimRef"]);
     }
 }
 
-/// Differs from upstream: upstream's updates take from a claim the volume that it is bound to,
-/// which the server refuses, even if nothing but a label was changed.
+/// Differs from upstream: upstream's updates drop the bound volume from the claim, so the server
+/// rejects them even if only a label changed.
 #[derive(Debug)]
 pub(super) struct PersistentVolumeClaim;
 
 impl Rule for PersistentVolumeClaim {
-    fn keep(&self, wanted: &mut Object, live: &Object) {
+    fn preserve(&self, desired: &mut Object, live: &Object) {
         let assigned = [
             "volumeName",
             "storageClassName",
             "dataSource",
             "dataSourceRef",
         ];
-        keep_in_spec(wanted, live, &assigned);
+        preserve_in_spec(desired, live, &assigned);
     }
 
-    /// Nothing can be taken from the spec of a claim, so that there is nothing to try.
-    fn is_applied(&self, _live: &Object, _wanted: &Object, known: Option<bool>) -> bool {
+    /// Defaults to applied: fields cannot be removed from a claim's spec, so an update would not
+    /// help.
+    fn is_applied(&self, _live: &Object, _desired: &Object, known: Option<bool>) -> bool {
         known.unwrap_or(true)
     }
 }

@@ -1,11 +1,10 @@
-//! Webhook configurations: every webhook is the manifest's, save for the CA that the cluster
-//! injects.
+//! Webhook configurations: the manifest owns every webhook, except for an injected CA bundle.
 
 use std::collections::HashMap;
 
 use serde_json::Value;
 
-use super::fields::{Object, fill, keep, object, object_at, objects};
+use super::fields::{Object, fill, object, object_at, objects, preserve};
 use super::policies::fill_match_defaults;
 use super::rule::Rule;
 
@@ -14,19 +13,20 @@ use super::rule::Rule;
 pub(super) struct Webhooks;
 
 impl Rule for Webhooks {
-    fn keep(&self, wanted: &mut Object, live: &Object) {
-        let known = live.get("webhooks").and_then(Value::as_array);
-        let known = known.into_iter().flatten().filter_map(Value::as_object);
+    fn preserve(&self, desired: &mut Object, live: &Object) {
+        let existing = live.get("webhooks").and_then(Value::as_array);
+        let existing = existing.into_iter().flatten().filter_map(Value::as_object);
         let mut by_name: HashMap<&str, &Object> = HashMap::new();
-        for webhook in known {
+        for webhook in existing {
             by_name.entry(name(webhook)).or_insert(webhook);
         }
-        for webhook in objects(wanted, "webhooks") {
-            let same = by_name.get(name(webhook));
-            if let Some(Value::Object(known)) = same.and_then(|known| known.get("clientConfig"))
+        for webhook in objects(desired, "webhooks") {
+            let matching = by_name.get(name(webhook));
+            if let Some(Value::Object(existing)) =
+                matching.and_then(|existing| existing.get("clientConfig"))
                 && let Some(config) = object(webhook, "clientConfig")
             {
-                keep_ca(config, known);
+                preserve_ca_bundle(config, existing);
             }
         }
     }
@@ -39,7 +39,7 @@ impl Rule for Webhooks {
         for webhook in objects(configuration, "webhooks") {
             fill(webhook, "failurePolicy", "Fail");
             fill(webhook, "timeoutSeconds", 10);
-            // One that validates has none; on both sides it does not count.
+            // Validating webhooks lack this field. Filling it in on both sides is harmless.
             fill(webhook, "reinvocationPolicy", "Never");
             fill_match_defaults(webhook);
             for rule in objects(webhook, "rules") {
@@ -57,11 +57,11 @@ fn name(webhook: &Object) -> &str {
     name.unwrap_or_default()
 }
 
-/// Keeps the CA of a webhook's client if the manifest leaves it open.
-pub(super) fn keep_ca(config: &mut Object, known: &Object) {
-    let is_open = |value: &Value| value.is_null() || *value == "";
-    if config.get("caBundle").is_some_and(is_open) {
+/// Preserves the CA bundle of a webhook's client config if the manifest leaves it unset.
+pub(super) fn preserve_ca_bundle(config: &mut Object, existing: &Object) {
+    let is_unset = |value: &Value| value.is_null() || *value == "";
+    if config.get("caBundle").is_some_and(is_unset) {
         config.remove("caBundle");
     }
-    keep(config, known, "caBundle");
+    preserve(config, existing, "caBundle");
 }

@@ -1,16 +1,16 @@
-//! Whom a server-side apply is in conflict with.
+//! Classifies server-side apply conflicts.
 
-/// Whether all conflicts of an apply by `manager` are with what the same manager wrote by updates.
-/// `causes` are the reasons and messages in the details of the server's answer.
+/// Returns whether an apply by `manager` conflicts only with that manager's own updates. `causes`
+/// are the reasons and messages from the details of the server's response.
 ///
-/// An object that was written by the strategy `Update` belongs to (manager, Update), which for
-/// the server is another owner than (manager, Apply). A work that changes its strategy takes its
-/// own fields over.
-pub fn is_with_own_updates<'a>(
+/// Fields written by the `Update` strategy belong to (manager, Update), which the server treats as
+/// a different owner from (manager, Apply). A work that switches strategy takes over its own
+/// fields.
+pub fn conflicts_only_with_own_updates<'a>(
     manager: &str,
     causes: impl IntoIterator<Item = (&'a str, &'a str)>,
 ) -> bool {
-    // The server names the version only of those that update: `conflict with "m" using v1 at …`.
+    // Only Update entries are reported with a version: `conflict with "m" using v1 at …`.
     let own = format!("conflict with {manager:?} using ");
     let mut causes = causes.into_iter().peekable();
     causes.peek().is_some()
@@ -23,7 +23,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_updates_of_the_same_manager_are_its_own() {
+    fn only_conflicts_with_updates_by_the_same_manager_match() {
         let own = "conflict with \"work-agent\" using apps/v1 at 2026-01-01T00:00:00Z";
         for (messages, expected) in [
             (vec![own], true),
@@ -41,12 +41,12 @@ mod tests {
                 .iter()
                 .map(|message| ("FieldManagerConflict", *message));
             assert_eq!(
-                is_with_own_updates("work-agent", causes),
+                conflicts_only_with_own_updates("work-agent", causes),
                 expected,
                 "{messages:?}"
             );
         }
-        assert!(!is_with_own_updates(
+        assert!(!conflicts_only_with_own_updates(
             "work-agent",
             [("FieldValueInvalid", own)]
         ));

@@ -8,19 +8,19 @@ use thiserror::Error;
 
 use super::jq::{JqError, JqPath};
 use super::removal::{PathToKey, PointerError, remove_pointer, round_trip_doubles};
-use crate::apply::hash::strip_empty;
+use crate::apply::hash::strip_null_timestamps;
 
-/// Most jq expressions of a strategy, each of which may take as many steps as one alone.
+/// Maximum number of jq expressions per strategy. Each has its own step budget.
 pub const MAX_JQ_EXPRESSIONS: usize = 20;
 
-/// Most JSONPaths and JSON pointers of a strategy, each of which may go through the whole object.
+/// Maximum number of JSONPaths and JSON pointers per strategy. Each may traverse the whole object.
 pub const MAX_IGNORED_PATHS: usize = 1_000;
 
-/// So many paths are followed where nobody else waits.
-const FEW_PATHS: usize = 10;
+/// Maximum number of paths to evaluate without moving to a blocking thread.
+const MAX_INLINE_PATHS: usize = 10;
 
-/// Why the fields to ignore cannot be found. The texts begin as upstream's, since they end in a
-/// condition.
+/// A failure to process `ignoreFields`. The messages appear in a condition, so they start with
+/// upstream's wording.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum IgnoreFieldsError {
     /// More than [`MAX_JQ_EXPRESSIONS`].
@@ -35,34 +35,34 @@ pub enum IgnoreFieldsError {
          {MAX_IGNORED_PATHS}"
     )]
     TooManyPaths(usize),
-    /// A JSON pointer to an item that is not there.
+    /// A JSON pointer has an invalid list index.
     #[error("JSON Pointer error in '{pointer}': {source}")]
     Pointer {
         /// The pointer.
         pointer: String,
-        /// What is wrong.
+        /// The cause.
         source: PointerError,
     },
-    /// A jq expression that is none, or that fails.
+    /// A jq expression failed to compile or run.
     #[error("JQ expression error in '{expression}': {source}")]
     Jq {
         /// The expression.
         expression: String,
-        /// What is wrong.
+        /// The cause.
         source: JqError,
     },
-    /// An expression that fails on the live object only. What it says about that is not shown: it
-    /// may hold values that have no place on the hub.
+    /// An expression failed only on the live object. The details are withheld, because they may
+    /// contain values that must not reach the hub.
     #[error("JQ expression error in '{0}': it fails on the object on the managed cluster")]
     OnLiveObject(String),
 }
 
-/// Which of the fields are meant.
+/// A selection of `ignoreFields` entries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ignored {
-    /// Those left alone whenever the object exists (`OnSpokePresent`).
+    /// Fields ignored whenever the object exists (`OnSpokePresent`).
     Always,
-    /// Also those left alone until the manifest changes (`OnSpokeChange`).
+    /// Those, plus fields ignored until the manifest changes (`OnSpokeChange`).
     UntilChange,
 }
 
@@ -70,8 +70,8 @@ pub enum Ignored {
 #[derive(Debug, Default)]
 pub struct IgnoreFields {
     entries: Vec<Entry>,
-    /// Whether any were given, even if they name nothing: the annotation is set then.
-    given: bool,
+    /// Whether there are any entries. If so, the annotation is set even if they match nothing.
+    configured: bool,
 }
 
 #[derive(Debug)]
@@ -85,10 +85,12 @@ struct Entry {
 impl IgnoreFields {
     /// Compiles the paths and expressions of a strategy.
     ///
-    /// As upstream, a JSONPath that is none removes nothing. Differs from upstream: a jq
-    /// expression of an `OnSpokeChange` entry is checked, too, since it is used here.
+    /// As in upstream, an invalid JSONPath removes nothing.
+    ///
+    /// Differs from upstream: jq expressions of `OnSpokeChange` entries are also validated, because
+    /// we use them.
     pub fn compile(config: &ServerSideApplyConfig) -> Result<Self, IgnoreFieldsError> {
-        let count = |of: fn(&IgnoreField) -> usize| config.ignore_fields.iter().map(of).sum();
+        let count = |len: fn(&IgnoreField) -> usize| config.ignore_fields.iter().map(len).sum();
         let expressions: usize = count(|field| field.jq_path_expressions.len());
         if expressions > MAX_JQ_EXPRESSIONS {
             return Err(IgnoreFieldsError::TooManyExpressions(expressions));
@@ -100,61 +102,61 @@ impl IgnoreFields {
         let entries: Result<_, _> = config.ignore_fields.iter().map(Entry::compile).collect();
         Ok(Self {
             entries: entries?,
-            given: !config.ignore_fields.is_empty(),
+            configured: !config.ignore_fields.is_empty(),
         })
     }
 
-    /// Whether the strategy has any.
-    pub fn is_given(&self) -> bool {
-        self.given
+    /// Returns whether the strategy has any `ignoreFields` entries.
+    pub fn is_configured(&self) -> bool {
+        self.configured
     }
 
-    /// Whether finding the fields may take long enough to be done aside.
+    /// Returns whether evaluation may be slow enough to need a blocking thread.
     pub fn is_costly(&self) -> bool {
         let paths = |entry: &Entry| entry.paths.len() + entry.pointers.len();
         self.entries
             .iter()
             .any(|entry| !entry.expressions.is_empty())
-            || self.entries.iter().map(paths).sum::<usize>() > FEW_PATHS
+            || self.entries.iter().map(paths).sum::<usize>() > MAX_INLINE_PATHS
     }
 
     /// Removes the fields from a manifest.
     pub fn remove(&self, manifest: &mut Value, ignored: Ignored) -> Result<(), IgnoreFieldsError> {
-        self.meant(ignored)
+        self.active_entries(ignored)
             .try_for_each(|entry| entry.remove(manifest))
     }
 
-    /// Removes the fields from a live object. It may lack what the manifest has, which is no
-    /// error.
+    /// Removes the fields from a live object. Missing fields are not an error.
     pub(super) fn remove_from_live(
         &self,
         live: &mut Value,
         ignored: Ignored,
     ) -> Result<(), IgnoreFieldsError> {
-        self.meant(ignored)
+        self.active_entries(ignored)
             .try_for_each(|entry| entry.remove_from_live(live))
     }
 
-    fn meant(&self, ignored: Ignored) -> impl Iterator<Item = &Entry> {
+    fn active_entries(&self, ignored: Ignored) -> impl Iterator<Item = &Entry> {
         self.entries
             .iter()
             .filter(move |entry| match entry.condition {
                 IgnoreFieldsCondition::OnSpokePresent => true,
                 IgnoreFieldsCondition::OnSpokeChange => ignored == Ignored::UntilChange,
-                // Nobody knows when; that too little is left alone shows, too much does not.
+                // Skip unknown conditions. Ignoring too little gets noticed; ignoring too much does
+                // not.
                 IgnoreFieldsCondition::Unrecognized(_) => false,
             })
     }
 
-    /// What the annotation `open-cluster-management.io/config-spec-hash` says for a manifest: the
-    /// MD5 of the text that Go prints for it, without the fields that are always ignored.
+    /// Returns the value of the `open-cluster-management.io/config-spec-hash` annotation: the MD5
+    /// of the manifest as Go prints it, without the fields that are always ignored.
     ///
-    /// The same digits as upstream's, so that a cluster that is taken over is not written to.
+    /// The hash matches upstream's, so taking over a cluster causes no writes.
     pub fn spec_hash(&self, manifest: &Value) -> Result<String, IgnoreFieldsError> {
         use std::fmt::Write as _; // Writing to a String cannot fail.
 
         let mut remaining = manifest.clone();
-        strip_empty(&mut remaining);
+        strip_null_timestamps(&mut remaining);
         self.remove(&mut remaining, Ignored::Always)?;
         let mut text = "&{".to_owned();
         write_value(&mut text, &remaining, usize::MAX);
@@ -213,7 +215,7 @@ impl Entry {
             path.remove(live);
         }
         for pointer in &self.pointers {
-            // An item that is not there is not to be kept either.
+            // If the item is missing, there is nothing to preserve.
             let _ = remove_pointer(live, pointer);
         }
         for (expression, path) in &self.expressions {

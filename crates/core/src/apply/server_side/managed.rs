@@ -1,11 +1,11 @@
-//! Who owns which fields: `metadata.managedFields`, read as it is.
+//! Field ownership, read directly from `metadata.managedFields`.
 //!
 //! The `fieldsV1` tree is walked in place, next to the object. A key without children owns the
 //! whole value.
 //!
-//! Others write both the fields and the lists, and either may be long. So a list is indexed once by
-//! the keys of its items, and every function here takes time in proportion to the fields and the
-//! values at most (where values are compared whole, times the depth, of which JSON has 127 levels).
+//! Other clients control both the field sets and the lists, and either may be long. Each list is
+//! therefore indexed once by item key, and every function here is linear in the number of fields
+//! and values. Comparing whole values multiplies that by the depth, which is at most 127.
 
 use std::collections::{HashMap, HashSet};
 
@@ -14,8 +14,8 @@ use serde_json::{Map, Value};
 
 use super::removal::entries;
 
-/// The fields that `manager` applied to an object in `api_version`, or in any version if none is
-/// given; `None` if it applied nothing.
+/// Returns the fields that `manager` applied in `api_version`, or in any version if that is `None`.
+/// Returns `None` if it applied nothing.
 pub(super) fn applied_fields<'a>(
     live: &'a Value,
     manager: &str,
@@ -32,13 +32,13 @@ pub(super) fn applied_fields<'a>(
     ours?.get("fieldsV1")?.as_object()
 }
 
-/// Most sets of keys by which the items of one list are told apart. A list has one; fields that
-/// others write could name as many as there are items. Items of further sets are not found.
+/// Maximum number of distinct key sets per list. A list normally has one, but other clients could
+/// write one per item. Items that use further key sets are not matched.
 pub(super) const MAX_KEY_SETS: usize = 8;
 
 /// Returns the element that a key names. Skips `.`, malformed keys, and indexes, which are
 /// meaningless once a list has changed.
-fn element_of(key: &str) -> Option<Element> {
+fn parse_element(key: &str) -> Option<Element> {
     // Very common, so avoid building an error for it.
     if key == "." {
         return None;
@@ -49,7 +49,7 @@ fn element_of(key: &str) -> Option<Element> {
 }
 
 /// Returns the key of a list item in an [`Index`].
-fn identity_of(element: &Element) -> Option<String> {
+fn element_identity(element: &Element) -> Option<String> {
     match element {
         Element::Field(_) | Element::Index(_) => None,
         Element::Key(keys) => Some(item_identity(
@@ -64,7 +64,7 @@ fn item_identity<'k>(keys: impl Iterator<Item = (&'k String, &'k Value)>) -> Str
 
     let mut text = "k:".to_owned();
     for (key, value) in keys {
-        // The quoted form, so that no name can be taken for another name and value.
+        // Quote the name so that the encoding is unambiguous.
         let _ = write!(text, "{key:?}:{value},");
     }
     text
@@ -74,41 +74,42 @@ fn member_identity(value: &Value) -> String {
     format!("v:{value}")
 }
 
-/// The elements among the keys of a node of `fieldsV1`, with what is below them.
+/// Returns the elements of a `fieldsV1` node, each with its children.
 fn elements(fields: &Map<String, Value>) -> Vec<(Element, &Map<String, Value>)> {
     fields
         .iter()
-        .filter_map(|(key, below)| Some((element_of(key)?, below.as_object()?)))
+        .filter_map(|(key, children)| Some((parse_element(key)?, children.as_object()?)))
         .collect()
 }
 
-/// The ways in which the elements of a node tell the items of a list apart.
+/// The schemes by which a node identifies list items: by key fields or by value.
 #[derive(Default)]
-struct Ways {
+struct KeySchemes {
     key_sets: Vec<Vec<String>>,
     members: bool,
 }
 
-impl Ways {
-    fn of<'e>(elements: impl Iterator<Item = &'e Element>) -> Self {
-        let mut ways = Self::default();
+impl KeySchemes {
+    fn new<'e>(elements: impl Iterator<Item = &'e Element>) -> Self {
+        let mut schemes = Self::default();
         for element in elements {
             match element {
                 Element::Field(_) | Element::Index(_) => {}
-                Element::Value(_) => ways.members = true,
+                Element::Value(_) => schemes.members = true,
                 Element::Key(keys) => {
                     let names = keys.iter().map(|(name, _)| name);
                     let known = |set: &Vec<String>| set.iter().eq(names.clone());
-                    if ways.key_sets.len() < MAX_KEY_SETS && !ways.key_sets.iter().any(known) {
-                        ways.key_sets.push(names.cloned().collect());
+                    if schemes.key_sets.len() < MAX_KEY_SETS && !schemes.key_sets.iter().any(known)
+                    {
+                        schemes.key_sets.push(names.cloned().collect());
                     }
                 }
             }
         }
-        ways
+        schemes
     }
 
-    /// What an item is called in each of the ways.
+    /// Returns the identity of `item` under each scheme.
     fn identities<'s>(&'s self, item: &'s Value) -> impl Iterator<Item = String> + 's {
         let by_keys = self.key_sets.iter().filter_map(|set| {
             let pairs: Option<Vec<_>> = set.iter().map(|key| Some((key, item.get(key)?))).collect();
@@ -117,32 +118,32 @@ impl Ways {
         by_keys.chain(self.members.then(|| member_identity(item)))
     }
 
-    /// Indexes the items of a list; anything else has none.
+    /// Indexes the items of a list. Any other value yields an empty index.
     fn index(&self, value: &Value) -> Index {
         let mut index = Index::default();
         for (position, item) in value.as_array().into_iter().flatten().enumerate() {
             for identity in self.identities(item) {
-                // Of two items with the same keys the first is meant.
+                // If two items have the same key, the first wins.
                 index.0.entry(identity).or_insert(position);
             }
         }
         index
     }
 
-    /// Where an item is in an indexed list.
+    /// Returns the position of `item` in an indexed list.
     fn position(&self, item: &Value, index: &Index) -> Option<usize> {
         self.identities(item)
             .find_map(|identity| index.0.get(&identity).copied())
     }
 }
 
-/// Positions of the items of a list by what they are called.
+/// Positions of list items by identity.
 #[derive(Default)]
 struct Index(HashMap<String, usize>);
 
 impl Index {
     fn position(&self, element: &Element) -> Option<usize> {
-        self.0.get(&identity_of(element)?).copied()
+        self.0.get(&element_identity(element)?).copied()
     }
 
     /// Returns the field or item of the indexed `value` that `element` names.
@@ -161,25 +162,25 @@ impl Index {
     }
 }
 
-/// What an object has in the owned fields, in the shape of `fieldsV1`, to be compared.
+/// Extracts the values of the owned fields for comparison, in the shape of `fieldsV1`.
 pub(super) fn extract(fields: &Map<String, Value>, value: &Value) -> Value {
     if fields.is_empty() {
         return value.clone();
     }
     let elements: Vec<_> = fields
         .iter()
-        .filter_map(|(key, below)| Some((key, element_of(key)?, below.as_object())))
+        .filter_map(|(key, children)| Some((key, parse_element(key)?, children.as_object())))
         .collect();
-    let index = Ways::of(elements.iter().map(|(_, element, _)| element)).index(value);
-    let part = |(key, element, below): &(&String, Element, Option<&Map<String, Value>>)| {
+    let index = KeySchemes::new(elements.iter().map(|(_, element, _)| element)).index(value);
+    let part = |(key, element, children): &(&String, Element, Option<&Map<String, Value>>)| {
         let found = index.find(element, value)?;
-        let part = below.map_or_else(|| found.clone(), |below| extract(below, found));
+        let part = children.map_or_else(|| found.clone(), |children| extract(children, found));
         Some(((*key).clone(), part))
     };
     Value::Object(elements.iter().filter_map(part).collect())
 }
 
-/// Whether everything in an applied object is owned. What identifies the object never is.
+/// Returns whether every field of `applied` is owned, apart from identity fields, which never are.
 pub(super) fn covers(fields: &Map<String, Value>, applied: &Value) -> bool {
     let Some(object) = applied.as_object() else {
         return false;
@@ -187,11 +188,11 @@ pub(super) fn covers(fields: &Map<String, Value>, applied: &Value) -> bool {
     object.iter().all(|(field, value)| match field.as_str() {
         "apiVersion" | "kind" => true,
         "metadata" => entries(Some(value)).is_some_and(|metadata| {
-            let below = entries(fields.get(&Element::field(field).text()));
+            let children = entries(fields.get(&Element::field(field).text()));
             metadata.iter().all(|(field, value)| {
                 field == "name"
                     || field == "namespace"
-                    || below.is_some_and(|below| covers_field(below, field, value))
+                    || children.is_some_and(|children| covers_field(children, field, value))
             })
         }),
         field => covers_field(fields, field, value),
@@ -202,7 +203,7 @@ fn covers_field(fields: &Map<String, Value>, field: &str, value: &Value) -> bool
     fields
         .get(&Element::field(field).text())
         .and_then(Value::as_object)
-        .is_some_and(|below| covers_value(below, value))
+        .is_some_and(|children| covers_value(children, value))
 }
 
 fn covers_value(fields: &Map<String, Value>, value: &Value) -> bool {
@@ -214,67 +215,69 @@ fn covers_value(fields: &Map<String, Value>, value: &Value) -> bool {
             .iter()
             .all(|(field, value)| covers_field(fields, field, value)),
         Value::Array(items) => {
-            let list = ListFields::of(fields);
+            let list = ListFields::new(fields);
             items.iter().all(|item| {
                 list.find(item)
-                    .is_some_and(|(_, below)| covers_value(below, item))
+                    .is_some_and(|(_, children)| covers_value(children, item))
             })
         }
         _ => false,
     }
 }
 
-/// The fields of a list, to be found by its items.
+/// The `fieldsV1` elements of a list, indexed by item identity.
 struct ListFields<'f> {
     elements: Vec<(Element, &'f Map<String, Value>)>,
-    ways: Ways,
+    schemes: KeySchemes,
     index: Index,
 }
 
 impl<'f> ListFields<'f> {
-    fn of(fields: &'f Map<String, Value>) -> Self {
+    fn new(fields: &'f Map<String, Value>) -> Self {
         let elements = elements(fields);
-        let ways = Ways::of(elements.iter().map(|(element, _)| element));
+        let schemes = KeySchemes::new(elements.iter().map(|(element, _)| element));
         let named = elements.iter().enumerate();
-        let index = named.filter_map(|(at, (element, _))| Some((identity_of(element)?, at)));
+        let index = named
+            .filter_map(|(position, (element, _))| Some((element_identity(element)?, position)));
         Self {
             index: Index(index.collect()),
-            ways,
+            schemes,
             elements,
         }
     }
 
-    /// The element that an item is, and what is below it.
+    /// Returns the element for `item`, with its children.
     fn find(&self, item: &Value) -> Option<&(Element, &'f Map<String, Value>)> {
-        self.elements.get(self.ways.position(item, &self.index)?)
+        self.elements.get(self.schemes.position(item, &self.index)?)
     }
 }
 
-/// Adds to `target` what is owned in `live` and is gone in `left`, which is `live` without the
-/// ignored fields. So the apply gives up nothing, and takes nothing from others.
+/// Copies owned, ignored fields from `live` to `target`. `stripped` is `live` without the ignored
+/// fields. This way the apply neither releases fields nor takes them from other managers.
 ///
-/// `original` is the whole manifest, for the order of list items: another order would be a change.
-pub(super) fn keep(
+/// `original` is the full manifest. It determines the order of list items, since reordering them
+/// would count as a change.
+pub(super) fn preserve_ignored(
     fields: &Map<String, Value>,
     live: &Value,
-    left: &Value,
+    stripped: &Value,
     original: Option<&Value>,
     target: &mut Value,
 ) {
     let elements = elements(fields);
-    let ways = Ways::of(elements.iter().map(|(element, _)| element));
-    let (in_live, in_left) = (ways.index(live), ways.index(left));
-    let in_original = original.map_or_else(Index::default, |original| ways.index(original));
-    let in_target = ways.index(target);
+    let schemes = KeySchemes::new(elements.iter().map(|(element, _)| element));
+    let (in_live, in_stripped) = (schemes.index(live), schemes.index(stripped));
+    let in_original = original.map_or_else(Index::default, |original| schemes.index(original));
+    let in_target = schemes.index(target);
     let mut missing = Vec::new();
-    for (element, below) in &elements {
+    for (element, children) in &elements {
         let Some(value) = in_live.find(element, live) else {
             continue;
         };
-        match in_left.find(element, left) {
-            None => missing.push((element, owned(below, value))),
+        match in_stripped.find(element, stripped) {
+            None => missing.push((element, owned(children, value))),
             Some(rest) if rest == value => {}
-            Some(rest) if below.is_empty() => {
+            Some(rest) if children.is_empty() => {
                 if let Some(target) = in_target.find_mut(element, target) {
                     restore(value, rest, target);
                 }
@@ -282,10 +285,10 @@ pub(super) fn keep(
             Some(rest) => {
                 let original = original.and_then(|original| in_original.find(element, original));
                 if let Some(target) = in_target.find_mut(element, target) {
-                    keep(below, value, rest, original, target);
+                    preserve_ignored(children, value, rest, original, target);
                 } else {
                     let mut fresh = Value::Null;
-                    keep(below, value, rest, original, &mut fresh);
+                    preserve_ignored(children, value, rest, original, &mut fresh);
                     if !fresh.is_null() {
                         missing.push((element, fresh));
                     }
@@ -296,20 +299,20 @@ pub(super) fn keep(
     let (fields, items): (Vec<_>, Vec<_>) = missing
         .into_iter()
         .partition(|(element, _)| matches!(element, Element::Field(_)));
-    put_fields(fields, target);
-    put_items(items, &ways, &in_original, in_target, target);
+    insert_fields(fields, target);
+    insert_items(items, &schemes, &in_original, in_target, target);
 }
 
-/// The owned part of a value, in the value's own shape.
+/// Returns the owned part of a value, in the value's own shape.
 fn owned(fields: &Map<String, Value>, value: &Value) -> Value {
     if fields.is_empty() {
         return value.clone();
     }
     match value {
         Value::Object(entries) => {
-            let part = |(element, below)| match element {
+            let part = |(element, children)| match element {
                 Element::Field(field) => {
-                    let part = owned(below, entries.get(&field)?);
+                    let part = owned(children, entries.get(&field)?);
                     Some((field, part))
                 }
                 _ => None,
@@ -317,10 +320,10 @@ fn owned(fields: &Map<String, Value>, value: &Value) -> Value {
             Value::Object(elements(fields).into_iter().filter_map(part).collect())
         }
         Value::Array(items) => {
-            let list = ListFields::of(fields);
+            let list = ListFields::new(fields);
             let part = |item| {
-                let (element, below) = list.find(item)?;
-                Some(with_keys(element, owned(below, item)))
+                let (element, children) = list.find(item)?;
+                Some(with_keys(element, owned(children, item)))
             };
             Value::Array(items.iter().filter_map(part).collect())
         }
@@ -328,7 +331,7 @@ fn owned(fields: &Map<String, Value>, value: &Value) -> Value {
     }
 }
 
-/// A part of a list with the keys that name it.
+/// Adds the identifying key fields to a partial list item.
 fn with_keys(element: &Element, mut part: Value) -> Value {
     if let (Element::Key(keys), Some(part)) = (element, part.as_object_mut()) {
         part.extend(
@@ -339,8 +342,8 @@ fn with_keys(element: &Element, mut part: Value) -> Value {
     part
 }
 
-/// Puts fields where they belong, unless they are there: the manifest's own count.
-fn put_fields(fields: Vec<(&Element, Value)>, target: &mut Value) {
+/// Inserts missing fields into `target`. The manifest's own values take precedence.
+fn insert_fields(fields: Vec<(&Element, Value)>, target: &mut Value) {
     if !fields.is_empty() && target.is_null() {
         *target = Value::Object(Map::new());
     }
@@ -354,10 +357,10 @@ fn put_fields(fields: Vec<(&Element, Value)>, target: &mut Value) {
     }
 }
 
-/// Puts items into a list, unless they are there, in the order that the original has them.
-fn put_items(
+/// Inserts missing items into a list, in the order of the original manifest.
+fn insert_items(
     items: Vec<(&Element, Value)>,
-    ways: &Ways,
+    schemes: &KeySchemes,
     in_original: &Index,
     in_target: Index,
     target: &mut Value,
@@ -376,22 +379,22 @@ fn put_items(
     let mut others = Vec::new();
     for (element, part) in items {
         let known = |identity: &String| present.contains(identity);
-        if identity_of(element).as_ref().is_none_or(known) {
+        if element_identity(element).as_ref().is_none_or(known) {
             continue;
         }
         let part = with_keys(element, part);
-        present.extend(ways.identities(&part));
+        present.extend(schemes.identities(&part));
         match in_original.position(element) {
-            Some(place) => placed.push((place, part)),
+            Some(position) => placed.push((position, part)),
             None => others.push(part),
         }
     }
-    placed.sort_by_key(|(place, _)| *place);
+    placed.sort_by_key(|(position, _)| *position);
     let mut placed = placed.into_iter().peekable();
     let mut merged = Vec::with_capacity(target.len() + placed.len() + others.len());
     for item in target.drain(..) {
-        if let Some(place) = ways.position(&item, in_original) {
-            while let Some((_, part)) = placed.next_if(|(other, _)| *other < place) {
+        if let Some(position) = schemes.position(&item, in_original) {
+            while let Some((_, part)) = placed.next_if(|(other, _)| *other < position) {
                 merged.push(part);
             }
         }
@@ -402,31 +405,32 @@ fn put_items(
     *target = merged;
 }
 
-/// Puts back into a value that is owned as a whole what was taken out of it, if the rest of it
-/// still has the same shape.
-fn restore(live: &Value, left: &Value, target: &mut Value) {
-    if target == left {
+/// Restores the ignored parts of an atomically owned value, if the rest still has the same shape.
+fn restore(live: &Value, stripped: &Value, target: &mut Value) {
+    if target == stripped {
         target.clone_from(live);
         return;
     }
-    match (live, left, target) {
-        (Value::Object(live), Value::Object(left), Value::Object(target)) => {
+    match (live, stripped, target) {
+        (Value::Object(live), Value::Object(stripped), Value::Object(target)) => {
             for (key, value) in live {
-                match (left.get(key), target.get_mut(key)) {
+                match (stripped.get(key), target.get_mut(key)) {
                     (None, None) => {
                         target.insert(key.clone(), value.clone());
                     }
-                    (Some(left), Some(target)) if left != value => restore(value, left, target),
+                    (Some(stripped), Some(target)) if stripped != value => {
+                        restore(value, stripped, target);
+                    }
                     _ => {}
                 }
             }
         }
-        (Value::Array(live), Value::Array(left), Value::Array(target))
-            if live.len() == left.len() && live.len() == target.len() =>
+        (Value::Array(live), Value::Array(stripped), Value::Array(target))
+            if live.len() == stripped.len() && live.len() == target.len() =>
         {
-            for ((live, left), target) in live.iter().zip(left).zip(target) {
-                if live != left {
-                    restore(live, left, target);
+            for ((live, stripped), target) in live.iter().zip(stripped).zip(target) {
+                if live != stripped {
+                    restore(live, stripped, target);
                 }
             }
         }
@@ -492,7 +496,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_of_others_do_not_show_in_what_is_owned() {
+    fn changes_to_unowned_fields_are_not_extracted() {
         let fields_json = pod_fields();
         let mut live = pod();
         let before = extract(fields(&fields_json), &live);
@@ -539,39 +543,48 @@ mod tests {
     fn kept(
         fields_json: &Value,
         live: &Value,
-        left: &Value,
+        stripped: &Value,
         original: &Value,
         reduced: &Value,
     ) -> Value {
         let mut target = reduced.clone();
-        keep(fields(fields_json), live, left, Some(original), &mut target);
+        preserve_ignored(
+            fields(fields_json),
+            live,
+            stripped,
+            Some(original),
+            &mut target,
+        );
         target
     }
 
     #[test]
-    fn an_ignored_field_that_is_owned_is_sent_as_it_is() {
+    fn an_owned_ignored_field_is_sent_with_its_live_value() {
         let fields_json = json!({"f:spec": {"f:replicas": {}, "f:x": {}}});
         let live = json!({"spec": {"replicas": 2, "x": 1, "y": 3}});
-        let left = json!({"spec": {"x": 1}});
+        let stripped = json!({"spec": {"x": 1}});
         let original = json!({"spec": {"replicas": 5, "x": 7}});
         let reduced = json!({"spec": {"x": 7}});
         assert_eq!(
-            kept(&fields_json, &live, &left, &original, &reduced),
+            kept(&fields_json, &live, &stripped, &original, &reduced),
             json!({"spec": {"x": 7, "replicas": 2}})
         );
         let foreign = json!({"f:spec": {"f:x": {}}});
-        assert_eq!(kept(&foreign, &live, &left, &original, &reduced), reduced);
-        // Also where the manifest has nothing left to put it in.
-        let none = json!({});
-        let nothing_left = json!({});
         assert_eq!(
-            kept(&fields_json, &live, &nothing_left, &original, &none),
+            kept(&foreign, &live, &stripped, &original, &reduced),
+            reduced
+        );
+        // This also works if the parent is missing from the reduced manifest.
+        let none = json!({});
+        let all_stripped = json!({});
+        assert_eq!(
+            kept(&fields_json, &live, &all_stripped, &original, &none),
             json!({"spec": {"replicas": 2, "x": 1}})
         );
     }
 
     #[test]
-    fn ignored_list_items_stay_in_their_place() {
+    fn ignored_list_items_keep_their_position() {
         let item = |name: &str| json!({".": {}, "f:name": {}, (format!("f:{name}")): {}});
         let fields_json = json!({"f:env": {
             "k:{\"name\":\"a\"}": item("value"),
@@ -582,13 +595,13 @@ mod tests {
             let item = |(name, value): &(&str, &str)| json!({"name": name, "value": value});
             json!({"env": values.iter().map(item).collect::<Vec<_>>()})
         };
-        // Of b only the item is owned: its value is somebody else's by now.
+        // We own item `b`, but another manager now owns its value.
         let live = env(&[("a", "1"), ("b", "9"), ("c", "3"), ("other", "o")]);
-        let left = env(&[("c", "3"), ("other", "o")]);
+        let stripped = env(&[("c", "3"), ("other", "o")]);
         let original = env(&[("c", "4"), ("b", "2"), ("a", "1")]);
         let reduced = env(&[("c", "4")]);
         assert_eq!(
-            kept(&fields_json, &live, &left, &original, &reduced),
+            kept(&fields_json, &live, &stripped, &original, &reduced),
             json!({"env": [
                 {"name": "c", "value": "4"}, {"name": "b"}, {"name": "a", "value": "1"},
             ]})
@@ -596,50 +609,59 @@ mod tests {
     }
 
     #[test]
-    fn a_part_of_an_item_is_kept_in_the_item() {
+    fn an_ignored_field_of_a_list_item_is_preserved() {
         let fields_json = json!({"f:l": {"k:{\"name\":\"a\"}": {"f:name": {}, "f:image": {}}}});
         let live = json!({"l": [{"name": "a", "image": "live"}]});
-        let left = json!({"l": [{"name": "a"}]});
+        let stripped = json!({"l": [{"name": "a"}]});
         let original = json!({"l": [{"name": "a", "image": "new"}]});
-        let reduced = left.clone();
-        assert_eq!(kept(&fields_json, &live, &left, &original, &reduced), live);
-        // The manifest dropped the item; the ignored field holds it.
+        let reduced = stripped.clone();
         assert_eq!(
-            kept(&fields_json, &live, &left, &json!({}), &json!({})),
+            kept(&fields_json, &live, &stripped, &original, &reduced),
+            live
+        );
+        // The manifest dropped the item, but the ignored field keeps it alive.
+        assert_eq!(
+            kept(&fields_json, &live, &stripped, &json!({}), &json!({})),
             live
         );
     }
 
     #[test]
-    fn what_is_owned_as_a_whole_gets_its_ignored_part_back() {
+    fn ignored_parts_of_atomic_values_are_restored() {
         let fields_json = json!({"f:o": {}, "f:s": {"v:\"x\"": {}, "v:\"y\"": {}}});
         let live = json!({"o": {"a": 1, "l": [{"b": 2, "c": 3}]}, "s": ["x", "y"]});
-        let left = json!({"o": {"a": 1, "l": [{"c": 3}]}, "s": ["y"]});
+        let stripped = json!({"o": {"a": 1, "l": [{"c": 3}]}, "s": ["y"]});
         let reduced = json!({"o": {"a": 5, "l": [{"c": 6}]}, "s": ["y"]});
         assert_eq!(
             kept(
                 &fields_json,
                 &live,
-                &left,
+                &stripped,
                 &json!({"s": ["x", "y"]}),
                 &reduced
             ),
             json!({"o": {"a": 5, "l": [{"b": 2, "c": 6}]}, "s": ["x", "y"]})
         );
-        let same = left.clone();
+        let same = stripped.clone();
         assert_eq!(
-            kept(&fields_json, &live, &left, &json!({"s": ["x", "y"]}), &same),
+            kept(
+                &fields_json,
+                &live,
+                &stripped,
+                &json!({"s": ["x", "y"]}),
+                &same
+            ),
             live
         );
-        // Another shape is the manifest's word.
+        // If the shapes differ, the manifest wins.
         let other = json!({"o": {"a": 5, "l": []}, "s": ["y"]});
-        let result = kept(&fields_json, &live, &left, &json!({}), &other);
+        let result = kept(&fields_json, &live, &stripped, &json!({}), &other);
         assert_eq!(result["o"], other["o"]);
     }
 
     /// Comparing each item with each field would take billions of steps here.
     #[test]
-    fn long_lists_cost_in_proportion_to_their_length() {
+    fn long_lists_take_linear_time() {
         const LENGTH: usize = 50_000;
         let item = |n: usize| json!({"name": format!("n{n}"), "v": n});
         let key = |n: usize| format!("k:{{\"name\":\"n{n}\"}}");
@@ -647,8 +669,8 @@ mod tests {
             .map(|n| (key(n), json!({"f:name": {}, "f:v": {}})))
             .collect();
         let fields_json = json!({ "f:l": fields_json });
-        let list = |keep: &dyn Fn(usize) -> bool| {
-            let items: Value = (0..LENGTH).filter(|n| keep(*n)).map(item).collect();
+        let list = |include: &dyn Fn(usize) -> bool| {
+            let items: Value = (0..LENGTH).filter(|n| include(*n)).map(item).collect();
             json!({ "l": items })
         };
         let (live, even) = (list(&|_| true), list(&|n| n % 2 == 0));
@@ -663,12 +685,12 @@ mod tests {
     }
 
     #[test]
-    fn items_are_found_by_as_many_sets_of_keys_as_there_may_be() {
+    fn key_sets_per_list_are_limited() {
         let item: Value = (0..=MAX_KEY_SETS)
             .map(|n| (format!("k{n}"), json!(n)))
             .collect();
         let live = json!({ "l": [item] });
-        // Nine is written before ten: all sets but the last are looked at.
+        // Key sets beyond the limit are skipped.
         let sets = |count: usize| -> Value {
             let keys = (0..count).map(|n| (format!("k:{{\"k{n}\":{n}}}"), json!({"f:x": {}})));
             json!({ "f:l": keys.collect::<Value>() })

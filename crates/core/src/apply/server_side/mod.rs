@@ -1,16 +1,16 @@
-//! What to send to apply a manifest by the strategy `ServerSideApply`, and when.
+//! Plans writes for the `ServerSideApply` strategy.
 //!
-//! Differs from upstream in what `ignoreFields` does (`ocm`: `pkg/work/spoke/apply`). Upstream
-//! sends nothing while the annotation on the object shows the hash of the manifest, so that no
-//! field of the object is repaired; and when it sends, it leaves the ignored fields out, so that
-//! the API server resets those that only the agent owned. Here the rest is always repaired, and
-//! of the ignored fields those that the agent owns are sent as they are.
+//! Differs from upstream: `ignoreFields` behaves differently (`ocm`: `pkg/work/spoke/apply`).
+//! Upstream sends nothing while the object's annotation matches the manifest's hash, so it repairs
+//! no drift. When it does apply, it omits the ignored fields, so the API server resets those that
+//! only the agent owned. Here all other fields are always repaired, and ignored fields that the
+//! agent owns are sent with their live values.
 //!
 //! | Object | `OnSpokePresent` fields | `OnSpokeChange` fields |
 //! |---|---|---|
-//! | missing | as in the manifest | as in the manifest |
-//! | its annotation shows this manifest | as they are | as they are |
-//! | its annotation shows another, or none | as they are | as in the manifest |
+//! | missing | manifest values | manifest values |
+//! | hash annotation matches | live values | live values |
+//! | hash annotation differs or is missing | live values | manifest values |
 
 mod conflict;
 mod ignore;
@@ -26,7 +26,7 @@ use muster_api::work::ServerSideApplyConfig;
 use serde_json::{Map, Value};
 use thiserror::Error;
 
-pub use conflict::is_with_own_updates;
+pub use conflict::conflicts_only_with_own_updates;
 pub use ignore::{IgnoreFields, IgnoreFieldsError, Ignored, MAX_IGNORED_PATHS, MAX_JQ_EXPRESSIONS};
 pub use jq::JqError;
 pub use removal::PointerError;
@@ -35,41 +35,41 @@ pub use takeover::take_over_updates;
 use super::hash::{strip_creation_timestamps, value_hash};
 use super::metadata::strip_server_fields;
 use crate::manifest::ParsedManifest;
-use managed::{applied_fields, covers, extract, keep};
+use managed::{applied_fields, covers, extract, preserve_ignored};
 
-/// Why a manifest cannot be applied this way.
+/// An invalid server-side apply configuration.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum IntentError {
-    /// A field manager that could be somebody else's. The CRD refuses it, too.
+    /// The field manager could belong to another client. The CRD also rejects it.
     #[error(
         "updateStrategy.serverSideApply.fieldManager: Invalid value: {0:?}: must start with {DEFAULT_FIELD_MANAGER}"
     )]
     FieldManager(String),
 }
 
-/// A manifest to apply, with how to apply it.
+/// A manifest together with its server-side apply options.
 #[derive(Debug)]
 pub struct Intent {
-    /// The manifest without what the server owns.
+    /// The manifest without server-owned fields.
     object: Value,
-    /// The manifest as upstream hashes it; null where nothing is to be hashed.
-    hashed: Value,
+    /// The manifest in the form that upstream hashes. Null if no hash is needed.
+    hash_input: Value,
     manager: String,
     force: bool,
     ignore: Arc<IgnoreFields>,
     hash: [u8; 32],
 }
 
-/// What to send.
+/// The write needed to apply an [`Intent`].
 #[derive(Debug, Clone, PartialEq)]
 pub enum IntentPlan {
-    /// Apply this.
+    /// Apply this object.
     Apply(Value),
-    /// Nothing: the object is as wanted.
+    /// The object is up to date.
     Unchanged,
 }
 
-/// What this process remembers of the last time it applied an intent.
+/// In-memory state from the last time this process applied an intent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LastIntent {
     intent: [u8; 32],
@@ -78,11 +78,11 @@ pub struct LastIntent {
 }
 
 impl Intent {
-    /// Prepares a manifest: drops what the server owns, as it is in manifests that were exported
-    /// (uid, resource version, status …), empty creation times, and the namespace of a kind that
-    /// has none. Owner references stay, unlike under `Update`: here they are fields like others.
+    /// Prepares a manifest. Drops the server-owned fields found in exported manifests (UID,
+    /// resource version, status, …), null creation timestamps, and the namespace of a
+    /// cluster-scoped kind. Unlike with `Update`, owner references are kept as ordinary fields.
     ///
-    /// `ignore` is compiled from the same `config`.
+    /// `ignore` must be compiled from the same `config`.
     pub fn new(
         manifest: ParsedManifest,
         namespaced: bool,
@@ -94,10 +94,10 @@ impl Intent {
             return Err(IntentError::FieldManager(manager));
         }
         let mut object = manifest.object;
-        let mut hashed = Value::Null;
-        if ignore.is_given() {
-            hashed.clone_from(&object);
-            if let Some(Value::Object(metadata)) = hashed.get_mut("metadata") {
+        let mut hash_input = Value::Null;
+        if ignore.is_configured() {
+            hash_input.clone_from(&object);
+            if let Some(Value::Object(metadata)) = hash_input.get_mut("metadata") {
                 metadata.remove("uid");
             }
         }
@@ -114,51 +114,51 @@ impl Intent {
         Ok(Self {
             hash: value_hash(&(&object, config)),
             object,
-            hashed,
+            hash_input,
             manager,
             force: config.force,
             ignore,
         })
     }
 
-    /// The field manager to apply as.
+    /// Returns the field manager to apply as.
     pub fn manager(&self) -> &str {
         &self.manager
     }
 
-    /// Whether fields that others own are taken over.
+    /// Returns whether to take over fields that other managers own.
     pub fn force(&self) -> bool {
         self.force
     }
 
-    /// Whether [`Self::plan`] may take up to a second.
+    /// Returns whether [`Self::plan`] may take up to a second.
     pub fn is_costly(&self) -> bool {
         self.ignore.is_costly()
     }
 
-    /// Decides what to send, from the object as it is.
+    /// Decides what to send, given the live object.
     ///
-    /// Nothing is sent if the same intent was applied before and nothing that the agent owns
-    /// changed since, or if the object has all that is wanted as the agent's own: after a restart,
-    /// and on a cluster that upstream's agent left, nothing is written either.
+    /// Sends nothing if this intent was applied before and no owned field has changed since. Also
+    /// sends nothing if the agent already owns all desired fields with the desired values. This
+    /// avoids writes after a restart or when taking over from upstream's agent.
     pub fn plan(
         &self,
         live: Option<&Value>,
         last: Option<&LastIntent>,
     ) -> Result<IntentPlan, IgnoreFieldsError> {
         if let (Some(live), Some(last)) = (live, last)
-            && self.still_holds(live, last)
+            && self.is_unchanged(live, last)
         {
             return Ok(IntentPlan::Unchanged);
         }
-        let wanted = self.wanted(live)?;
+        let desired = self.desired(live)?;
         Ok(match live {
-            Some(live) if self.is_applied(live, &wanted) => IntentPlan::Unchanged,
-            _ => IntentPlan::Apply(wanted),
+            Some(live) if self.is_applied(live, &desired) => IntentPlan::Unchanged,
+            _ => IntentPlan::Apply(desired),
         })
     }
 
-    /// The memory to keep, from the object that the server returned last.
+    /// Returns the state to remember, given the latest object from the server.
     pub fn applied(&self, live: &Value) -> LastIntent {
         LastIntent {
             intent: self.hash,
@@ -167,7 +167,7 @@ impl Intent {
         }
     }
 
-    fn still_holds(&self, live: &Value, last: &LastIntent) -> bool {
+    fn is_unchanged(&self, live: &Value, last: &LastIntent) -> bool {
         last.intent == self.hash
             && (last.resource_version == resource_version(live)
                 || last.owned == self.owned_hash(live))
@@ -183,39 +183,40 @@ impl Intent {
         value_hash(&(fields, fields.map(|fields| extract(fields, live))))
     }
 
-    fn is_applied(&self, live: &Value, wanted: &Value) -> bool {
+    fn is_applied(&self, live: &Value, desired: &Value) -> bool {
         self.fields(live).is_some_and(|fields| {
-            covers(fields, wanted) && extract(fields, live) == extract(fields, wanted)
+            covers(fields, desired) && extract(fields, live) == extract(fields, desired)
         })
     }
 
-    /// The object to apply.
-    fn wanted(&self, live: Option<&Value>) -> Result<Value, IgnoreFieldsError> {
-        if !self.ignore.is_given() {
+    /// Returns the object to apply.
+    fn desired(&self, live: Option<&Value>) -> Result<Value, IgnoreFieldsError> {
+        if !self.ignore.is_configured() {
             return Ok(self.object.clone());
         }
-        let hash = self.ignore.spec_hash(&self.hashed)?;
+        let hash = self.ignore.spec_hash(&self.hash_input)?;
         let Some(live) = live else {
             return Ok(self.annotated(self.object.clone(), hash));
         };
         let annotations = live.pointer("/metadata/annotations");
-        let shown = annotations.and_then(|all| all.get(MANIFEST_CONFIG_SPEC_HASH_ANNOTATION_KEY));
-        let ignored = match shown {
-            Some(shown) if *shown == hash => Ignored::UntilChange,
+        let recorded =
+            annotations.and_then(|all| all.get(MANIFEST_CONFIG_SPEC_HASH_ANNOTATION_KEY));
+        let ignored = match recorded {
+            Some(recorded) if *recorded == hash => Ignored::UntilChange,
             _ => Ignored::Always,
         };
-        let mut wanted = self.object.clone();
-        self.ignore.remove(&mut wanted, ignored)?;
+        let mut desired = self.object.clone();
+        self.ignore.remove(&mut desired, ignored)?;
         // An apply replaces the manager's field set, whichever API version that was recorded in.
         if let Some(fields) = applied_fields(live, &self.manager, None) {
-            let mut left = live.clone();
-            self.ignore.remove_from_live(&mut left, ignored)?;
-            keep(fields, live, &left, Some(&self.object), &mut wanted);
+            let mut stripped = live.clone();
+            self.ignore.remove_from_live(&mut stripped, ignored)?;
+            preserve_ignored(fields, live, &stripped, Some(&self.object), &mut desired);
         }
-        Ok(self.annotated(wanted, hash))
+        Ok(self.annotated(desired, hash))
     }
 
-    /// With the annotation, and with what names the object, should that have been ignored.
+    /// Adds the hash annotation, and restores the identity fields in case they were ignored.
     fn annotated(&self, object: Value, hash: String) -> Value {
         let Value::Object(mut object) = object else {
             return object;
@@ -239,7 +240,7 @@ impl Intent {
     }
 }
 
-/// The object under a key, made if there is none.
+/// Returns the object under `key`, creating it if needed.
 fn object_at<'a>(parent: &'a mut Map<String, Value>, key: &str) -> &'a mut Map<String, Value> {
     let value = parent
         .entry(key)
@@ -247,7 +248,9 @@ fn object_at<'a>(parent: &'a mut Map<String, Value>, key: &str) -> &'a mut Map<S
     if !value.is_object() {
         *value = Value::Object(Map::new());
     }
-    value.as_object_mut().expect("it has just been made one")
+    value
+        .as_object_mut()
+        .expect("the value was just set to an object")
 }
 
 fn resource_version(live: &Value) -> &str {

@@ -1,4 +1,4 @@
-//! Removing fields from an object, by place, JSON pointer and JSONPath.
+//! Removes fields from an object by concrete path, JSON pointer or JSONPath.
 
 use std::collections::{BTreeMap, HashSet};
 use std::ptr;
@@ -7,43 +7,43 @@ use muster_apimachinery::jsonpath::JsonPath;
 use serde_json::{Map, Value};
 use thiserror::Error;
 
-/// One step from a value to a part of it.
+/// One segment of a [`FieldPath`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Step {
     /// Entry of an object.
     Key(String),
-    /// Item of a list; a negative one counts from the end.
+    /// List item. A negative index counts from the end.
     Index(isize),
-    /// Items of a list, from one bound to before the other.
+    /// Half-open range of list items.
     Range(Option<isize>, Option<isize>),
 }
 
-/// The steps from the root to a part of an object.
-pub(super) type Place = Vec<Step>;
+/// A path from the root of an object to one of its values.
+pub(super) type FieldPath = Vec<Step>;
 
-/// Most parts of an object that the places of one removal lead through, ranges taken apart.
-pub(super) const MAX_PLACE_STEPS: usize = 1_000_000;
+/// Maximum number of values that one removal may visit, with ranges expanded.
+pub(super) const MAX_PATH_STEPS: usize = 1_000_000;
 
-/// The places lead through more than [`MAX_PLACE_STEPS`] parts.
+/// The paths visit more than [`MAX_PATH_STEPS`] values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct TooManyPlaces;
+pub(super) struct TooManySteps;
 
-/// Removes what is at the places; a place that does not exist is skipped. All places are those
-/// of the object as it came. Nothing is removed if there are too many.
-pub(super) fn remove_places(object: &mut Value, places: &[Place]) -> Result<(), TooManyPlaces> {
+/// Removes the values at `paths`, skipping paths that do not exist. All paths are resolved against
+/// the original object. Nothing is removed if the limit is exceeded.
+pub(super) fn remove_paths(object: &mut Value, paths: &[FieldPath]) -> Result<(), TooManySteps> {
     let mut marks = Marks::default();
-    let mut steps_left = MAX_PLACE_STEPS;
-    for place in places {
-        marks.mark(object, place, &mut steps_left)?;
+    let mut steps_left = MAX_PATH_STEPS;
+    for path in paths {
+        marks.mark(object, path, &mut steps_left)?;
     }
-    marks.remove_below(object);
+    marks.remove_marked(object);
     Ok(())
 }
 
-/// Which parts of a value go.
+/// The parts of a value that are marked for removal.
 #[derive(Default)]
 struct Marks {
-    /// All of it does.
+    /// Whether the whole value is removed.
     whole: bool,
     entries: BTreeMap<String, Self>,
     items: BTreeMap<usize, Self>,
@@ -53,19 +53,19 @@ impl Marks {
     fn mark(
         &mut self,
         value: &Value,
-        place: &[Step],
+        path: &[Step],
         steps_left: &mut usize,
-    ) -> Result<(), TooManyPlaces> {
-        *steps_left = steps_left.checked_sub(1).ok_or(TooManyPlaces)?;
-        let Some((step, rest)) = place.split_first() else {
+    ) -> Result<(), TooManySteps> {
+        *steps_left = steps_left.checked_sub(1).ok_or(TooManySteps)?;
+        let Some((step, rest)) = path.split_first() else {
             self.whole = true;
             return Ok(());
         };
         match (step, value) {
             (Step::Key(key), Value::Object(entries)) => {
                 if let Some(value) = entries.get(key) {
-                    let below = self.entries.entry(key.clone()).or_default();
-                    below.mark(value, rest, steps_left)?;
+                    let child = self.entries.entry(key.clone()).or_default();
+                    child.mark(value, rest, steps_left)?;
                 }
             }
             (Step::Index(index), Value::Array(items)) => {
@@ -73,8 +73,8 @@ impl Marks {
                 if let Some(index) = index
                     && let Some(value) = items.get(index.unsigned_abs())
                 {
-                    let below = self.items.entry(index.unsigned_abs()).or_default();
-                    below.mark(value, rest, steps_left)?;
+                    let child = self.items.entry(index.unsigned_abs()).or_default();
+                    child.mark(value, rest, steps_left)?;
                 }
             }
             (Step::Range(from, to), Value::Array(items)) => {
@@ -86,8 +86,8 @@ impl Marks {
                 };
                 let (from, to) = (bound(*from, 0), bound(*to, items.len()));
                 for (index, value) in items.iter().enumerate().take(to).skip(from) {
-                    let below = self.items.entry(index).or_default();
-                    below.mark(value, rest, steps_left)?;
+                    let child = self.items.entry(index).or_default();
+                    child.mark(value, rest, steps_left)?;
                 }
             }
             _ => {}
@@ -96,14 +96,14 @@ impl Marks {
     }
 
     /// Removes the marked parts of a value, but not the value itself.
-    fn remove_below(&self, value: &mut Value) {
+    fn remove_marked(&self, value: &mut Value) {
         match value {
             Value::Object(entries) => {
                 for (key, marks) in &self.entries {
                     if marks.whole {
                         entries.remove(key);
                     } else if let Some(value) = entries.get_mut(key) {
-                        marks.remove_below(value);
+                        marks.remove_marked(value);
                     }
                 }
             }
@@ -114,7 +114,7 @@ impl Marks {
                     match marks {
                         Some(marks) if marks.whole => false,
                         Some(marks) => {
-                            marks.remove_below(item);
+                            marks.remove_marked(item);
                             true
                         }
                         None => true,
@@ -135,13 +135,13 @@ fn from_start(index: isize, length: usize) -> Option<isize> {
     (index >= 0).then_some(index)
 }
 
-/// Why a JSON pointer cannot be followed. A part that is not there is no error.
+/// An invalid list index in a JSON pointer. A missing field is not an error.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum PointerError {
-    /// The last part names an item of a list, and is no number.
-    #[error("{0:?} is no index of a list")]
-    NoIndex(String),
-    /// The last part names an item after the end of the list.
+    /// The last segment indexes a list but is not a number.
+    #[error("{0:?} is not a valid list index")]
+    InvalidIndex(String),
+    /// The last segment is past the end of the list.
     #[error("index {index} is out of range for a list of {length}")]
     OutOfRange {
         /// The index.
@@ -151,8 +151,8 @@ pub enum PointerError {
     },
 }
 
-/// Removes what a JSON pointer (RFC 6901) names, as a JSON Patch would. What is no pointer, or
-/// leads nowhere, removes nothing.
+/// Removes the target of a JSON pointer (RFC 6901), as a JSON Patch would. A malformed pointer or a
+/// missing field removes nothing.
 pub(super) fn remove_pointer(object: &mut Value, pointer: &str) -> Result<(), PointerError> {
     let Some((parent, last)) = pointer.rsplit_once('/') else {
         return Ok(());
@@ -169,7 +169,7 @@ pub(super) fn remove_pointer(object: &mut Value, pointer: &str) -> Result<(), Po
             let length = items.len();
             let index = last
                 .parse()
-                .map_err(|_| PointerError::NoIndex(last.clone()))?;
+                .map_err(|_| PointerError::InvalidIndex(last.clone()))?;
             if index >= length {
                 return Err(PointerError::OutOfRange { index, length });
             }
@@ -180,10 +180,10 @@ pub(super) fn remove_pointer(object: &mut Value, pointer: &str) -> Result<(), Po
     Ok(())
 }
 
-/// A JSONPath to remove by: the objects it leads to, and the key that goes.
+/// A JSONPath split into a path to the parent objects and the key to remove from them.
 ///
-/// As upstream, the text is split at its last dot, so that list items and keys with dots cannot
-/// be removed; and a text that is no JSONPath, or has no value for an object, removes nothing.
+/// Like upstream, we split at the last dot, so list items and keys that contain dots cannot be
+/// removed. A path that is invalid or matches nothing removes nothing.
 #[derive(Debug, Clone)]
 pub(super) struct PathToKey {
     /// `None` is the root.
@@ -192,7 +192,7 @@ pub(super) struct PathToKey {
 }
 
 impl PathToKey {
-    /// `None` for a path that never leads anywhere.
+    /// Compiles `path`. Returns `None` if it can never match.
     pub(super) fn compile(path: &str) -> Option<Self> {
         let (parent, key) = path.rsplit_once('.')?;
         let parent = match parent {
@@ -212,7 +212,7 @@ impl PathToKey {
             }
             return;
         };
-        // The path gives references; where they are in the object is found by address.
+        // Evaluation returns shared references, so locate the matches again by address.
         let found: HashSet<*const Value> = match path.eval(object) {
             Ok(found) => found
                 .iter()
@@ -222,32 +222,32 @@ impl PathToKey {
             Err(_) => return,
         };
         if !found.is_empty() {
-            remove_key_of(object, &found, &self.key);
+            remove_key_from(object, &found, &self.key);
         }
     }
 }
 
-fn remove_key_of(value: &mut Value, found: &HashSet<*const Value>, key: &str) {
+fn remove_key_from(value: &mut Value, found: &HashSet<*const Value>, key: &str) {
     let is_found = found.contains(&ptr::from_ref(value));
     match value {
         Value::Object(entries) => {
-            // First what is below: a removal moves the entries after it.
+            // Recurse first, because a removal moves the following entries in memory.
             entries
                 .values_mut()
-                .for_each(|value| remove_key_of(value, found, key));
+                .for_each(|value| remove_key_from(value, found, key));
             if is_found {
                 entries.remove(key);
             }
         }
         Value::Array(items) => items
             .iter_mut()
-            .for_each(|value| remove_key_of(value, found, key)),
+            .for_each(|value| remove_key_from(value, found, key)),
         _ => {}
     }
 }
 
-/// Whole doubles as integers, which is what becomes of them when Go writes and reads an object,
-/// as upstream does for JSON pointers. Only the texts of such an object differ.
+/// Converts whole floats to integers. This mimics the JSON round trip that upstream performs in Go
+/// for JSON pointers. It only affects how the object is printed.
 pub(super) fn round_trip_doubles(value: &mut Value) {
     match value {
         Value::Number(number) if number.is_f64() => {
@@ -263,7 +263,7 @@ pub(super) fn round_trip_doubles(value: &mut Value) {
     }
 }
 
-/// The entries of an object, or none.
+/// Returns the entries of `value` if it is an object.
 pub(super) fn entries(value: Option<&Value>) -> Option<&Map<String, Value>> {
     value.and_then(Value::as_object)
 }
@@ -282,8 +282,8 @@ mod tests {
     }
 
     #[test]
-    fn pointers_remove_what_is_there() {
-        for (pointer, left) in [
+    fn pointers_remove_existing_values() {
+        for (pointer, remaining) in [
             (
                 "/l/0/v",
                 json!([{"n": "a"}, {"n": "b", "v": 2}, {"n": "c", "v": 3}]),
@@ -293,7 +293,7 @@ mod tests {
         ] {
             let mut object = object();
             remove_pointer(&mut object, pointer).unwrap();
-            assert_eq!(object["l"], left, "{pointer}");
+            assert_eq!(object["l"], remaining, "{pointer}");
         }
         for (pointer, key) in [("/a~1b", "a/b"), ("/a~0b", "a~b"), ("/a.b", "a.b")] {
             let mut object = object();
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn pointers_that_lead_nowhere_remove_nothing() {
+    fn unmatched_pointers_remove_nothing() {
         for pointer in [
             "", "l", "/", "/no", "/no/no", "/s/x", "/l/7/v", "l/0", "/l/x/v",
         ] {
@@ -314,12 +314,12 @@ mod tests {
     }
 
     #[test]
-    fn pointers_to_items_that_are_not_there_are_errors() {
+    fn invalid_list_indexes_are_errors() {
         for (pointer, text) in [
             ("/l/3", "index 3 is out of range for a list of 3"),
             ("/e/0", "index 0 is out of range for a list of 0"),
-            ("/l/x", "\"x\" is no index of a list"),
-            ("/l/-", "\"-\" is no index of a list"),
+            ("/l/x", "\"x\" is not a valid list index"),
+            ("/l/-", "\"-\" is not a valid list index"),
         ] {
             let error = remove_pointer(&mut object(), pointer).unwrap_err();
             assert_eq!(error.to_string(), text);
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn json_paths_remove_a_key_of_every_object_they_lead_to() {
+    fn json_paths_remove_the_key_from_every_match() {
         let mut object = object();
         for path in [
             ".l[*].v",
@@ -343,29 +343,29 @@ mod tests {
                 path.remove(&mut object);
             }
         }
-        let left = json!({
+        let remaining = json!({
             "l": [{"n": "a"}, {}, {"n": "c"}],
             "a/b": 1, "a~b": 2, "a.b": 3, "e": [],
         });
-        assert_eq!(object, left);
+        assert_eq!(object, remaining);
         for path in ["", ".l[?(", ".x[.y", "s"] {
             let removed = PathToKey::compile(path).map(|path| path.remove(&mut object));
-            assert_eq!((removed, &object), (removed, &left), "{path}");
+            assert_eq!((removed, &object), (removed, &remaining), "{path}");
         }
     }
 
     #[test]
-    fn nested_objects_of_one_path_all_lose_the_key() {
+    fn nested_matches_all_lose_the_key() {
         let mut object = json!({"a": {"b": {"x": 1, "b": {"x": 2, "y": {"b": {"x": 3}}}}}});
         PathToKey::compile(".a..b.x").unwrap().remove(&mut object);
         assert_eq!(object, json!({"a": {"b": {"b": {"y": {"b": {}}}}}}));
     }
 
     #[test]
-    fn places_are_those_of_the_object_as_it_came() {
+    fn paths_are_resolved_against_the_original_object() {
         let index = |index| vec![Step::Key("l".to_owned()), Step::Index(index)];
         let mut changed = object();
-        remove_places(
+        remove_paths(
             &mut changed,
             &[index(0), index(1), index(-3), index(9), index(-9)],
         )
@@ -373,22 +373,22 @@ mod tests {
         assert_eq!(changed["l"], json!([{"n": "c", "v": 3}]));
         let mut changed = object();
         let range = vec![Step::Key("l".to_owned()), Step::Range(Some(-2), None)];
-        remove_places(&mut changed, &[range, vec![Step::Key("s".to_owned())]]).unwrap();
+        remove_paths(&mut changed, &[range, vec![Step::Key("s".to_owned())]]).unwrap();
         assert_eq!(changed["l"], json!([{"n": "a", "v": 1}]));
         assert!(changed.get("s").is_none());
     }
 
     #[test]
-    fn places_may_lead_through_so_many_parts_and_no_more() {
+    fn path_steps_are_limited() {
         let list: Value = (0..999).collect();
         let all = vec![Step::Range(None, None)];
-        let places = vec![all; MAX_PLACE_STEPS / 1_000];
+        let paths = vec![all; MAX_PATH_STEPS / 1_000];
         let mut changed = list.clone();
-        remove_places(&mut changed, &places).unwrap();
+        remove_paths(&mut changed, &paths).unwrap();
         assert_eq!(changed, json!([]));
         let mut changed = list.clone();
-        let more = [&*places, &[Place::new()]].concat();
-        assert_eq!(remove_places(&mut changed, &more), Err(TooManyPlaces));
+        let more = [&*paths, &[FieldPath::new()]].concat();
+        assert_eq!(remove_paths(&mut changed, &more), Err(TooManySteps));
         assert_eq!(changed, list);
     }
 }

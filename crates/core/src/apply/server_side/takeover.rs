@@ -1,61 +1,63 @@
-//! Taking over what the agent itself wrote by updates.
+//! Migrates fields that the agent wrote with updates to server-side apply.
 //!
-//! The strategy `Update` leaves an entry (work-agent, Update) in `metadata.managedFields`, which for
-//! the server is another owner than (work-agent, Apply). A field that an apply leaves out would stay
-//! for as long as the other entry has it. So before it applies, an agent makes its former updates part
-//! of what it has applied, as kubectl does when it changes from client-side to server-side apply.
+//! The `Update` strategy leaves a (work-agent, Update) entry in `metadata.managedFields`. The
+//! server treats it as a different owner from (work-agent, Apply), so a field omitted from an apply
+//! would remain as long as that entry owns it. Before applying, the agent therefore moves those
+//! fields to its Apply entry, as kubectl does when switching from client-side to server-side apply.
 //!
-//! Owner references stay where they are: the agent goes on writing those by updates.
+//! Owner references are not migrated, because the agent keeps writing them with updates.
 
 use muster_api::constants::DEFAULT_FIELD_MANAGER;
 use muster_apimachinery::fieldpath::{Element, FieldSet};
 use serde_json::Value;
 
-/// The managed fields of an object after the agent's updates have become part of what `manager` has
-/// applied; `None` if there is nothing to take over.
+/// Returns `managedFields` with the agent's updates moved to the Apply entry of `manager`, or
+/// `None` if there is nothing to move.
 pub fn take_over_updates(live: &Value, manager: &str) -> Option<Value> {
     let entries = live.pointer("/metadata/managedFields")?.as_array()?;
-    let mut taken = entries.clone();
+    let mut migrated = entries.clone();
     let mut changed = false;
-    let mut at = 0;
-    while let Some(entry) = taken.get(at) {
-        at += 1;
-        let Some((moved, kept)) = updated(entry) else {
+    let mut index = 0;
+    while let Some(entry) = migrated.get(index) {
+        index += 1;
+        let Some((moved, kept)) = split_update_entry(entry) else {
             continue;
         };
-        let applied = taken.iter().position(|entry| is(entry, manager, "Apply"));
+        let applied = migrated
+            .iter()
+            .position(|entry| entry_matches(entry, manager, "Apply"));
         if let Some(applied) = applied {
             // The entries may be of different API versions. Most paths are the same in both, and
             // one that the applied version lacks matches nothing.
-            if let Ok(fields) = FieldSet::from_json(&taken[applied]["fieldsV1"]) {
-                taken[applied]["fieldsV1"] = fields.union(&moved).to_json();
+            if let Ok(fields) = FieldSet::from_json(&migrated[applied]["fieldsV1"]) {
+                migrated[applied]["fieldsV1"] = fields.union(&moved).to_json();
             }
         } else {
-            let mut entry = taken[at - 1].clone();
+            let mut entry = migrated[index - 1].clone();
             entry["manager"] = manager.into();
             entry["operation"] = "Apply".into();
             entry["fieldsV1"] = moved.to_json();
-            taken.push(entry);
+            migrated.push(entry);
         }
         changed = true;
         if kept.is_empty() {
-            at -= 1;
-            taken.remove(at);
+            index -= 1;
+            migrated.remove(index);
         } else {
-            taken[at - 1]["fieldsV1"] = kept.to_json();
+            migrated[index - 1]["fieldsV1"] = kept.to_json();
         }
     }
-    changed.then_some(Value::Array(taken))
+    changed.then_some(Value::Array(migrated))
 }
 
-fn is(entry: &Value, manager: &str, operation: &str) -> bool {
+fn entry_matches(entry: &Value, manager: &str, operation: &str) -> bool {
     let text = |field| entry.get(field).and_then(Value::as_str).unwrap_or_default();
     text("manager") == manager && text("operation") == operation && text("subresource").is_empty()
 }
 
-/// The fields of an entry of the agent's updates that are to be taken over, and those that stay.
-fn updated(entry: &Value) -> Option<(FieldSet, FieldSet)> {
-    if !is(entry, DEFAULT_FIELD_MANAGER, "Update") {
+/// Splits one of the agent's Update entries into the fields to move and the fields to keep.
+fn split_update_entry(entry: &Value) -> Option<(FieldSet, FieldSet)> {
+    if !entry_matches(entry, DEFAULT_FIELD_MANAGER, "Update") {
         return None;
     }
     let fields = FieldSet::from_json(&entry["fieldsV1"]).ok()?;
@@ -80,7 +82,7 @@ mod tests {
             "fieldsType": "FieldsV1", "fieldsV1": fields, "time": "2026-01-01T00:00:00Z"})
     }
 
-    fn taken(entries: &[Value]) -> Option<Value> {
+    fn migrated(entries: &[Value]) -> Option<Value> {
         take_over_updates(
             &json!({"metadata": {"managedFields": entries}}),
             "work-agent",
@@ -92,13 +94,13 @@ mod tests {
     }
 
     #[test]
-    fn updates_become_part_of_what_was_applied() {
+    fn updated_fields_move_to_the_apply_entry() {
         let mut update = owners();
         update["f:data"] = json!({".": {}, "f:k": {}, "f:old": {}});
         let kubectl = entry("kubectl", "Update", &json!({"f:data": {"f:x": {}}}));
         let fields = json!({"f:data": {".": {}, "f:k": {}, "f:old": {}}});
         assert_eq!(
-            taken(&[entry("work-agent", "Update", &update), kubectl.clone()]),
+            migrated(&[entry("work-agent", "Update", &update), kubectl.clone()]),
             Some(json!([
                 entry("work-agent", "Update", &owners()),
                 kubectl,
@@ -108,7 +110,7 @@ mod tests {
         let apply = json!({"f:data": {"f:k": {}, "f:new": {}}, "f:metadata": {"f:labels": {}}});
         let update = json!({"f:data": {".": {}, "f:k": {}, "f:old": {}}});
         assert_eq!(
-            taken(&[
+            migrated(&[
                 entry("work-agent", "Apply", &apply),
                 entry("work-agent", "Update", &update),
             ]),
@@ -124,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_the_agents_or_stays_with_updates_is_left_alone() {
+    fn other_entries_and_owner_references_are_left_alone() {
         let fields = json!({"f:data": {"f:k": {}}});
         let mut status = entry("work-agent", "Update", &fields);
         status["subresource"] = "status".into();
@@ -136,19 +138,19 @@ mod tests {
             vec![entry("work-agent", "Update", &owners())],
             vec![status],
         ] {
-            assert_eq!(taken(&entries), None, "{entries:?}");
+            assert_eq!(migrated(&entries), None, "{entries:?}");
         }
         assert_eq!(take_over_updates(&json!({}), "work-agent"), None);
     }
 
     #[test]
-    fn another_manager_of_the_agent_takes_over_too() {
+    fn a_custom_field_manager_also_takes_over() {
         let live = json!({"metadata": {"managedFields": [
             entry("work-agent", "Update", &json!({"f:data": {"f:k": {}}})),
         ]}});
-        let taken = take_over_updates(&live, "work-agent-2").unwrap();
+        let migrated = take_over_updates(&live, "work-agent-2").unwrap();
         let expected = entry("work-agent-2", "Apply", &json!({"f:data": {"f:k": {}}}));
-        assert_eq!(taken, json!([expected]));
+        assert_eq!(migrated, json!([expected]));
     }
 
     #[test]
@@ -162,7 +164,7 @@ mod tests {
                 entry("work-agent", "Update", update),
             ];
             assert_eq!(
-                taken(&entries),
+                migrated(&entries),
                 Some(json!([entry("work-agent", "Apply", &both)]))
             );
         }
@@ -176,7 +178,7 @@ mod tests {
         for operation in ["Apply", "Update"] {
             let stable = entry("work-agent", operation, &json!({"f:data": {"f:k": {}}}));
             assert_eq!(
-                taken(&[stable, beta.clone()]),
+                migrated(&[stable, beta.clone()]),
                 Some(json!([entry("work-agent", "Apply", &both)]))
             );
         }

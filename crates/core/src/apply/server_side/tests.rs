@@ -9,7 +9,7 @@ fn config(value: Value) -> ServerSideApplyConfig {
     serde_json::from_value(value).unwrap()
 }
 
-fn intent_of(manifest: Value, config: &ServerSideApplyConfig) -> Intent {
+fn new_intent(manifest: Value, config: &ServerSideApplyConfig) -> Intent {
     let parsed = ParsedManifest {
         ordinal: 0,
         object: manifest,
@@ -22,11 +22,11 @@ fn ignoring(manifest: Value, condition: &str) -> Intent {
     let config = config(json!({
         "ignoreFields": [{"condition": condition, "jsonPaths": [".spec.replicas"]}],
     }));
-    intent_of(manifest, &config)
+    new_intent(manifest, &config)
 }
 
 fn plain(manifest: Value) -> Intent {
-    intent_of(manifest, &ServerSideApplyConfig::default())
+    new_intent(manifest, &ServerSideApplyConfig::default())
 }
 
 fn manifest(replicas: i64) -> Value {
@@ -37,9 +37,9 @@ fn manifest(replicas: i64) -> Value {
     })
 }
 
-/// The object after the server took `applied`, with `fields` of it owned.
-#[allow(clippy::needless_pass_by_value, reason = "literals read better")]
-fn taken(applied: &Value, spec_fields: Value) -> Value {
+/// Returns the object as stored after `applied`, with the agent owning `spec_fields`.
+#[allow(clippy::needless_pass_by_value, reason = "callers pass JSON literals")]
+fn stored(applied: &Value, spec_fields: Value) -> Value {
     let mut live = applied.clone();
     live["metadata"]["resourceVersion"] = "1".into();
     live["metadata"]["uid"] = "u".into();
@@ -56,7 +56,7 @@ fn taken(applied: &Value, spec_fields: Value) -> Value {
     live
 }
 
-fn both() -> Value {
+fn both_fields() -> Value {
     json!({"f:replicas": {}, "f:paused": {}})
 }
 
@@ -68,14 +68,14 @@ fn sent(intent: &Intent, live: Option<&Value>) -> Value {
 }
 
 #[test]
-fn what_the_server_owns_is_not_sent() {
+fn server_owned_fields_are_not_sent() {
     let mut exported = manifest(1);
-    let own = json!({
+    let metadata = json!({
         "name": "d", "namespace": "n", "uid": "u", "resourceVersion": "7", "generation": 3,
         "creationTimestamp": null, "selfLink": "/x", "managedFields": [], "ownerReferences": [],
         "labels": {"a": "b"},
     });
-    exported["metadata"] = own;
+    exported["metadata"] = metadata;
     exported["status"] = json!({"replicas": 1});
     exported["spec"]["template"] = json!({
         "metadata": {"creationTimestamp": null, "labels": {}},
@@ -103,7 +103,7 @@ fn a_cluster_scoped_object_has_no_namespace() {
 }
 
 #[test]
-fn the_field_manager_has_to_be_the_agents() {
+fn the_field_manager_must_have_the_agent_prefix() {
     for (name, valid) in [
         ("work-agent", true),
         ("work-agent-another", true),
@@ -135,7 +135,7 @@ fn the_field_manager_has_to_be_the_agents() {
 #[test]
 fn an_idle_agent_sends_nothing() {
     let intent = plain(manifest(1));
-    let live = taken(&sent(&intent, None), both());
+    let live = stored(&sent(&intent, None), both_fields());
     let last = intent.applied(&live);
     assert_eq!(
         intent.plan(Some(&live), Some(&last)),
@@ -153,10 +153,10 @@ fn an_idle_agent_sends_nothing() {
     assert_eq!(
         intent.plan(Some(&status), None),
         Ok(IntentPlan::Unchanged),
-        "nor after its restart"
+        "nothing is sent after a restart either"
     );
 
-    // Values that the server writes in another way are known after the first apply.
+    // After the first apply, values that the server normalizes no longer count as drift.
     let mut written = live;
     written["spec"]["paused"] = json!(0);
     let last = intent.applied(&written);
@@ -169,9 +169,9 @@ fn an_idle_agent_sends_nothing() {
 }
 
 #[test]
-fn drift_of_what_is_owned_is_repaired() {
+fn drift_in_owned_fields_is_repaired() {
     let intent = plain(manifest(1));
-    let live = taken(&sent(&intent, None), both());
+    let live = stored(&sent(&intent, None), both_fields());
     let last = intent.applied(&live);
     let mut changed = live.clone();
     changed["metadata"]["resourceVersion"] = "2".into();
@@ -181,10 +181,10 @@ fn drift_of_what_is_owned_is_repaired() {
         Ok(IntentPlan::Apply(_))
     ));
     // The new value usually comes with a new owner.
-    let mut robbed = taken(&changed, json!({"f:paused": {}}));
-    robbed["metadata"]["resourceVersion"] = "2".into();
+    let mut taken_over = stored(&changed, json!({"f:paused": {}}));
+    taken_over["metadata"]["resourceVersion"] = "2".into();
     assert!(matches!(
-        intent.plan(Some(&robbed), Some(&last)),
+        intent.plan(Some(&taken_over), Some(&last)),
         Ok(IntentPlan::Apply(_))
     ));
     assert!(matches!(
@@ -196,15 +196,15 @@ fn drift_of_what_is_owned_is_repaired() {
 #[test]
 fn a_changed_manifest_is_sent_and_a_changed_strategy_only_if_it_changes_the_object() {
     let intent = plain(manifest(1));
-    let live = taken(&sent(&intent, None), both());
+    let live = stored(&sent(&intent, None), both_fields());
     let last = intent.applied(&live);
     let changed = plain(manifest(3)).plan(Some(&live), Some(&last));
     assert!(matches!(changed, Ok(IntentPlan::Apply(_))));
-    let mut less = manifest(1);
-    less["spec"].as_object_mut().unwrap().remove("replicas");
-    let given_up = plain(less).plan(Some(&live), Some(&last));
-    assert!(matches!(given_up, Ok(IntentPlan::Apply(_))));
-    let forced = intent_of(manifest(1), &config(json!({"force": true})));
+    let mut reduced = manifest(1);
+    reduced["spec"].as_object_mut().unwrap().remove("replicas");
+    let released = plain(reduced).plan(Some(&live), Some(&last));
+    assert!(matches!(released, Ok(IntentPlan::Apply(_))));
+    let forced = new_intent(manifest(1), &config(json!({"force": true})));
     assert_eq!(
         forced.plan(Some(&live), Some(&last)),
         Ok(IntentPlan::Unchanged)
@@ -221,10 +221,10 @@ fn a_missing_object_gets_the_ignored_fields_too() {
 }
 
 #[test]
-fn what_the_cluster_changed_in_an_ignored_field_stays() {
+fn cluster_changes_to_ignored_fields_are_preserved() {
     for condition in ["OnSpokePresent", "OnSpokeChange"] {
         let intent = ignoring(manifest(1), condition);
-        let mut live = taken(&sent(&intent, None), json!({"f:paused": {}}));
+        let mut live = stored(&sent(&intent, None), json!({"f:paused": {}}));
         live["spec"]["replicas"] = 2.into();
         assert_eq!(
             intent.plan(Some(&live), None),
@@ -243,10 +243,10 @@ fn what_the_cluster_changed_in_an_ignored_field_stays() {
 }
 
 #[test]
-fn an_ignored_field_that_is_still_the_agents_is_not_given_up() {
+fn an_owned_ignored_field_is_not_released() {
     for condition in ["OnSpokePresent", "OnSpokeChange"] {
         let intent = ignoring(manifest(1), condition);
-        let mut live = taken(&sent(&intent, None), both());
+        let mut live = stored(&sent(&intent, None), both_fields());
         assert_eq!(intent.plan(Some(&live), None), Ok(IntentPlan::Unchanged));
         live["spec"]["paused"] = true.into();
         assert_eq!(
@@ -257,10 +257,10 @@ fn an_ignored_field_that_is_still_the_agents_is_not_given_up() {
 }
 
 #[test]
-fn a_changed_manifest_ends_on_spoke_change_and_not_on_spoke_present() {
+fn a_changed_manifest_overwrites_on_spoke_change_but_not_on_spoke_present_fields() {
     for (condition, replicas) in [("OnSpokePresent", json!(null)), ("OnSpokeChange", json!(3))] {
         let before = ignoring(manifest(1), condition);
-        let mut live = taken(&sent(&before, None), json!({"f:paused": {}}));
+        let mut live = stored(&sent(&before, None), json!({"f:paused": {}}));
         live["spec"]["replicas"] = 2.into();
         let mut changed = manifest(3);
         changed["spec"]["paused"] = true.into();
@@ -272,8 +272,8 @@ fn a_changed_manifest_ends_on_spoke_change_and_not_on_spoke_present() {
 }
 
 #[test]
-fn an_ignored_field_alone_changes_nothing_in_the_hash_of_on_spoke_present() {
-    let live = taken(
+fn on_spoke_present_fields_do_not_affect_the_hash() {
+    let live = stored(
         &sent(&ignoring(manifest(1), "OnSpokePresent"), None),
         json!({"f:paused": {}}),
     );
@@ -282,12 +282,12 @@ fn an_ignored_field_alone_changes_nothing_in_the_hash_of_on_spoke_present() {
 }
 
 #[test]
-fn ignoring_what_names_the_object_does_not_take_its_name() {
+fn identity_fields_are_sent_even_if_ignored() {
     let config = config(json!({"ignoreFields": [
         {"condition": "OnSpokePresent", "jsonPaths": [".metadata", ".kind"]},
     ]}));
-    let intent = intent_of(manifest(1), &config);
-    let mut live = taken(&sent(&intent, None), json!({}));
+    let intent = new_intent(manifest(1), &config);
+    let mut live = stored(&sent(&intent, None), json!({}));
     live["spec"]["paused"] = true.into();
     let object = sent(&intent, Some(&live));
     assert_eq!(object["kind"], "Deployment");
@@ -302,7 +302,7 @@ fn ignoring_what_names_the_object_does_not_take_its_name() {
 }
 
 #[test]
-fn errors_of_ignore_fields_come_before_anything_is_sent() {
+fn invalid_ignore_fields_fail_before_anything_is_sent() {
     for (fields, compiles, text) in [
         (
             json!({"jqPathExpressions": [".spec.containers[] | invalid syntax here"]}),
@@ -340,15 +340,15 @@ fn errors_of_ignore_fields_come_before_anything_is_sent() {
 }
 
 #[test]
-fn what_fails_on_the_live_object_only_tells_nothing_about_it() {
+fn errors_do_not_leak_values_of_the_live_object() {
     let expression = ".spec.l[] | if .n < 5 then . else error(.secret) end";
     let config = config(json!({"ignoreFields": [
         {"condition": "OnSpokePresent", "jqPathExpressions": [expression]},
     ]}));
     let mut object = manifest(1);
     object["spec"]["l"] = json!([{"n": 1}]);
-    let intent = intent_of(object, &config);
-    let mut live = taken(&sent(&intent, None), both());
+    let intent = new_intent(object, &config);
+    let mut live = stored(&sent(&intent, None), both_fields());
     live["spec"]["l"] = json!([{"n": 9, "secret": "hunter2"}]);
     let error = intent.plan(Some(&live), None).unwrap_err().to_string();
     assert!(
@@ -359,7 +359,7 @@ fn what_fails_on_the_live_object_only_tells_nothing_about_it() {
 }
 
 #[test]
-fn there_may_be_so_many_fields_to_ignore_and_no_more() {
+fn the_number_of_ignored_fields_is_limited() {
     let compiled = |jq: usize, paths: usize| {
         let pointers = paths / 2;
         let config = config(json!({"ignoreFields": [
@@ -390,7 +390,10 @@ fn there_may_be_so_many_fields_to_ignore_and_no_more() {
 fn ignored_fields_survive_a_change_of_api_version() {
     let mut beta = manifest(2);
     beta["apiVersion"] = "apps/v1beta2".into();
-    let mut live = taken(&sent(&ignoring(beta, "OnSpokePresent"), None), both());
+    let mut live = stored(
+        &sent(&ignoring(beta, "OnSpokePresent"), None),
+        both_fields(),
+    );
     // The server converts the object, but not its managed fields.
     live["apiVersion"] = "apps/v1".into();
     live["metadata"]["managedFields"][0]["apiVersion"] = "apps/v1beta2".into();

@@ -2,28 +2,28 @@
 
 use thiserror::Error;
 
-/// Why a jq expression cannot be used, or failed on an object.
+/// A failure to compile or run a jq expression.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum JqError {
-    /// No jq.
+    /// The expression is not valid jq.
     #[error("failed to parse jq expression: {0}")]
     Syntax(String),
-    /// A name that means nothing, or nothing here.
+    /// A name is unknown or not available here.
     #[error("failed to compile jq expression: {0} is not defined")]
     Undefined(String),
-    /// Something that jq has and path expressions here do not.
+    /// The expression uses a jq feature that is not allowed here.
     #[error("failed to compile jq expression: {0} cannot be used to name fields")]
     Refused(&'static str),
-    /// An expression beyond 1,024 bytes, 100 tokens or 32 nested brackets.
+    /// The expression exceeds 1,024 bytes, 100 tokens or 32 nested brackets.
     #[error("failed to parse jq expression: it is too long or nests too deep")]
     TooLong,
-    /// An error while it ran: null cannot be iterated, a text has no keys …
+    /// A runtime error, such as iterating over null or indexing a string.
     #[error("failed to execute jq expression: {0}")]
     Failed(String),
-    /// It used up its steps. The text is upstream's, which has a clock instead.
+    /// The step budget ran out. The message is from upstream, which uses a timeout instead.
     #[error("jq expression timed out after 1s")]
     TimedOut,
-    /// Without the field nothing would be left.
+    /// The expression selects the whole object.
     #[error("jq expression result is not a valid object")]
     NotAnObject,
 }

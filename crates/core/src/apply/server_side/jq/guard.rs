@@ -1,16 +1,16 @@
-//! What keeps an expression within bounds.
+//! Validates and instruments jq expressions to bound their cost.
 //!
-//! 1. Only the functions listed here exist; users cannot define others, so that nothing recurses
-//!    but what loops here, which runs in constant stack.
-//! 2. Every value that any part of the expression gives costs a step, and so does every call.
-//!    When the steps are used up, every further one fails, so that also `try` and `?` end.
-//! 3. Every value that is put together (sums, texts, lists, objects) is measured, in steps, and
-//!    refused above `MAX_SIZE` or `MAX_DEPTH`.
-//! 4. What visits, copies or compares a whole value (`sort`, `.[]`, `==`, …) costs steps by the size
-//!    of that value.
+//! 1. Only allowlisted functions exist, and users cannot define more. The only recursion is in the
+//!    built-in loops, which use constant stack space.
+//! 2. Every call, and every value that a subexpression yields, costs one step. Once the budget is
+//!    exhausted every further step fails, so `try` and `?` terminate too.
+//! 3. Every constructed value (sum, string, list, object) is charged by size, and rejected above
+//!    `MAX_SIZE` or `MAX_DEPTH`.
+//! 4. Operations that visit, copy or compare a whole value (`sort`, `.[]`, `==`, …) are charged by
+//!    the size of that value.
 //!
-//! So all that happens takes time in proportion to the steps, save for what happens between the last
-//! two, which takes time in proportion to one value.
+//! Run time is therefore linear in the number of steps. The only exception is the work between the
+//! last two steps, which is linear in the size of one value.
 
 use jaq_core::load::lex::StrPart;
 use jaq_core::load::parse::{BinaryOp, Def, Pattern, Term};
@@ -43,8 +43,8 @@ const VISIT_INPUT: [&str; 13] = [
 /// Functions that visit all of their argument.
 const VISIT_ARGUMENT: [&str; 5] = ["endswith", "has", "ltrimstr", "rtrimstr", "startswith"];
 
-/// Functions whose result is put together.
-const MAKE_A_VALUE: [&str; 5] = [
+/// Functions that construct a new value.
+const CONSTRUCT_VALUE: [&str; 5] = [
     "key_values",
     "keys_unsorted",
     "path",
@@ -115,7 +115,7 @@ const DEFINITIONS: [(&str, usize); 59] = [
     ("split", 1),
 ];
 
-/// Definitions of ours: what the libraries do natively without steps, or do not have.
+/// Our own definitions, for functions that the libraries lack or implement without counting steps.
 const OWN_DEFINITIONS: &str = r#"
 def range($from; $to; $by): $from |
     if $by > 0 then while(. < $to; . + $by)
@@ -137,7 +137,7 @@ def join($s): reduce .[] as $x (null;
 def test($re): test($re; "");
 "#;
 
-/// Refuses what has no place in an expression.
+/// Rejects constructs that are not allowed in a path expression.
 pub(super) fn check(term: &Term<&str>) -> Result<(), JqError> {
     match term {
         Term::Def(..) => return Err(JqError::Refused("a definition")),
@@ -148,19 +148,19 @@ pub(super) fn check(term: &Term<&str>) -> Result<(), JqError> {
             BinaryOp::Math(Math::Mul) => return Err(JqError::Refused("a multiplication")),
             _ => {}
         },
-        // Ours, for use behind the definitions above.
+        // These are internal helpers of `OWN_DEFINITIONS`.
         Term::Call(name, _) if name.starts_with('_') => {
             return Err(JqError::Undefined(format!("filter {name}")));
         }
         _ => {}
     }
-    let mut answer = Ok(());
+    let mut result = Ok(());
     each_child(term, &mut |child| {
-        if answer.is_ok() {
-            answer = check(child);
+        if result.is_ok() {
+            result = check(child);
         }
     });
-    answer
+    result
 }
 
 fn each_child<'t>(term: &'t Term<&'t str>, visit: &mut dyn FnMut(&'t Term<&'t str>)) {
@@ -240,18 +240,18 @@ fn each_key<'t>(pattern: &'t Pattern<&'t str>, visit: &mut dyn FnMut(&'t Term<&'
     }
 }
 
-/// How an expression is guarded.
+/// Instruments an expression to count steps and measure sizes.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Guard {
-    /// What is not there, or is of another type, is passed over instead of an error.
+    /// Whether to skip missing or mistyped values instead of failing.
     pub(super) lenient: bool,
 }
 
 impl Guard {
-    /// The term with steps counted and sizes measured.
+    /// Returns the instrumented term.
     ///
-    /// What passes the values of its parts on as they are is left alone, since its parts count them;
-    /// calls count before and not after, so that a loop stays a tail call.
+    /// A term that only forwards its children's values is not charged, since the children are.
+    /// Calls are charged up front, so that loops remain tail calls.
     pub(super) fn term(self, term: Term<&str>) -> Term<&str> {
         match term {
             Term::Var("$ENV") => Term::Obj(Vec::new()),
@@ -281,7 +281,7 @@ impl Guard {
                 };
                 let right = self.boxed(right);
                 let term = if visits_both {
-                    costly(self.term(*left), operator, right)
+                    metered_comparison(self.term(*left), operator, right)
                 } else {
                     Term::BinOp(self.boxed(left), operator, right)
                 };
@@ -317,13 +317,13 @@ impl Guard {
             Term::Call("env", args) if args.is_empty() => Term::Obj(Vec::new()),
             Term::Call(name, args) => {
                 let args = args.into_iter().map(|arg| match name {
-                    // What fails to be compared is not meant.
+                    // A value whose predicate fails with an error is not selected.
                     "select" if self.lenient => self.term(Term::TryCatch(arg.into(), None)),
                     _ if VISIT_ARGUMENT.contains(&name) => then(self.term(arg), COST),
                     _ => self.term(arg),
                 });
                 let mut call = Term::Call(name, args.collect());
-                if MAKE_A_VALUE.contains(&name) {
+                if CONSTRUCT_VALUE.contains(&name) {
                     call = then(call, MEASURE);
                 }
                 if VISIT_INPUT.contains(&name) {
@@ -341,12 +341,12 @@ impl Guard {
         }
     }
 
-    /// A path from a term; what is gone through item by item is copied for that, all of it at once.
+    /// Instruments a path. Iteration is charged up front, because it copies the whole collection.
     fn path<'s>(self, head: Term<&'s str>, path: Path<Term<&'s str>>) -> Term<&'s str> {
         let opt = |opt| if self.lenient { Opt::Optional } else { opt };
         let mut head = head;
         let mut parts = Vec::new();
-        for (part, how) in path.0 {
+        for (part, optionality) in path.0 {
             let part = match part {
                 Part::Index(index) => Part::Index(then(self.term(index), NO_LIST)),
                 Part::Range(from, to) => {
@@ -360,18 +360,18 @@ impl Guard {
                     )
                 }
             };
-            parts.push((part, opt(how)));
+            parts.push((part, opt(optionality)));
         }
         Term::Path(head.into(), Path(parts))
     }
 
-    // A box in, a box out: terms are trees of boxes.
-    #[allow(clippy::boxed_local, reason = "terms are made of boxes")]
+    #[allow(clippy::boxed_local, reason = "the syntax tree stores terms in boxes")]
     fn boxed(self, term: Box<Term<&str>>) -> Box<Term<&str>> {
         self.term(*term).into()
     }
 
-    /// A key of an object that is a plain text means something to the compiler as it is.
+    /// Instruments an object key. Literal keys are left alone, because the compiler treats them
+    /// specially.
     fn key(self, key: Term<&str>) -> Term<&str> {
         match key {
             Term::Str(..) | Term::Var(_) | Term::Num(_) => key,
@@ -404,7 +404,7 @@ impl Guard {
         }
     }
 
-    /// A text; one with values in it is put together piece by piece, each measured.
+    /// Instruments a string. An interpolated string is built and measured piece by piece.
     fn text<'s>(
         self,
         format: Option<&'s str>,
@@ -434,8 +434,8 @@ fn then<'s>(term: Term<&'s str>, name: &'static str) -> Term<&'s str> {
     pipe(term, Term::Call(name, Vec::new()))
 }
 
-/// An operator that visits both of its values: they are compared as far as the smaller one goes.
-fn costly<'s>(
+/// Instruments an operator that visits both operands. The cost is the size of the smaller one.
+fn metered_comparison<'s>(
     left: Term<&'s str>,
     operator: BinaryOp<&'s str>,
     right: Box<Term<&'s str>>,
@@ -447,7 +447,7 @@ fn costly<'s>(
     Term::BinOp(right, bind, term.into())
 }
 
-/// All definitions that an expression can use, guarded.
+/// Returns the instrumented definitions that an expression can use.
 pub(super) fn definitions<'s>() -> impl Iterator<Item = Def<&'s str>> {
     let libraries = jaq_core::defs()
         .chain(jaq_std::defs())

@@ -1,14 +1,13 @@
-//! jq path expressions: which parts of an object they point at.
+//! Selects fields of an object with jq path expressions.
 //!
-//! The expression comes from a work, so that nothing it says may cost the agent more than a
-//! moment or read anything but the object. [`guard`] makes sure of both; the interpreter is
-//! `jaq`.
+//! Expressions come from works, so they must finish quickly and read nothing but the object.
+//! [`guard`] enforces both. The interpreter is `jaq`.
 //!
-//! Differs from upstream: upstream lets the expression compute the object without the fields and
-//! stops waiting after a second, while the computation goes on. Here the expression only says
-//! which fields it means, so that the numbers of the object stay as they are, and a budget of
-//! steps and sizes ends it. Definitions, assignments, multiplication and functions that have no
-//! use for pointing at fields (input, dates, encodings, …) are refused.
+//! Differs from upstream: upstream has jq compute the object without the fields, and stops waiting
+//! after a second while the computation keeps running. Here the expression only yields paths, so
+//! the object's numbers are unchanged, and step and size limits abort it. Definitions, assignments,
+//! multiplication and functions that are not needed to select fields (input, dates, encodings, …)
+//! are rejected.
 
 mod error;
 mod guard;
@@ -29,30 +28,30 @@ pub use error::JqError;
 use guard::Guard;
 use runtime::{Paths, Run};
 
-use super::removal::{Place, Step, TooManyPlaces, remove_places};
+use super::removal::{FieldPath, Step, TooManySteps, remove_paths};
 
-/// Longest expression.
+/// Maximum length of an expression.
 pub(super) const MAX_JQ_BYTES: usize = 1024;
 
-/// Most words and signs of an expression. With [`MAX_JQ_NESTING`] it bounds the depth of the
-/// parser's and the interpreter's stack.
+/// Maximum number of tokens in an expression. Together with [`MAX_JQ_NESTING`], this bounds the
+/// stack depth of the parser and the interpreter.
 pub(super) const MAX_JQ_TOKENS: usize = 100;
 
-/// How deep brackets may nest.
+/// Maximum nesting depth of brackets.
 pub(super) const MAX_JQ_NESTING: usize = 32;
 
-/// Bytes of an error of the interpreter that are shown, since it may show whole values.
-const MAX_SHOWN_BYTES: usize = 512;
+/// Maximum length of an interpreter error, which may quote whole values.
+const MAX_QUOTED_BYTES: usize = 512;
 
-/// Name under which the expression is called. No user can write it.
+/// Name of the definition that wraps the expression. Users cannot spell it.
 const ENTRY: &str = "!fields";
 
 /// A compiled path expression.
 pub(super) struct JqPath {
-    /// For manifests: what the user wrote.
+    /// The expression as written. Used for manifests.
     strict: Filter<Paths>,
-    /// For live objects, in which others put things: a container without `env` is no error of
-    /// `.containers[].env[]`.
+    /// A variant for live objects, which other clients modify. For example, `.containers[].env[]`
+    /// skips a container without `env`.
     lenient: Filter<Paths>,
 }
 
@@ -70,23 +69,23 @@ impl JqPath {
         let term = parse(expression)?;
         guard::check(&term)?;
         Ok(Self {
-            strict: compiled(term.clone(), Guard { lenient: false })?,
-            lenient: compiled(term, Guard { lenient: true })?,
+            strict: compile_filter(term.clone(), Guard { lenient: false })?,
+            lenient: compile_filter(term, Guard { lenient: true })?,
         })
     }
 
     /// Removes the fields from a manifest.
     pub(super) fn remove(&self, manifest: &mut Value) -> Result<(), JqError> {
-        remove(&self.strict, manifest, runtime::STEPS)
+        remove(&self.strict, manifest, runtime::MAX_STEPS)
     }
 
     /// Removes the fields from a live object.
     pub(super) fn remove_from_live(&self, live: &mut Value) -> Result<(), JqError> {
-        remove(&self.lenient, live, runtime::STEPS)
+        remove(&self.lenient, live, runtime::MAX_STEPS)
     }
 }
 
-fn compiled<'s>(term: Term<&'s str>, guard: Guard) -> Result<Filter<Paths>, JqError> {
+fn compile_filter<'s>(term: Term<&'s str>, guard: Guard) -> Result<Filter<Paths>, JqError> {
     let entry = Def {
         name: ENTRY,
         args: Vec::new(),
@@ -113,41 +112,45 @@ fn compiled<'s>(term: Term<&'s str>, guard: Guard) -> Result<Filter<Paths>, JqEr
 }
 
 fn remove(filter: &Filter<Paths>, object: &mut Value, steps: u64) -> Result<(), JqError> {
-    let places = places(filter, object, steps)?;
-    if places.iter().any(Vec::is_empty) {
+    let selected_paths = selected_paths(filter, object, steps)?;
+    if selected_paths.iter().any(Vec::is_empty) {
         return Err(JqError::NotAnObject);
     }
-    remove_places(object, &places).map_err(|TooManyPlaces| JqError::TimedOut)
+    remove_paths(object, &selected_paths).map_err(|TooManySteps| JqError::TimedOut)
 }
 
-fn places(filter: &Filter<Paths>, object: &Value, steps: u64) -> Result<Vec<Place>, JqError> {
+fn selected_paths(
+    filter: &Filter<Paths>,
+    object: &Value,
+    steps: u64,
+) -> Result<Vec<FieldPath>, JqError> {
     let budget = Cell::new(steps);
     let run = Run {
         lut: &filter.lut,
         budget: &budget,
     };
     let ctx = Ctx::<Paths>::new(run, Vars::new([]));
-    let mut places = Vec::new();
+    let mut selected_paths = Vec::new();
     for found in filter.id.run((ctx, to_val(object))).map(unwrap_valr) {
-        let place = found.map(|path| place(&path)).map_err(|error| {
+        let field_path = found.map(|path| field_path(&path)).map_err(|error| {
             let text = error.to_string();
-            JqError::Failed(prefix(&text, MAX_SHOWN_BYTES).to_owned())
+            JqError::Failed(prefix(&text, MAX_QUOTED_BYTES).to_owned())
         });
-        // A path may be as long as there are steps, without there being such a place.
-        let length = place.as_ref().map_or(0, Vec::len) as u64;
+        // Charge for the length: a path need not exist, so only the budget bounds it.
+        let length = field_path.as_ref().map_or(0, Vec::len) as u64;
         budget.set(budget.get().saturating_sub(length));
         if budget.get() == 0 {
             return Err(JqError::TimedOut);
         }
-        places.push(place?);
+        selected_paths.push(field_path?);
     }
     if budget.get() == 0 {
         return Err(JqError::TimedOut);
     }
-    Ok(places)
+    Ok(selected_paths)
 }
 
-/// The main program, which only calls the expression: it was parsed before, to be guarded.
+/// The main program. It only calls the expression, which is parsed and instrumented separately.
 const ENTRY_CALL: &str = "fields_of_the_expression";
 
 fn entry_alias() -> Def<&'static str> {
@@ -172,7 +175,7 @@ fn parse(expression: &str) -> Result<Term<&str>, JqError> {
             |(expected, rest)| syntax(expected.as_str(), Some(rest)),
         )
     })?;
-    if count(&tokens) > MAX_JQ_TOKENS {
+    if count_tokens(&tokens) > MAX_JQ_TOKENS {
         return Err(JqError::TooLong);
     }
     Parser::new(&tokens).parse(Parser::term).map_err(|errors| {
@@ -183,7 +186,7 @@ fn parse(expression: &str) -> Result<Term<&str>, JqError> {
     })
 }
 
-/// How deep the brackets nest, those in texts included: a text may hold an expression.
+/// Returns the nesting depth of brackets, including those in strings, which may be interpolations.
 fn nesting(expression: &str) -> usize {
     let mut open = 0_usize;
     let mut deepest = 0;
@@ -198,20 +201,20 @@ fn nesting(expression: &str) -> usize {
     deepest
 }
 
-/// All tokens, also those within brackets and texts.
-fn count(tokens: &[Token<&str>]) -> usize {
-    let within = |token: &Token<&str>| match &token.1 {
-        Tok::Block(tokens) => count(tokens),
+/// Counts all tokens, including those inside brackets and strings.
+fn count_tokens(tokens: &[Token<&str>]) -> usize {
+    let nested = |token: &Token<&str>| match &token.1 {
+        Tok::Block(tokens) => count_tokens(tokens),
         Tok::Str(parts) => parts
             .iter()
             .map(|part| match part {
-                StrPart::Term(token) => count(std::slice::from_ref(token)),
+                StrPart::Term(token) => count_tokens(std::slice::from_ref(token)),
                 _ => 1,
             })
             .sum(),
         _ => 0,
     };
-    tokens.iter().map(|token| 1 + within(token)).sum()
+    tokens.iter().map(|token| 1 + nested(token)).sum()
 }
 
 fn to_val(value: &Value) -> Val {
@@ -240,10 +243,10 @@ fn number_val(number: &Number) -> Val {
     }
 }
 
-/// A path as the interpreter gives it: keys, indexes and ranges.
-fn place(path: &Val) -> Place {
+/// Converts an interpreter path of keys, indexes and ranges.
+fn field_path(path: &Val) -> FieldPath {
     let Val::Arr(steps) = path else {
-        return Place::new();
+        return FieldPath::new();
     };
     let integer = |value: Option<&Val>| match value {
         Some(Val::Num(number)) => number.as_isize(),

@@ -9,23 +9,23 @@ use jaq_core::{Error, Lut, Native, ValR, ValT as _};
 use jaq_json::{Num, Val};
 use jaq_std::ValT as _;
 
-/// Steps of one evaluation: some tenths of a second, and several times what an expression over a
-/// large object takes.
-pub(super) const STEPS: u64 = 500_000;
+/// Step budget of one evaluation. It lasts a few tenths of a second, and is several times what an
+/// expression needs on a large object.
+pub(super) const MAX_STEPS: u64 = 500_000;
 
-/// Largest value that is put together: bytes of texts, and 16 for each value.
+/// Maximum size of a constructed value: the bytes of its strings plus 16 per value.
 const MAX_SIZE: u64 = 2 << 20;
 
-/// Deepest value that is put together. serde_json reads objects half as deep.
+/// Maximum depth of a constructed value, twice the limit of serde_json.
 const MAX_DEPTH: usize = 256;
 
-/// Bytes that are as much work as a step.
-const BYTES_A_STEP: u64 = 64;
+/// Number of bytes that cost one step.
+const BYTES_PER_STEP: u64 = 64;
 
-/// Bounds a compiled regular expression, in bytes.
+/// Maximum size of a compiled regular expression.
 const MAX_REGEX_BYTES: usize = 256 << 10;
 
-/// Names that no user can write.
+/// Names of the instrumentation functions. Users cannot spell them.
 pub(super) const TICK: &str = "!tick";
 pub(super) const MEASURE: &str = "!measure";
 pub(super) const NO_LIST: &str = "!no_list";
@@ -33,8 +33,8 @@ pub(super) const COST: &str = "!cost";
 pub(super) const COST_OF_LIST: &str = "!cost_of_list";
 pub(super) const COST_TO_COMPARE: &str = "!cost_to_compare";
 
-/// Native functions taken from the interpreter's libraries; `range`, `contains` and `indices` are
-/// not among them, see above.
+/// Native functions taken from the interpreter's libraries. `range`, `contains` and `indices` are
+/// excluded, because the guard defines metered versions of them.
 const FUNCTIONS: [&str; 30] = [
     "error_empty",
     "path",
@@ -68,7 +68,7 @@ const FUNCTIONS: [&str; 30] = [
     "length",
 ];
 
-/// What the interpreter works on: JSON values, and a budget.
+/// The interpreter's data types: JSON values and a step budget.
 pub(super) struct Paths;
 
 #[derive(Clone, Copy)]
@@ -88,7 +88,7 @@ impl<'a> HasLut<'a, Paths> for Run<'a> {
     }
 }
 
-/// All functions that an expression can use.
+/// Returns all functions that an expression can use.
 pub(super) fn functions() -> impl Iterator<Item = Fun<Paths>> {
     let libraries = jaq_core::funs()
         .chain(jaq_std::base_funs())
@@ -103,9 +103,9 @@ pub(super) fn functions() -> impl Iterator<Item = Fun<Paths>> {
 }
 
 fn own_functions() -> Vec<Fun<Paths>> {
-    let through = |name, check: Native<Paths>| (name, v(0), check);
+    let passthrough = |name, check: Native<Paths>| (name, v(0), check);
     vec![
-        through(
+        passthrough(
             TICK,
             Native::new(|cv| bome(spend(*cv.0.data(), 1).map(|()| cv.1)))
                 .with_paths(|cv| {
@@ -117,7 +117,7 @@ fn own_functions() -> Vec<Fun<Paths>> {
                     Err(error) => bome(Err(error)),
                 }),
         ),
-        through(
+        passthrough(
             COST_OF_LIST,
             Native::new(|cv| bome(spend(*cv.0.data(), cost_of_list(&cv.1)).map(|()| cv.1)))
                 .with_paths(|cv| {
@@ -125,7 +125,7 @@ fn own_functions() -> Vec<Fun<Paths>> {
                     box_once(spent.map(|()| cv.1).map_err(Into::into))
                 }),
         ),
-        through(
+        passthrough(
             COST,
             Native::new(|cv| bome(spend(*cv.0.data(), cost(&cv.1)).map(|()| cv.1))),
         ),
@@ -136,11 +136,11 @@ fn own_functions() -> Vec<Fun<Paths>> {
                 Ok(left)
             })
         })),
-        through(
+        passthrough(
             MEASURE,
             Native::new(|cv| bome(measure(*cv.0.data(), &cv.1).map(|_| cv.1))),
         ),
-        through(
+        passthrough(
             NO_LIST,
             Native::new(|cv| {
                 bome(match cv.1 {
@@ -183,54 +183,54 @@ fn spend(run: Run<'_>, steps: u64) -> Result<(), Error<Val>> {
     Ok(())
 }
 
-/// The size of a value. Stops where it is too large: shared parts may make it far larger than
-/// the memory it takes.
+/// Returns the size of a value and charges for it. Stops at the limit, because sharing can make a
+/// value far larger than the memory it occupies.
 fn measure(run: Run<'_>, value: &Val) -> Result<u64, Error<Val>> {
-    let mut walk = Walk::of(value);
+    let mut walk = Walk::new(value);
     while walk.step() {
         if walk.size > MAX_SIZE || walk.depth > MAX_DEPTH {
             return Err(fail("value is too large"));
         }
     }
-    spend(run, walk.size / BYTES_A_STEP + 1)?;
+    spend(run, walk.size / BYTES_PER_STEP + 1)?;
     Ok(walk.size)
 }
 
-/// Steps to visit all of a value; one that is small costs nothing beside the step of its own.
+/// Returns the steps needed to visit a whole value. Small values cost nothing extra.
 fn cost(value: &Val) -> u64 {
-    let mut walk = Walk::of(value);
-    while walk.size / BYTES_A_STEP < STEPS && walk.step() {}
-    walk.size / BYTES_A_STEP
+    let mut walk = Walk::new(value);
+    while walk.size / BYTES_PER_STEP < MAX_STEPS && walk.step() {}
+    walk.size / BYTES_PER_STEP
 }
 
-/// Steps to visit both of two values side by side until one comes to its end.
+/// Returns the steps needed to walk two values in lockstep until one ends.
 fn cost_to_compare(left: &Val, right: &Val) -> u64 {
-    let (mut left, mut right) = (Walk::of(left), Walk::of(right));
-    while left.size / BYTES_A_STEP < STEPS && left.step() && right.step() {}
-    left.size.min(right.size) / BYTES_A_STEP
+    let (mut left, mut right) = (Walk::new(left), Walk::new(right));
+    while left.size / BYTES_PER_STEP < MAX_STEPS && left.step() && right.step() {}
+    left.size.min(right.size) / BYTES_PER_STEP
 }
 
-/// Steps to copy a list or an object, which are lists of references.
+/// Returns the steps needed for a shallow copy of a list or an object.
 fn cost_of_list(value: &Val) -> u64 {
     let length = match value {
         Val::Arr(items) => items.len(),
         Val::Obj(entries) => entries.len(),
         _ => 0,
     };
-    length as u64 * 16 / BYTES_A_STEP
+    length as u64 * 16 / BYTES_PER_STEP
 }
 
-/// Goes through a value part by part.
+/// An incremental traversal of a value.
 struct Walk<'v> {
-    open: Vec<(&'v Val, usize)>,
+    pending: Vec<(&'v Val, usize)>,
     size: u64,
     depth: usize,
 }
 
 impl<'v> Walk<'v> {
-    fn of(value: &'v Val) -> Self {
+    fn new(value: &'v Val) -> Self {
         Self {
-            open: vec![(value, 0)],
+            pending: vec![(value, 0)],
             size: 0,
             depth: 0,
         }
@@ -238,7 +238,7 @@ impl<'v> Walk<'v> {
 
     /// Visits the next part, if there is one.
     fn step(&mut self) -> bool {
-        let Some((value, depth)) = self.open.pop() else {
+        let Some((value, depth)) = self.pending.pop() else {
             return false;
         };
         self.depth = depth;
@@ -247,10 +247,12 @@ impl<'v> Walk<'v> {
             Val::TStr(text) | Val::BStr(text) => self.size += text.len() as u64,
             Val::Num(Num::BigInt(integer)) => self.size += integer.bits() / 8,
             Val::Num(Num::Dec(digits)) => self.size += digits.len() as u64,
-            Val::Arr(items) => self.open.extend(items.iter().map(|item| (item, depth + 1))),
+            Val::Arr(items) => self
+                .pending
+                .extend(items.iter().map(|item| (item, depth + 1))),
             Val::Obj(entries) => {
                 for (key, item) in entries.iter() {
-                    self.open.extend([(key, depth + 1), (item, depth + 1)]);
+                    self.pending.extend([(key, depth + 1), (item, depth + 1)]);
                 }
             }
             Val::Null | Val::Bool(_) | Val::Num(_) => {}
@@ -269,11 +271,11 @@ fn to_number(value: Val) -> ValR<Val> {
     }
 }
 
-/// Whether a text matches a regular expression; it takes linear time.
+/// Returns whether a string matches a regular expression. Runs in linear time.
 fn matches(run: Run<'_>, text: &Val, pattern: &Val, flags: &Val) -> ValR<Val> {
     let string = |value: &'_ Val| match value.as_utf8_bytes().map(str::from_utf8) {
         Some(Ok(text)) => Ok(text.to_owned()),
-        _ => Err(fail("test needs texts")),
+        _ => Err(fail("test requires strings")),
     };
     let (text, pattern) = (string(text)?, string(pattern)?);
     let mut builder = regex::RegexBuilder::new(&pattern);
@@ -284,10 +286,10 @@ fn matches(run: Run<'_>, text: &Val, pattern: &Val, flags: &Val) -> ValR<Val> {
             'x' => builder.ignore_whitespace(true),
             's' => builder.dot_matches_new_line(true),
             'g' => &mut builder,
-            _ => return Err(fail("test knows the flags i, x, s and g")),
+            _ => return Err(fail("test supports only the flags i, x, s and g")),
         };
     }
-    // Compiling is the larger part; it stops at its size limit.
+    // Compilation dominates the cost and is bounded by the size limit.
     spend(run, 500 + text.len() as u64)?;
     let regex = builder
         .build()

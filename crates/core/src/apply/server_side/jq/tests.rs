@@ -8,8 +8,8 @@ fn removed(expression: &str, mut object: Value) -> Result<Value, JqError> {
 }
 
 #[test]
-#[allow(clippy::too_many_lines, reason = "a table")]
-fn expressions_name_what_is_removed() {
+#[allow(clippy::too_many_lines, reason = "table of test cases")]
+fn selected_fields_are_removed() {
     let object = || {
         json!({"l": [
             {"name": "a", "v": 1.0}, {"name": "b", "v": 18_446_744_073_709_551_615_u64},
@@ -134,7 +134,7 @@ fn expressions_name_what_is_removed() {
 }
 
 #[test]
-fn a_live_object_may_lack_what_the_expression_goes_through() {
+fn missing_fields_in_a_live_object_are_skipped() {
     let live =
         || json!({"l": [{"n": 1}, {"e": null}, {"e": [{"name": "x"}, {"name": "y"}, {}, 7]}]});
     for expression in [
@@ -155,7 +155,7 @@ fn a_live_object_may_lack_what_the_expression_goes_through() {
 }
 
 #[test]
-fn what_is_left_keeps_its_numbers() {
+fn remaining_numbers_are_unchanged() {
     let object = json!({"a": 1, "f": 1.0, "big": u64::MAX, "e": 1e300});
     let expected = r#"{"big":18446744073709551615,"e":1e+300,"f":1.0}"#;
     assert_eq!(removed(".a", object).unwrap().to_string(), expected);
@@ -253,11 +253,11 @@ fn deep_expressions_do_not_exhaust_the_stack() {
     }
 }
 
-/// What ends at a tenth of the steps ends at all of them.
-const FEW_STEPS: u64 = runtime::STEPS / 10;
+/// A smaller budget for speed. An expression stopped by it is also stopped by the full budget.
+const TEST_BUDGET: u64 = runtime::MAX_STEPS / 10;
 
 #[test]
-fn whatever_would_not_end_is_given_up() {
+fn runaway_expressions_are_aborted() {
     let zeros = || json!({"a": vec![0; 100_000], "s": "x".repeat(500_000)});
     for expression in [
         "repeat(.)",
@@ -284,7 +284,7 @@ fn whatever_would_not_end_is_given_up() {
         "select(.s | \"\\(.)\\(.)\\(.)\\(.)\\(.)\\(.)\\(.)\\(.)\\(.)\\(.)\")",
         "select(.s as $s | [$s, $s, $s, $s] | join($s))",
         "select(.a | .[.[1:]])",
-        // What visits a whole value at each step, in value or in path mode.
+        // These visit a whole value on every step, in value mode or path mode.
         "recurse(.no)",
         "select([path(recurse(.no))])",
         "select(last(range(30000) as $i | .s | ascii_downcase))",
@@ -299,8 +299,8 @@ fn whatever_would_not_end_is_given_up() {
         "range(30000) as $i | .a[1:]",
     ] {
         let path = JqPath::compile(expression).unwrap_or_else(|e| panic!("{expression}: {e}"));
-        let Err(error) = remove(&path.strict, &mut zeros(), FEW_STEPS) else {
-            panic!("{expression} came to an end");
+        let Err(error) = remove(&path.strict, &mut zeros(), TEST_BUDGET) else {
+            panic!("{expression} was not aborted");
         };
         let expected = matches!(error, JqError::TimedOut)
             || error.to_string().contains("too large")
@@ -314,7 +314,7 @@ fn whatever_would_not_end_is_given_up() {
     let doubled = ["(.,.,.,.)"; 9].join("|");
     let path = JqPath::compile(&format!("select({doubled}|false)")).unwrap();
     assert_eq!(
-        remove(&path.strict, &mut zeros(), FEW_STEPS),
+        remove(&path.strict, &mut zeros(), TEST_BUDGET),
         Err(JqError::TimedOut)
     );
 }
