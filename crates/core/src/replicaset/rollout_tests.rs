@@ -1,5 +1,8 @@
 //! Stories of a rollout under a strategy, by a clock that the story sets.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
 use jiff::{SignedDuration, Timestamp};
 use muster_api::replicaset::ReplicaSetPhase;
 use muster_api::rollout::RolloutStrategy;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::report::{Report, ResourceKey, Value};
+use super::feedback_report::{Report, ResourceKey, Value};
 
 /// How many different texts of one value a sum lists; the rest is counted in `others`.
 /// Keeps the status of a set small whatever its clusters say: 16 texts of at most

@@ -1,5 +1,8 @@
 //! Stories of a replica set, one fact at a time.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use jiff::Timestamp;
 use proptest::prelude::*;
 

@@ -19,4 +19,4 @@ mod strategy;
 pub use cluster::{ClusterState, ConditionFacts, Truth, WorkConditions, cluster_state, is_refused};
 pub use engine::{Report, Rollout, Stopped, Tally, Turn};
 pub use stages::{Group, Groups};
-pub use strategy::{Count, Strategy, StrategyError};
+pub use strategy::{Count, CountError, DurationError, Strategy, StrategyError};

@@ -18,7 +18,7 @@ pub enum StrategyError {
         /// The field, from the strategy on.
         field: String,
         /// What is wrong with it.
-        why: String,
+        why: DurationError,
     },
     /// A number of clusters does not read.
     #[error("{field}: {why}")]
@@ -26,8 +26,39 @@ pub enum StrategyError {
         /// The field, from the strategy on.
         field: String,
         /// What is wrong with it.
-        why: String,
+        why: CountError,
     },
+}
+
+/// An invalid `minSuccessTime` or `progressDeadline`.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum DurationError {
+    /// The deadline does not match the CRD's pattern.
+    #[error("invalid timeout format")]
+    Pattern,
+    /// The value is not a valid Go duration.
+    #[error(transparent)]
+    Parse(#[from] go_duration::ParseError),
+}
+
+/// An invalid `maxConcurrency` or `maxFailures`. Syntax errors use sdk-go's messages.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum CountError {
+    /// The string does not end in `%`.
+    #[error("'{0}' is an invalid maximum threshold value: string is not a percentage")]
+    MissingPercentSign(String),
+    /// The text before the `%` is not a number.
+    #[error("strconv.ParseFloat: parsing \"{0}\": invalid syntax")]
+    Syntax(String),
+    /// The percentage is infinite or NaN.
+    #[error("'{0}' is not a finite percentage")]
+    NotFinite(String),
+    /// `maxConcurrency` is zero or negative.
+    #[error("must be more than 0; leave it out for all clusters at once")]
+    NotPositive,
+    /// `maxFailures` is negative.
+    #[error("must not be negative")]
+    Negative,
 }
 
 /// A number of clusters, or a share of them in percent.
@@ -45,21 +76,19 @@ impl Count {
     /// # Errors
     ///
     /// A text that says what is wrong, in the words of sdk-go.
-    pub fn read(value: &IntOrString) -> Result<Self, String> {
+    pub fn read(value: &IntOrString) -> Result<Self, CountError> {
         match value {
             IntOrString::Int(clusters) => Ok(Self::Clusters(*clusters)),
             IntOrString::String(text) => {
                 let Some(number) = text.strip_suffix('%') else {
-                    return Err(format!(
-                        "'{text}' is an invalid maximum threshold value: string is not a percentage"
-                    ));
+                    return Err(CountError::MissingPercentSign(text.clone()));
                 };
-                let percent: f64 = number.parse().map_err(|_| {
-                    format!("strconv.ParseFloat: parsing \"{number}\": invalid syntax")
-                })?;
+                let percent: f64 = number
+                    .parse()
+                    .map_err(|_| CountError::Syntax(number.to_owned()))?;
                 // Differs from upstream, where these are 0 or all, by chance.
                 if !percent.is_finite() {
-                    return Err(format!("'{text}' is not a finite percentage"));
+                    return Err(CountError::NotFinite(text.clone()));
                 }
                 Ok(Self::Percent(percent))
             }
@@ -183,8 +212,10 @@ impl Strategy {
                 };
                 // Differs from upstream, which takes these as all clusters at once.
                 if concurrency.is_some_and(Count::is_nothing) {
-                    let why = "must be more than 0; leave it out for all clusters at once";
-                    return Err(count_error("progressive.maxConcurrency", why.to_owned()));
+                    return Err(count_error(
+                        "progressive.maxConcurrency",
+                        CountError::NotPositive,
+                    ));
                 }
                 strategy
             }
@@ -212,7 +243,7 @@ impl Strategy {
     }
 }
 
-fn count_error(field: &str, why: String) -> StrategyError {
+fn count_error(field: &str, why: CountError) -> StrategyError {
     StrategyError::Count {
         field: field.to_owned(),
         why,
@@ -224,7 +255,7 @@ fn max_failures(body: &str, config: &RolloutConfig) -> Result<Count, StrategyErr
     let count = Count::read(&config.max_failures).map_err(|why| count_error(&field(), why))?;
     // Differs from upstream, which takes it as 0.
     if count.is_negative() {
-        return Err(count_error(&field(), "must not be negative".to_owned()));
+        return Err(count_error(&field(), CountError::Negative));
     }
     Ok(count)
 }
@@ -235,7 +266,7 @@ fn soak(body: &str, config: &RolloutConfig) -> Result<Duration, StrategyError> {
     }
     go_duration::parse(&config.min_success_time).map_err(|error| StrategyError::Duration {
         field: format!("{body}.minSuccessTime"),
-        why: error.to_string(),
+        why: error.into(),
     })
 }
 
@@ -248,7 +279,7 @@ fn deadline(body: &str, config: &RolloutConfig) -> Result<Option<Duration>, Stra
 
 /// Reads `progressDeadline`: a duration that begins with whole hours, minutes or seconds; empty and
 /// `None` mean none.
-fn read_deadline(text: &str) -> Result<Option<Duration>, String> {
+fn read_deadline(text: &str) -> Result<Option<Duration>, DurationError> {
     if text.is_empty() || text == "None" {
         return Ok(None);
     }
@@ -258,11 +289,9 @@ fn read_deadline(text: &str) -> Result<Option<Duration>, String> {
     let begins_right =
         after_number.len() < text.len() && after_number.starts_with(['h', '|', 'm', 's']);
     if !begins_right && !text.ends_with("None") {
-        return Err("invalid timeout format".to_owned());
+        return Err(DurationError::Pattern);
     }
-    go_duration::parse(text)
-        .map(Some)
-        .map_err(|error| error.to_string())
+    Ok(Some(go_duration::parse(text)?))
 }
 
 #[cfg(test)]
@@ -284,7 +313,7 @@ mod tests {
         let (mut same, mut corrected) = (0, 0);
         for record in golden["sizes"].as_array().unwrap() {
             let value: IntOrString = serde_json::from_value(record["value"].clone()).unwrap();
-            let count = Count::read(&value);
+            let count = Count::read(&value).map_err(|error| error.to_string());
             if let Some(error) = record["error"].as_str() {
                 assert_eq!(count.unwrap_err(), error, "{record}");
                 same += 1;
@@ -323,7 +352,8 @@ mod tests {
                 (_, Some(nanoseconds)) => Ok(Some(Duration::from_nanos(nanoseconds))),
                 _ => Ok(None),
             };
-            assert_eq!(read_deadline(text), expected, "{text:?}");
+            let actual = read_deadline(text).map_err(|error| error.to_string());
+            assert_eq!(actual, expected, "{text:?}");
         }
     }
 

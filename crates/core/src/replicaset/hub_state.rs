@@ -1,6 +1,6 @@
 //! What stands in the way of a set that neither its placements nor its works tell.
 
-use super::troubles::one_line;
+use super::problems::one_line;
 
 /// What only the hub knows of a set.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use muster_api::constants as names;
 
 use super::ReplicaSet;
-use super::troubles::one_line;
+use super::problems::one_line;
 use crate::rollout::{Rollout, Stopped, Tally, Turn};
 
 /// How the rollout goes.

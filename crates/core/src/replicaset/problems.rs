@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use super::facts::WorkKey;
+use super::work_key::WorkKey;
 
 /// Longest text that is kept of a work, in bytes: a cause with the name of its object fits, and a
 /// set whose 10,000 clusters all fail keeps less than 3 MB of texts. The whole text is in the work.

@@ -4,11 +4,12 @@
 //! and message follow the design "Progressing and Ready conditions for ManifestWorkReplicaSet".
 
 use std::fmt::Write as _;
+use std::sync::Arc;
 
-use super::obstacles::{Turns, second};
-use super::share::Share;
+use super::counts::Share;
+use super::problems::{TroubleKind, Troubles};
+use super::rollout_summary::{Turns, second};
 use super::sums::truncate;
-use super::troubles::{TroubleKind, Troubles};
 use super::{ReplicaSet, ResourceSum};
 
 use jiff::Timestamp;
@@ -81,6 +82,34 @@ fn summary(count: Share, desired: usize) -> SummaryDraft {
 }
 
 impl ReplicaSet {
+    /// Computes the status from scratch, by building a fresh set from the same facts.
+    pub fn recount(&self) -> StatusDraft {
+        let mut fresh = Self::new(self.namespace.clone(), self.name.clone());
+        fresh.now = self.now;
+        if let Some(template) = &self.template {
+            fresh.set_template(template.clone());
+        }
+        for (name, placement) in &self.placements {
+            fresh.set_placement(name, placement.facts.clone());
+        }
+        for (key, work) in &self.works {
+            fresh.set_work(key.clone(), work.facts.clone());
+        }
+        fresh.set_away(Arc::clone(&self.away));
+        fresh.set_hindrances(self.hindrances.clone());
+        fresh.set_pause(self.pause.clone());
+        // Who was told to begin, and when a cluster proved itself, no work tells.
+        for (name, placement) in &self.placements {
+            if let Some(copy) = fresh.placements.get_mut(name) {
+                copy.rollout = match &placement.rollout {
+                    Some(Ok(rollout)) => Some(Ok(rollout.recounted())),
+                    other => other.clone(),
+                };
+            }
+        }
+        fresh.status()
+    }
+
     /// The status as of the last [`ReplicaSet::take_actions`] and the works since. Costs O(placements +
     /// distinct feedback values).
     pub fn status(&self) -> StatusDraft {

@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use jiff::Timestamp;
 
-use super::facts::{Pause, WorkFacts};
-use super::{Replan, ReplicaSet, WorkKey};
+use super::inputs::{Pause, PlanError, WorkFacts};
+use super::state::{Placement, Replan, ReplicaSet};
+use super::work_key::WorkKey;
 use crate::rollout::{Groups, Report, Rollout, Tally, Turn, cluster_state, is_refused};
 
 impl ReplicaSet {
@@ -72,7 +73,7 @@ impl ReplicaSet {
     }
 
     /// The placement that decides about a cluster: the first that selects it.
-    fn lead(&self, cluster: &str) -> Option<&super::Placement> {
+    fn lead(&self, cluster: &str) -> Option<&Placement> {
         let names = self
             .template
             .iter()
@@ -120,7 +121,7 @@ impl ReplicaSet {
                 continue;
             };
             let planned = match &reference.strategy {
-                Err(error) => Err(format!("rolloutStrategy.{error}")),
+                Err(error) => Err(PlanError::Strategy(error.clone())),
                 Ok(strategy) => facts.groups_for(strategy).map(|mut groups: Groups| {
                     for clusters in groups.values_mut() {
                         clusters.retain(|cluster| !taken.contains(cluster));

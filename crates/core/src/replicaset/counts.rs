@@ -1,6 +1,6 @@
 //! What works and clusters add to the counters of a set.
 
-use super::facts::WorkFacts;
+use super::inputs::WorkFacts;
 use crate::rollout::{ClusterState, ConditionFacts, Truth, cluster_state, is_refused};
 
 /// What one work adds to each counter of [`Share`], which is 0 or 1: 2 bytes a work.

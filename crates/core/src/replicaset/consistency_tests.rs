@@ -1,6 +1,9 @@
 //! Summary, conditions, phase and message of a set tell one story, and the first cluster of what is
 //! wrong is in it.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use jiff::{SignedDuration, Timestamp};
 use muster_api::replicaset::ReplicaSetPhase;
 use muster_api::rollout::RolloutStrategy;

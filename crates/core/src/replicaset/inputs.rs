@@ -8,18 +8,9 @@ use muster_api::constants as names;
 use muster_api::placement::PlacementDecision;
 use muster_api::replicaset::LocalPlacementReference;
 
-use super::report::Report;
-use super::troubles::Trouble;
+use super::feedback_report::Report;
+use super::problems::Trouble;
 use crate::rollout::{Group, Groups, Strategy, StrategyError, WorkConditions};
-
-/// Identity of a work: the cluster's namespace and the work's name.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct WorkKey {
-    /// Cluster name, which is the namespace on the hub.
-    pub cluster: String,
-    /// Work name.
-    pub name: String,
-}
 
 /// What a replica set needs to know of one of its works.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -88,6 +79,25 @@ impl Decision {
     }
 }
 
+/// The reason a placement's rollout cannot be planned.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum PlanError {
+    /// The rollout strategy is invalid.
+    #[error("rolloutStrategy.{0}")]
+    Strategy(StrategyError),
+    /// A decision's group index label is missing or not a number.
+    #[error(
+        "PlacementDecision {decision}: label {}: incorrect group index {index:?}",
+        names::DECISION_GROUP_INDEX_LABEL
+    )]
+    GroupIndex {
+        /// Name of the PlacementDecision.
+        decision: String,
+        /// Value of the label.
+        index: String,
+    },
+}
+
 /// What a placement selects.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PlacementFacts {
@@ -98,7 +108,7 @@ pub struct PlacementFacts {
     /// Clusters in its PlacementDecisions.
     pub clusters: BTreeSet<Arc<str>>,
     /// The same by group; or which label does not read.
-    pub groups: Result<Groups, String>,
+    pub groups: Result<Groups, PlanError>,
 }
 
 impl Default for PlacementFacts {
@@ -144,11 +154,10 @@ impl PlacementFacts {
                         .extend(clusters);
                 }
                 (Err(_), Ok(_)) => {
-                    facts.groups = Err(format!(
-                        "PlacementDecision {}: label {}: incorrect group index {index:?}",
-                        decision.name,
-                        names::DECISION_GROUP_INDEX_LABEL
-                    ));
+                    facts.groups = Err(PlanError::GroupIndex {
+                        decision: decision.name.clone(),
+                        index: index.to_owned(),
+                    });
                 }
                 (_, Err(_)) => {}
             }
@@ -164,7 +173,7 @@ impl PlacementFacts {
     /// # Errors
     ///
     /// A text that names the decision and its label, where a group's index does not read.
-    pub(super) fn groups_for(&self, strategy: &Strategy) -> Result<Groups, String> {
+    pub(super) fn groups_for(&self, strategy: &Strategy) -> Result<Groups, PlanError> {
         match &self.groups {
             Ok(groups) => Ok(groups.clone()),
             Err(_) if !strategy.needs_groups() => {

@@ -1,0 +1,10 @@
+//! The identity of a work.
+
+/// Identity of a work: the cluster's namespace and the work's name.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct WorkKey {
+    /// Cluster name, which is the namespace on the hub.
+    pub cluster: String,
+    /// Work name.
+    pub name: String,
+}
