@@ -55,7 +55,7 @@ impl Subject {
             clusters: (0..clusters).map(cluster).collect(),
         };
         let number = u32::try_from(clusters).unwrap_or(u32::MAX);
-        let selected = PlacementFacts::of(number, 1, [&decision]);
+        let selected = PlacementFacts::from_decisions(number, 1, [&decision]);
         set.set_placement(PLACEMENT, Some(Arc::new(selected)));
         let labels = Arc::new(set.work_labels(PLACEMENT));
         let mut subject = Self {
@@ -106,7 +106,7 @@ impl Subject {
             unannotated: None,
             deleting: false,
             waits_for: None,
-            trouble: None,
+            problem: None,
             conditions: WorkConditions {
                 applied: is_true,
                 available: is_true,

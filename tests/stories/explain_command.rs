@@ -234,7 +234,7 @@ async fn a_cluster_without_an_agent_holds_up_the_next(world: World) -> Result<()
     fleet
         .finds(
             &["mwrs", "web"],
-            "unknown: ManagedCluster lonely: its agent is away: the lease is old (AgentAway), since ",
+            "unknown: ManagedCluster lonely: its agent is offline: the lease is old (AgentAway), since ",
         )
         .await?;
     fleet.muster.kill().await

@@ -175,7 +175,7 @@ async fn a_cluster_whose_agent_is_away_is_unknown(world: World) -> Result<()> {
     fleet
         .line(
             "web AsExpected True AsExpected True Progressing ManifestWorks available in 1/2 \
-             clusters, unknown in 1: the agent of west is away since 2026-01-02T00:00:00Z",
+             clusters, unknown in 1: the agent of west has been offline since 2026-01-02T00:00:00Z",
         )
         .await?;
     let status = fleet.run(&["status"]).await?;
@@ -282,7 +282,7 @@ async fn a_deletion_that_waits_for_a_cluster_that_is_gone_has_a_way_out(
     fleet
         .waits_because(
             "AgentAway",
-            "the agent of cluster lonely is away since 2026-01-02T00:00:00Z",
+            "the agent of cluster lonely has been offline since 2026-01-02T00:00:00Z",
         )
         .await?;
     fleet
@@ -295,7 +295,8 @@ async fn a_deletion_that_waits_for_a_cluster_that_is_gone_has_a_way_out(
         .run(&["explain", "work", "mine", "-n", "lonely"])
         .await?;
     ensure!(
-        said.stdout.contains("agent of cluster lonely is away"),
+        said.stdout
+            .contains("agent of cluster lonely has been offline"),
         "{said:?}"
     );
     fleet

@@ -360,7 +360,7 @@ async fn a_template_of_before_is_had_again(world: World) -> Result<()> {
         .ends(
             1,
             &["undo", "web", "--to-revision", "3"],
-            "muster: mwrs default/web: revision 3 not found (there are 4, 5, 6)",
+            "muster: mwrs default/web: revision 3 not found (available: 4, 5, 6)",
         )
         .await?;
     fleet

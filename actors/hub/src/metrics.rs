@@ -1,7 +1,7 @@
 //! The hub's metrics.
 
 use metrics::{counter, gauge};
-use muster_core::replicaset::Standing;
+use muster_core::replicaset::SetHealth;
 use muster_metrics::{Label, Metric};
 
 const RESULT: Label = Label::one_of(
@@ -121,11 +121,11 @@ const fn result(ok: bool) -> &'static str {
     if ok { "ok" } else { "error" }
 }
 
-pub(super) fn set_entered_phase(phase: Standing) {
+pub(super) fn set_entered_phase(phase: SetHealth) {
     gauge!(SETS.name, "phase" => phase.as_str()).increment(1.0);
 }
 
-pub(super) fn set_left_phase(phase: Standing) {
+pub(super) fn set_left_phase(phase: SetHealth) {
     gauge!(SETS.name, "phase" => phase.as_str()).decrement(1.0);
 }
 

@@ -16,7 +16,7 @@ use muster_api::replicaset::{
 use muster_api::work::{FieldValue, ManifestWork, ManifestWorkStatus};
 use muster_core::apply::raw_spec_hash;
 use muster_core::departures::is_unanswered;
-use muster_core::explain::trouble;
+use muster_core::explain::work_problem;
 use muster_core::feedback::is_truncated;
 use muster_core::replicaset::{Report, ResourceKey, Value, WorkFacts, WorkKey};
 use muster_core::rollout::WorkConditions;
@@ -239,7 +239,7 @@ impl WorkReducer {
                 .then(|| deletion_blocker(&work.status.conditions))
                 .flatten(),
             conditions: WorkConditions::read(&work.status.conditions),
-            trouble: trouble(&work.status.conditions, generation).map(Arc::new),
+            problem: work_problem(&work.status.conditions, generation).map(Arc::new),
             report: report(work.status),
         };
         Ok(OwnedWork {
@@ -437,7 +437,10 @@ mod tests {
             clusters: vec!["c1".into()],
             ..Decision::default()
         };
-        set.set_placement("all", Some(Arc::new(PlacementFacts::of(1, 1, [&decision]))));
+        set.set_placement(
+            "all",
+            Some(Arc::new(PlacementFacts::from_decisions(1, 1, [&decision]))),
+        );
 
         let note = "; feedback may be incomplete, clusters with StatusTruncated: 1, first c1";
         for (owned, noted) in [(&truncated, true), (&whole, false), (&truncated, true)] {

@@ -6,7 +6,7 @@ use std::hash::{BuildHasher, RandomState};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta};
 use kube::core::Resource;
 use muster_api::work::ManifestWork;
-use muster_core::events::{Happening, WorkTold, of_removed_work, of_work};
+use muster_core::events::{EventDraft, WorkFingerprint, removed_work_event, work_event};
 
 use muster_runtime::events::{Recorder, reference};
 use muster_runtime::watching::Seen;
@@ -19,7 +19,7 @@ const MAX_TRACKED_WORKS: usize = 200_000;
 #[derive(Debug, Default)]
 pub(super) struct WorkEvents {
     recorder: Option<Recorder>,
-    reported: HashMap<u64, WorkTold>,
+    reported: HashMap<u64, WorkFingerprint>,
     hasher: RandomState,
 }
 
@@ -53,9 +53,9 @@ impl WorkEvents {
         }
     }
 
-    fn changed(&mut self, metadata: &ObjectMeta, conditions: &[Condition]) -> Option<Happening> {
+    fn changed(&mut self, metadata: &ObjectMeta, conditions: &[Condition]) -> Option<EventDraft> {
         let work = self.hasher.hash_one(&metadata.uid);
-        let (reported, event) = of_work(self.reported.get(&work).copied(), metadata, conditions);
+        let (reported, event) = work_event(self.reported.get(&work).copied(), metadata, conditions);
         if self.reported.len() >= MAX_TRACKED_WORKS {
             self.reported.clear();
         }
@@ -63,9 +63,9 @@ impl WorkEvents {
         event
     }
 
-    fn removed(&mut self, metadata: &ObjectMeta) -> Option<Happening> {
+    fn removed(&mut self, metadata: &ObjectMeta) -> Option<EventDraft> {
         self.reported.remove(&self.hasher.hash_one(&metadata.uid));
-        of_removed_work(metadata)
+        removed_work_event(metadata)
     }
 }
 

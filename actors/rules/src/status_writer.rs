@@ -8,7 +8,7 @@ use k8s_openapi::api::core::v1::ObjectReference;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, Client, Resource};
 use muster_api::rules::{ClusterWatchRule, WatchRule, WatchRuleStatus};
-use muster_core::events::{Happening, of_rule};
+use muster_core::events::{EventDraft, rule_event};
 use muster_core::watch_rules::{RuleName, RulePlan, StreamKey};
 use serde_json::json;
 use tokio::time::Instant;
@@ -42,7 +42,7 @@ pub(crate) struct ClusterFacts<'a> {
 pub(crate) struct Write {
     rule: RuleName,
     status: WatchRuleStatus,
-    event: Option<Happening>,
+    event: Option<EventDraft>,
 }
 
 /// Tracks status writes, to avoid repeating them.
@@ -70,7 +70,7 @@ impl StatusWriter {
             });
             if !throttled {
                 let before = last.map_or(&observed.status, |(last, _)| last);
-                let event = of_rule(before, &next);
+                let event = rule_event(before, &next);
                 self.written.insert(name.clone(), (next.clone(), now));
                 due.push(Write {
                     rule: name.clone(),

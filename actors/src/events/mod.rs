@@ -19,7 +19,7 @@ use k8s_openapi::api::core::v1::{Event, ObjectReference};
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams};
 use kube::core::ObjectMeta;
 use kube::{Api, Client, ResourceExt};
-use muster_core::events::Happening;
+use muster_core::events::EventDraft;
 use serde_json::json;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval};
@@ -50,7 +50,7 @@ pub struct Recorder(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
-    sender: mpsc::Sender<(ObjectReference, Happening)>,
+    sender: mpsc::Sender<(ObjectReference, EventDraft)>,
     _task: Running<()>,
 }
 
@@ -75,9 +75,9 @@ impl Recorder {
     }
 
     /// Queues an Event for an object.
-    pub fn tell(&self, about: ObjectReference, happening: Happening) {
+    pub fn tell(&self, about: ObjectReference, draft: EventDraft) {
         let crowded = is_work(&about) && self.0.sender.capacity() <= RESERVED;
-        if crowded || self.0.sender.try_send((about, happening)).is_err() {
+        if crowded || self.0.sender.try_send((about, draft)).is_err() {
             metrics::recorded("dropped");
         }
     }
@@ -94,7 +94,7 @@ struct Writer {
 async fn run(
     client: Client,
     reporter: Reporter,
-    mut receiver: mpsc::Receiver<(ObjectReference, Happening)>,
+    mut receiver: mpsc::Receiver<(ObjectReference, EventDraft)>,
 ) {
     let mut series = Series::new(Timestamp::now());
     let mut flush = interval(FLUSH_INTERVAL);
@@ -108,8 +108,8 @@ async fn run(
     loop {
         tokio::select! {
             recorded = receiver.recv() => {
-                let Some((about, happening)) = recorded else { return };
-                match series.add(&about, happening, Timestamp::now()) {
+                let Some((about, draft)) = recorded else { return };
+                match series.add(&about, draft, Timestamp::now()) {
                     Step::Create(event) => {
                         let created = writer.create(*event).await;
                         metrics::recorded(if created { "created" } else { "error" });

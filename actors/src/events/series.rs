@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{Event, ObjectReference};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
-use muster_core::events::{Allowance, Happening};
+use muster_core::events::{EventDraft, TokenBucket};
 
 /// Maximum number of cached Events, at about 700 bytes each.
 const CACHE_CAPACITY: usize = 1_024;
@@ -45,9 +45,9 @@ struct CachedEvent {
 /// A cache of recent Events.
 pub(super) struct Series {
     known: HashMap<Key, CachedEvent>,
-    objects: HashMap<String, (Allowance, Timestamp)>,
-    all: Allowance,
-    works: Allowance,
+    objects: HashMap<String, (TokenBucket, Timestamp)>,
+    all: TokenBucket,
+    works: TokenBucket,
 }
 
 pub(super) fn is_work(about: &ObjectReference) -> bool {
@@ -68,19 +68,19 @@ impl Series {
         Self {
             known: HashMap::new(),
             objects: HashMap::new(),
-            all: Allowance::new(TOTAL_RATE.0, TOTAL_RATE.1, now),
-            works: Allowance::new(WORK_RATE.0, WORK_RATE.1, now),
+            all: TokenBucket::new(TOTAL_RATE.0, TOTAL_RATE.1, now),
+            works: TokenBucket::new(WORK_RATE.0, WORK_RATE.1, now),
         }
     }
 
     pub(super) fn add(
         &mut self,
         about: &ObjectReference,
-        happening: Happening,
+        draft: EventDraft,
         now: Timestamp,
     ) -> Step {
         let object = identity(about);
-        let key = (object.clone(), happening.reason.clone(), happening.warning);
+        let key = (object.clone(), draft.reason.clone(), draft.warning);
         if let Some(known) = self.known.get_mut(&key)
             && now.duration_since(known.last) < SERIES_TIMEOUT
         {
@@ -88,12 +88,12 @@ impl Series {
             known.due = true;
             known.event.count = known.event.count.map(|count| count.saturating_add(1));
             known.event.last_timestamp = Some(Time(now));
-            known.event.message = Some(happening.note);
+            known.event.message = Some(draft.note);
             return Step::Count;
         }
         self.evict(now);
         let (allowance, last) = self.objects.entry(object).or_insert_with(|| {
-            let allowance = Allowance::new(OBJECT_RATE.0, OBJECT_RATE.1, now);
+            let allowance = TokenBucket::new(OBJECT_RATE.0, OBJECT_RATE.1, now);
             (allowance, now)
         });
         *last = now;
@@ -101,7 +101,7 @@ impl Series {
         {
             return Step::Drop;
         }
-        let event = event(about, happening, now);
+        let event = event(about, draft, now);
         let known = CachedEvent {
             event: event.clone(),
             due: false,
@@ -148,7 +148,7 @@ impl Series {
     }
 }
 
-fn event(about: &ObjectReference, happening: Happening, now: Timestamp) -> Event {
+fn event(about: &ObjectReference, draft: EventDraft, now: Timestamp) -> Event {
     let mut name = about.name.clone().unwrap_or_default();
     name.truncate(MAX_NAME); // object names are ASCII
     Event {
@@ -164,16 +164,9 @@ fn event(about: &ObjectReference, happening: Happening, now: Timestamp) -> Event
             ..ObjectMeta::default()
         },
         involved_object: about.clone(),
-        reason: Some(happening.reason.into_owned()),
-        message: Some(happening.note),
-        type_: Some(
-            if happening.warning {
-                "Warning"
-            } else {
-                "Normal"
-            }
-            .to_owned(),
-        ),
+        reason: Some(draft.reason.into_owned()),
+        message: Some(draft.note),
+        type_: Some(if draft.warning { "Warning" } else { "Normal" }.to_owned()),
         first_timestamp: Some(Time(now)),
         last_timestamp: Some(Time(now)),
         count: Some(1),
@@ -202,7 +195,7 @@ mod tests {
     fn repeats_share_one_event_with_the_newest_message() {
         let mut series = Series::new(at(0));
         let web = object("a");
-        let first = series.add(&web, Happening::warning("NotApplied", "one"), at(0));
+        let first = series.add(&web, EventDraft::warning("NotApplied", "one"), at(0));
         let Step::Create(event) = first else {
             panic!("{first:?}")
         };
@@ -210,7 +203,7 @@ mod tests {
         for second in 1..=1_000 {
             let again = series.add(
                 &web,
-                Happening::warning("NotApplied", "two"),
+                EventDraft::warning("NotApplied", "two"),
                 at(second / 10),
             );
             assert!(matches!(again, Step::Count), "{again:?}");
@@ -223,7 +216,7 @@ mod tests {
         );
         assert_eq!(due[0].metadata.name, event.metadata.name);
         assert!(series.due(at(100)).is_empty(), "told");
-        let later = series.add(&web, Happening::warning("NotApplied", "two"), at(1_000));
+        let later = series.add(&web, EventDraft::warning("NotApplied", "two"), at(1_000));
         assert!(matches!(later, Step::Create(_)), "a new series");
     }
 
@@ -235,7 +228,7 @@ mod tests {
             let web = object(uid);
             let steps = reasons
                 .iter()
-                .map(|reason| series.add(&web, Happening::normal(*reason, "x"), at(0)));
+                .map(|reason| series.add(&web, EventDraft::normal(*reason, "x"), at(0)));
             steps.filter(|step| matches!(step, Step::Create(_))).count()
         };
         assert_eq!(created(&mut series, "a"), 25);
@@ -252,7 +245,7 @@ mod tests {
         for n in 0..5_000 {
             series.add(
                 &object(&n.to_string()),
-                Happening::normal("Applied", "x"),
+                EventDraft::normal("Applied", "x"),
                 at(n),
             );
         }
@@ -267,10 +260,10 @@ mod tests {
                 kind: Some("ManifestWork".to_owned()),
                 ..object(&(n % 200).to_string())
             };
-            series.add(&work, Happening::warning("NotApplied", "x"), at(0));
+            series.add(&work, EventDraft::warning("NotApplied", "x"), at(0));
         }
         assert!(series.due(at(0)).is_empty());
-        let failed = Happening::warning("ClustersFailed", "x");
+        let failed = EventDraft::warning("ClustersFailed", "x");
         let step = series.add(&object("set"), failed, at(0));
         assert!(matches!(step, Step::Create(_)), "{step:?}");
     }

@@ -119,8 +119,8 @@ pub fn decide(
         Departure::Offline(since) => report(
             names::REASON_AGENT_AWAY,
             format!(
-                "the agent of cluster {cluster} is away since {}; if it is gone for good, delete \
-                 ManagedCluster {cluster} or label this work with {}=true",
+                "the agent of cluster {cluster} has been offline since {}; if it is gone for good, \
+                 delete ManagedCluster {cluster} or label this work with {}=true",
                 format_time(since),
                 names::ABANDONED
             ),
@@ -247,7 +247,7 @@ mod tests {
             (&*condition.reason, &*condition.message),
             (
                 "AgentAway",
-                "ManifestWork is being deleted: the agent of cluster edge-1 is away since \
+                "ManifestWork is being deleted: the agent of cluster edge-1 has been offline since \
                  1970-01-12T13:46:40Z; if it is gone for good, delete ManagedCluster edge-1 or \
                  label this work with muster.dev/abandoned=true"
             )

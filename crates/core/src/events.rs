@@ -1,6 +1,6 @@
-//! What is told as Kubernetes Events: which change of a status is worth one, and what it says.
+//! Decides which status changes produce Kubernetes Events.
 //!
-//! The words are those of the status: an Event only says when it became so.
+//! Events reuse the status messages and record when each change happened.
 
 use std::borrow::Cow;
 
@@ -11,26 +11,26 @@ use muster_api::constants as names;
 use muster_api::replicaset::{ManifestWorkReplicaSetStatus, ReplicaSetPhase};
 use muster_api::rules::WatchRuleStatus;
 
-use crate::explain::trouble;
-use crate::replicaset::TroubleKind;
+use crate::explain::work_problem;
+use crate::replicaset::ProblemKind;
 
-/// Reasons of Events. A closed list, which `docs/reasons.md` explains.
+/// Event reasons. `docs/reasons.md` documents the full list.
 pub mod reasons {
     /// More clusters have the template.
     pub const ROLLING_OUT: &str = "RollingOut";
-    /// Every cluster is there.
+    /// Every cluster is ready.
     pub const ROLLED_OUT: &str = "RolledOut";
     /// Clusters failed.
     pub const CLUSTERS_FAILED: &str = muster_api::constants::REASON_CLUSTERS_FAILED;
-    /// More clusters failed than may.
+    /// The rollout exceeded `maxFailures`.
     pub const ROLLOUT_STOPPED: &str = crate::explain::reasons::ROLLOUT_STOPPED;
-    /// Somebody paused the rollout, or it waits for a soak.
+    /// The rollout is paused by a user or waiting for a soak.
     pub const ROLLOUT_PAUSED: &str = "RolloutPaused";
-    /// A placement reference cannot be carried out.
+    /// A placement reference is invalid.
     pub const INVALID_PLACEMENT: &str = "InvalidPlacement";
-    /// The hub's API refuses a work.
+    /// The hub's API server refused a work.
     pub const WRITE_REFUSED: &str = crate::explain::reasons::WRITE_REFUSED;
-    /// The agent of a cluster is away.
+    /// A cluster's agent is offline.
     pub const AGENT_AWAY: &str = crate::explain::reasons::AGENT_AWAY;
     /// The object is being deleted.
     pub const DELETING: &str = crate::explain::reasons::DELETING;
@@ -40,40 +40,40 @@ pub mod reasons {
     pub const APPLIED: &str = "Applied";
     /// The agent could not apply the work.
     pub const NOT_APPLIED: &str = "NotApplied";
-    /// A condition rule says that the work is degraded.
+    /// A condition rule marked the work as degraded.
     pub const DEGRADED: &str = "Degraded";
-    /// An object of the work is not there.
+    /// One of the work's objects is missing.
     pub const NOT_AVAILABLE: &str = "NotAvailable";
-    /// Somebody gave up the cluster of a work that is being deleted.
+    /// The cluster of a terminating work was abandoned.
     pub const CLUSTER_ABANDONED: &str = muster_api::constants::REASON_CLUSTER_ABANDONED;
 }
 
-/// Longest note of an Event, in bytes: what the API takes is 1,024.
+/// Maximum length of an Event's note, in bytes. The API limit is 1,024.
 pub const MAX_NOTE_BYTES: usize = 1_000;
 
-/// What an Event says.
+/// The content of an Event.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Happening {
-    /// Something is wrong; else it is as it should be.
+pub struct EventDraft {
+    /// Whether the type is `Warning` rather than `Normal`.
     pub warning: bool,
-    /// One of [`reasons`]; of a rule, that of its condition.
+    /// One of [`reasons`], or the condition's reason for a rule.
     pub reason: Cow<'static, str>,
-    /// For people; at most [`MAX_NOTE_BYTES`] long.
+    /// Human-readable message, at most [`MAX_NOTE_BYTES`] long.
     pub note: String,
 }
 
-impl Happening {
-    /// Something that is as it should be.
+impl EventDraft {
+    /// Creates a `Normal` Event.
     pub fn normal(reason: impl Into<Cow<'static, str>>, note: impl Into<String>) -> Self {
-        Self::of(false, reason.into(), note.into())
+        Self::new(false, reason.into(), note.into())
     }
 
-    /// Something that is wrong.
+    /// Creates a `Warning` Event.
     pub fn warning(reason: impl Into<Cow<'static, str>>, note: impl Into<String>) -> Self {
-        Self::of(true, reason.into(), note.into())
+        Self::new(true, reason.into(), note.into())
     }
 
-    fn of(warning: bool, reason: Cow<'static, str>, mut note: String) -> Self {
+    fn new(warning: bool, reason: Cow<'static, str>, mut note: String) -> Self {
         if note.len() > MAX_NOTE_BYTES {
             let mut end = MAX_NOTE_BYTES - '…'.len_utf8();
             while !note.is_char_boundary(end) {
@@ -90,11 +90,11 @@ impl Happening {
     }
 }
 
-/// What has happened to a replica set between two of its statuses.
-pub fn of_set(
+/// Returns the Events for a change in a replica set's status.
+pub fn set_events(
     before: &ManifestWorkReplicaSetStatus,
     now: &ManifestWorkReplicaSetStatus,
-) -> Vec<Happening> {
+) -> Vec<EventDraft> {
     let find = |status: &ManifestWorkReplicaSetStatus, type_: &str| {
         conditions::find(&status.conditions, type_).cloned()
     };
@@ -104,18 +104,18 @@ pub fn of_set(
         let has = |status| find(status, type_).is_some_and(|found| found.reason == reason);
         has(now) && !has(before)
     };
-    let says = find(now, progressing).map_or_else(String::new, |found| found.message);
-    let is_stopped = says.starts_with("Rollout is stopped");
+    let message = find(now, progressing).map_or_else(String::new, |found| found.message);
+    let is_stopped = message.starts_with("Rollout is stopped");
     let was_stopped = find(before, progressing)
         .is_some_and(|found| found.message.starts_with("Rollout is stopped"));
     let mut all = Vec::new();
     if is_new(progressing, names::REASON_DELETING) {
-        all.push(Happening::normal(reasons::DELETING, &*now.message));
+        all.push(EventDraft::normal(reasons::DELETING, &*now.message));
         return all;
     }
     if is_new(verified, names::REASON_NOT_AS_EXPECTED) {
-        let why = find(now, verified).map_or_else(String::new, |found| found.message);
-        all.push(Happening::warning(reasons::INVALID_PLACEMENT, why));
+        let error = find(now, verified).map_or_else(String::new, |found| found.message);
+        all.push(EventDraft::warning(reasons::INVALID_PLACEMENT, error));
     }
     let (counts, earlier) = (&now.summary, &before.summary);
     let is_ready = now.phase == Some(ReplicaSetPhase::Ready);
@@ -124,33 +124,35 @@ pub fn of_set(
             "{} of {} clusters have the template",
             counts.updated, counts.desired_total
         );
-        all.push(Happening::normal(reasons::ROLLING_OUT, note));
+        all.push(EventDraft::normal(reasons::ROLLING_OUT, note));
     }
     let failed =
         |status: &ManifestWorkReplicaSetStatus| status.phase == Some(ReplicaSetPhase::Failed);
     if failed(now) && (!failed(before) || counts.degraded > earlier.degraded) {
-        all.push(Happening::warning(reasons::CLUSTERS_FAILED, &*now.message));
+        all.push(EventDraft::warning(reasons::CLUSTERS_FAILED, &*now.message));
     }
     if is_stopped && !was_stopped {
-        all.push(Happening::warning(reasons::ROLLOUT_STOPPED, &*says));
+        all.push(EventDraft::warning(reasons::ROLLOUT_STOPPED, &*message));
     } else if is_new(progressing, names::REASON_PAUSED) && !is_stopped {
-        let what = find(now, verified).is_none_or(|found| found.status == conditions::TRUE);
-        if what {
-            all.push(Happening::normal(reasons::ROLLOUT_PAUSED, &*now.message));
+        let placement_valid =
+            find(now, verified).is_none_or(|found| found.status == conditions::TRUE);
+        if placement_valid {
+            all.push(EventDraft::normal(reasons::ROLLOUT_PAUSED, &*now.message));
         }
     }
     if let Some((count, note)) = offline_agents(now)
         && offline_agents(before).is_none_or(|(known, _)| count > known)
     {
-        all.push(Happening::warning(reasons::AGENT_AWAY, note));
+        all.push(EventDraft::warning(reasons::AGENT_AWAY, note));
     }
     if is_ready && before.phase != Some(ReplicaSetPhase::Ready) {
-        all.push(Happening::normal(reasons::ROLLED_OUT, &*now.message));
+        all.push(EventDraft::normal(reasons::ROLLED_OUT, &*now.message));
     }
     all
 }
 
-/// The number of offline agents in the `Progressing` message, and the part that reports them.
+/// Returns the number of offline agents in the `Progressing` message, and the part that reports
+/// them.
 fn offline_agents(status: &ManifestWorkReplicaSetStatus) -> Option<(u32, &str)> {
     let type_ = names::MANIFEST_WORK_REPLICA_SET_CONDITION_PROGRESSING;
     let progressing = conditions::find(&status.conditions, type_)?;
@@ -160,8 +162,8 @@ fn offline_agents(status: &ManifestWorkReplicaSetStatus) -> Option<(u32, &str)> 
     })
 }
 
-/// What has happened to a rule between two of its statuses: whether it is served as it asks for.
-pub fn of_rule(before: &WatchRuleStatus, now: &WatchRuleStatus) -> Option<Happening> {
+/// Returns the Event for a change in a rule's `Ready` condition, if any.
+pub fn rule_event(before: &WatchRuleStatus, now: &WatchRuleStatus) -> Option<EventDraft> {
     let find = |status: &WatchRuleStatus| {
         conditions::find(&status.conditions, names::WATCH_RULE_READY).cloned()
     };
@@ -169,112 +171,112 @@ pub fn of_rule(before: &WatchRuleStatus, now: &WatchRuleStatus) -> Option<Happen
     let same = find(before)
         .is_some_and(|known| known.reason == ready.reason && known.message == ready.message);
     if same || ready.reason == names::REASON_SYNCING {
-        return None; // that is on its way
+        return None; // unchanged or transient
     }
     Some(if ready.status == conditions::TRUE {
-        Happening::normal(ready.reason, ready.message)
+        EventDraft::normal(ready.reason, ready.message)
     } else {
-        Happening::warning(ready.reason, ready.message)
+        EventDraft::warning(ready.reason, ready.message)
     })
 }
 
-/// The state of a work as far as a change of it makes an Event: two bytes a work.
+/// A two-byte digest of the work state whose changes produce Events.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct WorkTold(u16);
+pub struct WorkFingerprint(u16);
 
-impl WorkTold {
-    const NOTHING: u16 = 0;
+impl WorkFingerprint {
+    const PENDING: u16 = 0;
     const APPLIED: u16 = 1;
     const DELETING: u16 = 2;
-    /// And up, by a sum of its text: another failure is told again.
-    const TROUBLE: u16 = 3;
+    /// Values from here up are hashes of the message, so a different failure gets a new Event.
+    const PROBLEM: u16 = 3;
 }
 
-/// Reads what a work says now, and what has happened to it since `before`; nothing has where that is
-/// unknown.
-pub fn of_work(
-    before: Option<WorkTold>,
+/// Returns a work's fingerprint and the Event for its change since `before`, if any. A work seen
+/// for the first time produces no Event.
+pub fn work_event(
+    before: Option<WorkFingerprint>,
     metadata: &ObjectMeta,
     all: &[Condition],
-) -> (WorkTold, Option<Happening>) {
+) -> (WorkFingerprint, Option<EventDraft>) {
     let generation = metadata.generation.unwrap_or_default();
     let deleting = metadata.deletion_timestamp.is_some();
-    let trouble = trouble(all, generation).filter(|_| !deleting);
-    let told = WorkTold(if deleting {
-        WorkTold::DELETING
-    } else if let Some(trouble) = &trouble {
-        let sum = trouble.text.bytes().fold(0_u16, |sum, byte| {
-            sum.wrapping_mul(31).wrapping_add(byte.into())
+    let problem = work_problem(all, generation).filter(|_| !deleting);
+    let fingerprint = WorkFingerprint(if deleting {
+        WorkFingerprint::DELETING
+    } else if let Some(problem) = &problem {
+        let hash = problem.text.bytes().fold(0_u16, |hash, byte| {
+            hash.wrapping_mul(31).wrapping_add(byte.into())
         });
-        sum.max(WorkTold::TROUBLE)
+        hash.max(WorkFingerprint::PROBLEM)
     } else if conditions::is_true_for(all, names::WORK_APPLIED, generation) {
-        WorkTold::APPLIED
+        WorkFingerprint::APPLIED
     } else {
-        WorkTold::NOTHING
+        WorkFingerprint::PENDING
     });
-    // Nearly every look ends here, so the words come later.
-    if before.is_none_or(|before| before == told) {
-        return (told, None);
+    // Most calls return here, so build the Event only afterwards.
+    if before.is_none_or(|before| before == fingerprint) {
+        return (fingerprint, None);
     }
-    let happening = match (told.0, trouble) {
-        (_, Some(trouble)) => {
-            let reason = match trouble.kind {
-                TroubleKind::Failed => reasons::NOT_APPLIED,
-                TroubleKind::Degraded => reasons::DEGRADED,
-                TroubleKind::NotAvailable => reasons::NOT_AVAILABLE,
+    let event = match (fingerprint.0, problem) {
+        (_, Some(problem)) => {
+            let reason = match problem.kind {
+                ProblemKind::Failed => reasons::NOT_APPLIED,
+                ProblemKind::Degraded => reasons::DEGRADED,
+                ProblemKind::NotAvailable => reasons::NOT_AVAILABLE,
             };
-            Happening::warning(reason, &*trouble.text)
+            EventDraft::warning(reason, &*problem.text)
         }
-        (WorkTold::DELETING, None) => {
-            Happening::normal(reasons::DELETING, "its agent cleans up before it goes")
+        (WorkFingerprint::DELETING, None) => {
+            EventDraft::normal(reasons::DELETING, "waiting for the agent to clean up")
         }
-        (WorkTold::APPLIED, None) => {
+        (WorkFingerprint::APPLIED, None) => {
             let text = format!("generation {generation} is applied");
-            Happening::normal(reasons::APPLIED, text)
+            EventDraft::normal(reasons::APPLIED, text)
         }
-        _ => return (told, None),
+        _ => return (fingerprint, None),
     };
-    (told, Some(happening))
+    (fingerprint, Some(event))
 }
 
-/// The Event for a work that a watch reports as deleted. There is none without a deletion timestamp,
-/// because the work may only have left the watch's label selector.
-pub fn of_removed_work(metadata: &ObjectMeta) -> Option<Happening> {
+/// Returns the Event for a work that a watch reports as deleted. Returns `None` without a deletion
+/// timestamp, because the work may only have left the watch's label selector.
+pub fn removed_work_event(metadata: &ObjectMeta) -> Option<EventDraft> {
     let deleted = metadata.deletion_timestamp.is_some();
-    deleted.then(|| Happening::normal(reasons::DELETED, "the work is deleted"))
+    deleted.then(|| EventDraft::normal(reasons::DELETED, "the work is deleted"))
 }
 
-/// A number of things that may happen at once, and then so many more a second.
+/// A rate limiter that allows bursts and refills at a steady rate.
 #[derive(Debug, Clone, Copy)]
-pub struct Allowance {
-    most: f64,
-    a_second: f64,
-    left: f64,
-    at: Timestamp,
+pub struct TokenBucket {
+    capacity: f64,
+    per_second: f64,
+    tokens: f64,
+    refilled_at: Timestamp,
 }
 
-impl Allowance {
-    /// `most` at once, from `now` on.
-    pub fn new(most: u32, a_second: f64, now: Timestamp) -> Self {
-        let most = f64::from(most);
+impl TokenBucket {
+    /// Creates a full bucket.
+    pub fn new(capacity: u32, per_second: f64, now: Timestamp) -> Self {
+        let capacity = f64::from(capacity);
         Self {
-            most,
-            a_second,
-            left: most,
-            at: now,
+            capacity,
+            per_second,
+            tokens: capacity,
+            refilled_at: now,
         }
     }
 
-    /// Takes one, if there is one.
+    /// Takes a token. Returns `false` if none is available.
     pub fn take(&mut self, now: Timestamp) -> bool {
-        let gone = now.duration_since(self.at).as_secs_f64().max(0.0);
-        self.left = (self.left + gone * self.a_second).min(self.most);
-        self.at = now;
-        let may = self.left >= 1.0;
-        if may {
-            self.left -= 1.0;
+        let elapsed = now.duration_since(self.refilled_at).as_secs_f64().max(0.0);
+        self.tokens = (self.tokens + elapsed * self.per_second).min(self.capacity);
+        self.refilled_at = now;
+        let allowed = self.tokens >= 1.0;
+        if allowed {
+            self.tokens -= 1.0;
         }
-        may
+        allowed
     }
 }
 
@@ -298,16 +300,16 @@ mod tests {
         .unwrap()
     }
 
-    fn lines(all: &[Happening]) -> Vec<String> {
-        let line = |one: &Happening| {
-            let kind = if one.warning { "Warning" } else { "Normal" };
-            format!("{kind} {}: {}", one.reason, one.note)
+    fn lines(all: &[EventDraft]) -> Vec<String> {
+        let line = |event: &EventDraft| {
+            let kind = if event.warning { "Warning" } else { "Normal" };
+            format!("{kind} {}: {}", event.reason, event.note)
         };
         all.iter().map(line).collect()
     }
 
     #[test]
-    fn each_step_of_a_rollout_is_told_once() {
+    fn each_rollout_step_is_reported_once() {
         let history = [
             ManifestWorkReplicaSetStatus::default(),
             status("Progressing", "RollingOutToClusters", 0, "0/3"),
@@ -330,12 +332,12 @@ mod tests {
             status("Ready", "AllClustersReady", 3, "3/3"),
             status("Progressing", "Deleting", 3, "deletion waits for c1"),
         ];
-        let told: Vec<String> = history
+        let events: Vec<String> = history
             .windows(2)
-            .flat_map(|pair| lines(&of_set(&pair[0], &pair[1])))
+            .flat_map(|pair| lines(&set_events(&pair[0], &pair[1])))
             .collect();
         assert_eq!(
-            told,
+            events,
             [
                 "Normal RollingOut: 1 of 3 clusters have the template",
                 "Normal RolloutPaused: paused until T",
@@ -349,7 +351,7 @@ mod tests {
             ]
         );
         let last = &history[8];
-        assert!(of_set(last, last).is_empty());
+        assert!(set_events(last, last).is_empty());
     }
 
     #[test]
@@ -364,7 +366,7 @@ mod tests {
         ];
         let events: Vec<String> = history
             .windows(2)
-            .flat_map(|pair| lines(&of_set(&pair[0], &pair[1])))
+            .flat_map(|pair| lines(&set_events(&pair[0], &pair[1])))
             .collect();
         assert_eq!(
             events,
@@ -376,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn a_strategy_that_cannot_be_carried_out_is_told() {
+    fn an_invalid_strategy_produces_a_warning() {
         let mut refused = status("Progressing", "Paused", 0, "m");
         let mut verified = refused.conditions[0].clone();
         verified.type_ = "PlacementVerified".to_owned();
@@ -384,13 +386,16 @@ mod tests {
         verified.message = "placement p: maxConcurrency: must be more than 0".to_owned();
         refused.conditions.push(verified);
         assert_eq!(
-            lines(&of_set(&ManifestWorkReplicaSetStatus::default(), &refused)),
+            lines(&set_events(
+                &ManifestWorkReplicaSetStatus::default(),
+                &refused
+            )),
             ["Warning InvalidPlacement: placement p: maxConcurrency: must be more than 0"]
         );
     }
 
     #[test]
-    fn a_rule_that_is_refused_is_told_and_that_it_is_served_again() {
+    fn rule_failure_and_recovery_produce_events() {
         let status = |status: &str, reason: &str, message: &str| -> WatchRuleStatus {
             let ready = json!({"type": "Ready", "status": status, "reason": reason,
                 "message": message, "lastTransitionTime": "2026-01-01T00:00:00Z"});
@@ -404,12 +409,12 @@ mod tests {
             status("False", "Forbidden", "no right to list pods"),
             status("True", "Watching", "1 type"),
         ];
-        let told: Vec<Happening> = history
+        let events: Vec<EventDraft> = history
             .windows(2)
-            .filter_map(|pair| of_rule(&pair[0], &pair[1]))
+            .filter_map(|pair| rule_event(&pair[0], &pair[1]))
             .collect();
         assert_eq!(
-            lines(&told),
+            lines(&events),
             [
                 "Normal Watching: 1 type",
                 "Warning Forbidden: no right to list pods",
@@ -427,49 +432,49 @@ mod tests {
     }
 
     #[test]
-    fn what_becomes_of_a_work_is_told_when_it_changes_and_not_when_it_is_first_seen() {
+    fn work_changes_produce_events_but_the_initial_state_does_not() {
         let condition = |type_: &str, status: &str, message: &str| {
             json!([{"type": type_, "status": status, "observedGeneration": 1, "reason": "R",
                 "message": message, "lastTransitionTime": "2026-01-01T00:00:00Z"}])
         };
-        let is = json!({"generation": 1, "finalizers": ["f"]});
-        let mut dying = is.clone();
-        dying["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
+        let live = json!({"generation": 1, "finalizers": ["f"]});
+        let mut terminating = live.clone();
+        terminating["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
         let applied = condition("Applied", "True", "done");
         let states = [
-            work(&applied, is.clone()),
-            work(&condition("Applied", "False", "no such type"), is.clone()),
-            work(&condition("Applied", "False", "no such type"), is.clone()),
+            work(&applied, live.clone()),
+            work(&condition("Applied", "False", "no such type"), live.clone()),
+            work(&condition("Applied", "False", "no such type"), live.clone()),
             work(
                 &condition("Applied", "False", "no such namespace"),
-                is.clone(),
+                live.clone(),
             ),
-            work(&json!([]), is.clone()),
-            work(&applied, is),
-            work(&applied, dying.clone()),
-            work(&applied, dying),
+            work(&json!([]), live.clone()),
+            work(&applied, live),
+            work(&applied, terminating.clone()),
+            work(&applied, terminating),
         ];
-        let mut told = None;
-        let mut happened = Vec::new();
+        let mut fingerprint = None;
+        let mut events = Vec::new();
         for (metadata, conditions) in &states {
-            let (now, happening) = of_work(told, metadata, conditions);
-            told = Some(now);
-            happened.extend(happening);
+            let (now, event) = work_event(fingerprint, metadata, conditions);
+            fingerprint = Some(now);
+            events.extend(event);
         }
         assert_eq!(
-            lines(&happened),
+            lines(&events),
             [
                 "Warning NotApplied: no such type",
                 "Warning NotApplied: no such namespace",
                 "Normal Applied: generation 1 is applied",
-                "Normal Deleting: its agent cleans up before it goes",
+                "Normal Deleting: waiting for the agent to clean up",
             ]
         );
     }
 
     #[test]
-    fn a_note_is_cut_to_what_the_api_takes() {
-        let note = Happening::normal(reasons::APPLIED, "ä".repeat(2_000)).note;
+    fn notes_are_truncated_to_the_api_limit() {
+        let note = EventDraft::normal(reasons::APPLIED, "ä".repeat(2_000)).note;
         assert!(
             note.len() <= MAX_NOTE_BYTES && note.ends_with('…'),
             "{}",
@@ -478,10 +483,10 @@ mod tests {
     }
 
     #[test]
-    fn an_allowance_is_used_up_and_comes_back() {
+    fn a_token_bucket_drains_and_refills() {
         let now = Timestamp::UNIX_EPOCH;
-        let mut allowance = Allowance::new(2, 0.5, now);
-        let mut take = |seconds: i64| allowance.take(now + SignedDuration::from_secs(seconds));
+        let mut bucket = TokenBucket::new(2, 0.5, now);
+        let mut take = |seconds: i64| bucket.take(now + SignedDuration::from_secs(seconds));
         assert_eq!(
             [take(0), take(0), take(0), take(1)],
             [true, true, false, false]
@@ -490,6 +495,6 @@ mod tests {
             [take(2), take(2), take(100), take(100), take(100)],
             [true, false, true, true, false]
         );
-        assert!(!take(50), "a clock that is put back gives nothing");
+        assert!(!take(50), "a clock going backwards adds no tokens");
     }
 }

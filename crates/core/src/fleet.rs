@@ -1,5 +1,4 @@
-//! How a fleet stands: its replica sets, its clusters, and works that nobody but their makers look
-//! after.
+//! Summarizes a fleet: its replica sets, its clusters, and the works that no set owns.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,10 +16,10 @@ use crate::replicaset::{Progress, owner_label};
 /// Namespace and name of an object; the namespace of a work is its cluster.
 pub type Id = (String, String);
 
-/// A work, reduced to what a line can say.
+/// The fields of a work needed for the report.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WorkLine {
-    /// Label that names the set which made it; empty if none did.
+    /// The owner label. Empty if no set owns the work.
     owner: String,
     verdict: Verdict,
     applied: bool,
@@ -28,7 +27,7 @@ pub struct WorkLine {
 }
 
 impl WorkLine {
-    /// Reads a work; of its status only the conditions.
+    /// Summarizes a work, parsing only the conditions of its status.
     pub fn read(work: &RawManifestWork) -> Self {
         #[derive(Default, Deserialize)]
         struct Status {
@@ -48,12 +47,12 @@ impl WorkLine {
                 let all = status.flatten().unwrap_or_default().conditions;
                 let all = all.unwrap_or_default();
                 let generation = meta.generation.unwrap_or_default();
-                let holds = |type_| conditions::is_true_for(&all, type_, generation);
+                let is_true = |type_| conditions::is_true_for(&all, type_, generation);
                 Self {
                     owner,
                     verdict: work_verdict(meta, &all),
-                    applied: holds(names::WORK_APPLIED),
-                    available: holds(names::WORK_AVAILABLE),
+                    applied: is_true(names::WORK_APPLIED),
+                    available: is_true(names::WORK_AVAILABLE),
                 }
             }
             Err(error) => {
@@ -69,7 +68,7 @@ impl WorkLine {
     }
 }
 
-/// A replica set, reduced to what a line can say.
+/// The fields of a replica set needed for the report.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SetLine {
     progress: Progress,
@@ -81,11 +80,11 @@ pub struct SetLine {
 }
 
 impl SetLine {
-    /// Reads a set.
+    /// Summarizes a set.
     pub fn read(set: &ManifestWorkReplicaSet) -> Self {
         let status = set.status.clone().unwrap_or_default();
         Self {
-            progress: Progress::of(set),
+            progress: Progress::from_set(set),
             phase: status.phase,
             desired: status.summary.desired_total,
             updated: status.summary.updated,
@@ -95,21 +94,21 @@ impl SetLine {
     }
 }
 
-/// What was read of a fleet.
+/// The objects fetched from a hub.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Fleet {
-    /// Its replica sets.
+    /// The replica sets.
     pub sets: BTreeMap<Id, SetLine>,
-    /// Its works.
+    /// The works.
     pub works: BTreeMap<Id, WorkLine>,
-    /// Its clusters by name, with [`agent_verdict`](crate::explain::agent_verdict) of each.
+    /// The [`agent_verdict`](crate::explain::agent_verdict) of each cluster, by name.
     pub clusters: BTreeMap<String, Verdict>,
 }
 
-/// How a fleet stands, as a document.
+/// A serializable status report for a fleet.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct FleetReport {
-    /// The worst of what is below.
+    /// The worst state of any row.
     pub state: State,
     /// The replica sets.
     pub sets: Vec<SetRow>,
@@ -122,46 +121,46 @@ pub struct FleetReport {
 /// A replica set.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct SetRow {
-    /// Its namespace.
+    /// The namespace.
     pub namespace: String,
-    /// Its name.
+    /// The name.
     pub name: String,
-    /// How it stands.
+    /// The overall state.
     pub state: State,
-    /// Its phase; absent while no cluster is selected.
+    /// The phase; absent while no cluster is selected.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub phase: Option<ReplicaSetPhase>,
-    /// Clusters that are to have it.
+    /// Selected clusters.
     pub desired: i64,
     /// Clusters with the current template.
     pub updated: i64,
-    /// Clusters in which it is available.
+    /// Clusters where the set is available.
     pub available: i64,
-    /// Clusters in which something of it failed.
+    /// Clusters with a failed work.
     pub failed: usize,
-    /// What the hub says of it.
+    /// The status message.
     pub message: String,
 }
 
 /// A cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct ClusterRow {
-    /// Its name.
+    /// The name.
     pub name: String,
-    /// The worst of its works, or of its agent.
+    /// The worst state of the cluster's works and agent.
     pub state: State,
-    /// Its works.
+    /// Number of works.
     pub works: usize,
-    /// Those that are applied.
+    /// Number of applied works.
     pub applied: usize,
-    /// Those whose objects are available.
+    /// Number of available works.
     pub available: usize,
-    /// Those that failed.
+    /// Number of failed works.
     pub failing: usize,
-    /// Since when the cluster has not been as it should be: the first of its works, or its agent.
+    /// When the reported problem began.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since: Option<Timestamp>,
-    /// What is wrong there.
+    /// Description of the worst problem.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub message: String,
 }
@@ -169,19 +168,19 @@ pub struct ClusterRow {
 /// A work.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct WorkRow {
-    /// The cluster that it is for.
+    /// The target cluster.
     pub cluster: String,
-    /// Its name.
+    /// The name.
     pub name: String,
-    /// How it stands.
+    /// The overall state.
     pub state: State,
-    /// Why, as a word.
+    /// Machine-readable reason.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub reason: String,
-    /// Why, for people.
+    /// Human-readable message.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub message: String,
-    /// Since when.
+    /// When the state began, if known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since: Option<Timestamp>,
 }
@@ -200,8 +199,8 @@ impl ClusterRow {
         }
     }
 
-    /// Takes what is said of something in the cluster.
-    fn take(&mut self, what: &str, verdict: &Verdict) {
+    /// Merges the verdict on a work or agent into the row.
+    fn merge(&mut self, prefix: &str, verdict: &Verdict) {
         let Verdict {
             state,
             message,
@@ -211,19 +210,19 @@ impl ClusterRow {
         if verdict.is_ok() {
             return;
         }
-        // The worst is told, and of equals the one that has been so longest.
+        // Report the worst problem. Ties go to the oldest.
         let age = |since: Option<Timestamp>| since.unwrap_or(Timestamp::MAX);
         let worse = *state > self.state;
         if worse || (*state == self.state && age(*since) < age(self.since)) {
             self.state = *state;
             self.since = *since;
-            self.message = format!("{what}{message}");
+            self.message = format!("{prefix}{message}");
         }
     }
 }
 
 impl Fleet {
-    /// The report on the whole fleet, or on the sets of a namespace and what they put on clusters.
+    /// Builds a report for the whole fleet, or for the sets in one namespace and their works.
     pub fn report(&self, namespace: Option<&str>) -> FleetReport {
         let shown = |id: &Id| namespace.is_none_or(|namespace| id.0 == namespace);
         let sets: BTreeMap<String, &Id> = self
@@ -238,7 +237,7 @@ impl Fleet {
                 let row = clusters
                     .entry(name)
                     .or_insert_with(|| ClusterRow::new(name));
-                row.take("", agent);
+                row.merge("", agent);
             }
         }
         let mut failed: BTreeMap<&Id, BTreeSet<&str>> = BTreeMap::new();
@@ -251,14 +250,14 @@ impl Fleet {
             let row = clusters.entry(cluster).or_insert_with(|| {
                 let mut row = ClusterRow::new(cluster);
                 if let Some(agent) = self.clusters.get(cluster) {
-                    row.take("", agent);
+                    row.merge("", agent);
                 }
                 row
             });
             row.works += 1;
             row.applied += usize::from(work.applied);
             row.available += usize::from(work.available);
-            row.take(&format!("{name}: "), &work.verdict);
+            row.merge(&format!("{name}: "), &work.verdict);
             if work.verdict.state == State::Failed {
                 row.failing += 1;
                 if let Some(set) = owner {
@@ -284,10 +283,10 @@ impl Fleet {
             .map(|(id, set)| set.row(id, failed.get(id).map_or(0, BTreeSet::len)))
             .collect();
         let clusters: Vec<ClusterRow> = clusters.into_values().collect();
-        let of_sets = sets.iter().map(|row| row.state);
-        let of_clusters = clusters.iter().map(|row| row.state);
+        let set_states = sets.iter().map(|row| row.state);
+        let cluster_states = clusters.iter().map(|row| row.state);
         FleetReport {
-            state: of_sets.chain(of_clusters).max().unwrap_or_default(),
+            state: set_states.chain(cluster_states).max().unwrap_or_default(),
             sets,
             clusters,
             works,
@@ -334,7 +333,7 @@ mod tests {
             "message": format!("{type_} is {status}"), "lastTransitionTime": since})
     }
 
-    /// A set that the hub has seen, with one cluster.
+    /// Builds a set that the hub has processed.
     fn set(namespace: &str, name: &str, phase: &str, ready: &str) -> (Id, SetLine) {
         let since = "2026-01-01T00:00:00Z";
         let set = serde_json::from_value(json!({
@@ -359,7 +358,7 @@ mod tests {
     }
 
     fn fleet() -> Fleet {
-        let well = json!([
+        let healthy = json!([
             condition("Applied", "True", "2026-01-01T00:00:00Z"),
             condition("Available", "True", "2026-01-01T00:00:00Z")
         ]);
@@ -371,8 +370,8 @@ mod tests {
                 set("other", "db", "Ready", "True"),
             ]),
             works: BTreeMap::from([
-                work("c1", "web-1", Some("default.web"), &well),
-                work("c1", "db-1", Some("other.db"), &well),
+                work("c1", "web-1", Some("default.web"), &healthy),
+                work("c1", "db-1", Some("other.db"), &healthy),
                 work("c2", "web-1", Some("default.web"), &late),
                 work("c2", "own", None, &failed("2026-01-01T00:01:00Z")),
                 work("c3", "web-1", Some("default.web"), &json!(null)),
@@ -382,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fleet_is_summed_up_by_set_and_by_cluster() {
+    fn a_fleet_is_summarized_by_set_and_cluster() {
         let report = fleet().report(None);
         assert_eq!(report.state, State::Failed);
         let sets: Vec<_> = report
@@ -406,7 +405,7 @@ mod tests {
             clusters,
             [
                 ("c1", State::Ok, [2, 2, 2, 0], ""),
-                // The one that failed first.
+                // The oldest failure is reported.
                 ("c2", State::Failed, [2, 0, 0, 2], "own: Applied is False"),
                 (
                     "c3",
@@ -430,7 +429,7 @@ mod tests {
     }
 
     #[test]
-    fn a_namespace_has_its_sets_and_what_they_put_on_clusters() {
+    fn a_namespace_report_covers_only_its_sets_and_their_works() {
         let report = fleet().report(Some("other"));
         assert_eq!(report.state, State::Ok);
         let clusters: Vec<_> = report
@@ -445,7 +444,7 @@ mod tests {
     }
 
     #[test]
-    fn a_set_that_failed_says_so_whatever_its_works_say() {
+    fn a_failed_set_is_reported_regardless_of_its_works() {
         let mut fleet = Fleet::default();
         fleet
             .sets
@@ -463,12 +462,12 @@ mod tests {
     }
 
     #[test]
-    fn an_agent_that_is_away_makes_its_cluster_unknown() {
-        let away = serde_json::from_value(
+    fn an_offline_agent_makes_its_cluster_unknown() {
+        let offline = serde_json::from_value(
             json!({"metadata": {}, "spec": {}, "status": {"conditions": [
             condition("ManagedClusterConditionAvailable", "Unknown", "2026-01-01T00:00:00Z")]}}),
         );
-        let verdict = agent_verdict(&away.unwrap());
+        let verdict = agent_verdict(&offline.unwrap());
         assert_eq!(
             (&*verdict.reason, verdict.since),
             ("AgentAway", "2026-01-01T00:00:00Z".parse().ok())
@@ -482,7 +481,7 @@ mod tests {
     }
 
     #[test]
-    fn a_status_that_does_not_read_is_unknown() {
+    fn an_invalid_status_is_unknown() {
         let (id, line) = work("c1", "odd", None, &json!(5));
         let fleet = Fleet {
             works: BTreeMap::from([(id, line)]),

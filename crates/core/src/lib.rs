@@ -1,7 +1,6 @@
-//! The decisions of muster, without input or output: nothing here awaits, logs or reads a clock.
+//! The decision logic of muster, free of I/O. Nothing here awaits, logs or reads a clock.
 //!
-//! Each module answers one question of the agent with plain values in and plain values out, so
-//! that an actor only carries out what was decided here.
+//! Each module takes and returns plain values. Actors only carry out the resulting decisions.
 
 pub mod applied_work;
 pub mod apply;

@@ -1,4 +1,4 @@
-//! Which clusters a placement selects, for hubs without OCM's own scheduler.
+//! Selects the clusters of a placement, for hubs without OCM's scheduler.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,14 +8,14 @@ use muster_api::placement::{
 };
 use muster_apimachinery::labels::{Selector, SelectorError};
 
-/// Label that says which cluster set a cluster belongs to.
+/// Label that assigns a cluster to a cluster set.
 pub const CLUSTER_SET_LABEL: &str = "cluster.open-cluster-management.io/clusterset";
 
-/// Most comparisons of predicates, sets and tolerations with clusters in one selection: some tenths of a
-/// second, and a hundred requirements for each of ten thousand clusters.
+/// Limit on predicate, cluster set and toleration checks per selection. It allows 100 requirements
+/// for each of 10,000 clusters, which takes a few tenths of a second.
 pub const MAX_COMPARISONS: usize = 1_000_000;
 
-/// What the selection needs to know of a cluster.
+/// The fields of a ManagedCluster used for selection.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct ClusterFacts {
     /// Labels of the ManagedCluster.
@@ -30,21 +30,21 @@ pub struct ClusterFacts {
     pub deleting: bool,
 }
 
-/// A placement that cannot be decided, with the field at fault.
+/// A placement that cannot be evaluated. The message names the field.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PlacementError {
     /// A selector is malformed.
     #[error(transparent)]
     Selector(#[from] SelectorError),
-    /// More than [`MAX_COMPARISONS`].
+    /// The selection could exceed [`MAX_COMPARISONS`].
     #[error(
-        "spec: selecting among {clusters} clusters takes up to {comparisons} comparisons, more than \
-         {MAX_COMPARISONS}"
+        "spec: selecting among {clusters} clusters takes up to {comparisons} comparisons, more \
+         than {MAX_COMPARISONS}"
     )]
     TooLarge {
-        /// What it takes at most.
+        /// Worst-case number of comparisons.
         comparisons: usize,
-        /// How many clusters there are.
+        /// Number of clusters.
         clusters: usize,
     },
     /// A field that this hub does not evaluate. Ignoring it would select the wrong clusters.
@@ -55,16 +55,16 @@ pub enum PlacementError {
     },
 }
 
-/// The clusters that `spec` selects, sorted by name.
+/// Returns the clusters that `spec` selects, sorted by name.
 ///
-/// A cluster qualifies when one of the predicates holds (all of them do when there are none), it is
-/// accepted and its taints are tolerated. Of more candidates than `numberOfClusters`, those in
-/// `previous` go first so that a selection is stable, then those without a `PreferNoSelect` taint,
-/// then by name.
+/// A cluster qualifies if it is accepted, its taints are tolerated, and it matches any predicate
+/// (or there are no predicates). If more than `numberOfClusters` qualify, those in `previous` are
+/// preferred for stability, then those without a `PreferNoSelect` taint. Ties are broken by name.
 ///
 /// # Errors
 ///
-/// A malformed selector, or a field whose meaning needs OCM's own scheduler.
+/// Fails if a selector is malformed, a field requires OCM's scheduler, or the selection could
+/// exceed [`MAX_COMPARISONS`].
 pub fn select(
     spec: &PlacementSpec,
     clusters: &BTreeMap<String, ClusterFacts>,
@@ -103,10 +103,12 @@ pub fn select(
                     .get(CLUSTER_SET_LABEL)
                     .is_some_and(|set| spec.cluster_sets.contains(set))
         })
-        .filter(|(_, cluster)| predicates.is_empty() || predicates.iter().any(|p| p.holds(cluster)))
+        .filter(|(_, cluster)| {
+            predicates.is_empty() || predicates.iter().any(|p| p.matches(cluster))
+        })
         .filter_map(|(name, cluster)| {
             let selected = previous.contains(name);
-            let mut disliked = false;
+            let mut deprioritized = false;
             for taint in &cluster.taints {
                 if spec
                     .tolerations
@@ -117,11 +119,11 @@ pub fn select(
                 }
                 match taint.effect {
                     TaintEffect::NoSelectIfNew if selected => {}
-                    TaintEffect::PreferNoSelect => disliked = true,
+                    TaintEffect::PreferNoSelect => deprioritized = true,
                     _ => return None,
                 }
             }
-            Some((!selected, disliked, name))
+            Some((!selected, deprioritized, name))
         })
         .collect();
     chosen.sort();
@@ -137,8 +139,8 @@ pub fn select(
     Ok(names)
 }
 
-/// Cuts a selection into the lists of PlacementDecisions, of at most 100 clusters each; an empty
-/// selection has one empty list, as OCM's scheduler writes it.
+/// Splits a selection into PlacementDecisions of at most 100 clusters. An empty selection yields
+/// one empty list, as with OCM's scheduler.
 pub fn decision_chunks(selected: &[String]) -> Vec<&[String]> {
     if selected.is_empty() {
         return vec![selected];
@@ -148,7 +150,7 @@ pub fn decision_chunks(selected: &[String]) -> Vec<&[String]> {
         .collect()
 }
 
-/// How often something of a spec is compared with something of a cluster, at most.
+/// Returns an upper bound on the comparisons that a selection needs.
 fn comparisons(spec: &PlacementSpec, clusters: &BTreeMap<String, ClusterFacts>) -> usize {
     let requirements = |predicate: &ClusterPredicate| {
         let selector = predicate.required_cluster_selector.as_ref();
@@ -161,31 +163,31 @@ fn comparisons(spec: &PlacementSpec, clusters: &BTreeMap<String, ClusterFacts>) 
         1 + labels + claims.map_or(0, |claims| claims.match_expressions.len())
     };
     let requirements: usize = spec.predicates.iter().map(requirements).sum();
-    let of_each = spec.cluster_sets.len() + requirements;
+    let per_cluster = spec.cluster_sets.len() + requirements;
     let tolerations = spec.tolerations.len();
-    // The claims of a cluster are gone through for each predicate.
-    let with_claims = spec.predicates.len();
+    // Each predicate scans all claims of a cluster.
+    let predicates = spec.predicates.len();
     clusters
         .values()
         .map(|cluster| {
             let taints = tolerations.saturating_mul(cluster.taints.len());
-            let claims = with_claims.saturating_mul(cluster.claims.len());
-            of_each + taints + claims
+            let claims = predicates.saturating_mul(cluster.claims.len());
+            per_cluster + taints + claims
         })
         .fold(0, usize::saturating_add)
 }
 
 fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
-    let key_fits = toleration.key.is_empty() || toleration.key == taint.key;
-    let effect_fits = toleration
+    let key_matches = toleration.key.is_empty() || toleration.key == taint.key;
+    let effect_matches = toleration
         .effect
         .as_ref()
         .is_none_or(|effect| *effect == taint.effect);
-    let value_fits = match toleration.operator {
+    let value_matches = match toleration.operator {
         TolerationOperator::Exists => true,
         _ => toleration.value == taint.value,
     };
-    key_fits && effect_fits && value_fits
+    key_matches && effect_matches && value_matches
 }
 
 /// The parts of a predicate, all of which must hold.
@@ -224,7 +226,7 @@ impl Predicate {
         Ok(compiled)
     }
 
-    fn holds(&self, cluster: &ClusterFacts) -> bool {
+    fn matches(&self, cluster: &ClusterFacts) -> bool {
         if !self.labels.matches(&cluster.labels) {
             return false;
         }
@@ -269,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn a_spec_may_take_so_many_comparisons_and_no_more() {
+    fn the_comparison_limit_is_enforced() {
         let clusters = clusters();
         let sets = |count: usize| {
             let mut sets = vec![String::new(); count];
@@ -297,7 +299,7 @@ mod tests {
         select(&spec, clusters, &previous).map_err(|error| error.to_string())
     }
 
-    fn by(selector: &Value) -> Value {
+    fn with_selector(selector: &Value) -> Value {
         json!({ "predicates": [{ "requiredClusterSelector": selector }] })
     }
 
@@ -307,13 +309,13 @@ mod tests {
         let chosen = |spec| select_from(&all, spec, &[]).unwrap();
         assert_eq!(chosen(json!({})), ["c1", "c2", "c3"]);
         assert_eq!(
-            chosen(by(
+            chosen(with_selector(
                 &json!({"labelSelector": {"matchLabels": {"env": "prod"}}})
             )),
             ["c1", "c2"]
         );
         let expression = |operator: &str, values: Value| {
-            by(&json!({"labelSelector": {"matchExpressions": [
+            with_selector(&json!({"labelSelector": {"matchExpressions": [
                 {"key": "env", "operator": operator, "values": values}]}}))
         };
         assert_eq!(chosen(expression("NotIn", json!(["prod"]))), ["c3"]);
@@ -321,9 +323,12 @@ mod tests {
         assert!(chosen(expression("DoesNotExist", json!([]))).is_empty());
         let eu =
             json!({"matchExpressions": [{"key": "region", "operator": "In", "values": ["eu"]}]});
-        assert_eq!(chosen(by(&json!({"claimSelector": eu}))), ["c1", "c3"]);
+        assert_eq!(
+            chosen(with_selector(&json!({"claimSelector": eu}))),
+            ["c1", "c3"]
+        );
         let both = json!({"labelSelector": {"matchLabels": {"env": "prod"}}, "claimSelector": eu});
-        assert_eq!(chosen(by(&both)), ["c1"]);
+        assert_eq!(chosen(with_selector(&both)), ["c1"]);
     }
 
     #[test]
@@ -394,24 +399,26 @@ mod tests {
     }
 
     #[test]
-    fn faults_name_the_field() {
-        let fault = |spec| select_from(&clusters(), spec, &[]).unwrap_err();
+    fn errors_name_the_field() {
+        let error = |spec| select_from(&clusters(), spec, &[]).unwrap_err();
         let bad = |operator: &str| {
-            by(
+            with_selector(
                 &json!({"labelSelector": {"matchExpressions": [{"key": "env", "operator": operator}]}}),
             )
         };
         let field = "spec.predicates[0].requiredClusterSelector";
         assert_eq!(
-            fault(bad("Like")),
+            error(bad("Like")),
             format!("{field}.labelSelector.matchExpressions[0]: unknown operator \"Like\"")
         );
         assert_eq!(
-            fault(bad("In")),
+            error(bad("In")),
             format!("{field}.labelSelector.matchExpressions[0]: operator In needs values")
         );
         assert_eq!(
-            fault(by(&json!({"celSelector": {"celExpressions": ["true"]}}))),
+            error(with_selector(
+                &json!({"celSelector": {"celExpressions": ["true"]}})
+            )),
             format!("{field}.celSelector: not evaluated by the embedded hub")
         );
     }

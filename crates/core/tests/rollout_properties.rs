@@ -1,5 +1,5 @@
-//! A rollout, which takes one report at a time, beside a slow and obvious one, which goes through
-//! all clusters again and again: whatever happens, the same clusters begin.
+//! Compares the incremental rollout with a simple model that rescans all clusters. Both must always
+//! start the same clusters.
 
 #![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 
@@ -8,15 +8,15 @@ use std::sync::Arc;
 
 use jiff::{SignedDuration, Timestamp};
 use muster_core::rollout::{
-    ClusterState, Group, Groups, Report, Rollout, Strategy as RolloutStrategy, Tally, Turn,
+    ClusterState, Group, Groups, Report, Rollout, RolloutPhase, Strategy as RolloutStrategy, Tally,
 };
 use proptest::prelude::*;
 use serde_json::json;
 
-/// What is rolled out, in numbers.
+/// The parameters of a generated rollout.
 #[derive(Debug, Clone)]
 struct Plan {
-    /// Clusters by group; the index is the group's.
+    /// Clusters by group index.
     groups: Vec<BTreeSet<String>>,
     kind: Kind,
     concurrency: Option<usize>,
@@ -33,17 +33,17 @@ enum Kind {
     PerGroup,
 }
 
-/// What the work of a cluster says, and since when.
+/// The state of each started cluster, and when it began.
 type Known = BTreeMap<String, (ClusterState, Timestamp)>;
 
-/// Where a cluster stands that has had its turn.
+/// The model's phase for a started cluster.
 #[derive(Debug, PartialEq)]
-enum Stand {
-    Begun,
-    Moves,
+enum ModelPhase {
+    Started,
+    Active,
     Failed,
     TimedOut,
-    Through,
+    Complete,
 }
 
 impl Plan {
@@ -87,29 +87,36 @@ impl Plan {
         self.groups.iter().flatten().cloned().collect()
     }
 
-    fn stand(&self, (state, since): (ClusterState, Timestamp), now: Timestamp) -> Stand {
+    fn phase(&self, (state, since): (ClusterState, Timestamp), now: Timestamp) -> ModelPhase {
         let age = now.duration_since(since).as_secs();
         match state {
-            ClusterState::Succeeded if self.kind != Kind::All && age < self.soak => Stand::Moves,
-            ClusterState::Succeeded => Stand::Through,
-            _ if self.deadline.is_some_and(|deadline| age >= deadline) => Stand::TimedOut,
-            ClusterState::ToApply => Stand::Begun,
-            ClusterState::Progressing => Stand::Moves,
-            ClusterState::Failed => Stand::Failed,
+            ClusterState::Succeeded if self.kind != Kind::All && age < self.soak => {
+                ModelPhase::Active
+            }
+            ClusterState::Succeeded => ModelPhase::Complete,
+            _ if self.deadline.is_some_and(|deadline| age >= deadline) => ModelPhase::TimedOut,
+            ClusterState::ToApply => ModelPhase::Started,
+            ClusterState::Progressing => ModelPhase::Active,
+            ClusterState::Failed => ModelPhase::Failed,
         }
     }
 
-    /// Clusters that begin now.
-    fn begin(&self, known: &Known, held: &BTreeSet<String>, now: Timestamp) -> Vec<String> {
+    /// Returns the clusters that should start now.
+    fn start_clusters(
+        &self,
+        known: &Known,
+        held: &BTreeSet<String>,
+        now: Timestamp,
+    ) -> Vec<String> {
         let mandatory = |index: usize| self.kind != Kind::All && self.mandatory.contains(&index);
-        let of = |wanted: bool| -> Vec<&BTreeSet<String>> {
+        let groups_where = |wanted: bool| -> Vec<&BTreeSet<String>> {
             let groups = self.groups.iter().enumerate();
             let groups = groups.filter(|(index, _)| mandatory(*index) == wanted);
             groups.map(|(_, clusters)| clusters).collect()
         };
-        let stands = |clusters: &mut dyn Iterator<Item = &String>| -> Vec<Stand> {
+        let phases = |clusters: &mut dyn Iterator<Item = &String>| -> Vec<ModelPhase> {
             clusters
-                .filter_map(|cluster| Some(self.stand(*known.get(cluster)?, now)))
+                .filter_map(|cluster| Some(self.phase(*known.get(cluster)?, now)))
                 .collect()
         };
         let new = |clusters: &mut dyn Iterator<Item = &String>| -> Vec<String> {
@@ -118,64 +125,72 @@ impl Plan {
                 .cloned()
                 .collect()
         };
-        // One group after the other. Gives what begins, and whether all are through.
-        let by_group = |groups: &[&BTreeSet<String>], most: &dyn Fn(usize) -> usize| {
-            let all = stands(&mut groups.iter().copied().flatten());
-            let is_in_list = |stand: &&Stand| matches!(stand, Stand::Moves | Stand::Failed);
-            let mut list = all.iter().filter(is_in_list).count();
+        // Walks the groups in order. Returns the clusters to start and whether all are complete.
+        let by_group = |groups: &[&BTreeSet<String>], limit: &dyn Fn(usize) -> usize| {
+            let all = phases(&mut groups.iter().copied().flatten());
+            let is_active =
+                |phase: &&ModelPhase| matches!(phase, ModelPhase::Active | ModelPhase::Failed);
+            let mut pending = all.iter().filter(is_active).count();
             let mut tolerated = 0;
             for group in groups {
-                let begin = new(&mut group.iter());
-                if !begin.is_empty() {
-                    return (begin, false);
+                let starting = new(&mut group.iter());
+                if !starting.is_empty() {
+                    return (starting, false);
                 }
-                let stands = stands(&mut group.iter());
-                let count = |wanted: Stand| stands.iter().filter(|s| **s == wanted).count();
-                let failed = count(Stand::Failed);
-                list += count(Stand::Begun);
+                let phases = phases(&mut group.iter());
+                let count = |wanted: ModelPhase| phases.iter().filter(|s| **s == wanted).count();
+                let failed = count(ModelPhase::Failed);
+                pending += count(ModelPhase::Started);
                 tolerated += failed;
-                if failed + count(Stand::TimedOut) > most(group.len()) || list > tolerated {
+                if failed + count(ModelPhase::TimedOut) > limit(group.len()) || pending > tolerated
+                {
                     return (Vec::new(), false);
                 }
             }
-            (Vec::new(), list == 0)
+            (Vec::new(), pending == 0)
         };
-        let (begin, through) = by_group(&of(true), &|_| 0);
-        if !through {
-            return begin;
+        let (starting, complete) = by_group(&groups_where(true), &|_| 0);
+        if !complete {
+            return starting;
         }
-        let rest = of(false);
+        let rest = groups_where(false);
         if self.kind == Kind::PerGroup {
             return by_group(&rest, &|size| self.failures.min(size)).0;
         }
-        let stands = stands(&mut rest.iter().copied().flatten());
-        let failing = |stand: &&Stand| matches!(stand, Stand::Failed | Stand::TimedOut);
-        let moving = |stand: &&Stand| matches!(stand, Stand::Begun | Stand::Moves | Stand::Failed);
+        let phases = phases(&mut rest.iter().copied().flatten());
+        let failing =
+            |phase: &&ModelPhase| matches!(phase, ModelPhase::Failed | ModelPhase::TimedOut);
+        let active = |phase: &&ModelPhase| {
+            matches!(
+                phase,
+                ModelPhase::Started | ModelPhase::Active | ModelPhase::Failed
+            )
+        };
         let size = rest.iter().map(|group| group.len()).sum();
-        let most = if self.kind == Kind::All {
+        let limit = if self.kind == Kind::All {
             usize::MAX
         } else {
             self.failures
         };
-        if stands.iter().filter(failing).count() > most {
+        if phases.iter().filter(failing).count() > limit {
             return Vec::new();
         }
         let concurrency = match self.concurrency {
             Some(concurrency) if self.kind == Kind::Progressive => concurrency,
             _ => size,
         };
-        let room = concurrency.saturating_sub(stands.iter().filter(moving).count());
+        let slots = concurrency.saturating_sub(phases.iter().filter(active).count());
         let all: BTreeSet<String> = rest.into_iter().flatten().cloned().collect();
-        new(&mut all.iter()).into_iter().take(room).collect()
+        new(&mut all.iter()).into_iter().take(slots).collect()
     }
 }
 
 #[derive(Debug, Clone, Copy)]
 enum Step {
-    Says(u8, ClusterState),
-    Loses(u8),
+    Report(u8, ClusterState),
+    LoseWork(u8),
     Hold(u8, bool),
-    Pass(i64),
+    Advance(i64),
 }
 
 fn plans() -> impl Strategy<Value = Plan> {
@@ -224,10 +239,10 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         Just(ClusterState::Succeeded),
     ];
     let step = prop_oneof![
-        6 => (any::<u8>(), state).prop_map(|(cluster, state)| Step::Says(cluster, state)),
-        1 => any::<u8>().prop_map(Step::Loses),
+        6 => (any::<u8>(), state).prop_map(|(cluster, state)| Step::Report(cluster, state)),
+        1 => any::<u8>().prop_map(Step::LoseWork),
         1 => (any::<u8>(), any::<bool>()).prop_map(|(cluster, held)| Step::Hold(cluster, held)),
-        3 => (1_i64..100).prop_map(Step::Pass),
+        3 => (1_i64..100).prop_map(Step::Advance),
     ];
     prop::collection::vec(step, 0..60)
 }
@@ -237,13 +252,13 @@ fn one_of(number: u8, from: &BTreeSet<String>) -> Option<String> {
     from.iter().nth(number).cloned()
 }
 
-/// Both at once.
+/// The rollout and the model, driven in lockstep.
 struct Pair<'a> {
     plan: &'a Plan,
     rollout: Rollout,
     known: Known,
-    /// Those whose work has said something since they began.
-    told: BTreeSet<String>,
+    /// Clusters that have reported progress since they started.
+    reported: BTreeSet<String>,
     held: BTreeSet<String>,
     now: Timestamp,
 }
@@ -254,25 +269,25 @@ impl<'a> Pair<'a> {
             plan,
             rollout: Rollout::new(&plan.strategy(), &plan.groups()),
             known: Known::new(),
-            told: BTreeSet::new(),
+            reported: BTreeSet::new(),
             held: BTreeSet::new(),
             now: Timestamp::from_second(1_000_000).unwrap(),
         }
     }
 
-    fn says(&mut self, cluster: &str, state: ClusterState) {
-        // What has not been applied is so since the cluster began.
-        let began = self.known.get(cluster).map(|(_, since)| *since);
-        let since = match (state, began) {
-            (ClusterState::ToApply, Some(began)) => began,
+    fn report(&mut self, cluster: &str, state: ClusterState) {
+        // `ToApply` dates from when the cluster started.
+        let previous = self.known.get(cluster).map(|(_, since)| *since);
+        let since = match (state, previous) {
+            (ClusterState::ToApply, Some(previous)) => previous,
             _ => self.now,
         };
-        if state == ClusterState::ToApply && self.told.contains(cluster) {
-            return; // it has applied it, and has not another template
+        if state == ClusterState::ToApply && self.reported.contains(cluster) {
+            return; // only a new template resets an applied work
         }
         self.known.insert(cluster.to_owned(), (state, since));
         if state != ClusterState::ToApply {
-            self.told.insert(cluster.to_owned());
+            self.reported.insert(cluster.to_owned());
         }
         let report = Report {
             state,
@@ -282,24 +297,24 @@ impl<'a> Pair<'a> {
         self.rollout.report(cluster, Some(report), self.now);
     }
 
-    fn take(&mut self, step: Step) {
-        let begun: BTreeSet<String> = self.known.keys().cloned().collect();
+    fn apply(&mut self, step: Step) {
+        let started: BTreeSet<String> = self.known.keys().cloned().collect();
         match step {
-            Step::Says(number, state) => {
-                if let Some(cluster) = one_of(number, &begun) {
-                    self.says(&cluster, state);
+            Step::Report(number, state) => {
+                if let Some(cluster) = one_of(number, &started) {
+                    self.report(&cluster, state);
                 }
             }
-            Step::Loses(number) => {
-                let told = self.told.clone();
-                if let Some(cluster) = one_of(number, &told) {
+            Step::LoseWork(number) => {
+                let reported = self.reported.clone();
+                if let Some(cluster) = one_of(number, &reported) {
                     self.known.remove(&cluster);
-                    self.told.remove(&cluster);
+                    self.reported.remove(&cluster);
                     self.rollout.report(&cluster, None, self.now);
                 }
             }
             Step::Hold(number, held) => {
-                let waiting = &self.plan.clusters() - &begun;
+                let waiting = &self.plan.clusters() - &started;
                 if let Some(cluster) = one_of(number, &waiting) {
                     self.rollout.hold(&cluster, held);
                     if held {
@@ -309,20 +324,20 @@ impl<'a> Pair<'a> {
                     }
                 }
             }
-            Step::Pass(seconds) => {
+            Step::Advance(seconds) => {
                 self.now += SignedDuration::from_secs(seconds);
                 self.rollout.tick(self.now);
             }
         }
     }
 
-    /// Never more are on their way than may be when one begins.
-    fn there_is_room(&self, cluster: &str) -> Result<(), TestCaseError> {
+    /// Checks that starting `cluster` did not exceed the concurrency limit.
+    fn check_concurrency(&self, cluster: &str) -> Result<(), TestCaseError> {
         let in_mandatory = |index: &usize| {
             let group = self.plan.groups.get(*index);
             group.is_some_and(|group| group.contains(cluster))
         };
-        if let (Kind::Progressive, Some(most)) = (self.plan.kind, self.plan.concurrency)
+        if let (Kind::Progressive, Some(limit)) = (self.plan.kind, self.plan.concurrency)
             && !self.plan.mandatory.iter().any(in_mandatory)
         {
             let tally = self.rollout.tally();
@@ -333,39 +348,40 @@ impl<'a> Pair<'a> {
                 soaking,
                 ..
             } = tally;
-            let moving = started + progressing + failed + soaking;
-            prop_assert!(moving as usize <= most, "{:?}", tally);
+            let active = started + progressing + failed + soaking;
+            prop_assert!(active as usize <= limit, "{:?}", tally);
         }
         Ok(())
     }
 
-    /// Lets those begin whose turn it is.
-    fn begin(&mut self) -> Result<(), TestCaseError> {
+    /// Starts all eligible clusters and compares them with the model.
+    fn start_clusters(&mut self) -> Result<(), TestCaseError> {
         loop {
-            let expected = self.plan.begin(&self.known, &self.held, self.now);
-            let mut begin = Vec::new();
+            let expected = self.plan.start_clusters(&self.known, &self.held, self.now);
+            let mut starting = Vec::new();
             while let Some(cluster) = self.rollout.next(self.now) {
-                begin.push(cluster.to_string());
-                self.there_is_room(&cluster)?;
+                starting.push(cluster.to_string());
+                self.check_concurrency(&cluster)?;
             }
-            // A group of its own begins whole; what the other finds after that, it finds next.
+            // A group starts as a whole. The next iteration covers anything the model finds after
+            // it.
             prop_assert!(
-                expected.iter().all(|cluster| begin.contains(cluster))
-                    && begin.len() == expected.len(),
-                "{:?} begin, and not {:?}",
-                begin,
+                expected.iter().all(|cluster| starting.contains(cluster))
+                    && starting.len() == expected.len(),
+                "started {:?}, expected {:?}",
+                starting,
                 expected
             );
-            if begin.is_empty() {
+            if starting.is_empty() {
                 break;
             }
-            for cluster in begin {
+            for cluster in starting {
                 self.known
                     .insert(cluster, (ClusterState::ToApply, self.now));
             }
         }
         prop_assert_eq!(self.rollout.recounted().tally(), self.rollout.tally());
-        // Time alone changes nothing sooner than is said.
+        // No timer is overdue.
         let wake = self.rollout.wake_at();
         prop_assert!(
             wake.is_none_or(|at| at > self.now),
@@ -381,40 +397,41 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 1_000, ..ProptestConfig::default() })]
 
     #[test]
-    fn whatever_happens_the_right_clusters_begin(plan in plans(), steps in steps()) {
+    fn the_rollout_starts_the_same_clusters_as_the_model(plan in plans(), steps in steps()) {
         let mut pair = Pair::new(&plan);
-        pair.begin()?;
+        pair.start_clusters()?;
         for step in steps {
-            pair.take(step);
-            pair.begin()?;
+            pair.apply(step);
+            pair.start_clusters()?;
         }
     }
 
-    /// As long as clusters succeed, and nobody holds them, it comes to its end.
+    /// A rollout finishes if all clusters succeed and none is held.
     #[test]
-    fn a_rollout_that_nothing_stops_ends(plan in plans(), steps in steps()) {
+    fn an_unblocked_rollout_finishes(plan in plans(), steps in steps()) {
         let mut pair = Pair::new(&plan);
-        pair.begin()?;
+        pair.start_clusters()?;
         for step in steps {
-            pair.take(step);
-            pair.begin()?;
+            pair.apply(step);
+            pair.start_clusters()?;
         }
         let all = plan.clusters();
         for cluster in std::mem::take(&mut pair.held) {
             pair.rollout.hold(&cluster, false);
         }
         for _ in 0..=2 * all.len() {
-            let begun: Vec<String> = pair.known.keys().cloned().collect();
-            for cluster in begun {
+            let started: Vec<String> = pair.known.keys().cloned().collect();
+            for cluster in started {
                 if pair.known[&cluster].0 != ClusterState::Succeeded {
-                    pair.says(&cluster, ClusterState::Succeeded);
+                    pair.report(&cluster, ClusterState::Succeeded);
                 }
             }
-            pair.take(Step::Pass(60));
-            pair.begin()?;
+            pair.apply(Step::Advance(60));
+            pair.start_clusters()?;
         }
         for cluster in &all {
-            prop_assert_eq!(pair.rollout.turn(cluster), Some(Turn::Succeeded), "{}", cluster);
+            let phase = pair.rollout.phase_of(cluster);
+            prop_assert_eq!(phase, Some(RolloutPhase::Succeeded), "{}", cluster);
         }
         prop_assert_eq!(pair.rollout.wake_at(), None);
     }

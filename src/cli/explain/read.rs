@@ -13,7 +13,7 @@ use muster_api::replicaset::ManifestWorkReplicaSet;
 use muster_api::rules::{ClusterWatchRule, WatchRule};
 use muster_api::work::RawManifestWork;
 use muster_core::explain::{
-    Found, RuleSeen, SetSeen, WorkSeen, explain_owner, explain_rule, explain_set,
+    FetchedRule, FetchedSet, FetchedWork, Lookup, explain_owner, explain_rule, explain_set,
     explain_work_on_cluster,
 };
 use muster_core::replicaset::{PlacementRef, owner_label};
@@ -38,8 +38,8 @@ pub(super) async fn set(target: &Target) -> Result<Explained, CommandError> {
     let mut decisions = Some(Vec::new());
     for PlacementRef { name, .. } in &references {
         let found = match api.get(name).await {
-            Ok(placement) => Found::There(placement),
-            Err(error) if is_missing(&error, name) => Found::Missing,
+            Ok(placement) => Lookup::Found(placement),
+            Err(error) if is_missing(&error, name) => Lookup::Missing,
             Err(error) => {
                 let why = text(&error);
                 optional(
@@ -47,7 +47,7 @@ pub(super) async fn set(target: &Target) -> Result<Explained, CommandError> {
                     &format!("placement {name}"),
                     &mut notes,
                 )?;
-                Found::Unread(format!("it could not be read: {why}"))
+                Lookup::Failed(format!("it could not be read: {why}"))
             }
         };
         placements.insert(name.clone(), found);
@@ -67,7 +67,7 @@ pub(super) async fn set(target: &Target) -> Result<Explained, CommandError> {
     let of_set = ListParams::default().labels(&format!("{label}={owner}"));
     let api: Api<RawManifestWork> = Api::all(client.clone());
     let mut works = Vec::new();
-    each(&api, &of_set, |work| works.push(WorkSeen::read(work)))
+    each(&api, &of_set, |work| works.push(FetchedWork::read(work)))
         .await
         .map_err(|source| target.failed("list the works of", source))?;
 
@@ -80,7 +80,7 @@ pub(super) async fn set(target: &Target) -> Result<Explained, CommandError> {
     .await;
     optional(listed, "ManagedClusters", &mut notes)?;
 
-    let tree = explain_set(&SetSeen {
+    let tree = explain_set(&FetchedSet {
         set,
         placements,
         decisions,
@@ -100,7 +100,7 @@ pub(super) async fn work(access: &Access, name: &str) -> Result<Explained, Comma
     let cluster = &access.namespace;
     let what = format!("work {cluster}/{name}");
     let work: RawManifestWork = one(access, name, &what).await?;
-    let work = WorkSeen::read(work);
+    let work = FetchedWork::read(work);
     let mut notes = Notes::new();
 
     let api: Api<ManagedCluster> = Api::all(access.client.clone());
@@ -171,12 +171,12 @@ pub(super) async fn rule(access: &Access, asked: &RuleArg) -> Result<Explained, 
     let narrow = async || {
         one::<WatchRule>(access, name, &what)
             .await
-            .map(RuleSeen::from)
+            .map(FetchedRule::from)
     };
     let wide = async || {
         let api: Api<ClusterWatchRule> = Api::all(access.client.clone());
         match api.get(name).await {
-            Ok(rule) => Ok(RuleSeen::from(rule)),
+            Ok(rule) => Ok(FetchedRule::from(rule)),
             Err(error) if is_missing(&error, name) => {
                 Err(CommandError::NotFound(wide_what.clone()))
             }

@@ -232,7 +232,9 @@ impl LeftOut<'_> {
 
 #[cfg(test)]
 mod tests {
-    use muster_core::explain::{Found, SetSeen, WorkSeen, explain_set, explain_work_on_cluster};
+    use muster_core::explain::{
+        FetchedSet, FetchedWork, Lookup, explain_set, explain_work_on_cluster,
+    };
     use muster_core::replicaset::owner_label;
     use serde_json::{Value, json};
 
@@ -246,7 +248,7 @@ mod tests {
             "message": message, "lastTransitionTime": "2026-01-02T00:00:00Z"})
     }
 
-    fn work(cluster: &str, conditions: &[Value], manifests: &Value) -> WorkSeen {
+    fn work(cluster: &str, conditions: &[Value], manifests: &Value) -> FetchedWork {
         let work = json!({
             "metadata": {"namespace": cluster, "name": "web-1", "generation": 1, "labels": {
                 "work.open-cluster-management.io/manifestworkreplicaset":
@@ -254,7 +256,7 @@ mod tests {
                 "work.open-cluster-management.io/placementname": "all"}},
             "spec": {},
             "status": {"conditions": conditions, "resourceStatus": {"manifests": manifests}}});
-        WorkSeen::read(serde_json::from_value(work).unwrap())
+        FetchedWork::read(serde_json::from_value(work).unwrap())
     }
 
     fn well() -> Vec<Value> {
@@ -308,11 +310,11 @@ mod tests {
                 "conditions": [condition("Ready", "False", ""),
                     condition("Progressing", "True", "")]}});
         let placement = json!({"metadata": {"namespace": "default", "name": "all"}, "spec": {}});
-        let tree = explain_set(&SetSeen {
+        let tree = explain_set(&FetchedSet {
             set: serde_json::from_value(set).unwrap(),
             placements: BTreeMap::from([(
                 "all".to_owned(),
-                Found::There(serde_json::from_value(placement).unwrap()),
+                Lookup::Found(serde_json::from_value(placement).unwrap()),
             )]),
             decisions: Some(vec![serde_json::from_value(decision).unwrap()]),
             works: works.collect(),

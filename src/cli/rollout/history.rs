@@ -8,7 +8,7 @@ use muster_api::constants as names;
 use muster_api::replicaset::ManifestWorkReplicaSet;
 use muster_core::apply::spec_hash;
 use muster_core::replicaset::{
-    Revision, Undo, is_controlled_by, is_paused, owner_label, revised_template, undo,
+    Revision, Undo, is_controlled_by, is_paused, owner_label, stored_template, undo,
 };
 use serde_json::{Value, json};
 
@@ -63,7 +63,7 @@ pub(super) async fn show(args: &HistoryArgs) -> Result<(), CommandError> {
                 "revision {number} of {target}"
             )));
         };
-        let template = revised_template(object).unwrap_or(&Value::Null);
+        let template = stored_template(object).unwrap_or(&Value::Null);
         let yaml = muster_core::yaml::from_json(&template.to_string());
         let yaml = yaml.map_err(|source| CommandError::Yaml {
             what: format!("revision {number} of {target}"),
@@ -122,7 +122,7 @@ pub(super) async fn go_back(args: &UndoArgs) -> Result<(), CommandError> {
             }
         };
         let object = found.iter().find(|(known, _)| known.name == to.name);
-        let object = object.and_then(|(_, object)| revised_template(object));
+        let object = object.and_then(|(_, object)| stored_template(object));
         Ok(Change {
             patch: Some(replace(set, to, object.unwrap_or(&Value::Null))),
             says: format!("{target} rolled back to revision {}", to.number),

@@ -37,7 +37,10 @@ pub(super) async fn run(args: &StatusArgs) -> Result<(), CommandError> {
             )))
         })
     };
-    let progress = board.set.as_ref().map_or(Progress::Unseen, Progress::of);
+    let progress = board
+        .set
+        .as_ref()
+        .map_or(Progress::Unseen, Progress::from_set);
     result
         .and(board.close())
         .map_err(|error| keep_verdict(error, progress, args.watch))
@@ -152,7 +155,7 @@ impl Board {
     }
 
     fn show(&mut self, set: ManifestWorkReplicaSet) -> Result<Progress, CommandError> {
-        let progress = Progress::of(&set);
+        let progress = Progress::from_set(&set);
         let line = progress_line(&set);
         let printed = match self.output {
             None | Some(Output::Wide) => line.clone(),
@@ -186,7 +189,7 @@ fn document(set: &ManifestWorkReplicaSet, output: Output) -> Result<String, Comm
         namespace: meta.namespace.as_deref().unwrap_or_default(),
         name: meta.name.as_deref().unwrap_or_default(),
         generation: meta.generation.unwrap_or_default(),
-        progress: format!("{:?}", Progress::of(set)),
+        progress: format!("{:?}", Progress::from_set(set)),
         message: &status.message,
         summary: status.summary,
         placements: &status.placements_summary,

@@ -122,7 +122,7 @@ async fn a_set_rolls_out_over_a_broker_and_knows_who_is_away(world: World) -> Re
     eventually(LIMIT, "the cluster to be unknown", || async {
         let status = sets.get("web").await?.data["status"].clone();
         let message = status["message"].as_str().unwrap_or_default();
-        let text = format!("unknown in 1: the agent of {SIMULATED} is away since 20");
+        let text = format!("unknown in 1: the agent of {SIMULATED} has been offline since 20");
         ensure!(
             message.contains(&text) && status["phase"] == "Progressing",
             "{status}"

@@ -119,7 +119,7 @@ impl Handler<SetUpdate> for ReplicaSetAggregator {
             SetUpdate::Set(view, template_hash) => self.set_changed(view, template_hash),
             SetUpdate::Placement(name, facts) => self.set.set_placement(&name, facts),
             SetUpdate::Work(key, facts) => self.work_changed(key, facts.map(|facts| *facts)),
-            SetUpdate::OfflineClusters(clusters) => self.set.set_away(clusters),
+            SetUpdate::OfflineClusters(clusters) => self.set.set_offline(clusters),
             SetUpdate::PausedClusters(clusters) => {
                 self.paused = clusters;
                 self.update_pause();

@@ -1,6 +1,6 @@
 //! Counts a set in the `muster_mwrs_sets` gauge.
 
-use muster_core::replicaset::{Standing, StatusDraft, SummaryDraft};
+use muster_core::replicaset::{SetHealth, StatusDraft, SummaryDraft};
 use tokio::time::Instant;
 
 use crate::metrics;
@@ -8,7 +8,7 @@ use crate::metrics;
 /// One set's contribution to the gauge. Dropping it, on deletion or restart, removes the set.
 #[derive(Debug)]
 pub(super) struct PhaseGauge {
-    phase: Option<Standing>,
+    phase: Option<SetHealth>,
     summary: SummaryDraft,
     /// The time the summary last changed.
     since: Instant,
@@ -25,7 +25,7 @@ impl Default for PhaseGauge {
 }
 
 impl PhaseGauge {
-    fn set_phase(&mut self, phase: Option<Standing>) {
+    fn set_phase(&mut self, phase: Option<SetHealth>) {
         if self.phase == phase {
             return;
         }
@@ -43,7 +43,7 @@ impl PhaseGauge {
             self.summary = status.summary;
             self.since = Instant::now();
         }
-        let phase = Standing::of(status, self.since.elapsed());
+        let phase = SetHealth::from_status(status, self.since.elapsed());
         self.set_phase(Some(phase));
     }
 }

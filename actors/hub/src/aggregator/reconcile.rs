@@ -9,10 +9,10 @@ use kube::Api;
 use kube::api::{Patch, PatchParams};
 use muster_api::constants as names;
 use muster_api::replicaset::CascadeDeletionPolicy;
-use muster_core::events::{Happening, reasons};
+use muster_core::events::{EventDraft, reasons};
 use muster_core::replicaset::{
-    DEFAULT_HISTORY_LIMIT, RevisionWrite, Wanted, WorkAction, WorkKey, history_limit, owner_label,
-    plan_revisions, revision_name,
+    DEFAULT_HISTORY_LIMIT, DesiredHistory, RevisionWrite, WorkAction, WorkKey, history_limit,
+    owner_label, plan_revisions, revision_name,
 };
 use muster_runtime::supervision::{Backoff, BackoffPolicy};
 use serde_json::json;
@@ -201,7 +201,7 @@ impl ReplicaSetAggregator {
         let text = error.text();
         if !self.failing.contains_key(&key) {
             let note = format!("cluster {}: {text}", key.cluster);
-            self.record_event(Happening::warning(reasons::WRITE_REFUSED, note));
+            self.record_event(EventDraft::warning(reasons::WRITE_REFUSED, note));
         }
         let entry = self.failing.entry(key.clone());
         let (backoff, last) =
@@ -302,7 +302,7 @@ impl ReplicaSetAggregator {
         let name = revision_name(&id.name, &uid, &template);
         let cause = annotation(&view, names::CHANGE_CAUSE_ANNOTATION);
         let limit = annotation(&view, names::REVISION_HISTORY_LIMIT_ANNOTATION);
-        let wanted = Wanted {
+        let wanted = DesiredHistory {
             name: &name,
             template,
             cause,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use actix::{Handler, MessageResult};
 use jiff::Timestamp;
 use muster_api::replicaset::ManifestWorkReplicaSetStatus;
-use muster_core::replicaset::{ClusterStanding, Stand};
+use muster_core::replicaset::{ClusterPhase, ClusterStatus};
 use muster_runtime::supervision::Snapshot;
 use serde::Serialize;
 
@@ -32,7 +32,7 @@ struct AggregatorSnapshot<'a> {
     failing: BTreeMap<String, &'a str>,
     complete: bool,
     /// Number of clusters in each phase.
-    stands: BTreeMap<Stand, usize>,
+    stands: BTreeMap<ClusterPhase, usize>,
     clusters: Vec<ClusterSnapshot<'a>>,
 }
 
@@ -40,17 +40,17 @@ struct AggregatorSnapshot<'a> {
 #[derive(Debug, Serialize)]
 struct ClusterSnapshot<'a> {
     name: &'a str,
-    stand: Stand,
+    stand: ClusterPhase,
     since: Option<Timestamp>,
     values: BTreeMap<String, String>,
 }
 
-impl<'a> From<&ClusterStanding<'a>> for ClusterSnapshot<'a> {
-    fn from(cluster: &ClusterStanding<'a>) -> Self {
+impl<'a> From<&ClusterStatus<'a>> for ClusterSnapshot<'a> {
+    fn from(cluster: &ClusterStatus<'a>) -> Self {
         let values = cluster.values().take(MAX_VALUES);
         Self {
             name: cluster.cluster,
-            stand: cluster.stand,
+            stand: cluster.phase,
             since: cluster.since,
             values: values
                 .map(|(object, name, value)| (format!("{object} {name}"), value.to_string()))
@@ -64,10 +64,10 @@ impl Handler<Snapshot> for ReplicaSetAggregator {
 
     fn handle(&mut self, _: Snapshot, _: &mut Self::Context) -> Self::Result {
         let draft = self.draft();
-        let clusters = self.set.standings();
+        let clusters = self.set.cluster_statuses();
         let mut stands = BTreeMap::new();
         for cluster in &clusters {
-            *stands.entry(cluster.stand).or_default() += 1;
+            *stands.entry(cluster.phase).or_default() += 1;
         }
         let failing = self.failing.iter().take(MAX_FAILURES);
         Snapshot::of(&AggregatorSnapshot {

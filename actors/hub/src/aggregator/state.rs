@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use muster_api::constants as names;
 use muster_api::replicaset::ManifestWorkReplicaSetStatus;
 use muster_core::replicaset::{
-    Hindrances, Pause, PlacementRef, ReplicaSet, StatusDraft, Template, WorkFacts, WorkKey,
+    HubState, Pause, PlacementRef, ReplicaSet, StatusDraft, Template, WorkFacts, WorkKey,
 };
 use muster_runtime::supervision::{Backoff, BackoffPolicy};
 use tokio::time::Instant;
@@ -217,7 +217,7 @@ impl ReplicaSetAggregator {
     /// Returns the desired status, including the aggregator's own write errors.
     pub(super) fn draft(&mut self) -> StatusDraft {
         let first = self.failing.iter().next();
-        self.set.set_hindrances(Hindrances {
+        self.set.set_hub_state(HubState {
             deleting: self.deleting(),
             refused: self.failing.len(),
             first_refused: first.map(|(key, (_, text))| (key.cluster.clone(), text.clone())),

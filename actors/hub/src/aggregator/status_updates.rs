@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use kube::api::{Patch, PatchParams, Request};
 use kube::core::Resource;
 use muster_api::replicaset::ManifestWorkReplicaSetStatus;
-use muster_core::events::{Happening, of_set};
+use muster_core::events::{EventDraft, set_events};
 use muster_runtime::events::reference;
 use tokio::time::Instant;
 use tracing::warn;
@@ -84,7 +84,7 @@ impl ReplicaSetAggregator {
     }
 
     /// Records a Kubernetes Event for the set.
-    pub(super) fn record_event(&self, event: Happening) {
+    pub(super) fn record_event(&self, event: EventDraft) {
         if let (Some(events), Some(view)) = (&self.deps.events, &self.view) {
             let (version, kind) = (SetView::api_version(&()), SetView::kind(&()));
             events.tell(reference(&version, &kind, &view.metadata), event);
@@ -101,7 +101,7 @@ impl ReplicaSetAggregator {
         match result {
             Ok(written) => {
                 self.status_schedule.backoff.succeeded();
-                for event in of_set(&self.status, &written) {
+                for event in set_events(&self.status, &written) {
                     self.record_event(event);
                 }
                 self.status = written;

@@ -12,7 +12,7 @@ use muster_api::constants as names;
 use muster_api::work::ManifestWork;
 use muster_core::conditions::set;
 use muster_core::departures::{AbandonReason, Departure, DepartureAction, decide};
-use muster_core::events::{Happening, reasons};
+use muster_core::events::{EventDraft, reasons};
 use muster_runtime::events::{Recorder, reference};
 use muster_workclient::api_text::text;
 use serde_json::json;
@@ -170,9 +170,9 @@ impl Round {
         }
         let event = match &*condition.reason {
             names::REASON_CLUSTER_ABANDONED => {
-                Happening::warning(reasons::CLUSTER_ABANDONED, &*condition.message)
+                EventDraft::warning(reasons::CLUSTER_ABANDONED, &*condition.message)
             }
-            _ => Happening::warning(reasons::AGENT_AWAY, &*condition.message),
+            _ => EventDraft::warning(reasons::AGENT_AWAY, &*condition.message),
         };
         // `set` would keep the old transition time, but it must mark the start of the grace period.
         let mut conditions = work.conditions().to_vec();
@@ -205,11 +205,11 @@ impl Round {
             work = %ObjectName::from_meta(&work.metadata),
             "released a work of an abandoned cluster"
         );
-        self.record_event(work, Happening::warning(reasons::CLUSTER_ABANDONED, text));
+        self.record_event(work, EventDraft::warning(reasons::CLUSTER_ABANDONED, text));
         Ok(())
     }
 
-    fn record_event(&self, work: &DeletionView, event: Happening) {
+    fn record_event(&self, work: &DeletionView, event: EventDraft) {
         if let Some(events) = &self.events {
             let (version, kind) = (ManifestWork::api_version(&()), ManifestWork::kind(&()));
             events.tell(reference(&version, &kind, &work.metadata), event);

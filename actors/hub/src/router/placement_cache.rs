@@ -23,7 +23,11 @@ impl PlacementState {
     fn facts(&self) -> Option<Arc<PlacementFacts>> {
         self.counts.map(|(selected, decision_groups)| {
             let decisions = self.decisions.values();
-            Arc::new(PlacementFacts::of(selected, decision_groups, decisions))
+            Arc::new(PlacementFacts::from_decisions(
+                selected,
+                decision_groups,
+                decisions,
+            ))
         })
     }
 }

@@ -82,7 +82,12 @@ async fn stop_all(hub: Hub, departures: Addr<Departures>) {
 async fn works_of_a_cluster_annotated_as_abandoned_are_released() {
     let (hub, departures) = with_terminating_work().await;
     set_availability(&hub, "c1", "Unknown").await;
-    wait_for_deleting(&hub, "AgentAway", "the agent of cluster c1 is away since").await;
+    wait_for_deleting(
+        &hub,
+        "AgentAway",
+        "the agent of cluster c1 has been offline since",
+    )
+    .await;
     eventually("the set reports the offline agent", || async {
         let status = hub.status("web").await;
         let text = "deletion waits for 1 ManifestWork, first c1/web-";
@@ -221,7 +226,7 @@ async fn a_work_whose_cluster_was_deleted_unnoticed_reports_the_remedy() {
 async fn a_work_is_not_released_if_its_agent_returns() {
     let (hub, departures) = with_terminating_work().await;
     set_availability(&hub, "c1", "False").await;
-    wait_for_deleting(&hub, "AgentAway", "is away").await;
+    wait_for_deleting(&hub, "AgentAway", "has been offline").await;
     set_availability(&hub, "c1", "True").await;
     // The agent is back, so the work is not released, however long cleanup takes.
     let deadline = tokio::time::Instant::now() + Duration::from_millis(500);

@@ -531,8 +531,8 @@ async fn an_unavailable_cluster_counts_as_unknown() {
     for unavailable in ["Unknown", "False"] {
         set_availability(&hub, "c2", unavailable).await;
         let status = wait_for_message(
-            "ManifestWorks available in 1/2 clusters, unknown in 1: the agent of c2 is away since \
-             2026-01-01T00:00:00Z",
+            "ManifestWorks available in 1/2 clusters, unknown in 1: the agent of c2 has been \
+             offline since 2026-01-01T00:00:00Z",
         )
         .await;
         assert_eq!(status.summary.available, 1);

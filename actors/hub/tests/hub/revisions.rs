@@ -217,8 +217,8 @@ async fn old_revisions_are_pruned_to_the_history_limit() {
         .await;
     assert!(
         message.ends_with(
-            "; annotation muster.dev/revision-history-limit is \"few\" and not a number of \
-             revisions: 10 are kept"
+            "; annotation muster.dev/revision-history-limit has invalid value \"few\", \
+             keeping 10 revisions"
         ),
         "{message}"
     );

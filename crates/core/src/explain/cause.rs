@@ -1,21 +1,21 @@
-//! What everything else waits for.
+//! Finds the root cause in an explanation tree.
 
 use jiff::Timestamp;
 
 use super::node::{Node, State};
 use super::reasons;
 
-/// The node to begin with, and where it is.
+/// The node to investigate first.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cause<'a> {
     /// The node.
     pub node: &'a Node,
-    /// Cluster that it is on or about, where there is one.
+    /// The cluster it belongs to, if any.
     pub cluster: Option<&'a str>,
 }
 
-/// How near a node is to what has to change; the smaller, the nearer. `None` for one that is well,
-/// or where only something below it is not.
+/// Ranks a node as a root cause, lowest first. Returns `None` if the node itself is healthy, even
+/// if its children are not.
 fn rank(node: &Node) -> Option<u8> {
     if node.reason.is_empty() {
         return None;
@@ -27,21 +27,21 @@ fn rank(node: &Node) -> Option<u8> {
             Some(3)
         }
         (State::Failed, _) => Some(0),
-        // Somebody did that, and it does not pass.
+        // A pause does not resolve by itself.
         (_, reasons::PAUSED) | (State::Unknown, _) => Some(1),
         (State::Waiting, _) => Some(2),
     }
 }
 
-/// Finds the node that everything else waits for: what failed before what nobody can tell and what
-/// is paused, that before what is only not done yet, and last what waits for others. Of equals it is
-/// the one that concerns all clusters, then the one that has been so longest, then the first.
-/// `None` if all is well.
+/// Finds the root cause, or returns `None` if the tree is healthy.
+///
+/// Failed nodes rank first, then unknown or paused ones, then pending ones, then those waiting for
+/// others. Ties go to a node that affects all clusters, then the oldest, then the first.
 pub fn first_cause(root: &Node) -> Option<Cause<'_>> {
     let mut best: Option<(Key, Cause<'_>)> = None;
-    look(root, None, &mut best);
+    visit(root, None, &mut best);
     let (_, mut cause) = best?;
-    // What is said of it by what is below it is nearer to the point.
+    // A child of the same rank is more specific.
     while let Some(child) = cause
         .node
         .children
@@ -57,10 +57,10 @@ pub fn first_cause(root: &Node) -> Option<Cause<'_>> {
     Some(cause)
 }
 
-/// Rank, whether it concerns one cluster only, since when.
+/// Sort key: rank, whether only one cluster is affected, and start time.
 type Key = (u8, bool, Timestamp);
 
-fn look<'a>(node: &'a Node, cluster: Option<&'a str>, best: &mut Option<(Key, Cause<'a>)>) {
+fn visit<'a>(node: &'a Node, cluster: Option<&'a str>, best: &mut Option<(Key, Cause<'a>)>) {
     let cluster = cluster_of(node).or(cluster);
     if let Some(rank) = rank(node) {
         let key = (
@@ -73,7 +73,7 @@ fn look<'a>(node: &'a Node, cluster: Option<&'a str>, best: &mut Option<(Key, Ca
         }
     }
     for child in &node.children {
-        look(child, cluster, best);
+        visit(child, cluster, best);
     }
 }
 

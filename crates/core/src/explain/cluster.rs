@@ -1,4 +1,4 @@
-//! What a placement of a replica set comes to in one cluster.
+//! Explains the state of one cluster of a placement.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,14 +10,14 @@ use muster_api::constants as names;
 
 use super::node::{Node, State, Verdict};
 use super::reasons;
-use super::work::{WorkSeen, explain_work};
+use super::work::{FetchedWork, explain_work};
 use crate::replicaset::{Pause, ReplicaSet};
-use crate::rollout::Turn;
+use crate::rollout::RolloutPhase;
 
-/// How many clusters are named that others wait for.
-const NAMED: usize = 3;
+/// Maximum number of blocking clusters named in a message.
+const MAX_NAMED: usize = 3;
 
-/// Whether the agent of a cluster is there, as far as the hub says.
+/// Returns the verdict on a cluster's agent, based on the ManagedCluster's conditions.
 pub fn agent_verdict(cluster: &ManagedCluster) -> Verdict {
     let status = cluster.status.as_ref();
     let conditions = status.map_or(&[][..], |status| &status.conditions);
@@ -25,79 +25,83 @@ pub fn agent_verdict(cluster: &ManagedCluster) -> Verdict {
     match available.filter(|found| found.status != TRUE) {
         Some(found) => Verdict {
             reason: reasons::AGENT_AWAY.to_owned(),
-            message: format!("its agent is away: {}", found.message),
-            ..Verdict::of(State::Unknown, found)
+            message: format!("its agent is offline: {}", found.message),
+            ..Verdict::from_condition(State::Unknown, found)
         },
         None => Verdict::default(),
     }
 }
 
-/// The clusters that others of the placement wait for.
+/// The clusters that the rest of the placement is waiting for.
 #[derive(Debug, Default)]
-pub(super) struct Ahead<'a> {
-    moving: Vec<&'a str>,
+pub(super) struct Blockers<'a> {
+    active: Vec<&'a str>,
     soaking: Vec<&'a str>,
     failed: Vec<&'a str>,
-    /// Why no further cluster begins.
+    /// The reason the rollout is stopped, if it is.
     stopped: Option<String>,
 }
 
-impl<'a> Ahead<'a> {
-    pub(super) fn of(set: &ReplicaSet, clusters: &'a BTreeSet<Arc<str>>) -> Self {
-        let mut ahead = Self {
-            stopped: set.why_stopped(),
+impl<'a> Blockers<'a> {
+    pub(super) fn new(set: &ReplicaSet, clusters: &'a BTreeSet<Arc<str>>) -> Self {
+        let mut blockers = Self {
+            stopped: set.stop_reason(),
             ..Self::default()
         };
         for cluster in clusters {
-            match set.turn(cluster) {
-                Some(Turn::Started | Turn::Progressing) => ahead.moving.push(cluster),
-                Some(Turn::Soaking) => ahead.soaking.push(cluster),
-                Some(Turn::Failed | Turn::TimedOut) => ahead.failed.push(cluster),
+            match set.phase_of(cluster) {
+                Some(RolloutPhase::Started | RolloutPhase::Progressing) => {
+                    blockers.active.push(cluster);
+                }
+                Some(RolloutPhase::Soaking) => blockers.soaking.push(cluster),
+                Some(RolloutPhase::Failed | RolloutPhase::TimedOut) => {
+                    blockers.failed.push(cluster);
+                }
                 _ => {}
             }
         }
-        ahead
+        blockers
     }
 }
 
-/// What is the same for all clusters of a placement.
-pub(super) struct ClusterSeen<'a> {
-    /// The set as the hub has it.
+/// Context shared by all clusters of a placement.
+pub(super) struct PlacementContext<'a> {
+    /// The hub's state for the set, reconstructed.
     pub(super) set: &'a ReplicaSet,
     /// Hash of the template.
     pub(super) template: Option<[u8; 32]>,
     /// The set is being deleted.
     pub(super) deleting: bool,
-    /// Every pause that concerns the set.
+    /// All pauses that affect the set.
     pub(super) pause: &'a Pause,
-    /// Those that the set asks for itself.
+    /// Pauses from the set's own annotations.
     pub(super) own_pause: &'a Pause,
     /// `status.message` of the set.
     pub(super) message: &'a str,
     /// The clusters that the placement selects.
     pub(super) selected: &'a BTreeSet<Arc<str>>,
-    /// Those of them that go first.
-    pub(super) ahead: Ahead<'a>,
+    /// The selected clusters that block the others.
+    pub(super) blockers: Blockers<'a>,
 }
 
 /// Explains one cluster of a placement.
 pub(super) fn cluster_node(
-    here: &ClusterSeen<'_>,
+    context: &PlacementContext<'_>,
     cluster: &str,
-    work: Option<&WorkSeen>,
+    work: Option<&FetchedWork>,
     managed: Option<&ManagedCluster>,
 ) -> Node {
     let work_node = work.map(explain_work);
-    let waits = here.waits(cluster, work);
+    let pending_write = context.pending_write(cluster, work);
     let mut waits_for = Vec::new();
-    let verdict = if let Some((verdict, clusters)) = waits {
+    let verdict = if let Some((verdict, clusters)) = pending_write {
         waits_for = clusters;
         verdict
-    } else if let Some(away) = away(cluster, managed, here.message)
-        && away_matters(work_node.as_ref())
+    } else if let Some(offline) = offline_verdict(cluster, managed, context.message)
+        && offline_takes_precedence(work_node.as_ref())
     {
-        away
-    } else if here.set.turn(cluster) == Some(Turn::TimedOut) {
+        offline
+    } else if context.set.phase_of(cluster) == Some(RolloutPhase::TimedOut) {
         let work = work_node.as_ref().filter(|node| !node.message.is_empty());
         let work = work.map(|node| format!(": {}", node.message));
         let message = format!(
@@ -105,31 +109,35 @@ pub(super) fn cluster_node(
             work.unwrap_or_default()
         );
         Verdict::new(State::Failed, reasons::TIMED_OUT, message)
-            .since(here.set.timed_out_at(cluster))
+            .since(context.set.timed_out_at(cluster))
     } else {
         Verdict::default()
     };
     let mut node = Node::new("ManagedCluster", "", cluster)
-        .with(verdict)
-        .over(work_node.into_iter().collect());
+        .with_verdict(verdict)
+        .with_children(work_node.into_iter().collect());
     node.waits_for = waits_for;
     node
 }
 
-/// Whether it says more than the work that its agent is away: what has failed has failed with the
-/// agent there.
-fn away_matters(work: Option<&Node>) -> bool {
+/// Returns whether to report an offline agent as the cause. A failed work takes precedence, because
+/// it failed while the agent was online.
+fn offline_takes_precedence(work: Option<&Node>) -> bool {
     work.is_some_and(|work| work.state != State::Failed)
 }
 
-impl ClusterSeen<'_> {
-    /// What the cluster waits for, or why its work is not as the set wants it; and the clusters that
-    /// go first. `None` where the work has the template.
-    fn waits(&self, cluster: &str, work: Option<&WorkSeen>) -> Option<(Verdict, Vec<String>)> {
+impl PlacementContext<'_> {
+    /// Explains why a cluster's work has not been written or deleted yet, and lists the blocking
+    /// clusters. Returns `None` if no write is pending.
+    fn pending_write(
+        &self,
+        cluster: &str,
+        work: Option<&FetchedWork>,
+    ) -> Option<(Verdict, Vec<String>)> {
         if work.is_some_and(|work| work.metadata.deletion_timestamp.is_some()) {
-            return None; // the work says what its deletion waits for
+            return None; // the work's own node explains the deletion
         }
-        let alone = |verdict| Some((verdict, Vec::new()));
+        let unblocked = |verdict| Some((verdict, Vec::new()));
         let waiting = |reason, message: String| Verdict::new(State::Waiting, reason, message);
         if !self.selected.contains(cluster) || self.deleting {
             let message = if self.deleting {
@@ -138,20 +146,20 @@ impl ClusterSeen<'_> {
                 "it is no longer selected, and its work will be deleted"
             };
             work?;
-            return alone(self.written(cluster, reasons::NOT_SELECTED, message));
+            return unblocked(self.write_verdict(cluster, reasons::NOT_SELECTED, message));
         }
         let current = work.is_some_and(|work| Some(work.spec_hash) == self.template);
         if current {
             return None;
         }
-        let what = match work {
+        let work_state = match work {
             None => "it has no work",
             Some(_) => "its work is out of date",
         };
         if self.pause.all {
-            // The set says so; here it is the reason that nothing comes.
-            let by = format!("{what}, and the set is paused");
-            return alone(waiting(reasons::PAUSED, by));
+            // The set's node reports the pause too. Repeat it as the reason for this cluster.
+            let message = format!("{work_state}, and the set is paused");
+            return unblocked(waiting(reasons::PAUSED, message));
         }
         if self.pause.clusters.contains(cluster) {
             let (annotation, on) = if self.own_pause.clusters.contains(cluster) {
@@ -159,18 +167,19 @@ impl ClusterSeen<'_> {
             } else {
                 (names::PAUSED_ANNOTATION, "the ManagedCluster")
             };
-            let by = format!("{what}, and it is paused by annotation {annotation} on {on}");
-            return alone(waiting(reasons::PAUSED, by));
+            let message =
+                format!("{work_state}, and it is paused by annotation {annotation} on {on}");
+            return unblocked(waiting(reasons::PAUSED, message));
         }
-        if self.set.turn(cluster) == Some(Turn::Waiting) {
-            return Some(self.turn(what));
+        if self.set.phase_of(cluster) == Some(RolloutPhase::Waiting) {
+            return Some(self.waiting_verdict(work_state));
         }
-        let message = format!("{what}, and the hub has not written it yet");
-        alone(self.written(cluster, reasons::NOT_WRITTEN, &message))
+        let message = format!("{work_state}, and the hub has not written it yet");
+        unblocked(self.write_verdict(cluster, reasons::NOT_WRITTEN, &message))
     }
 
-    /// A write that is still to come; or why the API refuses it.
-    fn written(&self, cluster: &str, reason: &str, message: &str) -> Verdict {
+    /// Returns the verdict for a pending or refused write.
+    fn write_verdict(&self, cluster: &str, reason: &str, message: &str) -> Verdict {
         match refusal(self.message, cluster) {
             Some(text) => {
                 let message = format!("the hub API rejected its work: {text}");
@@ -180,80 +189,88 @@ impl ClusterSeen<'_> {
         }
     }
 
-    /// Why its turn has not come.
-    fn turn(&self, what: &str) -> (Verdict, Vec<String>) {
+    /// Explains why the rollout has not reached the cluster.
+    fn waiting_verdict(&self, work_state: &str) -> (Verdict, Vec<String>) {
         let owned = |clusters: &[&str]| clusters.iter().map(|c| (*c).to_owned()).collect();
-        let waiting = |reason, why: String| {
-            Verdict::new(State::Waiting, reason, format!("{what}, and {why}"))
+        let waiting = |reason, detail: String| {
+            Verdict::new(
+                State::Waiting,
+                reason,
+                format!("{work_state}, and {detail}"),
+            )
         };
-        let Ahead {
-            moving,
+        let Blockers {
+            active,
             soaking,
             failed,
             stopped,
-        } = &self.ahead;
-        if let Some(why) = stopped {
-            let why = format!("the rollout is stopped: {why}");
-            return (waiting(reasons::ROLLOUT_STOPPED, why), owned(failed));
+        } = &self.blockers;
+        if let Some(detail) = stopped {
+            let detail = format!("the rollout is stopped: {detail}");
+            return (waiting(reasons::ROLLOUT_STOPPED, detail), owned(failed));
         }
-        if !moving.is_empty() || soaking.is_empty() {
-            let first: Vec<&str> = moving.iter().chain(failed).copied().collect();
-            let why = format!("it is waiting until {} done", are(&first));
-            return (waiting(reasons::WAITS_FOR_TURN, why), owned(&first));
+        if !active.is_empty() || soaking.is_empty() {
+            let first: Vec<&str> = active.iter().chain(failed).copied().collect();
+            let detail = format!("it is waiting until {} done", list_with_are(&first));
+            return (waiting(reasons::WAITS_FOR_TURN, detail), owned(&first));
         }
         let until = self.set.wake_at().map_or_else(String::new, |until| {
             format!(", until {}", until.strftime("%Y-%m-%dT%H:%M:%SZ"))
         });
-        let why = format!(
+        let detail = format!(
             "it is waiting until {} healthy for minSuccessTime{until}",
-            have_been(soaking)
+            list_with_have_been(soaking)
         );
-        (waiting(reasons::WAITS_FOR_SOAK, why), owned(soaking))
+        (waiting(reasons::WAITS_FOR_SOAK, detail), owned(soaking))
     }
 }
 
-/// Whether the agent of a cluster is away, and since when, by the cluster or by the message of a
-/// set.
-fn away(cluster: &str, managed: Option<&ManagedCluster>, message: &str) -> Option<Verdict> {
-    if let Some(away) = managed.map(agent_verdict).filter(|agent| !agent.is_ok()) {
-        return Some(away);
+/// Returns a verdict if the ManagedCluster or the set's status message shows the agent as offline.
+fn offline_verdict(
+    cluster: &str,
+    managed: Option<&ManagedCluster>,
+    message: &str,
+) -> Option<Verdict> {
+    if let Some(offline) = managed.map(agent_verdict).filter(|agent| !agent.is_ok()) {
+        return Some(offline);
     }
-    let since = away_since(message, cluster)?;
-    let message = "its agent is away";
+    let since = offline_since(message, cluster)?;
+    let message = "its agent is offline";
     Some(Verdict::new(State::Unknown, reasons::AGENT_AWAY, message).since(since))
 }
 
-/// Explains a work together with its cluster; `message` is that of the set that made it.
+/// Explains a work together with its cluster. `message` is the owning set's status message.
 pub fn explain_work_on_cluster(
-    work: &WorkSeen,
+    work: &FetchedWork,
     managed: Option<&ManagedCluster>,
     message: &str,
 ) -> Node {
     let cluster = work.cluster();
     let work = explain_work(work);
-    let away = away(cluster, managed, message).filter(|_| away_matters(Some(&work)));
+    let offline = offline_verdict(cluster, managed, message)
+        .filter(|_| offline_takes_precedence(Some(&work)));
     Node::new("ManagedCluster", "", cluster)
-        .with(away.unwrap_or_default())
-        .over(vec![work])
+        .with_verdict(offline.unwrap_or_default())
+        .with_children(vec![work])
 }
 
-/// `c1 is`, `c1, c2 are`, `c1, c2, c3 and 4 more are`
-fn are(clusters: &[&str]) -> String {
+/// Formats as `c1 is`, `c1, c2 are` or `c1, c2, c3 and 4 more are`.
+fn list_with_are(clusters: &[&str]) -> String {
     let verb = if clusters.len() == 1 { "is" } else { "are" };
-    format!("{} {verb}", listed(clusters))
+    format!("{} {verb}", format_list(clusters))
 }
 
-fn have_been(clusters: &[&str]) -> String {
+fn list_with_have_been(clusters: &[&str]) -> String {
     let verb = if clusters.len() == 1 {
         "has been"
     } else {
         "have been"
     };
-    format!("{} {verb}", listed(clusters))
+    format!("{} {verb}", format_list(clusters))
 }
 
-fn listed(clusters: &[&str]) -> String {
-    let named = &clusters[..clusters.len().min(NAMED)];
+fn format_list(clusters: &[&str]) -> String {
+    let named = &clusters[..clusters.len().min(MAX_NAMED)];
     match clusters.len() - named.len() {
         0 if named.is_empty() => "others".to_owned(),
         0 => named.join(", "),
@@ -261,8 +278,8 @@ fn listed(clusters: &[&str]) -> String {
     }
 }
 
-/// What the message of a set says that the hub's API refuses in a cluster. The text is the hub's
-/// (`replicaset/hindrances.rs`); a story holds both together.
+/// Extracts a cluster's API error from a set's status message. The format comes from
+/// `replicaset/hub_state.rs`. An end-to-end test keeps the two in sync.
 fn refusal<'a>(message: &'a str, cluster: &str) -> Option<&'a str> {
     let (_, text) = message.split_once(&format!("; cluster {cluster}: "))?;
     let text = text.split("; ").next()?;
@@ -276,10 +293,10 @@ fn refusal<'a>(message: &'a str, cluster: &str) -> Option<&'a str> {
     }
 }
 
-/// Since when the agent of a cluster is away, as the message of a set tells of one of them.
-fn away_since(message: &str, cluster: &str) -> Option<Timestamp> {
+/// Extracts when a cluster's agent went offline, if the set's status message names it.
+fn offline_since(message: &str, cluster: &str) -> Option<Timestamp> {
     let (_, text) = message.split_once(&format!(": the agent of {cluster} "))?;
-    let (_, since) = text.split_once("away since ")?;
+    let (_, since) = text.split_once("offline since ")?;
     let end = since.find('Z')? + 1;
     since[..end].parse().ok()
 }
@@ -289,18 +306,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_message_of_a_set_says_of_a_cluster_is_found() {
-        let message = "ManifestWorks available in 0/3 clusters, unknown in 2: the agent of c3 and 1 \
-                       more is away since 2026-01-02T03:04:05Z; cluster c1: namespaces \"c1\" not \
-                       found, and 2 more; revisions are not kept: x";
+    fn cluster_details_are_parsed_from_the_set_message() {
+        let message = "ManifestWorks available in 0/3 clusters, unknown in 2: the agent of c3 and \
+                       1 more has been offline since 2026-01-02T03:04:05Z; cluster c1: namespaces \
+                       \"c1\" not found, and 2 more; revisions are not kept: x";
         assert_eq!(refusal(message, "c1"), Some("namespaces \"c1\" not found"));
         assert_eq!(refusal(message, "c"), None);
         assert_eq!(refusal("m; cluster c1: x, y", "c1"), Some("x, y"));
         assert_eq!(
-            away_since(message, "c3"),
+            offline_since(message, "c3"),
             "2026-01-02T03:04:05Z".parse().ok()
         );
-        assert_eq!(away_since(message, "c1"), None);
+        assert_eq!(offline_since(message, "c1"), None);
     }
 
     #[test]
@@ -314,9 +331,12 @@ mod tests {
 
     #[test]
     fn clusters_are_listed_up_to_three() {
-        assert_eq!(are(&["a"]), "a is");
-        assert_eq!(are(&["a", "b"]), "a, b are");
-        assert_eq!(are(&["a", "b", "c", "d"]), "a, b, c and 1 more are");
-        assert_eq!(have_been(&["a"]), "a has been");
+        assert_eq!(list_with_are(&["a"]), "a is");
+        assert_eq!(list_with_are(&["a", "b"]), "a, b are");
+        assert_eq!(
+            list_with_are(&["a", "b", "c", "d"]),
+            "a, b, c and 1 more are"
+        );
+        assert_eq!(list_with_have_been(&["a"]), "a has been");
     }
 }

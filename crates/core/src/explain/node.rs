@@ -1,4 +1,4 @@
-//! A node of the tree.
+//! Nodes of the explanation tree.
 
 use std::fmt;
 
@@ -6,18 +6,18 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use serde::Serialize;
 
-/// How something stands; the greater, the worse.
+/// The state of an object, ordered from best to worst.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum State {
-    /// As it should be.
+    /// Healthy.
     #[default]
     Ok,
-    /// Something is still to come.
+    /// Not finished yet.
     Waiting,
-    /// Nobody can tell.
+    /// The state cannot be determined.
     Unknown,
-    /// Something is wrong.
+    /// An error occurred.
     Failed,
 }
 
@@ -32,21 +32,21 @@ impl fmt::Display for State {
     }
 }
 
-/// What is said of one object by itself, whatever is below it.
+/// The state of one object, ignoring its children.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Verdict {
-    /// How it stands.
+    /// The object's state.
     pub state: State,
-    /// Why, as a word: that of the condition, or one of [`super::reasons`]. Empty where all is well.
+    /// A condition's reason or one of [`super::reasons`]. Empty if healthy.
     pub reason: String,
-    /// Why, for people.
+    /// Human-readable message.
     pub message: String,
-    /// Since when, as far as known.
+    /// When the state began, if known.
     pub since: Option<Timestamp>,
 }
 
 impl Verdict {
-    /// A verdict with a reason of its own.
+    /// Creates a verdict without a timestamp.
     pub fn new(state: State, reason: &str, message: impl Into<String>) -> Self {
         Self {
             state,
@@ -56,8 +56,8 @@ impl Verdict {
         }
     }
 
-    /// What a condition says.
-    pub fn of(state: State, condition: &Condition) -> Self {
+    /// Creates a verdict with a condition's reason, message and transition time.
+    pub fn from_condition(state: State, condition: &Condition) -> Self {
         let message = if condition.message.is_empty() {
             format!("{} is {}", condition.type_, condition.status)
         } else {
@@ -66,55 +66,55 @@ impl Verdict {
         Self::new(state, &condition.reason, message).since(condition.last_transition_time.0)
     }
 
-    /// The same with a time.
+    /// Sets when the state began.
     #[must_use]
     pub fn since(mut self, since: impl Into<Option<Timestamp>>) -> Self {
         self.since = since.into();
         self
     }
 
-    /// Whether all is well.
+    /// Returns whether the object is healthy.
     pub const fn is_ok(&self) -> bool {
         matches!(self.state, State::Ok)
     }
 }
 
-/// An object, how it stands, and what is below it.
+/// An object with its state and children.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Node {
     /// Kind of the object.
     pub kind: String,
-    /// Its namespace; empty for objects without one.
+    /// The namespace. Empty for cluster-scoped objects.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub namespace: String,
-    /// Its name.
+    /// The name.
     pub name: String,
-    /// The worst of its own state and those below it.
+    /// The worst state of this node and its descendants.
     pub state: State,
-    /// Its own, which the reason is for.
+    /// The state of this node alone.
     pub own_state: State,
-    /// Why, as a word; empty where it is only below that something is not as it should be.
+    /// Machine-readable reason for `own_state`. Empty if the node itself is healthy.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub reason: String,
-    /// Why, for people.
+    /// Human-readable message.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub message: String,
-    /// Since when.
+    /// When the state began, if known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since: Option<Timestamp>,
-    /// What it waits for: names of clusters that go first.
+    /// Names of the clusters that must go first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub waits_for: Vec<String>,
-    /// What is not as it should be and holds nothing up.
+    /// Problems that do not block progress.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
-    /// What is below it.
+    /// Child nodes.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub children: Vec<Self>,
 }
 
-/// `Deployment default/web`
+/// Formats as `Deployment default/web`.
 impl fmt::Display for Node {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} ", self.kind)?;
@@ -126,7 +126,7 @@ impl fmt::Display for Node {
 }
 
 impl Node {
-    /// An object about which nothing is said yet.
+    /// Creates a healthy node without children.
     pub(super) fn new(
         kind: impl Into<String>,
         namespace: impl Into<String>,
@@ -147,8 +147,8 @@ impl Node {
         }
     }
 
-    /// The same with what is said of it.
-    pub(super) fn with(mut self, verdict: Verdict) -> Self {
+    /// Sets the node's own verdict.
+    pub(super) fn with_verdict(mut self, verdict: Verdict) -> Self {
         self.state = self.state.max(verdict.state);
         self.own_state = verdict.state;
         self.reason = verdict.reason;
@@ -157,8 +157,8 @@ impl Node {
         self
     }
 
-    /// The same with what is below it, which can make its state worse.
-    pub(super) fn over(mut self, children: Vec<Self>) -> Self {
+    /// Sets the children and merges their worst state into the node's.
+    pub(super) fn with_children(mut self, children: Vec<Self>) -> Self {
         let worst = children.iter().map(|child| child.state).max();
         self.state = self.state.max(worst.unwrap_or_default());
         self.children = children;

@@ -1,4 +1,4 @@
-//! A watch rule of a cluster.
+//! Explains the state of a watch rule.
 
 use jiff::Timestamp;
 use muster_api::conditions::{self, TRUE};
@@ -9,14 +9,14 @@ use super::node::{Node, State, Verdict};
 use super::reasons;
 use crate::watch_rules::RuleKind;
 
-/// A rule of either kind, as far as it matters here.
+/// The fields of a WatchRule or ClusterWatchRule needed to explain it.
 #[derive(Debug, Clone, PartialEq)]
-pub struct RuleSeen {
-    /// Its kind.
+pub struct FetchedRule {
+    /// The kind.
     pub kind: RuleKind,
-    /// Its namespace; empty for a ClusterWatchRule.
+    /// The namespace; empty for a ClusterWatchRule.
     pub namespace: String,
-    /// Its name.
+    /// The name.
     pub name: String,
     /// `metadata.generation`.
     pub generation: i64,
@@ -24,11 +24,11 @@ pub struct RuleSeen {
     pub created: Option<Timestamp>,
     /// Name of the sink.
     pub destination: String,
-    /// Its status.
+    /// The status.
     pub status: WatchRuleStatus,
 }
 
-impl From<WatchRule> for RuleSeen {
+impl From<WatchRule> for FetchedRule {
     fn from(rule: WatchRule) -> Self {
         let meta = rule.metadata;
         Self {
@@ -43,7 +43,7 @@ impl From<WatchRule> for RuleSeen {
     }
 }
 
-impl From<ClusterWatchRule> for RuleSeen {
+impl From<ClusterWatchRule> for FetchedRule {
     fn from(rule: ClusterWatchRule) -> Self {
         let meta = rule.metadata;
         Self {
@@ -58,7 +58,7 @@ impl From<ClusterWatchRule> for RuleSeen {
     }
 }
 
-/// How bad a reason of Ready, or of a resource that is not watched, is.
+/// Maps the reason of a `Ready` condition or unresolved resource to a state.
 fn state_of(reason: &str) -> State {
     match reason {
         names::REASON_SYNCING | names::REASON_WAITING_FOR_WATCH => State::Waiting,
@@ -67,7 +67,7 @@ fn state_of(reason: &str) -> State {
     }
 }
 
-impl RuleSeen {
+impl FetchedRule {
     fn verdict(&self) -> Verdict {
         let ready = conditions::find(&self.status.conditions, names::WATCH_RULE_READY);
         let ready = ready.filter(|found| found.observed_generation == Some(self.generation));
@@ -82,15 +82,15 @@ impl RuleSeen {
                 Verdict::new(State::Waiting, reasons::NOT_SEEN, message).since(created)
             }
             Some(ready) if ready.status == TRUE => Verdict {
-                message: self.tells(),
+                message: self.activity(),
                 ..Verdict::default()
             },
-            Some(ready) => Verdict::of(state_of(&ready.reason), ready),
+            Some(ready) => Verdict::from_condition(state_of(&ready.reason), ready),
         }
     }
 
-    /// What a rule does that is as it should be.
-    fn tells(&self) -> String {
+    /// Summarizes the activity of a healthy rule.
+    fn activity(&self) -> String {
         let WatchRuleStatus {
             types,
             watches,
@@ -111,23 +111,23 @@ impl RuleSeen {
 
     fn sink(&self, verdict: &Verdict) -> Node {
         let node = Node::new("Sink", "", &*self.destination);
-        let about_it = [
+        let sink_reasons = [
             names::REASON_UNKNOWN_DESTINATION,
             names::REASON_SINK_FAILING,
         ];
-        if about_it.contains(&verdict.reason.as_str()) {
-            node.with(verdict.clone())
+        if sink_reasons.contains(&verdict.reason.as_str()) {
+            node.with_verdict(verdict.clone())
         } else {
             node
         }
     }
 }
 
-/// Explains a rule: its sink, and what of it is not watched.
-pub fn explain_rule(rule: &RuleSeen) -> Node {
+/// Explains a rule, its sink and its unresolved resources.
+pub fn explain_rule(rule: &FetchedRule) -> Node {
     let verdict = rule.verdict();
     let mut children = vec![rule.sink(&verdict)];
-    // What was said of another generation explains nothing.
+    // Ignore status from another generation.
     if verdict.reason != reasons::NOT_SEEN {
         let unresolved = rule.status.unresolved.iter();
         children.extend(unresolved.map(|resource| {
@@ -138,10 +138,10 @@ pub fn explain_rule(rule: &RuleSeen) -> Node {
             } = resource;
             let since = verdict.since.filter(|_| verdict.reason == *reason);
             let verdict = Verdict::new(state_of(reason), reason, message).since(since);
-            Node::new("Resource", "", resource).with(verdict)
+            Node::new("Resource", "", resource).with_verdict(verdict)
         }));
     }
     Node::new(rule.kind.to_string(), &*rule.namespace, &*rule.name)
-        .with(verdict)
-        .over(children)
+        .with_verdict(verdict)
+        .with_children(children)
 }

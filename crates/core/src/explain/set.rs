@@ -1,4 +1,4 @@
-//! A replica set, its placements, and what they come to in each cluster.
+//! Explains a replica set, its placements and their clusters.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,10 +10,10 @@ use muster_api::constants as names;
 use muster_api::placement::{Placement, PlacementDecision};
 use muster_api::replicaset::ManifestWorkReplicaSet;
 
-use super::cluster::{Ahead, ClusterSeen, cluster_node};
+use super::cluster::{Blockers, PlacementContext, cluster_node};
 use super::node::{Node, State, Verdict};
 use super::reasons;
-use super::work::{WorkSeen, started};
+use super::work::{FetchedWork, started};
 use crate::apply::spec_hash;
 use crate::replicaset::{
     Decision, Pause, PlacementFacts, PlacementRef, Progress, ReplicaSet, Report, Template,
@@ -21,40 +21,40 @@ use crate::replicaset::{
 };
 use crate::rollout::WorkConditions;
 
-/// What came of reading an object.
+/// The result of fetching an object.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Found<T> {
-    /// It is there.
-    There(T),
-    /// It does not exist.
+pub enum Lookup<T> {
+    /// The object exists.
+    Found(T),
+    /// The object does not exist.
     Missing,
-    /// It could not be read; why.
-    Unread(String),
+    /// The request failed with this message.
+    Failed(String),
 }
 
-/// A replica set with everything that was read about it.
+/// A replica set and its related objects.
 #[derive(Debug, Clone, PartialEq)]
-pub struct SetSeen {
+pub struct FetchedSet {
     /// The set.
     pub set: ManifestWorkReplicaSet,
     /// The placements that it refers to, by name.
-    pub placements: BTreeMap<String, Found<Placement>>,
+    pub placements: BTreeMap<String, Lookup<Placement>>,
     /// The decisions of these placements; `None` if they could not be read.
     pub decisions: Option<Vec<PlacementDecision>>,
-    /// Its works.
-    pub works: Vec<WorkSeen>,
-    /// The clusters that the hub knows, as far as they could be read.
+    /// The works.
+    pub works: Vec<FetchedWork>,
+    /// The ManagedClusters that could be read, by name.
     pub clusters: BTreeMap<String, ManagedCluster>,
-    /// When all that was read.
+    /// When the objects were fetched.
     pub now: Timestamp,
 }
 
-impl SetSeen {
-    /// The works with this label of a placement, by cluster: of several in one cluster the first by
-    /// name that is not being deleted, which is the one that counts.
-    fn works_of(&self, label: &str) -> BTreeMap<&str, &WorkSeen> {
+impl FetchedSet {
+    /// Returns the works with this placement label, by cluster. Among duplicates, picks the one the
+    /// hub counts: the first by name that is not being deleted.
+    fn works_of(&self, label: &str) -> BTreeMap<&str, &FetchedWork> {
         let key = names::MANIFEST_WORK_REPLICA_SET_PLACEMENT_NAME_LABEL_KEY;
-        let mut works: Vec<&WorkSeen> = self
+        let mut works: Vec<&FetchedWork> = self
             .works
             .iter()
             .filter(|work| work.label(key) == label)
@@ -63,14 +63,14 @@ impl SetSeen {
             let deleting = work.metadata.deletion_timestamp.is_some();
             (!deleting, std::cmp::Reverse(work.metadata.name.as_deref()))
         });
-        // The last of a cluster stays.
+        // The last entry for each cluster wins.
         works
             .into_iter()
             .map(|work| (work.cluster(), work))
             .collect()
     }
 
-    /// Labels of placements that works have and the set does not refer to.
+    /// Returns the works' placement labels that the set no longer references.
     fn labels_of_former_placements(&self, references: &[PlacementRef]) -> BTreeSet<&str> {
         let known: BTreeSet<String> = references
             .iter()
@@ -81,9 +81,9 @@ impl SetSeen {
         labels.filter(|label| !known.contains(*label)).collect()
     }
 
-    /// What a placement selects; `None` if it does not exist.
+    /// Returns a placement's selection, or `None` if the placement does not exist.
     fn selection(&self, placement: &str) -> Option<PlacementFacts> {
-        if self.placements.get(placement) == Some(&Found::Missing) {
+        if self.placements.get(placement) == Some(&Lookup::Missing) {
             return None;
         }
         let label = |decision: &&PlacementDecision| {
@@ -93,7 +93,7 @@ impl SetSeen {
         };
         let decisions: Vec<Decision> = match &self.decisions {
             Some(all) => all.iter().filter(label).map(Decision::read).collect(),
-            // Where there are works, there were decisions.
+            // The decisions could not be read, so infer them from the works.
             None => vec![Decision {
                 clusters: self
                     .works_of(&placement_label(placement))
@@ -106,10 +106,10 @@ impl SetSeen {
         };
         let clusters = decisions.iter().map(|decision| decision.clusters.len());
         let selected = u32::try_from(clusters.sum::<usize>()).unwrap_or(u32::MAX);
-        Some(PlacementFacts::of(selected, 1, &decisions))
+        Some(PlacementFacts::from_decisions(selected, 1, &decisions))
     }
 
-    /// What is not to be written for now.
+    /// Combines the pause annotations of the set and its clusters.
     fn pause(&self) -> Pause {
         let mut pause = Pause::read(self.set.metadata.annotations.as_ref());
         let paused = self.clusters.iter().filter(|(_, cluster)| {
@@ -120,7 +120,7 @@ impl SetSeen {
         pause
     }
 
-    /// The set as the hub has it: whose turn it is follows from what was read.
+    /// Reconstructs the hub's rollout state from the fetched objects.
     fn replica_set(&self, references: &[PlacementRef]) -> ReplicaSet {
         let meta = &self.set.metadata;
         let mut set = ReplicaSet::new(
@@ -156,18 +156,18 @@ impl SetSeen {
                 deleting: work.metadata.deletion_timestamp.is_some(),
                 waits_for: None,
                 conditions: WorkConditions::read(&work.status.conditions),
-                trouble: None,
+                problem: None,
                 report: Report::default(),
             };
             set.set_work(key, facts);
         }
-        // Plans the rollouts and lets begin whose turn it is; what would be written is not asked for.
+        // Plan and advance the rollouts. The actions are not needed.
         set.take_actions(usize::MAX);
         set
     }
 
-    /// A placement by itself.
-    fn placement_verdict(&self, reference: &PlacementRef, selects: usize) -> Verdict {
+    /// Returns the verdict on a placement, ignoring its clusters.
+    fn placement_verdict(&self, reference: &PlacementRef, selected: usize) -> Verdict {
         let name = &reference.name;
         let status = self.set.status.as_ref();
         let verified = conditions::find(
@@ -179,12 +179,12 @@ impl SetSeen {
             verified.map(|found| found.last_transition_time.0)
         };
         let placement = match self.placements.get(name) {
-            Some(Found::There(placement)) => placement,
-            Some(Found::Unread(why)) if selects == 0 => {
-                return Verdict::new(State::Unknown, reasons::NOT_READ, why);
+            Some(Lookup::Found(placement)) => placement,
+            Some(Lookup::Failed(error)) if selected == 0 => {
+                return Verdict::new(State::Unknown, reasons::NOT_READ, error);
             }
-            Some(Found::Unread(_)) => return Verdict::default(),
-            Some(Found::Missing) | None => {
+            Some(Lookup::Failed(_)) => return Verdict::default(),
+            Some(Lookup::Missing) | None => {
                 let reason = names::REASON_PLACEMENT_DECISION_NOT_FOUND;
                 let message = "it does not exist";
                 return Verdict::new(State::Waiting, reason, message).since(since(reason));
@@ -202,20 +202,23 @@ impl SetSeen {
             return Verdict::new(State::Failed, names::REASON_NOT_AS_EXPECTED, problem)
                 .since(since(names::REASON_NOT_AS_EXPECTED));
         }
-        let none = Vec::new();
-        let all = placement.status.as_ref().map_or(&none, |it| &it.conditions);
+        let empty = Vec::new();
+        let all = placement
+            .status
+            .as_ref()
+            .map_or(&empty, |status| &status.conditions);
         let find = |type_: &str| conditions::find(all, type_);
-        if let Some(wrong) = find(names::PLACEMENT_CONDITION_MISCONFIGURED)
-            && wrong.status == TRUE
+        if let Some(misconfigured) = find(names::PLACEMENT_CONDITION_MISCONFIGURED)
+            && misconfigured.status == TRUE
         {
-            return Verdict::of(State::Failed, wrong);
+            return Verdict::from_condition(State::Failed, misconfigured);
         }
-        if selects > 0 {
+        if selected > 0 {
             return Verdict::default();
         }
         match find(names::PLACEMENT_CONDITION_SATISFIED) {
             Some(satisfied) if satisfied.status == FALSE => {
-                let mut verdict = Verdict::of(State::Waiting, satisfied);
+                let mut verdict = Verdict::from_condition(State::Waiting, satisfied);
                 verdict.message = format!("it selects no cluster: {}", verdict.message);
                 verdict
             }
@@ -233,7 +236,7 @@ impl SetSeen {
     }
 
     fn placement_warnings(&self, name: &str) -> Vec<String> {
-        let Some(Found::There(placement)) = self.placements.get(name) else {
+        let Some(Lookup::Found(placement)) = self.placements.get(name) else {
             return Vec::new();
         };
         let status = placement.status.iter();
@@ -246,14 +249,14 @@ impl SetSeen {
     }
 }
 
-/// What the line on the progress says after the name of the set.
-fn rest_of_line(set: &ManifestWorkReplicaSet) -> String {
+/// Returns the progress line without the set's name.
+fn progress_text(set: &ManifestWorkReplicaSet) -> String {
     let line = progress_line(set);
     let rest = line.split_once(": ").map(|(_, rest)| rest.to_owned());
     rest.unwrap_or(line)
 }
 
-/// The set by itself.
+/// Returns the verdict on a set, ignoring its placements.
 fn set_verdict(set: &ManifestWorkReplicaSet) -> Verdict {
     let meta = &set.metadata;
     let status = set.status.clone().unwrap_or_default();
@@ -265,7 +268,7 @@ fn set_verdict(set: &ManifestWorkReplicaSet) -> Verdict {
         let message = waits.unwrap_or_else(|| "it is being deleted".to_owned());
         return Verdict::new(State::Waiting, reasons::DELETING, message).since(since.0);
     }
-    let progress = Progress::of(set);
+    let progress = Progress::from_set(set);
     if progress == Progress::Unseen {
         let generation = meta.generation.unwrap_or_default();
         let message = format!("no hub has processed generation {generation}");
@@ -284,13 +287,13 @@ fn set_verdict(set: &ManifestWorkReplicaSet) -> Verdict {
             .since(since.map(|found| found.last_transition_time.0));
     }
     Verdict {
-        message: rest_of_line(set),
+        message: progress_text(set),
         ..Verdict::default()
     }
 }
 
-/// The set that made a work, by itself.
-pub fn explain_owner(set: &ManifestWorkReplicaSet, work: &WorkSeen) -> Node {
+/// Explains the set that owns a work, without children.
+pub fn explain_owner(set: &ManifestWorkReplicaSet, work: &FetchedWork) -> Node {
     let meta = &set.metadata;
     let mut node = Node::new(
         "ManifestWorkReplicaSet",
@@ -302,24 +305,24 @@ pub fn explain_owner(set: &ManifestWorkReplicaSet, work: &WorkSeen) -> Node {
         let warning = "the work does not match the current template";
         node.warnings.push(warning.to_owned());
     }
-    node.with(set_verdict(set))
+    node.with_verdict(set_verdict(set))
 }
 
 /// Explains a replica set.
-pub fn explain_set(seen: &SetSeen) -> Node {
-    let meta = &seen.set.metadata;
+pub fn explain_set(fetched: &FetchedSet) -> Node {
+    let meta = &fetched.set.metadata;
     let namespace = meta.namespace.clone().unwrap_or_default();
-    let references = PlacementRef::read_all(&seen.set.spec.placement_refs);
-    let set = seen.replica_set(&references);
-    let (pause, own_pause) = (seen.pause(), Pause::read(meta.annotations.as_ref()));
-    let message = seen
+    let references = PlacementRef::read_all(&fetched.set.spec.placement_refs);
+    let set = fetched.replica_set(&references);
+    let (pause, own_pause) = (fetched.pause(), Pause::read(meta.annotations.as_ref()));
+    let message = fetched
         .set
         .status
         .as_ref()
         .map_or("", |status| &*status.message);
-    let verdict = set_verdict(&seen.set);
-    let clusters_of = |works: &BTreeMap<&str, &WorkSeen>, selected: &BTreeSet<Arc<str>>| {
-        let here = ClusterSeen {
+    let verdict = set_verdict(&fetched.set);
+    let clusters_of = |works: &BTreeMap<&str, &FetchedWork>, selected: &BTreeSet<Arc<str>>| {
+        let context = PlacementContext {
             set: &set,
             template: set.template_hash(),
             deleting: verdict.reason == reasons::DELETING,
@@ -327,31 +330,31 @@ pub fn explain_set(seen: &SetSeen) -> Node {
             own_pause: &own_pause,
             message,
             selected,
-            ahead: Ahead::of(&set, selected),
+            blockers: Blockers::new(&set, selected),
         };
         let selected = selected.iter().map(|cluster| &**cluster);
         let clusters: BTreeSet<&str> = selected.chain(works.keys().copied()).collect();
         let nodes = clusters.into_iter().map(|cluster| {
             let work = works.get(cluster).copied();
-            cluster_node(&here, cluster, work, seen.clusters.get(cluster))
+            cluster_node(&context, cluster, work, fetched.clusters.get(cluster))
         });
         nodes.collect::<Vec<Node>>()
     };
     let placements = references.iter().map(|reference| {
         let name = &reference.name;
-        let selected = seen.selection(name).unwrap_or_default().clusters;
-        let clusters = clusters_of(&seen.works_of(&placement_label(name)), &selected);
-        let verdict = seen.placement_verdict(reference, selected.len());
+        let selected = fetched.selection(name).unwrap_or_default().clusters;
+        let clusters = clusters_of(&fetched.works_of(&placement_label(name)), &selected);
+        let verdict = fetched.placement_verdict(reference, selected.len());
         let mut node = Node::new("Placement", &*namespace, name);
         if verdict.is_ok() {
-            node.warnings = seen.placement_warnings(name);
+            node.warnings = fetched.placement_warnings(name);
         }
-        node.with(verdict).over(clusters)
+        node.with_verdict(verdict).with_children(clusters)
     });
     let mut children: Vec<Node> = placements.collect();
-    for label in seen.labels_of_former_placements(&references) {
-        let clusters = clusters_of(&seen.works_of(label), &BTreeSet::new());
-        let node = Node::new("Placement", &*namespace, label).over(clusters);
+    for label in fetched.labels_of_former_placements(&references) {
+        let clusters = clusters_of(&fetched.works_of(label), &BTreeSet::new());
+        let node = Node::new("Placement", &*namespace, label).with_children(clusters);
         children.push(Node {
             message: "the set no longer refers to it".to_owned(),
             ..node
@@ -369,5 +372,5 @@ pub fn explain_set(seen: &SetSeen) -> Node {
         let warning = format!("paused by annotation {}", names::PAUSED_ANNOTATION);
         node.warnings.push(warning);
     }
-    node.with(verdict).over(children)
+    node.with_verdict(verdict).with_children(children)
 }

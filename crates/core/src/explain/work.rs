@@ -1,4 +1,4 @@
-//! A work and the objects of its manifests.
+//! Explains a work and the objects of its manifests.
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta};
@@ -10,23 +10,23 @@ use super::node::{Node, State, Verdict};
 use super::reasons;
 use crate::apply::raw_spec_hash;
 use crate::condition_rules::CONDITION_RULES_REFUSED;
-use crate::replicaset::{Trouble, TroubleKind};
+use crate::replicaset::{ProblemKind, WorkProblem};
 
-/// A work as far as it matters here.
+/// The fields of a work needed to explain it.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct WorkSeen {
-    /// Its metadata, without the managed fields.
+pub struct FetchedWork {
+    /// The metadata, without the managed fields.
     pub metadata: ObjectMeta,
     /// Canonical hash of its spec.
     pub spec_hash: [u8; 32],
-    /// Its status.
+    /// The status.
     pub status: ManifestWorkStatus,
-    /// Why the status does not read.
+    /// The parse error, if the status is invalid.
     pub unreadable: Option<String>,
 }
 
-impl WorkSeen {
-    /// Reads a work; its manifests are not kept.
+impl FetchedWork {
+    /// Parses a work and discards its manifests.
     pub fn read(mut work: RawManifestWork) -> Self {
         work.metadata.managed_fields = None;
         let status = work.status.as_deref();
@@ -42,12 +42,12 @@ impl WorkSeen {
         }
     }
 
-    /// The cluster whose work it is.
+    /// Returns the work's cluster.
     pub fn cluster(&self) -> &str {
         self.metadata.namespace.as_deref().unwrap_or_default()
     }
 
-    /// A label; empty if it has none of that name.
+    /// Returns a label's value, or an empty string if it is missing.
     pub fn label(&self, name: &str) -> &str {
         let labels = self.metadata.labels.as_ref();
         let value = labels.and_then(|labels| labels.get(name));
@@ -55,42 +55,41 @@ impl WorkSeen {
     }
 }
 
-/// When a work was given its template, as far as the hub has noted it.
+/// Returns when a work received its template, if the hub recorded it.
 pub(super) fn started(metadata: &ObjectMeta) -> Option<Timestamp> {
     let annotations = metadata.annotations.as_ref()?;
     let started = annotations.get(names::ROLLOUT_STARTED_ANNOTATION)?;
     started.parse().ok()
 }
 
-/// The condition that says what is wrong with a work of this generation, the worst first.
-fn wrong(all: &[Condition], generation: i64) -> Option<(TroubleKind, &Condition)> {
-    let says = |type_: &str, status: &str| {
+/// Returns the condition that reports the worst problem at this generation.
+fn problem_condition(all: &[Condition], generation: i64) -> Option<(ProblemKind, &Condition)> {
+    let find_current = |type_: &str, status: &str| {
         let found = conditions::find(all, type_)?;
-        let of_now = found.observed_generation == Some(generation);
-        (of_now && found.status == status).then_some(found)
+        let is_current = found.observed_generation == Some(generation);
+        (is_current && found.status == status).then_some(found)
     };
-    if let Some(applied) = says(names::WORK_APPLIED, FALSE) {
-        return Some((TroubleKind::Failed, applied));
+    if let Some(applied) = find_current(names::WORK_APPLIED, FALSE) {
+        return Some((ProblemKind::Failed, applied));
     }
-    says(names::WORK_APPLIED, TRUE)?;
-    let degraded = says(names::WORK_DEGRADED, TRUE).map(|found| (TroubleKind::Degraded, found));
+    find_current(names::WORK_APPLIED, TRUE)?;
+    let degraded =
+        find_current(names::WORK_DEGRADED, TRUE).map(|found| (ProblemKind::Degraded, found));
     degraded.or_else(|| {
-        let available = says(names::WORK_AVAILABLE, FALSE)?;
-        Some((TroubleKind::NotAvailable, available))
+        let available = find_current(names::WORK_AVAILABLE, FALSE)?;
+        Some((ProblemKind::NotAvailable, available))
     })
 }
 
-/// What is wrong with a work of this generation, if anything is, with the words that
-/// [`work_verdict`] has for it.
-pub fn trouble(all: &[Condition], generation: i64) -> Option<Trouble> {
-    let (kind, condition) = wrong(all, generation)?;
-    let verdict = Verdict::of(State::Failed, condition);
-    Some(Trouble::new(kind, &verdict.reason, &verdict.message))
+/// Returns a work's problem at this generation, if any, worded as in [`work_verdict`].
+pub fn work_problem(all: &[Condition], generation: i64) -> Option<WorkProblem> {
+    let (kind, condition) = problem_condition(all, generation)?;
+    let verdict = Verdict::from_condition(State::Failed, condition);
+    Some(WorkProblem::new(kind, &verdict.reason, &verdict.message))
 }
 
-/// What the conditions of a work say, read as rollouts read them
-/// ([`cluster_state`](crate::rollout::cluster_state)): conditions of another generation count for
-/// nothing.
+/// Returns the verdict on a work. Like [`cluster_state`](crate::rollout::cluster_state), it ignores
+/// conditions from other generations.
 pub fn work_verdict(metadata: &ObjectMeta, all: &[Condition]) -> Verdict {
     let generation = metadata.generation.unwrap_or_default();
     let created = metadata.creation_timestamp.as_ref().map(|time| time.0);
@@ -106,21 +105,23 @@ pub fn work_verdict(metadata: &ObjectMeta, all: &[Condition]) -> Verdict {
         found.filter(|found| found.observed_generation == Some(generation))
     };
     let Some(applied) = find(names::WORK_APPLIED) else {
-        let seen = conditions::find(all, names::WORK_APPLIED);
-        let message = match seen.map(|seen| seen.observed_generation.unwrap_or_default()) {
+        let observed = conditions::find(all, names::WORK_APPLIED);
+        let message = match observed
+            .map(|observed| observed.observed_generation.unwrap_or_default())
+        {
             None => "no agent has processed it".to_owned(),
-            Some(seen) => {
-                format!("its agent has processed generation {seen}; {generation} is pending")
+            Some(observed) => {
+                format!("its agent has processed generation {observed}; {generation} is pending")
             }
         };
-        let since = started(metadata).or(created.filter(|_| seen.is_none()));
+        let since = started(metadata).or(created.filter(|_| observed.is_none()));
         return Verdict::new(State::Waiting, reasons::NOT_SEEN, message).since(since);
     };
-    if let Some((_, condition)) = wrong(all, generation) {
-        return Verdict::of(State::Failed, condition);
+    if let Some((_, condition)) = problem_condition(all, generation) {
+        return Verdict::from_condition(State::Failed, condition);
     }
     if applied.status != TRUE {
-        return Verdict::of(State::Unknown, applied);
+        return Verdict::from_condition(State::Unknown, applied);
     }
     let Some(available) = find(names::WORK_AVAILABLE) else {
         let message = "it is applied, but its agent has not checked the objects yet";
@@ -128,28 +129,31 @@ pub fn work_verdict(metadata: &ObjectMeta, all: &[Condition]) -> Verdict {
             .since(applied.last_transition_time.0);
     };
     if available.status != TRUE {
-        return Verdict::of(State::Unknown, available);
+        return Verdict::from_condition(State::Unknown, available);
     }
     match find(names::WORK_PROGRESSING) {
         Some(progressing) if progressing.status != FALSE => {
-            Verdict::of(State::Waiting, progressing)
+            Verdict::from_condition(State::Waiting, progressing)
         }
         _ => Verdict::default(),
     }
 }
 
-/// What is said of the object of a manifest.
+/// Returns the verdict on a manifest's object.
 fn manifest_verdict(all: &[Condition]) -> Verdict {
     let find = |type_: &str| conditions::find(all, type_);
-    let with = |type_: &str, status: &str| find(type_).filter(|found| found.status == status);
-    if let Some(failed) = with(names::MANIFEST_APPLIED, FALSE)
-        .or_else(|| with(names::MANIFEST_DEGRADED, TRUE))
-        .or_else(|| with(names::MANIFEST_AVAILABLE, FALSE))
+    let find_status =
+        |type_: &str, status: &str| find(type_).filter(|found| found.status == status);
+    if let Some(failed) = find_status(names::MANIFEST_APPLIED, FALSE)
+        .or_else(|| find_status(names::MANIFEST_DEGRADED, TRUE))
+        .or_else(|| find_status(names::MANIFEST_AVAILABLE, FALSE))
     {
-        return Verdict::of(State::Failed, failed);
+        return Verdict::from_condition(State::Failed, failed);
     }
     // A truncated status may keep only `Complete`.
-    if find(names::MANIFEST_APPLIED).is_none() && with(names::MANIFEST_COMPLETE, TRUE).is_none() {
+    if find(names::MANIFEST_APPLIED).is_none()
+        && find_status(names::MANIFEST_COMPLETE, TRUE).is_none()
+    {
         let message = "its agent has not tried to apply it";
         return Verdict::new(State::Waiting, reasons::NOT_SEEN, message);
     }
@@ -157,9 +161,11 @@ fn manifest_verdict(all: &[Condition]) -> Verdict {
         find(names::MANIFEST_AVAILABLE),
         find(names::MANIFEST_PROGRESSING),
     ) {
-        (Some(available), _) if available.status != TRUE => Verdict::of(State::Unknown, available),
+        (Some(available), _) if available.status != TRUE => {
+            Verdict::from_condition(State::Unknown, available)
+        }
         (_, Some(progressing)) if progressing.status != FALSE => {
-            Verdict::of(State::Waiting, progressing)
+            Verdict::from_condition(State::Waiting, progressing)
         }
         _ => Verdict::default(),
     }
@@ -169,16 +175,16 @@ fn warning(condition: &Condition) -> String {
     format!("{}: {}", condition.type_, condition.message)
 }
 
-/// The object of a manifest.
+/// Builds the node for a manifest's object.
 fn manifest_node(manifest: &ManifestCondition) -> Node {
     let meta = &manifest.resource_meta;
-    // A manifest that does not read has no kind or name.
+    // A manifest that failed to parse has no kind or name.
     let node = if meta.kind.is_empty() || meta.name.is_empty() {
         Node::new("Manifest", "", meta.ordinal.to_string())
     } else {
         Node::new(&meta.kind, &meta.namespace, &meta.name)
     };
-    let mut node = node.with(manifest_verdict(&manifest.conditions));
+    let mut node = node.with_verdict(manifest_verdict(&manifest.conditions));
     let warns = |condition: &&Condition| {
         let unsynced =
             condition.type_ == names::STATUS_FEEDBACK_SYNCED && condition.status == FALSE;
@@ -196,18 +202,18 @@ fn manifest_node(manifest: &ManifestCondition) -> Node {
     node
 }
 
-/// Explains a work and what it puts on its cluster.
-pub(super) fn explain_work(work: &WorkSeen) -> Node {
+/// Explains a work and its objects.
+pub(super) fn explain_work(work: &FetchedWork) -> Node {
     let name = work.metadata.name.clone().unwrap_or_default();
     let mut node = Node::new("ManifestWork", work.cluster(), name);
     if let Some(error) = &work.unreadable {
         let message = format!("failed to parse its status: {error}");
-        return node.with(Verdict::new(State::Unknown, reasons::NOT_READ, message));
+        return node.with_verdict(Verdict::new(State::Unknown, reasons::NOT_READ, message));
     }
     let verdict = work_verdict(&work.metadata, &work.status.conditions);
     let manifests = &work.status.resource_status.manifests;
     let mut children: Vec<Node> = manifests.iter().map(manifest_node).collect();
-    // What was said of another generation, or of what is being deleted, explains nothing.
+    // Manifest status is irrelevant if it is stale or the work is being deleted.
     if [reasons::NOT_SEEN, reasons::DELETING].contains(&verdict.reason.as_str()) {
         children.clear();
     } else if let Some(truncated) =
@@ -216,5 +222,5 @@ pub(super) fn explain_work(work: &WorkSeen) -> Node {
     {
         node.warnings.push(warning(truncated));
     }
-    node.with(verdict).over(children)
+    node.with_verdict(verdict).with_children(children)
 }

@@ -3,22 +3,22 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::counts::{Part, Share};
+use super::counts::{Counts, PackedCounts};
 use super::inputs::{PlacementFacts, Template, WorkFacts};
-use super::problems::Trouble;
+use super::problems::WorkProblem;
 use super::scheduling;
-use super::state::{Placement, Replan, ReplicaSet, Work};
+use super::state::{Replan, ReplicaSet, Work};
 use super::sums::FeedbackSums;
 use super::work_key::WorkKey;
 
 impl ReplicaSet {
-    /// The set changed: every work is compared again.
+    /// Sets the template. If it changed, marks every cluster dirty.
     pub fn set_template(&mut self, template: Template) {
         if self.template.as_ref() == Some(&template) {
             return;
         }
-        let named = |name: &String| template.placements.iter().any(|p| p.name == *name);
-        self.placements.retain(|name, _| named(name));
+        let referenced = |name: &String| template.placements.iter().any(|p| p.name == *name);
+        self.placements.retain(|name, _| referenced(name));
         for placement in &template.placements {
             self.placements.entry(placement.name.clone()).or_default();
         }
@@ -35,8 +35,8 @@ impl ReplicaSet {
         self.rebuild(spec_changed);
     }
 
-    /// What a referenced placement selects; `None` when it does not exist. Placements that the
-    /// template does not reference are ignored.
+    /// Records a placement's selection, or `None` if the placement does not exist. Ignores
+    /// unreferenced placements.
     pub fn set_placement(&mut self, name: &str, facts: Option<Arc<PlacementFacts>>) {
         let Some(placement) = self.placements.get_mut(name) else {
             return;
@@ -44,23 +44,23 @@ impl ReplicaSet {
         if placement.facts == facts {
             return;
         }
-        let none = BTreeSet::new();
+        let empty = BTreeSet::new();
         let before = placement.facts.take();
         placement.facts = facts;
-        let old = before.as_ref().map_or(&none, |facts| &facts.clusters);
+        let old = before.as_ref().map_or(&empty, |facts| &facts.clusters);
         let new = placement
             .facts
             .as_ref()
-            .map_or(&none, |facts| &facts.clusters);
+            .map_or(&empty, |facts| &facts.clusters);
         let changed = old.symmetric_difference(new);
         let mut changed: BTreeSet<String> = changed.map(ToString::to_string).collect();
         if before.is_some() != placement.facts.is_some() {
-            // Works of clusters that the placement may no longer select count while it is missing.
+            // While a placement is missing, all its works count, even those of deselected clusters.
             changed.extend(placement.works.keys().cloned());
         }
         self.count_desired();
         for cluster in &changed {
-            self.reweigh(cluster);
+            self.recount_cluster(cluster);
         }
         self.dirty.extend(
             changed
@@ -70,14 +70,14 @@ impl ReplicaSet {
         self.replan.get_or_insert(Replan::Clusters);
     }
 
-    /// A work of this set appeared or changed.
+    /// Adds or updates a work.
     pub fn set_work(&mut self, key: WorkKey, mut facts: WorkFacts) {
-        self.shapes.share(&mut facts.report);
-        self.share_trouble(&mut facts.trouble);
-        let Some(facts) = self.update(&key, facts) else {
+        self.shapes.intern(&mut facts.report);
+        self.intern_problem(&mut facts.problem);
+        let Some(facts) = self.update_status(&key, facts) else {
             return;
         };
-        self.forget(&key);
+        self.unindex(&key);
         let cluster = key.cluster.clone();
         let placement = self.placement_of(&facts.placement);
         if let Some(placement) = placement
@@ -94,26 +94,26 @@ impl ReplicaSet {
             key,
             Work {
                 facts,
-                part: Part::default(),
+                contribution: PackedCounts::default(),
                 reported: false,
             },
         );
         let placement = placement.unwrap_or_default();
-        self.reweigh(&cluster);
+        self.recount_cluster(&cluster);
         self.dirty.insert((placement, cluster));
     }
 
-    /// Takes in what the agent of a known work says; gives back what more than that has changed.
+    /// Applies a status-only change to a known work. Returns `facts` if a full update is needed.
     ///
-    /// This is nearly every event, so it costs the same for any number of clusters: no index is
-    /// touched, and nothing is to be written to the work.
-    fn update(&mut self, key: &WorkKey, mut facts: WorkFacts) -> Option<WorkFacts> {
+    /// This is the fast path that nearly every event takes. It does not reindex the work or mark
+    /// its cluster dirty.
+    fn update_status(&mut self, key: &WorkKey, mut facts: WorkFacts) -> Option<WorkFacts> {
         let Some(work) = self.works.get_mut(key) else {
             return Some(facts);
         };
         let Work {
             facts: known,
-            part,
+            contribution,
             reported,
         } = work;
         if *known == facts {
@@ -127,21 +127,21 @@ impl ReplicaSet {
         let Some(placement) = placement else {
             return Some(facts);
         };
-        let mut share = part.share();
+        let mut counts = contribution.unpack();
         let mut changed = false;
-        if part.counts() {
-            let current = share.updated > 0;
-            placement.count.subtract(share);
-            share = Share::of(&facts, current);
-            placement.count.add(share);
-            changed = *part != Part::of(share);
-            *part = Part::of(share);
+        if contribution.is_counted() {
+            let current = counts.updated > 0;
+            placement.count.subtract(counts);
+            counts = Counts::from_work(&facts, current);
+            placement.count.add(counts);
+            changed = *contribution != PackedCounts::pack(counts);
+            *contribution = PackedCounts::pack(counts);
             if current {
-                let (before, now) = (known.trouble.as_ref(), facts.trouble.as_ref());
-                self.troubles.replace(key, before, now);
+                let (before, now) = (known.problem.as_ref(), facts.problem.as_ref());
+                self.problems.replace(key, before, now);
                 if let Some(rollout) = placement.rollout_mut() {
-                    let says = scheduling::says(&facts, self.now);
-                    scheduling::tell(rollout, &key.cluster, Some(says), self.now);
+                    let progress = scheduling::work_progress(&facts, self.now);
+                    scheduling::record_progress(rollout, &key.cluster, Some(progress), self.now);
                 }
             }
         }
@@ -153,7 +153,7 @@ impl ReplicaSet {
                 self.truncated.remove(key);
             }
         }
-        // The text that was read with the event is freed while it is still in the CPU's cache.
+        // Keep the old string and free the new one, which is still in the CPU cache.
         std::mem::swap(&mut known.placement, &mut facts.placement);
         *known = facts;
         if changed {
@@ -162,37 +162,38 @@ impl ReplicaSet {
         None
     }
 
-    /// Has equal troubles of many works kept once.
-    fn share_trouble(&mut self, trouble: &mut Option<Arc<Trouble>>) {
-        let Some(told) = trouble else { return };
-        match &self.last_trouble {
-            Some(last) if last == told => *told = Arc::clone(last),
-            _ => self.last_trouble = Some(Arc::clone(told)),
+    /// Reuses the previous problem's allocation if this one is equal.
+    fn intern_problem(&mut self, problem: &mut Option<Arc<WorkProblem>>) {
+        let Some(incoming) = problem else { return };
+        match &self.last_problem {
+            Some(last) if last == incoming => *incoming = Arc::clone(last),
+            _ => self.last_problem = Some(Arc::clone(incoming)),
         }
     }
 
-    /// A work of this set is gone.
+    /// Removes a deleted work.
     pub fn remove_work(&mut self, key: &WorkKey) {
-        if let Some(placement) = self.forget(key) {
-            self.reweigh(&key.cluster);
+        if let Some(placement) = self.unindex(key) {
+            self.recount_cluster(&key.cluster);
             self.dirty.insert((placement, key.cluster.clone()));
         }
     }
 
-    /// Takes a work out of all indexes; returns the name of its placement (empty: unreferenced).
-    fn forget(&mut self, key: &WorkKey) -> Option<String> {
+    /// Removes a work from all indexes. Returns its placement's name, which is empty if
+    /// unreferenced.
+    fn unindex(&mut self, key: &WorkKey) -> Option<String> {
         let work = self.works.remove(key)?;
         if work.reported {
             self.sums.remove(&work.facts.report);
             self.truncated.remove(key);
         }
         if work.is_current() {
-            self.troubles
-                .replace(key, work.facts.trouble.as_ref(), None);
+            self.problems
+                .replace(key, work.facts.problem.as_ref(), None);
         }
         let name = self.placement_of(&work.facts.placement);
         if let Some(placement) = name.as_ref().and_then(|name| self.placements.get_mut(name)) {
-            placement.count.subtract(work.part.share());
+            placement.count.subtract(work.contribution.unpack());
             if let Some(names) = placement.works.get_mut(&key.cluster) {
                 names.remove(&key.name);
                 if names.is_empty() {
@@ -203,26 +204,26 @@ impl ReplicaSet {
         Some(name.unwrap_or_default())
     }
 
-    /// Brings the shares of a cluster's works up to date: of each placement that selects it, one
-    /// live work counts, the others do not.
-    fn reweigh(&mut self, cluster: &str) {
+    /// Updates a cluster's contribution to the counters. One live work counts for each placement
+    /// that selects the cluster.
+    fn recount_cluster(&mut self, cluster: &str) {
         let Some(template) = &self.template else {
             return;
         };
-        // Of several placements with the cluster, the first whose work has the template reports for
-        // it: the objects are the same.
-        let mut told = false;
+        // All works of a cluster hold the same objects, so take feedback only from the first one
+        // with the current template.
+        let mut has_feedback = false;
         for reference in &template.placements {
             let Some(placement) = self.placements.get_mut(&reference.name) else {
                 continue;
             };
-            // A placement that is gone says nothing about its clusters: their works stay and count.
+            // The works of a missing placement are kept and still count.
             let selected = placement
                 .facts
                 .as_ref()
                 .is_none_or(|facts| facts.clusters.contains(cluster));
             let mut counted = false;
-            let mut says = None;
+            let mut progress = None;
             for name in placement.works.get(cluster).into_iter().flatten() {
                 let key = WorkKey {
                     cluster: cluster.to_owned(),
@@ -231,28 +232,28 @@ impl ReplicaSet {
                 let Some(work) = self.works.get_mut(&key) else {
                     continue;
                 };
-                let counts = selected && !counted && !work.facts.deleting;
-                counted |= counts;
-                let current = counts && work.facts.spec_hash == template.spec_hash;
-                let share = if counts {
-                    Share::of(&work.facts, current)
+                let included = selected && !counted && !work.facts.deleting;
+                counted |= included;
+                let current = included && work.facts.spec_hash == template.spec_hash;
+                let counts = if included {
+                    Counts::from_work(&work.facts, current)
                 } else {
-                    Share::default()
+                    Counts::default()
                 };
                 if current != work.is_current() {
-                    let trouble = work.facts.trouble.as_ref();
+                    let problem = work.facts.problem.as_ref();
                     let (before, now) = if current {
-                        (None, trouble)
+                        (None, problem)
                     } else {
-                        (trouble, None)
+                        (problem, None)
                     };
-                    self.troubles.replace(&key, before, now);
+                    self.problems.replace(&key, before, now);
                 }
-                placement.count.subtract(work.part.share());
-                placement.count.add(share);
-                work.part = Part::of(share);
-                let reports = current && !told;
-                told |= reports;
+                placement.count.subtract(work.contribution.unpack());
+                placement.count.add(counts);
+                work.contribution = PackedCounts::pack(counts);
+                let reports = current && !has_feedback;
+                has_feedback |= reports;
                 if reports != work.reported {
                     if reports {
                         self.sums.add(&work.facts.report);
@@ -266,25 +267,25 @@ impl ReplicaSet {
                     work.reported = reports;
                 }
                 if current {
-                    says = Some(scheduling::says(&work.facts, self.now));
+                    progress = Some(scheduling::work_progress(&work.facts, self.now));
                 }
             }
             if let Some(rollout) = placement.rollout.as_mut().and_then(|r| r.as_mut().ok()) {
-                scheduling::tell(rollout, cluster, says, self.now);
+                scheduling::record_progress(rollout, cluster, progress, self.now);
             }
         }
         self.measure_overlap(cluster);
     }
 
-    /// Builds every index and counter again and marks every cluster; for a changed template.
+    /// Rebuilds all indexes and counters after a template change, and marks every cluster dirty.
     fn rebuild(&mut self, spec_changed: bool) {
         self.sums = FeedbackSums::default();
         self.truncated.clear();
         self.overlap.clear();
-        self.troubles.clear();
+        self.problems.clear();
         self.count_desired();
         for placement in self.placements.values_mut() {
-            placement.count = Share::default();
+            placement.count = Counts::default();
             placement.works.clear();
         }
         let keys: Vec<(WorkKey, Option<String>)> = self
@@ -294,7 +295,7 @@ impl ReplicaSet {
             .collect();
         for (key, placement) in keys {
             if let Some(work) = self.works.get_mut(&key) {
-                work.part = Part::default();
+                work.contribution = PackedCounts::default();
                 work.reported = false;
             }
             let name = placement.unwrap_or_default();
@@ -318,14 +319,13 @@ impl ReplicaSet {
         self.replan.get_or_insert(Replan::Clusters);
         let names: BTreeSet<&String> = clusters.iter().map(|(_, cluster)| cluster).collect();
         for cluster in names {
-            self.reweigh(cluster);
+            self.recount_cluster(cluster);
         }
         self.dirty = clusters;
     }
 
-    /// What the works of a cluster add to the counters of each placement that has one for it.
-    fn shares<'a>(&'a self, cluster: &'a str) -> impl Iterator<Item = Share> + 'a {
-        let counts = |placement: &Placement| placement.selects(cluster);
+    /// Returns a cluster's contribution to each placement that selects it or counts a work for it.
+    fn contributions<'a>(&'a self, cluster: &'a str) -> impl Iterator<Item = Counts> + 'a {
         let placements = self.placements.values();
         placements.filter_map(move |placement| {
             let names = placement.works.get(cluster).into_iter().flatten();
@@ -336,31 +336,31 @@ impl ReplicaSet {
                 };
                 self.works.get(&key)
             });
-            let counted = works.find(|work| work.part.counts());
-            let none = counts(placement).then_some(Share::default());
-            counted.map(|work| work.part.share()).or(none)
+            let counted = works.find(|work| work.contribution.is_counted());
+            let empty = placement.selects(cluster).then_some(Counts::default());
+            counted.map(|work| work.contribution.unpack()).or(empty)
         })
     }
 
-    /// What a cluster adds to the numbers of the set, whatever the number of its placements.
-    pub(super) fn share_of_cluster(&self, cluster: &str) -> Share {
-        Share::of_cluster(self.shares(cluster))
+    /// Returns a cluster's contribution to the set's totals, merged across placements.
+    pub(super) fn cluster_counts(&self, cluster: &str) -> Counts {
+        Counts::merge(self.contributions(cluster))
     }
 
-    /// Brings up to date by how much a cluster is counted too much. Costs O(placements).
+    /// Recomputes how much a cluster is overcounted. Costs O(placements).
     fn measure_overlap(&mut self, cluster: &str) {
         if self.placements.len() < 2 {
             return;
         }
-        let mut excess = Share::default();
-        for share in self.shares(cluster) {
-            excess.add(share);
+        let mut excess = Counts::default();
+        for counts in self.contributions(cluster) {
+            excess.add(counts);
         }
-        excess.subtract(self.share_of_cluster(cluster));
+        excess.subtract(self.cluster_counts(cluster));
         self.overlap.set(cluster, excess);
     }
 
-    /// Counts the clusters that are selected, each once. Costs nothing where there is one placement.
+    /// Counts the distinct selected clusters. Costs O(1) with a single placement.
     fn count_desired(&mut self) {
         let facts = || self.placements.values().filter_map(|p| p.facts.as_ref());
         self.desired = if facts().count() < 2 {

@@ -8,10 +8,10 @@ use super::naming::{owner_label, placement_label, work_name};
 use super::state::{ReplicaSet, Work};
 use super::work_key::WorkKey;
 
-/// A write that the set wants.
+/// A write to one of the set's works.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum WorkAction {
-    /// Create the work, or take it over if it exists with this set's labels.
+    /// Create the work, or adopt it if it exists with this set's labels.
     Create {
         /// The work.
         key: WorkKey,
@@ -24,10 +24,11 @@ pub enum WorkAction {
         key: WorkKey,
         /// Name of the placement that selects the cluster.
         placement: String,
-        /// Spec and labels; else only the labels: the spec is right, or has not had its turn.
+        /// Whether to patch the spec as well as the labels. False if the spec is current or the
+        /// rollout has not reached the cluster.
         template: bool,
     },
-    /// Delete the work: its cluster or placement is not selected any more.
+    /// Delete the work, because its cluster or placement is no longer selected.
     Delete {
         /// The work.
         key: WorkKey,
@@ -35,7 +36,7 @@ pub enum WorkAction {
 }
 
 impl WorkAction {
-    /// The work that is written.
+    /// Returns the key of the target work.
     pub const fn key(&self) -> &WorkKey {
         match self {
             Self::Create { key, .. } | Self::Patch { key, .. } | Self::Delete { key } => key,
@@ -44,7 +45,7 @@ impl WorkAction {
 }
 
 impl ReplicaSet {
-    /// Marks a cluster for another comparison: a write to it failed.
+    /// Marks a work's cluster dirty after a failed write.
     pub fn retry(&mut self, key: &WorkKey) {
         let placement = match self.works.get(key) {
             Some(work) => self.placement_of(&work.facts.placement).unwrap_or_default(),
@@ -58,11 +59,11 @@ impl ReplicaSet {
         self.dirty.insert((placement, key.cluster.clone()));
     }
 
-    /// The writes that are wanted now, of so many clusters that they are at least `limit`; each is handed out once, until something
-    /// about its cluster changes or [`ReplicaSet::retry`] is called.
+    /// Returns pending writes, processing whole clusters until `limit` is reached. Each write is
+    /// returned once, unless its cluster changes or [`ReplicaSet::retry`] is called.
     ///
-    /// Begins with what changed placements and templates mean for rollouts, which is put off until
-    /// here: one placement may change a hundred times before anything is to be written.
+    /// Rebuilds the rollouts first if needed. That is deferred until now because a placement may
+    /// change many times between writes.
     pub fn take_actions(&mut self, limit: usize) -> Vec<WorkAction> {
         let mut actions = Vec::new();
         self.plan();
@@ -74,18 +75,17 @@ impl ReplicaSet {
             let Some((placement, cluster)) = self.dirty.pop_first() else {
                 break;
             };
-            self.decide(&placement, &cluster, &mut actions);
+            self.reconcile_cluster(&placement, &cluster, &mut actions);
         }
         actions
     }
 
-    /// Whether [`ReplicaSet::take_actions`] may have more.
+    /// Returns whether [`ReplicaSet::take_actions`] may have more.
     pub fn has_actions(&self) -> bool {
         !self.dirty.is_empty()
     }
 
-    /// The labels that the work of a cluster selected by `placement` must carry. It may carry
-    /// others, which are left alone.
+    /// Returns the labels required on a work of `placement`. Other labels are left alone.
     pub fn work_labels(&self, placement: &str) -> BTreeMap<String, String> {
         let mut labels = self
             .template
@@ -103,7 +103,7 @@ impl ReplicaSet {
         labels
     }
 
-    /// Keys in `labels` that an earlier template put there and this one does not want.
+    /// Returns the keys in `labels` that were dropped from the template.
     pub fn stale_labels<'a>(
         &'a self,
         labels: &'a BTreeMap<String, String>,
@@ -113,15 +113,20 @@ impl ReplicaSet {
             .filter(|key| self.retired_labels.contains(*key))
     }
 
-    fn decide(&self, placement_name: &str, cluster: &str, actions: &mut Vec<WorkAction>) {
+    fn reconcile_cluster(
+        &self,
+        placement_name: &str,
+        cluster: &str,
+        actions: &mut Vec<WorkAction>,
+    ) {
         let Some(template) = &self.template else {
             return;
         };
-        if self.held(cluster) {
-            return; // looked at again when it is not
+        if self.is_held(cluster) {
+            return; // resuming marks the cluster dirty again
         }
         let Some(placement) = self.placements.get(placement_name) else {
-            // Works whose placement is not referenced any more.
+            // Delete works whose placement is no longer referenced.
             let orphans = self.works.iter().filter(|(key, work)| {
                 key.cluster == cluster
                     && !work.facts.deleting
@@ -153,17 +158,17 @@ impl ReplicaSet {
             );
             return;
         }
-        let turn = self.turn(cluster);
-        let has_come = turn.is_some_and(crate::rollout::Turn::has_come);
-        // Two works for one cluster come from a hub that generated names: the first stays.
+        let phase = self.phase_of(cluster);
+        let has_started = phase.is_some_and(crate::rollout::RolloutPhase::has_started);
+        // A hub that generated names may have left duplicate works. Keep the first.
         let mut live = live.into_iter();
         match live.next() {
-            None if !has_come => {}
+            None if !has_started => {}
             None => {
                 let name = work_name(&self.namespace, &self.name, placement_name);
                 let key = key_of(&name);
-                // A work of this name that is being deleted must be gone first; its removal marks
-                // the cluster again.
+                // Wait until a terminating work of this name is gone. Its removal marks the cluster
+                // dirty again.
                 if !self.works.contains_key(&key) {
                     let placement = placement_name.to_owned();
                     actions.push(WorkAction::Create { key, placement });
@@ -171,13 +176,13 @@ impl ReplicaSet {
             }
             Some(name) => {
                 let key = key_of(name);
-                let wanted = self.work_labels(placement_name);
+                let desired = self.work_labels(placement_name);
                 if let Some(Work { facts, .. }) = self.works.get(&key) {
-                    let labelled = wanted
+                    let labelled = desired
                         .iter()
                         .all(|(key, value)| facts.labels.get(key) == Some(value))
                         && self.stale_labels(&facts.labels).next().is_none();
-                    let template = has_come && facts.spec_hash != template.spec_hash;
+                    let template = has_started && facts.spec_hash != template.spec_hash;
                     if template || !labelled {
                         actions.push(WorkAction::Patch {
                             key,

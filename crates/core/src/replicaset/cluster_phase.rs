@@ -1,4 +1,4 @@
-//! Where each cluster stands, for people who look at a set.
+//! The per-cluster status of a set, for display.
 
 use std::collections::BTreeSet;
 
@@ -6,49 +6,49 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use super::{ReplicaSet, Value, WorkFacts, WorkKey};
-use crate::rollout::{Truth, Turn, cluster_state};
+use crate::rollout::{RolloutPhase, Truth, cluster_state};
 
-/// How a cluster stands in a rollout, the worst first.
+/// The user-facing phase of a cluster in a rollout, ordered worst first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Stand {
-    /// It did not succeed in time.
+pub enum ClusterPhase {
+    /// Missed its deadline.
     TimedOut,
-    /// It failed, and has time left to succeed.
+    /// Failed, but may still recover before its deadline.
     Failed,
-    /// Its agent could not apply the template.
+    /// The agent failed to apply the template.
     NotApplied,
-    /// Its agent is away, so what it said last may not hold any more.
+    /// The agent is offline, so its last status may be stale.
     Away,
-    /// It is applied, and not available yet.
+    /// Applied, but not available yet.
     Progressing,
-    /// It was told to begin, and has not answered yet.
+    /// Started, but no status has arrived yet.
     Started,
-    /// It succeeded, and has to stay so for a while.
+    /// Succeeded, but `minSuccessTime` has not elapsed yet.
     Soaking,
-    /// Somebody paused it before its turn.
+    /// Paused before it started.
     Held,
-    /// It has not had its turn, or the placement cannot roll out.
+    /// Not started yet, or the placement cannot roll out.
     Waiting,
-    /// There.
+    /// Finished successfully.
     Succeeded,
 }
 
-/// One cluster of a set.
+/// The status of one cluster of a set.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ClusterStanding<'a> {
-    /// Its name.
+pub struct ClusterStatus<'a> {
+    /// Cluster name.
     pub cluster: &'a str,
-    /// How it stands.
-    pub stand: Stand,
-    /// Since when it stands so, where that is known.
+    /// Current phase.
+    pub phase: ClusterPhase,
+    /// When the phase began, if known.
     pub since: Option<Timestamp>,
-    /// Its work: the first by name, if there is one.
+    /// The cluster's first live work by name, if any.
     pub work: Option<&'a WorkFacts>,
 }
 
-impl<'a> ClusterStanding<'a> {
-    /// The values that its work reports, as `resource/name`, name of the value, and value.
+impl<'a> ClusterStatus<'a> {
+    /// Returns the work's feedback as tuples of `resource/name`, value name and value.
     pub fn values(&self) -> impl Iterator<Item = (String, &'a str, &'a Value)> {
         let resources = self
             .work
@@ -62,8 +62,9 @@ impl<'a> ClusterStanding<'a> {
 }
 
 impl ReplicaSet {
-    /// Every selected cluster, the worst first, and by name within that. Costs O(clusters log clusters).
-    pub fn standings(&self) -> Vec<ClusterStanding<'_>> {
+    /// Returns every selected cluster, worst phase first, then by name. Costs O(clusters log
+    /// clusters).
+    pub fn cluster_statuses(&self) -> Vec<ClusterStatus<'_>> {
         let mut seen = BTreeSet::new();
         let mut all = Vec::new();
         let references = self
@@ -83,9 +84,9 @@ impl ReplicaSet {
                 .iter()
                 .filter(|cluster| seen.insert(&***cluster))
             {
-                let turn = placement
+                let rollout_phase = placement
                     .rollout()
-                    .and_then(|rollout| rollout.turn(cluster));
+                    .and_then(|rollout| rollout.phase_of(cluster));
                 let names = placement.works.get(&**cluster).into_iter().flatten();
                 let work = names.filter_map(|name| {
                     let key = WorkKey {
@@ -94,44 +95,48 @@ impl ReplicaSet {
                     };
                     self.work(&key).filter(|work| !work.deleting)
                 });
-                all.push(self.standing(cluster, turn, work.into_iter().next()));
+                all.push(self.cluster_status(cluster, rollout_phase, work.into_iter().next()));
             }
         }
-        all.sort_by_key(|standing| (standing.stand, standing.cluster));
+        all.sort_by_key(|status| (status.phase, status.cluster));
         all
     }
 
-    fn standing<'a>(
+    fn cluster_status<'a>(
         &'a self,
         cluster: &'a str,
-        turn: Option<Turn>,
+        rollout_phase: Option<RolloutPhase>,
         work: Option<&'a WorkFacts>,
-    ) -> ClusterStanding<'a> {
-        let of_now = |work: &&WorkFacts| self.template_hash() == Some(work.spec_hash);
-        let current = work.filter(of_now);
-        let refused = current.and_then(|work| {
+    ) -> ClusterStatus<'a> {
+        let is_current = |work: &&WorkFacts| self.template_hash() == Some(work.spec_hash);
+        let current = work.filter(is_current);
+        let apply_failed_at = current.and_then(|work| {
             let applied = work.conditions.applied?;
             let seen = applied.observed_generation;
-            let says = seen.is_none_or(|seen| seen == work.generation);
-            (says && applied.status == Truth::False).then_some(applied.transition)
+            let observed = seen.is_none_or(|seen| seen == work.generation);
+            (observed && applied.status == Truth::False).then_some(applied.transition)
         });
         let since = current.and_then(|work| cluster_state(work.generation, &work.conditions).1);
-        let (stand, since) = match turn {
-            Some(Turn::TimedOut) => (Stand::TimedOut, self.timed_out_at(cluster)),
-            Some(Turn::Failed) => (Stand::Failed, since),
-            _ if refused.is_some() => (Stand::NotApplied, refused),
-            // One that nothing was sent to is no worse off for being away.
-            Some(Turn::Waiting) | None => (Stand::Waiting, None),
-            Some(Turn::Held) => (Stand::Held, None),
-            _ if self.away.contains_key(cluster) => (Stand::Away, self.away.get(cluster).copied()),
-            Some(Turn::Started) => (Stand::Started, current.and_then(|work| work.started)),
-            Some(Turn::Progressing) => (Stand::Progressing, since),
-            Some(Turn::Soaking) => (Stand::Soaking, since),
-            Some(Turn::Succeeded) => (Stand::Succeeded, since),
+        let (phase, since) = match rollout_phase {
+            Some(RolloutPhase::TimedOut) => (ClusterPhase::TimedOut, self.timed_out_at(cluster)),
+            Some(RolloutPhase::Failed) => (ClusterPhase::Failed, since),
+            _ if apply_failed_at.is_some() => (ClusterPhase::NotApplied, apply_failed_at),
+            // Being offline does not matter until the cluster has started.
+            Some(RolloutPhase::Waiting) | None => (ClusterPhase::Waiting, None),
+            Some(RolloutPhase::Held) => (ClusterPhase::Held, None),
+            _ if self.offline.contains_key(cluster) => {
+                (ClusterPhase::Away, self.offline.get(cluster).copied())
+            }
+            Some(RolloutPhase::Started) => {
+                (ClusterPhase::Started, current.and_then(|work| work.started))
+            }
+            Some(RolloutPhase::Progressing) => (ClusterPhase::Progressing, since),
+            Some(RolloutPhase::Soaking) => (ClusterPhase::Soaking, since),
+            Some(RolloutPhase::Succeeded) => (ClusterPhase::Succeeded, since),
         };
-        ClusterStanding {
+        ClusterStatus {
             cluster,
-            stand,
+            phase,
             since,
             work,
         }

@@ -1,5 +1,5 @@
-//! Summary, conditions, phase and message of a set tell one story, and the first cluster of what is
-//! wrong is in it.
+//! Checks that a set's summary, conditions, phase and message agree and name the first failing
+//! cluster.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -44,20 +44,20 @@ fn set(clusters: &[&str], strategy: &RolloutPlan) -> ReplicaSet {
     set
 }
 
-/// Conditions, phase and message.
-fn story(set: &ReplicaSet) -> (Vec<String>, Option<ReplicaSetPhase>, String) {
-    agrees(&set.status());
+/// Checks consistency and returns the conditions, phase and message.
+fn checked_status(set: &ReplicaSet) -> (Vec<String>, Option<ReplicaSetPhase>, String) {
+    assert_consistent(&set.status());
     let status = set.status();
     (conditions(set), status.phase, status.message)
 }
 
 #[test]
-fn what_fails_on_every_cluster_is_told_at_the_top() {
+fn apply_failures_appear_in_the_set_status() {
     let mut set = set(&["c1", "c2", "c3"], &RolloutPlan::default());
     for cluster in ["c3", "c2", "c1"] {
         set.set_work(key(cluster), work(NEW, "a"));
     }
-    let (conditions, phase, message) = story(&set);
+    let (conditions, phase, message) = checked_status(&set);
     let text = "ManifestWorks available in 0/3 clusters, 3 failed; first failed c1: no such type";
     assert_eq!((phase, &*message), (Some(ReplicaSetPhase::Failed), text));
     assert_eq!(
@@ -71,10 +71,10 @@ fn what_fails_on_every_cluster_is_told_at_the_top() {
     );
     let summary = set.status().summary;
     assert_eq!((summary.degraded, summary.applied), (3, 0));
-    // One gets there, and the next is named; the others go on.
+    // When one cluster recovers, the message names the next failure.
     set.set_work(key("c1"), work(NEW, "AV"));
     set.set_work(key("c3"), work(NEW, ""));
-    let (conditions, _, message) = story(&set);
+    let (conditions, _, message) = checked_status(&set);
     let text = "ManifestWorks available in 1/3 clusters, 1 failed; first failed c2: no such type";
     assert_eq!(message, text);
     assert_eq!(
@@ -85,31 +85,31 @@ fn what_fails_on_every_cluster_is_told_at_the_top() {
     for cluster in ["c2", "c3"] {
         set.set_work(key(cluster), work(NEW, "AV"));
     }
-    assert_eq!(story(&set).1, Some(ReplicaSetPhase::Ready));
+    assert_eq!(checked_status(&set).1, Some(ReplicaSetPhase::Ready));
 }
 
 #[test]
-fn what_failed_with_another_template_or_another_generation_is_not_named() {
+fn failures_from_an_old_template_or_generation_are_ignored() {
     let mut set = set(&["c1", "c2"], &RolloutPlan::default());
     set.set_work(key("c1"), work(OLD, "a"));
     let mut earlier = work(NEW, "a");
     earlier.generation = 2;
-    earlier.trouble = None; // as `explain::trouble` finds it
+    earlier.problem = None; // `work_problem` ignores old generations
     set.set_work(key("c2"), earlier);
-    let (_, phase, message) = story(&set);
+    let (_, phase, message) = checked_status(&set);
     assert_eq!(phase, Some(ReplicaSetPhase::Progressing));
     assert_eq!(message, "ManifestWorks available in 0/2 clusters");
     assert_eq!(set.status().summary.degraded, 0);
 }
 
-/// A rule may say that nothing is in progress, and that it is degraded.
+/// Condition rules can report `Degraded` while `Progressing` is False.
 #[test]
 fn clusters_that_are_all_degraded_are_not_ready_and_the_first_is_named() {
     let mut set = set(&["c1", "c2", "c3"], &RolloutPlan::default());
     for cluster in ["c1", "c2", "c3"] {
         set.set_work(key(cluster), degraded(NEW, "AVp"));
     }
-    let (conditions, phase, message) = story(&set);
+    let (conditions, phase, message) = checked_status(&set);
     let text = "ManifestWorks available in 3/3 clusters, 3 degraded; first degraded c1: too slow";
     assert_eq!((phase, &*message), (Some(ReplicaSetPhase::Failed), text));
     assert_eq!(
@@ -123,10 +123,10 @@ fn clusters_that_are_all_degraded_are_not_ready_and_the_first_is_named() {
 }
 
 #[test]
-fn a_missing_object_is_named_and_is_no_failure() {
+fn a_missing_object_is_reported_without_failing_the_set() {
     let mut set = set(&["c1"], &RolloutPlan::default());
     set.set_work(key("c1"), work(NEW, "Av"));
-    let (_, phase, message) = story(&set);
+    let (_, phase, message) = checked_status(&set);
     assert_eq!(phase, Some(ReplicaSetPhase::Progressing));
     assert_eq!(
         message,
@@ -141,7 +141,7 @@ fn a_cluster_of_two_placements_counts_once() {
     set.set_template(template(&[("p", &all), ("q", &all)]));
     set.set_placement("p", Some(selects(&["c1"])));
     set.set_placement("q", Some(selects(&["c1"])));
-    let of = |placement: &str, letters: &str| {
+    let work_for = |placement: &str, letters: &str| {
         let key = WorkKey {
             cluster: "c1".to_owned(),
             name: work_name("default", "web", placement),
@@ -161,20 +161,20 @@ fn a_cluster_of_two_placements_counts_once() {
         };
         (key, facts)
     };
-    let tell = |set: &mut ReplicaSet, placement, letters| {
-        let (key, facts) = of(placement, letters);
+    let report = |set: &mut ReplicaSet, placement, letters| {
+        let (key, facts) = work_for(placement, letters);
         set.set_work(key, facts);
-        agrees(&set.status());
+        assert_consistent(&set.status());
         assert_eq!(set.status(), set.recount());
     };
     assert_eq!(actions(&mut set), ["create c1", "create c1"]);
-    tell(&mut set, "p", "AV");
+    report(&mut set, "p", "AV");
     assert_eq!(
         set.status().message,
         "ManifestWorks available in 0/1 clusters",
-        "the other is not there yet"
+        "the second work does not exist yet"
     );
-    tell(&mut set, "q", "a");
+    report(&mut set, "q", "a");
     let status = set.status();
     assert_eq!(
         status.message,
@@ -192,21 +192,21 @@ fn a_cluster_of_two_placements_counts_once() {
         [total, desired_total, updated, applied, degraded],
         [1, 1, 1, 0, 1]
     );
-    tell(&mut set, "q", "AV");
+    report(&mut set, "q", "AV");
     let status = set.status();
     assert_eq!(status.message, "ManifestWorks available in 1/1 clusters");
     assert_eq!(status.phase, Some(ReplicaSetPhase::Ready));
     let value = &status.feedback[0].values[0];
     assert_eq!((value.clusters, value.integers), (1, Some((7, 7, 7))));
-    // Each placement still counts its own.
+    // Each placement still counts its own work.
     let totals: Vec<u32> = status
         .placements
         .iter()
         .map(|(_, _, own)| own.total)
         .collect();
     assert_eq!(totals, [1, 1]);
-    // What the first reported is reported by the second when the first is gone.
-    let (first, _) = of("p", "");
+    // Once the first work is gone, the second supplies the feedback.
+    let (first, _) = work_for("p", "");
     set.remove_work(&first);
     assert_eq!(set.status().feedback[0].values[0].clusters, 1);
     set.set_placement("p", Some(selects(&[])));
@@ -215,25 +215,25 @@ fn a_cluster_of_two_placements_counts_once() {
 }
 
 #[test]
-fn a_set_that_is_deleted_says_what_it_waits_for_everywhere() {
+fn deletion_blockers_appear_in_the_message_and_conditions() {
     let mut set = set(&["c1", "c2"], &RolloutPlan::default());
     for cluster in ["c1", "c2"] {
-        let dying = WorkFacts {
+        let terminating = WorkFacts {
             deleting: true,
             waits_for: (cluster == "c2").then(|| "waiting for configmaps default/a".into()),
             ..work(NEW, "AV")
         };
-        set.set_work(key(cluster), dying);
+        set.set_work(key(cluster), terminating);
     }
-    set.set_hindrances(Hindrances {
+    set.set_hub_state(HubState {
         deleting: true,
-        ..Hindrances::default()
+        ..HubState::default()
     });
     let text = format!(
         "deletion waits for 2 ManifestWorks, first c2/{}: waiting for configmaps default/a",
         key("c2").name
     );
-    let (conditions, phase, message) = story(&set);
+    let (conditions, phase, message) = checked_status(&set);
     assert_eq!(
         (phase, &message),
         (Some(ReplicaSetPhase::Progressing), &text)
@@ -245,39 +245,39 @@ fn a_set_that_is_deleted_says_what_it_waits_for_everywhere() {
             format!("Ready=false Deleting {text}")
         ]
     );
-    let away = BTreeMap::from([("c2".to_owned(), Timestamp::from_second(90).unwrap())]);
-    set.set_away(Arc::new(away));
-    let since = format!("{text}, the agent of c2 is away since 1970-01-01T00:01:30Z");
-    assert_eq!(story(&set).2, since);
+    let offline = BTreeMap::from([("c2".to_owned(), Timestamp::from_second(90).unwrap())]);
+    set.set_offline(Arc::new(offline));
+    let since = format!("{text}, the agent of c2 has been offline since 1970-01-01T00:01:30Z");
+    assert_eq!(checked_status(&set).2, since);
 }
 
 #[test]
-fn a_cluster_that_nobody_wants_any_more_does_not_make_a_set_unknown() {
+fn a_deselected_offline_cluster_does_not_affect_readiness() {
     let mut set = set(&["c1", "c2"], &RolloutPlan::default());
     set.set_work(key("c1"), work(NEW, "AVp"));
-    let dying = WorkFacts {
+    let terminating = WorkFacts {
         deleting: true,
         ..work(NEW, "AVp")
     };
-    set.set_work(key("c2"), dying);
+    set.set_work(key("c2"), terminating);
     set.set_placement("p", Some(selects(&["c1"])));
-    set.set_away(Arc::new(BTreeMap::from([(
+    set.set_offline(Arc::new(BTreeMap::from([(
         "c2".to_owned(),
         Timestamp::UNIX_EPOCH,
     )])));
-    assert_eq!(story(&set).1, Some(ReplicaSetPhase::Ready));
+    assert_eq!(checked_status(&set).1, Some(ReplicaSetPhase::Ready));
 }
 
 #[test]
-fn what_the_hub_cannot_write_is_in_the_conditions_too() {
+fn refused_writes_appear_in_the_conditions() {
     let mut set = set(&["c1", "c2"], &RolloutPlan::default());
     set.set_work(key("c1"), work(NEW, "AV"));
-    set.set_hindrances(Hindrances {
+    set.set_hub_state(HubState {
         refused: 3,
         first_refused: Some(("c2".to_owned(), "namespaces \"c2\" not found".to_owned())),
-        ..Hindrances::default()
+        ..HubState::default()
     });
-    let (conditions, _, message) = story(&set);
+    let (conditions, _, message) = checked_status(&set);
     let text = "; cluster c2: namespaces \"c2\" not found, and 2 more";
     assert_eq!(
         message,
@@ -292,12 +292,12 @@ fn what_the_hub_cannot_write_is_in_the_conditions_too() {
 fn progressing_names_an_agent_that_goes_offline_mid_rollout() {
     let mut set = set(&["c1"], &RolloutPlan::default());
     set.set_work(key("c1"), work(NEW, "A"));
-    let away = BTreeMap::from([("c1".to_owned(), Timestamp::UNIX_EPOCH)]);
-    set.set_away(Arc::new(away));
+    let offline = BTreeMap::from([("c1".to_owned(), Timestamp::UNIX_EPOCH)]);
+    set.set_offline(Arc::new(offline));
     assert_eq!(
-        story(&set).0[3],
+        checked_status(&set).0[3],
         "Progressing=true RollingOutToClusters 1 of 1 clusters reporting progressing state; \
-         unknown in 1: the agent of c1 is away since 1970-01-01T00:00:00Z"
+         unknown in 1: the agent of c1 has been offline since 1970-01-01T00:00:00Z"
     );
 }
 
@@ -324,7 +324,7 @@ fn a_missing_placement_does_not_hide_failed_clusters() {
     set.set_template(template(&[("p", &all), ("q", &all)]));
     set.set_work(key("c1"), work(NEW, "a"));
     assert_eq!(
-        story(&set).2,
+        checked_status(&set).2,
         "placement q does not exist, 1 failed; first failed c1: no such type"
     );
 }
@@ -347,19 +347,19 @@ fn feedback_that_would_overflow_the_status_is_omitted_and_counted() {
     };
     set.set_work(key("c1"), facts);
     assert_eq!(set.status().feedback[0].values.len(), 5);
-    let (_, phase, message) = story(&set);
+    let (_, phase, message) = checked_status(&set);
     assert_eq!(phase, Some(ReplicaSetPhase::Ready));
     assert!(message.ends_with("values omitted: 3"), "{message}");
 }
 
-/// Holds everything that a status says against each other.
+/// Asserts that the parts of a status agree with each other.
 #[track_caller]
-fn agrees(status: &StatusDraft) {
+fn assert_consistent(status: &StatusDraft) {
     use ReplicaSetPhase::{Failed, Progressing, Ready};
     let find = |kind: &str| status.conditions.iter().find(|c| c.kind == kind).unwrap();
     let (progressing, ready) = (find("Progressing"), find("Ready"));
     let summary = &status.summary;
-    let nothing = ["PlacementDecisionEmpty", "PlacementDecisionNotFound"];
+    let no_selection = ["PlacementDecisionEmpty", "PlacementDecisionNotFound"];
     let reasons: &[&str] = match (progressing.status, ready.status) {
         (true, false) => &[
             "RollingOutToClusters",
@@ -369,8 +369,8 @@ fn agrees(status: &StatusDraft) {
             "Deleting",
         ],
         (false, true) => &["AllClustersReady"],
-        (false, false) => &["ClustersFailed", nothing[0], nothing[1]],
-        (true, true) => panic!("ready and under way: {status:?}"),
+        (false, false) => &["ClustersFailed", no_selection[0], no_selection[1]],
+        (true, true) => panic!("both ready and progressing: {status:?}"),
     };
     assert!(reasons.contains(&progressing.reason), "{status:?}");
     assert_eq!(ready.status, status.phase == Some(Ready), "{status:?}");
@@ -381,7 +381,7 @@ fn agrees(status: &StatusDraft) {
     );
     match &status.phase {
         None => {
-            assert!(nothing.contains(&progressing.reason), "{status:?}");
+            assert!(no_selection.contains(&progressing.reason), "{status:?}");
             assert_eq!(
                 (ready.reason, &ready.message),
                 (progressing.reason, &progressing.message)
@@ -442,16 +442,16 @@ fn agrees(status: &StatusDraft) {
     }
 }
 
-/// One event of a history.
+/// One step of a generated history.
 #[derive(Debug, Clone)]
 enum Event {
     Work(usize, usize, u16),
-    Gone(usize, usize),
+    Remove(usize, usize),
     Select(usize, usize),
     Missing(usize),
     Pause(u8),
-    Away(u8),
-    Hinder(bool, bool),
+    Offline(u8),
+    Hub(bool, bool),
     Wait(i64),
     Act,
 }
@@ -459,12 +459,12 @@ enum Event {
 fn event() -> impl Strategy<Value = Event> {
     prop_oneof![
         8 => (0..2_usize, 0..3_usize, any::<u16>()).prop_map(|(p, c, b)| Event::Work(p, c, b)),
-        1 => (0..2_usize, 0..3_usize).prop_map(|(p, c)| Event::Gone(p, c)),
+        1 => (0..2_usize, 0..3_usize).prop_map(|(p, c)| Event::Remove(p, c)),
         2 => (0..2_usize, 0..8_usize).prop_map(|(p, mask)| Event::Select(p, mask)),
         1 => (0..2_usize).prop_map(Event::Missing),
         1 => any::<u8>().prop_map(Event::Pause),
-        1 => any::<u8>().prop_map(Event::Away),
-        1 => any::<(bool, bool)>().prop_map(|(d, r)| Event::Hinder(d && r, r)),
+        1 => any::<u8>().prop_map(Event::Offline),
+        1 => any::<(bool, bool)>().prop_map(|(d, r)| Event::Hub(d && r, r)),
         2 => (0..40_i64).prop_map(Event::Wait),
         3 => Just(Event::Act),
     ]
@@ -490,7 +490,7 @@ fn strategies() -> impl Strategy<Value = RolloutPlan> {
 
 const CLUSTERS: [&str; 3] = ["c0", "c1", "c2"];
 
-/// A work as some agent may have it: what is wrong is found as for a real one.
+/// Builds an arbitrary work whose problem matches its conditions.
 fn any_work(placement: &str, bits: u16, now: Timestamp) -> WorkFacts {
     let pick = |shift: u32, letters: [&'static str; 4]| letters[usize::from(bits >> shift & 3)];
     let letters = [
@@ -507,7 +507,7 @@ fn any_work(placement: &str, bits: u16, now: Timestamp) -> WorkFacts {
     } else {
         work(hash, &letters)
     };
-    // A degraded work that is not applied, or of which nobody knows, says nothing more.
+    // A work without an `Applied` condition does not report `Degraded`.
     if has('D') && !has('A') && !has('a') {
         facts.conditions.degraded = None;
     }
@@ -531,8 +531,7 @@ fn any_work(placement: &str, bits: u16, now: Timestamp) -> WorkFacts {
 }
 
 proptest! {
-    /// Whatever happens, no part of the status says the contrary of another, and counting anew gives
-    /// the same.
+    /// After any history, the status is consistent and equals a recount.
     #[test]
     fn a_status_never_contradicts_itself(
         strategy in strategies(), history in prop::collection::vec(event(), 1..60)
@@ -546,7 +545,7 @@ proptest! {
             cluster: CLUSTERS[cluster].to_owned(),
             name: work_name("default", "web", placement),
         };
-        let some = |mask: usize| -> Vec<&str> {
+        let subset = |mask: usize| -> Vec<&str> {
             let all = CLUSTERS.iter().enumerate();
             all.filter(|(n, _)| mask >> n & 1 == 1).map(|(_, name)| *name).collect()
         };
@@ -556,21 +555,21 @@ proptest! {
                     let facts = any_work(placements[p], bits, now);
                     set.set_work(work_key(placements[p], c), facts);
                 }
-                Event::Gone(p, c) => set.remove_work(&work_key(placements[p], c)),
+                Event::Remove(p, c) => set.remove_work(&work_key(placements[p], c)),
                 Event::Select(p, mask) => {
-                    set.set_placement(placements[p], Some(selects(&some(mask))));
+                    set.set_placement(placements[p], Some(selects(&subset(mask))));
                 }
                 Event::Missing(p) => set.set_placement(placements[p], None),
                 Event::Pause(bits) => set.set_pause(Pause {
                     all: bits & 7 < 1,
-                    clusters: some(usize::from(bits >> 4 & 7))
+                    clusters: subset(usize::from(bits >> 4 & 7))
                         .into_iter().map(ToOwned::to_owned).collect(),
                 }),
-                Event::Away(bits) => {
-                    let away = some(usize::from(bits & 7)).into_iter();
-                    set.set_away(Arc::new(away.map(|c| (c.to_owned(), now)).collect()));
+                Event::Offline(bits) => {
+                    let offline = subset(usize::from(bits & 7)).into_iter();
+                    set.set_offline(Arc::new(offline.map(|c| (c.to_owned(), now)).collect()));
                 }
-                Event::Hinder(deleting, refused) => set.set_hindrances(Hindrances {
+                Event::Hub(deleting, refused) => set.set_hub_state(HubState {
                     deleting,
                     refused: usize::from(refused),
                     first_refused: refused.then(|| ("c1".to_owned(), "no; way".to_owned())),
@@ -582,9 +581,9 @@ proptest! {
                 }
                 Event::Act => {}
             }
-            // As the hub does before it looks at the status.
+            // The hub also does this before computing the status.
             set.take_actions(usize::MAX);
-            agrees(&set.status());
+            assert_consistent(&set.status());
             prop_assert_eq!(set.status(), set.recount());
         }
     }

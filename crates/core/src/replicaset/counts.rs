@@ -1,18 +1,18 @@
-//! What works and clusters add to the counters of a set.
+//! The contributions of works and clusters to a set's counters.
 
 use super::inputs::WorkFacts;
-use crate::rollout::{ClusterState, ConditionFacts, Truth, cluster_state, is_refused};
+use crate::rollout::{ClusterState, ConditionFacts, Truth, cluster_state, has_apply_failed};
 
-/// What one work adds to each counter of [`Share`], which is 0 or 1: 2 bytes a work.
+/// The [`Counts`] of a single work, packed into two bytes. Each counter is 0 or 1.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Part(u16);
+pub(super) struct PackedCounts(u16);
 
-impl Part {
-    pub(super) fn of(share: Share) -> Self {
+impl PackedCounts {
+    pub(super) fn pack(counts: Counts) -> Self {
         let mut bits = 0;
         let mut bit = 1;
-        let mut copy = Share::default();
-        copy.each(share, |_, number| {
+        let mut copy = Counts::default();
+        copy.zip_with(counts, |_, number| {
             if number > 0 {
                 bits |= bit;
             }
@@ -21,29 +21,29 @@ impl Part {
         Self(bits)
     }
 
-    pub(super) fn share(self) -> Share {
-        let mut share = Share::default();
+    pub(super) fn unpack(self) -> Counts {
+        let mut counts = Counts::default();
         let mut bits = self.0;
-        share.each(Share::default(), |number, _| {
+        counts.zip_with(Counts::default(), |number, _| {
             *number = u32::from(bits & 1);
             bits >>= 1;
         });
-        share
+        counts
     }
 
-    /// Whether the work counts, and has the current template.
+    /// Returns whether the work is counted and has the current template.
     pub(super) const fn is_current(self) -> bool {
-        self.0 & 2 != 0 // the second of `Share::each`
+        self.0 & 2 != 0 // `updated`, the second field in `Counts::zip_with`
     }
 
-    pub(super) const fn counts(self) -> bool {
+    pub(super) const fn is_counted(self) -> bool {
         self.0 != 0
     }
 }
 
-/// A work's share in the counters of its placement, or a sum of such shares.
+/// A work's contribution to its placement's counters, or a sum of contributions.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Share {
+pub(super) struct Counts {
     pub(super) total: u32,
     pub(super) updated: u32,
     pub(super) applied: u32,
@@ -51,72 +51,72 @@ pub(super) struct Share {
     pub(super) progressing: u32,
     /// Degraded by a rule, and not failed.
     pub(super) degraded: u32,
-    /// Not applied.
+    /// Failed to apply.
     pub(super) failed: u32,
-    /// Applied, and an object is not there; neither failed nor degraded.
+    /// Applied with an object missing, but neither failed nor degraded.
     pub(super) unavailable: u32,
     pub(super) succeeded: u32,
-    /// Succeeded, and degraded all the same.
-    pub(super) spoiled: u32,
+    /// Both succeeded and degraded.
+    pub(super) succeeded_degraded: u32,
 }
 
-impl Share {
-    pub(super) fn of(work: &WorkFacts, current: bool) -> Self {
-        // What was said of an earlier template counts for nothing.
-        let is = |condition: Option<ConditionFacts>| {
-            let says = |facts: ConditionFacts| {
-                let of_now = facts
+impl Counts {
+    pub(super) fn from_work(work: &WorkFacts, current: bool) -> Self {
+        // Ignore conditions from an earlier generation.
+        let count_true = |condition: Option<ConditionFacts>| {
+            let is_true = |facts: ConditionFacts| {
+                let is_current = facts
                     .observed_generation
                     .is_none_or(|seen| seen == work.generation);
-                of_now && facts.status == Truth::True
+                is_current && facts.status == Truth::True
             };
-            u32::from(condition.is_some_and(says))
+            u32::from(condition.is_some_and(is_true))
         };
-        let mut share = Self {
+        let mut counts = Self {
             total: 1,
             ..Self::default()
         };
         if current {
             let (state, _) = cluster_state(work.generation, &work.conditions);
-            share.updated = 1;
-            share.applied = is(work.conditions.applied);
-            share.available = is(work.conditions.available);
-            let says_no = |condition: Option<ConditionFacts>| {
+            counts.updated = 1;
+            counts.applied = count_true(work.conditions.applied);
+            counts.available = count_true(work.conditions.available);
+            let is_false = |condition: Option<ConditionFacts>| {
                 condition.is_some_and(|facts| {
                     facts.status == Truth::False
                         && facts.observed_generation == Some(work.generation)
                 })
             };
-            let failed = is_refused(work.generation, &work.conditions);
-            let degraded = !failed && is(work.conditions.degraded) == 1;
-            let unavailable = !failed && !degraded && says_no(work.conditions.available);
+            let failed = has_apply_failed(work.generation, &work.conditions);
+            let degraded = !failed && count_true(work.conditions.degraded) == 1;
+            let unavailable = !failed && !degraded && is_false(work.conditions.available);
             let succeeded = state == ClusterState::Succeeded;
-            share.failed = u32::from(failed);
-            share.degraded = u32::from(degraded);
-            share.unavailable = u32::from(unavailable);
-            share.succeeded = u32::from(succeeded);
-            share.spoiled = u32::from(succeeded && degraded);
+            counts.failed = u32::from(failed);
+            counts.degraded = u32::from(degraded);
+            counts.unavailable = u32::from(unavailable);
+            counts.succeeded = u32::from(succeeded);
+            counts.succeeded_degraded = u32::from(succeeded && degraded);
             // Differs from upstream: without a condition rule named `Progressing`, an applied work
-            // is on its way until it is available.
-            share.progressing = match work.conditions.progressing {
-                Some(_) => is(work.conditions.progressing),
+            // counts as progressing until it is available.
+            counts.progressing = match work.conditions.progressing {
+                Some(_) => count_true(work.conditions.progressing),
                 None => u32::from(state == ClusterState::Progressing),
             };
         }
-        share
+        counts
     }
 
-    /// What a cluster adds to the numbers of a set that has works of several placements there: it is
-    /// as well as the worst of them. `shares` has one for each placement that wants a work there.
-    pub(super) fn of_cluster(shares: impl Iterator<Item = Self>) -> Self {
+    /// Merges a cluster's contributions, one for each placement that requires a work there. The
+    /// worst state wins.
+    pub(super) fn merge(contributions: impl Iterator<Item = Self>) -> Self {
         let mut sum = Self::default();
-        let mut wanted = 0;
-        for share in shares {
-            sum.add(share);
-            wanted += 1;
+        let mut placements = 0;
+        for counts in contributions {
+            sum.add(counts);
+            placements += 1;
         }
         let any = |number: u32| number.min(1);
-        let all = |number: u32| u32::from(wanted > 0 && number == wanted);
+        let all = |number: u32| u32::from(placements > 0 && number == placements);
         let failed = any(sum.failed);
         let degraded = any(sum.degraded) * (1 - failed);
         let succeeded = all(sum.succeeded);
@@ -130,11 +130,11 @@ impl Share {
             failed,
             unavailable: any(sum.unavailable) * (1 - failed) * (1 - degraded),
             succeeded,
-            spoiled: succeeded * degraded * any(sum.spoiled),
+            succeeded_degraded: succeeded * degraded * any(sum.succeeded_degraded),
         }
     }
 
-    fn each(&mut self, other: Self, mut change: impl FnMut(&mut u32, u32)) {
+    fn zip_with(&mut self, other: Self, mut change: impl FnMut(&mut u32, u32)) {
         change(&mut self.total, other.total);
         change(&mut self.updated, other.updated);
         change(&mut self.applied, other.applied);
@@ -144,15 +144,15 @@ impl Share {
         change(&mut self.failed, other.failed);
         change(&mut self.unavailable, other.unavailable);
         change(&mut self.succeeded, other.succeeded);
-        change(&mut self.spoiled, other.spoiled);
+        change(&mut self.succeeded_degraded, other.succeeded_degraded);
     }
 
     pub(super) fn add(&mut self, other: Self) {
-        self.each(other, |number, more| *number += more);
+        self.zip_with(other, |number, more| *number += more);
     }
 
     pub(super) fn subtract(&mut self, other: Self) {
-        self.each(other, |number, less| *number -= less);
+        self.zip_with(other, |number, less| *number -= less);
     }
 }
 
@@ -161,8 +161,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_part_is_the_share_that_it_was_made_of() {
-        let all = Share {
+    fn packed_counts_round_trip() {
+        let all = Counts {
             total: 1,
             updated: 1,
             applied: 1,
@@ -172,18 +172,21 @@ mod tests {
             failed: 1,
             unavailable: 1,
             succeeded: 1,
-            spoiled: 1,
+            succeeded_degraded: 1,
         };
-        let some = Share {
+        let some = Counts {
             total: 1,
             degraded: 1,
-            spoiled: 1,
-            ..Share::default()
+            succeeded_degraded: 1,
+            ..Counts::default()
         };
-        for share in [Share::default(), some, all] {
-            assert_eq!(Part::of(share).share(), share);
+        for counts in [Counts::default(), some, all] {
+            assert_eq!(PackedCounts::pack(counts).unpack(), counts);
         }
-        assert!(!Part::of(some).is_current() && Part::of(all).is_current());
-        assert!(!Part::of(Share::default()).counts() && Part::of(some).counts());
+        assert!(!PackedCounts::pack(some).is_current() && PackedCounts::pack(all).is_current());
+        assert!(
+            !PackedCounts::pack(Counts::default()).is_counted()
+                && PackedCounts::pack(some).is_counted()
+        );
     }
 }

@@ -40,16 +40,16 @@ impl fmt::Display for Value {
     }
 }
 
-/// What values there are: objects, each with the names of its values.
+/// The layout of a report: its objects and the names of their values.
 type Shape = Vec<(ResourceKey, Vec<String>)>;
 
-/// What one cluster reports for the objects of a template.
+/// The feedback of one cluster.
 ///
-/// What the values are called is kept apart from them, since that is the same for all clusters.
+/// Names are stored separately from values so that clusters can share them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Report {
     shape: Arc<Shape>,
-    /// In the order of the names in `shape`, of all objects.
+    /// The values of all objects, in the order of `shape`.
     values: Box<[Value]>,
     pub(super) truncated: bool,
 }
@@ -61,7 +61,7 @@ impl Report {
         Self { truncated, ..self }
     }
 
-    /// Each object with its values.
+    /// Returns each object with its values.
     pub fn resources(
         &self,
     ) -> impl Iterator<
@@ -78,8 +78,8 @@ impl Report {
         })
     }
 
-    /// Whether it has the same values as `other`, though they may differ in what they are.
-    pub(super) fn is_shaped_like(&self, other: &Self) -> bool {
+    /// Returns whether both reports have the same objects and value names.
+    pub(super) fn has_same_shape(&self, other: &Self) -> bool {
         self.shape == other.shape
     }
 }
@@ -88,10 +88,10 @@ impl FromIterator<(ResourceKey, Vec<(String, Value)>)> for Report {
     fn from_iter<I: IntoIterator<Item = (ResourceKey, Vec<(String, Value)>)>>(all: I) -> Self {
         let mut values = Vec::new();
         let mut shape = Shape::new();
-        for (resource, of_this) in all {
-            let (names, of_this): (Vec<String>, Vec<Value>) = of_this.into_iter().unzip();
+        for (resource, entries) in all {
+            let (names, entries): (Vec<String>, Vec<Value>) = entries.into_iter().unzip();
             shape.push((resource, names));
-            values.extend(of_this);
+            values.extend(entries);
         }
         Self {
             shape: Arc::new(shape),
@@ -101,24 +101,24 @@ impl FromIterator<(ResourceKey, Vec<(String, Value)>)> for Report {
     }
 }
 
-/// The shapes of a set's reports, of which equal ones are kept once.
+/// Interns the shapes of a set's reports.
 #[derive(Debug, Default)]
 pub(super) struct Shapes {
     known: HashSet<Arc<Shape>>,
 }
 
 impl Shapes {
-    /// Below this many, shapes that nobody uses any more are not worth a look.
-    const FEW: usize = 16;
+    /// Minimum number of shapes before unused ones are pruned.
+    const PRUNE_THRESHOLD: usize = 16;
 
-    /// Has `report` use the shape that is known, if an equal one is.
-    pub(super) fn share(&mut self, report: &mut Report) {
+    /// Replaces the report's shape with an equal interned one, or interns it.
+    pub(super) fn intern(&mut self, report: &mut Report) {
         if let Some(known) = self.known.get(&report.shape) {
             report.shape = Arc::clone(known);
             return;
         }
-        // Only when there is no room without: so each shape that is added pays for a few others.
-        if self.known.len() >= Self::FEW && self.known.len() == self.known.capacity() {
+        // Prune only when the table is full, to amortize the cost.
+        if self.known.len() >= Self::PRUNE_THRESHOLD && self.known.len() == self.known.capacity() {
             self.known.retain(|shape| Arc::strong_count(shape) > 1);
         }
         self.known.insert(Arc::clone(&report.shape));

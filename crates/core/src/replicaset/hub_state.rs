@@ -1,22 +1,22 @@
-//! What stands in the way of a set that neither its placements nor its works tell.
+//! Status inputs that come from the hub itself rather than from placements or works.
 
 use super::problems::one_line;
 
-/// What only the hub knows of a set.
+/// The deletion state and write errors of a set.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Hindrances {
+pub struct HubState {
     /// The set is being deleted.
     pub deleting: bool,
-    /// How many works the hub's API refuses to have written.
+    /// Number of works that the hub's API server refused.
     pub refused: usize,
-    /// The first of their clusters, and what the API says.
+    /// Cluster and error message of the first refused work.
     pub first_refused: Option<(String, String)>,
-    /// Why former templates are not kept.
+    /// Errors in maintaining the revision history.
     pub revisions: Vec<String>,
 }
 
-impl Hindrances {
-    /// The part of a message for them; `None` if there is nothing to say.
+impl HubState {
+    /// Formats the errors, if any, for the status message.
     pub(super) fn text(&self) -> Option<String> {
         let mut all = Vec::new();
         if let Some((cluster, text)) = &self.first_refused {

@@ -1,4 +1,4 @@
-//! What a replica set is told.
+//! The inputs of a replica set: works, placements, template and pause.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,42 +9,41 @@ use muster_api::placement::PlacementDecision;
 use muster_api::replicaset::LocalPlacementReference;
 
 use super::feedback_report::Report;
-use super::problems::Trouble;
+use super::problems::WorkProblem;
 use crate::rollout::{Group, Groups, Strategy, StrategyError, WorkConditions};
 
-/// What a replica set needs to know of one of its works.
+/// The fields of a work that its replica set uses.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WorkFacts {
     /// Value of the placement label.
     pub placement: String,
     /// `metadata.generation`.
     pub generation: i64,
-    /// `metadata.resourceVersion` as the number that it is: of two states the greater is the newer
-    /// (Kubernetes has promised that since 1.35, and etcd has always made it so).
+    /// `metadata.resourceVersion` as a number. Higher is newer: Kubernetes guarantees this as of
+    /// 1.35, and it has always been true with etcd.
     pub version: Option<u64>,
     /// Canonical hash of the work's spec.
     pub spec_hash: [u8; 32],
     /// `metadata.labels`.
     pub labels: Arc<BTreeMap<String, String>>,
-    /// When the work was given its template, by the hub's clock.
+    /// When the work received its template, by the hub's clock.
     pub started: Option<Timestamp>,
-    /// Resource version of a work without annotations, which tells whether it still has none.
+    /// The resource version, if the work has no annotations. Used to check that it still has none.
     pub unannotated: Option<Box<str>>,
     /// `metadata.deletionTimestamp` is set.
     pub deleting: bool,
-    /// What its deletion waits for, as far as its agent says.
+    /// The reason deletion is blocked, if the agent reported one.
     pub waits_for: Option<Box<str>>,
-    /// The conditions that decide.
+    /// The conditions that drive the rollout.
     pub conditions: WorkConditions,
-    /// What is wrong with it, as [`trouble`](crate::explain::trouble) finds it in all its
-    /// conditions.
-    pub trouble: Option<Arc<Trouble>>,
+    /// The work's problem, if any. See [`work_problem`](crate::explain::work_problem).
+    pub problem: Option<Arc<WorkProblem>>,
     /// Feedback values.
     pub report: Report,
 }
 
 impl WorkFacts {
-    /// Whether this state of a work is one from before `other`.
+    /// Returns whether this version of the work is older than `other`.
     pub fn is_before(&self, other: &Self) -> bool {
         let versions = self.version.zip(other.version);
         self.generation < other.generation || versions.is_some_and(|(own, other)| own < other)
@@ -54,9 +53,9 @@ impl WorkFacts {
 /// A PlacementDecision.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Decision {
-    /// Its name.
+    /// The name.
     pub name: String,
-    /// Text of its label with the index of the group.
+    /// Raw value of the group index label.
     pub group_index: Option<String>,
     /// Name of the group.
     pub group_name: String,
@@ -65,7 +64,7 @@ pub struct Decision {
 }
 
 impl Decision {
-    /// Reads the object.
+    /// Extracts the relevant fields of a PlacementDecision.
     pub fn read(object: &PlacementDecision) -> Self {
         let labels = object.metadata.labels.as_ref();
         let label = |name: &str| labels.and_then(|labels| labels.get(name)).cloned();
@@ -98,16 +97,16 @@ pub enum PlanError {
     },
 }
 
-/// What a placement selects.
+/// The clusters that a placement selects.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PlacementFacts {
     /// `status.numberOfSelectedClusters` of the Placement.
     pub selected: u32,
-    /// Entries of `status.decisionGroups`.
+    /// Number of entries in `status.decisionGroups`.
     pub decision_groups: usize,
     /// Clusters in its PlacementDecisions.
     pub clusters: BTreeSet<Arc<str>>,
-    /// The same by group; or which label does not read.
+    /// The clusters by group, or an error for the first invalid group index.
     pub groups: Result<Groups, PlanError>,
 }
 
@@ -123,8 +122,8 @@ impl Default for PlacementFacts {
 }
 
 impl PlacementFacts {
-    /// Puts together what a Placement's status and its decisions say.
-    pub fn of<'a>(
+    /// Combines a Placement's status with its decisions.
+    pub fn from_decisions<'a>(
         selected: u32,
         decision_groups: usize,
         decisions: impl IntoIterator<Item = &'a Decision>,
@@ -165,14 +164,14 @@ impl PlacementFacts {
         facts
     }
 
-    /// The groups that `strategy` goes by.
+    /// Returns the groups to use with `strategy`.
     ///
-    /// Differs from upstream: a strategy that does not ask for groups needs no labels. Upstream
-    /// refuses the placement whatever the strategy.
+    /// Differs from upstream: a strategy that does not use groups needs no group labels. Upstream
+    /// rejects the placement under any strategy.
     ///
     /// # Errors
     ///
-    /// A text that names the decision and its label, where a group's index does not read.
+    /// Fails if the strategy needs groups and a group index is invalid.
     pub(super) fn groups_for(&self, strategy: &Strategy) -> Result<Groups, PlanError> {
         match &self.groups {
             Ok(groups) => Ok(groups.clone()),
@@ -187,14 +186,14 @@ impl PlacementFacts {
 /// A placement that a set refers to.
 #[derive(Debug, Clone, PartialEq)]
 pub struct PlacementRef {
-    /// Its name.
+    /// The name.
     pub name: String,
-    /// How changes roll out over its clusters, if that reads.
+    /// The parsed rollout strategy.
     pub strategy: Result<Strategy, StrategyError>,
 }
 
 impl PlacementRef {
-    /// Reads the references of a set, in order; of several to one placement, the first.
+    /// Parses a set's references in order, keeping only the first for each placement.
     pub fn read_all(references: &[LocalPlacementReference]) -> Vec<Self> {
         let mut placements: Vec<Self> = Vec::new();
         for reference in references {
@@ -209,7 +208,7 @@ impl PlacementRef {
     }
 }
 
-/// What the set wants its works to be.
+/// The desired state of a set's works.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Template {
     /// `metadata.generation` of the replica set.
@@ -218,27 +217,27 @@ pub struct Template {
     pub spec_hash: [u8; 32],
     /// Labels of the replica set, which its works carry too.
     pub labels: BTreeMap<String, String>,
-    /// The referenced placements, in order; of several references to one, the first.
+    /// The referenced placements, in order and without duplicates.
     pub placements: Vec<PlacementRef>,
 }
 
-/// What is not to be written for now. Status flows all the same.
+/// The scope in which writes are paused. Status is still updated.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Pause {
-    /// Nothing of the set.
+    /// The whole set is paused.
     pub all: bool,
-    /// Nothing in these clusters.
+    /// Individually paused clusters.
     pub clusters: BTreeSet<String>,
 }
 
-/// Whether annotations, of a replica set or of a cluster, ask not to write.
+/// Returns whether the annotations pause a replica set or cluster.
 pub fn is_paused(annotations: Option<&BTreeMap<String, String>>) -> bool {
     let value = annotations.and_then(|all| all.get(names::PAUSED_ANNOTATION));
     value.is_some_and(|value| value.eq_ignore_ascii_case("true"))
 }
 
 impl Pause {
-    /// What the annotations of a replica set ask not to write.
+    /// Reads the pause annotations of a replica set.
     pub fn read(annotations: Option<&BTreeMap<String, String>>) -> Self {
         let clusters = annotations.and_then(|all| all.get(names::PAUSED_CLUSTERS_ANNOTATION));
         let clusters = clusters.map(String::as_str).unwrap_or_default();
@@ -259,7 +258,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pause_is_read_off_annotations() {
+    fn pause_is_parsed_from_annotations() {
         let read = |all: &[(&str, &str)]| {
             let all = all
                 .iter()

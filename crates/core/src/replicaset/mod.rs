@@ -1,20 +1,20 @@
-//! A ManifestWorkReplicaSet as pure state: facts in, wanted actions and status out.
+//! A ManifestWorkReplicaSet as a pure state machine that produces actions and a status.
 //!
 //! ```text
 //! set_template ─┐                         ┌─► take_actions(): create, patch, delete works
 //! set_placement ┼─► ReplicaSet (indexes,  ┼─► status(): summary, conditions, phase, feedback
-//! set_work ─────┤   counters, sums, one   └─► wake_at(): when time alone changes something
-//! set_pause ────┤   Rollout a placement)
+//! set_work ─────┤   counters, sums, one   └─► wake_at(): the next timer
+//! set_pause ────┤   Rollout per placement)
 //! tick ─────────┘
 //! ```
 //!
-//! Several placements may select one cluster, which then has a work of each. They hold the same
-//! objects, so they change together: the first placement of the set that selects a cluster decides
-//! when its turn is, and counts it in its concurrency and failures.
+//! A cluster selected by several placements gets one work from each. These works hold the same
+//! objects, so they are updated together. The first placement that selects the cluster schedules it
+//! and counts it toward its concurrency and failure limits.
 //!
-//! One work event costs O(log) whatever the number of clusters: counters and sums are adjusted by
-//! the difference that the work makes (contract C10). [`ReplicaSet::recount`] computes the same
-//! numbers from scratch, for tests and for the periodic self-check.
+//! A work event costs O(log clusters), because counters and sums are updated incrementally
+//! (contract C10). [`ReplicaSet::recount`] computes them from scratch, for tests and the periodic
+//! self-check.
 
 mod accounting;
 mod actions;
@@ -37,20 +37,20 @@ mod sums;
 mod work_key;
 
 pub use actions::WorkAction;
-pub use cluster_phase::{ClusterStanding, Stand};
+pub use cluster_phase::{ClusterPhase, ClusterStatus};
 pub use feedback_report::{Report, ResourceKey, Value};
-pub use hub_state::Hindrances;
+pub use hub_state::HubState;
 pub use inputs::{
     Decision, Pause, PlacementFacts, PlacementRef, PlanError, Template, WorkFacts, is_paused,
 };
 pub use naming::{MAX_WORK_NAME, owner_label, placement_label, revision_name, work_name};
-pub use problems::{MAX_TROUBLE_BYTES, Trouble, TroubleKind};
+pub use problems::{MAX_PROBLEM_BYTES, ProblemKind, WorkProblem};
 pub use progress::{Progress, progress_line};
 pub use revisions::{
-    DEFAULT_HISTORY_LIMIT, HistoryLimitError, Revision, RevisionWrite, Undo, UndoError, Wanted,
-    history_limit, is_controlled_by, plan_revisions, revised_template, undo,
+    DEFAULT_HISTORY_LIMIT, DesiredHistory, HistoryLimitError, Revision, RevisionWrite, Undo,
+    UndoError, history_limit, is_controlled_by, plan_revisions, stored_template, undo,
 };
-pub use set_health::{STALLED_AFTER, Standing};
+pub use set_health::{STALLED_AFTER, SetHealth};
 pub use state::ReplicaSet;
 pub use status_draft::{ConditionDraft, StatusDraft, SummaryDraft};
 pub use sums::{FeedbackSums, ResourceSum, ValueSum};

@@ -1,14 +1,14 @@
-//! Clusters that several placements of a set select: they are one cluster each in its numbers.
+//! Corrects a set's totals so that a cluster selected by several placements counts once.
 
 use std::collections::HashMap;
 
-use super::counts::Share;
+use super::counts::Counts;
 
-/// By how much the sum over the placements counts too much. Empty for sets with one placement.
+/// The amount by which the sum of all placements overcounts. Empty for sets with one placement.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Overlap {
-    clusters: HashMap<String, Share>,
-    pub(super) total: Share,
+    clusters: HashMap<String, Counts>,
+    pub(super) total: Counts,
 }
 
 impl Overlap {
@@ -16,11 +16,11 @@ impl Overlap {
         *self = Self::default();
     }
 
-    pub(super) fn set(&mut self, cluster: &str, excess: Share) {
+    pub(super) fn set(&mut self, cluster: &str, excess: Counts) {
         if let Some(before) = self.clusters.remove(cluster) {
             self.total.subtract(before);
         }
-        if excess != Share::default() {
+        if excess != Counts::default() {
             self.total.add(excess);
             self.clusters.insert(cluster.to_owned(), excess);
         }

@@ -1,4 +1,4 @@
-//! What is wrong in the clusters of a set: which one is named, and what it says.
+//! Tracks the problems of a set's works, so that its status can name an example of each kind.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -6,23 +6,23 @@ use std::sync::Arc;
 
 use super::work_key::WorkKey;
 
-/// Longest text that is kept of a work, in bytes: a cause with the name of its object fits, and a
-/// set whose 10,000 clusters all fail keeps less than 3 MB of texts. The whole text is in the work.
-pub const MAX_TROUBLE_BYTES: usize = 256;
+/// Maximum length of a problem message, in bytes. It fits a cause and an object name, and keeps
+/// 10,000 failing clusters under 3 MB. The work has the full message.
+pub const MAX_PROBLEM_BYTES: usize = 256;
 
-/// What is wrong with a work, the worst first.
+/// The kind of a work's problem, ordered worst first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum TroubleKind {
-    /// Its agent could not apply it.
+pub enum ProblemKind {
+    /// The agent failed to apply the work.
     Failed,
-    /// A condition rule says that it is degraded.
+    /// A condition rule marked the work as degraded.
     Degraded,
-    /// It is applied, and an object of it is not there.
+    /// The work is applied, but one of its objects is missing.
     NotAvailable,
 }
 
-/// `failed`, `degraded`, `not available`
-impl fmt::Display for TroubleKind {
+/// Formats as `failed`, `degraded` or `not available`.
+impl fmt::Display for ProblemKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Failed => "failed",
@@ -32,20 +32,20 @@ impl fmt::Display for TroubleKind {
     }
 }
 
-/// Why a work is not as it should be.
+/// The reason a work is unhealthy.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Trouble {
-    /// What is wrong.
-    pub kind: TroubleKind,
-    /// Reason of the condition that says so.
+pub struct WorkProblem {
+    /// The kind of problem.
+    pub kind: ProblemKind,
+    /// Reason of the condition that reports it.
     pub reason: Box<str>,
-    /// Its message in one line, at most [`MAX_TROUBLE_BYTES`] long.
+    /// The condition's message on one line, at most [`MAX_PROBLEM_BYTES`] long.
     pub text: Box<str>,
 }
 
-impl Trouble {
-    /// Keeps the part of a condition that is reported.
-    pub fn new(kind: TroubleKind, reason: &str, message: &str) -> Self {
+impl WorkProblem {
+    /// Creates a problem from a condition's reason and message.
+    pub fn new(kind: ProblemKind, reason: &str, message: &str) -> Self {
         Self {
             kind,
             reason: reason.into(),
@@ -54,8 +54,8 @@ impl Trouble {
     }
 }
 
-/// A text that can be a part of a message: in one line, without the `; ` that parts the message,
-/// and not too long.
+/// Prepares text for embedding in a status message: joins lines, replaces the `; ` separator and
+/// limits the length.
 pub(super) fn one_line(text: &str) -> String {
     let mut line = String::new();
     for word in text.split_whitespace() {
@@ -63,60 +63,61 @@ pub(super) fn one_line(text: &str) -> String {
             line.push(' ');
         }
         line.push_str(word);
-        if line.len() > MAX_TROUBLE_BYTES {
+        if line.len() > MAX_PROBLEM_BYTES {
             break;
         }
     }
     let mut line = line.replace("; ", ", ");
-    if line.len() > MAX_TROUBLE_BYTES {
-        let dots = '…';
-        let mut end = MAX_TROUBLE_BYTES - dots.len_utf8();
+    if line.len() > MAX_PROBLEM_BYTES {
+        let ellipsis = '…';
+        let mut end = MAX_PROBLEM_BYTES - ellipsis.len_utf8();
         while !line.is_char_boundary(end) {
             end -= 1;
         }
         line.truncate(end);
-        line.push(dots);
+        line.push(ellipsis);
     }
     line
 }
 
-/// The works of a set with which something is wrong. Each counts in the numbers of the set.
+/// The problems of a set's counted works, ordered by kind and cluster.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Troubles {
-    works: BTreeMap<(TroubleKind, WorkKey), Arc<Trouble>>,
+pub(super) struct ProblemIndex {
+    works: BTreeMap<(ProblemKind, WorkKey), Arc<WorkProblem>>,
 }
 
-impl Troubles {
+impl ProblemIndex {
     pub(super) fn clear(&mut self) {
         self.works.clear();
     }
 
-    /// Puts what is wrong with a work now in the place of what was.
+    /// Replaces a work's problem.
     pub(super) fn replace(
         &mut self,
         key: &WorkKey,
-        before: Option<&Arc<Trouble>>,
-        now: Option<&Arc<Trouble>>,
+        before: Option<&Arc<WorkProblem>>,
+        after: Option<&Arc<WorkProblem>>,
     ) {
-        if before == now {
+        if before == after {
             return;
         }
         if let Some(before) = before {
             self.works.remove(&(before.kind, key.clone()));
         }
-        if let Some(now) = now {
-            self.works.insert((now.kind, key.clone()), Arc::clone(now));
+        if let Some(after) = after {
+            self.works
+                .insert((after.kind, key.clone()), Arc::clone(after));
         }
     }
 
-    /// The first cluster of a kind of trouble, and what is wrong there.
-    pub(super) fn first(&self, kind: TroubleKind) -> Option<(&str, &Trouble)> {
-        let none = WorkKey {
+    /// Returns the first cluster with this kind of problem, and the problem.
+    pub(super) fn first(&self, kind: ProblemKind) -> Option<(&str, &WorkProblem)> {
+        let lowest = WorkKey {
             cluster: String::new(),
             name: String::new(),
         };
-        let (found, trouble) = self.works.range((kind, none)..).next()?;
-        (found.0 == kind).then_some((&*found.1.cluster, &**trouble))
+        let (found, problem) = self.works.range((kind, lowest)..).next()?;
+        (found.0 == kind).then_some((&*found.1.cluster, &**problem))
     }
 }
 
@@ -125,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_text_is_one_line_of_bounded_length_that_does_not_look_like_two_parts() {
+    fn messages_become_one_bounded_line_without_separators() {
         assert_eq!(
             one_line("a\n  b; timed out in 5\tc"),
             "a b, timed out in 5 c"
@@ -133,15 +134,15 @@ mod tests {
         for long in ["x".repeat(100_000), "ä; ".repeat(100_000), "a ".repeat(500)] {
             let line = one_line(&long);
             assert!(
-                line.len() <= MAX_TROUBLE_BYTES && line.ends_with('…'),
+                line.len() <= MAX_PROBLEM_BYTES && line.ends_with('…'),
                 "{line}"
             );
             assert!(
-                line.len() > MAX_TROUBLE_BYTES - 8 && !line.contains("; "),
+                line.len() > MAX_PROBLEM_BYTES - 8 && !line.contains("; "),
                 "{line}"
             );
         }
-        let fits = "x".repeat(MAX_TROUBLE_BYTES);
+        let fits = "x".repeat(MAX_PROBLEM_BYTES);
         assert_eq!(one_line(&fits), fits);
     }
 
@@ -151,24 +152,24 @@ mod tests {
             cluster: cluster.to_owned(),
             name: "w".to_owned(),
         };
-        let trouble = |kind, text| Some(Arc::new(Trouble::new(kind, "R", text)));
-        let mut troubles = Troubles::default();
-        let failed = trouble(TroubleKind::Failed, "no such type");
-        troubles.replace(&key("c2"), None, failed.as_ref());
-        troubles.replace(&key("c1"), None, failed.as_ref());
-        let degraded = trouble(TroubleKind::Degraded, "slow");
-        troubles.replace(&key("c0"), None, degraded.as_ref());
-        let first = |troubles: &Troubles, kind| {
-            let (cluster, trouble) = troubles.first(kind)?;
-            Some(format!("{cluster} {}", trouble.text))
+        let problem = |kind, text| Some(Arc::new(WorkProblem::new(kind, "R", text)));
+        let mut problems = ProblemIndex::default();
+        let failed = problem(ProblemKind::Failed, "no such type");
+        problems.replace(&key("c2"), None, failed.as_ref());
+        problems.replace(&key("c1"), None, failed.as_ref());
+        let degraded = problem(ProblemKind::Degraded, "slow");
+        problems.replace(&key("c0"), None, degraded.as_ref());
+        let first = |problems: &ProblemIndex, kind| {
+            let (cluster, problem) = problems.first(kind)?;
+            Some(format!("{cluster} {}", problem.text))
         };
         let text = Some("c1 no such type".to_owned());
-        assert_eq!(first(&troubles, TroubleKind::Failed), text);
+        assert_eq!(first(&problems, ProblemKind::Failed), text);
         let text = Some("c0 slow".to_owned());
-        assert_eq!(first(&troubles, TroubleKind::Degraded), text);
-        assert_eq!(first(&troubles, TroubleKind::NotAvailable), None);
-        troubles.replace(&key("c1"), failed.as_ref(), degraded.as_ref());
-        troubles.replace(&key("c2"), failed.as_ref(), None);
-        assert_eq!(first(&troubles, TroubleKind::Failed), None);
+        assert_eq!(first(&problems, ProblemKind::Degraded), text);
+        assert_eq!(first(&problems, ProblemKind::NotAvailable), None);
+        problems.replace(&key("c1"), failed.as_ref(), degraded.as_ref());
+        problems.replace(&key("c2"), failed.as_ref(), None);
+        assert_eq!(first(&problems, ProblemKind::Failed), None);
     }
 }

@@ -1,4 +1,4 @@
-//! How far a rollout is, read off the set: what somebody without the hub's memory can know.
+//! Derives rollout progress from the ManifestWorkReplicaSet alone, for clients outside the hub.
 
 use std::fmt::Write as _;
 
@@ -10,27 +10,27 @@ use muster_api::{conditions, constants as names};
 
 use crate::rollout::Strategy;
 
-/// How a rollout stands.
+/// The overall progress of a rollout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Progress {
-    /// The hub has not told about this generation of the set.
+    /// The hub has not processed this generation yet.
     Unseen,
-    /// Something is still to come, or somebody paused it.
+    /// The rollout is in progress or paused.
     UnderWay,
-    /// Every cluster is there.
+    /// Every cluster is ready.
     Ready,
-    /// Clusters failed, and nothing will change by itself.
+    /// Clusters failed, and no further progress is expected.
     Failed,
 }
 
 impl Progress {
-    /// Reads how the rollout of a set stands.
+    /// Derives the progress from a set's status.
     ///
-    /// A cluster that failed and has a deadline is under way until that is over; without one it
-    /// counts as failed for good once no other cluster is under way.
-    pub fn of(set: &ManifestWorkReplicaSet) -> Self {
-        let none = ManifestWorkReplicaSetStatus::default();
-        let status = set.status.as_ref().unwrap_or(&none);
+    /// A failed cluster counts as in progress until its deadline. Without a deadline, the failure
+    /// is final once no other cluster is in progress.
+    pub fn from_set(set: &ManifestWorkReplicaSet) -> Self {
+        let empty = ManifestWorkReplicaSetStatus::default();
+        let status = set.status.as_ref().unwrap_or(&empty);
         let find = |kind| {
             let found = conditions::find(&status.conditions, kind)?;
             (found.observed_generation == set.metadata.generation).then_some(found)
@@ -43,7 +43,9 @@ impl Progress {
         };
         if ready.status == conditions::TRUE {
             Self::Ready
-        } else if status.phase == Some(ReplicaSetPhase::Failed) && rests(set, status, progressing) {
+        } else if status.phase == Some(ReplicaSetPhase::Failed)
+            && is_settled(set, status, progressing)
+        {
             Self::Failed
         } else {
             Self::UnderWay
@@ -51,20 +53,20 @@ impl Progress {
     }
 }
 
-/// Whether nothing will change by itself in a set that has failed clusters.
-fn rests(
+/// Returns whether a set with failed clusters is expected to make no further progress.
+fn is_settled(
     set: &ManifestWorkReplicaSet,
     status: &ManifestWorkReplicaSetStatus,
     progressing: &Condition,
 ) -> bool {
-    let says = |text: &str| progressing.message.starts_with(text);
+    let starts_with = |text: &str| progressing.message.starts_with(text);
     let paused = progressing.reason == names::REASON_PAUSED;
-    // The texts are those of `obstacles`; a test holds both together.
-    if paused && says("Rollout is stopped") {
+    // These messages come from `rollout_summary`. The tests below keep the two in sync.
+    if paused && starts_with("Rollout is stopped") {
         return true;
     }
-    if paused && says("Rollout is paused to wait") {
-        return false; // the end of a soak or of a deadline
+    if paused && starts_with("Rollout is paused to wait") {
+        return false; // a soak time or deadline is pending
     }
     let counts = &status.summary;
     let expected = if paused {
@@ -72,9 +74,9 @@ fn rests(
     } else {
         counts.desired_total.max(counts.updated)
     };
-    let over = progressing.reason == names::REASON_CLUSTERS_FAILED;
+    let finished = progressing.reason == names::REASON_CLUSTERS_FAILED;
     // Wait for works that are not applied, unless they timed out and the rollout has halted.
-    let halted = paused || over;
+    let halted = paused || finished;
     let overdue = if halted {
         timed_out(&status.message)
     } else {
@@ -84,22 +86,22 @@ fn rests(
         return false;
     }
     // Trust the hub: in the counts, a cluster that finished and then went offline looks unfinished.
-    if over {
+    if finished {
         return true;
     }
-    let may_get_there = set.spec.placement_refs.iter().any(|reference| {
+    let has_deadline = set.spec.placement_refs.iter().any(|reference| {
         let strategy = Strategy::read(&reference.rollout_strategy);
         strategy.is_ok_and(|strategy| strategy.has_deadline())
     });
-    let given_up = if may_get_there {
+    let final_failures = if has_deadline {
         timed_out(&status.message)
     } else {
         counts.degraded
     };
-    counts.updated - counts.available <= given_up
+    counts.updated - counts.available <= final_failures
 }
 
-/// How many clusters a message says to have timed out.
+/// Parses the number of timed-out clusters from a status message.
 fn timed_out(message: &str) -> i64 {
     let mut parts = message.split("; ");
     let number = parts.find_map(|part| part.strip_prefix("timed out in "));
@@ -107,7 +109,7 @@ fn timed_out(message: &str) -> i64 {
     number.unwrap_or(0)
 }
 
-/// One line for people on where the rollout of a set stands.
+/// Returns a one-line summary of a set's rollout.
 pub fn progress_line(set: &ManifestWorkReplicaSet) -> String {
     let meta = &set.metadata;
     let mut line = format!(
@@ -115,15 +117,15 @@ pub fn progress_line(set: &ManifestWorkReplicaSet) -> String {
         meta.namespace.as_deref().unwrap_or_default(),
         meta.name.as_deref().unwrap_or_default()
     );
-    let progress = Progress::of(set);
+    let progress = Progress::from_set(set);
     if progress == Progress::Unseen {
         let generation = meta.generation.unwrap_or_default();
-        // A String never fails.
+        // Writing to a String cannot fail.
         let _ = write!(line, "waiting for the hub to see generation {generation}");
         return line;
     }
-    let none = ManifestWorkReplicaSetStatus::default();
-    let status = set.status.as_ref().unwrap_or(&none);
+    let empty = ManifestWorkReplicaSetStatus::default();
+    let status = set.status.as_ref().unwrap_or(&empty);
     let counts = &status.summary;
     let (available, desired) = (counts.available, counts.desired_total);
     line.push_str(match progress {
@@ -136,9 +138,9 @@ pub fn progress_line(set: &ManifestWorkReplicaSet) -> String {
         "{} of {desired} clusters updated, {available} available",
         counts.updated
     );
-    // What the message says beyond these numbers.
-    let same = format!("ManifestWorks available in {available}/{desired} clusters");
-    match status.message.strip_prefix(&same) {
+    // Append the status message without repeating the counts.
+    let prefix = format!("ManifestWorks available in {available}/{desired} clusters");
+    match status.message.strip_prefix(&prefix) {
         Some(rest) => line.push_str(rest),
         None if status.message.is_empty() => {}
         None => {
@@ -164,7 +166,7 @@ mod tests {
 
     const HASH: [u8; 32] = [1; 32];
 
-    /// A set over `c1`, `c2`, …, as the hub has it.
+    /// The hub's state for one set, with a manual clock.
     struct Hub {
         set: ReplicaSet,
         strategy: Value,
@@ -191,8 +193,8 @@ mod tests {
             Self { set, strategy, now }
         }
 
-        /// Conditions by letter, as in [`work`].
-        fn says(&mut self, cluster: &str, letters: &str) {
+        /// Reports conditions for a cluster, using the letters of [`work`].
+        fn report(&mut self, cluster: &str, letters: &str) {
             let mut facts = work(HASH, letters);
             let conditions = &mut facts.conditions;
             let rules = [&mut conditions.progressing, &mut conditions.degraded];
@@ -203,13 +205,13 @@ mod tests {
             self.set.take_actions(100);
         }
 
-        fn after(&mut self, seconds: i64) {
+        fn advance(&mut self, seconds: i64) {
             self.now += SignedDuration::from_secs(seconds);
             self.set.tick(self.now);
             self.set.take_actions(100);
         }
 
-        /// The object that users see.
+        /// Returns the object that users see.
         fn object(&self) -> ManifestWorkReplicaSet {
             let draft = self.set.status();
             let mut set: ManifestWorkReplicaSet = serde_json::from_value(json!({
@@ -254,10 +256,10 @@ mod tests {
         }
 
         #[track_caller]
-        fn is(&self, progress: Progress, line: &str) {
+        fn assert_progress(&self, progress: Progress, line: &str) {
             let object = self.object();
             assert_eq!(progress_line(&object), format!("mwrs default/web: {line}"));
-            assert_eq!(Progress::of(&object), progress);
+            assert_eq!(Progress::from_set(&object), progress);
         }
     }
 
@@ -266,24 +268,24 @@ mod tests {
     }
 
     #[test]
-    fn a_rollout_is_followed_to_its_end() {
+    fn progress_tracks_a_rollout_to_completion() {
         let mut hub = Hub::new(&["c1", "c2"], all());
         let mut unseen = hub.object();
         unseen.metadata.generation = Some(2);
-        assert_eq!(Progress::of(&unseen), Progress::Unseen);
+        assert_eq!(Progress::from_set(&unseen), Progress::Unseen);
         assert_eq!(
             progress_line(&unseen),
             "mwrs default/web: waiting for the hub to see generation 2"
         );
         unseen.status = None;
-        assert_eq!(Progress::of(&unseen), Progress::Unseen);
+        assert_eq!(Progress::from_set(&unseen), Progress::Unseen);
 
-        hub.is(Progress::UnderWay, "0 of 2 clusters updated, 0 available");
-        hub.says("c1", "AV");
-        hub.says("c2", "A");
-        hub.is(Progress::UnderWay, "2 of 2 clusters updated, 1 available");
-        hub.says("c2", "AV");
-        hub.is(
+        hub.assert_progress(Progress::UnderWay, "0 of 2 clusters updated, 0 available");
+        hub.report("c1", "AV");
+        hub.report("c2", "A");
+        hub.assert_progress(Progress::UnderWay, "2 of 2 clusters updated, 1 available");
+        hub.report("c2", "AV");
+        hub.assert_progress(
             Progress::Ready,
             "rolled out; 2 of 2 clusters updated, 2 available",
         );
@@ -292,85 +294,85 @@ mod tests {
     #[test]
     fn a_set_without_clusters_waits_for_them() {
         let mut hub = Hub::new(&[], all());
-        hub.is(
+        hub.assert_progress(
             Progress::UnderWay,
             "0 of 0 clusters updated, 0 available; no cluster is selected",
         );
         hub.set.set_placement("p", None);
-        hub.is(
+        hub.assert_progress(
             Progress::UnderWay,
             "0 of 0 clusters updated, 0 available; placement p does not exist",
         );
     }
 
     #[test]
-    fn a_cluster_that_failed_without_a_deadline_fails_the_set_when_no_other_is_under_way() {
+    fn failure_without_a_deadline_is_final_once_other_clusters_finish() {
         let mut hub = Hub::new(&["c1", "c2"], all());
-        hub.says("c1", "APD");
-        hub.is(
+        hub.report("c1", "APD");
+        hub.assert_progress(
             Progress::UnderWay,
             "1 of 2 clusters updated, 0 available, 1 degraded",
         );
-        hub.says("c2", "AP");
-        hub.is(
+        hub.report("c2", "AP");
+        hub.assert_progress(
             Progress::UnderWay,
             "2 of 2 clusters updated, 0 available, 1 degraded",
         );
-        hub.says("c2", "AVp");
-        hub.is(
+        hub.report("c2", "AVp");
+        hub.assert_progress(
             Progress::Failed,
             "failed; 2 of 2 clusters updated, 1 available, 1 degraded",
         );
-        hub.says("c1", "AVp");
-        hub.is(
+        hub.report("c1", "AVp");
+        hub.assert_progress(
             Progress::Ready,
             "rolled out; 2 of 2 clusters updated, 2 available",
         );
     }
 
     #[test]
-    fn a_deadline_decides_where_there_is_one() {
+    fn failure_is_not_final_before_the_deadline() {
         let strategy = json!({"type": "All", "all": {"progressDeadline": "30s"}});
         let mut hub = Hub::new(&["c1", "c2", "c3"], strategy);
-        hub.says("c1", "APD");
-        hub.says("c2", "AP");
-        hub.says("c3", "AVp");
-        hub.is(
+        hub.report("c1", "APD");
+        hub.report("c2", "AP");
+        hub.report("c3", "AVp");
+        hub.assert_progress(
             Progress::UnderWay,
             "3 of 3 clusters updated, 1 available, 1 degraded",
         );
-        hub.after(10);
-        hub.says("c2", "APD");
-        hub.after(20);
-        hub.is(
+        hub.advance(10);
+        hub.report("c2", "APD");
+        hub.advance(20);
+        hub.assert_progress(
             Progress::UnderWay,
             "3 of 3 clusters updated, 1 available, 2 degraded; timed out in 1, first c1",
         );
-        hub.after(10);
-        hub.is(
+        hub.advance(10);
+        hub.assert_progress(
             Progress::Failed,
             "failed; 3 of 3 clusters updated, 1 available, 2 degraded; timed out in 2, first c1",
         );
     }
 
     #[test]
-    fn a_rollout_that_is_stopped_has_failed_once_it_rests() {
+    fn a_stopped_rollout_fails_once_idle() {
         let progressive = json!({"maxConcurrency": 2});
         let strategy = json!({"type": "Progressive", "progressive": progressive});
         let mut hub = Hub::new(&["c1", "c2", "c3"], strategy);
-        hub.says("c1", "APD");
-        let why = "stopped: 1 cluster failed, first c1, and maxFailures allows 0";
-        hub.is(
+        hub.report("c1", "APD");
+        let reason = "stopped: 1 cluster failed, first c1, and maxFailures allows 0";
+        hub.assert_progress(
             Progress::UnderWay,
             &format!(
-                "1 of 3 clusters updated, 0 available, 1 degraded; {why}; 1 cluster waits, c2 is \
-                 under way since 1970-01-12T13:46:40Z"
+                "1 of 3 clusters updated, 0 available, 1 degraded; {reason}; 1 cluster waiting, c2 \
+                 has been in progress since 1970-01-12T13:46:40Z"
             ),
         );
-        hub.says("c2", "AVp");
-        hub.is(
+        hub.report("c2", "AVp");
+        hub.assert_progress(
             Progress::Failed,
-            &format!("failed; 2 of 3 clusters updated, 1 available, 1 degraded; {why}"),
+            &format!("failed; 2 of 3 clusters updated, 1 available, 1 degraded; {reason}"),
         );
     }
 
@@ -381,27 +383,31 @@ mod tests {
             let strategy = json!({"type": "All", "all": {"progressDeadline": "30s"}});
             let mut hub = Hub::new(&["c1", "c2"], strategy);
             if let Some(letters) = letters {
-                hub.says("c1", letters);
+                hub.report("c1", letters);
             }
-            hub.says("c2", "AVp");
-            hub.after(29);
+            hub.report("c2", "AVp");
+            hub.advance(29);
             assert_eq!(
-                Progress::of(&hub.object()),
+                Progress::from_set(&hub.object()),
                 Progress::UnderWay,
                 "{letters:?}"
             );
-            hub.after(1);
-            assert_eq!(Progress::of(&hub.object()), Progress::Failed, "{letters:?}");
+            hub.advance(1);
+            assert_eq!(
+                Progress::from_set(&hub.object()),
+                Progress::Failed,
+                "{letters:?}"
+            );
         }
     }
 
     #[test]
-    fn a_soak_is_no_end() {
+    fn a_soaking_rollout_is_still_in_progress() {
         let progressive = json!({"maxConcurrency": 1, "maxFailures": 1, "minSuccessTime": "1m"});
         let strategy = json!({"type": "Progressive", "progressive": progressive});
         let mut hub = Hub::new(&["c1", "c2"], strategy);
-        hub.says("c1", "AVp");
-        hub.is(
+        hub.report("c1", "AVp");
+        hub.assert_progress(
             Progress::UnderWay,
             "1 of 2 clusters updated, 1 available; paused until 1970-01-12T13:47:40Z, when c1 has \
              been healthy for minSuccessTime",
@@ -409,42 +415,42 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_applied_is_tried_again_so_it_is_no_end() {
+    fn an_apply_failure_is_not_final() {
         let mut hub = Hub::new(&["c1"], all());
-        hub.says("c1", "a");
-        hub.is(
+        hub.report("c1", "a");
+        hub.assert_progress(
             Progress::UnderWay,
             "1 of 1 clusters updated, 0 available, 1 failed; first failed c1: no such type",
         );
-        hub.says("c1", "AVp");
-        hub.is(
+        hub.report("c1", "AVp");
+        hub.assert_progress(
             Progress::Ready,
             "rolled out; 1 of 1 clusters updated, 1 available",
         );
     }
 
     #[test]
-    fn a_text_of_a_cluster_does_not_count_as_one_of_the_hub() {
+    fn cluster_errors_are_not_parsed_as_timeouts() {
         let message = "m, 1 failed; first failed c1: waited, timed out in 7, and more";
         assert_eq!(timed_out(message), 0);
         assert_eq!(timed_out("m; x; timed out in 3, first c1; y"), 3);
     }
 
     #[test]
-    fn a_pause_is_no_end_unless_clusters_have_failed() {
+    fn a_paused_rollout_is_in_progress_unless_clusters_failed() {
         let mut hub = Hub::new(&["c1", "c2"], all());
-        hub.says("c1", "AVp");
-        hub.says("c2", "AP");
+        hub.report("c1", "AVp");
+        hub.report("c2", "AP");
         hub.set.set_pause(Pause {
             all: true,
             ..Pause::default()
         });
-        hub.is(
+        hub.assert_progress(
             Progress::UnderWay,
             "2 of 2 clusters updated, 1 available; paused by annotation muster.dev/paused",
         );
-        hub.says("c2", "APD");
-        hub.is(
+        hub.report("c2", "APD");
+        hub.assert_progress(
             Progress::Failed,
             "failed; 2 of 2 clusters updated, 1 available, 1 degraded; paused by annotation \
              muster.dev/paused",
@@ -456,14 +462,22 @@ mod tests {
         for letters in ["AP", "APD", "a"] {
             let strategy = json!({"type": "All", "all": {"progressDeadline": "30s"}});
             let mut hub = Hub::new(&["c1", "c2"], strategy);
-            hub.says("c1", letters);
-            hub.says("c2", "AVp");
-            let away = BTreeMap::from([("c2".to_owned(), hub.now)]);
-            hub.set.set_away(Arc::new(away));
-            hub.after(29);
-            assert_eq!(Progress::of(&hub.object()), Progress::UnderWay, "{letters}");
-            hub.after(1);
-            assert_eq!(Progress::of(&hub.object()), Progress::Failed, "{letters}");
+            hub.report("c1", letters);
+            hub.report("c2", "AVp");
+            let offline = BTreeMap::from([("c2".to_owned(), hub.now)]);
+            hub.set.set_offline(Arc::new(offline));
+            hub.advance(29);
+            assert_eq!(
+                Progress::from_set(&hub.object()),
+                Progress::UnderWay,
+                "{letters}"
+            );
+            hub.advance(1);
+            assert_eq!(
+                Progress::from_set(&hub.object()),
+                Progress::Failed,
+                "{letters}"
+            );
         }
     }
 }

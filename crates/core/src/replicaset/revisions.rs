@@ -1,15 +1,14 @@
-//! Revisions of a replica set: the templates that its works were given, one ControllerRevision
-//! each, numbered as Kubernetes numbers those of Deployments.
+//! The revision history of a replica set. Each template that was rolled out is stored in a
+//! ControllerRevision, numbered like Deployment revisions.
 //!
-//! | The set's template | What becomes of its revision |
+//! | Current template | Action |
 //! |---|---|
-//! | is new | it gets one, with the next number |
-//! | is one it had before | the revision of then gets the next number; there are never two of one template |
-//! | is the newest | nothing, save that a changed cause is copied |
-//! | while the set is paused | nothing: no work has this template yet |
+//! | new | create a revision with the next number |
+//! | used before | give its existing revision the next number |
+//! | already the newest revision | update the change cause if it differs |
+//! | any, while the set is paused | none, because no work receives the template |
 //!
-//! Beside the newest one as many old ones are kept as the set asks for, those with the highest
-//! numbers.
+//! Older revisions are kept up to the set's history limit, newest first.
 
 use k8s_openapi::api::apps::v1::ControllerRevision;
 use muster_api::constants as names;
@@ -17,32 +16,32 @@ use serde_json::Value;
 
 use crate::apply::canonical_spec_hash;
 
-/// Old revisions that are kept where the set does not say how many; as with Deployments.
+/// Default number of old revisions to keep, as for Deployments.
 pub const DEFAULT_HISTORY_LIMIT: usize = 10;
 
-/// A template that works of a set were given.
+/// A stored template of a set.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Revision {
     /// Name of the ControllerRevision.
     pub name: String,
-    /// Its uid.
+    /// The UID.
     pub uid: String,
-    /// Its resource version.
+    /// The resource version.
     pub version: String,
-    /// Its number: the higher, the later works were given the template.
+    /// Revision number. Higher numbers were rolled out later.
     pub number: i64,
-    /// Hash of the template; `None` where the data is none.
+    /// Hash of the template, or `None` if the data is not a valid template.
     pub template: Option<[u8; 32]>,
-    /// Why the template was changed, as far as somebody said.
+    /// The change cause annotation, if any.
     pub cause: Option<String>,
 }
 
 impl Revision {
-    /// What a ControllerRevision says.
+    /// Extracts the relevant fields of a ControllerRevision.
     pub fn read(object: &ControllerRevision) -> Self {
         let meta = &object.metadata;
         let annotations = meta.annotations.as_ref();
-        let template = revised_template(object);
+        let template = stored_template(object);
         Self {
             name: meta.name.clone().unwrap_or_default(),
             uid: meta.uid.clone().unwrap_or_default(),
@@ -55,40 +54,41 @@ impl Revision {
         }
     }
 
-    fn is_of(&self, wanted: &Wanted<'_>) -> bool {
-        // The name says the same as the hash, and goes on to do so where another version of this
-        // program reads a template in another way.
-        self.name == wanted.name || self.template == Some(wanted.template)
+    fn matches(&self, desired: &DesiredHistory<'_>) -> bool {
+        // The name is derived from the hash. It still matches if another version of muster parses
+        // the stored template differently.
+        self.name == desired.name || self.template == Some(desired.template)
     }
 }
 
-/// The template in the data of a ControllerRevision.
-pub fn revised_template(object: &ControllerRevision) -> Option<&Value> {
+/// Returns the template stored in a ControllerRevision.
+pub fn stored_template(object: &ControllerRevision) -> Option<&Value> {
     object.data.0.pointer("/spec/manifestWorkTemplate")
 }
 
-/// Whether the object of this uid controls a ControllerRevision.
+/// Returns whether the ControllerRevision's controller has this UID.
 pub fn is_controlled_by(object: &ControllerRevision, uid: &str) -> bool {
     let owners = object.metadata.owner_references.iter().flatten();
     let mut controllers = owners.filter(|owner| owner.controller == Some(true));
     controllers.any(|owner| owner.uid == uid)
 }
 
-/// An annotation [`names::REVISION_HISTORY_LIMIT_ANNOTATION`] that is no number.
+/// An invalid value of [`names::REVISION_HISTORY_LIMIT_ANNOTATION`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "annotation {} is {found:?} and not a number of revisions: {DEFAULT_HISTORY_LIMIT} are kept",
+    "annotation {} has invalid value {found:?}, keeping {DEFAULT_HISTORY_LIMIT} revisions",
     names::REVISION_HISTORY_LIMIT_ANNOTATION
 )]
 pub struct HistoryLimitError {
     found: String,
 }
 
-/// How many old revisions are kept, by the annotation of the set.
+/// Parses the number of old revisions to keep from the set's annotation.
 ///
 /// # Errors
 ///
-/// A text that is no number; [`DEFAULT_HISTORY_LIMIT`] is then meant.
+/// Fails if the value is not a non-negative integer. Callers fall back to
+/// [`DEFAULT_HISTORY_LIMIT`].
 pub fn history_limit(annotation: Option<&str>) -> Result<usize, HistoryLimitError> {
     let Some(text) = annotation else {
         return Ok(DEFAULT_HISTORY_LIMIT);
@@ -100,85 +100,88 @@ pub fn history_limit(annotation: Option<&str>) -> Result<usize, HistoryLimitErro
     })
 }
 
-/// What the revisions of a set are to be.
+/// The desired state of a set's revision history.
 #[derive(Debug, Clone, Copy)]
-pub struct Wanted<'a> {
+pub struct DesiredHistory<'a> {
     /// Name of the current template's revision.
     pub name: &'a str,
     /// Hash of the current template.
     pub template: [u8; 32],
-    /// Why it was changed, if the set says so; if not, a revision keeps what it says.
+    /// The set's change cause. If `None`, the revision keeps its own.
     pub cause: Option<&'a str>,
-    /// Works are not given the template for now.
+    /// The set is paused, so the template is not being rolled out.
     pub paused: bool,
-    /// Old revisions that are kept.
+    /// Number of old revisions to keep.
     pub limit: usize,
 }
 
-/// A write of a revision.
+/// A write to a ControllerRevision.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RevisionWrite {
-    /// Make one of the current template.
+    /// Create a revision for the current template.
     Create {
-        /// Its name.
+        /// The name.
         name: String,
-        /// Its number.
+        /// The number.
         number: i64,
     },
-    /// Give one that exists its number, and the cause if there is one.
+    /// Update a revision's number, and its change cause if one is set.
     Update {
-        /// Its name.
+        /// The name.
         name: String,
-        /// Its resource version, that it must still have.
+        /// Resource version precondition.
         version: String,
-        /// Its number.
+        /// The number.
         number: i64,
     },
-    /// Delete one.
+    /// Delete a revision.
     Delete {
-        /// Its name.
+        /// The name.
         name: String,
-        /// Its uid, that it must still have.
+        /// UID precondition.
         uid: String,
     },
 }
 
-/// The writes after which the revisions are as wanted, in the order in which they are to be made:
-/// none is deleted before the current template has its own.
-pub fn plan_revisions(known: &[Revision], wanted: &Wanted<'_>) -> Vec<RevisionWrite> {
+/// Returns the writes that reconcile the history, in order. The current template's revision is
+/// written before any is deleted.
+pub fn plan_revisions(known: &[Revision], desired: &DesiredHistory<'_>) -> Vec<RevisionWrite> {
     let mut writes = Vec::new();
     let by_age = |revision: &&Revision| (revision.number, revision.name.clone());
     let current = known
         .iter()
-        .filter(|revision| revision.is_of(wanted))
+        .filter(|revision| revision.matches(desired))
         .max_by_key(by_age);
     let is_current = |revision: &Revision| current.is_some_and(|c| c.name == revision.name);
-    let (twins, mut old): (Vec<&Revision>, Vec<&Revision>) = known
+    let (duplicates, mut old): (Vec<&Revision>, Vec<&Revision>) = known
         .iter()
         .filter(|revision| !is_current(revision))
-        .partition(|revision| revision.is_of(wanted));
+        .partition(|revision| revision.matches(desired));
     old.sort_by_key(by_age);
-    let newest = twins.iter().chain(&old).map(|revision| revision.number);
+    let newest = duplicates
+        .iter()
+        .chain(&old)
+        .map(|revision| revision.number);
     let newest = newest.max().unwrap_or(0);
-    let mut kept = wanted.limit;
+    let mut kept = desired.limit;
     match current {
-        // The works still have what the newest one says.
-        None if wanted.paused => kept = kept.saturating_add(1),
+        // Keep one more: the works still run the newest revision.
+        None if desired.paused => kept = kept.saturating_add(1),
         None => writes.push(RevisionWrite::Create {
-            name: wanted.name.to_owned(),
+            name: desired.name.to_owned(),
             number: newest.saturating_add(1),
         }),
-        Some(_) if wanted.paused => {}
+        Some(_) if desired.paused => {}
         Some(current) => {
             let number = if current.number > newest {
                 current.number
             } else {
                 newest.saturating_add(1)
             };
-            let recaused = wanted
+            let cause_changed = desired
                 .cause
                 .is_some_and(|cause| current.cause.as_deref() != Some(cause));
-            if number != current.number || recaused {
+            if number != current.number || cause_changed {
                 writes.push(RevisionWrite::Update {
                     name: current.name.clone(),
                     version: current.version.clone(),
@@ -187,8 +190,8 @@ pub fn plan_revisions(known: &[Revision], wanted: &Wanted<'_>) -> Vec<RevisionWr
             }
         }
     }
-    let too_many = old.len().saturating_sub(kept);
-    let deleted = twins.iter().chain(&old[..too_many]);
+    let excess = old.len().saturating_sub(kept);
+    let deleted = duplicates.iter().chain(&old[..excess]);
     writes.extend(deleted.map(|revision| RevisionWrite::Delete {
         name: revision.name.clone(),
         uid: revision.uid.clone(),
@@ -196,30 +199,30 @@ pub fn plan_revisions(known: &[Revision], wanted: &Wanted<'_>) -> Vec<RevisionWr
     writes
 }
 
-/// What going back comes to.
+/// The outcome of planning a rollback.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Undo<'a> {
-    /// The set is to get the template of this revision.
+    /// Restore the template of this revision.
     To(&'a Revision),
-    /// The set has the template of this revision already.
+    /// The set already has the template of this revision.
     Already(&'a Revision),
 }
 
-/// Why a set cannot go back.
+/// The reason a set cannot be rolled back.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum UndoError {
-    /// There is none.
+    /// The set has no revisions.
     #[error("there are no revisions")]
     NoRevisions,
-    /// There is none but that of the template which the set has.
+    /// The only revision is the current one.
     #[error("there is only one revision, {0}, and it is the current one")]
     OnlyOne(i64),
-    /// There is none of that number.
-    #[error("revision {wanted} not found (there are {})", join(.existing))]
+    /// No revision has the requested number.
+    #[error("revision {desired} not found (available: {})", join(.existing))]
     NotFound {
-        /// The number asked for.
-        wanted: i64,
-        /// Numbers of those that there are.
+        /// The requested number.
+        desired: i64,
+        /// The numbers of the existing revisions.
         existing: Vec<i64>,
     },
 }
@@ -229,31 +232,31 @@ fn join(numbers: &[i64]) -> String {
     numbers.join(", ")
 }
 
-/// Where a set with the template of this hash goes back to: revision `to`, or else the newest one
-/// of another template.
+/// Picks the revision to roll back to: `to` if given, otherwise the newest one whose hash differs
+/// from `template`.
 ///
 /// # Errors
 ///
-/// There is no such revision.
+/// Fails if there is no such revision.
 pub fn undo<'a>(
     known: &'a [Revision],
     template: &[u8; 32],
     to: Option<i64>,
 ) -> Result<Undo<'a>, UndoError> {
     let readable = || known.iter().filter(|revision| revision.template.is_some());
-    let has = |revision: &Revision| revision.template.as_ref() == Some(template);
-    if let Some(wanted) = to {
+    let is_current = |revision: &Revision| revision.template.as_ref() == Some(template);
+    if let Some(desired) = to {
         let mut existing: Vec<i64> = readable().map(|revision| revision.number).collect();
         existing.sort_unstable();
-        let found = readable().find(|revision| revision.number == wanted);
+        let found = readable().find(|revision| revision.number == desired);
         return match found {
-            Some(revision) if has(revision) => Ok(Undo::Already(revision)),
+            Some(revision) if is_current(revision) => Ok(Undo::Already(revision)),
             Some(revision) => Ok(Undo::To(revision)),
             None if existing.is_empty() => Err(UndoError::NoRevisions),
-            None => Err(UndoError::NotFound { wanted, existing }),
+            None => Err(UndoError::NotFound { desired, existing }),
         };
     }
-    let before = readable().filter(|revision| !has(revision));
+    let before = readable().filter(|revision| !is_current(revision));
     if let Some(revision) = before.max_by_key(|revision| revision.number) {
         return Ok(Undo::To(revision));
     }
@@ -285,7 +288,7 @@ mod tests {
         }
     }
 
-    /// What a set with this template, ten old revisions and no cause wants.
+    /// Plans with the default history limit and no change cause.
     fn plan(known: &[Revision], template: u8) -> Vec<RevisionWrite> {
         plan_with(known, template, |_| ())
     }
@@ -293,18 +296,18 @@ mod tests {
     fn plan_with(
         known: &[Revision],
         template: u8,
-        change: impl FnOnce(&mut Wanted<'_>),
+        change: impl FnOnce(&mut DesiredHistory<'_>),
     ) -> Vec<RevisionWrite> {
         let name = name(template);
-        let mut wanted = Wanted {
+        let mut desired = DesiredHistory {
             name: &name,
             template: [template; 32],
             cause: None,
             paused: false,
             limit: DEFAULT_HISTORY_LIMIT,
         };
-        change(&mut wanted);
-        plan_revisions(known, &wanted)
+        change(&mut desired);
+        plan_revisions(known, &desired)
     }
 
     fn create(template: u8, number: i64) -> RevisionWrite {
@@ -335,16 +338,18 @@ mod tests {
     }
 
     #[test]
-    fn a_template_of_before_moves_its_revision() {
+    fn a_reused_template_renumbers_its_revision() {
         let known = [revision(1, 1), revision(2, 2), revision(3, 3)];
         assert_eq!(plan(&known, 1), [update(&known[0], 4)]);
     }
 
     #[test]
-    fn a_cause_is_copied_and_none_takes_none_away() {
+    fn the_change_cause_is_copied_but_never_cleared() {
         let mut known = [revision(1, 1), revision(2, 2)];
         let with = |known: &[Revision], cause| {
-            plan_with(known, 2, |wanted: &mut Wanted<'_>| wanted.cause = cause)
+            plan_with(known, 2, |desired: &mut DesiredHistory<'_>| {
+                desired.cause = cause;
+            })
         };
         assert_eq!(with(&known, Some("why")), [update(&known[1], 2)]);
         known[1].cause = Some("why".to_owned());
@@ -353,11 +358,11 @@ mod tests {
     }
 
     #[test]
-    fn old_ones_beyond_the_limit_go_and_the_current_one_never() {
+    fn pruning_respects_the_limit_and_keeps_the_current_revision() {
         let known: Vec<Revision> = (1..=4).map(|n| revision(n, n.into())).collect();
         let limited = |template, limit| {
-            plan_with(&known, template, |wanted: &mut Wanted<'_>| {
-                wanted.limit = limit;
+            plan_with(&known, template, |desired: &mut DesiredHistory<'_>| {
+                desired.limit = limit;
             })
         };
         assert_eq!(limited(4, 3), []);
@@ -375,11 +380,11 @@ mod tests {
     }
 
     #[test]
-    fn a_pause_records_nothing_and_keeps_what_the_works_have() {
+    fn a_paused_set_records_nothing_and_keeps_the_deployed_revision() {
         let known: Vec<Revision> = (1..=3).map(|n| revision(n, n.into())).collect();
         let paused = |template, limit| {
-            plan_with(&known, template, |wanted: &mut Wanted<'_>| {
-                (wanted.paused, wanted.limit, wanted.cause) = (true, limit, Some("why"));
+            plan_with(&known, template, |desired: &mut DesiredHistory<'_>| {
+                (desired.paused, desired.limit, desired.cause) = (true, limit, Some("why"));
             })
         };
         assert_eq!(paused(9, 10), []);
@@ -388,12 +393,12 @@ mod tests {
     }
 
     #[test]
-    fn a_twin_goes_and_a_revision_that_does_not_read_grows_old() {
-        let mut twin = revision(2, 1);
-        twin.name = "web-older-way-to-hash".to_owned();
-        let mut odd = revision(7, 9);
-        odd.template = None;
-        let known = [twin, revision(2, 3), odd];
+    fn duplicates_are_deleted_and_invalid_revisions_count_as_old() {
+        let mut duplicate = revision(2, 1);
+        duplicate.name = "web-older-way-to-hash".to_owned();
+        let mut invalid = revision(7, 9);
+        invalid.template = None;
+        let known = [duplicate, revision(2, 3), invalid];
         assert_eq!(
             plan(&known, 2),
             [
@@ -407,14 +412,14 @@ mod tests {
     }
 
     #[test]
-    fn the_highest_number_stays() {
+    fn revision_numbers_saturate() {
         let known = [revision(1, i64::MAX), revision(2, i64::MAX)];
         assert_eq!(plan(&known, 1), []);
         assert_eq!(plan(&known, 3), [create(3, i64::MAX)]);
     }
 
     #[test]
-    fn limits_are_numbers() {
+    fn the_history_limit_must_be_a_non_negative_integer() {
         assert_eq!(history_limit(None), Ok(10));
         assert_eq!(history_limit(Some(" 3 ")), Ok(3));
         assert_eq!(history_limit(Some("0")), Ok(0));
@@ -423,15 +428,15 @@ mod tests {
             assert_eq!(
                 error,
                 format!(
-                    "annotation muster.dev/revision-history-limit is {text:?} and not a number of \
-                     revisions: 10 are kept"
+                    "annotation muster.dev/revision-history-limit has invalid value {text:?}, \
+                     keeping 10 revisions"
                 )
             );
         }
     }
 
     #[test]
-    fn going_back_finds_the_newest_other_template() {
+    fn undo_picks_the_newest_different_template() {
         let known = [revision(1, 5), revision(2, 3), revision(3, 4)];
         assert_eq!(undo(&known, &[1; 32], None), Ok(Undo::To(&known[2])));
         // The hub has not seen the set's newest template yet.
@@ -444,7 +449,7 @@ mod tests {
         let missing = undo(&known, &[1; 32], Some(7)).unwrap_err();
         assert_eq!(
             missing.to_string(),
-            "revision 7 not found (there are 3, 4, 5)"
+            "revision 7 not found (available: 3, 4, 5)"
         );
         let only = undo(&known[..1], &[1; 32], None).unwrap_err();
         assert_eq!(
@@ -485,8 +490,8 @@ mod tests {
         assert_eq!(Revision::read(&object).template, None);
     }
 
-    /// What an API server makes of a write.
-    fn carry_out(known: &mut Vec<Revision>, write: &RevisionWrite, template: u8) {
+    /// Applies a write as the API server would.
+    fn apply_write(known: &mut Vec<Revision>, write: &RevisionWrite, template: u8) {
         match write {
             RevisionWrite::Create { name, number } => {
                 assert!(known.iter().all(|revision| revision.name != *name));
@@ -505,39 +510,39 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever templates a set is given: each has one revision at most, the current one has
-        /// the highest number, the old ones that stay are the latest, in their order, and nothing
-        /// is left to be written.
+        /// After any sequence of templates, each has at most one revision, the current one has the
+        /// highest number, the newest old ones remain in order, and no writes are pending.
         #[test]
         fn history_is_kept(
             steps in prop::collection::vec((0_u8..8, 0_usize..5, prop::bool::weighted(0.2)), 1..40),
         ) {
             let mut known: Vec<Revision> = Vec::new();
-            // Templates as works were given them, the latest last.
-            let mut given: Vec<u8> = Vec::new();
+            // Templates in rollout order, oldest first.
+            let mut rolled_out: Vec<u8> = Vec::new();
             for (template, limit, paused) in steps {
                 let plan = |known: &[Revision]| {
-                    plan_with(known, template, |wanted: &mut Wanted<'_>| {
-                        (wanted.limit, wanted.paused) = (limit, paused);
+                    plan_with(known, template, |desired: &mut DesiredHistory<'_>| {
+                        (desired.limit, desired.paused) = (limit, paused);
                     })
                 };
                 for write in plan(&known) {
-                    carry_out(&mut known, &write, template);
+                    apply_write(&mut known, &write, template);
                 }
                 prop_assert_eq!(plan(&known), []);
                 if !paused {
-                    given.retain(|other| *other != template);
-                    given.push(template);
+                    rolled_out.retain(|other| *other != template);
+                    rolled_out.push(template);
                 }
                 let is_current = |other: &u8| *other == template;
-                let (current, old): (Vec<u8>, Vec<u8>) = given.iter().partition(|o| is_current(o));
-                // While nothing of the template is known, the works have that of the last one.
+                let (current, old): (Vec<u8>, Vec<u8>) =
+                    rolled_out.iter().partition(|o| is_current(o));
+                // Until the template is recorded, the works still run the last revision.
                 let kept = limit + usize::from(current.is_empty());
                 let gone = &old[..old.len().saturating_sub(kept)];
-                given.retain(|other| !gone.contains(other));
+                rolled_out.retain(|other| !gone.contains(other));
                 known.sort_by_key(|revision| revision.number);
                 let left: Vec<u8> = known.iter().map(|r| r.template.unwrap()[0]).collect();
-                prop_assert_eq!(&left, &given);
+                prop_assert_eq!(&left, &rolled_out);
                 prop_assert!(known.windows(2).all(|pair| pair[0].number < pair[1].number));
             }
         }

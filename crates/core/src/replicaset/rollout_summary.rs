@@ -1,47 +1,47 @@
-//! What stands in the way of a rollout, in words.
+//! Describes the progress of a rollout and what blocks it.
 
 use jiff::Timestamp;
 use muster_api::constants as names;
 
 use super::ReplicaSet;
 use super::problems::one_line;
-use crate::rollout::{Rollout, Stopped, Tally, Turn};
+use crate::rollout::{Rollout, RolloutPhase, Stopped, Tally};
 
-/// How the rollout goes.
+/// Rollout progress across all placements of a set.
 #[derive(Default)]
-pub(super) struct Turns<'a> {
+pub(super) struct RolloutSummary<'a> {
     tally: Tally,
-    /// Somebody paused the whole set.
+    /// The whole set is paused.
     paused: bool,
-    /// The first cluster that is left out since somebody paused it.
+    /// The first cluster that is skipped because it is paused.
     held: Option<&'a str>,
     stopped: Option<Stopped<'a>>,
-    /// The first cluster that did not succeed in time.
+    /// The first cluster that timed out.
     timed_out: Option<&'a str>,
-    /// The cluster that has been under way longest, and since when.
-    longest: Option<(Timestamp, &'a str)>,
-    /// The next cluster that has been healthy for long enough, and when that will be.
-    proven: Option<(Timestamp, &'a str)>,
-    /// Clusters that were told to begin and could not apply the template.
-    refused: u32,
-    /// Time alone will change something.
-    wakes: bool,
+    /// The cluster that has been in flight longest, with the start of its phase.
+    oldest: Option<(Timestamp, &'a str)>,
+    /// End time and cluster of the next soak to finish.
+    soak_end: Option<(Timestamp, &'a str)>,
+    /// Number of started clusters that failed to apply the template.
+    stuck: u32,
+    /// A soak time or deadline is pending.
+    has_timer: bool,
 }
 
-/// `1 cluster`, `3 clusters`.
+/// Formats a count as `1 cluster` or `3 clusters`.
 fn clusters<N: std::fmt::Display + PartialEq + From<u8> + Copy>(number: N) -> String {
     let s = if number == N::from(1) { "" } else { "s" };
     format!("{number} cluster{s}")
 }
 
-impl Turns<'_> {
-    /// Nothing will happen by itself, save that a soak ends.
-    const fn rests(&self) -> bool {
+impl RolloutSummary<'_> {
+    /// Returns whether no cluster is in flight. Some may still be soaking.
+    const fn is_idle(&self) -> bool {
         self.tally.started + self.tally.progressing == 0
     }
 
-    /// Every cluster has answered, and nothing changes by itself.
-    pub(super) const fn is_over(&self) -> bool {
+    /// Returns whether every cluster has a result and no timer or pause is pending.
+    pub(super) const fn is_finished(&self) -> bool {
         let Tally {
             waiting,
             held,
@@ -49,34 +49,34 @@ impl Turns<'_> {
             progressing,
             ..
         } = self.tally;
-        waiting + held + started + progressing == self.refused && !self.wakes && !self.paused
+        waiting + held + started + progressing == self.stuck && !self.has_timer && !self.paused
     }
 
-    /// `, timed out in 2, first c1`; empty if no cluster has.
+    /// Returns a suffix such as `, timed out in 2, first c1`, or an empty string.
     pub(super) fn timed_out(&self) -> String {
         self.timed_out.map_or_else(String::new, |first| {
             format!(", timed out in {}, first {first}", self.tally.timed_out)
         })
     }
 
-    /// Over, and not well.
+    /// Returns whether the rollout stopped, or ended with timeouts.
     pub(super) const fn failed(&self) -> bool {
-        let over = self.rests() && self.tally.waiting == 0;
+        let over = self.is_idle() && self.tally.waiting == 0;
         self.stopped.is_some() || over && self.tally.timed_out > 0
     }
 
-    /// Why the rollout rests, if it does; `None` where it is only at its end.
-    pub(super) fn why_paused(&self) -> Option<String> {
+    /// Returns why the rollout is paused, or `None` if it is running or finished.
+    pub(super) fn pause_reason(&self) -> Option<String> {
         if self.paused {
             return Some(format!(
                 "Rollout is paused by annotation {}",
                 names::PAUSED_ANNOTATION
             ));
         }
-        if !self.rests() {
+        if !self.is_idle() {
             return None;
         }
-        if let Some(stopped) = self.why_stopped() {
+        if let Some(stopped) = self.stop_reason() {
             return Some(format!("Rollout is stopped: {stopped}"));
         }
         if self.tally.waiting > 0 {
@@ -89,13 +89,13 @@ impl Turns<'_> {
         ))
     }
 
-    /// The cluster that others wait for, which has to stay well for a while, and until when.
+    /// Returns the end time and cluster of the soak that blocks waiting clusters.
     fn soak(&self) -> Option<(Timestamp, &str)> {
-        let waits = self.tally.waiting > 0 && self.rests() && !self.paused;
-        self.proven.filter(|_| waits && self.stopped.is_none())
+        let waits = self.tally.waiting > 0 && self.is_idle() && !self.paused;
+        self.soak_end.filter(|_| waits && self.stopped.is_none())
     }
 
-    fn why_stopped(&self) -> Option<String> {
+    fn stop_reason(&self) -> Option<String> {
         let stopped = self.stopped.as_ref()?;
         let group = match stopped.group {
             Some(group) if group.name.is_empty() => format!(" in group {}", group.index),
@@ -110,9 +110,9 @@ impl Turns<'_> {
         ))
     }
 
-    /// What stands in the way, for the line that people read. Says since when, and not for how
-    /// long, so that it stays the same while nothing changes.
-    pub(super) fn obstacles(&self) -> Vec<String> {
+    /// Lists what blocks the rollout, for the status message. Uses timestamps rather than durations
+    /// so that the message stays stable.
+    pub(super) fn blockers(&self) -> Vec<String> {
         let mut all = Vec::new();
         if self.paused {
             all.push(format!("paused by annotation {}", names::PAUSED_ANNOTATION));
@@ -123,7 +123,7 @@ impl Turns<'_> {
                 clusters(self.tally.held)
             ));
         }
-        if let Some(stopped) = self.why_stopped() {
+        if let Some(stopped) = self.stop_reason() {
             all.push(format!("stopped: {stopped}"));
         } else if let Some(first) = self.timed_out {
             all.push(format!(
@@ -131,46 +131,41 @@ impl Turns<'_> {
                 self.tally.timed_out
             ));
         }
-        if let (Some((since, cluster)), true) = (self.longest, self.tally.waiting > 0) {
-            let since = second(since);
-            let wait = if self.tally.waiting == 1 {
-                "waits"
-            } else {
-                "wait"
-            };
+        if let (Some((since, cluster)), true) = (self.oldest, self.tally.waiting > 0) {
+            let since = format_time(since);
             all.push(format!(
-                "{} {wait}, {cluster} is under way since {since}",
+                "{} waiting, {cluster} has been in progress since {since}",
                 clusters(self.tally.waiting)
             ));
         }
         if let Some((until, cluster)) = self.soak() {
             all.push(format!(
                 "paused until {}, when {cluster} has been healthy for minSuccessTime",
-                second(until)
+                format_time(until)
             ));
         }
         all
     }
 }
 
-/// A time as messages have it: in whole seconds.
-pub(super) fn second(time: Timestamp) -> impl std::fmt::Display {
+/// Formats a timestamp in whole seconds.
+pub(super) fn format_time(time: Timestamp) -> impl std::fmt::Display {
     time.strftime("%Y-%m-%dT%H:%M:%SZ")
 }
 
 impl ReplicaSet {
-    /// Why no further cluster begins: more failed than may. `None` while they may.
-    pub fn why_stopped(&self) -> Option<String> {
-        self.turns().why_stopped()
+    /// Describes the failures that stopped the rollout, if it is stopped.
+    pub fn stop_reason(&self) -> Option<String> {
+        self.rollout_summary().stop_reason()
     }
 
-    /// What the deletion of this set waits for: how many works, and the first of them with what its
-    /// agent says of it. `None` once all are gone. Costs O(works).
+    /// Describes the works that block deletion of the set: their number, and the first one with its
+    /// reason. Returns `None` once all are gone. Costs O(works).
     pub fn deletion_waits_for(&self) -> Option<String> {
         let first = self.work_keys().min_by_key(|key| {
-            let says = self.work(key).is_some_and(|work| work.waits_for.is_some());
-            // The first that says why; else one whose agent is away, which is why.
-            (!says, !self.away.contains_key(&key.cluster), *key)
+            let has_reason = self.work(key).is_some_and(|work| work.waits_for.is_some());
+            // Prefer a work that reports a reason, then one whose agent is offline.
+            (!has_reason, !self.offline.contains_key(&key.cluster), *key)
         })?;
         let s = if self.works.len() == 1 { "" } else { "s" };
         let mut text = format!(
@@ -179,36 +174,36 @@ impl ReplicaSet {
             first.cluster,
             first.name
         );
-        let why = self.work(first).and_then(|work| work.waits_for.as_deref());
-        if let Some(why) = why {
-            text = format!("{text}: {}", one_line(why));
+        let reason = self.work(first).and_then(|work| work.waits_for.as_deref());
+        if let Some(reason) = reason {
+            text = format!("{text}: {}", one_line(reason));
         }
-        // The hub may have said so in the work already.
-        if let Some(since) = self.away.get(&first.cluster)
-            && !text.contains("is away since")
+        // The hub may already have added this to the work's condition.
+        if let Some(since) = self.offline.get(&first.cluster)
+            && !text.contains("has been offline since")
         {
-            let (cluster, since) = (&first.cluster, second(*since));
-            text = format!("{text}, the agent of {cluster} is away since {since}");
+            let (cluster, since) = (&first.cluster, format_time(*since));
+            text = format!("{text}, the agent of {cluster} has been offline since {since}");
         }
         Some(text)
     }
 
-    /// Costs O(placements + paused clusters).
-    pub(super) fn turns(&self) -> Turns<'_> {
+    /// Summarizes all rollouts. Costs O(placements + paused clusters).
+    pub(super) fn rollout_summary(&self) -> RolloutSummary<'_> {
         let rollouts = || self.placements.values().filter_map(|p| p.rollout());
         let held = self.pause.clusters.iter().map(String::as_str);
-        Turns {
+        RolloutSummary {
             tally: self.tally(),
             paused: self.pause.all,
             held: held
-                .filter(|cluster| self.turn(cluster) == Some(Turn::Held))
+                .filter(|cluster| self.phase_of(cluster) == Some(RolloutPhase::Held))
                 .min(),
             stopped: rollouts().find_map(Rollout::stopped),
             timed_out: rollouts().flat_map(Rollout::timed_out).next(),
-            longest: rollouts().filter_map(Rollout::longest_under_way).min(),
-            proven: rollouts().filter_map(Rollout::next_proven).min(),
-            refused: self.refused(),
-            wakes: self.wake_at().is_some(),
+            oldest: rollouts().filter_map(Rollout::oldest_in_flight).min(),
+            soak_end: rollouts().filter_map(Rollout::next_soak_end).min(),
+            stuck: self.stuck(),
+            has_timer: self.wake_at().is_some(),
         }
     }
 }

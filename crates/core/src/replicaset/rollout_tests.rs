@@ -1,4 +1,4 @@
-//! Stories of a rollout under a strategy, by a clock that the story sets.
+//! Tests rollout strategies with a manual clock.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,7 +16,7 @@ const V1: [u8; 32] = [1; 32];
 const V2: [u8; 32] = [2; 32];
 
 /// A set with a clock.
-struct Scene {
+struct Fixture {
     set: ReplicaSet,
     now: Timestamp,
 }
@@ -47,25 +47,27 @@ fn template(generation: i64, spec_hash: [u8; 32], placements: &[(&str, &Strategy
     }
 }
 
-impl Scene {
+impl Fixture {
     fn new(strategy: &Strategy, facts: Arc<PlacementFacts>) -> Self {
-        let mut scene = Self {
+        let mut fixture = Self {
             set: ReplicaSet::new("default", "web"),
             now: Timestamp::from_second(1_000_000).unwrap(),
         };
-        scene.set.tick(scene.now);
-        scene.set.set_template(template(1, V1, &[("p", strategy)]));
-        scene.set.set_placement("p", Some(facts));
-        scene
+        fixture.set.tick(fixture.now);
+        fixture
+            .set
+            .set_template(template(1, V1, &[("p", strategy)]));
+        fixture.set.set_placement("p", Some(facts));
+        fixture
     }
 
-    fn after(&mut self, seconds: i64) {
+    fn advance(&mut self, seconds: i64) {
         self.now += SignedDuration::from_secs(seconds);
         self.set.tick(self.now);
     }
 
-    /// The work of a cluster with `hash` and conditions, which became so now.
-    fn says(&mut self, cluster: &str, hash: [u8; 32], letters: &str) {
+    /// Reports a work with this hash, and conditions that transitioned just now.
+    fn report(&mut self, cluster: &str, hash: [u8; 32], letters: &str) {
         let mut facts = work(hash, letters);
         let conditions = &mut facts.conditions;
         let all = [
@@ -94,22 +96,21 @@ impl Scene {
     }
 }
 
-/// The four steps of the example in the design "Progressing and Ready conditions", with its soak;
-/// C069 and C070.
+/// The four-step example from the design "Progressing and Ready conditions", including its soak.
 #[test]
-fn the_steps_of_the_design_value_for_value() {
+fn status_matches_the_upstream_design_example() {
     let strategy = progressive(&json!({"maxConcurrency": 1, "minSuccessTime": "1m"}));
-    let mut scene = Scene::new(&strategy, selects(&["c1", "c2"]));
-    assert_eq!(scene.actions(), ["create c1"]);
-    scene.says("c1", V1, "AP");
-    let expect = |scene: &Scene, five: [&str; 5], phase, message: &str| {
-        assert_eq!(conditions(&scene.set), five);
-        let status = scene.set.status();
+    let mut fixture = Fixture::new(&strategy, selects(&["c1", "c2"]));
+    assert_eq!(fixture.actions(), ["create c1"]);
+    fixture.report("c1", V1, "AP");
+    let expect = |fixture: &Fixture, expected: [&str; 5], phase, message: &str| {
+        assert_eq!(conditions(&fixture.set), expected);
+        let status = fixture.set.status();
         assert_eq!((status.phase, &*status.message), (Some(phase), message));
     };
     let since = "1970-01-12T13:46:40Z";
     expect(
-        &scene,
+        &fixture,
         [
             "PlacementVerified=true AsExpected",
             "PlacementRolledOut=false Progressing",
@@ -119,12 +120,13 @@ fn the_steps_of_the_design_value_for_value() {
         ],
         ReplicaSetPhase::Progressing,
         &format!(
-            "ManifestWorks available in 0/2 clusters; 1 cluster waits, c1 is under way since {since}"
+            "ManifestWorks available in 0/2 clusters; 1 cluster waiting, c1 has been in \
+             progress since {since}"
         ),
     );
-    scene.says("c1", V1, "AVp");
+    fixture.report("c1", V1, "AVp");
     expect(
-        &scene,
+        &fixture,
         [
             "PlacementVerified=true AsExpected",
             "PlacementRolledOut=false Progressing",
@@ -137,16 +139,16 @@ fn the_steps_of_the_design_value_for_value() {
          been healthy for minSuccessTime",
     );
     assert_eq!(
-        scene.set.wake_at(),
-        Some(scene.now + SignedDuration::from_mins(1))
+        fixture.set.wake_at(),
+        Some(fixture.now + SignedDuration::from_mins(1))
     );
-    scene.after(59);
-    assert!(scene.actions().is_empty());
-    scene.after(1);
-    assert_eq!(scene.actions(), ["create c2"], "no event is needed");
-    scene.says("c2", V1, "AP");
+    fixture.advance(59);
+    assert!(fixture.actions().is_empty());
+    fixture.advance(1);
+    assert_eq!(fixture.actions(), ["create c2"], "no event is needed");
+    fixture.report("c2", V1, "AP");
     expect(
-        &scene,
+        &fixture,
         [
             "PlacementVerified=true AsExpected",
             "PlacementRolledOut=false Progressing",
@@ -157,9 +159,9 @@ fn the_steps_of_the_design_value_for_value() {
         ReplicaSetPhase::Progressing,
         "ManifestWorks available in 1/2 clusters",
     );
-    scene.says("c2", V1, "AVp");
+    fixture.report("c2", V1, "AVp");
     expect(
-        &scene,
+        &fixture,
         [
             "PlacementVerified=true AsExpected",
             "PlacementRolledOut=true Complete",
@@ -172,22 +174,24 @@ fn the_steps_of_the_design_value_for_value() {
     );
 }
 
-/// C055: conditions that do not turn with the template tell nothing of when a cluster got there.
+/// If a new template causes no transition, condition timestamps do not show when it succeeded.
 #[test]
 fn soak_counts_from_success_with_the_new_template() {
     let strategy = progressive(&json!({"maxConcurrency": 1, "minSuccessTime": "1m"}));
-    let mut scene = Scene::new(&strategy, selects(&["c1", "c2"]));
+    let mut fixture = Fixture::new(&strategy, selects(&["c1", "c2"]));
     for cluster in ["c1", "c2"] {
-        scene.says(cluster, V1, "AVp");
+        fixture.report(cluster, V1, "AVp");
     }
-    let old = scene.now;
-    scene.after(3_600);
-    scene.set.set_template(template(2, V2, &[("p", &strategy)]));
-    assert_eq!(scene.actions(), ["patch c1"]);
-    scene.after(5);
-    // Conditions of generation 1, with times of an hour ago.
+    let old = fixture.now;
+    fixture.advance(3_600);
+    fixture
+        .set
+        .set_template(template(2, V2, &[("p", &strategy)]));
+    assert_eq!(fixture.actions(), ["patch c1"]);
+    fixture.advance(5);
+    // The conditions last transitioned an hour ago.
     let mut facts = work(V2, "AVp");
-    facts.started = Some(scene.now - SignedDuration::from_secs(5));
+    facts.started = Some(fixture.now - SignedDuration::from_secs(5));
     for condition in [
         &mut facts.conditions.applied,
         &mut facts.conditions.available,
@@ -195,235 +199,242 @@ fn soak_counts_from_success_with_the_new_template() {
     ] {
         condition.as_mut().unwrap().transition = old;
     }
-    scene.set.set_work(key("c1"), facts.clone());
-    scene.after(59);
-    assert!(scene.actions().is_empty());
-    assert_eq!(scene.set.status().summary.available, 1);
-    scene.after(1);
-    assert_eq!(scene.actions(), ["patch c2"]);
+    fixture.set.set_work(key("c1"), facts.clone());
+    fixture.advance(59);
+    assert!(fixture.actions().is_empty());
+    assert_eq!(fixture.set.status().summary.available, 1);
+    fixture.advance(1);
+    assert_eq!(fixture.actions(), ["patch c2"]);
 
-    // A hub that starts anew knows only when the work was given the template.
-    let mut scene = Scene::new(&strategy, selects(&["c1", "c2"]));
-    scene.set.set_template(template(2, V2, &[("p", &strategy)]));
-    facts.started = Some(scene.now);
-    scene.set.set_work(key("c1"), facts);
-    scene.says("c2", V1, "AVp");
-    scene.after(59);
-    assert!(scene.actions().is_empty());
-    scene.after(1);
-    assert_eq!(scene.actions(), ["patch c2"]);
+    // After a restart, the hub only knows when the work received the template.
+    let mut fixture = Fixture::new(&strategy, selects(&["c1", "c2"]));
+    fixture
+        .set
+        .set_template(template(2, V2, &[("p", &strategy)]));
+    facts.started = Some(fixture.now);
+    fixture.set.set_work(key("c1"), facts);
+    fixture.report("c2", V1, "AVp");
+    fixture.advance(59);
+    assert!(fixture.actions().is_empty());
+    fixture.advance(1);
+    assert_eq!(fixture.actions(), ["patch c2"]);
 }
 
-/// C056, and a cluster that never answers: nothing has to happen for a deadline to end.
+/// A deadline expires without any work event.
 #[test]
-fn deadlines_end_by_themselves_also_where_no_agent_answers() {
+fn deadlines_expire_without_an_agent_response() {
     let strategy =
         progressive(&json!({"maxConcurrency": 1, "progressDeadline": "30s", "maxFailures": 2}));
-    let mut scene = Scene::new(&strategy, selects(&["c1", "c2", "c3"]));
-    assert_eq!(scene.actions(), ["create c1"]);
-    // Nobody applies it.
+    let mut fixture = Fixture::new(&strategy, selects(&["c1", "c2", "c3"]));
+    assert_eq!(fixture.actions(), ["create c1"]);
+    // No agent applies the work.
     let mut facts = work(V1, "");
-    facts.started = Some(scene.now);
-    scene.set.set_work(key("c1"), facts);
+    facts.started = Some(fixture.now);
+    fixture.set.set_work(key("c1"), facts);
     assert!(
-        scene.message().contains("c1 is under way since"),
+        fixture.message().contains("c1 has been in progress since"),
         "{}",
-        scene.message()
+        fixture.message()
     );
-    scene.after(30);
-    assert_eq!(scene.actions(), ["create c2"]);
-    // A work that cannot even be written has its time, too.
-    scene.after(30);
-    assert_eq!(scene.actions(), ["create c3"]);
+    fixture.advance(30);
+    assert_eq!(fixture.actions(), ["create c2"]);
+    // The deadline also applies to a work that was never written.
+    fixture.advance(30);
+    assert_eq!(fixture.actions(), ["create c3"]);
     assert!(
-        scene.message().contains("; timed out in 2, first c1"),
+        fixture.message().contains("; timed out in 2, first c1"),
         "{}",
-        scene.message()
+        fixture.message()
     );
-    // They get there late: no failures any more.
+    // Late successes clear the failures.
     for cluster in ["c1", "c2", "c3"] {
-        scene.says(cluster, V1, "AV");
+        fixture.report(cluster, V1, "AV");
     }
-    assert_eq!(scene.set.status().phase, Some(ReplicaSetPhase::Ready));
+    assert_eq!(fixture.set.status().phase, Some(ReplicaSetPhase::Ready));
 }
 
 #[test]
-fn too_many_failures_stop_a_rollout_and_say_so() {
+fn too_many_failures_stop_the_rollout_and_are_reported() {
     let strategy = progressive(&json!({"maxConcurrency": 2, "maxFailures": 1}));
-    let mut scene = Scene::new(&strategy, selects(&["c1", "c2", "c3", "c4"]));
-    assert_eq!(scene.actions(), ["create c1", "create c2"]);
-    scene.says("c1", V1, "APD");
-    scene.says("c2", V1, "APD");
-    assert!(scene.actions().is_empty());
-    let why = "2 clusters failed, first c1, and maxFailures allows 1";
+    let mut fixture = Fixture::new(&strategy, selects(&["c1", "c2", "c3", "c4"]));
+    assert_eq!(fixture.actions(), ["create c1", "create c2"]);
+    fixture.report("c1", V1, "APD");
+    fixture.report("c2", V1, "APD");
+    assert!(fixture.actions().is_empty());
+    let reason = "2 clusters failed, first c1, and maxFailures allows 1";
     assert_eq!(
-        scene.progressing(),
-        format!("Progressing=true Paused Rollout is stopped: {why}")
+        fixture.progressing(),
+        format!("Progressing=true Paused Rollout is stopped: {reason}")
     );
     assert_eq!(
-        scene.message(),
-        format!("ManifestWorks available in 0/4 clusters, 2 degraded; stopped: {why}")
+        fixture.message(),
+        format!("ManifestWorks available in 0/4 clusters, 2 degraded; stopped: {reason}")
     );
-    assert_eq!(scene.set.status().phase, Some(ReplicaSetPhase::Failed));
-    // It goes on when one of them gets better.
-    scene.says("c2", V1, "AVp");
-    assert_eq!(scene.actions(), ["create c3"]);
+    assert_eq!(fixture.set.status().phase, Some(ReplicaSetPhase::Failed));
+    // The rollout resumes when one cluster recovers.
+    fixture.report("c2", V1, "AVp");
+    assert_eq!(fixture.actions(), ["create c3"]);
 }
 
 #[test]
-fn what_timed_out_and_is_not_degraded_fails_the_set_at_its_end() {
+fn a_timeout_fails_the_set_without_degraded_clusters() {
     let strategy = strategy(json!({"type": "All", "all": {"progressDeadline": "30s"}}));
-    let mut scene = Scene::new(&strategy, selects(&["c1", "c2"]));
-    assert_eq!(scene.actions(), ["create c1", "create c2"]);
-    scene.says("c1", V1, "AVp");
-    scene.says("c2", V1, "AP");
-    assert_eq!(scene.set.status().phase, Some(ReplicaSetPhase::Progressing));
-    scene.after(30);
-    let status = scene.set.status();
+    let mut fixture = Fixture::new(&strategy, selects(&["c1", "c2"]));
+    assert_eq!(fixture.actions(), ["create c1", "create c2"]);
+    fixture.report("c1", V1, "AVp");
+    fixture.report("c2", V1, "AP");
+    assert_eq!(
+        fixture.set.status().phase,
+        Some(ReplicaSetPhase::Progressing)
+    );
+    fixture.advance(30);
+    let status = fixture.set.status();
     assert_eq!(status.phase, Some(ReplicaSetPhase::Failed));
     assert_eq!(
         status.message,
         "ManifestWorks available in 1/2 clusters; timed out in 1, first c2"
     );
-    scene.says("c2", V1, "AVp");
-    assert_eq!(scene.set.status().phase, Some(ReplicaSetPhase::Ready));
+    fixture.report("c2", V1, "AVp");
+    assert_eq!(fixture.set.status().phase, Some(ReplicaSetPhase::Ready));
 }
 
 #[test]
-fn groups_have_their_turn_by_index_and_gaps_do_not_matter() {
+fn groups_roll_out_in_index_order_despite_gaps() {
     let strategy = per_group(&json!({"mandatoryDecisionGroups": [{"groupName": "canary"}]}));
     let groups = in_groups(&[
         ("", "0", &["a1"]),
         ("", "4", &["b1"]),
         ("canary", "9", &["z1"]),
     ]);
-    let mut scene = Scene::new(&strategy, groups);
+    let mut fixture = Fixture::new(&strategy, groups);
     for cluster in ["z1", "a1", "b1"] {
-        assert_eq!(scene.actions(), [format!("create {cluster}")]);
-        scene.says(cluster, V1, "AV");
+        assert_eq!(fixture.actions(), [format!("create {cluster}")]);
+        fixture.report(cluster, V1, "AV");
     }
 }
 
-/// C066, and one that joins.
 #[test]
-fn clusters_come_and_go_in_the_middle() {
+fn clusters_can_join_and_leave_mid_rollout() {
     let strategy = progressive(&json!({"maxConcurrency": 1}));
-    let mut scene = Scene::new(&strategy, selects(&["c1", "c2", "c3"]));
-    assert_eq!(scene.actions(), ["create c1"]);
-    scene.says("c1", V1, "AV");
-    assert_eq!(scene.actions(), ["create c2"]);
-    scene.says("c2", V1, "AP");
-    scene
+    let mut fixture = Fixture::new(&strategy, selects(&["c1", "c2", "c3"]));
+    assert_eq!(fixture.actions(), ["create c1"]);
+    fixture.report("c1", V1, "AV");
+    assert_eq!(fixture.actions(), ["create c2"]);
+    fixture.report("c2", V1, "AP");
+    fixture
         .set
         .set_placement("p", Some(selects(&["c1", "c3", "c4"])));
     let name = key("c2").name;
     assert_eq!(
-        scene.actions(),
+        fixture.actions(),
         [format!("delete c2/{name}"), "create c3".to_owned()]
     );
-    assert_eq!(scene.set.status().summary.total, 1);
-    scene.says("c3", V1, "AV");
-    assert_eq!(scene.actions(), ["create c4"]);
+    assert_eq!(fixture.set.status().summary.total, 1);
+    fixture.report("c3", V1, "AV");
+    assert_eq!(fixture.actions(), ["create c4"]);
 }
 
 #[test]
-fn a_change_of_placements_keeps_who_was_told_to_begin() {
+fn started_clusters_survive_a_placement_change() {
     let strategy = progressive(&json!({"maxConcurrency": 1}));
-    let mut scene = Scene::new(&strategy, selects(&["c1", "c2"]));
-    assert_eq!(scene.actions(), ["create c1"]);
-    // Its work is not there yet.
-    scene
+    let mut fixture = Fixture::new(&strategy, selects(&["c1", "c2"]));
+    assert_eq!(fixture.actions(), ["create c1"]);
+    // The work of c1 does not exist yet.
+    fixture
         .set
         .set_placement("p", Some(selects(&["c0", "c1", "c2"])));
-    assert!(scene.actions().is_empty(), "c1 has the only place");
-    scene.says("c1", V1, "AV");
-    assert_eq!(scene.actions(), ["create c0"]);
+    assert!(fixture.actions().is_empty(), "c1 holds the only slot");
+    fixture.report("c1", V1, "AV");
+    assert_eq!(fixture.actions(), ["create c0"]);
 }
 
 #[test]
-fn a_work_that_somebody_changed_waits_for_its_turn() {
+fn modified_works_are_repaired_within_the_concurrency_limit() {
     let strategy = progressive(&json!({"maxConcurrency": 1}));
-    let mut scene = Scene::new(&strategy, selects(&["c1", "c2"]));
+    let mut fixture = Fixture::new(&strategy, selects(&["c1", "c2"]));
     for cluster in ["c1", "c2"] {
-        scene.says(cluster, V1, "AV");
+        fixture.report(cluster, V1, "AV");
     }
-    assert!(scene.actions().is_empty());
-    scene.says("c1", V2, "AV");
-    scene.says("c2", V2, "AV");
-    assert_eq!(scene.actions(), ["patch c1"]);
-    scene.says("c1", V1, "AV");
-    assert_eq!(scene.actions(), ["patch c2"]);
+    assert!(fixture.actions().is_empty());
+    fixture.report("c1", V2, "AV");
+    fixture.report("c2", V2, "AV");
+    assert_eq!(fixture.actions(), ["patch c1"]);
+    fixture.report("c1", V1, "AV");
+    assert_eq!(fixture.actions(), ["patch c2"]);
 }
 
 #[test]
-fn a_paused_set_writes_nothing_and_its_status_goes_on() {
+fn a_paused_set_writes_no_works_but_updates_its_status() {
     let strategy = Strategy::default();
-    let mut scene = Scene::new(&strategy, selects(&["c1", "c2"]));
-    scene.set.set_pause(Pause {
+    let mut fixture = Fixture::new(&strategy, selects(&["c1", "c2"]));
+    fixture.set.set_pause(Pause {
         all: true,
         ..Pause::default()
     });
-    assert!(scene.set.take_actions(9).is_empty());
-    let why = "paused by annotation muster.dev/paused";
+    assert!(fixture.set.take_actions(9).is_empty());
+    let reason = "paused by annotation muster.dev/paused";
     assert_eq!(
-        scene.progressing(),
-        format!("Progressing=true Paused Rollout is {why}")
+        fixture.progressing(),
+        format!("Progressing=true Paused Rollout is {reason}")
     );
-    scene.says("c1", V2, "AV");
-    assert!(scene.set.take_actions(9).is_empty(), "no repair either");
-    scene.set.set_placement("p", Some(selects(&["c2"])));
-    assert!(scene.set.take_actions(9).is_empty(), "no deletion either");
+    fixture.report("c1", V2, "AV");
+    assert!(fixture.set.take_actions(9).is_empty(), "no repair either");
+    fixture.set.set_placement("p", Some(selects(&["c2"])));
+    assert!(fixture.set.take_actions(9).is_empty(), "no deletion either");
     assert_eq!(
-        scene.message(),
-        format!("ManifestWorks available in 0/1 clusters; {why}")
+        fixture.message(),
+        format!("ManifestWorks available in 0/1 clusters; {reason}")
     );
-    scene.set.set_pause(Pause::default());
+    fixture.set.set_pause(Pause::default());
     let name = key("c1").name;
     assert_eq!(
-        scene.actions(),
+        fixture.actions(),
         [format!("delete c1/{name}"), "create c2".to_owned()]
     );
 }
 
 #[test]
-fn a_paused_cluster_is_left_out_and_stops_no_other() {
+fn a_paused_cluster_is_skipped_without_blocking_others() {
     let strategy = progressive(&json!({"maxConcurrency": 1}));
-    let mut scene = Scene::new(&strategy, selects(&["c1", "c2"]));
+    let mut fixture = Fixture::new(&strategy, selects(&["c1", "c2"]));
     let pause = Pause {
         clusters: ["c1".to_owned(), "elsewhere".to_owned()].into(),
         ..Pause::default()
     };
-    scene.set.set_pause(pause.clone());
-    assert_eq!(scene.actions(), ["create c2"]);
-    scene.says("c2", V1, "AV");
-    assert!(scene.actions().is_empty());
+    fixture.set.set_pause(pause.clone());
+    assert_eq!(fixture.actions(), ["create c2"]);
+    fixture.report("c2", V1, "AV");
+    assert!(fixture.actions().is_empty());
     assert_eq!(
-        scene.progressing(),
+        fixture.progressing(),
         "Progressing=true Paused Rollout is paused in 1 cluster, first c1"
     );
-    assert!(scene.message().ends_with("; paused in 1 cluster, first c1"));
-    assert_eq!(scene.set.status(), scene.set.recount());
-    // What was told to begin and is not written yet is held, too.
-    scene.set.set_pause(Pause::default());
-    assert_eq!(scene.set.take_actions(9).len(), 1);
-    scene.set.set_pause(pause);
-    scene.set.retry(&key("c1"));
-    assert!(scene.actions().is_empty());
-    scene.set.set_pause(Pause::default());
-    assert_eq!(scene.actions(), ["create c1"]);
+    assert!(
+        fixture
+            .message()
+            .ends_with("; paused in 1 cluster, first c1")
+    );
+    assert_eq!(fixture.set.status(), fixture.set.recount());
+    // A started cluster is also held if its work is not written yet.
+    fixture.set.set_pause(Pause::default());
+    assert_eq!(fixture.set.take_actions(9).len(), 1);
+    fixture.set.set_pause(pause);
+    fixture.set.retry(&key("c1"));
+    assert!(fixture.actions().is_empty());
+    fixture.set.set_pause(Pause::default());
+    assert_eq!(fixture.actions(), ["create c1"]);
 }
 
-/// 7.5: two placements share a cluster.
 #[test]
-fn the_first_placement_decides_about_a_cluster_that_two_select() {
+fn the_first_placement_schedules_a_shared_cluster() {
     let slow = progressive(&json!({"maxConcurrency": 1}));
-    let mut scene = Scene::new(&slow, selects(&["c1", "c2"]));
-    scene.set.set_template(template(
+    let mut fixture = Fixture::new(&slow, selects(&["c1", "c2"]));
+    fixture.set.set_template(template(
         2,
         V1,
         &[("p", &slow), ("q", &Strategy::default())],
     ));
-    scene.set.set_placement("q", Some(selects(&["c2", "c3"])));
+    fixture.set.set_placement("q", Some(selects(&["c2", "c3"])));
     let placements = |set: &mut ReplicaSet| -> Vec<String> {
         let taken = set.take_actions(9);
         let name = |action: &WorkAction| match action {
@@ -434,58 +445,57 @@ fn the_first_placement_decides_about_a_cluster_that_two_select() {
         };
         taken.iter().map(name).collect()
     };
-    // Not c2 by q, though q would let it: p has not.
-    assert_eq!(placements(&mut scene.set), ["c1 of p", "c3 of q"]);
-    scene.says("c1", V1, "AV");
+    // q would allow c2 to start, but p schedules it.
+    assert_eq!(placements(&mut fixture.set), ["c1 of p", "c3 of q"]);
+    fixture.report("c1", V1, "AV");
     assert_eq!(
-        placements(&mut scene.set),
+        placements(&mut fixture.set),
         ["c2 of p", "c2 of q"],
         "both at once"
     );
-    assert!(placements(&mut scene.set).is_empty(), "and no more");
+    assert!(placements(&mut fixture.set).is_empty(), "and no more");
 }
 
 #[test]
-fn a_strategy_that_does_not_read_touches_no_cluster_and_shows() {
+fn an_invalid_strategy_is_reported_and_starts_no_cluster() {
     let bad: RolloutStrategy = serde_json::from_value(
         json!({"type": "Progressive", "progressive": {"maxConcurrency": "abc"}}),
     )
     .unwrap();
     let good = Strategy::default();
-    let mut scene = Scene::new(&good, selects(&["c1"]));
+    let mut fixture = Fixture::new(&good, selects(&["c1"]));
     let mut next = template(2, V2, &[("p", &good), ("q", &good)]);
     next.placements[0].strategy = Strategy::read(&bad);
-    scene.set.set_template(next);
-    scene.set.set_placement("q", Some(selects(&["c2"])));
+    fixture.set.set_template(next);
+    fixture.set.set_placement("q", Some(selects(&["c2"])));
     assert_eq!(
-        scene.actions(),
+        fixture.actions(),
         ["create c2"],
-        "the other placement goes on"
+        "the other placement continues"
     );
-    let why = "placement p: rolloutStrategy.progressive.maxConcurrency: 'abc' is an invalid \
+    let reason = "placement p: rolloutStrategy.progressive.maxConcurrency: 'abc' is an invalid \
                maximum threshold value: string is not a percentage";
     assert_eq!(
-        conditions(&scene.set)[0],
-        format!("PlacementVerified=false NotAsExpected {why}")
+        conditions(&fixture.set)[0],
+        format!("PlacementVerified=false NotAsExpected {reason}")
     );
-    assert!(scene.message().ends_with(why), "{}", scene.message());
+    assert!(fixture.message().ends_with(reason), "{}", fixture.message());
 }
 
 #[test]
-fn a_group_index_that_does_not_read_stops_only_who_goes_by_groups() {
+fn an_invalid_group_index_only_blocks_group_strategies() {
     let facts = in_groups(&[("", "0", &["c1"]), ("", "x", &["c2"])]);
-    let mut scene = Scene::new(&Strategy::default(), Arc::clone(&facts));
-    assert_eq!(scene.actions(), ["create c1", "create c2"]);
-    let mut scene = Scene::new(&per_group(&json!({})), facts);
-    assert!(scene.actions().is_empty());
-    let why = "placement p: PlacementDecision p-decision-x: label \
+    let mut fixture = Fixture::new(&Strategy::default(), Arc::clone(&facts));
+    assert_eq!(fixture.actions(), ["create c1", "create c2"]);
+    let mut fixture = Fixture::new(&per_group(&json!({})), facts);
+    assert!(fixture.actions().is_empty());
+    let reason = "placement p: PlacementDecision p-decision-x: label \
                cluster.open-cluster-management.io/decision-group-index: incorrect group index \"x\"";
-    assert!(scene.message().ends_with(why), "{}", scene.message());
+    assert!(fixture.message().ends_with(reason), "{}", fixture.message());
 }
 
-/// C054: what was said of an earlier generation decides nothing.
 #[test]
-fn conditions_of_an_earlier_generation_are_no_success() {
+fn stale_conditions_do_not_count_as_success() {
     let strategy = progressive(&json!({"maxConcurrency": 1}));
     // Observed generations of Applied, Progressing and Degraded; the work has generation 2.
     for (applied, progressing, degraded, next) in [
@@ -495,8 +505,8 @@ fn conditions_of_an_earlier_generation_are_no_success() {
         (2, 2, None, true),
         (2, 2, Some(2), true),
     ] {
-        let mut scene = Scene::new(&strategy, selects(&["c1", "c2"]));
-        assert_eq!(scene.actions(), ["create c1"]);
+        let mut fixture = Fixture::new(&strategy, selects(&["c1", "c2"]));
+        assert_eq!(fixture.actions(), ["create c1"]);
         let mut facts = work(V1, "Ap");
         facts.generation = 2;
         let conditions = &mut facts.conditions;
@@ -510,22 +520,23 @@ fn conditions_of_an_earlier_generation_are_no_success() {
             observed_generation: Some(observed),
             transition: Timestamp::UNIX_EPOCH,
         });
-        scene.set.set_work(key("c1"), facts);
-        let begun = scene.actions() == ["create c2"];
-        assert_eq!(begun, next, "{applied} {progressing} {degraded:?}");
+        fixture.set.set_work(key("c1"), facts);
+        let started = fixture.actions() == ["create c2"];
+        assert_eq!(started, next, "{applied} {progressing} {degraded:?}");
     }
 }
 
-/// C057 and C060: the error shows, and no cluster is touched.
 #[test]
 fn numbers_and_deadlines_are_read_as_documented() {
-    let begins = |concurrency: serde_json::Value, clusters: usize| -> Result<usize, String> {
+    let count_started = |concurrency: serde_json::Value,
+                         clusters: usize|
+     -> Result<usize, String> {
         let body = json!({"type": "Progressive", "progressive": {"maxConcurrency": concurrency}});
         let strategy: RolloutStrategy = serde_json::from_value(body).map_err(|e| e.to_string())?;
         let strategy = Strategy::read(&strategy).map_err(|error| error.to_string())?;
         let names: Vec<String> = (0..clusters).map(|n| format!("c{n}")).collect();
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
-        Ok(Scene::new(&strategy, selects(&names)).actions().len())
+        Ok(Fixture::new(&strategy, selects(&names)).actions().len())
     };
     for (concurrency, clusters, expected) in [
         (json!("5%"), 10, 1),
@@ -537,30 +548,30 @@ fn numbers_and_deadlines_are_read_as_documented() {
         (json!(3), 10, 3),
     ] {
         assert_eq!(
-            begins(concurrency.clone(), clusters),
+            count_started(concurrency.clone(), clusters),
             Ok(expected),
             "{concurrency}"
         );
     }
     for text in ["3", "abc"] {
-        let error = begins(json!(text), 10).unwrap_err();
-        let why = format!(
+        let error = count_started(json!(text), 10).unwrap_err();
+        let reason = format!(
             "progressive.maxConcurrency: '{text}' is an invalid maximum threshold value: string is \
              not a percentage"
         );
-        assert_eq!(error, why);
+        assert_eq!(error, reason);
     }
-    // Seconds until a cluster that is on its way has timed out; none: never.
+    // Returns the seconds until a progressing cluster times out, or `None` for never.
     let deadline = |text: &str| -> Result<Option<i64>, String> {
         let body = json!({"type": "All", "all": {"progressDeadline": text}});
         let strategy: RolloutStrategy = serde_json::from_value(body).map_err(|e| e.to_string())?;
         let strategy = Strategy::read(&strategy).map_err(|error| error.to_string())?;
-        let mut scene = Scene::new(&strategy, selects(&["c1"]));
-        scene.actions();
-        scene.says("c1", V1, "AP");
-        let wake = scene.set.wake_at();
-        let timed_out = scene.set.tally().timed_out == 1;
-        let left = wake.map(|at| at.duration_since(scene.now).as_secs());
+        let mut fixture = Fixture::new(&strategy, selects(&["c1"]));
+        fixture.actions();
+        fixture.report("c1", V1, "AP");
+        let wake = fixture.set.wake_at();
+        let timed_out = fixture.set.tally().timed_out == 1;
+        let left = wake.map(|at| at.duration_since(fixture.now).as_secs());
         Ok(if timed_out { Some(0) } else { left })
     };
     for (text, expected) in [
@@ -577,87 +588,93 @@ fn numbers_and_deadlines_are_read_as_documented() {
     }
 }
 
-/// C063: however often it looks before it has seen what it wrote.
+/// The hub may reconcile many times before it observes its own writes.
 #[test]
-fn a_stale_view_of_works_makes_no_second_work() {
-    let mut scene = Scene::new(&Strategy::default(), selects(&["c1", "c2"]));
+fn a_stale_cache_creates_no_duplicate_works() {
+    let mut fixture = Fixture::new(&Strategy::default(), selects(&["c1", "c2"]));
     let mut names = BTreeSet::new();
     for _ in 0..3 {
-        for action in scene.set.take_actions(9) {
+        for action in fixture.set.take_actions(9) {
             assert!(matches!(action, WorkAction::Create { .. }), "{action:?}");
             names.insert(action.key().clone());
         }
         for cluster in ["c1", "c2"] {
-            scene.set.retry(&key(cluster));
+            fixture.set.retry(&key(cluster));
         }
     }
     assert_eq!(names, BTreeSet::from([key("c1"), key("c2")]));
 }
 
-/// K09: a changed template begins again with the first group.
 #[test]
 fn a_changed_template_begins_with_the_first_group() {
     let strategy = per_group(&json!({}));
     let groups = in_groups(&[("", "0", &["a1", "a2", "a3"]), ("", "1", &["b1", "b2"])]);
-    let mut scene = Scene::new(&strategy, groups);
+    let mut fixture = Fixture::new(&strategy, groups);
     for cluster in ["a1", "a2", "a3", "b1", "b2"] {
-        scene.says(cluster, V1, "AV");
+        fixture.report(cluster, V1, "AV");
     }
-    assert_eq!(scene.set.status().phase, Some(ReplicaSetPhase::Ready));
-    scene.set.set_template(template(2, V2, &[("p", &strategy)]));
-    assert_eq!(scene.actions(), ["patch a1", "patch a2", "patch a3"]);
+    assert_eq!(fixture.set.status().phase, Some(ReplicaSetPhase::Ready));
+    fixture
+        .set
+        .set_template(template(2, V2, &[("p", &strategy)]));
+    assert_eq!(fixture.actions(), ["patch a1", "patch a2", "patch a3"]);
     for cluster in ["a1", "a2", "a3"] {
-        scene.says(cluster, V2, "A");
+        fixture.report(cluster, V2, "A");
     }
     // Differs from upstream, whose total drops to 3 here.
-    let summary = scene.set.status().summary;
+    let summary = fixture.set.status().summary;
     assert_eq!((summary.total, summary.updated), (5, 3));
-    assert!(scene.actions().is_empty());
+    assert!(fixture.actions().is_empty());
     for cluster in ["a1", "a2", "a3"] {
-        scene.says(cluster, V2, "AV");
+        fixture.report(cluster, V2, "AV");
     }
-    assert_eq!(scene.actions(), ["patch b1", "patch b2"]);
+    assert_eq!(fixture.actions(), ["patch b1", "patch b2"]);
 }
 
-/// Each way to stand, the worst first; the same order whatever the order of events.
+/// Covers every phase. The result does not depend on the order of events.
 #[test]
-fn clusters_stand_in_the_order_of_their_trouble() {
+fn clusters_are_sorted_worst_phase_first() {
     let strategy = progressive(&json!({
         "maxConcurrency": 4, "minSuccessTime": "1m", "progressDeadline": "10m", "maxFailures": 5,
     }));
     let clusters = ["c1", "c2", "c3", "c4", "c5", "c6", "c7"];
-    let mut scene = Scene::new(&strategy, selects(&clusters));
-    let stands = |scene: &Scene| -> Vec<String> {
-        let all = scene.set.standings();
+    let mut fixture = Fixture::new(&strategy, selects(&clusters));
+    let phases = |fixture: &Fixture| -> Vec<String> {
+        let all = fixture.set.cluster_statuses();
         assert_eq!(all.len(), clusters.len(), "each once");
         all.iter()
-            .map(|one| {
-                let stand = serde_json::to_value(one.stand).unwrap();
-                let since = one.since.map(|since| (scene.now - since).get_seconds());
-                format!("{} {} {since:?}", one.cluster, stand.as_str().unwrap())
+            .map(|status| {
+                let phase = serde_json::to_value(status.phase).unwrap();
+                let since = status
+                    .since
+                    .map(|since| (fixture.now - since).get_seconds());
+                format!("{} {} {since:?}", status.cluster, phase.as_str().unwrap())
             })
             .collect()
     };
-    let begun = ["create c1", "create c2", "create c3", "create c4"];
-    assert_eq!(scene.actions(), begun);
-    scene.set.set_pause(Pause {
+    let started = ["create c1", "create c2", "create c3", "create c4"];
+    assert_eq!(fixture.actions(), started);
+    fixture.set.set_pause(Pause {
         all: false,
         clusters: BTreeSet::from(["c6".to_owned()]),
     });
-    let away = BTreeMap::from([("c4".to_owned(), scene.now), ("c7".to_owned(), scene.now)]);
-    scene.set.set_away(Arc::new(away));
-    scene.says("c1", V1, "AV");
-    scene.after(10);
-    scene.says("c2", V1, "A");
-    scene.after(10);
+    let offline = BTreeMap::from([
+        ("c4".to_owned(), fixture.now),
+        ("c7".to_owned(), fixture.now),
+    ]);
+    fixture.set.set_offline(Arc::new(offline));
+    fixture.report("c1", V1, "AV");
+    fixture.advance(10);
+    fixture.report("c2", V1, "A");
+    fixture.advance(10);
     let mut refused = work(V1, "A");
     refused.conditions.applied.as_mut().unwrap().status = crate::rollout::Truth::False;
-    refused.conditions.applied.as_mut().unwrap().transition = scene.now;
-    scene.set.set_work(key("c3"), refused);
-    scene.set.set_work(key("c4"), work(V1, ""));
-    scene.after(5);
+    refused.conditions.applied.as_mut().unwrap().transition = fixture.now;
+    fixture.set.set_work(key("c3"), refused);
+    fixture.set.set_work(key("c4"), work(V1, ""));
+    fixture.advance(5);
     assert_eq!(
-        stands(&scene),
+        phases(&fixture),
         [
             "c3 not-applied Some(5)",
             "c4 away Some(25)",
@@ -669,13 +686,13 @@ fn clusters_stand_in_the_order_of_their_trouble() {
         ]
     );
 
-    scene.after(60);
-    scene.says("c2", V1, "APD");
-    assert_eq!(scene.actions(), ["create c5"], "the place of c1");
-    let now: Vec<String> = stands(&scene);
+    fixture.advance(60);
+    fixture.report("c2", V1, "APD");
+    assert_eq!(fixture.actions(), ["create c5"], "c1 freed its slot");
+    let now: Vec<String> = phases(&fixture);
     assert_eq!(now[0], "c2 failed Some(0)");
     assert!(now.contains(&"c5 started None".to_owned()), "{now:?}");
     assert_eq!(now[6], "c1 succeeded Some(85)");
-    scene.after(601);
-    assert_eq!(stands(&scene)[0], "c2 timed-out Some(1)");
+    fixture.advance(601);
+    assert_eq!(phases(&fixture)[0], "c2 timed-out Some(1)");
 }

@@ -1,4 +1,4 @@
-//! Whose turn it is, over all placements of a set.
+//! Drives the rollouts of all placements of a set.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,10 +8,12 @@ use jiff::Timestamp;
 use super::inputs::{Pause, PlanError, WorkFacts};
 use super::state::{Placement, Replan, ReplicaSet};
 use super::work_key::WorkKey;
-use crate::rollout::{Groups, Report, Rollout, Tally, Turn, cluster_state, is_refused};
+use crate::rollout::{
+    Groups, Report, Rollout, RolloutPhase, Tally, cluster_state, has_apply_failed,
+};
 
 impl ReplicaSet {
-    /// What is not to be written for now.
+    /// Pauses or resumes the set and individual clusters.
     pub fn set_pause(&mut self, pause: Pause) {
         let before = std::mem::replace(&mut self.pause, pause);
         let changed: Vec<String> = before
@@ -32,7 +34,7 @@ impl ReplicaSet {
         }
     }
 
-    /// Lets time pass: soaks and deadlines end.
+    /// Advances the clock, expiring soak times and deadlines.
     pub fn tick(&mut self, now: Timestamp) {
         self.now = now;
         for rollout in self.placements.values_mut().filter_map(|p| p.rollout_mut()) {
@@ -40,24 +42,28 @@ impl ReplicaSet {
         }
     }
 
-    /// When [`ReplicaSet::tick`] will change something, if nothing else happens.
+    /// Returns when [`ReplicaSet::tick`] is next due.
     pub fn wake_at(&self) -> Option<Timestamp> {
         let rollouts = self.placements.values().filter_map(|p| p.rollout());
         rollouts.filter_map(Rollout::wake_at).min()
     }
 
-    /// Where a cluster stands in the rollout of the current template; `None` for a cluster that is
-    /// not selected, or whose placement cannot roll out.
-    pub fn turn(&self, cluster: &str) -> Option<Turn> {
-        self.lead(cluster)?.rollout()?.turn(cluster)
+    /// Returns a cluster's phase in the current rollout, or `None` if it is not selected or its
+    /// placement cannot roll out.
+    pub fn phase_of(&self, cluster: &str) -> Option<RolloutPhase> {
+        self.primary_placement(cluster)?
+            .rollout()?
+            .phase_of(cluster)
     }
 
-    /// When the deadline of a cluster was over that did not succeed in time.
+    /// Returns when a cluster timed out, if it did.
     pub fn timed_out_at(&self, cluster: &str) -> Option<Timestamp> {
-        self.lead(cluster)?.rollout()?.timed_out_at(cluster)
+        self.primary_placement(cluster)?
+            .rollout()?
+            .timed_out_at(cluster)
     }
 
-    /// Numbers of clusters by where they stand.
+    /// Returns the cluster counts by phase.
     pub fn tally(&self) -> Tally {
         let mut tally = Tally::default();
         for rollout in self.placements.values().filter_map(|p| p.rollout()) {
@@ -66,14 +72,14 @@ impl ReplicaSet {
         tally
     }
 
-    /// How many clusters were told to begin and could not apply the template.
-    pub(super) fn refused(&self) -> u32 {
+    /// Returns the number of started clusters that failed to apply the template.
+    pub(super) fn stuck(&self) -> u32 {
         let rollouts = self.placements.values().filter_map(|p| p.rollout());
-        rollouts.map(Rollout::refused).sum()
+        rollouts.map(Rollout::stuck).sum()
     }
 
-    /// The placement that decides about a cluster: the first that selects it.
-    fn lead(&self, cluster: &str) -> Option<&Placement> {
+    /// Returns the placement that schedules a cluster: the first one that selects it.
+    fn primary_placement(&self, cluster: &str) -> Option<&Placement> {
         let names = self
             .template
             .iter()
@@ -83,20 +89,20 @@ impl ReplicaSet {
             .find(|placement| placement.selects(cluster))
     }
 
-    pub(super) fn held(&self, cluster: &str) -> bool {
+    pub(super) fn is_held(&self, cluster: &str) -> bool {
         self.pause.clusters.contains(cluster)
     }
 
-    /// Lets clusters begin whose turn it is.
+    /// Starts as many clusters as the strategies allow.
     pub(super) fn advance(&mut self) {
         if self.pause.all {
             return;
         }
-        let mut begun = Vec::new();
+        let mut started = Vec::new();
         for rollout in self.placements.values_mut().filter_map(|p| p.rollout_mut()) {
-            begun.extend(std::iter::from_fn(|| rollout.next(self.now)));
+            started.extend(std::iter::from_fn(|| rollout.next(self.now)));
         }
-        for cluster in begun {
+        for cluster in started {
             for (name, placement) in &self.placements {
                 if placement.selects(&cluster) {
                     self.dirty.insert((name.clone(), cluster.to_string()));
@@ -105,7 +111,7 @@ impl ReplicaSet {
         }
     }
 
-    /// Builds the rollouts anew, if something asks for that.
+    /// Rebuilds the rollouts if needed.
     pub(super) fn plan(&mut self) {
         let (Some(current), Some(replan)) = (&self.template, self.replan) else {
             return;
@@ -139,7 +145,7 @@ impl ReplicaSet {
                 rollout.hold(cluster, true);
             }
             if let (Some(Ok(before)), Replan::Clusters) = (&before, replan) {
-                rollout.succeed(before);
+                rollout.inherit_started(before);
             }
             for (cluster, names) in &placement.works {
                 let first = names.iter().find_map(|name| {
@@ -150,37 +156,45 @@ impl ReplicaSet {
                     let work = self.works.get(&key)?;
                     (!work.facts.deleting).then_some(&work.facts)
                 });
-                let says = first
+                let progress = first
                     .filter(|work| work.spec_hash == current.spec_hash)
-                    .map(|work| says(work, self.now));
-                tell(rollout, cluster, says, self.now);
+                    .map(|work| work_progress(work, self.now));
+                record_progress(rollout, cluster, progress, self.now);
             }
         }
     }
 }
 
-/// What a work with the current template says of its cluster.
+/// The progress of a work that has the current template.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Says {
+pub(super) struct WorkProgress {
     report: Report,
-    refused: bool,
+    apply_failed: bool,
 }
 
-pub(super) fn says(work: &WorkFacts, now: Timestamp) -> Says {
+pub(super) fn work_progress(work: &WorkFacts, now: Timestamp) -> WorkProgress {
     let (state, since) = cluster_state(work.generation, &work.conditions);
-    Says {
+    WorkProgress {
         report: Report {
             state,
-            // A clock that goes fast must not hold the others up.
+            // A spoke whose clock runs ahead must not delay other clusters.
             since: since.map(|since| since.min(now)),
             started: work.started,
         },
-        refused: is_refused(work.generation, &work.conditions),
+        apply_failed: has_apply_failed(work.generation, &work.conditions),
     }
 }
 
-/// Tells a rollout what the work of a cluster says; `None` while none has the current template.
-pub(super) fn tell(rollout: &mut Rollout, cluster: &str, says: Option<Says>, now: Timestamp) {
-    rollout.report(cluster, says.map(|says| says.report), now);
-    rollout.refuse(cluster, says.is_some_and(|says| says.refused));
+/// Passes a cluster's progress to its rollout. `None` means no work has the current template.
+pub(super) fn record_progress(
+    rollout: &mut Rollout,
+    cluster: &str,
+    progress: Option<WorkProgress>,
+    now: Timestamp,
+) {
+    rollout.report(cluster, progress.map(|progress| progress.report), now);
+    rollout.set_apply_failed(
+        cluster,
+        progress.is_some_and(|progress| progress.apply_failed),
+    );
 }

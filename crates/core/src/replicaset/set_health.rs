@@ -1,4 +1,4 @@
-//! Where a set stands, in one word, for whoever counts sets.
+//! Classifies sets by health, for metrics.
 
 use std::time::Duration;
 
@@ -7,30 +7,30 @@ use muster_api::replicaset::ReplicaSetPhase;
 
 use super::StatusDraft;
 
-/// How long a rollout that is under way may go without any count of clusters changing. Three times the
-/// ten minutes that a Deployment has to make progress in, since it may be that of a work.
+/// Time without a change in cluster counts after which a rollout is stalled. A work may contain a
+/// Deployment, so this is three times a Deployment's ten-minute progress deadline.
 pub const STALLED_AFTER: Duration = Duration::from_secs(30 * 60);
 
-/// Where a set stands.
+/// The overall health of a set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Standing {
+pub enum SetHealth {
     /// No cluster is selected.
     Empty,
-    /// Rolled out, and every work available.
+    /// Rolled out, with every work available.
     Ready,
-    /// Under way.
+    /// Rolling out.
     Progressing,
-    /// Not there, and nothing is on its way: somebody paused it, or a soak or a deadline is waited for.
+    /// Paused by a user, or waiting for a soak time or deadline.
     Paused,
-    /// Under way, and nothing has changed for [`STALLED_AFTER`].
+    /// Rolling out, but unchanged for [`STALLED_AFTER`].
     Stalled,
-    /// A work is degraded, or has not got there in its time.
+    /// A work is degraded or has timed out.
     Failed,
 }
 
-impl Standing {
-    /// The standing of a set with this status, whose counts of clusters have been the same for so long.
-    pub fn of(status: &StatusDraft, still_for: Duration) -> Self {
+impl SetHealth {
+    /// Classifies a set by its status and by how long its cluster counts have been unchanged.
+    pub fn from_status(status: &StatusDraft, unchanged_for: Duration) -> Self {
         let is_paused = status.conditions.iter().any(|condition| {
             condition.kind == names::MANIFEST_WORK_REPLICA_SET_CONDITION_PROGRESSING
                 && condition.reason == names::REASON_PAUSED
@@ -40,12 +40,12 @@ impl Standing {
             Some(ReplicaSetPhase::Ready) => Self::Ready,
             Some(ReplicaSetPhase::Failed) => Self::Failed,
             Some(_) if is_paused => Self::Paused,
-            Some(_) if still_for >= STALLED_AFTER => Self::Stalled,
+            Some(_) if unchanged_for >= STALLED_AFTER => Self::Stalled,
             Some(_) => Self::Progressing,
         }
     }
 
-    /// The word for metrics.
+    /// Returns the metric label value.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Empty => "Empty",
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_under_way_stalls() {
+    fn only_progressing_sets_stall() {
         use ReplicaSetPhase::{Failed, Progressing, Ready};
         let rolling = names::REASON_ROLLING_OUT_TO_CLUSTERS;
         let paused = names::REASON_PAUSED;
@@ -95,9 +95,9 @@ mod tests {
         ] {
             let status = status(phase.clone(), reason);
             let moment = Duration::from_secs(1);
-            let standings = [STALLED_AFTER.saturating_sub(moment), STALLED_AFTER]
-                .map(|still_for| Standing::of(&status, still_for).as_str());
-            assert_eq!(standings, [soon, late], "{phase:?} {reason}");
+            let labels = [STALLED_AFTER.saturating_sub(moment), STALLED_AFTER]
+                .map(|unchanged_for| SetHealth::from_status(&status, unchanged_for).as_str());
+            assert_eq!(labels, [soon, late], "{phase:?} {reason}");
         }
     }
 }

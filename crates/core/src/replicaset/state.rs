@@ -5,38 +5,38 @@ use std::sync::Arc;
 
 use jiff::Timestamp;
 
-use super::counts::{Part, Share};
+use super::counts::{Counts, PackedCounts};
 use super::feedback_report::Shapes;
-use super::hub_state::Hindrances;
+use super::hub_state::HubState;
 use super::inputs::{Pause, PlacementFacts, PlanError, Template, WorkFacts};
 use super::naming::placement_label;
 use super::overlap::Overlap;
-use super::problems::{Trouble, Troubles};
+use super::problems::{ProblemIndex, WorkProblem};
 use super::sums::FeedbackSums;
 use super::work_key::WorkKey;
 use crate::rollout::Rollout;
 
-/// Why rollouts have to be built anew.
+/// The reason rollouts must be rebuilt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Replan {
     /// Placements or strategies have changed.
     Clusters,
-    /// The template has: every cluster needs its turn again.
+    /// The template has changed, so every cluster starts over.
     Template,
 }
 
 #[derive(Debug)]
 pub(super) struct Work {
     pub(super) facts: WorkFacts,
-    pub(super) part: Part,
+    pub(super) contribution: PackedCounts,
     /// Whether `facts.report` is part of the sums.
     pub(super) reported: bool,
 }
 
 impl Work {
-    /// Whether it counts, and has the current template.
+    /// Returns whether the work is counted and has the current template.
     pub(super) const fn is_current(&self) -> bool {
-        self.part.is_current()
+        self.contribution.is_current()
     }
 }
 
@@ -44,20 +44,20 @@ impl Work {
 pub(super) struct Placement {
     /// `None` while the Placement does not exist.
     pub(super) facts: Option<Arc<PlacementFacts>>,
-    /// Over the clusters that no earlier placement selects; or why there can be none.
+    /// The rollout to the clusters that no earlier placement selects.
     pub(super) rollout: Option<Result<Rollout, PlanError>>,
-    pub(super) count: Share,
-    /// The work that stands for a cluster: the first by name among those not deleting.
+    pub(super) count: Counts,
+    /// Work names by cluster. The first one that is not being deleted represents the cluster.
     pub(super) works: BTreeMap<String, BTreeSet<String>>,
 }
 
-/// State of one replica set. See the module.
+/// The state of one replica set. See the module documentation.
 #[derive(Debug)]
 pub struct ReplicaSet {
     pub(super) namespace: String,
     pub(super) name: String,
     pub(super) template: Option<Template>,
-    /// Keys of labels that an earlier template had and this one has not: they leave the works.
+    /// Label keys dropped from the template, which must be removed from the works.
     pub(super) retired_labels: BTreeSet<String>,
     pub(super) placements: BTreeMap<String, Placement>,
     pub(super) works: HashMap<WorkKey, Work>,
@@ -66,21 +66,21 @@ pub struct ReplicaSet {
     pub(super) truncated: BTreeSet<WorkKey>,
     pub(super) shapes: Shapes,
     pub(super) overlap: Overlap,
-    pub(super) troubles: Troubles,
-    /// The trouble that was told last: mostly, all clusters have the same.
-    pub(super) last_trouble: Option<Arc<Trouble>>,
+    pub(super) problems: ProblemIndex,
+    /// The last reported problem, kept for interning. Clusters usually fail the same way.
+    pub(super) last_problem: Option<Arc<WorkProblem>>,
     /// Number of selected clusters.
     pub(super) desired: usize,
-    pub(super) hindrances: Hindrances,
-    /// Clusters whose agents are away, and since when.
-    pub(super) away: Arc<BTreeMap<String, Timestamp>>,
+    pub(super) hub_state: HubState,
+    /// Clusters with offline agents, and when each went offline.
+    pub(super) offline: Arc<BTreeMap<String, Timestamp>>,
     pub(super) pause: Pause,
-    /// Whether the rollouts have to be built anew, and for a new template.
+    /// Set when the rollouts must be rebuilt.
     pub(super) replan: Option<Replan>,
-    /// The time that was told last.
+    /// Time of the last tick.
     pub(super) now: Timestamp,
-    /// Clusters whose wanted and existing works may differ, per placement name. The empty name
-    /// stands for works of placements that are not referenced.
+    /// Placement and cluster pairs to reconcile. An empty placement name stands for any
+    /// unreferenced placement.
     pub(super) dirty: BTreeSet<(String, String)>,
 }
 
@@ -100,7 +100,7 @@ impl Placement {
 }
 
 impl ReplicaSet {
-    /// A set that knows nothing yet.
+    /// Creates an empty set.
     pub fn new(namespace: impl Into<String>, name: impl Into<String>) -> Self {
         Self {
             namespace: namespace.into(),
@@ -113,11 +113,11 @@ impl ReplicaSet {
             truncated: BTreeSet::new(),
             shapes: Shapes::default(),
             overlap: Overlap::default(),
-            troubles: Troubles::default(),
-            last_trouble: None,
+            problems: ProblemIndex::default(),
+            last_problem: None,
             desired: 0,
-            hindrances: Hindrances::default(),
-            away: Arc::default(),
+            hub_state: HubState::default(),
+            offline: Arc::default(),
             pause: Pause::default(),
             replan: None,
             now: Timestamp::UNIX_EPOCH,
@@ -125,47 +125,48 @@ impl ReplicaSet {
         }
     }
 
-    /// Which agents are away, and since when: nobody knows how their clusters are now.
-    pub fn set_away(&mut self, away: Arc<BTreeMap<String, Timestamp>>) {
-        self.away = away;
+    /// Records which agents are offline and when they went offline. Their clusters count as
+    /// unknown.
+    pub fn set_offline(&mut self, offline: Arc<BTreeMap<String, Timestamp>>) {
+        self.offline = offline;
     }
 
-    /// What else stands in the way, which only the hub knows.
-    pub fn set_hindrances(&mut self, hindrances: Hindrances) {
-        self.hindrances = hindrances;
+    /// Records the set's deletion state and write errors.
+    pub fn set_hub_state(&mut self, hub_state: HubState) {
+        self.hub_state = hub_state;
     }
 
-    /// Keys of the works that exist.
+    /// Returns the keys of all known works.
     pub fn work_keys(&self) -> impl Iterator<Item = &WorkKey> {
         self.works.keys()
     }
 
-    /// Whether a work exists and is not being deleted.
+    /// Returns whether a work exists and is not being deleted.
     pub fn has_live_work(&self, key: &WorkKey) -> bool {
         self.works.get(key).is_some_and(|work| !work.facts.deleting)
     }
 
-    /// What is known of a work.
+    /// Looks up a work.
     pub fn work(&self, key: &WorkKey) -> Option<&WorkFacts> {
         self.works.get(key).map(|work| &work.facts)
     }
 
-    /// Hash of the template that works are to carry; `None` while none is known.
+    /// Returns the hash of the current template, if one is set.
     pub fn template_hash(&self) -> Option<[u8; 32]> {
         self.template.as_ref().map(|template| template.spec_hash)
     }
 
-    /// Whether nothing of the set is to be written for now.
+    /// Returns whether the whole set is paused.
     pub const fn is_paused(&self) -> bool {
         self.pause.all
     }
 
-    /// Clusters selected by any placement.
+    /// Returns the number of clusters selected by any placement.
     pub const fn desired_total(&self) -> usize {
         self.desired
     }
 
-    /// The referenced placement that a label value means.
+    /// Resolves a label value to the name of a referenced placement.
     pub(super) fn placement_of(&self, label: &str) -> Option<String> {
         if self.placements.contains_key(label) {
             return Some(label.to_owned());

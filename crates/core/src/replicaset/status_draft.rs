@@ -1,4 +1,4 @@
-//! What the status of a replica set says.
+//! Computes the status of a replica set.
 //!
 //! Reasons and meanings of the first three conditions are upstream's; `Progressing`, `Ready`, phase
 //! and message follow the design "Progressing and Ready conditions for ManifestWorkReplicaSet".
@@ -6,9 +6,9 @@
 use std::fmt::Write as _;
 use std::sync::Arc;
 
-use super::counts::Share;
-use super::problems::{TroubleKind, Troubles};
-use super::rollout_summary::{Turns, second};
+use super::counts::Counts;
+use super::problems::{ProblemIndex, ProblemKind};
+use super::rollout_summary::{RolloutSummary, format_time};
 use super::sums::truncate;
 use super::{ReplicaSet, ResourceSum};
 
@@ -16,7 +16,7 @@ use jiff::Timestamp;
 use muster_api::constants as names;
 use muster_api::replicaset::ReplicaSetPhase;
 
-/// A condition without times; the writer keeps the transition time while the status stays.
+/// A condition without timestamps. The writer keeps the transition time unless the status changes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConditionDraft {
     /// Condition type.
@@ -25,51 +25,51 @@ pub struct ConditionDraft {
     pub status: bool,
     /// Machine-readable reason.
     pub reason: &'static str,
-    /// Text for people; empty where upstream's is empty.
+    /// Human-readable message. Empty if upstream's is empty.
     pub message: String,
 }
 
-/// Numbers of clusters.
+/// Cluster counts for `status.summary`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct SummaryDraft {
-    /// With a work, whatever its template.
+    /// Clusters with a work, current or not.
     pub total: u32,
-    /// Current work with condition `Applied`.
+    /// Clusters whose current work is `Applied`.
     pub applied: u32,
-    /// Current work with condition `Available`.
+    /// Clusters whose current work is `Available`.
     pub available: u32,
-    /// Current work that is on its way.
+    /// Clusters whose current work is progressing.
     pub progressing: u32,
-    /// Current work with condition `Degraded`, or that could not be applied.
+    /// Clusters whose current work is `Degraded` or failed to apply.
     ///
-    /// Differs from upstream, where what cannot be applied is counted nowhere.
+    /// Differs from upstream, which does not count apply failures.
     pub degraded: u32,
-    /// Selected.
+    /// Selected clusters.
     pub desired_total: u32,
-    /// With a work that carries the current template.
+    /// Clusters whose work has the current template.
     pub updated: u32,
 }
 
-/// Status of a replica set, without times.
+/// The status of a replica set, without timestamps.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StatusDraft {
-    /// Generation that this status is about.
+    /// The observed generation.
     pub generation: i64,
     /// Sums over all placements.
     pub summary: SummaryDraft,
-    /// Name, progress text and numbers of each placement, in the order of the spec.
+    /// Name, progress text and counts of each placement, in spec order.
     pub placements: Vec<(String, String, SummaryDraft)>,
-    /// In a fixed order.
+    /// Conditions, in a fixed order.
     pub conditions: Vec<ConditionDraft>,
     /// `None` while no cluster is selected.
     pub phase: Option<ReplicaSetPhase>,
-    /// One line that says how it stands.
+    /// One-line summary.
     pub message: String,
-    /// Summed-up feedback.
+    /// Aggregated feedback.
     pub feedback: Vec<ResourceSum>,
 }
 
-fn summary(count: Share, desired: usize) -> SummaryDraft {
+fn summary(count: Counts, desired: usize) -> SummaryDraft {
     SummaryDraft {
         total: count.total,
         applied: count.applied,
@@ -95,10 +95,10 @@ impl ReplicaSet {
         for (key, work) in &self.works {
             fresh.set_work(key.clone(), work.facts.clone());
         }
-        fresh.set_away(Arc::clone(&self.away));
-        fresh.set_hindrances(self.hindrances.clone());
+        fresh.set_offline(Arc::clone(&self.offline));
+        fresh.set_hub_state(self.hub_state.clone());
         fresh.set_pause(self.pause.clone());
-        // Who was told to begin, and when a cluster proved itself, no work tells.
+        // Started clusters and success times cannot be derived from the works, so copy them.
         for (name, placement) in &self.placements {
             if let Some(copy) = fresh.placements.get_mut(name) {
                 copy.rollout = match &placement.rollout {
@@ -110,14 +110,14 @@ impl ReplicaSet {
         fresh.status()
     }
 
-    /// The status as of the last [`ReplicaSet::take_actions`] and the works since. Costs O(placements +
-    /// distinct feedback values).
+    /// Returns the status as of the last [`ReplicaSet::take_actions`], plus later work updates.
+    /// Costs O(placements + distinct feedback values).
     pub fn status(&self) -> StatusDraft {
-        let mut all = Share::default();
+        let mut all = Counts::default();
         let mut selected: u32 = 0;
         let mut in_placements = 0;
         let mut missing = Vec::new();
-        let mut problem = None;
+        let mut plan_error = None;
         let mut placements = Vec::new();
         let referenced = self
             .template
@@ -135,8 +135,8 @@ impl ReplicaSet {
             };
             selected = selected.saturating_add(facts.selected);
             in_placements += facts.clusters.len();
-            if let (None, Some(Err(error))) = (&problem, &placement.rollout) {
-                problem = Some(format!("placement {name}: {error}"));
+            if let (None, Some(Err(error))) = (&plan_error, &placement.rollout) {
+                plan_error = Some(format!("placement {name}: {error}"));
             }
             let text = format!(
                 "{} ({} / {} clusters applied)",
@@ -145,30 +145,30 @@ impl ReplicaSet {
             let summary = summary(placement.count, facts.clusters.len());
             placements.push((name.clone(), text, summary));
         }
-        // Clusters that several placements select are one each.
+        // Count each cluster once, even if several placements select it.
         all.subtract(self.overlap.total);
-        let twice = in_placements - self.desired;
-        let selected = selected.saturating_sub(u32::try_from(twice).unwrap_or(u32::MAX));
+        let duplicates = in_placements - self.desired;
+        let selected = selected.saturating_sub(u32::try_from(duplicates).unwrap_or(u32::MAX));
         let mut summary = summary(all, self.desired);
         let unknown = self.unknown();
         summary.available -= unknown.available;
-        let deletion = self.hindrances.deleting.then(|| {
-            let waits = self.deletion_waits_for();
-            waits.unwrap_or_else(|| "it is being deleted".to_owned())
+        let deletion = self.hub_state.deleting.then(|| {
+            let message = self.deletion_waits_for();
+            message.unwrap_or_else(|| "it is being deleted".to_owned())
         });
-        let verdict = Verdict {
+        let builder = StatusBuilder {
             count: all,
             summary,
             selected,
             missing,
-            problem,
+            plan_error,
             unknown,
-            turns: self.turns(),
-            troubles: &self.troubles,
-            hindrances: self.hindrances.text(),
+            rollout: self.rollout_summary(),
+            problems: &self.problems,
+            hub_errors: self.hub_state.text(),
             deletion,
         };
-        let mut message = verdict.message();
+        let mut message = builder.message();
         let mut feedback = self.sums.sums();
         let omitted = truncate(&mut feedback);
         if omitted > 0 {
@@ -192,67 +192,71 @@ impl ReplicaSet {
                 .map_or(0, |template| template.generation),
             summary,
             placements,
-            conditions: verdict.conditions(),
-            phase: verdict.phase(),
+            conditions: builder.conditions(),
+            phase: builder.phase(),
             message,
             feedback,
         }
     }
 }
 
-/// Everything the conditions are decided from.
-struct Verdict<'a> {
-    count: Share,
+/// The inputs for the conditions, phase and message.
+struct StatusBuilder<'a> {
+    count: Counts,
     summary: SummaryDraft,
-    /// Sum of the placements' own numbers of selected clusters.
+    /// Number of selected clusters according to the placements' own status.
     selected: u32,
     missing: Vec<&'a str>,
-    /// A strategy or a group that does not read.
-    problem: Option<String>,
-    unknown: Unknown<'a>,
-    turns: Turns<'a>,
-    troubles: &'a Troubles,
-    hindrances: Option<String>,
-    /// What the deletion of the set waits for, where it is being deleted.
+    /// The first invalid strategy or group index.
+    plan_error: Option<String>,
+    unknown: OfflineClusters<'a>,
+    rollout: RolloutSummary<'a>,
+    problems: &'a ProblemIndex,
+    hub_errors: Option<String>,
+    /// The deletion message, if the set is being deleted.
     deletion: Option<String>,
 }
 
-/// Clusters with works whose agents are away.
+/// Clusters that have a work and an offline agent.
 #[derive(Default)]
-struct Unknown<'a> {
+struct OfflineClusters<'a> {
     number: usize,
-    /// Those that were available when their agents were last heard of.
+    /// Number of those whose last reported state was available.
     available: u32,
-    /// The one that has been away longest, and since when.
+    /// The cluster that has been offline longest, and when it went offline.
     longest: Option<(Timestamp, &'a str)>,
 }
 
 impl ReplicaSet {
-    /// Costs O(agents that are away).
-    fn unknown(&self) -> Unknown<'_> {
-        let mut unknown = Unknown::default();
-        for (cluster, since) in &*self.away {
-            let share = self.share_of_cluster(cluster);
-            if share.total == 0 {
-                continue; // nobody waits for it
+    /// Summarizes the offline clusters. Costs O(offline agents).
+    fn unknown(&self) -> OfflineClusters<'_> {
+        let mut unknown = OfflineClusters::default();
+        for (cluster, since) in &*self.offline {
+            let counts = self.cluster_counts(cluster);
+            if counts.total == 0 {
+                continue; // the cluster has no counted work
             }
-            let one = (*since, cluster.as_str());
+            let candidate = (*since, cluster.as_str());
             unknown.number += 1;
-            unknown.available += share.available;
-            unknown.longest = Some(unknown.longest.map_or(one, |longest| longest.min(one)));
+            unknown.available += counts.available;
+            unknown.longest = Some(
+                unknown
+                    .longest
+                    .map_or(candidate, |longest| longest.min(candidate)),
+            );
         }
         unknown
     }
 }
 
-impl Verdict<'_> {
-    const fn empty(&self) -> bool {
+impl StatusBuilder<'_> {
+    const fn is_empty(&self) -> bool {
         self.summary.desired_total == 0
     }
 
     const fn rolled_out(&self) -> bool {
         let desired = self.summary.desired_total;
-        !self.empty()
+        !self.is_empty()
             && self.count.updated == desired
             && self.count.succeeded == desired
             && self.count.succeeded == self.selected
@@ -267,13 +271,13 @@ impl Verdict<'_> {
             && self.unknown.number == 0
     }
 
-    /// Why there is nothing to roll out to, if so: reason and text.
-    fn nothing(&self) -> Option<(&'static str, String)> {
+    /// Returns a reason and message if a placement is missing or no cluster is selected.
+    fn selection_error(&self) -> Option<(&'static str, String)> {
         if !self.missing.is_empty() {
             let text = format!("placement {} does not exist", self.missing.join(", "));
             return Some((names::REASON_PLACEMENT_DECISION_NOT_FOUND, text));
         }
-        self.empty().then(|| {
+        self.is_empty().then(|| {
             (
                 names::REASON_PLACEMENT_DECISION_EMPTY,
                 "no cluster is selected".to_owned(),
@@ -281,90 +285,96 @@ impl Verdict<'_> {
         })
     }
 
-    /// `, 2 failed, 1 degraded`; empty if nothing is wrong.
-    fn wrong(&self) -> String {
-        let Share {
+    /// Returns a suffix such as `, 2 failed, 1 degraded`, or an empty string.
+    fn failure_counts(&self) -> String {
+        let Counts {
             failed, degraded, ..
         } = self.count;
         let kinds = [
-            (failed, TroubleKind::Failed),
-            (degraded, TroubleKind::Degraded),
+            (failed, ProblemKind::Failed),
+            (degraded, ProblemKind::Degraded),
         ];
         let some = kinds.into_iter().filter(|(number, _)| *number > 0);
         some.fold(String::new(), |mut text, (number, kind)| {
-            let _ = write!(text, ", {number} {kind}"); // a String never fails
+            let _ = write!(text, ", {number} {kind}"); // writing to a String cannot fail
             text
         })
     }
 
-    /// The first cluster of each kind of trouble, with what is wrong there.
-    fn named(&self) -> String {
-        use TroubleKind::{Degraded, Failed, NotAvailable};
+    /// Describes the first cluster with each kind of problem.
+    fn first_problems(&self) -> String {
+        use ProblemKind::{Degraded, Failed, NotAvailable};
         [Failed, Degraded, NotAvailable]
             .into_iter()
-            .filter_map(|kind| Some((kind, self.troubles.first(kind)?)))
-            .fold(String::new(), |mut text, (kind, (cluster, trouble))| {
-                let _ = write!(text, "; first {kind} {cluster}: {}", trouble.text);
+            .filter_map(|kind| Some((kind, self.problems.first(kind)?)))
+            .fold(String::new(), |mut text, (kind, (cluster, problem))| {
+                let _ = write!(text, "; first {kind} {cluster}: {}", problem.text);
                 text
             })
     }
 
-    /// `unknown in 1: the agent of c1 is away since 2026-01-01T00:00:00Z`
-    fn away(&self) -> Option<String> {
-        // Since when, and not for how long: the text stays the same while it does.
+    /// Describes the offline agents, if any, starting with `unknown in N:`.
+    fn offline_message(&self) -> Option<String> {
+        // Use a timestamp rather than a duration to keep the message stable.
         let (since, cluster) = self.unknown.longest?;
         let number = self.unknown.number;
         let others = match number - 1 {
             0 => String::new(),
             others => format!(" and {others} more"),
         };
-        let since = second(since);
+        let since = format_time(since);
         Some(format!(
-            "unknown in {number}: the agent of {cluster}{others} is away since {since}"
+            "unknown in {number}: the agent of {cluster}{others} has been offline since {since}"
         ))
     }
 
-    fn available(&self) -> String {
+    fn availability_message(&self) -> String {
         let SummaryDraft {
             available,
             desired_total,
             ..
         } = self.summary;
         let mut text = format!("ManifestWorks available in {available}/{desired_total} clusters");
-        text.push_str(&self.wrong());
-        if let Some(away) = self.away() {
-            let _ = write!(text, ", {away}");
+        text.push_str(&self.failure_counts());
+        if let Some(offline) = self.offline_message() {
+            let _ = write!(text, ", {offline}");
         }
-        text + &self.named()
+        text + &self.first_problems()
     }
 
     fn message(&self) -> String {
-        if let Some(waits) = &self.deletion {
-            return waits.clone();
+        if let Some(message) = &self.deletion {
+            return message.clone();
         }
-        if let Some((_, text)) = self.nothing() {
+        if let Some((_, text)) = self.selection_error() {
             return self.with_failures(&text);
         }
-        let obstacles = self.problem.iter().cloned().chain(self.turns.obstacles());
-        let text = obstacles.fold(self.available(), |text, obstacle| text + "; " + &obstacle);
-        self.with_hindrances(text)
+        let blockers = self
+            .plan_error
+            .iter()
+            .cloned()
+            .chain(self.rollout.blockers());
+        let text = blockers.fold(self.availability_message(), |text, blocker| {
+            text + "; " + &blocker
+        });
+        self.with_hub_errors(text)
     }
 
-    /// Adds offline agents, the first cluster with each kind of trouble, and hindrances.
+    /// Appends offline agents, the first cluster with each kind of problem, and hub errors.
     fn with_causes(&self, mut text: String) -> String {
-        if let Some(away) = self.away() {
-            let _ = write!(text, "; {away}");
+        if let Some(offline) = self.offline_message() {
+            let _ = write!(text, "; {offline}");
         }
-        self.with_hindrances(text + &self.named())
+        self.with_hub_errors(text + &self.first_problems())
     }
 
-    /// Adds what is wrong in the clusters, which a missing placement must not hide.
+    /// Appends cluster failures, which a missing placement must not hide.
     fn with_failures(&self, text: &str) -> String {
-        self.with_causes(format!("{text}{}", self.wrong()))
+        self.with_causes(format!("{text}{}", self.failure_counts()))
     }
 
-    fn with_hindrances(&self, mut text: String) -> String {
-        if let Some(more) = &self.hindrances {
+    fn with_hub_errors(&self, mut text: String) -> String {
+        if let Some(more) = &self.hub_errors {
             let _ = write!(text, "; {more}");
         }
         text
@@ -373,9 +383,9 @@ impl Verdict<'_> {
     fn phase(&self) -> Option<ReplicaSetPhase> {
         if self.deletion.is_some() {
             Some(ReplicaSetPhase::Progressing)
-        } else if self.nothing().is_some() {
+        } else if self.selection_error().is_some() {
             None
-        } else if self.summary.degraded > 0 || self.turns.failed() {
+        } else if self.summary.degraded > 0 || self.rollout.failed() {
             Some(ReplicaSetPhase::Failed)
         } else if self.ready() {
             Some(ReplicaSetPhase::Ready)
@@ -417,9 +427,9 @@ impl Verdict<'_> {
     }
 
     fn placement_verified(&self) -> (bool, &'static str, String) {
-        match (self.nothing(), &self.problem) {
+        match (self.selection_error(), &self.plan_error) {
             (Some((reason, text)), _) => (false, reason, text),
-            (None, Some(problem)) => (false, names::REASON_NOT_AS_EXPECTED, problem.clone()),
+            (None, Some(plan_error)) => (false, names::REASON_NOT_AS_EXPECTED, plan_error.clone()),
             (None, None) => (true, names::REASON_AS_EXPECTED, String::new()),
         }
     }
@@ -427,7 +437,7 @@ impl Verdict<'_> {
     fn placement_rolled_out(&self) -> (bool, &'static str, String) {
         let (status, reason) = if self.rolled_out() {
             (true, names::REASON_COMPLETE)
-        } else if self.empty() && self.missing.is_empty() {
+        } else if self.is_empty() && self.missing.is_empty() {
             // Differs from upstream, which shows True for zero clusters.
             (false, names::REASON_PLACEMENT_DECISION_EMPTY)
         } else {
@@ -445,14 +455,14 @@ impl Verdict<'_> {
             updated,
             ..
         } = self.summary;
-        let available = self.count.available; // also where the agent is away now
+        let available = self.count.available; // includes offline clusters
         let settled = total > 0 && available == total && applied == total;
-        let under_way = progressing > 0 || self.count.succeeded < total || updated < total;
+        let in_flight = progressing > 0 || self.count.succeeded < total || updated < total;
         let (status, reason) = if settled && progressing == 0 && degraded == 0 {
             (true, names::REASON_AS_EXPECTED)
-        } else if total == 0 && self.empty() && self.missing.is_empty() {
+        } else if total == 0 && self.is_empty() && self.missing.is_empty() {
             (false, names::REASON_PLACEMENT_DECISION_EMPTY)
-        } else if total > 0 && under_way && degraded == 0 {
+        } else if total > 0 && in_flight && degraded == 0 {
             (false, names::REASON_PROCESSING)
         } else {
             (false, names::REASON_NOT_AS_EXPECTED)
@@ -462,49 +472,54 @@ impl Verdict<'_> {
 
     fn progressing(&self) -> (bool, &'static str, String) {
         let desired = self.summary.desired_total;
-        let Share {
+        let Counts {
             updated,
             succeeded,
-            spoiled,
+            succeeded_degraded,
             failed,
             degraded,
             ..
         } = self.count;
-        let wrong = self.wrong();
-        if let Some(waits) = &self.deletion {
-            return (true, names::REASON_DELETING, waits.clone());
+        let failure_counts = self.failure_counts();
+        if let Some(message) = &self.deletion {
+            return (true, names::REASON_DELETING, message.clone());
         }
-        if let Some((reason, text)) = self.nothing() {
+        if let Some((reason, text)) = self.selection_error() {
             return (false, reason, self.with_failures(&text));
         }
         if self.ready() {
             let text = format!("{succeeded} of {desired} clusters reporting Completed state");
             return (false, names::REASON_ALL_CLUSTERS_READY, text);
         }
-        if self.phase() == Some(ReplicaSetPhase::Failed) && self.turns.is_over() {
-            let completed = succeeded - spoiled;
+        if self.phase() == Some(ReplicaSetPhase::Failed) && self.rollout.is_finished() {
+            let completed = succeeded - succeeded_degraded;
             let text = format!(
-                "{completed} of {desired} clusters reporting Completed state{wrong}{}",
-                self.turns.timed_out()
+                "{completed} of {desired} clusters reporting Completed state{failure_counts}{}",
+                self.rollout.timed_out()
             );
             return (false, names::REASON_CLUSTERS_FAILED, self.with_causes(text));
         }
-        if let Some(why) = self.problem.clone().or_else(|| self.turns.why_paused()) {
-            return (true, names::REASON_PAUSED, self.with_causes(why));
+        if let Some(reason) = self
+            .plan_error
+            .clone()
+            .or_else(|| self.rollout.pause_reason())
+        {
+            return (true, names::REASON_PAUSED, self.with_causes(reason));
         }
         if self.rolled_out() && degraded == 0 {
-            // All of them have got there; what is missing is not the rollout's.
-            if let Some(away) = self.away() {
-                return (true, names::REASON_AGENT_AWAY, away);
+            // The rollout is complete, so something else keeps the set from being ready.
+            if let Some(offline) = self.offline_message() {
+                return (true, names::REASON_AGENT_AWAY, offline);
             }
             return (
                 true,
                 names::REASON_NOT_ALL_CLUSTERS_AVAILABLE,
-                self.available(),
+                self.availability_message(),
             );
         }
         let number = updated.saturating_sub(failed + degraded);
-        let text = format!("{number} of {desired} clusters reporting progressing state{wrong}");
+        let text =
+            format!("{number} of {desired} clusters reporting progressing state{failure_counts}");
         (
             true,
             names::REASON_ROLLING_OUT_TO_CLUSTERS,
@@ -513,14 +528,14 @@ impl Verdict<'_> {
     }
 
     fn readiness(&self) -> (bool, &'static str, String) {
-        if let Some(waits) = &self.deletion {
-            return (false, names::REASON_DELETING, waits.clone());
+        if let Some(message) = &self.deletion {
+            return (false, names::REASON_DELETING, message.clone());
         }
-        let text = match &self.hindrances {
+        let text = match &self.hub_errors {
             Some(_) => self.message(),
-            None => self.available(),
+            None => self.availability_message(),
         };
-        match self.nothing() {
+        match self.selection_error() {
             Some((reason, text)) => (false, reason, self.with_failures(&text)),
             None if self.ready() => (true, names::REASON_ALL_CLUSTERS_AVAILABLE, text),
             None => (false, names::REASON_NOT_ALL_CLUSTERS_AVAILABLE, text),

@@ -1,16 +1,16 @@
-//! Feedback values of many clusters, summed up one work at a time.
+//! Aggregates feedback values across clusters, one work at a time.
 
 use std::collections::BTreeMap;
 
 use super::feedback_report::{Report, ResourceKey, Value};
 
-/// How many different texts of one value a sum lists; the rest is counted in `others`.
-/// Keeps the status of a set small whatever its clusters say: 16 texts of at most
-/// [`MAX_TEXT`] bytes.
+/// Maximum number of distinct strings listed per value. The rest count as `others`. Together with
+/// [`MAX_TEXT`], this keeps a set's status small.
 const MAX_TEXTS: usize = 16;
-/// Longer texts are cut to this many bytes in sums; the full text stays in the ManifestWork.
+/// Maximum length of a listed string, in bytes. The ManifestWork keeps the full string.
 const MAX_TEXT: usize = 128;
-/// Limit on all sums of a set as JSON. With the largest template, the set still fits etcd's 1.5 MiB.
+/// Limit on all sums of a set as JSON. With the largest template, the set still fits etcd's 1.5
+/// MiB.
 const MAX_JSON_BYTES: usize = 512 * 1024;
 
 /// The sum of one value over the clusters that report it.
@@ -20,11 +20,11 @@ pub struct ValueSum {
     pub name: String,
     /// Clusters that report it.
     pub clusters: u32,
-    /// Sum, minimum, maximum, where integers are reported. The sum saturates at the int64 bounds.
+    /// Sum, minimum and maximum of the integers, if any. The sum saturates at the int64 bounds.
     pub integers: Option<(i64, i64, i64)>,
-    /// Texts and booleans with the number of clusters each, most frequent first.
+    /// Strings and booleans with their cluster counts, most frequent first.
     pub counts: Vec<(String, u32)>,
-    /// Clusters whose text is not among `counts`.
+    /// Number of clusters whose value is not listed in `counts`.
     pub others: u32,
 }
 
@@ -33,7 +33,7 @@ pub struct ValueSum {
 pub struct ResourceSum {
     /// The object.
     pub resource: ResourceKey,
-    /// Its values, by name.
+    /// The values, by name.
     pub values: Vec<ValueSum>,
 }
 
@@ -46,14 +46,14 @@ struct Cell {
     texts: BTreeMap<String, u32>,
 }
 
-/// Running sums. Adding and removing a report cost O(values × log of the distinct values),
-/// whatever the number of clusters.
+/// Running sums. Adding or removing a report costs O(values × log distinct values), regardless of
+/// the number of clusters.
 #[derive(Debug, Clone, Default)]
 pub struct FeedbackSums {
     cells: BTreeMap<ResourceKey, BTreeMap<String, Cell>>,
 }
 
-fn cut(text: &str) -> &str {
+fn truncate_str(text: &str) -> &str {
     if text.len() <= MAX_TEXT {
         return text;
     }
@@ -64,7 +64,8 @@ fn cut(text: &str) -> &str {
     &text[..end]
 }
 
-/// An upper bound on the size of a JSON object with these texts, their keys and some numbers.
+/// Returns an upper bound on the size of a JSON object with these strings, their keys and a few
+/// numbers.
 fn json_bytes<'a>(texts: impl IntoIterator<Item = &'a String>) -> usize {
     let escaped = |character: char| match character {
         '"' | '\\' => 2,
@@ -75,9 +76,9 @@ fn json_bytes<'a>(texts: impl IntoIterator<Item = &'a String>) -> usize {
     128 + texts.into_iter().map(field).sum::<usize>()
 }
 
-/// Drops the values that do not fit into [`MAX_JSON_BYTES`], and returns how many they were.
+/// Drops the values that do not fit in [`MAX_JSON_BYTES`] and returns their number.
 pub(super) fn truncate(sums: &mut Vec<ResourceSum>) -> usize {
-    let mut room = MAX_JSON_BYTES;
+    let mut remaining = MAX_JSON_BYTES;
     let mut omitted = 0;
     sums.retain_mut(|sum| {
         let key = &sum.resource;
@@ -92,11 +93,11 @@ pub(super) fn truncate(sums: &mut Vec<ResourceSum>) -> usize {
         sum.values.retain(|value| {
             let texts = value.counts.iter().map(|(text, _)| text);
             let bytes = header + json_bytes(texts.chain([&value.name]));
-            if bytes > room {
+            if bytes > remaining {
                 omitted += 1;
                 return false;
             }
-            room -= bytes;
+            remaining -= bytes;
             header = 0;
             true
         });
@@ -108,13 +109,13 @@ pub(super) fn truncate(sums: &mut Vec<ResourceSum>) -> usize {
 fn text_of(value: &Value) -> Option<&str> {
     match value {
         Value::Integer(_) => None,
-        Value::Text(text) => Some(cut(text)),
+        Value::Text(text) => Some(truncate_str(text)),
         Value::Boolean(true) => Some("true"),
         Value::Boolean(false) => Some("false"),
     }
 }
 
-fn take_one<K: Ord>(counts: &mut BTreeMap<K, u32>, key: &K) {
+fn decrement<K: Ord>(counts: &mut BTreeMap<K, u32>, key: &K) {
     // Every removal follows an addition of the same report, so the entry is there.
     if let Some(count) = counts.get_mut(key) {
         *count -= 1;
@@ -147,16 +148,16 @@ impl Cell {
         match (value, text_of(value)) {
             (Value::Integer(integer), _) => {
                 self.sum -= i128::from(*integer);
-                take_one(&mut self.integers, integer);
+                decrement(&mut self.integers, integer);
             }
-            (_, Some(text)) => take_one(&mut self.texts, &text.to_owned()),
+            (_, Some(text)) => decrement(&mut self.texts, &text.to_owned()),
             (_, None) => {}
         }
     }
 }
 
 impl FeedbackSums {
-    /// Adds what one cluster reports.
+    /// Adds one cluster's report.
     pub fn add(&mut self, report: &Report) {
         for (resource, values) in report.resources() {
             if values.len() == 0 {
@@ -179,7 +180,7 @@ impl FeedbackSums {
         }
     }
 
-    /// Takes back a report that was added before.
+    /// Removes a previously added report.
     pub fn remove(&mut self, report: &Report) {
         for (resource, values) in report.resources() {
             let Some(cells) = self.cells.get_mut(resource) else {
@@ -200,15 +201,15 @@ impl FeedbackSums {
         }
     }
 
-    /// Puts what a cluster reports now in the place of what it did `before`, which was added.
-    pub fn replace(&mut self, before: &Report, now: &Report) {
-        if !before.is_shaped_like(now) {
+    /// Replaces a previously added report.
+    pub fn replace(&mut self, before: &Report, after: &Report) {
+        if !before.has_same_shape(after) {
             self.remove(before);
-            self.add(now);
+            self.add(after);
             return;
         }
-        // Mostly one value of many has changed.
-        for ((resource, old), (_, new)) in before.resources().zip(now.resources()) {
+        // Usually only one of many values has changed.
+        for ((resource, old), (_, new)) in before.resources().zip(after.resources()) {
             let Some(cells) = self.cells.get_mut(resource) else {
                 continue;
             };
@@ -221,11 +222,11 @@ impl FeedbackSums {
         }
     }
 
-    /// The sums, ordered by resource and value name.
+    /// Returns the sums, ordered by resource and value name.
     pub fn sums(&self) -> Vec<ResourceSum> {
         let sum_of = |(name, cell): (&String, &Cell)| {
-            let first = cell.integers.first_key_value().map(|(least, _)| *least);
-            let last = cell.integers.last_key_value().map(|(most, _)| *most);
+            let first = cell.integers.first_key_value().map(|(min, _)| *min);
+            let last = cell.integers.last_key_value().map(|(max, _)| *max);
             let bounded = cell.sum.clamp(i64::MIN.into(), i64::MAX.into());
             let mut counts: Vec<(String, u32)> = cell
                 .texts
@@ -240,7 +241,7 @@ impl FeedbackSums {
                 clusters: cell.clusters,
                 integers: first
                     .zip(last)
-                    .map(|(least, most)| (i64::try_from(bounded).unwrap_or_default(), least, most)),
+                    .map(|(min, max)| (i64::try_from(bounded).unwrap_or_default(), min, max)),
                 counts,
                 others,
             }
@@ -276,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn integers_have_sum_minimum_and_maximum_also_after_removal() {
+    fn integer_aggregates_stay_correct_after_removal() {
         let mut sums = FeedbackSums::default();
         let reports: Vec<_> = [3, 1, 3]
             .iter()
@@ -296,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_are_counted_bounded_and_cut() {
+    fn strings_are_counted_limited_and_truncated() {
         let mut sums = FeedbackSums::default();
         for n in 0..20 {
             sums.add(&report(&[("Phase", Value::Text(format!("p{n:02}")))]));
@@ -345,7 +346,7 @@ mod tests {
     }
 
     proptest! {
-        /// After any history the sums equal those of a fresh count.
+        /// After any sequence of updates, the sums equal a recount.
         #[test]
         fn incremental_equals_recount(
             history in prop::collection::vec((0_usize..4, prop::collection::vec(

@@ -1,4 +1,4 @@
-//! Stories of a replica set, one fact at a time.
+//! Tests the actions and status of a replica set, one input at a time.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ fn template(generation: i64, spec_hash: [u8; 32], placements: &[&str]) -> Templa
     }
 }
 
-/// Labels of a work of placement `p`, and more.
+/// Returns the labels of a work of placement `p`, plus `more`.
 fn labels(more: &[(&str, &str)]) -> BTreeMap<String, String> {
     let mut labels = ReplicaSet::new("default", "web").work_labels("p");
     labels.extend(
@@ -40,7 +40,7 @@ pub(super) fn selects(clusters: &[&str]) -> Arc<PlacementFacts> {
     in_groups(&[("", "0", clusters)])
 }
 
-/// A placement whose decisions have these names and indexes of groups, and clusters.
+/// Builds a placement from tuples of group name, group index and clusters.
 pub(super) fn in_groups(groups: &[(&str, &str, &[&str])]) -> Arc<PlacementFacts> {
     let decisions: Vec<Decision> = groups
         .iter()
@@ -54,7 +54,7 @@ pub(super) fn in_groups(groups: &[(&str, &str, &[&str])]) -> Arc<PlacementFacts>
     let clusters: usize = groups.iter().map(|(_, _, clusters)| clusters.len()).sum();
     let groups = if clusters == 0 { 0 } else { groups.len() };
     let selected = u32::try_from(clusters).unwrap();
-    Arc::new(PlacementFacts::of(selected, groups, &decisions))
+    Arc::new(PlacementFacts::from_decisions(selected, groups, &decisions))
 }
 
 pub(super) fn key(cluster: &str) -> WorkKey {
@@ -64,7 +64,7 @@ pub(super) fn key(cluster: &str) -> WorkKey {
     }
 }
 
-fn is(status: Truth) -> ConditionFacts {
+fn condition(status: Truth) -> ConditionFacts {
     ConditionFacts {
         status,
         observed_generation: Some(1),
@@ -72,23 +72,22 @@ fn is(status: Truth) -> ConditionFacts {
     }
 }
 
-/// A work that carries `hash`, with conditions given as letters: A(pplied), a (not applied),
-/// V (available), v (not available), P(rogressing), p (not progressing), D(egraded).
+/// Builds a work with conditions given as letters: A (applied), V (available), P (progressing), D
+/// (degraded). Lowercase a, v and p mean False.
 ///
-/// Only what is not applied or not available says why, and so does what is degraded in the words of
-/// [`degraded`].
+/// Only a and v set a problem. Use [`degraded`] for a degraded work with a problem.
 pub(super) fn work(hash: [u8; 32], conditions: &str) -> WorkFacts {
     let flag = |letter: char| conditions.contains(letter);
-    let present = |letter| flag(letter).then(|| is(Truth::True));
+    let present = |letter| flag(letter).then(|| condition(Truth::True));
     let either = |yes: char, no: char| {
-        let denied = flag(no).then(|| is(Truth::False));
+        let denied = flag(no).then(|| condition(Truth::False));
         present(yes).or(denied)
     };
-    let trouble = if flag('a') && !flag('A') {
-        Some((TroubleKind::Failed, "no such type"))
+    let problem = if flag('a') && !flag('A') {
+        Some((ProblemKind::Failed, "no such type"))
     } else {
         let unavailable = flag('v') && !flag('V') && flag('A') && !flag('D');
-        unavailable.then_some((TroubleKind::NotAvailable, "an object is missing"))
+        unavailable.then_some((ProblemKind::NotAvailable, "an object is missing"))
     };
     WorkFacts {
         placement: "p".to_owned(),
@@ -106,16 +105,16 @@ pub(super) fn work(hash: [u8; 32], conditions: &str) -> WorkFacts {
             progressing: either('P', 'p'),
             degraded: present('D'),
         },
-        trouble: trouble.map(|(kind, text)| Arc::new(Trouble::new(kind, "R", text))),
+        problem: problem.map(|(kind, text)| Arc::new(WorkProblem::new(kind, "R", text))),
         report: Report::default(),
     }
 }
 
-/// A work that is degraded and says so, with more conditions as [`work`] has them.
+/// Builds a degraded work with a problem. Takes further conditions as in [`work`].
 pub(super) fn degraded(hash: [u8; 32], conditions: &str) -> WorkFacts {
-    let trouble = Trouble::new(TroubleKind::Degraded, "R", "too slow");
+    let problem = WorkProblem::new(ProblemKind::Degraded, "R", "too slow");
     WorkFacts {
-        trouble: Some(Arc::new(trouble)),
+        problem: Some(Arc::new(problem)),
         ..work(hash, &format!("{conditions}D"))
     }
 }
@@ -131,8 +130,8 @@ pub(super) fn actions(set: &mut ReplicaSet) -> Vec<String> {
     let text = |action| match action {
         WorkAction::Create { key, .. } => format!("create {}", key.cluster),
         WorkAction::Patch { key, template, .. } => {
-            let what = if template { "patch" } else { "label" };
-            format!("{what} {}", key.cluster)
+            let verb = if template { "patch" } else { "label" };
+            format!("{verb} {}", key.cluster)
         }
         WorkAction::Delete { key } => format!("delete {}/{}", key.cluster, key.name),
     };
@@ -151,15 +150,15 @@ pub(super) fn conditions(set: &ReplicaSet) -> Vec<String> {
 }
 
 #[test]
-fn every_selected_cluster_gets_one_work_however_often_it_is_asked() {
+fn every_selected_cluster_gets_exactly_one_work() {
     let mut set = set(&["c1", "c2"]);
     assert_eq!(actions(&mut set), ["create c1", "create c2"]);
-    assert!(actions(&mut set).is_empty(), "handed out once");
+    assert!(actions(&mut set).is_empty(), "returned only once");
     set.retry(&key("c2"));
     assert_eq!(
         actions(&mut set),
         ["create c2"],
-        "a failed write comes again"
+        "a failed write is retried"
     );
     set.set_work(key("c1"), work(NEW, ""));
     set.set_work(key("c2"), work(NEW, ""));
@@ -179,7 +178,7 @@ fn a_changed_template_patches_works_that_differ() {
 }
 
 #[test]
-fn labels_of_the_set_reach_its_works_and_leave_them_again() {
+fn label_additions_and_removals_propagate_to_works() {
     let team = |value: &str| [("team".to_owned(), value.to_owned())].into();
     let mut set = set(&["c1"]);
     actions(&mut set);
@@ -209,7 +208,7 @@ fn labels_of_the_set_reach_its_works_and_leave_them_again() {
 }
 
 #[test]
-fn a_cluster_that_leaves_loses_its_work_also_with_an_old_template() {
+fn a_deselected_cluster_loses_its_work_even_if_outdated() {
     let mut set = set(&["c1", "c2"]);
     set.set_work(key("c1"), work(NEW, "AV"));
     set.set_work(key("c2"), work(OLD, "AV"));
@@ -223,7 +222,7 @@ fn a_cluster_that_leaves_loses_its_work_also_with_an_old_template() {
         (1, 1, 1)
     );
     assert_eq!(set.status().phase, Some(ReplicaSetPhase::Ready));
-    // It returns before its old work is gone: a new one must wait for that.
+    // The cluster is selected again. Its new work must wait until the old one is gone.
     set.set_work(
         key("c2"),
         WorkFacts {
@@ -250,17 +249,17 @@ fn works_of_a_dropped_placement_and_extra_works_are_deleted() {
     assert_eq!(
         actions(&mut set),
         ["delete c1/weba1b2c"],
-        "one work a cluster and placement"
+        "one work per cluster and placement"
     );
-    assert_eq!(set.status().summary.total, 1, "and one in the counts");
+    assert_eq!(set.status().summary.total, 1, "counted once");
 
     set.set_template(template(2, NEW, &["q"]));
     set.set_placement("q", Some(selects(&["c1"])));
-    let mut wanted = actions(&mut set);
-    wanted.sort();
+    let mut pending = actions(&mut set);
+    pending.sort();
     let name = key("c1").name;
     assert_eq!(
-        wanted,
+        pending,
         [
             "create c1".to_owned(),
             format!("delete c1/{name}"),
@@ -270,7 +269,7 @@ fn works_of_a_dropped_placement_and_extra_works_are_deleted() {
 }
 
 #[test]
-fn a_work_of_a_hub_that_generated_names_is_kept() {
+fn a_work_with_a_generated_name_is_kept() {
     let mut set = set(&["c1"]);
     let generated = WorkKey {
         cluster: "c1".into(),
@@ -287,8 +286,8 @@ fn a_work_of_a_hub_that_generated_names_is_kept() {
     );
 }
 
-/// The four steps of the two-cluster example in the design text, value for value where strategy
-/// All can reach them.
+/// The two-cluster example from upstream's design, limited to the steps that strategy All can
+/// reach.
 #[test]
 fn conditions_follow_the_rollout_of_two_clusters() {
     let mut set = set(&["c1", "c2"]);
@@ -341,9 +340,8 @@ fn conditions_follow_the_rollout_of_two_clusters() {
     assert_eq!(set.status().phase, Some(ReplicaSetPhase::Failed));
 }
 
-/// C071.
 #[test]
-fn no_cluster_and_no_placement_are_told_plainly_and_never_read_as_success() {
+fn an_empty_or_missing_placement_is_reported_as_not_ready() {
     let mut set = set(&[]);
     assert_eq!(
         conditions(&set),
@@ -367,25 +365,26 @@ fn no_cluster_and_no_placement_are_told_plainly_and_never_read_as_success() {
 }
 
 #[test]
-fn a_cluster_whose_agent_is_away_is_unknown_and_says_since_when() {
+fn an_offline_cluster_is_reported_as_unknown_with_a_timestamp() {
     let mut set = set(&["c1", "c2", "c3"]);
     for cluster in ["c1", "c2", "c3"] {
         set.set_work(key(cluster), work(NEW, "AVp"));
     }
     assert_eq!(set.status().phase, Some(ReplicaSetPhase::Ready));
     let at = |second| Timestamp::from_second(second).unwrap();
-    let away = |clusters: &[(&str, i64)]| {
-        let away = clusters.iter();
+    let offline = |clusters: &[(&str, i64)]| {
+        let offline = clusters.iter();
         Arc::new(
-            away.map(|(cluster, since)| ((*cluster).to_owned(), at(*since)))
+            offline
+                .map(|(cluster, since)| ((*cluster).to_owned(), at(*since)))
                 .collect(),
         )
     };
-    set.set_away(away(&[("c2", 90), ("elsewhere", 5)]));
+    set.set_offline(offline(&[("c2", 90), ("elsewhere", 5)]));
     let status = set.status();
-    // Nobody knows whether it is available there.
-    let text = "ManifestWorks available in 2/3 clusters, unknown in 1: the agent of c2 is away since \
-                1970-01-01T00:01:30Z";
+    // An offline cluster does not count as available.
+    let text = "ManifestWorks available in 2/3 clusters, unknown in 1: the agent of c2 has been \
+                offline since 1970-01-01T00:01:30Z";
     assert_eq!((&*status.message, status.summary.available), (text, 2));
     assert_eq!(status.phase, Some(ReplicaSetPhase::Progressing));
     let ready = &status.conditions[4];
@@ -394,11 +393,12 @@ fn a_cluster_whose_agent_is_away_is_unknown_and_says_since_when() {
         (false, "NotAllClustersAvailable")
     );
     assert_eq!(set.recount(), status);
-    set.set_away(away(&[("c2", 90), ("c3", 60)]));
+    set.set_offline(offline(&[("c2", 90), ("c3", 60)]));
     let message = set.status().message;
-    let text = "unknown in 2: the agent of c3 and 1 more is away since 1970-01-01T00:01:00Z";
+    let text =
+        "unknown in 2: the agent of c3 and 1 more has been offline since 1970-01-01T00:01:00Z";
     assert!(message.ends_with(text), "{message}");
-    set.set_away(away(&[("elsewhere", 5)]));
+    set.set_offline(offline(&[("elsewhere", 5)]));
     assert_eq!(set.status().phase, Some(ReplicaSetPhase::Ready));
 }
 
@@ -413,7 +413,6 @@ fn works_stay_and_count_while_their_placement_is_missing() {
     assert_eq!(set.status(), set.recount());
 }
 
-/// C078.
 #[test]
 fn clusters_on_an_old_template_are_not_available_for_the_new_one() {
     let mut set = set(&["c1", "c2", "c3"]);
@@ -432,7 +431,6 @@ fn clusters_on_an_old_template_are_not_available_for_the_new_one() {
     );
 }
 
-/// C076.
 #[test]
 fn a_change_of_applied_alone_reaches_the_summary() {
     let mut set = set(&["c1"]);
@@ -492,10 +490,10 @@ fn feedback_counts_only_current_works_of_selected_clusters() {
 }
 
 proptest! {
-    /// After any history, the running numbers equal a recount from scratch, and once all wanted
-    /// writes are carried out nothing more is wanted and each selected cluster has one work.
+    /// After any history, the counters equal a recount. Applying all actions converges on one work
+    /// per selected cluster.
     #[test]
-    fn running_numbers_equal_a_recount(history in prop::collection::vec(
+    fn incremental_counts_equal_a_recount(history in prop::collection::vec(
         (0_u8..6, 0_usize..4, any::<u8>()), 1..60)
     ) {
         let clusters = ["c0", "c1", "c2", "c3"];
@@ -525,7 +523,7 @@ proptest! {
         }
         set.set_template(template(1000, NEW, &["p"]));
         set.set_placement("p", Some(selects(&clusters[..2])));
-        // Carry out what is wanted, as the API server and the agents would.
+        // Apply the actions as the API server and the agents would.
         for _ in 0..3 {
             for action in set.take_actions(usize::MAX) {
                 match action {
@@ -534,8 +532,9 @@ proptest! {
                     WorkAction::Delete { key } => set.remove_work(&key),
                 }
             }
-            let dying: Vec<_> = set.work_keys().filter(|key| !set.has_live_work(key)).cloned().collect();
-            for key in &dying {
+            let terminating: Vec<_> =
+                set.work_keys().filter(|key| !set.has_live_work(key)).cloned().collect();
+            for key in &terminating {
                 set.remove_work(key);
             }
         }

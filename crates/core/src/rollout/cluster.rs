@@ -1,4 +1,4 @@
-//! How far one cluster is with the current template.
+//! Derives a cluster's rollout state from its work's conditions.
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
@@ -11,12 +11,12 @@ pub enum Truth {
     True,
     /// Status `False`.
     False,
-    /// Status `Unknown`, or text that is none of the three.
+    /// Status `Unknown`, or an unrecognized value.
     Unknown,
 }
 
 impl Truth {
-    /// Reads a condition's `status` text.
+    /// Parses a condition's `status`.
     pub fn parse(text: &str) -> Self {
         match text {
             "True" => Self::True,
@@ -26,12 +26,12 @@ impl Truth {
     }
 }
 
-/// What rollouts need of one work condition.
+/// The fields of a work condition that rollouts use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ConditionFacts {
     /// The condition's status.
     pub status: Truth,
-    /// `observedGeneration`, where the agent wrote one.
+    /// `observedGeneration`, if the agent set it.
     pub observed_generation: Option<i64>,
     /// `lastTransitionTime`.
     pub transition: Timestamp,
@@ -42,26 +42,26 @@ impl ConditionFacts {
         matches!(self.status, Truth::True)
     }
 
-    fn is_of(self, generation: i64) -> bool {
+    fn observes(self, generation: i64) -> bool {
         self.observed_generation == Some(generation)
     }
 }
 
-/// The work conditions that decide about a rollout; `None` where the work carries none.
+/// The work conditions that drive a rollout. Absent conditions are `None`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct WorkConditions {
     /// All manifests are applied.
     pub applied: Option<ConditionFacts>,
     /// All objects are available.
     pub available: Option<ConditionFacts>,
-    /// Made by a condition rule of that name.
+    /// Set by a condition rule named `Progressing`.
     pub progressing: Option<ConditionFacts>,
-    /// Made by a condition rule of that name.
+    /// Set by a condition rule named `Degraded`.
     pub degraded: Option<ConditionFacts>,
 }
 
 impl WorkConditions {
-    /// Reads them off the conditions of a work.
+    /// Extracts the relevant conditions of a work.
     pub fn read(all: &[Condition]) -> Self {
         let find = |type_: &str| {
             conditions::find(all, type_).map(|condition| ConditionFacts {
@@ -84,49 +84,49 @@ impl WorkConditions {
 pub enum ClusterState {
     /// The agent has not yet applied this generation.
     ToApply,
-    /// Applied, and on its way.
+    /// Applied and in progress.
     Progressing,
-    /// There.
+    /// Finished successfully.
     Succeeded,
-    /// On its way and degraded.
+    /// In progress and degraded.
     Failed,
 }
 
-/// State of the cluster whose work has `generation` and these conditions, with the time of the
-/// transition into it (none for [`ClusterState::ToApply`]).
+/// Returns the state of a cluster whose work has this generation and these conditions, and when it
+/// entered that state (`None` for [`ClusterState::ToApply`]).
 ///
-/// The table is sdk-go's mapping as OCM's replica set controller uses it.
+/// Follows sdk-go's mapping as used by OCM's replica set controller.
 ///
 /// Differs from upstream: a work without a `Progressing` condition counts as succeeded when
 /// `Applied` and `Available` are True, and as progressing while only `Applied` is. Upstream leaves
-/// such a cluster in `ToApply` for ever, so that progressive rollouts stall unless the user writes
-/// a condition rule named `Progressing`.
+/// it in `ToApply` forever, so progressive rollouts stall unless the user writes a condition rule
+/// named `Progressing`.
 pub fn cluster_state(
     generation: i64,
     conditions: &WorkConditions,
 ) -> (ClusterState, Option<Timestamp>) {
     let applied = conditions
         .applied
-        .filter(|applied| applied.is_of(generation));
+        .filter(|applied| applied.observes(generation));
     let Some(applied) = applied.filter(|applied| applied.is_true()) else {
         return (ClusterState::ToApply, None);
     };
     if conditions
         .degraded
-        .is_some_and(|degraded| !degraded.is_of(generation))
+        .is_some_and(|degraded| !degraded.observes(generation))
     {
         return (ClusterState::ToApply, None);
     }
     let Some(progressing) = conditions.progressing else {
         return match conditions.available {
-            Some(available) if available.is_true() && available.is_of(generation) => (
+            Some(available) if available.is_true() && available.observes(generation) => (
                 ClusterState::Succeeded,
                 Some(available.transition.max(applied.transition)),
             ),
             _ => (ClusterState::Progressing, Some(applied.transition)),
         };
     };
-    if !progressing.is_of(generation) {
+    if !progressing.observes(generation) {
         return (ClusterState::ToApply, None);
     }
     match (progressing.status, conditions.degraded) {
@@ -140,11 +140,11 @@ pub fn cluster_state(
     }
 }
 
-/// Whether the agent says that it could not apply this generation.
-pub fn is_refused(generation: i64, conditions: &WorkConditions) -> bool {
-    let says_no =
-        |applied: ConditionFacts| applied.status == Truth::False && applied.is_of(generation);
-    conditions.applied.is_some_and(says_no)
+/// Returns whether the agent failed to apply this generation.
+pub fn has_apply_failed(generation: i64, conditions: &WorkConditions) -> bool {
+    let is_false =
+        |applied: ConditionFacts| applied.status == Truth::False && applied.observes(generation);
+    conditions.applied.is_some_and(is_false)
 }
 
 #[cfg(test)]
@@ -152,16 +152,16 @@ mod tests {
     use super::*;
     use serde_json::Value;
 
-    /// `clusterStatus` of the golden rollouts: what the reference makes of a work's conditions.
+    /// Compares with the upstream results in the golden file's `clusterStatus`.
     #[test]
-    fn states_match_the_reference_where_a_progressing_condition_exists() {
+    fn states_match_upstream_when_progressing_is_present() {
         let path = concat!(
             env!("CARGO_MANIFEST_DIR"),
             "/../../tests/golden/rollout.json"
         );
         let golden: Value = serde_json::from_str(&std::fs::read_to_string(path).unwrap()).unwrap();
         let now: Timestamp = golden["now"].as_str().unwrap().parse().unwrap();
-        let (mut same, mut ours) = (0, 0);
+        let (mut same, mut skipped) = (0, 0);
         for record in golden["clusterStatus"].as_array().unwrap() {
             let generation = record["generation"].as_i64().unwrap();
             let find = |kind: &str| {
@@ -183,7 +183,7 @@ mod tests {
             };
             let (state, since) = cluster_state(generation, &conditions);
             if conditions.progressing.is_none() && state != ClusterState::ToApply {
-                ours += 1; // the documented difference
+                skipped += 1; // the documented difference
                 continue;
             }
             same += 1;
@@ -197,7 +197,7 @@ mod tests {
         }
         assert!(
             same > 100,
-            "only {same} records compared, {ours} left to us"
+            "only {same} records compared, {skipped} skipped"
         );
     }
 

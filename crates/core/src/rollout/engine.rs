@@ -11,61 +11,61 @@ use super::cluster::ClusterState;
 use super::stages::{Group, Groups, Plan, Stage, plan};
 use super::strategy::Strategy;
 
-/// What a work that carries the template says of its cluster.
+/// A cluster's progress, as reported by a work with the current template.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Report {
-    /// How far the cluster is.
+    /// The cluster's state.
     pub state: ClusterState,
-    /// Since when; `None` where the work does not tell.
+    /// When it entered that state, if known.
     pub since: Option<Timestamp>,
-    /// When the work was given the template, where that is known.
+    /// When the work received the template, if known.
     pub started: Option<Timestamp>,
 }
 
-/// Where a cluster stands in a rollout.
+/// The phase of a cluster as the rollout scheduler tracks it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Turn {
-    /// It has not had its turn.
+pub enum RolloutPhase {
+    /// Not started yet.
     Waiting,
-    /// It has not had its turn and is left out: somebody paused it.
+    /// Paused before it started. The rollout skips it.
     Held,
-    /// It was told to begin, and has not applied the work.
+    /// Started, but the work is not applied yet.
     Started,
-    /// On its way.
+    /// Applied and in progress.
     Progressing,
-    /// It failed, and has time left to succeed.
+    /// Failed, but may still recover before its deadline.
     Failed,
-    /// It succeeded, and has to stay so for a while.
+    /// Succeeded, but `minSuccessTime` has not elapsed yet.
     Soaking,
-    /// There.
+    /// Finished successfully.
     Succeeded,
-    /// It did not succeed in time.
+    /// Missed its deadline.
     TimedOut,
 }
 
-impl Turn {
-    /// Whether the cluster has had its turn: its work is to carry the template.
-    pub const fn has_come(self) -> bool {
+impl RolloutPhase {
+    /// Returns whether the rollout has reached the cluster, so its work should have the template.
+    pub const fn has_started(self) -> bool {
         !matches!(self, Self::Waiting | Self::Held)
     }
 
-    /// Whether something is still to come from the cluster by itself.
-    const fn is_under_way(self) -> bool {
+    /// Returns whether the cluster has started and its result is still pending.
+    const fn is_in_flight(self) -> bool {
         matches!(self, Self::Started | Self::Progressing)
     }
 
-    const fn fails(self) -> bool {
+    const fn is_failing(self) -> bool {
         matches!(self, Self::Failed | Self::TimedOut)
     }
 
-    const fn moves(self) -> bool {
+    const fn is_active(self) -> bool {
         matches!(self, Self::Progressing | Self::Failed | Self::Soaking)
     }
 }
 
-/// Numbers of clusters by [`Turn`].
+/// Cluster counts by [`RolloutPhase`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[allow(missing_docs, reason = "each is the Turn of its name")]
+#[allow(missing_docs, reason = "fields mirror the phases")]
 pub struct Tally {
     pub waiting: u32,
     pub held: u32,
@@ -78,20 +78,20 @@ pub struct Tally {
 }
 
 impl Tally {
-    fn slot(&mut self, turn: Turn) -> &mut u32 {
-        match turn {
-            Turn::Waiting => &mut self.waiting,
-            Turn::Held => &mut self.held,
-            Turn::Started => &mut self.started,
-            Turn::Progressing => &mut self.progressing,
-            Turn::Failed => &mut self.failed,
-            Turn::Soaking => &mut self.soaking,
-            Turn::Succeeded => &mut self.succeeded,
-            Turn::TimedOut => &mut self.timed_out,
+    fn slot(&mut self, phase: RolloutPhase) -> &mut u32 {
+        match phase {
+            RolloutPhase::Waiting => &mut self.waiting,
+            RolloutPhase::Held => &mut self.held,
+            RolloutPhase::Started => &mut self.started,
+            RolloutPhase::Progressing => &mut self.progressing,
+            RolloutPhase::Failed => &mut self.failed,
+            RolloutPhase::Soaking => &mut self.soaking,
+            RolloutPhase::Succeeded => &mut self.succeeded,
+            RolloutPhase::TimedOut => &mut self.timed_out,
         }
     }
 
-    /// Adds the numbers of another rollout.
+    /// Adds the counts of another rollout.
     pub const fn add(&mut self, other: &Self) {
         self.waiting += other.waiting;
         self.held += other.held;
@@ -104,42 +104,42 @@ impl Tally {
     }
 }
 
-/// Why a rollout goes no further: more clusters failed than may.
+/// Details of a rollout that stopped because it exceeded `maxFailures`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Stopped<'a> {
-    /// The group in which they failed, where failures count by group.
+    /// The failing group, if failures are counted per group.
     pub group: Option<&'a Group>,
-    /// How many failed.
+    /// Number of failed clusters.
     pub failures: usize,
-    /// How many may.
+    /// Number of failures allowed.
     pub allowed: u32,
-    /// The first of them by name.
+    /// The first failed cluster by name.
     pub first: &'a str,
 }
 
 #[derive(Debug, Clone)]
 struct Member {
     stage: usize,
-    turn: Turn,
+    phase: RolloutPhase,
     held: bool,
     report: Option<Report>,
-    /// Its agent could not apply the template.
-    refused: bool,
-    /// When the cluster was told to begin, as far as known.
+    /// The agent failed to apply the template.
+    apply_failed: bool,
+    /// When the cluster started, if known.
     started: Option<Timestamp>,
-    /// Since when its turn is what it is; what soak and deadline are counted from.
+    /// Start of the current phase. Soak time and deadline count from here.
     since: Option<Timestamp>,
-    /// When time alone changes its turn.
+    /// When the soak time or deadline expires.
     wake: Option<Timestamp>,
 }
 
 impl Member {
     const fn is_stuck(&self) -> bool {
-        self.refused && matches!(self.turn, Turn::Started)
+        self.apply_failed && matches!(self.phase, RolloutPhase::Started)
     }
 }
 
-/// Which clusters carry the template, which are next, and how it goes. See the module.
+/// Tracks each cluster's progress and picks the next one to start. See the module documentation.
 #[derive(Debug, Clone)]
 pub struct Rollout {
     soak: Duration,
@@ -147,37 +147,37 @@ pub struct Rollout {
     stages: Vec<Stage>,
     mandatory: usize,
     members: HashMap<Arc<str>, Member>,
-    /// Stages that decide whose turn it is; the others are through.
+    /// Stages with waiting, just started or failing clusters. Scheduling skips the others.
     busy: BTreeSet<usize>,
-    /// Clusters that move, in the mandatory stages and in the others.
-    moving: [u32; 2],
+    /// Number of active clusters in the mandatory stages and in the remaining stages.
+    active: [u32; 2],
     tally: Tally,
-    /// Clusters that were told to begin and whose agents could not apply the template.
-    refused: u32,
-    /// Clusters whose agents could not apply the template, wherever they stand.
-    all_refused: u32,
-    /// Clusters that are under way, by since when.
-    under_way: BTreeSet<(Timestamp, Arc<str>)>,
+    /// Number of clusters in phase `Started` that failed to apply the template.
+    stuck: u32,
+    /// Number of clusters in any phase that failed to apply the template.
+    apply_failures: u32,
+    /// Clusters in flight, oldest first.
+    in_flight: BTreeSet<(Timestamp, Arc<str>)>,
     timers: BTreeSet<(Timestamp, Arc<str>)>,
 }
 
-/// What a pass over stages ends with.
-enum Pass {
+/// The result of scanning stages for the next cluster.
+enum Scan {
     /// The next cluster is in this stage.
     Open(usize),
-    /// Nothing may begin.
+    /// No cluster may start.
     Blocked,
-    /// All stages are through.
-    Through,
+    /// All stages are complete.
+    Complete,
 }
 
-fn later(time: Timestamp, by: Duration) -> Timestamp {
+fn saturating_add(time: Timestamp, by: Duration) -> Timestamp {
     let by = SignedDuration::try_from(by).unwrap_or(SignedDuration::MAX);
     time.checked_add(by).unwrap_or(Timestamp::MAX)
 }
 
 impl Rollout {
-    /// A rollout in which no cluster has had its turn.
+    /// Creates a rollout with every cluster waiting.
     pub fn new(strategy: &Strategy, groups: &Groups) -> Self {
         let Plan {
             stages,
@@ -191,11 +191,11 @@ impl Rollout {
             mandatory,
             members: HashMap::with_capacity(members.len()),
             busy: BTreeSet::new(),
-            moving: [0, 0],
+            active: [0, 0],
             tally: Tally::default(),
-            refused: 0,
-            all_refused: 0,
-            under_way: BTreeSet::new(),
+            stuck: 0,
+            apply_failures: 0,
+            in_flight: BTreeSet::new(),
             timers: BTreeSet::new(),
         };
         for (cluster, stage) in members {
@@ -204,10 +204,10 @@ impl Rollout {
             rollout.tally.waiting += 1;
             let member = Member {
                 stage,
-                turn: Turn::Waiting,
+                phase: RolloutPhase::Waiting,
                 held: false,
                 report: None,
-                refused: false,
+                apply_failed: false,
                 started: None,
                 since: None,
                 wake: None,
@@ -217,33 +217,33 @@ impl Rollout {
         rollout
     }
 
-    /// Takes over who was told to begin from a rollout of the same template over other clusters or
-    /// by another strategy.
-    pub fn succeed(&mut self, before: &Self) {
+    /// Carries over the started clusters from an earlier rollout of the same template, after the
+    /// selection or strategy changed.
+    pub fn inherit_started(&mut self, before: &Self) {
         for (cluster, member) in &before.members {
-            if let (Turn::Started, Some(since)) = (member.turn, member.since) {
-                self.begin(cluster, since);
+            if let (RolloutPhase::Started, Some(since)) = (member.phase, member.since) {
+                self.start(cluster, since);
             }
         }
     }
 
-    /// What the work of a cluster says; `None` while it does not carry the template. Clusters of
-    /// other placements are ignored.
+    /// Records a cluster's progress. `None` means its work does not have the template. Ignores
+    /// clusters of other placements.
     pub fn report(&mut self, cluster: &str, report: Option<Report>, now: Timestamp) {
         let Some(member) = self.members.get(cluster) else {
             return;
         };
-        if member.report == report && (report.is_some() || !member.turn.moves()) {
+        if member.report == report && (report.is_some() || !member.phase.is_active()) {
             return;
         }
-        let before = member.turn;
+        let before = member.phase;
         let held = member.held;
-        let Some(told) = report else {
-            // Whoever was told to begin still is: its work is about to be written.
+        let Some(reported) = report else {
+            // A started cluster stays started: its work is about to be written.
             let next = match before {
-                Turn::Waiting | Turn::Held | Turn::Started => before,
-                _ if held => Turn::Held,
-                _ => Turn::Waiting,
+                RolloutPhase::Waiting | RolloutPhase::Held | RolloutPhase::Started => before,
+                _ if held => RolloutPhase::Held,
+                _ => RolloutPhase::Waiting,
             };
             if let Some(member) = self.members.get_mut(cluster) {
                 member.report = None;
@@ -252,23 +252,24 @@ impl Rollout {
                 }
             }
             if next != before {
-                self.turn_to(cluster, next, None, None);
+                self.set_phase(cluster, next, None, None);
             }
             return;
         };
-        let started = told.started.or(member.started);
-        let proved = told.state == ClusterState::Succeeded
-            && (before.is_under_way() || before == Turn::Failed)
-            && told.since <= started;
-        let since = if proved {
-            // Its conditions say the same as under the template before, so they do not tell when
-            // the cluster got there with this one. It was now.
+        let started = reported.started.or(member.started);
+        let stale_success = reported.state == ClusterState::Succeeded
+            && (before.is_in_flight() || before == RolloutPhase::Failed)
+            && reported.since <= started;
+        let since = if stale_success {
+            // The conditions have not transitioned since the previous template, so their timestamps
+            // are stale. Count the success from now.
             Some(now)
-        } else if told.state == ClusterState::ToApply {
+        } else if reported.state == ClusterState::ToApply {
             started
         } else {
             Some(
-                told.since
+                reported
+                    .since
                     .map_or(now, |since| started.map_or(since, |at| since.max(at))),
             )
         };
@@ -276,155 +277,159 @@ impl Rollout {
             member.report = report;
             member.started = started;
         }
-        self.settle(cluster, told.state, since, now);
+        self.update_phase(cluster, reported.state, since, now);
     }
 
-    /// Whether the agent of a cluster could not apply the template. Decides nothing; it is counted
-    /// for [`Rollout::refused`].
-    pub fn refuse(&mut self, cluster: &str, refused: bool) {
-        if !refused && self.all_refused == 0 {
-            return; // mostly
+    /// Records whether a cluster failed to apply the template. This only affects
+    /// [`Rollout::stuck`], not scheduling.
+    pub fn set_apply_failed(&mut self, cluster: &str, apply_failed: bool) {
+        if !apply_failed && self.apply_failures == 0 {
+            return; // the common case
         }
         if let Some(member) = self.members.get_mut(cluster) {
             let was = member.is_stuck();
-            self.all_refused += u32::from(refused);
-            self.all_refused -= u32::from(member.refused);
-            member.refused = refused;
-            self.refused += u32::from(member.is_stuck());
-            self.refused -= u32::from(was);
+            self.apply_failures += u32::from(apply_failed);
+            self.apply_failures -= u32::from(member.apply_failed);
+            member.apply_failed = apply_failed;
+            self.stuck += u32::from(member.is_stuck());
+            self.stuck -= u32::from(was);
         }
     }
 
-    /// Leaves a cluster out that has not had its turn, or takes it in again.
+    /// Pauses or resumes a cluster that has not received the template yet.
     pub fn hold(&mut self, cluster: &str, held: bool) {
         let Some(member) = self.members.get_mut(cluster) else {
             return;
         };
         member.held = held;
-        // Whoever was told to begin and has no work with the template yet has not begun.
-        let next = match (member.turn, held) {
-            (Turn::Waiting, true) => Turn::Held,
-            (Turn::Started, true) if member.report.is_none() => Turn::Held,
-            (Turn::Held, false) => Turn::Waiting,
+        // A started cluster can still be held until its work has the template.
+        let next = match (member.phase, held) {
+            (RolloutPhase::Waiting, true) => RolloutPhase::Held,
+            (RolloutPhase::Started, true) if member.report.is_none() => RolloutPhase::Held,
+            (RolloutPhase::Held, false) => RolloutPhase::Waiting,
             _ => return,
         };
         member.started = None;
-        self.turn_to(cluster, next, None, None);
+        self.set_phase(cluster, next, None, None);
     }
 
-    /// The cluster whose turn it is now, if any; it counts as told to begin.
+    /// Starts and returns the next cluster, if the strategy allows one.
     pub fn next(&mut self, now: Timestamp) -> Option<Arc<str>> {
-        let mandatory = self.open_stage(0..self.mandatory, self.moving[0]);
+        let mandatory = self.open_stage(0..self.mandatory, self.active[0]);
         let stage = match mandatory {
-            Pass::Open(stage) => stage,
-            Pass::Blocked => return None,
-            Pass::Through => {
+            Scan::Open(stage) => stage,
+            Scan::Blocked => return None,
+            Scan::Complete => {
                 let rest = self.mandatory..self.stages.len();
-                match self.open_stage(rest, self.moving[1]) {
-                    Pass::Open(stage) => stage,
-                    Pass::Blocked | Pass::Through => return None,
+                match self.open_stage(rest, self.active[1]) {
+                    Scan::Open(stage) => stage,
+                    Scan::Blocked | Scan::Complete => return None,
                 }
             }
         };
         let cluster = self.stages.get(stage)?.waiting.first().cloned()?;
-        self.begin(&cluster, now);
+        self.start(&cluster, now);
         Some(cluster)
     }
 
-    fn begin(&mut self, cluster: &str, now: Timestamp) {
-        let deadline = self.deadline.map(|deadline| later(now, deadline));
+    fn start(&mut self, cluster: &str, now: Timestamp) {
+        let deadline = self.deadline.map(|deadline| saturating_add(now, deadline));
         if let Some(member) = self.members.get_mut(cluster)
-            && member.turn == Turn::Waiting
+            && member.phase == RolloutPhase::Waiting
         {
             member.started = Some(now);
-            self.turn_to(cluster, Turn::Started, Some(now), deadline);
+            self.set_phase(cluster, RolloutPhase::Started, Some(now), deadline);
         }
     }
 
-    /// Lets time pass. Costs O(clusters whose turn changes).
+    /// Expires soak times and deadlines. Costs O(clusters that change phase).
     pub fn tick(&mut self, now: Timestamp) {
         while let Some((at, cluster)) = self.timers.first()
             && *at <= now
         {
             let cluster = Arc::clone(cluster);
             let Some(member) = self.members.get(&cluster) else {
-                return; // timers go with their clusters
+                return; // every timer belongs to a member
             };
             let state = member
                 .report
                 .map_or(ClusterState::ToApply, |report| report.state);
-            self.settle(&cluster, state, member.since, now);
+            self.update_phase(&cluster, state, member.since, now);
         }
     }
 
-    /// When [`Rollout::tick`] will have something to do.
+    /// Returns when [`Rollout::tick`] is next due.
     pub fn wake_at(&self) -> Option<Timestamp> {
         self.timers.first().map(|(at, _)| *at)
     }
 
-    /// Where a cluster stands; `None` for one that is not of this placement.
-    pub fn turn(&self, cluster: &str) -> Option<Turn> {
-        self.members.get(cluster).map(|member| member.turn)
+    /// Returns a cluster's phase, or `None` if it is not part of this rollout.
+    pub fn phase_of(&self, cluster: &str) -> Option<RolloutPhase> {
+        self.members.get(cluster).map(|member| member.phase)
     }
 
-    /// How many clusters stand where.
+    /// Returns the cluster counts by phase.
     pub const fn tally(&self) -> Tally {
         self.tally
     }
 
-    /// How many of the clusters that were told to begin could not apply the template.
-    pub const fn refused(&self) -> u32 {
-        self.refused
+    /// Returns the number of started clusters that failed to apply the template.
+    pub const fn stuck(&self) -> u32 {
+        self.stuck
     }
 
-    /// The next cluster that has stayed well for long enough, and when that will be.
-    pub fn next_proven(&self) -> Option<(Timestamp, &str)> {
+    /// Returns the end time and cluster of the next soak to finish.
+    pub fn next_soak_end(&self) -> Option<(Timestamp, &str)> {
         let mut timers = self.timers.iter();
-        let next = timers.find(|(_, cluster)| self.turn(cluster) == Some(Turn::Soaking));
+        let next =
+            timers.find(|(_, cluster)| self.phase_of(cluster) == Some(RolloutPhase::Soaking));
         next.map(|(at, cluster)| (*at, &**cluster))
     }
 
-    /// A copy whose numbers are counted anew, for comparison.
+    /// Returns a copy with its counts recomputed from scratch, for consistency checks.
     #[must_use]
     pub fn recounted(&self) -> Self {
         let mut copy = self.clone();
         copy.tally = Tally::default();
-        copy.refused = 0;
+        copy.stuck = 0;
         for member in self.members.values() {
-            *copy.tally.slot(member.turn) += 1;
-            copy.refused += u32::from(member.is_stuck());
+            *copy.tally.slot(member.phase) += 1;
+            copy.stuck += u32::from(member.is_stuck());
         }
         copy
     }
 
-    /// The cluster that has been under way longest, and since when.
-    pub fn longest_under_way(&self) -> Option<(Timestamp, &str)> {
-        let first = self.under_way.first();
+    /// Returns the cluster that has been in flight longest, with the start of its phase.
+    pub fn oldest_in_flight(&self) -> Option<(Timestamp, &str)> {
+        let first = self.in_flight.first();
         first.map(|(since, cluster)| (*since, &**cluster))
     }
 
-    /// The clusters that did not succeed in time, by stage and name.
+    /// Returns the clusters that timed out, ordered by stage and name.
     pub fn timed_out(&self) -> impl Iterator<Item = &str> {
         let failing = self.stages.iter().flat_map(|stage| &stage.failing);
         failing
             .map(|cluster| &**cluster)
-            .filter(|cluster| self.turn(cluster) == Some(Turn::TimedOut))
+            .filter(|cluster| self.phase_of(cluster) == Some(RolloutPhase::TimedOut))
     }
 
-    /// When the deadline of a cluster was over that did not succeed in time.
+    /// Returns when a cluster timed out, if it did.
     pub fn timed_out_at(&self, cluster: &str) -> Option<Timestamp> {
         let member = self.members.get(cluster)?;
-        let since = member.since.filter(|_| member.turn == Turn::TimedOut)?;
-        self.deadline.map(|deadline| later(since, deadline))
+        let since = member
+            .since
+            .filter(|_| member.phase == RolloutPhase::TimedOut)?;
+        self.deadline
+            .map(|deadline| saturating_add(since, deadline))
     }
 
-    /// Why nothing more begins, if too many clusters failed and others wait.
+    /// Returns the failure details if too many failures keep waiting clusters from starting.
     pub fn stopped(&self) -> Option<Stopped<'_>> {
         if self.tally.waiting == 0 {
             return None;
         }
-        let breached = |stage: &&usize| self.stages[**stage].breached();
-        let stage = &self.stages[*self.busy.iter().find(breached)?];
+        let exceeds_max_failures = |stage: &&usize| self.stages[**stage].exceeds_max_failures();
+        let stage = &self.stages[*self.busy.iter().find(exceeds_max_failures)?];
         Some(Stopped {
             group: stage.group.as_ref(),
             failures: stage.failing.len(),
@@ -433,45 +438,44 @@ impl Rollout {
         })
     }
 
-    /// The stage of the next cluster. Goes only through stages in which something waits, has just
-    /// begun or failed.
-    fn open_stage(&self, stages: Range<usize>, moving: u32) -> Pass {
-        let (mut begun, mut failed) = (0, 0);
+    /// Finds the stage of the next cluster. Visits only busy stages.
+    fn open_stage(&self, stages: Range<usize>, active: u32) -> Scan {
+        let (mut started, mut failed) = (0, 0);
         for &number in self.busy.range(stages.clone()) {
             let stage = &self.stages[number];
             if let Some(concurrency) = stage.concurrency {
-                // The only one: clusters of all its groups, so many at a time.
-                let full = stage.started + stage.moving >= concurrency;
-                return if full || stage.breached() || stage.waiting.is_empty() {
-                    Pass::Blocked
+                // A stage with a concurrency limit is the only one in its range.
+                let full = stage.started + stage.active >= concurrency;
+                return if full || stage.exceeds_max_failures() || stage.waiting.is_empty() {
+                    Scan::Blocked
                 } else {
-                    Pass::Open(number)
+                    Scan::Open(number)
                 };
             }
-            // What moves in any group holds the next one, also what moves in a later group. Only
-            // failures that are tolerated do not.
-            if number != stages.start && moving + begun > failed {
-                return Pass::Blocked;
+            // An active cluster in any group, even a later one, blocks the next group. Tolerated
+            // failures do not.
+            if number != stages.start && active + started > failed {
+                return Scan::Blocked;
             }
             if !stage.waiting.is_empty() {
-                return Pass::Open(number);
+                return Scan::Open(number);
             }
-            if stage.breached() {
-                return Pass::Blocked;
+            if stage.exceeds_max_failures() {
+                return Scan::Blocked;
             }
-            begun += stage.started;
-            failed += stage.failed_in_time;
+            started += stage.started;
+            failed += stage.recoverable;
         }
-        // Mandatory groups have to be through before anything else; for the others it is the end.
-        if moving + begun > 0 {
-            Pass::Blocked
+        // Mandatory stages must complete before any other stage starts.
+        if active + started > 0 {
+            Scan::Blocked
         } else {
-            Pass::Through
+            Scan::Complete
         }
     }
 
-    /// Puts a cluster where its state and the time want it.
-    fn settle(
+    /// Derives a cluster's phase from its state and the current time.
+    fn update_phase(
         &mut self,
         cluster: &str,
         state: ClusterState,
@@ -480,29 +484,29 @@ impl Rollout {
     ) {
         let deadline = since
             .zip(self.deadline)
-            .map(|(since, deadline)| later(since, deadline));
+            .map(|(since, deadline)| saturating_add(since, deadline));
         let timed_out = deadline.is_some_and(|deadline| deadline <= now);
-        let (turn, wake) = match state {
+        let (phase, wake) = match state {
             ClusterState::Succeeded => {
-                let proven = since.map(|since| later(since, self.soak));
-                match proven.filter(|proven| *proven > now) {
-                    Some(proven) => (Turn::Soaking, Some(proven)),
-                    None => (Turn::Succeeded, None),
+                let soak_end = since.map(|since| saturating_add(since, self.soak));
+                match soak_end.filter(|soak_end| *soak_end > now) {
+                    Some(soak_end) => (RolloutPhase::Soaking, Some(soak_end)),
+                    None => (RolloutPhase::Succeeded, None),
                 }
             }
-            _ if timed_out => (Turn::TimedOut, None),
-            ClusterState::ToApply => (Turn::Started, deadline),
-            ClusterState::Progressing => (Turn::Progressing, deadline),
-            ClusterState::Failed => (Turn::Failed, deadline),
+            _ if timed_out => (RolloutPhase::TimedOut, None),
+            ClusterState::ToApply => (RolloutPhase::Started, deadline),
+            ClusterState::Progressing => (RolloutPhase::Progressing, deadline),
+            ClusterState::Failed => (RolloutPhase::Failed, deadline),
         };
-        self.turn_to(cluster, turn, since, wake);
+        self.set_phase(cluster, phase, since, wake);
     }
 
-    /// The only place where a turn changes: all that is counted changes with it.
-    fn turn_to(
+    /// Changes a cluster's phase and updates all counters. Every phase change goes through here.
+    fn set_phase(
         &mut self,
         cluster: &str,
-        turn: Turn,
+        phase: RolloutPhase,
         since: Option<Timestamp>,
         wake: Option<Timestamp>,
     ) {
@@ -514,50 +518,50 @@ impl Rollout {
             return;
         };
         let was_stuck = member.is_stuck();
-        let before = std::mem::replace(&mut member.turn, turn);
-        self.refused += u32::from(member.is_stuck());
-        self.refused -= u32::from(was_stuck);
+        let before = std::mem::replace(&mut member.phase, phase);
+        self.stuck += u32::from(member.is_stuck());
+        self.stuck -= u32::from(was_stuck);
         if let Some(at) = member.wake.take() {
             self.timers.remove(&(at, Arc::clone(&cluster)));
         }
-        if before.is_under_way()
+        if before.is_in_flight()
             && let Some(since) = member.since
         {
-            self.under_way.remove(&(since, Arc::clone(&cluster)));
+            self.in_flight.remove(&(since, Arc::clone(&cluster)));
         }
         (member.since, member.wake) = (since, wake);
         if let Some(at) = wake {
             self.timers.insert((at, Arc::clone(&cluster)));
         }
-        if turn.is_under_way()
+        if phase.is_in_flight()
             && let Some(since) = since
         {
-            self.under_way.insert((since, Arc::clone(&cluster)));
+            self.in_flight.insert((since, Arc::clone(&cluster)));
         }
         *self.tally.slot(before) -= 1;
-        *self.tally.slot(turn) += 1;
+        *self.tally.slot(phase) += 1;
         let number = member.stage;
-        let moving = &mut self.moving[usize::from(number >= self.mandatory)];
+        let active = &mut self.active[usize::from(number >= self.mandatory)];
         let stage = &mut self.stages[number];
         let count = |number: &mut u32, was: bool, is: bool| {
             *number += u32::from(is);
             *number -= u32::from(was);
         };
-        count(moving, before.moves(), turn.moves());
-        count(&mut stage.moving, before.moves(), turn.moves());
-        let started = |turn| turn == Turn::Started;
-        count(&mut stage.started, started(before), started(turn));
-        let failed = |turn| turn == Turn::Failed;
-        count(&mut stage.failed_in_time, failed(before), failed(turn));
-        match (before.fails(), turn.fails()) {
+        count(active, before.is_active(), phase.is_active());
+        count(&mut stage.active, before.is_active(), phase.is_active());
+        let started = |phase| phase == RolloutPhase::Started;
+        count(&mut stage.started, started(before), started(phase));
+        let failed = |phase| phase == RolloutPhase::Failed;
+        count(&mut stage.recoverable, failed(before), failed(phase));
+        match (before.is_failing(), phase.is_failing()) {
             (false, true) => drop(stage.failing.insert(Arc::clone(&cluster))),
             (true, false) => drop(stage.failing.remove(&cluster)),
             _ => {}
         }
-        match (before, turn) {
-            (Turn::Waiting, Turn::Waiting) => {}
-            (Turn::Waiting, _) => drop(stage.waiting.remove(&cluster)),
-            (_, Turn::Waiting) => drop(stage.waiting.insert(cluster)),
+        match (before, phase) {
+            (RolloutPhase::Waiting, RolloutPhase::Waiting) => {}
+            (RolloutPhase::Waiting, _) => drop(stage.waiting.remove(&cluster)),
+            (_, RolloutPhase::Waiting) => drop(stage.waiting.insert(cluster)),
             _ => {}
         }
         if stage.waiting.is_empty() && stage.failing.is_empty() && stage.started == 0 {

@@ -1,22 +1,24 @@
-//! Whose turn it is: how a change of a template reaches the clusters of a placement.
+//! Schedules the rollout of a template to the clusters of a placement.
 //!
 //! ```text
 //! RolloutStrategy ─► Strategy ─┐
-//! decision groups ─► Groups ───┼─► Rollout ─► next(): the cluster whose turn it is
-//! work conditions ─► Report ───┘          ├─► wake_at(): when time alone changes something
-//!                    (cluster_state)      └─► tally(), stopped(): how it stands
+//! decision groups ─► Groups ───┼─► Rollout ─► next(): the next cluster to start
+//! work conditions ─► Report ───┘          ├─► wake_at(): the next timer
+//!                    (cluster_state)      └─► tally(), stopped(): progress
 //! ```
 //!
-//! The rules are those of sdk-go's rollout handler as OCM's replica set controller uses it, with
-//! its known defects corrected. Unlike that handler, which goes through all clusters at each sync,
-//! a [`Rollout`] takes one report at a time and costs O(log) of the clusters (contract C10).
+//! The rules follow sdk-go's rollout handler as used by OCM's replica set controller, with its
+//! known bugs fixed. That handler scans all clusters on every sync. A [`Rollout`] processes one
+//! report at a time in O(log clusters) (contract C10).
 
 mod cluster;
 mod engine;
 mod stages;
 mod strategy;
 
-pub use cluster::{ClusterState, ConditionFacts, Truth, WorkConditions, cluster_state, is_refused};
-pub use engine::{Report, Rollout, Stopped, Tally, Turn};
+pub use cluster::{
+    ClusterState, ConditionFacts, Truth, WorkConditions, cluster_state, has_apply_failed,
+};
+pub use engine::{Report, Rollout, RolloutPhase, Stopped, Tally};
 pub use stages::{Group, Groups};
 pub use strategy::{Count, CountError, DurationError, Strategy, StrategyError};

@@ -1,4 +1,4 @@
-//! In which order the groups of a placement have their turn.
+//! Orders the decision groups of a placement into stages.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -7,38 +7,37 @@ use super::strategy::{Order, Strategy};
 
 /// A decision group. Groups are ordered by index, then by name.
 ///
-/// Differs from upstream: every index that occurs counts. Upstream counts up to the number of
-/// indexes, so that a gap drops the highest groups, and of two names on one index loses one.
+/// Differs from upstream: every group is included. Upstream iterates up to the number of indexes,
+/// so a gap drops the highest groups. It also loses one of two groups that share an index.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Group {
-    /// Its index.
+    /// The index.
     pub index: i32,
-    /// Its name; may be empty.
+    /// The name; may be empty.
     pub name: String,
 }
 
 /// The groups of a placement with their clusters.
 pub type Groups = BTreeMap<Group, BTreeSet<Arc<str>>>;
 
-/// Clusters that have their turn together, with what is counted of them.
+/// Clusters that roll out together, and their counters.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Stage {
-    /// The group, where it is one.
+    /// The decision group, if the stage is for a single group.
     pub(super) group: Option<Group>,
-    /// How many may be on their way at once; `None`: all of the group.
+    /// Maximum number of concurrent clusters. `None` means the whole group.
     pub(super) concurrency: Option<u32>,
     pub(super) max_failures: u32,
-    /// Those that have not had their turn, and may have it.
+    /// Clusters that are neither started nor held.
     pub(super) waiting: BTreeSet<Arc<str>>,
-    /// Those that failed, in time or not.
+    /// Clusters that failed or timed out.
     pub(super) failing: BTreeSet<Arc<str>>,
-    /// Of these, how many still have time to succeed.
-    pub(super) failed_in_time: u32,
-    /// Those that were told to begin, and have not applied the work yet.
+    /// Number of failing clusters that have not timed out.
+    pub(super) recoverable: u32,
+    /// Number of started clusters that have not applied the work yet.
     pub(super) started: u32,
-    /// Those that are on their way, with those that failed in time and those that have to prove
-    /// themselves; without those only told to begin.
-    pub(super) moving: u32,
+    /// Number of progressing, failed and soaking clusters. Excludes `started`.
+    pub(super) active: u32,
 }
 
 impl Stage {
@@ -49,20 +48,19 @@ impl Stage {
             max_failures,
             waiting: BTreeSet::new(),
             failing: BTreeSet::new(),
-            failed_in_time: 0,
+            recoverable: 0,
             started: 0,
-            moving: 0,
+            active: 0,
         }
     }
 
-    /// Whether more clusters failed than may.
-    pub(super) fn breached(&self) -> bool {
+    /// Returns whether the stage exceeds its failure limit.
+    pub(super) fn exceeds_max_failures(&self) -> bool {
         self.failing.len() > self.max_failures as usize
     }
 }
 
-/// What a strategy makes of the groups: stages in order, the first so many of them mandatory, and
-/// the stage of each cluster.
+/// The stages in order, and the stage of each cluster. The first `mandatory` stages are mandatory.
 pub(super) struct Plan {
     pub(super) stages: Vec<Stage>,
     pub(super) mandatory: usize,
@@ -75,8 +73,8 @@ fn size(clusters: usize) -> u32 {
 
 /// Puts the groups into stages.
 ///
-/// Mandatory groups come first, one after the other, and none of their clusters may fail. Of the
-/// others, `All` and `Progressive` make one stage, `ProgressivePerGroup` one of each group.
+/// Mandatory groups go first, one at a time, and tolerate no failures. The remaining groups form
+/// one stage under `All` and `Progressive`, and one stage each under `ProgressivePerGroup`.
 pub(super) fn plan(strategy: &Strategy, groups: &Groups) -> Plan {
     let (mut names, mut indexes) = (BTreeSet::new(), BTreeSet::new());
     for entry in &strategy.mandatory {
@@ -95,7 +93,7 @@ pub(super) fn plan(strategy: &Strategy, groups: &Groups) -> Plan {
     };
     let mut placed = BTreeSet::new();
     // A cluster that is in several groups belongs to the first.
-    let mut own = |clusters: &BTreeSet<Arc<str>>| -> Vec<Arc<str>> {
+    let mut claim = |clusters: &BTreeSet<Arc<str>>| -> Vec<Arc<str>> {
         let new = clusters
             .iter()
             .filter(|cluster| placed.insert(Arc::clone(cluster)));
@@ -105,13 +103,13 @@ pub(super) fn plan(strategy: &Strategy, groups: &Groups) -> Plan {
         let stage = plan.stages.len();
         plan.stages.push(Stage::new(Some(group.clone()), None, 0));
         plan.members
-            .extend(own(clusters).into_iter().map(|cluster| (cluster, stage)));
+            .extend(claim(clusters).into_iter().map(|cluster| (cluster, stage)));
     }
     plan.mandatory = plan.stages.len();
     let others = groups.iter().filter(|(group, _)| !is_mandatory(group));
     match strategy.order {
         Order::All | Order::Progressive(_) => {
-            let rest: Vec<Arc<str>> = others.flat_map(|(_, clusters)| own(clusters)).collect();
+            let rest: Vec<Arc<str>> = others.flat_map(|(_, clusters)| claim(clusters)).collect();
             let count = size(rest.len());
             let concurrency = match strategy.order {
                 Order::Progressive(Some(concurrency)) => concurrency.concurrency(count),
@@ -127,7 +125,7 @@ pub(super) fn plan(strategy: &Strategy, groups: &Groups) -> Plan {
         }
         Order::PerGroup => {
             for (group, clusters) in others {
-                let clusters = own(clusters);
+                let clusters = claim(clusters);
                 let max_failures = strategy.max_failures.failures(size(clusters.len()));
                 let stage = plan.stages.len();
                 plan.stages

@@ -1,4 +1,4 @@
-//! What a rollout strategy asks for, read and checked.
+//! Parses and validates rollout strategies.
 
 use std::time::Duration;
 
@@ -6,27 +6,27 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use muster_api::rollout::{MandatoryDecisionGroup, RolloutConfig, RolloutStrategy, RolloutType};
 use muster_apimachinery::go_duration;
 
-/// Why a strategy cannot be carried out. The text begins with the field.
+/// An invalid strategy. The message starts with the field path.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StrategyError {
-    /// The type is none of the three.
+    /// The strategy type is unknown.
     #[error("type: incorrect rollout strategy type {0}")]
     Type(String),
-    /// A duration does not read.
-    #[error("{field}: {why}")]
+    /// A duration is invalid.
+    #[error("{field}: {cause}")]
     Duration {
-        /// The field, from the strategy on.
+        /// Field path, relative to the strategy.
         field: String,
-        /// What is wrong with it.
-        why: DurationError,
+        /// The underlying error.
+        cause: DurationError,
     },
-    /// A number of clusters does not read.
-    #[error("{field}: {why}")]
+    /// A cluster count is invalid.
+    #[error("{field}: {cause}")]
     Count {
-        /// The field, from the strategy on.
+        /// Field path, relative to the strategy.
         field: String,
-        /// What is wrong with it.
-        why: CountError,
+        /// The underlying error.
+        cause: CountError,
     },
 }
 
@@ -61,21 +61,21 @@ pub enum CountError {
     Negative,
 }
 
-/// A number of clusters, or a share of them in percent.
+/// A number or percentage of clusters.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Count {
-    /// So many.
+    /// An absolute number.
     Clusters(i32),
-    /// This part of all, in percent.
+    /// A percentage of the total.
     Percent(f64),
 }
 
 impl Count {
-    /// Reads a field of the API.
+    /// Parses an integer or a percentage string.
     ///
     /// # Errors
     ///
-    /// A text that says what is wrong, in the words of sdk-go.
+    /// Fails if a string is not a finite percentage.
     pub fn read(value: &IntOrString) -> Result<Self, CountError> {
         match value {
             IntOrString::Int(clusters) => Ok(Self::Clusters(*clusters)),
@@ -86,7 +86,7 @@ impl Count {
                 let percent: f64 = number
                     .parse()
                     .map_err(|_| CountError::Syntax(number.to_owned()))?;
-                // Differs from upstream, where these are 0 or all, by chance.
+                // Differs from upstream, which accidentally treats these as 0 or all.
                 if !percent.is_finite() {
                     return Err(CountError::NotFinite(text.clone()));
                 }
@@ -102,7 +102,7 @@ impl Count {
         }
     }
 
-    fn is_nothing(self) -> bool {
+    fn is_zero_or_less(self) -> bool {
         self.is_negative()
             || match self {
                 Self::Clusters(clusters) => clusters == 0,
@@ -110,14 +110,14 @@ impl Count {
             }
     }
 
-    /// The number of clusters of `total`, rounded up; `None` where it is nothing, or negative.
-    fn of(self, total: u32) -> Option<u32> {
+    /// Resolves the count against `total`, rounding up. Returns `None` unless it is positive.
+    fn resolve(self, total: u32) -> Option<u32> {
         match self {
             Self::Clusters(clusters) => u32::try_from(clusters).ok().filter(|n| *n > 0),
             #[allow(
                 clippy::cast_possible_truncation,
                 clippy::cast_sign_loss,
-                reason = "saturates"
+                reason = "float-to-integer casts saturate"
             )]
             Self::Percent(percent) => {
                 let clusters = (percent / 100.0 * f64::from(total)).ceil() as u32;
@@ -126,38 +126,40 @@ impl Count {
         }
     }
 
-    /// How many of `total` clusters may be on their way at once: all where it says 0, less, or
-    /// more than there are.
+    /// Returns how many of `total` clusters may roll out at once. A count that is zero, negative or
+    /// above `total` means all.
     pub fn concurrency(self, total: u32) -> u32 {
-        self.of(total).map_or(total, |clusters| clusters.min(total))
+        self.resolve(total)
+            .map_or(total, |clusters| clusters.min(total))
     }
 
-    /// How many of `total` clusters may fail.
+    /// Returns how many of `total` clusters may fail.
     ///
-    /// Differs from upstream: more than there are means all. Upstream takes it as 0.
+    /// Differs from upstream: a count above `total` means all. Upstream treats it as 0.
     pub fn failures(self, total: u32) -> u32 {
-        self.of(total).map_or(0, |clusters| clusters.min(total))
+        self.resolve(total)
+            .map_or(0, |clusters| clusters.min(total))
     }
 }
 
-/// How changes roll out over the clusters of a placement.
+/// A validated rollout strategy for one placement.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Strategy {
     pub(super) order: Order,
     /// How long a cluster has to stay successful before the next takes its place.
     pub(super) soak: Duration,
-    /// How long a cluster may take to succeed; `None`: for ever.
+    /// How long a cluster may take to succeed. `None` means no limit.
     pub(super) deadline: Option<Duration>,
     pub(super) max_failures: Count,
     pub(super) mandatory: Vec<MandatoryDecisionGroup>,
 }
 
-/// Whose turn it is.
+/// The order in which clusters start.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Order {
-    /// Everybody's at once, whatever fails.
+    /// All at once, regardless of failures.
     All,
-    /// As many at a time as may be on their way.
+    /// Up to `maxConcurrency` at a time.
     Progressive(Option<Count>),
     /// Group by group.
     PerGroup,
@@ -177,21 +179,21 @@ impl Default for Strategy {
 }
 
 impl Strategy {
-    /// Whether clusters that do not succeed are given up after a while.
+    /// Returns whether the strategy has a progress deadline.
     pub const fn has_deadline(&self) -> bool {
         self.deadline.is_some()
     }
 
-    /// Reads the strategy of a placement reference. A missing body is an empty one.
+    /// Parses the strategy of a placement reference. A missing body is treated as empty.
     ///
     /// # Errors
     ///
-    /// [`StrategyError`] for the first field that does not read.
+    /// Fails on the first invalid field.
     pub fn read(strategy: &RolloutStrategy) -> Result<Self, StrategyError> {
-        let none = RolloutConfig::default();
+        let empty = RolloutConfig::default();
         Ok(match &strategy.type_ {
             RolloutType::All => {
-                let config = strategy.all.as_ref().map_or(&none, |all| &all.config);
+                let config = strategy.all.as_ref().map_or(&empty, |all| &all.config);
                 Self {
                     deadline: deadline("all", config)?,
                     ..Self::default()
@@ -202,7 +204,7 @@ impl Strategy {
                 let concurrency = body.max_concurrency.as_ref().map(Count::read);
                 let concurrency = concurrency
                     .transpose()
-                    .map_err(|why| count_error("progressive.maxConcurrency", why))?;
+                    .map_err(|cause| count_error("progressive.maxConcurrency", cause))?;
                 let strategy = Self {
                     deadline: deadline("progressive", &body.config)?,
                     order: Order::Progressive(concurrency),
@@ -210,8 +212,8 @@ impl Strategy {
                     max_failures: max_failures("progressive", &body.config)?,
                     mandatory: body.mandatory_decision_groups,
                 };
-                // Differs from upstream, which takes these as all clusters at once.
-                if concurrency.is_some_and(Count::is_nothing) {
+                // Differs from upstream, which treats these as all clusters at once.
+                if concurrency.is_some_and(Count::is_zero_or_less) {
                     return Err(count_error(
                         "progressive.maxConcurrency",
                         CountError::NotPositive,
@@ -233,7 +235,8 @@ impl Strategy {
         })
     }
 
-    /// Whether it asks for decision groups; else clusters without a group have their turn, too.
+    /// Returns whether the strategy requires decision groups. If not, ungrouped clusters roll out
+    /// too.
     pub const fn needs_groups(&self) -> bool {
         match self.order {
             Order::All => false,
@@ -243,17 +246,17 @@ impl Strategy {
     }
 }
 
-fn count_error(field: &str, why: CountError) -> StrategyError {
+fn count_error(field: &str, cause: CountError) -> StrategyError {
     StrategyError::Count {
         field: field.to_owned(),
-        why,
+        cause,
     }
 }
 
 fn max_failures(body: &str, config: &RolloutConfig) -> Result<Count, StrategyError> {
     let field = || format!("{body}.maxFailures");
-    let count = Count::read(&config.max_failures).map_err(|why| count_error(&field(), why))?;
-    // Differs from upstream, which takes it as 0.
+    let count = Count::read(&config.max_failures).map_err(|cause| count_error(&field(), cause))?;
+    // Differs from upstream, which treats it as 0.
     if count.is_negative() {
         return Err(count_error(&field(), CountError::Negative));
     }
@@ -266,29 +269,29 @@ fn soak(body: &str, config: &RolloutConfig) -> Result<Duration, StrategyError> {
     }
     go_duration::parse(&config.min_success_time).map_err(|error| StrategyError::Duration {
         field: format!("{body}.minSuccessTime"),
-        why: error.into(),
+        cause: error.into(),
     })
 }
 
 fn deadline(body: &str, config: &RolloutConfig) -> Result<Option<Duration>, StrategyError> {
-    read_deadline(&config.progress_deadline).map_err(|why| StrategyError::Duration {
+    read_deadline(&config.progress_deadline).map_err(|cause| StrategyError::Duration {
         field: format!("{body}.progressDeadline"),
-        why,
+        cause,
     })
 }
 
-/// Reads `progressDeadline`: a duration that begins with whole hours, minutes or seconds; empty and
-/// `None` mean none.
+/// Parses `progressDeadline`, a duration that starts with whole hours, minutes or seconds. An empty
+/// string or `None` means no deadline.
 fn read_deadline(text: &str) -> Result<Option<Duration>, DurationError> {
     if text.is_empty() || text == "None" {
         return Ok(None);
     }
-    // The pattern of the CRD, which is anchored at one end only on either side of its `|`:
-    // `^(([0-9])+[h|m|s])|None$`. What it lets through besides fails below, as in Go.
+    // Mirrors the CRD pattern `^(([0-9])+[h|m|s])|None$`, whose alternatives are each anchored at
+    // one end only. Invalid values that match it fail below, as in Go.
     let after_number = text.trim_start_matches(|c: char| c.is_ascii_digit());
-    let begins_right =
+    let valid_prefix =
         after_number.len() < text.len() && after_number.starts_with(['h', '|', 'm', 's']);
-    if !begins_right && !text.ends_with("None") {
+    if !valid_prefix && !text.ends_with("None") {
         return Err(DurationError::Pattern);
     }
     Ok(Some(go_duration::parse(text)?))
@@ -308,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes_are_those_of_the_reference() {
+    fn sizes_match_upstream() {
         let golden = golden();
         let (mut same, mut corrected) = (0, 0);
         for record in golden["sizes"].as_array().unwrap() {
@@ -321,7 +324,7 @@ mod tests {
             }
             if record["departs"]
                 .as_str()
-                .is_some_and(|why| why.contains("finite"))
+                .is_some_and(|cause| cause.contains("finite"))
             {
                 assert!(count.unwrap_err().contains("not a finite percentage"));
                 corrected += 1;
@@ -333,7 +336,7 @@ mod tests {
                 _ => count.unwrap().failures(total),
             };
             if record["departs"].is_string() {
-                assert_eq!(size, total, "{record}"); // more than there are may fail
+                assert_eq!(size, total, "{record}"); // clamped to the total
                 corrected += 1;
             } else {
                 assert_eq!(json!(size), record["size"], "{record}");
@@ -344,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn deadlines_are_those_of_the_reference() {
+    fn deadlines_match_upstream() {
         for record in golden()["deadlines"].as_array().unwrap() {
             let text = record["value"].as_str().unwrap();
             let expected = match (&record["error"], record["nanoseconds"].as_u64()) {
@@ -381,7 +384,8 @@ mod tests {
             ),
             (
                 json!({"type": "ProgressivePerGroup", "progressivePerGroup": {"maxFailures": "x%"}}),
-                "progressivePerGroup.maxFailures: strconv.ParseFloat: parsing \"x\": invalid syntax",
+                "progressivePerGroup.maxFailures: strconv.ParseFloat: parsing \"x\": \
+                 invalid syntax",
             ),
             (
                 json!({"type": "ProgressivePerGroup",
@@ -398,37 +402,37 @@ mod tests {
     }
 
     #[test]
-    fn a_concurrency_of_nothing_is_an_error_and_never_means_all() {
+    fn non_positive_concurrency_is_rejected() {
         let with = |field: &str, value: Value| {
             let body = json!({field: value});
             read(json!({"type": "Progressive", "progressive": body})).err()
         };
-        for nothing in [
+        for value in [
             json!(0),
             json!(-1),
             json!("0%"),
             json!("0.0%"),
             json!("-5%"),
         ] {
-            let why = "progressive.maxConcurrency: must be more than 0; leave it out for all \
+            let cause = "progressive.maxConcurrency: must be more than 0; leave it out for all \
                        clusters at once";
-            let error = with("maxConcurrency", nothing.clone());
-            assert_eq!(error.as_deref(), Some(why), "{nothing}");
+            let error = with("maxConcurrency", value.clone());
+            assert_eq!(error.as_deref(), Some(cause), "{value}");
         }
         for negative in [json!(-1), json!("-5%")] {
-            let why = "progressive.maxFailures: must not be negative";
-            assert_eq!(with("maxFailures", negative).as_deref(), Some(why));
+            let cause = "progressive.maxFailures: must not be negative";
+            assert_eq!(with("maxFailures", negative).as_deref(), Some(cause));
         }
-        for fine in [json!(1), json!("0.1%"), json!("100%")] {
-            assert_eq!(with("maxConcurrency", fine), None);
+        for valid in [json!(1), json!("0.1%"), json!("100%")] {
+            assert_eq!(with("maxConcurrency", valid), None);
         }
-        for fine in [json!(0), json!("0%")] {
-            assert_eq!(with("maxFailures", fine), None);
+        for valid in [json!(0), json!("0%")] {
+            assert_eq!(with("maxFailures", valid), None);
         }
     }
 
     #[test]
-    fn a_missing_body_is_an_empty_one() {
+    fn a_missing_body_uses_defaults() {
         for kind in ["All", "Progressive", "ProgressivePerGroup"] {
             let strategy = read(json!({"type": kind})).unwrap();
             assert_eq!((strategy.soak, strategy.deadline), (Duration::ZERO, None));

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use anyhow::anyhow;
 use jiff::{SignedDuration, Timestamp};
 use muster_api::rollout::RolloutStrategy;
-use muster_core::rollout::{ClusterState, Group, Groups, Report, Rollout, Strategy, Turn};
+use muster_core::rollout::{ClusterState, Group, Groups, Report, Rollout, RolloutPhase, Strategy};
 use serde_json::Value;
 
 use super::{check_all, expect_same, load, section, text};
@@ -170,23 +170,23 @@ fn compare(
             "started {starting:?}, expected {expected_starting:?}"
         ));
     }
-    let turn_is = |turns: &[Turn]| -> BTreeSet<String> {
+    let turn_is = |turns: &[RolloutPhase]| -> BTreeSet<String> {
         let matches = |cluster: &&String| {
-            let turn = rollout.turn(cluster);
+            let turn = rollout.phase_of(cluster);
             turn.is_some_and(|turn| turns.contains(&turn))
         };
         known.iter().filter(matches).cloned().collect()
     };
     // Upstream stops early once its list is full or one pass has decided the result.
     let timed_out = &expected.timed_out;
-    if !timed_out.is_subset(&turn_is(&[Turn::TimedOut])) {
+    if !timed_out.is_subset(&turn_is(&[RolloutPhase::TimedOut])) {
         return Err(anyhow!("{timed_out:?} timed out"));
     }
     let active = turn_is(&[
-        Turn::Started,
-        Turn::Progressing,
-        Turn::Failed,
-        Turn::Soaking,
+        RolloutPhase::Started,
+        RolloutPhase::Progressing,
+        RolloutPhase::Failed,
+        RolloutPhase::Soaking,
     ]);
     let expected_active: BTreeSet<String> = expected.listed.intersection(&known).cloned().collect();
     if !expected_active.is_subset(&active) {

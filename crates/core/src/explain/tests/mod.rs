@@ -1,4 +1,4 @@
-//! Every situation that an explanation knows, and what it says of it.
+//! Fixtures for the explanation tests.
 
 mod rule;
 mod set;
@@ -13,7 +13,7 @@ use super::*;
 use crate::replicaset::{owner_label, work_name};
 
 const NOW: &str = "2026-01-02T00:12:00Z";
-/// What began at midnight.
+/// Default creation and transition time.
 const SINCE: &str = "2026-01-02T00:00:00Z";
 
 fn condition(type_: &str, status: &str, generation: i64, reason: &str, message: &str) -> Value {
@@ -21,8 +21,8 @@ fn condition(type_: &str, status: &str, generation: i64, reason: &str, message: 
         "message": message, "lastTransitionTime": SINCE})
 }
 
-/// The conditions of a work of generation 1 that is as it should be.
-fn well() -> Vec<Value> {
+/// Returns the conditions of a healthy work at generation 1.
+fn healthy() -> Vec<Value> {
     vec![
         condition("Applied", "True", 1, "AppliedManifestWorkComplete", "done"),
         condition("Available", "True", 1, "ResourcesAvailable", "there"),
@@ -34,7 +34,7 @@ fn template() -> Value {
         "metadata": {"name": "a", "namespace": "default"}}]}})
 }
 
-/// A work of the set `default/web` in a cluster, with the template.
+/// Builds an up-to-date work of the set `default/web`.
 fn work(cluster: &str, conditions: &[Value]) -> Value {
     json!({
         "metadata": {
@@ -48,11 +48,11 @@ fn work(cluster: &str, conditions: &[Value]) -> Value {
         "status": {"conditions": conditions}})
 }
 
-fn read(work: &Value) -> WorkSeen {
-    WorkSeen::read(serde_json::from_value(work.clone()).unwrap())
+fn read(work: &Value) -> FetchedWork {
+    FetchedWork::read(serde_json::from_value(work.clone()).unwrap())
 }
 
-/// The set `default/web` over the placement `all`, and what was read about it.
+/// The set `default/web`, its placement `all`, and related objects.
 struct Fleet {
     set: Value,
     placement: Option<Value>,
@@ -62,8 +62,8 @@ struct Fleet {
 }
 
 impl Fleet {
-    /// A set whose status says `message`, over these clusters.
-    fn over(clusters: &[&str], message: &str) -> Self {
+    /// Builds a set with these clusters and this status message.
+    fn new(clusters: &[&str], message: &str) -> Self {
         let decisions: Vec<Value> = clusters
             .iter()
             .map(|cluster| json!({"clusterName": cluster, "reason": ""}))
@@ -94,51 +94,51 @@ impl Fleet {
         }
     }
 
-    /// With a work in a cluster.
-    fn with(mut self, work: Value) -> Self {
+    /// Adds a work.
+    fn with_work(mut self, work: Value) -> Self {
         self.works.push(work);
         self
     }
 
-    /// With another rollout strategy.
+    /// Sets the rollout strategy.
     fn strategy(mut self, strategy: Value) -> Self {
         self.set["spec"]["placementRefs"][0]["rolloutStrategy"] = strategy;
         self
     }
 
-    fn seen(&self) -> SetSeen {
-        fn of<T: serde::de::DeserializeOwned>(value: &Value) -> T {
+    fn fetched(&self) -> FetchedSet {
+        fn parse<T: serde::de::DeserializeOwned>(value: &Value) -> T {
             serde_json::from_value(value.clone()).unwrap()
         }
-        let mut set: ManifestWorkReplicaSet = of(&self.set);
+        let mut set: ManifestWorkReplicaSet = parse(&self.set);
         set.metadata.managed_fields = None;
         let placement = match &self.placement {
-            Some(placement) => Found::There(of(placement)),
-            None => Found::Missing,
+            Some(placement) => Lookup::Found(parse(placement)),
+            None => Lookup::Missing,
         };
-        SetSeen {
+        FetchedSet {
             set,
             placements: BTreeMap::from([("all".to_owned(), placement)]),
             decisions: self
                 .decisions
                 .as_ref()
-                .map(|all| all.iter().map(of).collect()),
+                .map(|all| all.iter().map(parse).collect()),
             works: self.works.iter().map(read).collect(),
             clusters: self
                 .clusters
                 .iter()
-                .map(|(name, cluster)| (name.clone(), of(cluster)))
+                .map(|(name, cluster)| (name.clone(), parse(cluster)))
                 .collect(),
             now: NOW.parse().unwrap(),
         }
     }
 
     fn explain(&self) -> Node {
-        explain_set(&self.seen())
+        explain_set(&self.fetched())
     }
 }
 
-/// The cause in a line: node, cluster, state, reason, message, since.
+/// Formats the root cause as node, cluster, state, reason, message and time.
 fn cause(root: &Node) -> String {
     let Some(Cause { node, cluster }) = first_cause(root) else {
         return "none".to_owned();

@@ -17,7 +17,7 @@ fn not_ready(reason: &str) -> Value {
 }
 
 #[test]
-fn each_reason_of_a_rule_has_its_cause() {
+fn each_rule_reason_maps_to_a_cause() {
     let gadgets = |reason: &str| json!({"resource": "gadgets", "reason": reason, "message": "why"});
     let resource = |state: &str, reason: &str| {
         format!("Resource gadgets @- {state} {reason}: why since 00:00")
@@ -61,7 +61,7 @@ fn each_reason_of_a_rule_has_its_cause() {
 }
 
 #[test]
-fn a_rule_that_is_watched_tells_what_it_does() {
+fn a_ready_rule_shows_its_activity() {
     let tree = rule(
         Some(condition("Ready", "True", 1, "Watching", "2 watches")),
         &[],
@@ -74,9 +74,9 @@ fn a_rule_that_is_watched_tells_what_it_does() {
 }
 
 #[test]
-fn a_rule_that_nobody_looked_at_waits_for_an_agent() {
-    let unseen = "WatchRule shop/config @- waiting NotSeen: no agent has processed generation 1: rules \
-                  need an agent with sinks configured since";
+fn an_unprocessed_rule_waits_for_an_agent() {
+    let unseen = "WatchRule shop/config @- waiting NotSeen: no agent has processed generation 1: \
+                  rules need an agent with sinks configured since";
     assert_eq!(cause(&rule(None, &[])), format!("{unseen} 00:00"));
     let mut old = not_ready("TypeUnknown");
     old["observedGeneration"] = json!(0);
@@ -85,7 +85,7 @@ fn a_rule_that_nobody_looked_at_waits_for_an_agent() {
 }
 
 #[test]
-fn a_rule_of_the_whole_cluster_has_no_namespace() {
+fn a_cluster_rule_has_no_namespace() {
     let rule: muster_api::rules::ClusterWatchRule = serde_json::from_value(json!({
         "metadata": {"name": "all", "generation": 1},
         "spec": {"destination": "audit", "rules": []}}))

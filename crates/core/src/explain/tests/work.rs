@@ -8,8 +8,8 @@ fn manifest(kind: &str, name: &str, conditions: &[Value]) -> Value {
         "conditions": conditions})
 }
 
-/// A work with these conditions and manifests.
-fn work_of(conditions: &[Value], manifests: &[Value]) -> Node {
+/// Explains a work with these conditions and manifests.
+fn explain_with(conditions: &[Value], manifests: &[Value]) -> Node {
     let mut work = work("c1", conditions);
     work["status"]["resourceStatus"] = json!({"manifests": manifests});
     explain_work(&read(&work))
@@ -19,27 +19,27 @@ fn applied() -> Value {
     condition("Applied", "True", 1, "AppliedManifestComplete", "done")
 }
 
-fn is(type_: &str, status: &str, reason: &str) -> Value {
+fn cond(type_: &str, status: &str, reason: &str) -> Value {
     condition(type_, status, 1, reason, "why")
 }
 
-/// Conditions of a work and its manifests, and the cause.
+/// Work conditions, manifests and the expected cause.
 type Case = (Vec<Value>, Vec<Value>, String);
 
 #[track_caller]
-fn have_their_cause(cases: &[Case]) {
+fn assert_causes(cases: &[Case]) {
     for (conditions, manifests, expected) in cases {
-        let tree = work_of(conditions, manifests);
+        let tree = explain_with(conditions, manifests);
         assert_eq!(cause(&tree), *expected, "{conditions:?}");
     }
 }
 
 #[test]
-fn what_a_work_says_of_itself_is_its_cause() {
+fn work_conditions_determine_the_cause() {
     let name = work_name("default", "web", "all");
-    have_their_cause(&[
+    assert_causes(&[
         (
-            well(),
+            healthy(),
             vec![manifest("ConfigMap", "a", &[applied()])],
             "none".to_owned(),
         ),
@@ -52,37 +52,41 @@ fn what_a_work_says_of_itself_is_its_cause() {
         ),
         (
             vec![condition("Applied", "True", 0, "R", "done")],
-            vec![manifest("ConfigMap", "a", &[is("Applied", "False", "Old")])],
+            vec![manifest(
+                "ConfigMap",
+                "a",
+                &[cond("Applied", "False", "Old")],
+            )],
             format!(
                 "ManifestWork c1/{name} @c1 waiting NotSeen: its agent has processed generation 0; \
                  1 is pending since ?"
             ),
         ),
         (
-            vec![is("Applied", "False", "AppliedManifestWorkFailed")],
+            vec![cond("Applied", "False", "AppliedManifestWorkFailed")],
             vec![
                 manifest("ConfigMap", "a", &[applied()]),
                 manifest(
                     "Widget",
                     "w",
-                    &[is("Applied", "False", "AppliedManifestFailed")],
+                    &[cond("Applied", "False", "AppliedManifestFailed")],
                 ),
             ],
             "Widget default/w @c1 failed AppliedManifestFailed: why since 00:00".to_owned(),
         ),
         (
-            // Over a bus: the hub says so, and no agent has the work.
-            vec![is("Applied", "False", "NotSendable")],
+            // With a bus, the hub sets this condition and no agent receives the work.
+            vec![cond("Applied", "False", "NotSendable")],
             vec![],
             format!("ManifestWork c1/{name} @c1 failed NotSendable: why since 00:00"),
         ),
         (
-            vec![is("Applied", "Unknown", "R")],
+            vec![cond("Applied", "Unknown", "R")],
             vec![],
             format!("ManifestWork c1/{name} @c1 unknown R: why since 00:00"),
         ),
         (
-            vec![is("Applied", "True", "R")],
+            vec![cond("Applied", "True", "R")],
             vec![],
             format!(
                 "ManifestWork c1/{name} @c1 waiting NotSeen: it is applied, but its agent has not \
@@ -93,57 +97,69 @@ fn what_a_work_says_of_itself_is_its_cause() {
 }
 
 #[test]
-fn what_an_object_says_is_nearer_to_the_point() {
-    have_their_cause(&[
+fn manifest_conditions_take_precedence_over_work_conditions() {
+    assert_causes(&[
         (
-            vec![is("Applied", "True", "R"), is("Available", "False", "R")],
-            vec![manifest(
-                "ConfigMap",
-                "a",
-                &[applied(), is("Available", "False", "ResourceNotAvailable")],
-            )],
-            "ConfigMap default/a @c1 failed ResourceNotAvailable: why since 00:00".to_owned(),
-        ),
-        (
-            vec![is("Applied", "True", "R"), is("Available", "Unknown", "R")],
+            vec![
+                cond("Applied", "True", "R"),
+                cond("Available", "False", "R"),
+            ],
             vec![manifest(
                 "ConfigMap",
                 "a",
                 &[
                     applied(),
-                    is("Available", "Unknown", "FetchingResourceFailed"),
+                    cond("Available", "False", "ResourceNotAvailable"),
+                ],
+            )],
+            "ConfigMap default/a @c1 failed ResourceNotAvailable: why since 00:00".to_owned(),
+        ),
+        (
+            vec![
+                cond("Applied", "True", "R"),
+                cond("Available", "Unknown", "R"),
+            ],
+            vec![manifest(
+                "ConfigMap",
+                "a",
+                &[
+                    applied(),
+                    cond("Available", "Unknown", "FetchingResourceFailed"),
                 ],
             )],
             "ConfigMap default/a @c1 unknown FetchingResourceFailed: why since 00:00".to_owned(),
         ),
         (
-            [well(), vec![is("Progressing", "True", "R")]].concat(),
+            [healthy(), vec![cond("Progressing", "True", "R")]].concat(),
             vec![manifest(
                 "Job",
                 "j",
-                &[applied(), is("Progressing", "True", "Rule")],
+                &[applied(), cond("Progressing", "True", "Rule")],
             )],
             "Job default/j @c1 waiting Rule: why since 00:00".to_owned(),
         ),
         (
-            [well(), vec![is("Progressing", "False", "R")]].concat(),
+            [healthy(), vec![cond("Progressing", "False", "R")]].concat(),
             vec![manifest(
                 "Job",
                 "j",
-                &[applied(), is("Progressing", "False", "Rule")],
+                &[applied(), cond("Progressing", "False", "Rule")],
             )],
             "none".to_owned(),
         ),
         (
             [
-                well(),
-                vec![is("Progressing", "True", "R"), is("Degraded", "True", "R")],
+                healthy(),
+                vec![
+                    cond("Progressing", "True", "R"),
+                    cond("Degraded", "True", "R"),
+                ],
             ]
             .concat(),
             vec![manifest(
                 "Job",
                 "j",
-                &[applied(), is("Degraded", "True", "Rule")],
+                &[applied(), cond("Degraded", "True", "Rule")],
             )],
             "Job default/j @c1 failed Rule: why since 00:00".to_owned(),
         ),
@@ -151,14 +167,14 @@ fn what_an_object_says_is_nearer_to_the_point() {
 }
 
 #[test]
-fn a_work_on_its_way_out_says_what_it_waits_for() {
-    let mut work = work("c1", &well());
+fn a_terminating_work_shows_its_blockers() {
+    let mut work = work("c1", &healthy());
     work["metadata"]["deletionTimestamp"] = json!(SINCE);
     let tree = explain_work(&read(&work));
     assert!(
         cause(&tree).ends_with(
-            "waiting Deleting: it is being deleted, and its agent has not started cleaning up since \
-             00:00"
+            "waiting Deleting: it is being deleted, and its agent has not started cleaning up \
+             since 00:00"
         ),
         "{}",
         cause(&tree)
@@ -175,17 +191,17 @@ fn a_work_on_its_way_out_says_what_it_waits_for() {
 
 #[test]
 fn a_truncated_status_is_a_warning() {
-    let mut conditions = well();
+    let mut conditions = healthy();
     conditions.push(condition("StatusTruncated", "True", 1, "R", "too large"));
-    let job = manifest("Job", "done", &[is("Complete", "True", "R")]);
-    let tree = work_of(&conditions, &[job]);
+    let job = manifest("Job", "done", &[cond("Complete", "True", "R")]);
+    let tree = explain_with(&conditions, &[job]);
     assert_eq!(tree.children[0].state, State::Ok);
     assert_eq!(tree.warnings, ["StatusTruncated: too large"]);
     assert_eq!(tree.state, State::Ok);
 }
 
 #[test]
-fn what_holds_nothing_up_is_a_warning() {
+fn non_blocking_problems_are_warnings() {
     let feedback = condition("StatusFeedbackSynced", "False", 1, "R", "no value");
     let rule = condition(
         "Mine",
@@ -195,13 +211,13 @@ fn what_holds_nothing_up_is_a_warning() {
         "no such key",
     );
     let refused = condition("ConditionRulesRefused", "True", 1, "R", "reserved");
-    let there = condition("Available", "True", 1, "R", "");
-    let tree = work_of(
-        &well(),
+    let available = condition("Available", "True", 1, "R", "");
+    let tree = explain_with(
+        &healthy(),
         &[manifest(
             "ConfigMap",
             "a",
-            &[applied(), there, feedback, rule, refused],
+            &[applied(), available, feedback, rule, refused],
         )],
     );
     assert_eq!(
@@ -216,10 +232,10 @@ fn what_holds_nothing_up_is_a_warning() {
 }
 
 #[test]
-fn an_odd_status_is_told_and_an_odd_manifest_is_called_by_its_number() {
-    let mut odd = work("c1", &[]);
-    odd["status"] = json!({"conditions": 5});
-    let tree = explain_work(&read(&odd));
+fn invalid_status_is_reported_and_invalid_manifests_use_their_ordinal() {
+    let mut invalid = work("c1", &[]);
+    invalid["status"] = json!({"conditions": 5});
+    let tree = explain_work(&read(&invalid));
     assert!(
         cause(&tree).contains("unknown NotRead: failed to parse its status: invalid type"),
         "{}",
@@ -228,14 +244,14 @@ fn an_odd_status_is_told_and_an_odd_manifest_is_called_by_its_number() {
     let failed = condition("Applied", "False", 1, "R", "no kind");
     let mut manifest = manifest("", "", std::slice::from_ref(&failed));
     manifest["resourceMeta"]["ordinal"] = json!(4);
-    let tree = work_of(std::slice::from_ref(&failed), &[manifest]);
+    let tree = explain_with(std::slice::from_ref(&failed), &[manifest]);
     assert_eq!(cause(&tree), "Manifest 4 @c1 failed R: no kind since 00:00");
 }
 
 #[test]
-fn nothing_has_been_tried_of_a_manifest_without_conditions() {
+fn a_manifest_without_conditions_is_waiting() {
     let failed = condition("Applied", "False", 1, "R", "why");
-    let tree = work_of(&[failed], &[manifest("ConfigMap", "a", &[])]);
+    let tree = explain_with(&[failed], &[manifest("ConfigMap", "a", &[])]);
     let child = &tree.children[0];
     assert_eq!(
         (child.state, child.message.as_str()),
@@ -244,14 +260,14 @@ fn nothing_has_been_tried_of_a_manifest_without_conditions() {
 }
 
 #[test]
-fn a_work_alone_is_shown_on_its_cluster_with_the_set_that_made_it() {
+fn a_single_work_is_shown_with_its_cluster_and_owner() {
     let unseen = read(&work("c1", &[]));
-    let away = "ManifestWorks available in 0/1 clusters, unknown in 1: the agent of c1 is away since \
-                2026-01-02T00:00:00Z";
-    let tree = explain_work_on_cluster(&unseen, None, away);
+    let offline = "ManifestWorks available in 0/1 clusters, unknown in 1: the agent of c1 has been \
+                offline since 2026-01-02T00:00:00Z";
+    let tree = explain_work_on_cluster(&unseen, None, offline);
     assert_eq!(
         cause(&tree),
-        "ManagedCluster c1 @c1 unknown AgentAway: its agent is away since 00:00"
+        "ManagedCluster c1 @c1 unknown AgentAway: its agent is offline since 00:00"
     );
     let tree = explain_work_on_cluster(&unseen, None, "");
     assert!(
@@ -260,7 +276,7 @@ fn a_work_alone_is_shown_on_its_cluster_with_the_set_that_made_it() {
         cause(&tree)
     );
 
-    let mut set = Fleet::over(&["c1"], "so").seen().set;
+    let mut set = Fleet::new(&["c1"], "so").fetched().set;
     let owner = explain_owner(&set, &unseen);
     assert_eq!(owner.to_string(), "ManifestWorkReplicaSet default/web");
     assert_eq!(owner.message, "0 of 1 clusters updated, 0 available; so");
