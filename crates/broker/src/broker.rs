@@ -16,8 +16,8 @@ use tokio::sync::broadcast;
 use tokio::task::JoinHandle;
 use tracing::{error, info, warn};
 
-use crate::door::{self, Counted, House};
-use crate::gate::Rules;
+use crate::accept_loop::{self, BrokerState, Counted};
+use crate::client_auth::Rules;
 use crate::identity::Identities;
 use crate::limits::Limits;
 use crate::refusals::Refusals;
@@ -25,18 +25,18 @@ use crate::retained::Retained;
 use crate::sessions::Sessions;
 use crate::tls::{TlsError, TlsFiles};
 
-/// What a broker is to be.
+/// Broker configuration.
 #[derive(Debug)]
 pub struct BrokerSettings {
-    /// Where it listens. Port 0 is any that is free.
+    /// The listen address. Port 0 picks a free port.
     pub listen: SocketAddr,
-    /// Its certificate; without one, it does not speak TLS.
+    /// TLS files. Without them, the broker uses plain TCP.
     pub tls: Option<TlsFiles>,
-    /// Whom it knows.
+    /// Accepted identities.
     pub identities: Identities,
-    /// What they may do.
+    /// Topic permissions.
     pub access: Access,
-    /// How much.
+    /// Resource limits.
     pub limits: Limits,
 }
 
@@ -45,45 +45,45 @@ pub struct BrokerSettings {
 pub struct Broker {
     address: SocketAddr,
     stop: broadcast::Sender<()>,
-    door: Option<JoinHandle<()>>,
+    accept_loop: Option<JoinHandle<()>>,
 }
 
-/// A broker cannot start.
+/// Failure to start a broker.
 #[derive(Debug, thiserror::Error)]
 pub enum BrokerError {
-    /// A limit would let nothing through.
+    /// The named limit is zero.
     #[error("the MQTT broker's limit {0} is zero")]
     Limit(&'static str),
-    /// Its files are not as they should be.
+    /// The TLS files are unusable.
     #[error("TLS of the MQTT broker: {0}")]
     Tls(#[from] TlsError),
-    /// Nobody can show a certificate to it.
+    /// Certificate identities are configured without a client CA.
     #[error("the MQTT broker knows clients by certificate, but has no CA for them (client_ca)")]
     NoClientCa,
-    /// A name cannot be part of a topic, or another is fixed in the topics.
-    #[error("{who} of the MQTT broker may do nothing: no topic can be that of {principal:?}")]
-    Rightless {
+    /// A principal matches no topic, because its name is invalid or the topics name another one.
+    #[error("{who} of the MQTT broker has no permissions: no topic matches {principal:?}")]
+    NoPermissions {
         /// The user or certificate.
         who: String,
-        /// As what it is known.
+        /// Its principal.
         principal: Principal,
     },
-    /// The address is taken, or none of this machine.
+    /// The address is in use or not local.
     #[error("the MQTT broker cannot listen on {address}: {source}")]
     Listen {
         /// The address.
         address: SocketAddr,
-        /// What the system says.
+        /// The I/O error.
         source: io::Error,
     },
 }
 
 impl BrokerSettings {
-    /// Checks all that a start checks but the address, and reads the files.
+    /// Validates the settings and reads the TLS files, without binding the address.
     ///
     /// # Errors
     ///
-    /// The settings cannot work.
+    /// Fails if the settings or files are invalid.
     pub fn check(&self) -> Result<(), BrokerError> {
         self.tls.as_ref().map(TlsFiles::server_config).transpose()?;
         if let Some(limit) = self.limits.zero() {
@@ -99,7 +99,7 @@ impl BrokerSettings {
                 && subscribe.is_empty()
             {
                 let principal = principal.clone();
-                return Err(BrokerError::Rightless { who, principal });
+                return Err(BrokerError::NoPermissions { who, principal });
             }
         }
         Ok(())
@@ -107,11 +107,11 @@ impl BrokerSettings {
 }
 
 impl Broker {
-    /// Starts one. It accepts connections when this returns.
+    /// Starts a broker. It accepts connections once this returns.
     ///
     /// # Errors
     ///
-    /// The settings cannot work, or the address is taken.
+    /// Fails if the settings are invalid or the address cannot be bound.
     pub async fn start(mut settings: BrokerSettings) -> Result<Self, BrokerError> {
         settings.check()?;
         if settings
@@ -136,55 +136,61 @@ impl Broker {
             warn!(%address, "MQTT broker has no TLS, passwords are sent in plain text");
         }
         let limits = settings.limits;
-        let house = house(&limits, settings.access, settings.identities);
+        let broker_state = broker_state(&limits, settings.access, settings.identities);
         let (stop, stopped) = broadcast::channel(1);
         let files = muster_net::open_file_limit();
-        let places = limits.places(files);
-        if places.total < limits.max_connections {
-            let (wanted, most) = (limits.max_connections, places.total);
+        let connection_limits = limits.connection_limits(files);
+        if connection_limits.total < limits.max_connections {
+            let (wanted, most) = (limits.max_connections, connection_limits.total);
             info!(
                 files,
                 wanted, most, "lowered the MQTT connection limit to fit the open file limit"
             );
         }
-        let door = door::serve(Arc::new(house), listener, tls, places, stopped);
-        let door = tokio::spawn(Task::new("Broker", "listener").watch(door));
+        let accept_loop = accept_loop::serve(
+            Arc::new(broker_state),
+            listener,
+            tls,
+            connection_limits,
+            stopped,
+        );
+        let accept_loop = tokio::spawn(Task::new("Broker", "listener").watch(accept_loop));
         info!(%address, "MQTT broker started");
         Ok(Self {
             address,
             stop,
-            door: Some(door),
+            accept_loop: Some(accept_loop),
         })
     }
 
-    /// Where it listens.
+    /// Returns the bound address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Stops: each client gets a DISCONNECT, and the port is free when this returns.
+    /// Sends DISCONNECT to every client and waits until the port is free.
     pub async fn stop(mut self) {
-        self.tell();
-        if let Some(door) = self.door.take()
-            && let Err(error) = door.await
+        self.signal_stop();
+        if let Some(accept_loop) = self.accept_loop.take()
+            && let Err(error) = accept_loop.await
         {
             error!(%error, "MQTT broker did not stop cleanly");
         }
     }
 
-    fn tell(&self) {
-        // Nobody hears it if it has stopped by itself.
+    fn signal_stop(&self) {
+        // The receiver is gone if the broker has already stopped.
         let _ = self.stop.send(());
     }
 }
 
 impl Drop for Broker {
     fn drop(&mut self) {
-        self.tell();
+        self.signal_stop();
     }
 }
 
-fn house(limits: &Limits, access: Access, identities: Identities) -> House {
+fn broker_state(limits: &Limits, access: Access, identities: Identities) -> BrokerState {
     let queues = QueueLimits {
         max_messages: limits.max_queued_messages,
         max_bytes: limits.max_queued_bytes,
@@ -194,13 +200,13 @@ fn house(limits: &Limits, access: Access, identities: Identities) -> House {
     let router = MessageRouter::with_storage(Arc::clone(&storage))
         .with_fallback_queue_limits(queues)
         .with_retained_limits(limits.max_retained_messages, limits.max_retained_size);
-    // Connections are counted at the door, and the rates of messages by what clients acknowledge.
+    // Our accept loop limits connections, and acknowledgements limit message rates.
     let monitor = ResourceMonitor::new(ResourceLimits {
         max_message_rate_per_client: 0,
         max_bandwidth_per_client: 0,
         ..ResourceLimits::default()
     });
-    House {
+    BrokerState {
         rules: Arc::new(Rules {
             access,
             identities,
@@ -255,7 +261,7 @@ mod tests {
             (settings(named.unwrap()), "no CA for them (client_ca)"),
             (
                 settings(wrong_name),
-                "anonymous clients of the MQTT broker may do nothing",
+                "anonymous clients of the MQTT broker has no permissions",
             ),
             (
                 BrokerSettings {

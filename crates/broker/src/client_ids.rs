@@ -1,38 +1,38 @@
-//! Which client ids belong to whom.
+//! Ownership of client ids.
 //!
-//! Whoever connects with a client id pushes off the client that has it, and gets its queue. So an id
-//! has to be derived from the name of whoever uses it, or be listed for it.
+//! A client that connects with an id disconnects its current user and takes over its queue. So an
+//! id must be derived from the client's name or be listed for it.
 
 use std::collections::HashMap;
 
 use muster_cloudevents::access::Principal;
 
-/// What follows the name of a cluster in the client ids of its agent: muster's, and sdk-go's.
-const OF_AGENTS: [&str; 2] = ["-work-agent", "-work-agent-client"];
-/// What follows the id of a source in the client id of a hub of muster's.
-const OF_SOURCES: &str = "-source";
-/// Client ids that mqtt5 assigns to clients that have none: this and 32 hex digits, at random.
+/// The suffixes after the cluster name in the client ids of muster's and sdk-go's agents.
+const AGENT_SUFFIXES: [&str; 2] = ["-work-agent", "-work-agent-client"];
+/// The suffix after the source id in the client id of a muster hub.
+const SOURCE_SUFFIX: &str = "-source";
+/// The prefix of the ids that mqtt5 assigns. 32 random hex digits follow.
 const ASSIGNED: &str = "auto-";
 const ASSIGNED_DIGITS: usize = 32;
 
-/// Who may use which client id.
+/// Decides which principal may use a client id.
 #[derive(Debug, Default)]
 pub(crate) struct ClientIds {
     listed: HashMap<String, Principal>,
-    /// The names that are known, of principals and of their logins, with whose they are.
+    /// The known principal and login names, with their principals.
     names: HashMap<String, Vec<Principal>>,
-    /// Whether clients may connect whose names are not known before, as by certificate.
+    /// Whether clients with unlisted names can connect, for example by certificate.
     open: bool,
 }
 
 impl ClientIds {
-    /// The id is this principal's, whatever its name. Whether it was nobody else's.
+    /// Reserves an id for a principal. Returns false if another principal has it.
     pub(crate) fn list(&mut self, client_id: &str, principal: &Principal) -> bool {
         let before = self.listed.insert(client_id.to_owned(), principal.clone());
         before.is_none_or(|before| before == *principal)
     }
 
-    /// A principal is known by this name.
+    /// Registers a name of a principal.
     pub(crate) fn name(&mut self, name: &str, principal: &Principal) {
         let known = self.names.entry(name.to_owned()).or_default();
         if !known.contains(principal) {
@@ -40,7 +40,7 @@ impl ClientIds {
         }
     }
 
-    /// Clients may connect whose names are not known before.
+    /// Allows for clients with unlisted names.
     pub(crate) fn open(&mut self) {
         self.open = true;
     }
@@ -78,7 +78,7 @@ impl ClientIds {
         };
         let fits = match rest.chars().next() {
             None => true,
-            // Another name may go on like this: `edge-2-agent` is of `edge-2`, not of `edge`.
+            // The id may start with a longer name: `edge-2-agent` belongs to `edge-2`, not `edge`.
             Some('-') => !self.open,
             Some(next) => !is_part_of_name(next),
         };
@@ -98,7 +98,7 @@ impl ClientIds {
     }
 }
 
-/// The names of clusters and sources are parts of topics and have only these.
+/// Returns whether a character can appear in the name of a cluster or source.
 const fn is_part_of_name(letter: char) -> bool {
     matches!(letter, 'a'..='z' | 'A'..='Z' | '0'..='9' | '-')
 }
@@ -110,13 +110,13 @@ fn is_assigned(client_id: &str) -> bool {
     })
 }
 
-/// Whose an id of a form is that tells, also where nobody of that name is known.
+/// Returns the owner implied by a well-known suffix, even if that name is not listed.
 fn fixed_owner(client_id: &str) -> Option<Principal> {
     let of_agent = |suffix: &&str| client_id.strip_suffix(*suffix);
-    if let Some(cluster) = OF_AGENTS.iter().find_map(of_agent) {
+    if let Some(cluster) = AGENT_SUFFIXES.iter().find_map(of_agent) {
         return Some(Principal::Agent(cluster.to_owned()));
     }
-    let source = client_id.strip_suffix(OF_SOURCES)?;
+    let source = client_id.strip_suffix(SOURCE_SUFFIX)?;
     Some(Principal::Source(source.to_owned()))
 }
 
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn an_id_that_is_derived_from_a_name_is_of_whoever_has_the_name() {
+    fn a_derived_id_belongs_to_its_principal() {
         let ids = known();
         for (client_id, owner) in [
             ("edge-1", agent("edge-1")),
@@ -207,14 +207,14 @@ mod tests {
     }
 
     #[test]
-    fn the_broker_assigns_ids_to_anybody() {
+    fn any_client_may_use_an_assigned_id() {
         let id = format!("auto-{:032x}", 7);
         assert!(known().may_use(&agent("edge-1"), None, &id));
     }
 
     /// A cluster that is known by its certificate only is not on any list.
     #[test]
-    fn names_that_are_not_known_before_are_kept_too() {
+    fn ids_of_unlisted_clusters_are_protected() {
         let mut ids = ClientIds::default();
         ids.name("edge", &agent("edge"));
         ids.open();

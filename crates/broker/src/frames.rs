@@ -1,15 +1,15 @@
-//! What is looked at of each packet before mqtt5 gets it, and what is wrong with some that it takes.
+//! Inspects incoming packets and rejects illegal ones that mqtt5 would accept.
 
 use mqtt5::protocol::v5::reason_codes::ReasonCode;
 
-/// A packet that no client may send.
+/// A protocol violation by a client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Offence {
+pub(crate) enum Violation {
     Malformed,
     Protocol,
 }
 
-impl Offence {
+impl Violation {
     pub(crate) const fn reason(self) -> ReasonCode {
         match self {
             Self::Malformed => ReasonCode::MalformedPacket,
@@ -33,103 +33,103 @@ const PINGRESP: u8 = 13;
 const RETAIN: u8 = 1;
 const DUP: u8 = 8;
 
-/// Longest topic, as its length has two bytes.
+/// Size of a topic's length prefix.
 const LENGTH_BYTES: usize = 2;
 
-/// Looks at packets as their bytes come in.
+/// An incremental packet inspector.
 #[derive(Debug, Default)]
 pub(crate) struct Scanner {
-    place: Place,
+    place: Position,
     first: u8,
-    /// What is left of the packet after its first bytes.
+    /// The number of remaining bytes in the packet.
     left: usize,
-    /// The beginning of what is left, as far as it is looked at.
+    /// The start of the packet's body, as far as it is inspected.
     head: Vec<u8>,
 }
 
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
-enum Place {
+enum Position {
     #[default]
     First,
-    /// In the length; so many bits of it are there.
+    /// Reading the remaining length, with the number of bits read so far.
     Length(u32),
     Head,
     Rest,
 }
 
-/// A message whose beginning has come.
+/// The header of an incoming PUBLISH.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Publish {
-    /// Whether the broker is to keep it.
+    /// Whether it sets a retained message.
     pub(crate) keeps: bool,
-    /// Whether the broker is to keep nothing: it has no payload.
+    /// Whether it clears a retained message with an empty payload.
     pub(crate) forgets: bool,
 }
 
 impl Scanner {
-    /// Looks at more bytes. Gives how many may go on before the packet that may not, if there is one.
+    /// Inspects more bytes. On a violation, also returns how many of them may still be passed on.
     pub(crate) fn scan(
         &mut self,
         bytes: &[u8],
         mut publish: impl FnMut(Publish),
-    ) -> Result<(), (usize, Offence)> {
+    ) -> Result<(), (usize, Violation)> {
         let mut at = 0;
         while let Some(byte) = bytes.get(at) {
-            let wrong = |offence| (at, offence);
+            let wrong = |violation| (at, violation);
             match self.place {
-                Place::First => {
+                Position::First => {
                     self.first = *byte;
                     self.left = 0;
                     self.head.clear();
                     check_first(*byte).map_err(wrong)?;
-                    self.place = Place::Length(0);
+                    self.place = Position::Length(0);
                     at += 1;
                 }
-                Place::Length(bits) => {
+                Position::Length(bits) => {
                     self.left |= usize::from(byte & 0x7F) << bits;
                     if byte & 0x80 == 0 {
                         self.place = if self.left == 0 {
-                            Place::First
+                            Position::First
                         } else {
-                            Place::Head
+                            Position::Head
                         };
-                        // Nothing is in it that could be looked at.
+                        // An empty packet has no body to inspect.
                         if self.left == 0 && self.kind() == PUBLISH {
-                            return Err(wrong(Offence::Malformed));
+                            return Err(wrong(Violation::Malformed));
                         }
                     } else if bits == 21 {
-                        return Err(wrong(Offence::Malformed));
+                        return Err(wrong(Violation::Malformed));
                     } else {
-                        self.place = Place::Length(bits + 7);
+                        self.place = Position::Length(bits + 7);
                     }
                     at += 1;
                 }
-                Place::Head => {
+                Position::Head => {
                     let wanted = self.wanted();
                     if self.head.len() < wanted {
-                        // The last byte of a packet that is not wanted does not go on.
+                        // Hold back the last byte of a rejected packet.
                         self.head.push(*byte);
                         self.left -= 1;
                         let end = self.left == 0 || self.head.len() >= self.wanted();
                         if end {
                             self.check_head(&mut publish).map_err(wrong)?;
                             self.place = if self.left == 0 {
-                                Place::First
+                                Position::First
                             } else {
-                                Place::Rest
+                                Position::Rest
                             };
                         }
                         at += 1;
                     } else {
-                        self.place = Place::Rest;
+                        self.place = Position::Rest;
                     }
                 }
-                Place::Rest => {
+                Position::Rest => {
                     let take = self.left.min(bytes.len() - at);
                     self.left -= take;
                     at += take;
                     if self.left == 0 {
-                        self.place = Place::First;
+                        self.place = Position::First;
                     }
                 }
             }
@@ -145,7 +145,7 @@ impl Scanner {
         (self.first >> 1) & 3
     }
 
-    /// How many bytes of the head have to be there to look at it, as far as is known.
+    /// Returns how many bytes of the body are needed, based on those seen so far.
     fn wanted(&self) -> usize {
         match self.kind() {
             PUBACK..=PUBCOMP | SUBSCRIBE | UNSUBSCRIBE => 2,
@@ -167,32 +167,32 @@ impl Scanner {
         }
     }
 
-    /// Two bytes of the head as a number.
+    /// Reads a big-endian `u16` from the head.
     fn two(&self, at: usize) -> Option<u16> {
         let bytes = self.head.get(at..at + 2)?;
         Some(u16::from_be_bytes([bytes[0], bytes[1]]))
     }
 
-    fn check_head(&self, publish: &mut impl FnMut(Publish)) -> Result<(), Offence> {
+    fn check_head(&self, publish: &mut impl FnMut(Publish)) -> Result<(), Violation> {
         match self.kind() {
             PUBLISH => {
-                let topic = usize::from(self.two(0).ok_or(Offence::Malformed)?);
+                let topic = usize::from(self.two(0).ok_or(Violation::Malformed)?);
                 let mut properties = LENGTH_BYTES + topic;
                 if self.qos() > 0 {
-                    if self.two(properties).ok_or(Offence::Malformed)? == 0 {
-                        return Err(Offence::Malformed);
+                    if self.two(properties).ok_or(Violation::Malformed)? == 0 {
+                        return Err(Violation::Malformed);
                     }
                     properties += 2;
                 }
                 let length = self.head.get(properties..).unwrap_or_default();
                 if length.last().is_none_or(|byte| byte & 0x80 != 0) {
-                    return Err(Offence::Malformed);
+                    return Err(Violation::Malformed);
                 }
                 let length = length
                     .iter()
                     .rev()
                     .fold(0_usize, |sum, byte| (sum << 7) | usize::from(byte & 0x7F));
-                let payload = self.left.checked_sub(length).ok_or(Offence::Malformed)?;
+                let payload = self.left.checked_sub(length).ok_or(Violation::Malformed)?;
                 let retain = self.first & RETAIN != 0;
                 publish(Publish {
                     keeps: retain && payload > 0,
@@ -201,8 +201,8 @@ impl Scanner {
                 Ok(())
             }
             PUBACK..=PUBCOMP | SUBSCRIBE | UNSUBSCRIBE => match self.two(0) {
-                None => Err(Offence::Malformed),
-                Some(0) => Err(Offence::Protocol),
+                None => Err(Violation::Malformed),
+                Some(0) => Err(Violation::Protocol),
                 Some(_) => Ok(()),
             },
             _ => Ok(()),
@@ -210,24 +210,24 @@ impl Scanner {
     }
 }
 
-/// Whether a packet of a client may begin so.
-const fn check_first(first: u8) -> Result<(), Offence> {
+/// Validates the first byte of a packet.
+const fn check_first(first: u8) -> Result<(), Violation> {
     let flags = first & 0x0F;
     match first >> 4 {
-        CONNACK | SUBACK | UNSUBACK | PINGRESP => Err(Offence::Protocol),
-        0 => Err(Offence::Malformed),
+        CONNACK | SUBACK | UNSUBACK | PINGRESP => Err(Violation::Protocol),
+        0 => Err(Violation::Malformed),
         PUBLISH => {
             let qos = (first >> 1) & 3;
             if qos == 3 || (qos == 0 && first & DUP != 0) {
-                Err(Offence::Malformed)
+                Err(Violation::Malformed)
             } else {
                 Ok(())
             }
         }
         PUBREL | SUBSCRIBE | UNSUBSCRIBE if flags == 2 => Ok(()),
-        PUBREL | SUBSCRIBE | UNSUBSCRIBE => Err(Offence::Malformed),
+        PUBREL | SUBSCRIBE | UNSUBSCRIBE => Err(Violation::Malformed),
         _ if flags == 0 => Ok(()),
-        _ => Err(Offence::Malformed),
+        _ => Err(Violation::Malformed),
     }
 }
 
@@ -235,12 +235,12 @@ const fn check_first(first: u8) -> Result<(), Offence> {
 mod tests {
     use super::*;
 
-    /// What is seen of these bytes, however they are cut.
-    fn scan(bytes: &[u8]) -> (Vec<bool>, Result<(), Offence>) {
+    /// Scans the bytes, checking that the result does not depend on how they are split.
+    fn scan(bytes: &[u8]) -> (Vec<bool>, Result<(), Violation>) {
         let whole = {
             let mut seen = Vec::new();
             let result = Scanner::default().scan(bytes, |publish| seen.push(publish.keeps));
-            (seen, result.map_err(|(_, offence)| offence))
+            (seen, result.map_err(|(_, violation)| violation))
         };
         let mut seen = Vec::new();
         let mut scanner = Scanner::default();
@@ -248,7 +248,7 @@ mod tests {
         for byte in bytes {
             result = scanner
                 .scan(&[*byte], |publish| seen.push(publish.keeps))
-                .map_err(|(_, offence)| offence);
+                .map_err(|(_, violation)| violation);
             if result.is_err() {
                 break;
             }
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn packets_of_clients_go_on() {
+    fn legal_packets_pass() {
         for (bytes, seen) in [
             (&b"\xc0\x00\xe0\x00"[..], &[][..]),
             (b"\x10\x0f\x00\x04MQTT\x05\x02\x00\x3c\x00\x00\x02c1", &[]),
@@ -289,9 +289,9 @@ mod tests {
     }
 
     #[test]
-    fn packets_that_no_client_may_send_are_told() {
-        use Offence::{Malformed, Protocol};
-        for (bytes, offence) in [
+    fn illegal_packets_are_reported() {
+        use Violation::{Malformed, Protocol};
+        for (bytes, violation) in [
             (&b"\x00\x00"[..], Malformed),
             (b"\x20\x03\x00\x00\x00", Protocol),
             (b"\x90\x04\x00\x01\x00\x00", Protocol),
@@ -309,25 +309,25 @@ mod tests {
             (b"\x30\x04\x00\x01a\x01", Malformed),
             (b"\x30\x07\x00\x01a\xff\xff\xff\xff", Malformed),
             (b"\x82\x01\x00", Malformed),
-            // No packet has the id 0.
+            // A packet id of 0 is illegal.
             (b"\x32\x07\x00\x01a\x00\x00\x00x", Malformed),
             (b"\x82\x08\x00\x00\x00\x00\x02ab\x00", Protocol),
             (b"\xa2\x07\x00\x00\x00\x00\x02ab", Protocol),
             (b"\x40\x02\x00\x00", Protocol),
             (b"\x62\x02\x00\x00", Protocol),
         ] {
-            assert_eq!(scan(bytes), (vec![], Err(offence)), "{bytes:?}");
+            assert_eq!(scan(bytes), (vec![], Err(violation)), "{bytes:?}");
         }
     }
 
     #[test]
-    fn what_came_before_goes_on() {
+    fn bytes_before_a_violation_pass() {
         let mut scanner = Scanner::default();
         let result = scanner.scan(b"\xc0\x00\xd0\x00", |_| {});
-        assert_eq!(result, Err((2, Offence::Protocol)));
+        assert_eq!(result, Err((2, Violation::Protocol)));
         let mut scanner = Scanner::default();
         let result = scanner.scan(b"\xc0\x00\x82\x08\x00\x00\x00", |_| {});
         // The last byte of the id stays behind, so that the packet is never whole.
-        assert_eq!(result, Err((5, Offence::Protocol)));
+        assert_eq!(result, Err((5, Violation::Protocol)));
     }
 }

@@ -1,8 +1,18 @@
-//! Who a client is.
+//! Client authentication.
 //!
-//! In this order: by the name in its certificate, where that is known; by user and password, where
-//! it gives a user; as an anonymous client, where that is allowed. So a client with a certificate
-//! that a proxy or another server gave it can still log in, and a wrong password never falls back.
+//! A client is identified by a known certificate name, else by user and password if it sends them,
+//! else as anonymous if that is allowed. So a client with an unrelated certificate can still log
+//! in, and a wrong password never falls back to anonymous.
+//!
+//! ```
+//! use muster_broker::Identities;
+//! use muster_cloudevents::access::Principal;
+//!
+//! let identities = Identities::default().certificate("hub", Principal::Source("hub1".into()))?;
+//! let plain_text = identities.user("edge-1", "secret", Principal::Agent("edge-1".into()));
+//! assert!(plain_text.is_err()); // passwords must be hashed
+//! # Ok::<(), muster_broker::IdentityError>(())
+//! ```
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -13,32 +23,32 @@ use crate::client_ids::ClientIds;
 use crate::password::{Hash, HashError};
 use crate::verifier::{Verdict, Verifier};
 
-/// The clients that a broker knows.
+/// The identities that a broker accepts.
 #[derive(Debug, Default)]
 pub struct Identities {
     users: HashMap<String, (Hash, Principal)>,
     certificates: HashMap<String, Principal>,
     anonymous: Option<Principal>,
-    /// What the password of an unknown user is verified against, so that it takes as long.
+    /// The hash that unknown users are checked against, so that timing reveals nothing.
     decoy: Option<Hash>,
     verifier: Verifier,
     client_ids: ClientIds,
 }
 
-/// A client cannot be set up.
+/// An invalid identity.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum IdentityError {
-    /// The hash of a password is none.
+    /// The password hash is invalid.
     #[error("user {user:?}: {source}")]
     Hash {
         /// The user.
         user: String,
-        /// What is wrong.
+        /// The cause.
         source: HashError,
     },
-    /// A name is there twice.
-    #[error("{what} {name:?} is there twice")]
-    Twice {
+    /// A duplicate name.
+    #[error("{what} {name:?} is listed twice")]
+    Duplicate {
         /// A user, a certificate or a client id.
         what: &'static str,
         /// Its name.
@@ -46,33 +56,32 @@ pub enum IdentityError {
     },
 }
 
-/// A client, as it is known after CONNECT.
+/// An authenticated client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Identity {
-    /// By what it is known; nothing for anonymous clients.
+    /// Its user or certificate name. `None` for anonymous clients.
     pub(crate) name: Option<String>,
     /// Whether that is the name in a certificate.
     pub(crate) certified: bool,
     pub(crate) principal: Principal,
 }
 
-/// Why a client is not known.
+/// Why authentication failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Unknown {
     Credentials,
-    /// Too many log in at a time.
+    /// Too many logins are waiting for verification.
     Busy,
     Certificate,
     Anonymous,
 }
 
 impl Identities {
-    /// Lets a user in who knows the password of this hash; see
-    /// [`hash_password`](crate::hash_password).
+    /// Adds a user with a password hash from [`hash_password`](crate::hash_password).
     ///
     /// # Errors
     ///
-    /// The hash is none of argon2, or the user is there already.
+    /// Fails if the hash is not argon2 or the user already exists.
     pub fn user(
         mut self,
         name: &str,
@@ -87,19 +96,19 @@ impl Identities {
         self.know(name, &principal);
         match self.users.insert(name.to_owned(), (hash, principal)) {
             None => Ok(self),
-            Some(_) => Err(IdentityError::Twice {
+            Some(_) => Err(IdentityError::Duplicate {
                 what: "user",
                 name: name.to_owned(),
             }),
         }
     }
 
-    /// Lets the holder of a certificate with this common name in. Certificates that OCM gives its
-    /// agents (`system:open-cluster-management:<cluster>:<agent>`) are known without.
+    /// Accepts certificates with this common name. OCM's agent certificates
+    /// (`system:open-cluster-management:<cluster>:<agent>`) need no entry.
     ///
     /// # Errors
     ///
-    /// The name is there already.
+    /// Fails if the name already exists.
     pub fn certificate(
         mut self,
         common_name: &str,
@@ -108,19 +117,19 @@ impl Identities {
         self.know(common_name, &principal);
         match self.certificates.insert(common_name.to_owned(), principal) {
             None => Ok(self),
-            Some(_) => Err(IdentityError::Twice {
+            Some(_) => Err(IdentityError::Duplicate {
                 what: "certificate",
                 name: common_name.to_owned(),
             }),
         }
     }
 
-    /// Lets a principal use a client id that is not derived from its name, and nobody else. Those
-    /// that are (`edge-1-work-agent` of the agent of `edge-1`) need no entry.
+    /// Reserves a client id for a principal. Ids derived from its name, such as
+    /// `edge-1-work-agent`, need no entry.
     ///
     /// # Errors
     ///
-    /// The client id is another's already.
+    /// Fails if another principal has the client id.
     pub fn client_id(
         mut self,
         client_id: &str,
@@ -129,7 +138,7 @@ impl Identities {
         if self.client_ids.list(client_id, principal) {
             return Ok(self);
         }
-        Err(IdentityError::Twice {
+        Err(IdentityError::Duplicate {
             what: "client id",
             name: client_id.to_owned(),
         })
@@ -142,19 +151,19 @@ impl Identities {
         }
     }
 
-    /// Certificates name clusters that are on no list.
+    /// Records that certificates can identify unlisted clusters.
     pub(crate) fn expect_unlisted(&mut self) {
         self.client_ids.open();
     }
 
-    /// Whether a client may call itself so.
+    /// Returns whether the client may use this client id.
     pub(crate) fn may_use(&self, identity: &Identity, client_id: &str) -> bool {
         let login = identity.name.as_deref();
         self.client_ids
             .may_use(&identity.principal, login, client_id)
     }
 
-    /// Lets clients in that say nothing about themselves. They are this principal.
+    /// Accepts anonymous clients as this principal.
     #[must_use]
     pub fn allow_anonymous(mut self, principal: Principal) -> Self {
         if let Principal::Agent(name) | Principal::Source(name) = &principal {
@@ -164,7 +173,7 @@ impl Identities {
         self
     }
 
-    /// Everyone who is set up by name, and how to call him.
+    /// Returns all configured principals, each with a label for error messages.
     pub(crate) fn principals(&self) -> impl Iterator<Item = (String, &Principal)> {
         let users = self.users.iter();
         let users = users.map(|(name, (_, principal))| (format!("user {name:?}"), principal));
@@ -180,7 +189,7 @@ impl Identities {
         !self.certificates.is_empty()
     }
 
-    /// Who a client is that shows this name in its certificate and says this about itself.
+    /// Authenticates a client by its certificate name and credentials.
     pub(crate) async fn identify(
         &self,
         from: IpAddr,
@@ -315,7 +324,7 @@ mod tests {
         assert_eq!(by(None, None, None).await, Err(Unknown::Anonymous));
     }
 
-    /// Also where anonymous clients are let in.
+    /// This holds even if anonymous clients are allowed.
     #[tokio::test]
     async fn a_failed_login_never_falls_back() {
         for known in [known(), known().allow_anonymous(Principal::Everything)] {
@@ -334,7 +343,7 @@ mod tests {
         }
     }
 
-    /// The cost of a login is that of the hash, and an unknown user has one.
+    /// An unknown user must take as long as a known one.
     #[test]
     fn unknown_users_are_verified_against_a_real_hash() {
         let known = known();
@@ -342,16 +351,16 @@ mod tests {
     }
 
     #[test]
-    fn names_are_there_once_and_hashes_are_hashes() {
+    fn duplicate_names_and_invalid_hashes_are_rejected() {
         let error = known().user("one", &hash("x"), agent("c2")).unwrap_err();
-        assert_eq!(error.to_string(), "user \"one\" is there twice");
+        assert_eq!(error.to_string(), "user \"one\" is listed twice");
         let error = known().certificate("hub", agent("c2")).unwrap_err();
-        assert_eq!(error.to_string(), "certificate \"hub\" is there twice");
+        assert_eq!(error.to_string(), "certificate \"hub\" is listed twice");
         let error = known().user("two", "secret", agent("c2")).unwrap_err();
         assert!(
             error
                 .to_string()
-                .starts_with("user \"two\": this is no argon2 hash")
+                .starts_with("user \"two\": not an argon2 hash")
         );
     }
 }

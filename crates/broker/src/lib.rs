@@ -1,26 +1,27 @@
-//! An MQTT broker inside muster, for installations that have none.
+//! An embeddable MQTT 5 broker.
 //!
-//! It is the broker of the crate `mqtt5` behind a door of our own, which knows who is who, what
-//! each may publish and read ([`muster_cloudevents::access`]), and how much.
+//! It wraps the broker of the `mqtt5` crate with authentication, topic permissions
+//! ([`muster_cloudevents::access`]) and resource limits.
 //!
-//! | Module | What |
+//! | Module | Contents |
 //! |---|---|
-//! | [`broker`] | starts and stops it |
-//! | [`identity`] | who a client is: users, certificates, anonymous |
-//! | [`password`] | hashes of passwords |
+//! | [`broker`] | startup and shutdown |
+//! | [`identity`] | users, certificates and anonymous clients |
+//! | [`password`] | password hashes |
 //! | [`tls`] | certificates and keys in files |
-//! | [`limits`] | how much a client may take |
-//! | `client_ids` | who may use which client id |
-//! | `verifier` | verifies passwords, with a queue that has an end |
-//! | `sessions`, `retained` | who has which sessions and retained topics, and how many |
+//! | [`limits`] | resource limits |
+//! | `client_ids` | ownership of client ids |
+//! | `verifier` | a bounded queue for password verification |
+//! | `sessions`, `retained` | quotas of sessions and retained topics |
 //! | `peers` | eviction of connections that have not logged in |
-//! | `gate` | one client's checks, from CONNECT on |
-//! | `frames`, `stream` | packets on their way to mqtt5, and answers on their way back |
+//! | `client_auth` | one client's checks, from CONNECT on |
+//! | `frames`, `stream` | inspection of packets and rewriting of responses |
 //! | `refusals` | log lines about refused clients |
-//! | `door` | accepts connections, cleans up after them |
+//! | `accept_loop` | accepts connections, cleans up after them |
 //!
-//! ```no_run
-//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+//! ```
+//! # #[tokio::main]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! use muster_broker::{Broker, BrokerSettings, Identities, Limits, hash_password};
 //! use muster_cloudevents::Dialect;
 //! use muster_cloudevents::access::{Access, Principal};
@@ -40,11 +41,11 @@
 //! # }
 //! ```
 
+mod accept_loop;
 pub mod broker;
+mod client_auth;
 mod client_ids;
-mod door;
 mod frames;
-mod gate;
 pub mod identity;
 pub mod limits;
 mod metrics;

@@ -1,61 +1,67 @@
-//! How much a client, and all of them together, may take.
+//! Per-client and total resource limits.
+//!
+//! ```
+//! use muster_broker::Limits;
+//!
+//! let limits = Limits { max_connections: 100, ..Limits::default() };
+//! assert_eq!(limits.max_packet_size, 1 << 20);
+//! ```
 
 use std::time::Duration;
 
 use mqtt5::broker::StorageConfig;
 use mqtt5::broker::config::BrokerConfig;
 
-use crate::peers::Places;
+use crate::peers::ConnectionLimits;
 
 /// The limits of a broker.
 ///
-/// The most memory that one client can hold is about
-/// `4 × receive_maximum × max_packet_size + max_queued_bytes`: what it has sent with QoS 2 and not
-/// released, what it has received and not acknowledged, and two lanes of the same length of what
-/// waits to be sent. With the defaults that is 4 × 32 × 1 MiB + 16 MiB = 144 MiB, for a client that
-/// does its worst with the largest packets. With works of 10 KiB it is 17 MiB, and an idle client
-/// holds some 50 KiB, so 5,000 of them 250 MiB.
+/// One client can hold about `4 × receive_maximum × max_packet_size + max_queued_bytes`: unreleased
+/// QoS 2 messages, unacknowledged deliveries, and two send buffers. With the defaults, the worst
+/// case is 4 × 32 × 1 MiB + 16 MiB = 144 MiB, or 17 MiB with 10 KiB works. An idle client takes
+/// about 50 KiB, so 5,000 take 250 MiB.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Limits {
-    /// The largest packet in bytes. The default is 1 MiB: works of up to 512,000 bytes, twice that
-    /// in the worst case as JSON in JSON, which is etcd's limit for an object, too.
+    /// Maximum packet size in bytes. The default of 1 MiB fits a work of 512,000 bytes even if JSON
+    /// escaping doubles it.
     pub max_packet_size: u32,
-    /// Clients that are connected. The default is 5,000: an agent for each of 2,000 clusters, twice
-    /// while a restart leaves the old connections open, and some sources.
+    /// Maximum number of connections. The default of 5,000 covers 2,000 agents, their stale
+    /// connections after a restart, and some sources.
     pub max_connections: usize,
-    /// Connections of one address, or of one network of IPv6. The default is half of all: a fleet
-    /// behind one address is served, and no address takes all.
+    /// Maximum number of connections per address or IPv6 network. The default is half of the total,
+    /// which allows a fleet behind NAT.
     pub max_connections_of_peer: usize,
-    /// Connections that have not logged in yet; where there are more, the oldest of the address with
-    /// the most is closed. The default is 512: a login takes some milliseconds.
+    /// Maximum number of connections that have not logged in. Beyond it, the busiest address loses
+    /// its oldest. The default is 512.
     pub max_half_open: usize,
-    /// Sessions, those of clients that are away included. The default is twice as many.
+    /// Maximum number of sessions, including offline ones. The default is twice the connection
+    /// limit.
     pub max_sessions: usize,
-    /// Those of one user that is not an operator. The default is 8: an agent has one, and a source
-    /// one for each of its processes. With [`max_queued_bytes`](Self::max_queued_bytes) it is also
-    /// what may wait for one user: 128 MiB.
+    /// Maximum number of sessions per user, except operators. The default is 8; an agent needs one,
+    /// and a source one per process. With [`max_queued_bytes`](Self::max_queued_bytes), it limits a
+    /// user's queues to 128 MiB.
     pub max_sessions_of_user: usize,
-    /// How long a session is kept for a client that is away; it may ask for less. The default is an
-    /// hour: after that, a resync is cheaper than what has queued up.
+    /// Maximum time an offline session is kept. The default is an hour, after which a resync is
+    /// cheaper than the backlog.
     pub session_expiry: Duration,
-    /// Messages that wait for a client that is away or slow; then the oldest goes. The default is
-    /// 10,000: the works of a large cluster, each changed a few times.
+    /// Maximum queue length for an offline or slow client. The oldest message is dropped. The
+    /// default of 10,000 covers a few changes to each work of a large cluster.
     pub max_queued_messages: usize,
-    /// Their bytes. The default is 16 MiB: 1,600 works of 10 KiB.
+    /// Maximum queue size in bytes. The default of 16 MiB fits 1,600 works of 10 KiB.
     pub max_queued_bytes: usize,
-    /// Messages of QoS 1 and 2 on their way without an acknowledgement, in either direction. The
-    /// default is 32: at 20 ms a round trip that is 1,600 messages a second for one client.
+    /// Maximum number of unacknowledged QoS 1 and 2 messages in each direction. The default of 32
+    /// allows 1,600 messages per second at a 20 ms round trip.
     pub receive_maximum: u16,
-    /// Filters that a client may subscribe to. The default is 64; an agent has two.
+    /// Maximum number of subscriptions per client. The default is 64; an agent has two.
     pub max_subscriptions: usize,
-    /// Retained messages of all clients. The default is 10,000: the presence of each agent, and
-    /// more than there may be connections.
+    /// Maximum number of retained messages. The default of 10,000 covers the presence of every
+    /// agent.
     pub max_retained_messages: usize,
-    /// Topics on which one user that is not an operator may have a message retained, beside its
-    /// wills. The default is 16; presence takes one.
+    /// Maximum number of retained topics per user, not counting wills or operators. The default is
+    /// 16; presence needs one.
     pub max_retained_of_user: usize,
-    /// The payload of a retained message in bytes. The default is 4 KiB: presence is a short event,
-    /// and 10,000 of them are 40 MiB.
+    /// Maximum payload of a retained message in bytes. The default of 4 KiB fits a presence event,
+    /// and totals 40 MiB for 10,000.
     pub max_retained_size: usize,
 }
 
@@ -80,13 +86,13 @@ impl Default for Limits {
     }
 }
 
-/// Topics that a client may give a number to, to send the number only. Each client's are kept.
+/// Maximum number of topic aliases per client.
 const TOPIC_ALIASES: u16 = 16;
 
 impl Limits {
-    /// The first limit that would let nothing through.
+    /// Returns the name of the first limit that is zero.
     pub(crate) fn zero(&self) -> Option<&'static str> {
-        // mqtt5 reads no limit at all from some of these.
+        // mqtt5 would treat zero as unlimited for some of these.
         [
             ("max_packet_size", self.max_packet_size == 0),
             ("max_connections", self.max_connections == 0),
@@ -106,19 +112,19 @@ impl Limits {
         .find_map(|(name, zero)| zero.then_some(name))
     }
 
-    /// The limits of connections, where the process may have so many files open. A part of those is
-    /// left for everything else that it does.
-    pub(crate) fn places(&self, files: Option<usize>) -> Places {
+    /// Fits the connection limits to the open file limit, with a reserve for the rest of the
+    /// process.
+    pub(crate) fn connection_limits(&self, files: Option<usize>) -> ConnectionLimits {
         let most = files.map_or(usize::MAX, |files| (files / 4 * 3).max(1));
         let total = self.max_connections.min(most);
-        Places {
+        ConnectionLimits {
             total,
             of_peer: self.max_connections_of_peer.min(total),
             half_open: self.max_half_open.min((most / 2).max(1)),
         }
     }
 
-    /// These limits in mqtt5's words. What it does at its own door is done at ours.
+    /// Converts the limits to mqtt5's configuration. We enforce the connection limits ourselves.
     pub(crate) fn config(&self) -> BrokerConfig {
         BrokerConfig {
             bind_addresses: Vec::new(),
@@ -128,7 +134,7 @@ impl Limits {
             max_subscriptions_per_client: self.max_subscriptions,
             max_retained_messages: self.max_retained_messages,
             max_retained_message_size: self.max_retained_size,
-            // A full lane holds its publisher up for a moment, once; then the queue is used.
+            // A full channel delays its publisher briefly, once. After that, the queue is used.
             client_channel_capacity: usize::from(self.receive_maximum),
             max_outbound_inflight: self.receive_maximum,
             server_receive_maximum: Some(self.receive_maximum),
@@ -166,15 +172,15 @@ mod tests {
 
     #[test]
     fn files_are_left_for_the_rest_of_the_process() {
-        let places = |files| Limits::default().places(files);
-        assert_eq!(places(None).total, 5_000);
-        assert_eq!(places(Some(1_048_576)), places(None));
-        let few = Places {
+        let connection_limits = |files| Limits::default().connection_limits(files);
+        assert_eq!(connection_limits(None).total, 5_000);
+        assert_eq!(connection_limits(Some(1_048_576)), connection_limits(None));
+        let few = ConnectionLimits {
             total: 150,
             of_peer: 150,
             half_open: 75,
         };
-        assert_eq!(places(Some(200)), few);
-        assert_eq!(places(Some(usize::MAX)), places(None));
+        assert_eq!(connection_limits(Some(200)), few);
+        assert_eq!(connection_limits(Some(usize::MAX)), connection_limits(None));
     }
 }

@@ -1,8 +1,7 @@
-//! The broker's metrics, each declared here once.
+//! The broker's metrics.
 //!
-//! There is none of messages that the broker drops: mqtt5 drops the oldest message of a full
-//! queue, and one of QoS 0 for a slow client, without telling. `muster_broker_full_queues` shows
-//! where that is about to happen.
+//! Dropped messages cannot be counted, because mqtt5 silently drops the oldest message of a full
+//! queue and QoS 0 messages for slow clients. `muster_broker_full_queues` warns of that.
 
 use metrics::{counter, gauge};
 use muster_metrics::{Label, Metric};
@@ -74,7 +73,7 @@ const LARGEST_SHARE: Metric = Metric::gauge(
     &[("sessions", "sessions"), ("retained", "retained topics")],
 )]);
 
-/// What is recorded of the broker.
+/// The metrics of this crate.
 pub const METRICS: &[Metric] = &[
     CONNECTIONS,
     REFUSED,
@@ -154,7 +153,7 @@ pub(crate) fn full_queues(count: usize) {
     gauge!(FULL_QUEUES.name).set(count as f64);
 }
 
-#[allow(clippy::cast_precision_loss, reason = "the queue has an end")]
+#[allow(clippy::cast_precision_loss, reason = "the queue is bounded")]
 pub(crate) fn logins_waiting(count: usize) {
     gauge!(LOGINS_WAITING.name).set(count as f64);
 }

@@ -1,17 +1,22 @@
-//! Passwords, kept as argon2 hashes only.
+//! Password hashing with argon2.
+//!
+//! ```
+//! let hash = muster_broker::hash_password("secret");
+//! assert!(hash.starts_with("$argon2id$"));
+//! ```
 
 use std::sync::Arc;
 
 use argon2::password_hash::{Output, PasswordHash, PasswordHashString, Salt, SaltString};
 use argon2::{Algorithm, Argon2, Block, Params, PasswordHasher, Version};
 
-/// A text is no hash of a password that this broker can verify.
+/// An invalid or unsupported password hash.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("this is no argon2 hash in PHC form ($argon2id$v=19$…): {0}")]
+#[error("not an argon2 hash in PHC form ($argon2id$v=19$…): {0}")]
 pub struct HashError(String);
 
-/// The hash of a password, as [`Identities::user`](crate::Identities::user) takes it: argon2id with
-/// 19 MiB and two passes, which is OWASP's advice, and a salt of its own.
+/// Hashes a password for [`Identities::user`](crate::Identities::user), with a random salt. Uses
+/// argon2id with 19 MiB and two passes, as OWASP recommends.
 ///
 /// # Panics
 ///
@@ -45,11 +50,11 @@ impl Hash {
         Ok(Self(Arc::new(hash.serialize())))
     }
 
-    /// Whether it is the hash of this password. The memory that this takes is kept in `memory`.
+    /// Verifies a password, reusing `memory` as scratch space.
     pub(crate) fn matches(&self, password: &[u8], memory: &mut Vec<Block>) -> bool {
         self.compute(password, memory)
             .is_some_and(|(found, wanted)| {
-                // Takes as long wherever they differ.
+                // This comparison takes constant time.
                 found == wanted
             })
     }
@@ -95,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_verified_is_refused_at_once() {
+    fn unsupported_hashes_are_rejected() {
         for text in [
             "",
             "secret",
@@ -107,7 +112,7 @@ mod tests {
         ] {
             let error = Hash::parse(text).unwrap_err().to_string();
             assert!(
-                error.contains("no argon2 hash in PHC form"),
+                error.contains("not an argon2 hash in PHC form"),
                 "{text}: {error}"
             );
         }

@@ -12,18 +12,18 @@ use muster_net::{ConnectionId, EvictionPolicy, LimitError, Limiter, Slot};
 
 use crate::metrics::{self, Reason};
 
-/// Limits of connections.
+/// Connection limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Places {
-    /// In all.
+pub(crate) struct ConnectionLimits {
+    /// In total.
     pub(crate) total: usize,
-    /// Of a peer.
+    /// Per peer.
     pub(crate) of_peer: usize,
-    /// That have not logged in.
+    /// For connections that have not logged in.
     pub(crate) half_open: usize,
 }
 
-impl Places {
+impl ConnectionLimits {
     pub(crate) fn limiter(self) -> Arc<Limiter<HalfOpen>> {
         let policy = HalfOpen {
             limit: self.half_open,
@@ -82,9 +82,9 @@ impl EvictionPolicy for HalfOpen {
 
 /// A client's connection slot, which a login protects from eviction.
 #[derive(Debug)]
-pub(crate) struct Seat(Slot<HalfOpen>);
+pub(crate) struct ClientSlot(Slot<HalfOpen>);
 
-impl Seat {
+impl ClientSlot {
     pub(crate) fn new(slot: Slot<HalfOpen>) -> Self {
         Self(slot)
     }
@@ -122,8 +122,8 @@ mod tests {
     struct Peers(Arc<Limiter<HalfOpen>>);
 
     impl Peers {
-        fn arrive(&self, address: IpAddr) -> Result<Seat, Reason> {
-            self.0.admit(address).map(Seat::new).map_err(reason)
+        fn arrive(&self, address: IpAddr) -> Result<ClientSlot, Reason> {
+            self.0.admit(address).map(ClientSlot::new).map_err(reason)
         }
 
         fn counts(&self) -> (usize, usize, usize) {
@@ -137,12 +137,12 @@ mod tests {
     }
 
     fn peers(total: usize, of_peer: usize, half_open: usize) -> Peers {
-        let places = Places {
+        let connection_limits = ConnectionLimits {
             total,
             of_peer,
             half_open,
         };
-        Peers(places.limiter())
+        Peers(connection_limits.limiter())
     }
 
     #[tokio::test]
@@ -155,7 +155,7 @@ mod tests {
         assert!(logs_in.keep());
         assert!(!silent[0].keep());
         assert_eq!(peers.counts(), (3, 2, 2));
-        // Those of whoever has the most go first, not those of others.
+        // The peer with the most connections loses one first.
         let other = peers.arrive(peer(3)).unwrap();
         let _more = peers.arrive(peer(1)).unwrap();
         silent[1].closed().await;
@@ -168,7 +168,7 @@ mod tests {
     fn those_that_have_logged_in_keep_their_places() {
         let peers = peers(2, 2, 2);
         let seats: Vec<_> = (0..2).map(|_| peers.arrive(peer(1)).unwrap()).collect();
-        assert!(seats.iter().all(Seat::keep));
+        assert!(seats.iter().all(ClientSlot::keep));
         assert_eq!(peers.arrive(peer(2)).unwrap_err(), Reason::Connections);
         drop(seats);
         assert!(peers.arrive(peer(2)).is_ok());
@@ -176,11 +176,11 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_has_its_share_and_no_more() {
+    fn connections_are_limited_per_peer() {
         let peers = peers(10, 2, 10);
         let seats: Vec<_> = (0..2).map(|_| peers.arrive(peer(1)).unwrap()).collect();
         assert!(seats[1].keep());
-        // One that says nothing makes room for the next.
+        // A silent connection is evicted for a new one.
         let third = peers.arrive(peer(1)).unwrap();
         assert!(!seats[0].keep() && third.keep());
         assert_eq!(peers.arrive(peer(1)).unwrap_err(), Reason::Peer);

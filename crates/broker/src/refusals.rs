@@ -1,6 +1,6 @@
-//! Log lines about refused clients: the first of each kind, and then how many more there were.
+//! Rate-limited logging of refused clients: the first of each kind, then a count.
 //!
-//! Anybody can be refused as often as he likes, so there is not a line for each.
+//! Logging every refusal would let any client flood the log.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -12,10 +12,10 @@ use tracing::{debug, warn};
 
 use crate::metrics::{self, Reason};
 
-/// How long one line stands for all of its kind.
+/// How long repeats are suppressed after a log line.
 const WINDOW: Duration = Duration::from_secs(60);
 
-/// See the module.
+/// The current window for each reason.
 #[derive(Debug, Default)]
 pub(crate) struct Refusals(Mutex<HashMap<Reason, Window>>);
 
@@ -25,16 +25,16 @@ struct Window {
     more: u64,
 }
 
-/// What is to be logged of a refusal.
+/// Whether to log a refusal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Line {
-    /// It, and how many there were since the last line.
+    /// Log it, with the number suppressed since the last line.
     Now(u64),
     Later,
 }
 
 impl Refusals {
-    /// A client of this address is refused.
+    /// Records the refusal of a client.
     pub(crate) fn note(&self, reason: Reason, from: IpAddr, client_id: &str, why: &str) {
         metrics::refused(reason);
         let kind = reason.label();
@@ -71,7 +71,7 @@ impl Refusals {
         Line::Now(std::mem::take(&mut window.more))
     }
 
-    /// Logs how many there were in the windows that are over.
+    /// Logs the counts of expired windows.
     pub(crate) fn sum_up(&self) {
         let mut over = Vec::new();
         {

@@ -1,4 +1,4 @@
-//! How many topics each principal has on which the broker keeps a message.
+//! The per-principal quota of retained topics.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -8,13 +8,13 @@ use mqtt5::broker::router::MessageRouter;
 use muster_cloudevents::access::Principal;
 use tokio::time::Instant;
 
-/// How long a message may be on its way to where it is kept.
-const ON_ITS_WAY: Duration = Duration::from_secs(60);
+/// How long a message may take to reach the retained store.
+const STORE_DELAY: Duration = Duration::from_secs(60);
 
-/// See the module.
+/// Tracks the owner of each retained topic.
 #[derive(Debug)]
 pub(crate) struct Retained {
-    /// Of one principal that is not an operator.
+    /// The quota per principal. Operators are exempt.
     share: usize,
     kept: Mutex<Kept>,
 }
@@ -58,7 +58,7 @@ impl Retained {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A principal has a message kept, or replaced. Whether its share allows that.
+    /// Records a new or replaced retained message. Returns false if it exceeds the quota.
     pub(crate) fn keep(&self, topic: &str, by: &Principal) -> bool {
         self.keep_within(self.share, topic, by)
     }
@@ -77,23 +77,23 @@ impl Retained {
         allowed
     }
 
-    /// Like [`Self::keep`], for a will. Wills may go up to twice the share, since their client is no
-    /// longer there to be told of a refusal.
+    /// Like [`Self::keep`], for a will. Wills may use twice the quota, because their client cannot
+    /// see a refusal.
     pub(crate) fn keep_will(&self, topic: &str, by: &Principal) -> bool {
         self.keep_within(self.share.saturating_mul(2), topic, by)
     }
 
-    /// Nothing is kept on this topic any more.
+    /// Records that a topic has no retained message.
     pub(crate) fn forget(&self, topic: &str) {
         self.kept().remove(topic);
     }
 
-    /// Forgets what has expired.
+    /// Removes the topics whose messages have expired.
     pub(crate) async fn prune(&self, router: &MessageRouter) {
         let old: Vec<String> = {
             let kept = self.kept();
             let old = kept.of.iter();
-            old.filter(|(_, (_, since))| since.elapsed() > ON_ITS_WAY)
+            old.filter(|(_, (_, since))| since.elapsed() > STORE_DELAY)
                 .map(|(topic, _)| topic.clone())
                 .collect()
         };
@@ -104,7 +104,7 @@ impl Retained {
         }
     }
 
-    /// The most that one principal has.
+    /// Returns the highest usage of any principal.
     pub(crate) fn most(&self) -> usize {
         self.kept()
             .counts
@@ -138,11 +138,11 @@ mod tests {
         for topic in 0..10 {
             assert!(retained.keep(&topic.to_string(), &Principal::Everything));
         }
-        // What has not come is on its way, or has expired.
+        // A message that is not in the store is either in flight or expired.
         let router = MessageRouter::new();
         retained.prune(&router).await;
         assert_eq!(retained.most(), 3);
-        tokio::time::advance(ON_ITS_WAY * 2).await;
+        tokio::time::advance(STORE_DELAY * 2).await;
         retained.prune(&router).await;
         assert_eq!(retained.most(), 0);
         assert!(retained.keep("f", &agent("c1")));

@@ -1,8 +1,7 @@
-//! Whose client id is whose.
+//! Ownership and quotas of sessions.
 //!
-//! mqtt5 compares users where a session is resumed, and lets anybody take over a client id with a
-//! clean start. Here, a client id belongs to one principal from CONNECT until its session ends, so
-//! that nobody can push another one's client off, or get its queue.
+//! mqtt5 compares users only when a session is resumed, so any client could take over an id with a
+//! clean start. Here a client id belongs to one principal from CONNECT until its session ends.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -16,12 +15,12 @@ use crate::metrics::Reason;
 pub(crate) struct Sessions {
     storage: Arc<DynamicStorage>,
     max: usize,
-    /// Of one principal that is not an operator.
+    /// The quota per principal. Operators are exempt.
     share: usize,
     held: Mutex<Holders>,
 }
 
-/// Who holds which client id, and how many.
+/// The owner of each client id, and the count per owner.
 #[derive(Default)]
 struct Holders {
     of: HashMap<String, Held>,
@@ -50,7 +49,7 @@ impl Holders {
 
 struct Held {
     by: Principal,
-    /// Open ones: two while one takes over from the other.
+    /// Open connections. There are two during a takeover.
     connections: usize,
 }
 
@@ -64,7 +63,7 @@ impl Sessions {
         }
     }
 
-    /// A client of this principal comes with this client id.
+    /// Admits a client with this principal and client id.
     pub(crate) async fn enter(&self, client_id: &str, by: &Principal) -> Result<(), Reason> {
         let mut held = self.held.lock().await;
         let (len, own) = (held.of.len(), held.counts.get(by).copied());
@@ -78,7 +77,7 @@ impl Sessions {
             Some(entry) if entry.connections > 0 || self.is_stored(client_id).await => {
                 return Err(Reason::ClientId);
             }
-            // Its session is over, and nobody has cleaned up yet.
+            // Its session has expired but has not been pruned yet.
             Some(_) => held.remove(client_id),
             None if full => return Err(Reason::Sessions),
             None => {}
@@ -88,7 +87,7 @@ impl Sessions {
         Ok(())
     }
 
-    /// A client that has entered is gone; its session may be kept.
+    /// Records a disconnect. The session may persist.
     pub(crate) async fn leave(&self, client_id: &str) {
         let mut held = self.held.lock().await;
         let Some(entry) = held.of.get_mut(client_id) else {
@@ -114,7 +113,7 @@ impl Sessions {
         }
     }
 
-    /// How many there are for which at least so many messages wait.
+    /// Counts the sessions with at least this many queued messages.
     pub(crate) async fn with_queue_of(&self, messages: usize) -> usize {
         let held = self.held.lock().await;
         let queues = held
@@ -124,7 +123,7 @@ impl Sessions {
         queues.filter(|count| *count >= messages).count()
     }
 
-    /// The most that one principal has that is not an operator.
+    /// Returns the highest usage of any principal except operators.
     pub(crate) async fn most(&self) -> usize {
         let held = self.held.lock().await;
         let counts = held.counts.iter();
@@ -133,7 +132,7 @@ impl Sessions {
     }
 
     async fn is_stored(&self, client_id: &str) -> bool {
-        // What cannot be read may be there.
+        // After a read error, assume that the session exists.
         !matches!(self.storage.get_session(client_id).await, Ok(None))
     }
 }
@@ -153,7 +152,7 @@ mod tests {
         Principal::Agent(name.to_owned())
     }
 
-    /// As the broker leaves it for a client that comes back.
+    /// Stores a session as the broker does for an offline client.
     async fn store(storage: &DynamicStorage, client_id: &str) {
         let mut session = ClientSession::new(client_id, true, Some(60));
         session.mark_disconnected(mqtt5::broker::storage::unix_millis_now());

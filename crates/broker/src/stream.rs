@@ -1,6 +1,6 @@
-//! A client's connection, as mqtt5 gets it: packets are looked at on their way in, refusals get our
-//! words on their way out, and when mqtt5 is done with it, it comes back, so that the client can be
-//! told why it ends.
+//! The stream between a client and mqtt5. It inspects incoming packets and adds reasons to outgoing
+//! refusals. When mqtt5 drops it, the socket is handed back so that we can send a disconnect
+//! reason.
 
 use std::collections::VecDeque;
 use std::io;
@@ -17,12 +17,12 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use crate::frames::{Offence, Publish, Scanner};
+use crate::frames::{Publish, Scanner, Violation};
 
-/// How long a client may take to read why its connection ends, and what of its own is read until
-/// then: bytes that nobody reads would have the system throw the answer away.
-const LAST_WORDS: Duration = Duration::from_secs(2);
-const LAST_BYTES: u64 = 4 * 1024 * 1024;
+/// How long a client has to read its disconnect reason. Its input is drained meanwhile, because
+/// closing with unread data would reset the connection.
+const LINGER_TIMEOUT: Duration = Duration::from_secs(2);
+const LINGER_BYTES: u64 = 4 * 1024 * 1024;
 
 const CONNACK: u8 = 0x20;
 const PUBACK: u8 = 0x40;
@@ -33,66 +33,66 @@ const REASON_STRING: u8 = 0x1F;
 pub(crate) trait Duplex: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Duplex for T {}
 
-/// Why something is refused, in our words.
+/// The reason code and text of a refusal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Refusal {
     pub(crate) code: ReasonCode,
     pub(crate) text: String,
 }
 
-/// What a connection's stream and its gate tell each other.
+/// State shared by a connection's stream and its authorization hooks.
 #[derive(Debug, Default)]
-pub(crate) struct Wire(Mutex<Told>);
+pub(crate) struct Wire(Mutex<WireState>);
 
 #[derive(Debug, Default)]
-struct Told {
-    /// Messages that mqtt5 has not asked the gate about yet, in order.
+struct WireState {
+    /// Messages that are waiting for authorization, in order.
     publishes: VecDeque<Publish>,
-    /// The words for the next answer, if that is a refusal.
+    /// The reason to put into the next refusal.
     refusal: Option<Refusal>,
     connack: bool,
     disconnect: bool,
-    offence: Option<Offence>,
+    violation: Option<Violation>,
 }
 
 impl Wire {
-    fn told(&self) -> MutexGuard<'_, Told> {
+    fn shared(&self) -> MutexGuard<'_, WireState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The next message that mqtt5 asks about; none if it is a will.
+    /// Takes the next message to authorize. Returns `None` for a will.
     pub(crate) fn next_publish(&self) -> Option<Publish> {
-        self.told().publishes.pop_front()
+        self.shared().publishes.pop_front()
     }
 
-    /// What mqtt5 is about to refuse gets these words.
+    /// Sets the reason for the refusal that mqtt5 is about to send.
     pub(crate) fn refuse(&self, code: ReasonCode, text: impl Into<String>) {
         let text = text.into();
-        self.told().refusal = Some(Refusal { code, text });
+        self.shared().refusal = Some(Refusal { code, text });
     }
 
-    /// The packet for which the connection ends.
-    pub(crate) fn offence(&self) -> Option<Offence> {
-        self.told().offence
+    /// Returns the violation that ended the connection, if any.
+    pub(crate) fn violation(&self) -> Option<Violation> {
+        self.shared().violation
     }
 }
 
-/// See the module.
+/// A connection whose packets are inspected.
 pub(crate) struct Inspected {
-    /// There until it is dropped.
+    /// `None` only during drop.
     stream: Option<Box<dyn Duplex>>,
     back: Option<oneshot::Sender<Box<dyn Duplex>>>,
     peer: SocketAddr,
     wire: Arc<Wire>,
     scanner: Scanner,
-    /// Bytes to come of the packet that is being written.
+    /// The remaining bytes of the packet that is being written.
     writing: usize,
-    /// What is written in place of a packet of mqtt5's.
+    /// The replacement for mqtt5's current packet.
     instead: Bytes,
 }
 
 impl Inspected {
-    /// The stream for mqtt5, and where it comes back.
+    /// Returns the stream for mqtt5, and a channel that gets the socket back.
     pub(crate) fn new(
         stream: Box<dyn Duplex>,
         peer: SocketAddr,
@@ -116,18 +116,18 @@ impl Inspected {
         self.stream.as_mut().map(Pin::new).ok_or_else(gone)
     }
 
-    /// A packet of mqtt5's begins with these bytes.
+    /// Handles the start of an outgoing packet.
     fn begins(&mut self, bytes: &[u8]) {
         self.writing = length(bytes).unwrap_or(bytes.len());
-        let mut told = self.wire.told();
+        let mut shared = self.wire.shared();
         let kind = bytes[0] & 0xF0;
         match kind {
-            CONNACK => told.connack = true,
-            DISCONNECT => told.disconnect = true,
+            CONNACK => shared.connack = true,
+            DISCONNECT => shared.disconnect = true,
             _ => {}
         }
         if [CONNACK, PUBACK, PUBREC].contains(&kind)
-            && let Some(refusal) = told.refusal.take()
+            && let Some(refusal) = shared.refusal.take()
         {
             self.instead = refused(bytes, &refusal);
         }
@@ -137,7 +137,7 @@ impl Inspected {
 impl Drop for Inspected {
     fn drop(&mut self) {
         if let (Some(stream), Some(back)) = (self.stream.take(), self.back.take()) {
-            // Nobody waits for it where the broker stops.
+            // The receiver is gone at shutdown.
             let _ = back.send(stream);
         }
     }
@@ -150,19 +150,19 @@ impl AsyncRead for Inspected {
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let this = self.get_mut();
-        if this.wire.offence().is_some() {
+        if this.wire.violation().is_some() {
             return Poll::Ready(Err(not_for_clients()));
         }
         let before = buf.filled().len();
         ready!(this.stream()?.poll_read(cx, buf))?;
         let wire = &this.wire;
         let scanned = this.scanner.scan(&buf.filled()[before..], |publish| {
-            wire.told().publishes.push_back(publish);
+            wire.shared().publishes.push_back(publish);
         });
-        if let Err((good, offence)) = scanned {
+        if let Err((good, violation)) = scanned {
             buf.set_filled(before + good);
-            wire.told().offence = Some(offence);
-            // mqtt5 gets what came before, and then an error: the rest is never asked for.
+            wire.shared().violation = Some(violation);
+            // mqtt5 gets the preceding bytes, and then an error.
             if good == 0 {
                 return Poll::Ready(Err(not_for_clients()));
             }
@@ -193,7 +193,7 @@ impl AsyncWrite for Inspected {
                 }
                 this.instead.advance(written);
             }
-            // mqtt5 writes a packet at once.
+            // mqtt5 writes each packet in one call.
             let whole = this.writing.min(bytes.len());
             this.writing = 0;
             return Poll::Ready(Ok(whole));
@@ -224,7 +224,7 @@ fn not_for_clients() -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
-/// The length of the packet that begins with these bytes, if they say it.
+/// Returns the length of a packet, if its header is complete.
 fn length(bytes: &[u8]) -> Option<usize> {
     let mut length = 0;
     for (at, byte) in bytes.iter().enumerate().skip(1).take(4) {
@@ -236,7 +236,7 @@ fn length(bytes: &[u8]) -> Option<usize> {
     None
 }
 
-/// An answer of mqtt5's with another reason.
+/// Rewrites a response with another reason.
 fn refused(answer: &[u8], refusal: &Refusal) -> Bytes {
     let text = refusal.text.as_bytes();
     let code = u8::from(refusal.code);
@@ -244,7 +244,7 @@ fn refused(answer: &[u8], refusal: &Refusal) -> Bytes {
     if kind == CONNACK {
         return packet(CONNACK, &[0, code], text);
     }
-    // The id of the message; a reason only where mqtt5 gives one, since a client can ask for none.
+    // Add a reason string only if mqtt5 did, because a client can opt out of them.
     let (Some(id), wants_text) = (answer.get(2..4), answer.len() > 6) else {
         return Bytes::copy_from_slice(answer);
     };
@@ -252,7 +252,7 @@ fn refused(answer: &[u8], refusal: &Refusal) -> Bytes {
     packet(kind, &[id[0], id[1], code], text)
 }
 
-/// A packet with a text as its reason. Texts are short: a line of ours.
+/// Encodes a packet with a short reason string.
 fn packet(kind: u8, head: &[u8], text: &[u8]) -> Bytes {
     let text = &text[..text.len().min(80)];
     let properties = if text.is_empty() { 0 } else { text.len() + 3 };
@@ -270,29 +270,29 @@ fn packet(kind: u8, head: &[u8], text: &[u8]) -> Bytes {
     bytes.freeze()
 }
 
-/// Tells a client why its connection ends, unless it has been told, and closes it.
+/// Sends a disconnect reason unless one was already sent, and closes the connection.
 pub(crate) async fn end(mut stream: Box<dyn Duplex>, wire: &Wire, why: Option<Refusal>) {
     let last = {
-        let told = wire.told();
-        why.filter(|_| !told.disconnect).map(|why| {
+        let shared = wire.shared();
+        why.filter(|_| !shared.disconnect).map(|why| {
             let (code, text) = (u8::from(why.code), why.text.into_bytes());
-            if told.connack {
+            if shared.connack {
                 packet(DISCONNECT, &[code], &text)
             } else {
                 packet(CONNACK, &[0, code], &text)
             }
         })
     };
-    let telling = async {
+    let sending = async {
         if let Some(last) = last {
             stream.write_all(&last).await?;
         }
         stream.shutdown().await?;
-        let mut rest = (&mut stream).take(LAST_BYTES);
+        let mut rest = (&mut stream).take(LINGER_BYTES);
         tokio::io::copy(&mut rest, &mut tokio::io::sink()).await
     };
     // A client that does not read it misses the reason.
-    let _ = timeout(LAST_WORDS, telling).await;
+    let _ = timeout(LINGER_TIMEOUT, sending).await;
 }
 
 #[cfg(test)]
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_gets_our_words() {
+    fn a_refusal_gets_our_reason() {
         let connack = Packet::ConnAck(ConnAckPacket::new(false, ReasonCode::NotAuthorized));
         let Packet::ConnAck(answer) = read(&refused(&bytes(&connack), &quota())) else {
             panic!("no CONNACK");
@@ -395,10 +395,10 @@ mod tests {
             (read.as_slice(), error.kind()),
             (&b"\xc0\x00"[..], io::ErrorKind::InvalidData)
         );
-        assert_eq!(wire.offence(), Some(Offence::Protocol));
+        assert_eq!(wire.violation(), Some(Violation::Protocol));
         drop(stream);
         let why = Refusal {
-            code: Offence::Protocol.reason(),
+            code: Violation::Protocol.reason(),
             text: String::new(),
         };
         end(back.await.unwrap(), &wire, Some(why)).await;

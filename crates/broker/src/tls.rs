@@ -1,7 +1,6 @@
 //! TLS: certificates and keys in PEM files.
 //!
-//! TLS 1.2 and 1.3, as rustls has them; older versions do not exist in it. A client may show a
-//! certificate where there is a CA for them, and has to log in otherwise.
+//! TLS 1.2 and 1.3 are supported. Client certificates are optional and need a client CA.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -12,18 +11,18 @@ use rustls::pki_types::CertificateDer;
 use rustls::server::WebPkiClientVerifier;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-/// The files of a broker that speaks TLS.
+/// The TLS files of a broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TlsFiles {
-    /// The broker's certificate, and what is between it and its CA.
+    /// The certificate chain.
     pub certificate: PathBuf,
-    /// Its key.
+    /// The private key.
     pub key: PathBuf,
-    /// Who signs the certificates of clients, if they may have any.
+    /// The CA for client certificates, if they are accepted.
     pub client_ca: Option<PathBuf>,
 }
 
-/// A file is not as it should be. Each error names it.
+/// An unusable TLS file.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
     /// It cannot be read.
@@ -31,15 +30,15 @@ pub enum TlsError {
     Read {
         /// The file.
         file: PathBuf,
-        /// What the system says.
+        /// The I/O error.
         source: std::io::Error,
     },
-    /// It is no PEM, or has something else in it.
-    #[error("{} is no PEM file with {what}", file.display())]
+    /// It is not PEM or has the wrong content.
+    #[error("{} is not a PEM file with {what}", file.display())]
     Pem {
         /// The file.
         file: PathBuf,
-        /// What should be in it.
+        /// The expected content.
         what: &'static str,
     },
     /// The certificate, the key or the CA cannot be used, or they do not belong together.
@@ -47,7 +46,7 @@ pub enum TlsError {
     Unusable {
         /// The file.
         file: PathBuf,
-        /// Why.
+        /// The reason.
         reason: String,
     },
 }

@@ -1,9 +1,8 @@
 //! Verifies passwords, off the threads that serve clients.
 //!
-//! A verification takes 19 MiB and some 20 ms of a core, and anybody can ask for one. So there is a
-//! queue for them with an end, in which each peer has its turn and the newest of a peer goes first:
-//! whoever waits long has given up by then. A login that was right once needs no second
-//! verification, and a wrong one that comes again gets its answer at once.
+//! A verification takes 19 MiB and about 20 ms of CPU, and any client can request one. So logins
+//! wait in a bounded queue. Peers take turns, and each peer's newest login goes first, because
+//! older ones have probably timed out. Results are cached.
 
 use std::collections::{HashMap, VecDeque};
 use std::net::IpAddr;
@@ -19,32 +18,32 @@ use tokio::time::{Instant, sleep};
 use crate::metrics;
 use crate::password::Hash;
 
-/// Logins of one peer that wait. At 20 ms each it is a third of a second.
-const WAITING_OF_PEER: usize = 16;
-/// Logins that wait in all: some five seconds, half of what a client has for CONNECT.
-const WAITING: usize = 256;
-/// Wrong logins that are remembered, and how long.
-const REMEMBERED: usize = 4_096;
-const REMEMBERED_FOR: Duration = Duration::from_secs(60);
-/// Peers whose wrong logins are counted, each until a minute after its last one.
+/// Maximum number of queued logins per peer: about a third of a second.
+const MAX_QUEUED_PER_PEER: usize = 16;
+/// Maximum number of queued logins: about five seconds, half of the login timeout.
+const MAX_QUEUED: usize = 256;
+/// Maximum number of cached failures.
+const MAX_CACHED_FAILURES: usize = 4_096;
+const FAILURE_TTL: Duration = Duration::from_secs(60);
+/// Maximum number of peers whose failures are counted. A count expires after a minute.
 const PEERS: usize = 4_096;
-/// What each wrong login adds to the time until a peer gets its answers, and the most.
-const SLOWER: Duration = Duration::from_millis(100);
-const SLOWEST: Duration = Duration::from_secs(2);
+/// The delay that each failure adds to a peer's responses.
+const DELAY_STEP: Duration = Duration::from_millis(100);
+const MAX_DELAY: Duration = Duration::from_secs(2);
 
-/// What is known of a login.
+/// The result of a login.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Right,
     Wrong,
-    /// Too many wait to be verified.
+    /// The queue is full.
     Busy,
 }
 
-/// What stands for a user with a password; nobody else can compute it.
+/// A keyed hash of user and password.
 type Fingerprint = [u8; 32];
 
-/// See the module.
+/// The verification queue and its cache.
 pub(crate) struct Verifier {
     key: [u8; 32],
     at_once: usize,
@@ -63,10 +62,10 @@ struct Shared(Mutex<State>);
 #[derive(Default)]
 struct State {
     queue: Queue<Job>,
-    /// Verifications at work, and the memory of those that are not.
+    /// The number of running verifications.
     running: usize,
     memory: Vec<Vec<Block>>,
-    /// The last right login of each user.
+    /// The last successful login of each user.
     right: HashMap<String, Fingerprint>,
     wrong: HashMap<Fingerprint, Instant>,
     failures: HashMap<IpAddr, (u32, Instant)>,
@@ -80,7 +79,7 @@ struct Job {
 
 impl Default for Verifier {
     fn default() -> Self {
-        // The other cores are for the clients that are there.
+        // Leave the other cores to connected clients.
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Self {
             key: rand::random(),
@@ -91,7 +90,7 @@ impl Default for Verifier {
 }
 
 impl Verifier {
-    /// Whether this is the user's password, of which this is the hash.
+    /// Verifies a user's password against its hash.
     pub(crate) async fn verify(
         &self,
         from: IpAddr,
@@ -111,7 +110,7 @@ impl Verifier {
                 password: password.to_vec(),
                 answer,
             };
-            // Dropping the one that has to go tells whoever waits for it.
+            // Dropping the evicted job notifies its waiter.
             drop(state.queue.push(network(from), job));
             metrics::logins_waiting(state.queue.len());
             if state.running < self.at_once {
@@ -132,7 +131,7 @@ impl Verifier {
         Verdict::Wrong
     }
 
-    /// Waits, the longer the more logins of this peer were wrong within the last minute.
+    /// Waits longer for each failure of this peer in the last minute.
     pub(crate) async fn slow_down(&self, from: IpAddr) {
         let pause = self.shared.state().failed(network(from));
         sleep(pause).await;
@@ -153,7 +152,7 @@ impl Shared {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Verifies until nothing waits.
+    /// Runs verifications until the queue is empty.
     fn work(&self) {
         let mut memory = self.state().memory.pop().unwrap_or_default();
         loop {
@@ -161,14 +160,14 @@ impl Shared {
                 let mut state = self.state();
                 let Some(job) = state.queue.pop() else {
                     state.running -= 1;
-                    // A block that is freed and allocated again stays with each thread that did.
+                    // Reuse the block, or the allocator would keep one for each thread.
                     state.memory.push(memory);
                     return;
                 };
                 metrics::logins_waiting(state.queue.len());
                 job
             };
-            // Who has hung up meanwhile costs nothing.
+            // Skip clients that have disconnected.
             if !job.answer.is_closed() {
                 let right = job.hash.matches(&job.password, &mut memory);
                 let _ = job.answer.send(right);
@@ -183,39 +182,39 @@ impl State {
             return Some(Verdict::Right);
         }
         let at = self.wrong.get(fingerprint)?;
-        (at.elapsed() < REMEMBERED_FOR).then_some(Verdict::Wrong)
+        (at.elapsed() < FAILURE_TTL).then_some(Verdict::Wrong)
     }
 
     fn remember_wrong(&mut self, fingerprint: Fingerprint) {
-        if self.wrong.len() >= REMEMBERED {
-            self.wrong.retain(|_, at| at.elapsed() < REMEMBERED_FOR);
+        if self.wrong.len() >= MAX_CACHED_FAILURES {
+            self.wrong.retain(|_, at| at.elapsed() < FAILURE_TTL);
         }
-        if self.wrong.len() < REMEMBERED {
+        if self.wrong.len() < MAX_CACHED_FAILURES {
             self.wrong.insert(fingerprint, Instant::now());
         }
     }
 
-    /// A login of this peer was wrong: the pause before its answer.
+    /// Counts a failure of this peer and returns the delay for its response.
     fn failed(&mut self, peer: IpAddr) -> Duration {
         if self.failures.len() >= PEERS && !self.failures.contains_key(&peer) {
             self.failures
-                .retain(|_, (_, at)| at.elapsed() < REMEMBERED_FOR);
+                .retain(|_, (_, at)| at.elapsed() < FAILURE_TTL);
             if self.failures.len() >= PEERS {
-                return SLOWEST;
+                return MAX_DELAY;
             }
         }
         let now = Instant::now();
         let (count, last) = self.failures.entry(peer).or_insert((0, now));
-        if last.elapsed() >= REMEMBERED_FOR {
+        if last.elapsed() >= FAILURE_TTL {
             *count = 0;
         }
         *count = count.saturating_add(1);
         *last = now;
-        (SLOWER * *count).min(SLOWEST)
+        (DELAY_STEP * *count).min(MAX_DELAY)
     }
 }
 
-/// What waits, by peer. Each peer has its turn, and of a peer the newest goes first.
+/// A queue that is round-robin across peers and newest-first within each.
 #[derive(Debug)]
 struct Queue<T> {
     of: HashMap<IpAddr, VecDeque<T>>,
@@ -238,8 +237,8 @@ impl<T> Queue<T> {
         self.len
     }
 
-    /// Adds one; gives the one that has to go for it, which is the oldest of that peer, or of the
-    /// peer with the most.
+    /// Adds an item. If a limit is reached, evicts and returns the oldest item of this peer or of
+    /// the busiest one.
     fn push(&mut self, peer: IpAddr, job: T) -> Option<T> {
         let waiting = self.of.entry(peer).or_default();
         if waiting.is_empty() {
@@ -247,11 +246,11 @@ impl<T> Queue<T> {
         }
         waiting.push_back(job);
         self.len += 1;
-        if waiting.len() > WAITING_OF_PEER {
+        if waiting.len() > MAX_QUEUED_PER_PEER {
             self.len -= 1;
             return waiting.pop_front();
         }
-        if self.len <= WAITING {
+        if self.len <= MAX_QUEUED {
             return None;
         }
         let (&busiest, most) = self.of.iter_mut().max_by_key(|(_, of)| of.len())?;
@@ -300,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_queue_drops_the_oldest_of_whoever_has_the_most() {
+    fn a_full_queue_evicts_from_the_busiest_peer() {
         let mut queue = Queue::default();
         let mut gone = 0;
         for job in 0..100 {
@@ -308,16 +307,16 @@ mod tests {
         }
         assert_eq!(
             (queue.len(), gone),
-            (WAITING_OF_PEER, 100 - WAITING_OF_PEER)
+            (MAX_QUEUED_PER_PEER, 100 - MAX_QUEUED_PER_PEER)
         );
         assert_eq!(queue.pop(), Some(99));
         let mut other = 0_u8;
-        while queue.len() < WAITING {
+        while queue.len() < MAX_QUEUED {
             other += 1;
             assert_eq!(queue.push(peer(100 + other % 100), 0), None);
         }
         assert!(queue.push(peer(2), 7).is_some());
-        assert_eq!(queue.len(), WAITING);
+        assert_eq!(queue.len(), MAX_QUEUED);
         while let Some(job) = queue.pop() {
             if job == 7 {
                 return;
@@ -339,18 +338,18 @@ mod tests {
         }
         let begun = Instant::now();
         verifier.slow_down(peer(1)).await;
-        assert_eq!(begun.elapsed(), SLOWEST);
+        assert_eq!(begun.elapsed(), MAX_DELAY);
         let begun = Instant::now();
         verifier.slow_down(peer(2)).await;
-        assert_eq!(begun.elapsed(), SLOWER, "another peer");
-        tokio::time::advance(REMEMBERED_FOR).await;
+        assert_eq!(begun.elapsed(), DELAY_STEP, "another peer");
+        tokio::time::advance(FAILURE_TTL).await;
         let begun = Instant::now();
         verifier.slow_down(peer(1)).await;
-        assert_eq!(begun.elapsed(), SLOWER, "a minute later");
+        assert_eq!(begun.elapsed(), DELAY_STEP, "a minute later");
     }
 
     #[tokio::test]
-    async fn what_is_known_of_a_login_is_not_verified_again() {
+    async fn login_results_are_cached() {
         let verifier = Verifier::default();
         let hash = Hash::parse(&hash_password("secret")).unwrap();
         let verify = async |password: &str| {
@@ -367,14 +366,14 @@ mod tests {
         let known = |user, password| state.known(user, &verifier.fingerprint(user, password));
         assert_eq!(known("one", right), Some(Verdict::Right));
         assert_eq!(known("one", wrong), Some(Verdict::Wrong));
-        // Another user's login is another login.
+        // The cache is per user.
         assert_eq!(known("two", right), None);
         assert_eq!(known("on", b"esecret"), None);
     }
 
     /// Two hundred at a time, each with another password, and a right one after them.
     #[tokio::test]
-    async fn a_flood_of_wrong_logins_has_an_end_and_takes_no_memory() {
+    async fn a_flood_of_wrong_logins_is_bounded() {
         let verifier = Arc::new(Verifier::default());
         let hash = Hash::parse(&hash_password("secret")).unwrap();
         let login = |from: IpAddr, password: String| {
@@ -403,7 +402,7 @@ mod tests {
         }
         assert!(!verdicts.contains(&Verdict::Right));
         let busy = verdicts.iter().filter(|verdict| **verdict == Verdict::Busy);
-        assert!(busy.count() >= 200 - WAITING_OF_PEER - verifier.at_once - 1);
+        assert!(busy.count() >= 200 - MAX_QUEUED_PER_PEER - verifier.at_once - 1);
         let state = verifier.shared.state();
         assert!(state.memory.len() <= verifier.at_once);
         assert_eq!(state.queue.len(), 0);
@@ -415,8 +414,11 @@ mod tests {
         for job in 0..1_000_u32 {
             queue.push(IpAddr::from(job.to_be_bytes()), job);
         }
-        assert_eq!((queue.of.len(), queue.turns.len()), (WAITING, WAITING));
-        assert_eq!(std::iter::from_fn(|| queue.pop()).count(), WAITING);
+        assert_eq!(
+            (queue.of.len(), queue.turns.len()),
+            (MAX_QUEUED, MAX_QUEUED)
+        );
+        assert_eq!(std::iter::from_fn(|| queue.pop()).count(), MAX_QUEUED);
     }
 
     #[tokio::test(start_paused = true)]
@@ -429,7 +431,7 @@ mod tests {
         };
         let hash = Hash::parse(&hash_password("secret")).unwrap();
         let login = verifier.verify(peer(1), "one", &hash, b"secret");
-        assert!(tokio::time::timeout(SLOWEST, login).await.is_err());
+        assert!(tokio::time::timeout(MAX_DELAY, login).await.is_err());
         let page = recorder.handle().render();
         assert!(page.contains("muster_broker_logins_waiting 1\n"), "{page}");
     }

@@ -1,4 +1,4 @@
-//! Clients that take more than is theirs: others go on, and those are told why.
+//! Abusive clients are rejected with a reason and do not affect others.
 
 #![allow(
     clippy::unwrap_used,
@@ -66,7 +66,7 @@ async fn connect(broker: &Broker, hello: Hello) -> Client {
     Client::connect(broker.address(), hello).await
 }
 
-/// The answer to CONNECT, with its words.
+/// Returns the code and reason string of the CONNACK.
 async fn answer(broker: &Broker, hello: Hello) -> (ConnectReturnCode, String) {
     let answer = Client::open(broker.address()).await.hello(hello).await;
     let text = answer
@@ -91,9 +91,9 @@ async fn the_client_id_of_another_cluster_is_refused_while_that_is_away() {
             ConnectReturnCode::ClientIdentifierNotValid,
             "{client_id}"
         );
-        assert_eq!(text, "the client id is not one of agent/edge-1");
+        assert_eq!(text, "the client id does not belong to agent/edge-1");
     }
-    // Whose it is gets in, with a session of its own.
+    // The owner of the id can connect and gets its own session.
     for client_id in ["edge-2-work-agent", "edge-2"] {
         let mut client = Client::open(broker.address()).await;
         let welcome = client.hello(user("edge-2").id(client_id).session()).await;
@@ -139,7 +139,7 @@ async fn one_user_has_a_share_of_retained_topics() {
             .iter()
             .all(|answer| *answer == PubAckReason::QuotaExceeded)
     );
-    // A topic that is there can change, and one that goes makes room; others have shares of their own.
+    // An existing topic can be updated, clearing one frees quota, and quotas are per user.
     let mut other = connect(&broker, user("edge-2")).await;
     for (topic, payload) in [
         (topic(0, "edge-1"), "y"),
@@ -153,7 +153,7 @@ async fn one_user_has_a_share_of_retained_topics() {
     assert_eq!(others, PubAckReason::Success);
     let refused = client.publish_retained(&topic(1, "edge-1"), "x").await;
     assert_eq!(refused, PubAckReason::QuotaExceeded);
-    // Without being kept it goes through.
+    // A message that is not retained is accepted.
     let plain = client.publish(&topic(1, "edge-1"), "x").await;
     assert_eq!(plain, PubAckReason::Success);
     tokio::time::sleep(Duration::from_secs(6)).await;
@@ -166,7 +166,7 @@ async fn one_user_has_a_share_of_retained_topics() {
     }
 }
 
-/// With descriptors for so few, they have to make room for each other.
+/// With so few descriptors, silent connections evict each other.
 #[tokio::test]
 async fn silent_connections_keep_nobody_out() {
     let recorder = PrometheusBuilder::new().build_recorder();
@@ -222,8 +222,7 @@ async fn a_login_has_ten_seconds_in_all() {
     );
 }
 
-/// Whoever has logged in once does so again without a verification, and others are verified before
-/// what has waited for long.
+/// A cached login skips verification, and a new one overtakes the backlog.
 #[tokio::test]
 async fn right_logins_get_in_during_a_flood_of_wrong_ones() {
     let broker = Broker::start(settings(&hash_password(PASSWORD)))
@@ -284,7 +283,7 @@ async fn packets_that_no_client_may_send_end_their_connection_with_a_reason() {
         (b"\xc1\x00", MalformedPacket),
         (b"\xc0\xff\xff\xff\xff\x7f", MalformedPacket),
         (b"\x30\x03\x00\x01a", MalformedPacket),
-        // A topic that is no UTF-8, one with a wildcard, a property that there is not.
+        // Invalid UTF-8 in a topic, a wildcard in a topic, and an unknown property.
         (b"\x30\x04\x00\x01\xff\x00", MalformedPacket),
         (
             b"\x30\x04\x00\x01+\x00",
@@ -308,7 +307,7 @@ async fn packets_that_no_client_may_send_end_their_connection_with_a_reason() {
     assert_eq!(client.closed().await, Some(ProtocolError));
 }
 
-/// Before that, DISCONNECT has no place: CONNACK says it.
+/// Before CONNECT, the reason goes into a CONNACK.
 #[tokio::test]
 async fn packets_before_connect_get_connack_with_a_reason() {
     let broker = limited(|_| {}).await;

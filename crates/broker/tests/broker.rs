@@ -1,4 +1,4 @@
-//! The broker, as clients see it: who gets in, who reads and writes what, and how much.
+//! Tests of authentication, permissions and limits from a client's point of view.
 
 #![allow(
     clippy::unwrap_used,
@@ -102,7 +102,7 @@ async fn a_password_lets_its_user_in_and_nothing_else_does() {
 }
 
 #[tokio::test]
-async fn anonymous_clients_are_let_in_when_told_so() {
+async fn anonymous_clients_can_be_allowed() {
     let settings = settings();
     let identities = settings.identities.allow_anonymous(source("hub1"));
     let broker = Broker::start(BrokerSettings {
@@ -247,7 +247,7 @@ async fn certificates_of_another_ca_and_plain_text_are_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_says_nothing_is_sent_away() {
+async fn a_silent_client_is_disconnected() {
     let recorder = PrometheusBuilder::new().build_recorder();
     let _guard = metrics::set_default_local_recorder(&recorder);
     let broker = start().await;
@@ -276,7 +276,7 @@ async fn events_go_both_ways() {
         (&message.topic[..], &message.payload[..]),
         (spec.as_bytes(), &b"spec"[..])
     );
-    // Who has sent it, as the broker knows him.
+    // The broker adds the authenticated sender.
     let properties = message.properties.unwrap().user_properties;
     let sender = ("x-mqtt-sender".to_owned(), "source/hub1".to_owned());
     assert!(properties.contains(&sender), "{properties:?}");
@@ -320,7 +320,7 @@ async fn another_cluster_gets_nothing_and_writes_nothing() {
             "{topic}"
         );
     }
-    // Nothing of that came through: what is allowed arrives first.
+    // None of those were delivered: the permitted message arrives first.
     let specs = "sources/+/clusters/c2/sourceevents";
     assert_eq!(other.subscribe(specs).await, GRANTED);
     let own_specs = "sources/+/clusters/c1/sourceevents";
@@ -416,11 +416,11 @@ async fn presence_is_retained_and_ends_with_the_will() {
     drop(agent);
     assert_eq!(hub.text().await, "gone");
 
-    // Who comes later learns it, too.
+    // A late subscriber gets it too.
     let mut late = connect(&broker, user("hub2")).await.reads(filter).await;
     assert_eq!(late.text().await, "gone");
 
-    // An agent that says goodbye has told it by itself.
+    // An agent that disconnects cleanly announces that itself.
     let mut agent = connect(&broker, user("c1").retained_will(topic, "gone")).await;
     let bye = agent.publish_retained(topic, "stopped").await;
     assert_eq!(bye, PubAckReason::Success);
@@ -449,7 +449,7 @@ async fn a_client_id_is_taken_over_by_its_principal_only() {
     let taken_over = DisconnectReasonCode::SessionTakenOver;
     assert_eq!(old.closed().await, Some(taken_over));
 
-    // Its session waits for it, also for a clean start of another.
+    // The offline session is protected from another user's clean start too.
     new.leave().await;
     assert_eq!(answer(&broker, user("c2").id("agent")).await, refused);
     let mut back = Client::open(broker.address()).await;
@@ -474,7 +474,7 @@ async fn messages_wait_for_a_client_that_is_away() {
 }
 
 #[tokio::test]
-async fn of_too_many_waiting_messages_the_oldest_go() {
+async fn a_full_queue_drops_its_oldest_messages() {
     let broker = limited(|limits| limits.max_queued_messages = 2).await;
     let specs = "sources/+/clusters/c1/sourceevents";
     let agent = connect(&broker, user("c1").session()).await;
@@ -544,13 +544,13 @@ async fn a_packet_that_is_too_large_ends_the_connection() {
 }
 
 #[tokio::test]
-async fn sessions_and_connections_have_an_end() {
+async fn sessions_and_connections_are_limited() {
     let broker = limited(|limits| limits.max_sessions = 2).await;
     connect(&broker, user("c1").session()).await.leave().await;
     let hub = connect(&broker, user("hub1")).await;
     let refused = ConnectReturnCode::QuotaExceeded;
     assert_eq!(answer(&broker, user("c2")).await, refused);
-    // One that is there may come back; one that is over makes place.
+    // An existing session can be resumed, and an ended one frees its slot.
     connect(&broker, user("c1").session()).await.leave().await;
     hub.leave().await;
     connect(&broker, user("c2")).await;
@@ -564,7 +564,7 @@ async fn sessions_and_connections_have_an_end() {
 }
 
 #[tokio::test]
-async fn filters_and_retained_messages_have_an_end() {
+async fn filters_and_retained_messages_are_limited() {
     let broker = limited(|limits| {
         limits.max_subscriptions = 1;
         limits.max_retained_messages = 1;
@@ -616,7 +616,7 @@ async fn malformed_packets_end_their_connection_only() {
 }
 
 #[tokio::test]
-async fn clients_are_told_when_the_broker_stops() {
+async fn clients_get_a_disconnect_at_shutdown() {
     let broker = start().await;
     let address = broker.address();
     let agent = connect(&broker, user("c1")).await;
@@ -638,7 +638,7 @@ async fn a_dropped_broker_stops() {
 }
 
 #[tokio::test]
-async fn metrics_tell_what_happens() {
+async fn metrics_count_clients_and_messages() {
     let recorder = PrometheusBuilder::new().build_recorder();
     let _guard = metrics::set_default_local_recorder(&recorder);
     let broker = start().await;

@@ -22,13 +22,13 @@ use support::cheap_hash;
 use support::client::{Client, Hello};
 use support::mosquitto::Mosquitto;
 
-/// Who asks: the source `hub1`, the agent of `c1`.
+/// The test principals are the source `hub1` and the agent of `c1`.
 const SOURCE: &str = "hub1";
 const AGENT: &str = "c1";
 const OPERATOR: &str = "operator";
 const PASSWORD: &str = "open sesame";
 
-/// The topics of the tests of [`Access`], as far as they are topics, with the names next to theirs.
+/// The valid topics from the tests of [`Access`], plus similar names.
 const TOPICS: &[&str] = &[
     "sources/hub1/clusters/c1/sourceevents",
     "sources/hub1/clusters/c10/sourceevents",
@@ -135,17 +135,17 @@ fn principal(name: &str) -> Principal {
 }
 
 /// A broker, and the rules that it should have.
-struct Place {
+struct TestBroker {
     rules: Vec<Access>,
     agents: SocketAddr,
     sources: SocketAddr,
     tls: Option<Arc<ClientConfig>>,
-    /// Whether a will is refused that may not be published, and a subscription that could match too
-    /// much; else, each message is.
+    /// Whether forbidden wills and overly wide filters are refused up front. If not, each message
+    /// is filtered.
     refuses: bool,
 }
 
-impl Place {
+impl TestBroker {
     async fn open(&self, name: &str) -> Client {
         let address = if name == AGENT {
             self.agents
@@ -287,7 +287,7 @@ async fn the_embedded_broker_has_the_rules_of_a_dialect() {
             limits: Limits::default(),
         });
         let broker = broker.await.unwrap();
-        let place = Place {
+        let place = TestBroker {
             rules: vec![rules],
             agents: broker.address(),
             sources: broker.address(),
@@ -305,7 +305,7 @@ async fn mosquitto_has_the_rules_of_both_dialects() {
         eprintln!("skipped: no mosquitto here; tests/parts/provide gets it or tells how to");
         return;
     };
-    let place = Place {
+    let place = TestBroker {
         rules: vec![sdk_go(), enhancement()],
         agents: mosquitto.agents,
         sources: mosquitto.sources,
@@ -313,7 +313,7 @@ async fn mosquitto_has_the_rules_of_both_dialects() {
         refuses: false,
     };
     place.check().await;
-    // Users are known where they belong only.
+    // A user can log in only on its own listener.
     let config = mosquitto.ca.client(None);
     let mut stranger = Client::open_tls(mosquitto.agents, config).await.unwrap();
     let refused = stranger.hello(Hello::user(SOURCE, PASSWORD)).await;

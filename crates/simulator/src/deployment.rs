@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::driver::{Look, Next};
+use crate::driver::{Next, StepInput};
 use crate::status_fields::{number, reason, set, set_number};
 
 /// The next status of a Deployment.
-pub(crate) fn step(look: &Look<'_>) -> Next {
-    let object = look.object;
+pub(crate) fn step(input: &StepInput<'_>) -> Next {
+    let object = input.object;
     if object["metadata"]
         .get("deletionTimestamp")
         .is_some_and(|t| !t.is_null())
@@ -24,11 +24,11 @@ pub(crate) fn step(look: &Look<'_>) -> Next {
     let set_name = format!(
         "{}-{}",
         object["metadata"]["name"].as_str().unwrap_or_default(),
-        look.template_hash
+        input.template_hash
     );
     let observed = status["observedGeneration"] == object["metadata"]["generation"];
     if !observed {
-        observe(look, &mut status, wanted, &set_name);
+        observe(input, &mut status, wanted, &set_name);
         return Next::Now(status);
     }
     let (replicas, updated, ready) = (
@@ -49,7 +49,7 @@ pub(crate) fn step(look: &Look<'_>) -> Next {
             Next::Now(status)
         };
     }
-    let most = look
+    let most = input
         .failure
         .map_or(wanted, |f| f.ready_at_most().min(wanted));
     let next = if updated < wanted && updated < most {
@@ -76,9 +76,9 @@ pub(crate) fn step(look: &Look<'_>) -> Next {
     Next::Paced(status)
 }
 
-/// The controller has seen a new generation: pods are made or taken away at once.
-fn observe(look: &Look<'_>, status: &mut Value, wanted: i32, set_name: &str) {
-    let object = look.object;
+/// Handles a new generation. Pods are created or removed immediately.
+fn observe(input: &StepInput<'_>, status: &mut Value, wanted: i32, set_name: &str) {
+    let object = input.object;
     status["observedGeneration"] = object["metadata"]["generation"].clone();
     let (replicas, updated, ready) = (
         number(status, "replicas"),
@@ -88,7 +88,7 @@ fn observe(look: &Look<'_>, status: &mut Value, wanted: i32, set_name: &str) {
     let first = status.get("conditions").is_none();
     if first || replicas == 0 {
         counts(status, wanted, wanted, 0, wanted);
-    } else if look.new_template {
+    } else if input.new_template {
         // Old replicas stay until new ones take their place.
         counts(status, wanted, 0, ready.min(wanted), wanted);
     } else if wanted >= replicas {
@@ -109,7 +109,7 @@ fn observe(look: &Look<'_>, status: &mut Value, wanted: i32, set_name: &str) {
             "NewReplicaSetCreated",
             &format!("Created new replica set {set_name:?}"),
         );
-    } else if look.new_template || wanted > replicas {
+    } else if input.new_template || wanted > replicas {
         progressing(
             status,
             "True",
@@ -172,7 +172,7 @@ fn max_unavailable(object: &Value, wanted: i32) -> i32 {
     }
 }
 
-/// Nothing moves any more; after the deadline the condition says so.
+/// Handles a stalled rollout, which is reported after the progress deadline.
 fn stuck(object: &Value, mut status: Value, before: &Value, set_name: &str) -> Next {
     if reason(&status, "Progressing") == "ProgressDeadlineExceeded" {
         return Next::Settled;
@@ -207,13 +207,13 @@ mod tests {
     fn run(object: &mut Value, mut new_template: bool, failure: Option<Failure>) -> Vec<String> {
         let mut seen = Vec::new();
         for _ in 0..50 {
-            let look = Look {
+            let input = StepInput {
                 object,
                 new_template,
                 template_hash: "h",
                 failure,
             };
-            let status = match step(&look) {
+            let status = match step(&input) {
                 Next::Settled => return seen,
                 Next::Now(status) | Next::Paced(status) | Next::After(_, status) => status,
             };

@@ -18,7 +18,7 @@ use crate::options::SimulatorOptions;
 /// Pause before a failed status write is tried again.
 const RETRY: Duration = Duration::from_millis(500);
 
-/// What a workload does next.
+/// The next step of a workload.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Next {
     /// Nothing until it changes.
@@ -31,8 +31,8 @@ pub(crate) enum Next {
     After(Duration, Value),
 }
 
-/// What a step looks at.
-pub(crate) struct Look<'a> {
+/// The input of a step.
+pub(crate) struct StepInput<'a> {
     pub(crate) object: &'a Value,
     /// The template differs from the one seen last.
     pub(crate) new_template: bool,
@@ -47,7 +47,7 @@ pub(crate) struct Kind {
     pub(crate) group: &'static str,
     pub(crate) name: &'static str,
     pub(crate) plural: &'static str,
-    pub(crate) step: fn(&Look<'_>) -> Next,
+    pub(crate) step: fn(&StepInput<'_>) -> Next,
 }
 
 /// A controller for one kind.
@@ -65,7 +65,7 @@ impl Driver {
         ApiResource::from_gvk_with_plural(&gvk, self.kind.plural)
     }
 
-    /// Follows all objects of the kind, for ever.
+    /// Runs the controller forever.
     pub(crate) async fn run(self) {
         let api: Api<DynamicObject> = Api::all_with(self.client.clone(), &self.resource());
         let mut events = watcher(api, watcher::Config::default())
@@ -144,14 +144,14 @@ async fn drive(
         let hash = hash(&object["spec"]["template"]);
         let settled_before =
             object["status"]["observedGeneration"] == object["metadata"]["generation"];
-        let look = Look {
+        let input = StepInput {
             object: &object,
-            // After a restart of the simulator a settled workload is taken for up to date.
+            // After a restart of the simulator, a settled workload counts as up to date.
             new_template: template.map_or(!settled_before, |seen| seen != hash),
             template_hash: &format!("{:010x}", hash & 0xff_ffff_ffff),
             failure,
         };
-        let (delay, status) = match (kind.step)(&look) {
+        let (delay, status) = match (kind.step)(&input) {
             Next::Settled => {
                 template = Some(hash);
                 if objects.changed().await.is_err() {
@@ -172,7 +172,7 @@ async fn drive(
                     if changed.is_err() {
                         return;
                     }
-                    // The echo of the last write is no news, and must not cut the wait short.
+                    // The echo of our last write must not end the wait.
                     if newest(&mut current, &mut objects) {
                         break true;
                     }
@@ -190,7 +190,7 @@ async fn drive(
             }
             Err(kube::Error::Api(status)) if status.is_not_found() => return,
             Err(kube::Error::Api(status)) if status.is_conflict() => {
-                // The change that was quicker comes through the watch.
+                // The conflicting change will arrive through the watch.
                 if objects.changed().await.is_err() {
                     return;
                 }
@@ -205,7 +205,7 @@ async fn drive(
     }
 }
 
-/// Takes the watched object if it is newer than what the last write gave.
+/// Adopts the watched object if it is newer than our last write.
 fn newest(current: &mut DynamicObject, objects: &mut watch::Receiver<DynamicObject>) -> bool {
     let number = |object: &DynamicObject| -> u64 {
         object
@@ -234,7 +234,7 @@ async fn write(
     current: &DynamicObject,
     status: Value,
 ) -> kube::Result<DynamicObject> {
-    // Fields that go away have to be named in a merge patch.
+    // A merge patch must name removed fields.
     let before = current.data.get("status").and_then(Value::as_object);
     let mut status = status;
     for field in before.into_iter().flatten().map(|(field, _)| field) {

@@ -1,6 +1,6 @@
 //! Which workloads fail, and how.
 
-/// What goes wrong with a workload.
+/// A failure mode of a workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Failure {
     /// No replica ever becomes ready.
@@ -10,7 +10,7 @@ pub enum Failure {
 }
 
 impl Failure {
-    /// Replicas that can be ready at most.
+    /// Returns the maximum number of ready replicas.
     pub(crate) fn ready_at_most(self) -> i32 {
         match self {
             Self::NeverReady => 0,
@@ -19,12 +19,12 @@ impl Failure {
     }
 }
 
-/// A failure for the workloads whose name fits a pattern.
+/// A failure for the workloads whose name matches a pattern.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FailureRule {
     /// Name of the workload; `*` stands for any text.
     pub name: String,
-    /// What happens.
+    /// The failure mode.
     pub failure: Failure,
 }
 

@@ -2,13 +2,13 @@
 
 use serde_json::{Value, json};
 
-use crate::driver::{Look, Next};
+use crate::driver::{Next, StepInput};
 use crate::status_fields::{now, number, set, set_number};
 
 /// The next status of a Job.
-pub(crate) fn step(look: &Look<'_>) -> Next {
-    let spec = &look.object["spec"];
-    let mut status = look
+pub(crate) fn step(input: &StepInput<'_>) -> Next {
+    let spec = &input.object["spec"];
+    let mut status = input
         .object
         .get("status")
         .cloned()
@@ -52,7 +52,10 @@ pub(crate) fn step(look: &Look<'_>) -> Next {
         active(&mut status, 0);
         return Next::Now(status);
     }
-    if look.failure.is_some_and(|f| succeeded >= f.ready_at_most()) {
+    if input
+        .failure
+        .is_some_and(|f| succeeded >= f.ready_at_most())
+    {
         let message = "Job has reached the specified backoff limit";
         set_number(&mut status, "failed", int(&spec["backoffLimit"], 6) + 1);
         set_with_probe(
@@ -98,13 +101,13 @@ mod tests {
     fn run(failure: Option<Failure>) -> Value {
         let mut object = json!({"spec": {"parallelism": 2, "completions": 3, "backoffLimit": 1}});
         for _ in 0..20 {
-            let look = Look {
+            let input = StepInput {
                 object: &object,
                 new_template: true,
                 template_hash: "h",
                 failure,
             };
-            match step(&look) {
+            match step(&input) {
                 Next::Now(status) | Next::Paced(status) => object["status"] = status,
                 Next::Settled | Next::After(..) => return object["status"].take(),
             }

@@ -13,10 +13,10 @@ use tokio::task::JoinSet;
 /// The finalizer that stands for a namespace's content.
 const FINALIZER: &str = "kubernetes";
 
-/// Pause before a namespace that still has content is looked at again.
+/// Delay before a non-empty namespace is checked again.
 const RETRY: Duration = Duration::from_millis(200);
 
-/// Follows all namespaces, for ever.
+/// Runs the namespace controller forever.
 pub(crate) async fn run(client: Client) {
     let api: Api<Namespace> = Api::all(client.clone());
     let mut events = watcher(api, watcher::Config::default())

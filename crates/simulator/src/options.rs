@@ -9,9 +9,9 @@ use crate::failure::FailureRule;
 pub struct SimulatorOptions {
     /// Time that one replica takes to become ready.
     pub pace: Duration,
-    /// Workloads that fail; the first rule that fits counts.
+    /// Workloads that fail. The first matching rule applies.
     pub failures: Vec<FailureRule>,
-    /// Spreads the steps of different workloads: equal seeds give equal spreads.
+    /// Seeds the jitter between workloads.
     pub seed: u64,
 }
 

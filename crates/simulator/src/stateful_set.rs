@@ -2,12 +2,12 @@
 
 use serde_json::json;
 
-use crate::driver::{Look, Next};
+use crate::driver::{Next, StepInput};
 use crate::status_fields::{number, set_number};
 
 /// The next status of a `StatefulSet`.
-pub(crate) fn step(look: &Look<'_>) -> Next {
-    let object = look.object;
+pub(crate) fn step(input: &StepInput<'_>) -> Next {
+    let object = input.object;
     let mut status = object.get("status").cloned().unwrap_or_else(|| json!({}));
     let wanted = object["spec"]["replicas"]
         .as_i64()
@@ -15,13 +15,13 @@ pub(crate) fn step(look: &Look<'_>) -> Next {
     let revision = format!(
         "{}-{}",
         object["metadata"]["name"].as_str().unwrap_or_default(),
-        look.template_hash
+        input.template_hash
     );
     if status["observedGeneration"] != object["metadata"]["generation"] {
         status["observedGeneration"] = object["metadata"]["generation"].clone();
         status["collisionCount"] = json!(0);
         let first = status.get("currentRevision").is_none();
-        let updated = if look.new_template && !first {
+        let updated = if input.new_template && !first {
             0
         } else {
             number(&status, "updatedReplicas")
@@ -46,7 +46,7 @@ pub(crate) fn step(look: &Look<'_>) -> Next {
         counts(&mut status, ready, updated);
         return Next::Now(status);
     }
-    let most = look
+    let most = input
         .failure
         .map_or(wanted, |f| f.ready_at_most().min(wanted));
     if updated >= most {
@@ -83,13 +83,13 @@ mod tests {
             let mut seen = Vec::new();
             let mut new_template = true;
             loop {
-                let look = Look {
+                let input = StepInput {
                     object,
                     new_template,
                     template_hash: hash,
                     failure: None,
                 };
-                let status = match step(&look) {
+                let status = match step(&input) {
                     Next::Now(s) | Next::Paced(s) => s,
                     Next::Settled | Next::After(..) => return seen,
                 };
@@ -107,13 +107,13 @@ mod tests {
         assert_eq!(object["status"]["currentRevision"], "db-b");
         object["metadata"]["generation"] = json!(3);
         object["spec"]["replicas"] = json!(0);
-        let look = Look {
+        let input = StepInput {
             object: &object,
             new_template: false,
             template_hash: "b",
             failure: None,
         };
-        let Next::Now(status) = step(&look) else {
+        let Next::Now(status) = step(&input) else {
             panic!("no step")
         };
         assert_eq!(status["replicas"], 0);

@@ -293,7 +293,7 @@ async fn dependents_follow_their_owner_in_each_way() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_object_of_an_owner_that_never_was_is_collected() {
+async fn an_object_with_a_missing_owner_is_collected() {
     let server = server().await;
     let maps: Api<ConfigMap> = Api::namespaced(server.client(), "default");
     let mut ghost = maps

@@ -20,29 +20,29 @@ fn boxed(body: Body) -> Answer {
     body.map_err(Into::into).boxed_unsync()
 }
 
-/// The middle of the connection: counts open watches, and refuses what it is told to.
+/// A proxy that counts requests and open watches, and injects faults.
 #[derive(Debug, Clone, Default)]
 pub struct Gate {
     state: Arc<Mutex<GateState>>,
-    trouble: Arc<watch::Sender<Trouble>>,
+    trouble: Arc<watch::Sender<WatchFault>>,
 }
 
-/// What becomes of the watches that are open.
+/// A fault for open watches.
 #[derive(Debug, Clone, Copy, Default)]
-pub enum Trouble {
-    /// Nothing arrives any more, nor does the end.
+pub enum WatchFault {
+    /// They hang without closing.
     #[default]
     Silent,
-    /// They break off.
+    /// They are disconnected.
     Cut,
 }
 
-/// What becomes of one request.
+/// A fault for one request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
-    /// It is answered by an error.
+    /// It fails with an error.
     Broken,
-    /// It is not answered.
+    /// It hangs.
     Unanswered,
 }
 
@@ -56,21 +56,21 @@ struct GateState {
     /// Whether lists are exempt from `refused`.
     lists_allowed: bool,
     refusals: usize,
-    /// Parts of a URI, with what becomes of the next request that has it.
+    /// URI substrings, each with the fault for the next matching request.
     faults: Vec<(String, Fault)>,
     /// URIs of all requests that came this far.
     asked: Vec<String>,
-    /// API groups whose own server does not answer.
+    /// API groups whose aggregated server is down.
     stale: Vec<String>,
-    /// API groups that the API server does not name any more.
+    /// API groups that are hidden from discovery.
     hidden: Vec<String>,
-    /// Ends of paths, with how long each request for them waits.
+    /// Path suffixes, each with a delay.
     slow: Vec<(String, Duration)>,
     /// Requests so far, by path.
     requests: BTreeMap<String, usize>,
 }
 
-/// Counted as long as it lives.
+/// Counts an open watch until it is dropped.
 struct Opened {
     gate: Gate,
     path: String,
@@ -170,7 +170,7 @@ impl Gate {
                         return Some((frame, Some((frames, trouble, opened))));
                     }
                 }
-                if matches!(*trouble.borrow(), Trouble::Silent) {
+                if matches!(*trouble.borrow(), WatchFault::Silent) {
                     std::future::pending::<()>().await;
                 }
                 let reset = std::io::Error::from(std::io::ErrorKind::ConnectionReset);
@@ -180,29 +180,29 @@ impl Gate {
         }))
     }
 
-    /// What becomes of this request.
+    /// Takes the fault for this request, if any.
     pub fn fault(&self, uri: &str) -> Option<Fault> {
         let faults = &mut self.lock().faults;
         let at = faults.iter().position(|(part, _)| uri.contains(&**part))?;
         Some(faults.remove(at).1)
     }
 
-    /// Has this become of the next request with this part in its URI.
+    /// Injects a fault into the next request whose URI contains `part`.
     pub fn fail_next(&self, part: &str, fault: Fault) {
         self.lock().faults.push((part.to_owned(), fault));
     }
 
-    /// Whether requests are still to fail.
+    /// Returns whether any injected fault is still pending.
     pub fn has_faults(&self) -> bool {
         !self.lock().faults.is_empty()
     }
 
-    /// Has this become of all watches that are open; those that come later are well.
-    pub fn trouble(&self, trouble: Trouble) {
+    /// Injects a fault into all open watches. Later ones are not affected.
+    pub fn break_watches(&self, trouble: WatchFault) {
         self.trouble.send_replace(trouble);
     }
 
-    /// Queries of the requests for a collection that were let through, lists or watches.
+    /// Returns the queries of the accepted lists or watches of a collection.
     pub fn asked(&self, path: &str, watches: bool) -> Vec<String> {
         let state = self.lock();
         let asked = state.asked.iter().filter_map(|uri| uri.split_once('?'));
@@ -212,7 +212,7 @@ impl Gate {
             .collect()
     }
 
-    /// An answer that says of some groups only that they are not known, and nothing of others.
+    /// Rewrites a discovery response to mark stale groups and omit hidden ones.
     async fn without_stale(
         &self,
         answer: Response<Body>,
@@ -241,17 +241,17 @@ impl Gate {
         Ok(Response::builder().status(parts.status).body(body)?)
     }
 
-    /// Has this group's own server not answer.
+    /// Marks a group as stale in discovery.
     pub fn make_stale(&self, group: &str) {
         self.lock().stale.push(group.to_owned());
     }
 
-    /// Has the API server not name this group any more.
+    /// Hides a group from discovery.
     pub fn hide(&self, group: &str) {
         self.lock().hidden.push(group.to_owned());
     }
 
-    /// Paths of the open watches, those of one object with its name.
+    /// Returns the paths of the open watches, with the name for single-object ones.
     pub fn open(&self) -> BTreeSet<String> {
         self.lock().open.keys().cloned().collect()
     }
@@ -276,7 +276,7 @@ impl Gate {
         self.lock().lists_allowed = true;
     }
 
-    /// Requests that have been refused.
+    /// Returns the number of refused requests.
     pub fn refusals(&self) -> usize {
         self.lock().refusals
     }
@@ -295,7 +295,7 @@ impl Gate {
         state.slow.clear();
     }
 
-    /// Has each request for paths with this end wait for so long.
+    /// Delays every request whose path has this suffix.
     pub fn slow_down(&self, part: &str, wait: Duration) {
         self.lock().slow.push((part.to_owned(), wait));
     }

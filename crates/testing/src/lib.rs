@@ -10,5 +10,5 @@
 mod gate;
 mod warnings;
 
-pub use gate::{Fault, Gate, Trouble};
+pub use gate::{Fault, Gate, WatchFault};
 pub use warnings::Warnings;

@@ -1,4 +1,4 @@
-//! Warnings of this program, as they are logged on this thread.
+//! Captures the warnings that muster logs on this thread.
 
 use std::fmt::{Debug, Write};
 use std::sync::{Arc, Mutex};
@@ -7,35 +7,35 @@ use tracing::field::{Field, Visit};
 use tracing::subscriber::DefaultGuard;
 use tracing::{Event, Level, Metadata, Subscriber, span};
 
-/// Hears warnings for as long as it lives.
+/// Captures warnings until it is dropped.
 #[derive(Debug)]
 pub struct Warnings {
-    heard: Arc<Mutex<Vec<String>>>,
+    captured: Arc<Mutex<Vec<String>>>,
     _guard: DefaultGuard,
 }
 
 impl Warnings {
     /// Starts capturing warnings on the current thread.
     pub fn listen() -> Self {
-        let heard = Arc::default();
-        let guard = tracing::subscriber::set_default(Ear(Arc::clone(&heard)));
+        let captured = Arc::default();
+        let guard = tracing::subscriber::set_default(Collector(Arc::clone(&captured)));
         Self {
-            heard,
+            captured,
             _guard: guard,
         }
     }
 
-    /// Those with this text in them.
+    /// Returns the warnings that contain `text`.
     pub fn of(&self, text: &str) -> Vec<String> {
-        let heard = self.heard.lock().unwrap();
-        let of = heard.iter().filter(|warning| warning.contains(text));
+        let captured = self.captured.lock().unwrap();
+        let of = captured.iter().filter(|warning| warning.contains(text));
         of.cloned().collect()
     }
 }
 
-struct Ear(Arc<Mutex<Vec<String>>>);
+struct Collector(Arc<Mutex<Vec<String>>>);
 
-impl Subscriber for Ear {
+impl Subscriber for Collector {
     fn enabled(&self, of: &Metadata<'_>) -> bool {
         of.is_event() && *of.level() <= Level::WARN && of.target().starts_with("muster")
     }

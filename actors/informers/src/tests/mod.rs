@@ -15,7 +15,7 @@ use k8s_openapi::api::core::v1::{ConfigMap, Namespace};
 use kube::api::{Api, DeleteParams, Patch, PatchParams, PostParams};
 use muster_apiserver::{ApiServer, Storage};
 use muster_core::watch_plan::{Resource, WatchLimits};
-use muster_testing::{Gate, Trouble};
+use muster_testing::{Gate, WatchFault};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -503,13 +503,13 @@ async fn a_watch_that_keeps_failing_falls_back_to_polling() {
     let of_x = of_object(MAPS_OF_A, "x");
     let x = world.config_map("a", "x").await;
     x.watched().await;
-    world.gate.trouble(Trouble::Cut);
+    world.gate.break_watches(WatchFault::Cut);
     tokio::time::sleep(EVENTUALLY).await;
     assert_eq!(x.recorder.received().coverage_changes, 0);
     assert_eq!(world.state().await["connected"], 1);
 
     world.gate.refuse(&of_x, 503);
-    world.gate.trouble(Trouble::Cut);
+    world.gate.break_watches(WatchFault::Cut);
     let polled = x
         .is(|coverage| matches!(coverage, Coverage::Polled(_)))
         .await;
@@ -735,7 +735,7 @@ async fn a_watch_whose_requests_fail_slowly_is_not_open() {
     world.open(&[&of_x]).await;
     world.gate.slow_down(&of_x, Duration::from_secs(8));
     world.gate.refuse(&of_x, 503);
-    world.gate.trouble(Trouble::Cut);
+    world.gate.break_watches(WatchFault::Cut);
     x.is(|coverage| matches!(coverage, Coverage::Polled(_)))
         .await;
     for _ in 0..30 {

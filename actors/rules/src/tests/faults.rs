@@ -9,13 +9,13 @@ use super::cluster::{ClusterWorld, HISTORY, MAPS_OF_A, Options, item};
 use super::eventually;
 use muster_informers::{RestartInformers, RestartScope};
 use muster_testing::Warnings;
-use muster_testing::{Fault, Gate, Trouble};
+use muster_testing::{Fault, Gate, WatchFault};
 
 #[actix::test]
 async fn a_silent_connection_is_replaced_within_90_seconds() {
     let world = ClusterWorld::with_maps().await;
     let lists = world.gate.asked(MAPS_OF_A, false).len();
-    world.gate.trouble(Trouble::Silent);
+    world.gate.break_watches(WatchFault::Silent);
     let before = Instant::now();
     world.write("a", "x", "1", json!({})).await;
     world.expect_events("one", &["CREATE x"]).await;
@@ -36,7 +36,7 @@ async fn changes_during_a_disconnect_are_delivered_once() {
         world.expect_events("one", &events).await;
         let lists = world.gate.asked(MAPS_OF_A, false).len();
         world.gate.refuse(MAPS_OF_A, 503);
-        world.gate.trouble(Trouble::Cut);
+        world.gate.break_watches(WatchFault::Cut);
         world.delete("a", "a").await;
         world.write("a", "b", "2", json!({})).await;
         if too_old {
@@ -216,13 +216,13 @@ async fn each_watch_error_has_its_own_reason() {
 #[actix::test]
 async fn a_persistent_watch_failure_is_reported() {
     let world = ClusterWorld::with_maps().await;
-    world.gate.trouble(Trouble::Cut);
+    world.gate.break_watches(WatchFault::Cut);
     for _ in 0..20 {
         sleep(Duration::from_secs(1)).await;
         assert_eq!(world.status("maps").await.conditions[0].reason, "Watching");
     }
     world.gate.refuse(MAPS_OF_A, 500);
-    world.gate.trouble(Trouble::Cut);
+    world.gate.break_watches(WatchFault::Cut);
     let message = world.reason_is("maps", "WatchFailed").await;
     assert!(message.starts_with("configmaps.v1 in a: "), "{message}");
     world.gate.allow();
@@ -269,7 +269,7 @@ async fn a_missing_permission_for_crds_is_logged_once() {
     world.gate.allow();
     sleep(Duration::from_secs(60)).await;
     world.gate.refuse("/customresourcedefinitions", 403);
-    world.gate.trouble(Trouble::Cut);
+    world.gate.break_watches(WatchFault::Cut);
     sleep(Duration::from_secs(300)).await;
     assert_eq!(warnings.of("customresourcedefinitions").len(), 2);
     world.end().await;

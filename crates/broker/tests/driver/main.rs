@@ -1,5 +1,4 @@
-//! The MQTT driver and the clients over it, on sockets: each story is told with the embedded broker
-//! and with a real mosquitto.
+//! Tests of the MQTT driver and clients, each with the embedded broker and a real mosquitto.
 
 #![allow(
     clippy::unwrap_used,
@@ -25,33 +24,33 @@ use muster_cloudevents::bus::{
 };
 use muster_cloudevents::client::{ClientError, ConnectionState};
 use muster_cloudevents::{Action, Message, Outgoing};
-use place::{CLUSTERS, HUB, Kind, OPERATOR, PASSWORD, Place};
-use proxy::{Fate, PINGRESP, PUBACK, PUBLISH, Proxy, Way};
+use place::{CLUSTERS, HUB, Kind, OPERATOR, PASSWORD, TestBroker};
+use proxy::{Direction, PINGRESP, PUBACK, PUBLISH, PacketFault, Proxy};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use support::SOON;
 use support::certificates::Ca;
 use things::{
-    Edge, Happened, Hub, Slow, Store, Thing, is_done, losses, outcome, store, thing, uids, until,
-    wait,
+    ConnectionEvent, Edge, Hub, Slow, Store, Thing, is_done, losses, outcome, store, thing, uids,
+    until, wait,
 };
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-/// A story with each kind of broker. It gets one that does not run yet.
+/// Runs a test with each kind of broker, which is not started yet.
 macro_rules! on_both {
     ($($story:ident),* $(,)?) => {
         mod embedded {
             $(#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
             async fn $story() {
-                super::$story(super::Place::new(super::Kind::Embedded).unwrap()).await;
+                super::$story(super::TestBroker::new(super::Kind::Embedded).unwrap()).await;
             })*
         }
 
         mod mosquitto {
             $(#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
             async fn $story() {
-                if let Some(place) = super::Place::new(super::Kind::Mosquitto) {
+                if let Some(place) = super::TestBroker::new(super::Kind::Mosquitto) {
                     super::$story(place).await;
                 }
             })*
@@ -61,28 +60,28 @@ macro_rules! on_both {
 
 on_both!(
     works_and_statuses_go_both_ways,
-    an_agent_hears_and_says_nothing_of_another_cluster,
+    an_agent_cannot_access_another_cluster,
     the_broker_may_come_late,
     broker_restarts_lose_nothing,
     an_unacknowledged_message_is_not_sent,
-    a_broker_that_never_acknowledges_is_left,
-    a_broker_that_takes_nothing_is_left,
+    a_missing_acknowledgement_causes_a_reconnect,
+    a_blocked_write_causes_a_reconnect,
     a_silent_link_is_noticed,
     an_agent_that_comes_back_over_its_dead_connection_is_there,
-    harm_on_the_way_loses_nothing,
+    packet_faults_lose_nothing,
     large_messages_arrive_and_too_large_ones_fail_alone,
     thousands_of_resources_are_resynced,
     two_clients_with_one_id_do_not_duel,
     certificates_are_taken_from_disk,
-    a_source_knows_who_is_there,
+    a_source_tracks_presence,
     a_slow_reader_holds_the_broker_back,
     a_slow_agent_with_many_works_keeps_its_connection,
-    what_comes_again_changes_nothing,
-    nobody_listening_is_no_error,
+    redelivery_changes_nothing,
+    publishing_without_subscribers_succeeds,
     the_config_file_of_ocm_leads_to_a_connection,
 );
 
-/// Client ids other than names, where one has more than one client: a name, and something more.
+/// Adds a suffix to the client id, for a second client of one user.
 fn id(options: MqttOptions, client_id: &str) -> MqttOptions {
     MqttOptions {
         client_id: format!("{}:{client_id}", options.client_id),
@@ -132,8 +131,7 @@ fn outgoing(topic: &str, payload: impl Into<Bytes>) -> Outgoing {
     }
 }
 
-/// Waits until the agents have what the source wants, and nothing else, and the source knows, and
-/// nobody has anything left to say.
+/// Waits until source and agents agree and have nothing left to send.
 async fn until_agreed(what: &str, hub: &Hub, edges: &BTreeMap<&str, Edge>) {
     until(&hub.store, what, is_done).await;
     for (cluster, edge) in edges {
@@ -156,7 +154,7 @@ async fn until_sent(waiting: impl Fn() -> usize) {
     assert!(sent.is_ok(), "{} are not sent", waiting());
 }
 
-async fn works_and_statuses_go_both_ways(place: Place) {
+async fn works_and_statuses_go_both_ways(place: TestBroker) {
     let place = place.started().await;
     let hub = Hub::new(place.options(HUB), &store());
     let edges: BTreeMap<_, _> = CLUSTERS
@@ -174,16 +172,16 @@ async fn works_and_statuses_go_both_ways(place: Place) {
     let zero = edges["edge-a"].store.document("thing-0").unwrap();
     assert_eq!(zero.spec.as_deref(), Some("another"));
     for edge in edges.values() {
-        assert_eq!(*edge.log.borrow(), [Happened::Subscribed]);
+        assert_eq!(*edge.log.borrow(), [ConnectionEvent::Subscribed]);
     }
 }
 
 /// mosquitto takes any subscription, and delivers nothing; the embedded broker refuses it.
-async fn an_agent_hears_and_says_nothing_of_another_cluster(place: Place) {
+async fn an_agent_cannot_access_another_cluster(place: TestBroker) {
     let place = place.started().await;
     let hub = Hub::new(place.options(HUB), &store());
     let edge = Edge::new(place.options("edge-a"), "edge-a");
-    // Logs in as one cluster, and wants to be the agent of another.
+    // Logs in as one cluster and impersonates another.
     let mut thief = open(
         id(place.options("edge-b"), "thief"),
         &["/sources/+/clusters/edge-a/spec"],
@@ -253,8 +251,8 @@ async fn an_agent_hears_and_says_nothing_of_another_cluster(place: Place) {
     }
 }
 
-/// Neither is there a broker, nor does what was to be sent wait for anything but that.
-async fn the_broker_may_come_late(mut place: Place) {
+/// Queued events are sent as soon as the broker is up.
+async fn the_broker_may_come_late(mut place: TestBroker) {
     let hub = Hub::new(place.options(HUB), &store());
     let edge = Edge::new(place.options("edge-a"), "edge-a");
     hub.put(thing("one", "edge-a"));
@@ -272,7 +270,7 @@ async fn the_broker_may_come_late(mut place: Place) {
     let lost = wait(&mut log, "tried again", |log| log.len() >= 4).await;
     let lost = losses(&lost);
     assert!(lost[3].1 > 2 * lost[0].1, "growing pauses: {lost:?}");
-    // It is away since the first time, however often it has been tried.
+    // The outage counts from the first failure.
     let now = state.borrow_and_update().clone();
     assert!(matches!(now, ConnectionState::Lost { since: now, .. } if now == since));
     let two = thing("two", "edge-a");
@@ -290,8 +288,8 @@ async fn the_broker_may_come_late(mut place: Place) {
     assert!(matches!(lost, ConnectionState::Lost { since: again, .. } if again > since));
 }
 
-/// C116, C117: a broker that forgets all, again and again, under load.
-async fn broker_restarts_lose_nothing(mut place: Place) {
+/// The broker repeatedly loses all its state under load.
+async fn broker_restarts_lose_nothing(mut place: TestBroker) {
     place.start().await;
     let hub = Hub::new(place.options(HUB), &store());
     let mut edges: BTreeMap<_, _> = CLUSTERS
@@ -305,14 +303,14 @@ async fn broker_restarts_lose_nothing(mut place: Place) {
         for step in 0..60 {
             change(&hub, &mut deleted, &mut random, &format!("{round}.{step}"));
             tokio::task::yield_now().await;
-            // It has come back, in the middle of all else.
+            // The broker returns while changes continue.
             if step == 30 {
                 wait(&mut log, "back", |log| times_subscribed(log) > round).await;
             }
         }
         place.kill().await;
         if round == 3 {
-            // An agent that is started anew while the broker is away, with what it had.
+            // Restart an agent with its store while the broker is down.
             let kept = Arc::clone(&edges["edge-b"].store);
             edges.remove("edge-b");
             let edge = Edge::resyncing(place.options("edge-b"), "edge-b", &kept, None);
@@ -330,15 +328,17 @@ async fn broker_restarts_lose_nothing(mut place: Place) {
     assert!(deleted.len() > 10);
     let log = log.borrow().clone();
     assert!(losses(&log).len() >= 6, "{log:?}");
-    assert_eq!(log.last(), Some(&Happened::Subscribed));
+    assert_eq!(log.last(), Some(&ConnectionEvent::Subscribed));
 }
 
-fn times_subscribed(log: &[Happened]) -> usize {
-    let subscribed = log.iter().filter(|one| **one == Happened::Subscribed);
+fn times_subscribed(log: &[ConnectionEvent]) -> usize {
+    let subscribed = log
+        .iter()
+        .filter(|one| **one == ConnectionEvent::Subscribed);
     subscribed.count()
 }
 
-/// Does something to what a source wants.
+/// Makes a change at the source.
 fn change(hub: &Hub, deleted: &mut Vec<String>, random: &mut StdRng, step: &str) {
     let uid = format!("thing-{}", random.random_range(0..60));
     match random.random_range(0..10) {
@@ -356,8 +356,8 @@ fn change(hub: &Hub, deleted: &mut Vec<String>, random: &mut StdRng, step: &str)
     }
 }
 
-/// C122: the connection ends before the acknowledgement gets through.
-async fn an_unacknowledged_message_is_not_sent(place: Place) {
+/// The connection ends before the acknowledgement arrives.
+async fn an_unacknowledged_message_is_not_sent(place: TestBroker) {
     let place = place.started().await;
     let proxy = Proxy::to(place.address()).await;
     let mut reader = open(id(place.options(OPERATOR), "reader"), &["things"]);
@@ -366,17 +366,17 @@ async fn an_unacknowledged_message_is_not_sent(place: Place) {
     let mut writer = open(id(options, "writer"), &[]);
     subscribed(&mut writer).await;
     proxy.rule(|way, packet| match (way, packet) {
-        (Way::ToClient, PUBACK) => Fate::Cuts,
-        _ => Fate::Passes,
+        (Direction::ToClient, PUBACK) => PacketFault::Cuts,
+        _ => PacketFault::Passes,
     });
     let failed = writer.publisher.publish(outgoing("things", "one")).await;
     assert_eq!(failed, Err(PublishError::Lost));
     assert_eq!(delivery(&mut reader).await.message.payload, "one");
     lost(&mut writer).await;
-    // The same before it has got to the broker.
+    // The same, before the message reaches the broker.
     proxy.rule(|way, packet| match (way, packet) {
-        (Way::ToBroker, PUBLISH) => Fate::Cuts,
-        _ => Fate::Passes,
+        (Direction::ToBroker, PUBLISH) => PacketFault::Cuts,
+        _ => PacketFault::Passes,
     });
     subscribed(&mut writer).await;
     let failed = writer.publisher.publish(outgoing("things", "two")).await;
@@ -389,8 +389,8 @@ async fn an_unacknowledged_message_is_not_sent(place: Place) {
     assert_eq!(delivery(&mut reader).await.message.payload, "three");
 }
 
-/// C122: the link stays open, and no acknowledgement ever comes.
-async fn a_broker_that_never_acknowledges_is_left(place: Place) {
+/// The connection stays open, but no acknowledgement arrives.
+async fn a_missing_acknowledgement_causes_a_reconnect(place: TestBroker) {
     let place = place.started().await;
     let proxy = Proxy::to(place.address()).await;
     let mut options = place.options_at(&proxy.broker(), OPERATOR);
@@ -398,8 +398,8 @@ async fn a_broker_that_never_acknowledges_is_left(place: Place) {
     let mut writer = open(options, &[]);
     subscribed(&mut writer).await;
     proxy.rule(|way, packet| match (way, packet) {
-        (Way::ToClient, PUBACK) => Fate::Vanishes,
-        _ => Fate::Passes,
+        (Direction::ToClient, PUBACK) => PacketFault::Vanishes,
+        _ => PacketFault::Passes,
     });
     let failed = writer.publisher.publish(outgoing("things", "one")).await;
     let patience = Duration::from_millis(200);
@@ -415,8 +415,8 @@ async fn a_broker_that_never_acknowledges_is_left(place: Place) {
     writer.publisher.publish(two).await.unwrap();
 }
 
-/// C122: the other side takes nothing any more, and nothing but that tells.
-async fn a_broker_that_takes_nothing_is_left(place: Place) {
+/// The broker stops reading, with no other symptom.
+async fn a_blocked_write_causes_a_reconnect(place: TestBroker) {
     let place = place.started().await;
     let proxy = Proxy::to(place.address()).await;
     let mut options = place.options_at(&proxy.broker(), OPERATOR);
@@ -430,14 +430,14 @@ async fn a_broker_that_takes_nothing_is_left(place: Place) {
     let large = outgoing("things", vec![b'x'; 500_000]);
     let failed = async { while writer.publisher.publish(large.clone()).await.is_ok() {} };
     let failed = timeout(SOON, failed).await;
-    assert!(failed.is_ok(), "it waits for ever");
+    assert!(failed.is_ok(), "it waits forever");
     let (reason, _) = lost(&mut writer).await;
     assert_eq!(reason, "the broker took nothing for 200ms");
     subscribed(&mut writer).await;
 }
 
-/// C145 in MQTT: nothing ends, and nothing comes. What was on its way is told as lost.
-async fn a_silent_link_is_noticed(place: Place) {
+/// The connection goes silent. Messages in flight are reported as lost.
+async fn a_silent_link_is_noticed(place: TestBroker) {
     let place = place.started().await;
     let proxy = Proxy::to(place.address()).await;
     let mut options = place.options_at(&proxy.broker(), OPERATOR);
@@ -460,7 +460,7 @@ async fn a_silent_link_is_noticed(place: Place) {
         if packet == PINGRESP {
             pings.send_modify(|pings| *pings += 1);
         }
-        Fate::Passes
+        PacketFault::Passes
     });
     let before = *proxy.opened().borrow();
     wait(&mut answered, "pings", |pings| *pings == 2).await;
@@ -470,9 +470,9 @@ async fn a_silent_link_is_noticed(place: Place) {
     assert_eq!(delivery(&mut writer).await.message.payload, "three");
 }
 
-/// The broker learns by the new connection only that the old one is dead; the will of the old one
-/// must not have the last word.
-async fn an_agent_that_comes_back_over_its_dead_connection_is_there(place: Place) {
+/// The broker notices the dead connection only when the agent reconnects. The old will must not
+/// override the new presence.
+async fn an_agent_that_comes_back_over_its_dead_connection_is_there(place: TestBroker) {
     let place = place.started().await;
     let proxy = Proxy::to(place.address()).await;
     let mut options = place.options_at(&proxy.broker(), "edge-a");
@@ -485,13 +485,13 @@ async fn an_agent_that_comes_back_over_its_dead_connection_is_there(place: Place
     for round in 1..=3 {
         proxy.freeze();
         let mut log = edge.log.clone();
-        let again = |log: &Vec<Happened>| times_subscribed(log) > round;
+        let again = |log: &Vec<ConnectionEvent>| times_subscribed(log) > round;
         wait(&mut log, "again", again).await;
         hub.put(thing(&format!("thing-{round}"), "edge-a"));
         until(&wanted, "works", is_done).await;
         until(&wanted, "there again", is(true)).await;
     }
-    // And for whoever looks later.
+    // A later subscriber sees the same.
     drop(hub);
     let later = store();
     later.put(thing("thing-1", "edge-a"));
@@ -500,9 +500,9 @@ async fn an_agent_that_comes_back_over_its_dead_connection_is_there(place: Place
     until(&later, "there", is(true)).await;
 }
 
-/// Packets that come twice, late, in another order or not at all, and connections that are cut: in
-/// the end all is as wanted.
-async fn harm_on_the_way_loses_nothing(place: Place) {
+/// The state converges despite duplicated, delayed, reordered and lost packets, and cut
+/// connections.
+async fn packet_faults_lose_nothing(place: TestBroker) {
     let place = place.started().await;
     let proxy = Proxy::to(place.address()).await;
     let fast = |name: &str| {
@@ -525,11 +525,11 @@ async fn harm_on_the_way_loses_nothing(place: Place) {
     let mut random = StdRng::seed_from_u64(3);
     proxy.rule(move |_, packet| {
         let fate = match (packet, random.random_range(0..100)) {
-            (PUBLISH, 0..5) => Fate::ComesTwice,
-            (PUBLISH, 5..15) | (PUBACK, 4..8) => Fate::ComesLate,
-            (PUBLISH, 15..16) | (PUBACK, 0..2) => Fate::Vanishes,
-            (PUBLISH, 16..18) | (PUBACK, 2..4) => Fate::Cuts,
-            _ => return Fate::Passes,
+            (PUBLISH, 0..5) => PacketFault::ComesTwice,
+            (PUBLISH, 5..15) | (PUBACK, 4..8) => PacketFault::ComesLate,
+            (PUBLISH, 15..16) | (PUBACK, 0..2) => PacketFault::Vanishes,
+            (PUBLISH, 16..18) | (PUBACK, 2..4) => PacketFault::Cuts,
+            _ => return PacketFault::Passes,
         };
         done.fetch_add(1, Ordering::SeqCst);
         fate
@@ -539,7 +539,7 @@ async fn harm_on_the_way_loses_nothing(place: Place) {
     let mut changes = wanted.changes();
     for step in 0..400 {
         change(&hub, &mut deleted, &mut random, &step.to_string());
-        // At the speed of what comes back, as long as something does.
+        // Pace the changes by the responses, if there are any.
         changes.mark_unchanged();
         let _ = timeout(Duration::from_millis(20), changes.changed()).await;
     }
@@ -559,8 +559,8 @@ fn of_size(uid: &str, bytes: usize) -> Thing {
     large
 }
 
-/// C120, and what is beyond.
-async fn large_messages_arrive_and_too_large_ones_fail_alone(place: Place) {
+/// Covers sizes up to and beyond the packet limit.
+async fn large_messages_arrive_and_too_large_ones_fail_alone(place: TestBroker) {
     let place = place.started().await;
     let hub = Hub::new(place.options(HUB), &store());
     let edge = Edge::new(place.options("edge-a"), "edge-a");
@@ -579,7 +579,7 @@ async fn large_messages_arrive_and_too_large_ones_fail_alone(place: Place) {
     assert_eq!(topic, "/sources/hub/clusters/edge-a/spec");
     assert!(bytes > 1_200_000);
     assert_eq!(most, 1024 * 1024);
-    // Nor does one that is to be sent hold up others.
+    // An oversized resource does not block others.
     hub.put(of_size("beyond", 1_200_000));
     hub.put(thing("after", "edge-a"));
     until(&edge.store, "after", |store| {
@@ -589,14 +589,14 @@ async fn large_messages_arrive_and_too_large_ones_fail_alone(place: Place) {
     hub.set("beyond", "less");
     until(&hub.store, "less", is_done).await;
     for log in [&hub.log, &edge.log] {
-        assert_eq!(*log.borrow(), [Happened::Subscribed]);
+        assert_eq!(*log.borrow(), [ConnectionEvent::Subscribed]);
     }
 }
 
-/// What a broker refuses for itself, as mosquitto does what is larger than it was told to take.
+/// mosquitto rejects messages over its own size limit.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_mosquitto_refuses_holds_up_nothing() {
-    let Some(place) = Place::new(Kind::Mosquitto) else {
+async fn a_message_that_mosquitto_rejects_blocks_no_other() {
+    let Some(place) = TestBroker::new(Kind::Mosquitto) else {
         return;
     };
     let place = place.with_line("message_size_limit 100000").started().await;
@@ -622,13 +622,13 @@ async fn what_mosquitto_refuses_holds_up_nothing() {
     until_sent(|| hub.client.waiting().saturating_sub(1)).await;
     hub.set("large", "less");
     until(&hub.store, "less", is_done).await;
-    assert_eq!(*hub.log.borrow(), [Happened::Subscribed]);
+    assert_eq!(*hub.log.borrow(), [ConnectionEvent::Subscribed]);
 }
 
-/// Presence is told to those who listen then.
+/// Presence still reaches current subscribers.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_mosquitto_that_retains_nothing_will_do() {
-    let Some(place) = Place::new(Kind::Mosquitto) else {
+    let Some(place) = TestBroker::new(Kind::Mosquitto) else {
         return;
     };
     let place = place.with_line("retain_available false").started().await;
@@ -644,8 +644,8 @@ async fn a_mosquitto_that_retains_nothing_will_do() {
     until(&hub.store, "away", is(false)).await;
 }
 
-/// C114: 5,000 works, with a broker that takes 512,000 bytes at once.
-async fn thousands_of_resources_are_resynced(place: Place) {
+/// 5,000 works, with a packet limit of 512,000 bytes.
+async fn thousands_of_resources_are_resynced(place: TestBroker) {
     const MANY: usize = 5_000;
     let place = place.with_most_bytes(512_000).started().await;
     let uid = |at: usize| format!("{at:08x}-0000-4000-8000-000000000000");
@@ -677,13 +677,13 @@ async fn thousands_of_resources_are_resynced(place: Place) {
     let edge = Edge::idle(place.options("edge-a"), "edge-a", &empty, None);
     until(&empty, "all specs", |store| store.list().len() == MANY).await;
     for log in [&hub.log, &edge.log] {
-        assert_eq!(*log.borrow(), [Happened::Subscribed]);
+        assert_eq!(*log.borrow(), [ConnectionEvent::Subscribed]);
     }
 }
 
-/// C125: whoever is thrown out says so, and does not come back at once. This mosquitto says nothing
-/// to it, so that it looks like any end of a connection.
-async fn two_clients_with_one_id_do_not_duel(place: Place) {
+/// A displaced client reports it and backs off. This mosquitto sends no reason, so it looks like
+/// any other disconnect.
+async fn two_clients_with_one_id_do_not_duel(place: TestBroker) {
     let place = place.started().await;
     let mut options = place.options("edge-a");
     options.longest_pause = Duration::from_secs(30);
@@ -721,8 +721,8 @@ async fn two_clients_with_one_id_do_not_duel(place: Place) {
     }
 }
 
-/// C126: certificates that are replaced on disk are used, pairs only.
-async fn certificates_are_taken_from_disk(place: Place) {
+/// Rotated certificates are picked up, but only as matching pairs.
+async fn certificates_are_taken_from_disk(place: TestBroker) {
     let (old, new) = (Ca::new(), Ca::new());
     let mut place = place.with_tls(&old).started().await;
     place.write_pair("agent", &old.sign("edge-a"));
@@ -744,7 +744,7 @@ async fn certificates_are_taken_from_disk(place: Place) {
     let (reason, _) = lost(&mut agent).await;
     assert_eq!(reason, "the certificates were replaced");
     subscribed(&mut agent).await;
-    // The broker takes those of the other CA only; the pair is not news yet.
+    // The broker now trusts only the other CA, and the client still has the old pair.
     place.kill().await;
     place.trust(&new);
     place.start().await;
@@ -767,13 +767,13 @@ async fn certificates_are_taken_from_disk(place: Place) {
         matches!(refused, Err(PublishError::Refused { .. })),
         "{refused:?}"
     );
-    // A pair that never was one is told at the start.
+    // A mismatched pair is reported at startup.
     place.write("agent.key", &second.key);
     let error = Mqtt::new(options).unwrap_err().to_string();
     assert!(error.contains("do not go together"), "{error}");
 }
 
-async fn a_source_knows_who_is_there(place: Place) {
+async fn a_source_tracks_presence(place: TestBroker) {
     let place = place.started().await;
     let proxy = Proxy::to(place.address()).await;
     let orderly = Edge::new(place.options("edge-a"), "edge-a");
@@ -793,7 +793,7 @@ async fn a_source_knows_who_is_there(place: Place) {
     drop(orderly);
     until(&wanted, "stopped", is("edge-a", false)).await;
     // Its machine is gone; it does not come back.
-    proxy.rule(|_, _| Fate::Cuts);
+    proxy.rule(|_, _| PacketFault::Cuts);
     proxy.cut();
     until(&wanted, "died", is("edge-b", false)).await;
     assert_eq!(wanted.is_connected("edge-c"), Some(true));
@@ -805,9 +805,9 @@ async fn a_source_knows_who_is_there(place: Place) {
     until(&later, "staying", is("edge-c", true)).await;
 }
 
-/// A reader that does not get on is sent no more than it may have ahead; what it sends itself is
-/// acknowledged all the same; and when it gets on, all is there and in order.
-async fn a_slow_reader_holds_the_broker_back(place: Place) {
+/// A slow reader gets at most its window. Its own messages are still acknowledged, and it
+/// eventually receives everything in order.
+async fn a_slow_reader_holds_the_broker_back(place: TestBroker) {
     const MANY: usize = 1_000;
     let place = place.started().await;
     let proxy = Proxy::to(place.address()).await;
@@ -818,10 +818,10 @@ async fn a_slow_reader_holds_the_broker_back(place: Place) {
     let mut reader = open(id(options, "reader"), &["things"]);
     subscribed(&mut reader).await;
     proxy.rule(move |way, packet| {
-        if (way, packet) == (Way::ToClient, PUBLISH) {
+        if (way, packet) == (Direction::ToClient, PUBLISH) {
             counted.fetch_add(1, Ordering::SeqCst);
         }
-        Fate::Passes
+        PacketFault::Passes
     });
     let mut writer = open(id(place.options(OPERATOR), "writer"), &[]);
     subscribed(&mut writer).await;
@@ -839,8 +839,7 @@ async fn a_slow_reader_holds_the_broker_back(place: Place) {
         let message = delivery(&mut reader).await;
         assert_eq!(message.message.payload, at.to_string());
     }
-    // With a connection that ends, what is ahead is still handled, and only then comes another: else
-    // that one would have no room.
+    // After a disconnect, buffered messages are handled before reconnecting, to free the window.
     for at in 0..MANY {
         let message = outgoing("things", at.to_string());
         writer.publisher.publish(message).await.unwrap();
@@ -872,9 +871,9 @@ async fn a_slow_reader_holds_the_broker_back(place: Place) {
     assert_eq!(delivery(&mut reader).await.message.payload, "new");
 }
 
-/// A new agent gets a thousand works, and takes longer for them than the broker may for an
-/// acknowledgement; mosquitto sends more ahead than it may.
-async fn a_slow_agent_with_many_works_keeps_its_connection(place: Place) {
+/// A new agent takes longer than the acknowledgement timeout for a thousand works, and mosquitto
+/// exceeds its window.
+async fn a_slow_agent_with_many_works_keeps_its_connection(place: TestBroker) {
     let place = place.started().await;
     let hub = Hub::new(place.options(HUB), &store());
     for at in 0..1_000 {
@@ -890,11 +889,11 @@ async fn a_slow_agent_with_many_works_keeps_its_connection(place: Place) {
     };
     let (_agent, log) = slow.agent(options, "edge-a");
     until(&hub.store, "statuses", is_done).await;
-    assert_eq!(*log.borrow(), [Happened::Subscribed]);
+    assert_eq!(*log.borrow(), [ConnectionEvent::Subscribed]);
 }
 
-/// C123: what was not acknowledged comes again, and is no news.
-async fn what_comes_again_changes_nothing(place: Place) {
+/// Unacknowledged messages are redelivered and change nothing.
+async fn redelivery_changes_nothing(place: TestBroker) {
     let place = place.started().await;
     let proxy = Proxy::to(place.address()).await;
     let hub = Hub::new(place.options(HUB), &store());
@@ -907,8 +906,8 @@ async fn what_comes_again_changes_nothing(place: Place) {
     let before = (edge.store.document("one"), status());
     let changes = *edge.store.changes().borrow();
     proxy.rule(|_, packet| match packet {
-        PUBLISH => Fate::ComesTwice,
-        _ => Fate::Passes,
+        PUBLISH => PacketFault::ComesTwice,
+        _ => PacketFault::Passes,
     });
     for _ in 0..5 {
         let again = hub.store.document("one").unwrap();
@@ -922,11 +921,11 @@ async fn what_comes_again_changes_nothing(place: Place) {
     assert_eq!(after, before);
     // Two has come, and got its status.
     assert_eq!(*edge.store.changes().borrow(), changes + 2);
-    assert_eq!(*edge.log.borrow(), [Happened::Subscribed]);
+    assert_eq!(*edge.log.borrow(), [ConnectionEvent::Subscribed]);
 }
 
 /// mosquitto acknowledges with 0x10 (no matching subscribers).
-async fn nobody_listening_is_no_error(place: Place) {
+async fn publishing_without_subscribers_succeeds(place: TestBroker) {
     let place = place.started().await;
     let mut writer = open(place.options(OPERATOR), &[]);
     subscribed(&mut writer).await;
@@ -936,7 +935,7 @@ async fn nobody_listening_is_no_error(place: Place) {
     publisher.publish_retained(nobody).await.unwrap();
 }
 
-async fn the_config_file_of_ocm_leads_to_a_connection(place: Place) {
+async fn the_config_file_of_ocm_leads_to_a_connection(place: TestBroker) {
     let place = place.started().await;
     let file = |user: &str, password: &str| {
         format!(

@@ -21,7 +21,7 @@ const SOURCES: &str = include_str!("../../../../deploy/mosquitto/acl-sources");
 pub(crate) const PASSWORD: &str = "open sesame";
 pub(crate) const HUB: &str = "hub";
 pub(crate) const CLUSTERS: [&str; 3] = ["edge-a", "edge-b", "edge-c"];
-/// Of messages that are no events.
+/// The user for messages that are not events.
 pub(crate) const OPERATOR: &str = "operator";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,10 +30,10 @@ pub(crate) enum Kind {
     Mosquitto,
 }
 
-pub(crate) struct Place {
+pub(crate) struct TestBroker {
     kind: Kind,
     port: u16,
-    /// Of the broker's certificate, where it speaks TLS; then clients are known by theirs.
+    /// The CA of the broker's certificate. With TLS, clients also use certificates.
     pub(crate) tls: Option<Ca>,
     most_bytes: u32,
     /// Lines for the file of mosquitto.
@@ -59,8 +59,8 @@ fn names() -> impl Iterator<Item = &'static str> {
     CLUSTERS.into_iter().chain([HUB, OPERATOR])
 }
 
-impl Place {
-    /// A broker that does not run yet; nothing where there is none of that kind.
+impl TestBroker {
+    /// Creates a stopped broker, or returns `None` if that kind is unavailable.
     pub(crate) fn new(kind: Kind) -> Option<Self> {
         if kind == Kind::Mosquitto && programs().is_none() {
             eprintln!("skipped: no mosquitto here; tests/parts/provide gets it or tells how to");
@@ -128,7 +128,7 @@ impl Place {
         self.options_at(&format!("localhost:{}", self.port), name)
     }
 
-    /// As [`Self::options`], for what is in between.
+    /// Like [`Self::options`], through a proxy.
     pub(crate) fn options_at(&self, broker: &str, name: &str) -> MqttOptions {
         let mut options = MqttOptions::new(broker, name);
         options.first_pause = Duration::from_millis(20);
@@ -140,7 +140,7 @@ impl Place {
         options
     }
 
-    /// Options of a client that shows what is in files of this name.
+    /// Returns options that use the certificate files of this name.
     pub(crate) fn certified(&self, name: &str, check_interval: Duration) -> MqttOptions {
         let file = |end: &str| Pem::File(self.dir.path().join(format!("{name}.{end}")));
         let mut options = self.options(name);

@@ -1,4 +1,4 @@
-//! What is between a client and its broker, and does harm to whole packets.
+//! A proxy that injects faults into MQTT packets.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex};
@@ -12,23 +12,23 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Way {
+pub(crate) enum Direction {
     ToBroker,
     ToClient,
 }
 
-/// The types of packets, as they are in the first half of a byte.
+/// Packet types, as in the high nibble of the first byte.
 pub(crate) const PUBLISH: u8 = 3;
 pub(crate) const PUBACK: u8 = 4;
 pub(crate) const PINGRESP: u8 = 13;
 
-/// What becomes of a packet.
+/// The fault to apply to a packet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Fate {
+pub(crate) enum PacketFault {
     Passes,
-    /// Nobody gets it.
+    /// It is dropped.
     Vanishes,
-    /// With the mark of a duplicate, if it is a PUBLISH.
+    /// It is duplicated, with the DUP flag on a PUBLISH.
     ComesTwice,
     /// After the next one, or a little later.
     ComesLate,
@@ -36,7 +36,7 @@ pub(crate) enum Fate {
     Cuts,
 }
 
-type Rule = Box<dyn FnMut(Way, u8) -> Fate + Send>;
+type Rule = Box<dyn FnMut(Direction, u8) -> PacketFault + Send>;
 
 pub(crate) struct Proxy {
     pub(crate) address: SocketAddr,
@@ -47,7 +47,7 @@ pub(crate) struct Proxy {
 struct State {
     upstream: SocketAddr,
     rule: Mutex<Rule>,
-    /// Connections up to this one are dead, without anybody being told.
+    /// Connections up to this number are silently dead.
     frozen: watch::Sender<u64>,
     /// Those up to this one are closed.
     cut: watch::Sender<u64>,
@@ -57,7 +57,7 @@ struct State {
 impl Drop for Proxy {
     fn drop(&mut self) {
         self.task.abort();
-        // The end of the senders ends what is open.
+        // Close all open connections.
         self.state.cut.send_replace(u64::MAX);
     }
 }
@@ -67,7 +67,7 @@ impl Proxy {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let state = Arc::new(State {
             upstream,
-            rule: Mutex::new(Box::new(|_, _| Fate::Passes)),
+            rule: Mutex::new(Box::new(|_, _| PacketFault::Passes)),
             frozen: watch::Sender::new(0),
             cut: watch::Sender::new(0),
             opened: watch::Sender::new(0),
@@ -90,22 +90,22 @@ impl Proxy {
         self.address.to_string()
     }
 
-    /// From now on packets of these types fare like this.
-    pub(crate) fn rule(&self, rule: impl FnMut(Way, u8) -> Fate + Send + 'static) {
+    /// Sets the fault for each packet from now on.
+    pub(crate) fn rule(&self, rule: impl FnMut(Direction, u8) -> PacketFault + Send + 'static) {
         *self.state.rule.lock().unwrap() = Box::new(rule);
     }
 
     pub(crate) fn calm(&self) {
-        self.rule(|_, _| Fate::Passes);
+        self.rule(|_, _| PacketFault::Passes);
     }
 
-    /// The connections of now carry nothing any more, and stay open.
+    /// Silences the current connections without closing them.
     pub(crate) fn freeze(&self) {
         let link = *self.state.opened.borrow();
         self.state.frozen.send_replace(link);
     }
 
-    /// The connections of now end, without a word.
+    /// Closes the current connections abruptly.
     pub(crate) fn cut(&self) {
         let link = *self.state.opened.borrow();
         self.state.cut.send_replace(link);
@@ -128,13 +128,19 @@ impl State {
         let (from_broker, to_broker) = broker.into_split();
         let mut cut = self.cut.subscribe();
         tokio::select! {
-            () = self.carry(Way::ToBroker, from_client, to_broker, link) => {}
-            () = self.carry(Way::ToClient, from_broker, to_client, link) => {}
+            () = self.carry(Direction::ToBroker, from_client, to_broker, link) => {}
+            () = self.carry(Direction::ToClient, from_broker, to_client, link) => {}
             () = reaches(&mut cut, link) => {}
         }
     }
 
-    async fn carry(&self, way: Way, mut from: OwnedReadHalf, mut to: OwnedWriteHalf, link: u64) {
+    async fn carry(
+        &self,
+        way: Direction,
+        mut from: OwnedReadHalf,
+        mut to: OwnedWriteHalf,
+        link: u64,
+    ) {
         let mut frozen = self.frozen.subscribe();
         let mut buffer = BytesMut::new();
         let mut late: Vec<BytesMut> = Vec::new();
@@ -143,9 +149,9 @@ impl State {
             if let Some(packet) = take(&mut buffer) {
                 let fate = (self.rule.lock().unwrap())(way, packet[0] >> 4);
                 match fate {
-                    Fate::Passes => out.extend_from_slice(&packet),
-                    Fate::Vanishes => {}
-                    Fate::ComesTwice => {
+                    PacketFault::Passes => out.extend_from_slice(&packet),
+                    PacketFault::Vanishes => {}
+                    PacketFault::ComesTwice => {
                         out.extend_from_slice(&packet);
                         let again = out.len();
                         out.extend_from_slice(&packet);
@@ -153,11 +159,11 @@ impl State {
                             out[again] |= 0b1000;
                         }
                     }
-                    Fate::ComesLate => {
+                    PacketFault::ComesLate => {
                         late.push(packet);
                         continue;
                     }
-                    Fate::Cuts => return,
+                    PacketFault::Cuts => return,
                 }
                 for packet in late.drain(..) {
                     out.extend_from_slice(&packet);
@@ -187,10 +193,10 @@ impl State {
 
 async fn reaches(watched: &mut watch::Receiver<u64>, link: u64) {
     let reached = watched.wait_for(|value| *value >= link).await.is_ok();
-    assert!(reached, "the sender is with whoever waits");
+    assert!(reached, "the waiter holds the sender");
 }
 
-/// Takes a packet out of the front, if it is whole.
+/// Removes the first packet from the buffer, if it is complete.
 fn take(buffer: &mut BytesMut) -> Option<BytesMut> {
     let mut length = 0;
     for at in 1..=4 {
@@ -201,5 +207,5 @@ fn take(buffer: &mut BytesMut) -> Option<BytesMut> {
             return (buffer.len() >= whole).then(|| buffer.split_to(whole));
         }
     }
-    panic!("this is no MQTT: {buffer:?}");
+    panic!("not MQTT: {buffer:?}");
 }

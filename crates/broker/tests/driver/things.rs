@@ -1,4 +1,4 @@
-//! Sources and agents of plain documents, and what happens to their connections.
+//! Sources and agents of plain documents, with a log of their connections.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,17 +22,17 @@ mod shared;
 
 pub(crate) use shared::{Codec, Store, Thing, codec, is_done, outcome, store, thing, work};
 
-/// A connection as it was, so far.
+/// An event in the life of a connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Happened {
+pub(crate) enum ConnectionEvent {
     Subscribed,
     Lost(String, Duration),
 }
 
-/// A bus that remembers what became of its connections.
+/// A bus that logs its connection events.
 pub(crate) struct Recorded {
     inner: Mqtt,
-    log: watch::Sender<Vec<Happened>>,
+    log: watch::Sender<Vec<ConnectionEvent>>,
 }
 
 impl Recorded {
@@ -43,7 +43,7 @@ impl Recorded {
         }
     }
 
-    pub(crate) fn log(&self) -> watch::Receiver<Vec<Happened>> {
+    pub(crate) fn log(&self) -> watch::Receiver<Vec<ConnectionEvent>> {
         self.log.subscribe()
     }
 }
@@ -64,9 +64,11 @@ impl Bus for Recorded {
                 };
                 let Some(event) = next else { return };
                 match &event {
-                    BusEvent::Subscribed => log.send_modify(|log| log.push(Happened::Subscribed)),
+                    BusEvent::Subscribed => {
+                        log.send_modify(|log| log.push(ConnectionEvent::Subscribed));
+                    }
                     BusEvent::Lost { reason, retry_in } => {
-                        let lost = Happened::Lost(reason.clone(), *retry_in);
+                        let lost = ConnectionEvent::Lost(reason.clone(), *retry_in);
                         log.send_modify(|log| log.push(lost));
                     }
                     BusEvent::Message(_) => {}
@@ -81,15 +83,15 @@ impl Bus for Recorded {
     }
 }
 
-pub(crate) fn losses(log: &[Happened]) -> Vec<(String, Duration)> {
+pub(crate) fn losses(log: &[ConnectionEvent]) -> Vec<(String, Duration)> {
     let lost = log.iter().filter_map(|happened| match happened {
-        Happened::Lost(reason, retry_in) => Some((reason.clone(), *retry_in)),
-        Happened::Subscribed => None,
+        ConnectionEvent::Lost(reason, retry_in) => Some((reason.clone(), *retry_in)),
+        ConnectionEvent::Subscribed => None,
     });
     lost.collect()
 }
 
-/// Waits until this holds of what is watched, and gives it.
+/// Waits until the watched value satisfies the condition, and returns it.
 pub(crate) async fn wait<T: Clone + std::fmt::Debug>(
     of: &mut watch::Receiver<T>,
     what: &str,
@@ -100,7 +102,7 @@ pub(crate) async fn wait<T: Clone + std::fmt::Debug>(
     found.unwrap_or_else(|_| panic!("{what}: {:?}", *of.borrow()))
 }
 
-/// Waits until this holds of a store.
+/// Waits until a store satisfies the condition.
 pub(crate) async fn until(store: &Store, what: &str, holds: impl Fn(&Store) -> bool) {
     let mut changes = store.changes();
     let wait = async {
@@ -136,11 +138,11 @@ async fn is_subscribed(mut state: watch::Receiver<ConnectionState>) {
     wait(&mut state, "subscribed", is).await;
 }
 
-/// A source at work, until it is dropped.
+/// A source that runs until it is dropped.
 pub(crate) struct Hub {
     pub(crate) store: Arc<Store>,
     pub(crate) client: SourceClient<Codec, Store>,
-    pub(crate) log: watch::Receiver<Vec<Happened>>,
+    pub(crate) log: watch::Receiver<Vec<ConnectionEvent>>,
     _subscription: Subscription,
 }
 
@@ -188,11 +190,11 @@ impl Hub {
     }
 }
 
-/// An agent at work, until it is dropped.
+/// An agent that runs until it is dropped.
 pub(crate) struct Edge {
     pub(crate) store: Arc<Store>,
     pub(crate) client: AgentClient<Codec, Store>,
-    pub(crate) log: watch::Receiver<Vec<Happened>>,
+    pub(crate) log: watch::Receiver<Vec<ConnectionEvent>>,
     worker: Option<JoinHandle<()>>,
     _subscription: Subscription,
 }
@@ -214,7 +216,7 @@ impl Edge {
         edge
     }
 
-    /// Takes what comes, and does nothing about it.
+    /// Starts an agent that receives documents but reports no status.
     pub(crate) fn idle(
         mqtt: MqttOptions,
         cluster: &str,
@@ -246,20 +248,19 @@ impl Drop for Edge {
     }
 }
 
-/// A store whose every write takes its time, as one on a disk; what is written has its status at
-/// once.
+/// A store with slow writes. Each written document gets its status immediately.
 pub(crate) struct Slow {
     pub(crate) store: Arc<Store>,
     pub(crate) pause: Duration,
 }
 
 impl Slow {
-    /// An agent with this, until it is dropped; and how its connection goes.
+    /// Starts an agent on this store and follows its connection.
     pub(crate) fn agent(
         self,
         mqtt: MqttOptions,
         cluster: &str,
-    ) -> (Subscription, watch::Receiver<Vec<Happened>>) {
+    ) -> (Subscription, watch::Receiver<Vec<ConnectionEvent>>) {
         let agent = Agent::new(cluster, cluster, Dialect::Enhancement, codec()).unwrap();
         let client = AgentClient::new(agent, Arc::new(self), options(None));
         let bus = Recorded::new(mqtt);

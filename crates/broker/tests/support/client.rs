@@ -21,7 +21,7 @@ use super::SOON;
 trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
-/// What a client says about itself in CONNECT.
+/// The contents of a CONNECT.
 #[derive(Clone, Debug)]
 pub(crate) struct Hello {
     connect: Connect,
@@ -62,7 +62,7 @@ impl Hello {
         self
     }
 
-    /// A will that stays.
+    /// Sets a retained will.
     pub(crate) fn retained_will(self, topic: &str, payload: &str) -> Self {
         let mut hello = self.will(topic, payload);
         hello.will.as_mut().unwrap().retain = true;
@@ -116,7 +116,7 @@ impl Client {
         }
     }
 
-    /// Opens a connection and says hello, which has to be welcome.
+    /// Connects and asserts that the broker accepts.
     pub(crate) async fn connect(address: SocketAddr, hello: Hello) -> Self {
         let mut client = Self::open(address).await;
         assert_eq!(client.hello(hello).await.code, ConnectReturnCode::Success);
@@ -156,7 +156,7 @@ impl Client {
             match Packet::read(&mut self.buffer, None) {
                 Ok(packet) => return Some(packet),
                 Err(Error::InsufficientBytes(_)) => {}
-                Err(error) => panic!("the broker sent what is no packet: {error}"),
+                Err(error) => panic!("the broker sent an invalid packet: {error}"),
             }
             let read = timeout(SOON, self.stream.read_buf(&mut self.buffer)).await;
             match read.expect("a packet should have come") {
@@ -179,7 +179,7 @@ impl Client {
         read.is_ok()
     }
 
-    /// The next packet that is no message.
+    /// Returns the next packet that is not a PUBLISH.
     async fn answer(&mut self) -> Option<Packet> {
         loop {
             match self.receive().await {
@@ -206,7 +206,7 @@ impl Client {
         }
     }
 
-    /// Subscribes, which has to be allowed.
+    /// Subscribes and asserts success.
     pub(crate) async fn reads(mut self, filter: &str) -> Self {
         let granted = SubscribeReasonCode::Success(QoS::AtLeastOnce);
         assert_eq!(self.subscribe(filter).await, granted, "{filter}");
@@ -256,13 +256,13 @@ impl Client {
         String::from_utf8(self.message().await.payload.to_vec()).unwrap()
     }
 
-    /// Says goodbye, so that the will is not published.
+    /// Disconnects without publishing the will.
     pub(crate) async fn leave(self) {
         self.leave_with(DisconnectReasonCode::NormalDisconnection)
             .await;
     }
 
-    /// Says goodbye, and that the will is to be published all the same.
+    /// Disconnects and asks for the will to be published.
     pub(crate) async fn die(self) {
         self.leave_with(DisconnectReasonCode::DisconnectWithWillMessage)
             .await;

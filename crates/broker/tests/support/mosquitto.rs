@@ -24,7 +24,7 @@ pub(crate) struct Mosquitto {
     pub(crate) sources: SocketAddr,
     /// Agents with a certificate.
     pub(crate) certified: SocketAddr,
-    /// Who has signed the broker's certificate, and those of agents.
+    /// The CA of the broker's and the agents' certificates.
     pub(crate) ca: Ca,
 }
 
@@ -51,7 +51,7 @@ pub(crate) fn free_ports<const N: usize>() -> [u16; N] {
 }
 
 impl Mosquitto {
-    /// Starts it with these users, who all have this password; nothing where it is not installed.
+    /// Starts mosquitto with these users and one password. Returns `None` if it is not installed.
     pub(crate) async fn start(agents: &[&str], sources: &[&str], password: &str) -> Option<Self> {
         let (program, passwd) = programs()?;
         let tmp = tempfile::tempdir().unwrap();
@@ -73,7 +73,7 @@ impl Mosquitto {
                 assert!(output.status.success(), "{output:?}");
             }
         }
-        // Another process may take a port between our look and the bind.
+        // Another process may take a free port before mosquitto binds it.
         for _ in 0..3 {
             let ports = free_ports();
             if let Some(process) = Self::on(&program, dir, ports).await {
@@ -92,7 +92,7 @@ impl Mosquitto {
         panic!("mosquitto does not start");
     }
 
-    /// Starts it on these ports; nothing if it ends at once.
+    /// Starts it on these ports. Returns `None` if it exits immediately.
     async fn on(program: &Path, dir: &Path, ports: [u16; 3]) -> Option<Child> {
         let mut conf = CONF.replace("/etc/mosquitto", dir.to_str().unwrap());
         for (known, port) in ["8883", "8884", "8885"].into_iter().zip(ports) {
@@ -106,7 +106,7 @@ impl Mosquitto {
     }
 }
 
-/// Starts mosquitto with this file; nothing if it ends at once, and has told why.
+/// Runs mosquitto with this file. If it exits immediately, prints its log and returns `None`.
 pub(crate) async fn run(program: &Path, conf: &Path) -> Option<Child> {
     let mut process = Command::new(program)
         .arg("-c")

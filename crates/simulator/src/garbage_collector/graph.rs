@@ -1,11 +1,11 @@
-//! Who owns whom, and what follows from a change. Pure.
+//! The ownership graph. It does no I/O.
 
 use std::collections::{HashMap, HashSet};
 
 const FOREGROUND: &str = "foregroundDeletion";
 const ORPHAN: &str = "orphan";
 
-/// An object, as far as deleting it needs.
+/// The fields needed to delete an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ObjectRef {
     /// `deployments.apps`
@@ -35,19 +35,19 @@ pub(super) struct Node {
     pub(super) finalizers: Vec<String>,
 }
 
-/// What the collector has to do.
+/// An action for the collector.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Action {
-    /// Delete an object that no owner holds any more.
+    /// Delete an object that has no owner left.
     Delete(ObjectRef),
-    /// Ask whether an owner exists that was never seen; if not, delete the dependent.
+    /// Look up an owner that was never seen, and delete the dependent if it is missing.
     Verify { dependent: ObjectRef, owner: Owner },
     /// Remove the reference to an owner.
     Orphan {
         dependent: ObjectRef,
         owner_uid: String,
     },
-    /// Let an owner go.
+    /// Remove a finalizer from an owner.
     RemoveFinalizer {
         object: ObjectRef,
         finalizer: &'static str,
@@ -64,7 +64,7 @@ pub(super) struct Graph {
 }
 
 impl Graph {
-    /// An object is there or has changed.
+    /// Adds or updates an object.
     pub(super) fn apply(&mut self, node: Node) -> Vec<Action> {
         let uid = node.object.uid.clone();
         if let Some(old) = self.nodes.get(&uid) {
@@ -97,7 +97,7 @@ impl Graph {
         actions
     }
 
-    /// An object is gone.
+    /// Removes an object.
     pub(super) fn remove(&mut self, uid: &str) -> Vec<Action> {
         let Some(node) = self.nodes.remove(uid) else {
             return Vec::new();
@@ -117,7 +117,7 @@ impl Graph {
         actions
     }
 
-    /// A list of a type is through: what it did not show is gone.
+    /// Removes the objects of a type that a complete list did not contain.
     pub(super) fn keep_only(&mut self, resource: &str, present: &HashSet<String>) -> Vec<Action> {
         let gone: Vec<String> = self
             .nodes
@@ -195,7 +195,7 @@ impl Graph {
         })
     }
 
-    /// What an object's own deletion asks for.
+    /// Returns the actions for a terminating object.
     fn check_deletion(&self, uid: &str) -> Vec<Action> {
         let Some(node) = self.nodes.get(uid).filter(|n| n.deleting) else {
             return Vec::new();

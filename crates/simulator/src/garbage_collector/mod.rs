@@ -24,10 +24,10 @@ use graph::{Action, Graph, Node, ObjectRef};
 /// first list in pages of 500.
 const QUEUE: usize = 1024;
 
-/// How often types that came since are looked for; CRD changes trigger it at once.
+/// How often discovery runs. CRD changes also trigger it.
 const REDISCOVER: Duration = Duration::from_secs(30);
 
-/// Types that own nothing and are owned by nothing worth the traffic.
+/// High-traffic types that are not worth tracking.
 const IGNORED: [&str; 2] = ["events", "events.events.k8s.io"];
 
 const CRDS: &str = "customresourcedefinitions.apiextensions.k8s.io";
@@ -39,14 +39,14 @@ struct Seen {
     event: watcher::Event<Metadata>,
 }
 
-/// A type that is followed.
-struct Followed {
+/// A watched type.
+struct WatchedType {
     resource: ApiResource,
     namespaced: bool,
     task: AbortHandle,
 }
 
-/// Runs for ever.
+/// Runs forever.
 pub(crate) async fn run(client: Client) {
     let (sender, mut events) = mpsc::channel(QUEUE);
     let mut collector = Collector {
@@ -83,17 +83,17 @@ pub(crate) async fn run(client: Client) {
 struct Collector {
     client: Client,
     sender: mpsc::Sender<Seen>,
-    types: HashMap<String, Followed>,
-    /// Types whose first list is through.
+    types: HashMap<String, WatchedType>,
+    /// Types whose first list is complete.
     listed: HashSet<String>,
-    /// What the list in progress of a type has shown so far.
+    /// The objects seen so far in each running list.
     listing: HashMap<String, HashSet<String>>,
     graph: Graph,
     tasks: tokio::task::JoinSet<()>,
 }
 
 impl Collector {
-    /// Follows new types and lets go of those that are no longer served.
+    /// Watches new types and drops those that are no longer served.
     async fn discover(&mut self) {
         let discovery = match Discovery::new(self.client.clone()).run_aggregated().await {
             Ok(discovery) => discovery,
@@ -156,7 +156,7 @@ impl Collector {
         });
         self.types.insert(
             key,
-            Followed {
+            WatchedType {
                 resource,
                 namespaced,
                 task,
@@ -240,7 +240,7 @@ impl Collector {
         api.delete(&object.name, &params).await.map(|_| ())
     }
 
-    /// Asks the API about an owner that no watch has shown. In doubt it exists.
+    /// Looks up an owner that no watch has seen. After an error, it counts as existing.
     async fn owner_exists(&self, dependent: &ObjectRef, owner: &graph::Owner) -> bool {
         let found = self
             .types

@@ -24,7 +24,7 @@ pub(super) const PING: [u8; 2] = [0xC0, 0];
 pub(super) enum WireError {
     #[error("the broker sent a packet of {bytes} bytes, more than the {most} that it was told")]
     TooLarge { bytes: usize, most: usize },
-    #[error("the broker sent what is no packet: {0}")]
+    #[error("the broker sent an invalid packet: {0}")]
     Malformed(#[from] MqttError),
 }
 

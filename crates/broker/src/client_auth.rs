@@ -1,5 +1,5 @@
-//! One client's checks, from CONNECT on: mqtt5 asks here whom it may let in, and what a client may
-//! publish and read. Each connection has a gate of its own, so that it knows the certificate.
+//! Authentication and authorization hooks for mqtt5. Each connection has its own instance, which
+//! knows its client certificate.
 
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -13,13 +13,13 @@ use tracing::info;
 
 use crate::identity::{Identities, Unknown};
 use crate::metrics::{self, Reason};
-use crate::peers::Seat;
+use crate::peers::ClientSlot;
 use crate::refusals::Refusals;
 use crate::retained::Retained;
 use crate::sessions::Sessions;
 use crate::stream::Wire;
 
-/// What is the same for all clients.
+/// The state that all connections share.
 pub(crate) struct Rules {
     pub(crate) access: Access,
     pub(crate) identities: Identities,
@@ -28,13 +28,13 @@ pub(crate) struct Rules {
     pub(crate) refusals: Refusals,
 }
 
-pub(crate) struct Gate {
+pub(crate) struct ClientAuth {
     rules: Arc<Rules>,
     /// The name in the client's certificate.
     common_name: Option<String>,
-    seat: Arc<Seat>,
+    seat: Arc<ClientSlot>,
     wire: Arc<Wire>,
-    /// Since CONNECT.
+    /// Set by a successful CONNECT.
     admitted: OnceLock<Admitted>,
 }
 
@@ -42,17 +42,17 @@ struct Admitted {
     client_id: String,
     principal: Principal,
     rights: Rights,
-    /// The topic of its will, if that is to be retained.
+    /// The topic of its will, if the will is retained.
     kept_will: Option<String>,
 }
 
 type Answer<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-impl Gate {
+impl ClientAuth {
     pub(crate) fn new(
         rules: Arc<Rules>,
         common_name: Option<String>,
-        seat: Arc<Seat>,
+        seat: Arc<ClientSlot>,
         wire: Arc<Wire>,
     ) -> Self {
         Self {
@@ -69,7 +69,7 @@ impl Gate {
         connect: &ConnectPacket,
         from: SocketAddr,
     ) -> Result<Principal, (Reason, String)> {
-        // Version 4 (3.1.1) has no words for a refused message.
+        // Protocol version 4 (MQTT 3.1.1) cannot report a rejected message.
         if connect.protocol_version < 5 {
             let text = format!("MQTT 5 is needed, not {}", connect.protocol_version);
             return Err((Reason::Version, text));
@@ -83,7 +83,7 @@ impl Gate {
             let (reason, text) = match unknown {
                 Unknown::Credentials => (Reason::Credentials, "wrong user or password"),
                 Unknown::Busy => (Reason::Busy, "too many logins at a time"),
-                Unknown::Certificate => (Reason::Certificate, "nobody has this certificate"),
+                Unknown::Certificate => (Reason::Certificate, "unknown certificate"),
                 Unknown::Anonymous => (Reason::Anonymous, "a login is needed"),
             };
             (reason, text.to_owned())
@@ -91,7 +91,7 @@ impl Gate {
         let principal = identity.principal.clone();
         let client_id = connect.client_id.clone();
         if !identities.may_use(&identity, &client_id) {
-            let text = format!("the client id is not one of {}", user_id(&principal));
+            let text = format!("the client id does not belong to {}", user_id(&principal));
             return Err((Reason::ClientId, text));
         }
         let rights = self.rules.access.rights(&principal);
@@ -144,7 +144,7 @@ impl Gate {
         Ok(principal)
     }
 
-    /// Whether the client may publish this; a refusal for its share has its own words.
+    /// Returns whether the client may publish. A quota refusal gets its own reason.
     fn may_publish(&self, topic: &str) -> bool {
         let publish = self.wire.next_publish();
         let Some(admitted) = self.admitted.get() else {
@@ -192,7 +192,7 @@ impl Gate {
         allowed
     }
 
-    /// The connection is closed.
+    /// Releases the client's state when the connection closes.
     pub(crate) async fn leave(&self) {
         if let Some(admitted) = self.admitted.get() {
             self.rules.sessions.leave(&admitted.client_id).await;
@@ -201,7 +201,7 @@ impl Gate {
     }
 }
 
-/// What a refused client gets to know.
+/// Builds the response for a rejected client.
 fn answer(reason: Reason) -> ReasonCode {
     match reason {
         Reason::Version => ReasonCode::UnsupportedProtocolVersion,
@@ -213,7 +213,7 @@ fn answer(reason: Reason) -> ReasonCode {
     }
 }
 
-/// As which user mqtt5 knows a client. Readers see it as `x-mqtt-sender`.
+/// Returns the user id for mqtt5, which subscribers see as `x-mqtt-sender`.
 fn user_id(principal: &Principal) -> String {
     match principal {
         Principal::Source(name) => format!("source/{name}"),
@@ -222,7 +222,7 @@ fn user_id(principal: &Principal) -> String {
     }
 }
 
-impl AuthProvider for Gate {
+impl AuthProvider for ClientAuth {
     fn authenticate<'a>(
         &'a self,
         connect: &'a ConnectPacket,

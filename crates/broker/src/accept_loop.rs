@@ -1,4 +1,4 @@
-//! Accepts connections, gives each to mqtt5 with a gate of its own, and cleans up after them.
+//! Accepts connections, hands them to mqtt5, and cleans up after them.
 
 use std::net::SocketAddr;
 use std::panic::AssertUnwindSafe;
@@ -24,23 +24,23 @@ use tokio::sync::broadcast;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 use tracing::{debug, error, warn};
 
-use crate::gate::{Gate, Rules};
+use crate::client_auth::{ClientAuth, Rules};
 use crate::metrics::{self, Reason};
-use crate::peers::{self, HalfOpen, Places, Seat};
+use crate::peers::{self, ClientSlot, ConnectionLimits, HalfOpen};
 use crate::stream::{Inspected, Refusal, Wire, end};
 use crate::tls::common_name;
 
-/// How long a client may take until it has logged in, with the TLS handshake.
-const LOGIN: Duration = Duration::from_secs(10);
-/// How long the clients have to take their DISCONNECT when the broker stops.
+/// Timeout for the TLS handshake and the login together.
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long clients have to read their DISCONNECT at shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long to wait when there is no file descriptor for a connection.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// How often to drop what has expired, and to count.
+/// How often expired state is removed and metrics are updated.
 const HOUSEKEEPING: Duration = Duration::from_secs(5);
 
 /// The parts of mqtt5's broker that all connections share.
-pub(crate) struct House {
+pub(crate) struct BrokerState {
     pub(crate) rules: Arc<Rules>,
     pub(crate) config: Arc<BrokerConfig>,
     pub(crate) router: Arc<MessageRouter>,
@@ -48,30 +48,30 @@ pub(crate) struct House {
     pub(crate) stats: Arc<BrokerStats>,
     pub(crate) monitor: Arc<ResourceMonitor>,
     pub(crate) counted: Counted,
-    /// The share of one user of sessions, and of retained topics.
+    /// The per-user quotas of sessions and of retained topics.
     pub(crate) shares: [usize; 2],
 }
 
-/// The messages that the metrics know already.
+/// The message counts that have already been added to the metrics.
 #[derive(Default)]
 pub(crate) struct Counted {
     received: AtomicU64,
     sent: AtomicU64,
 }
 
-/// Serves clients until told to stop.
+/// Serves clients until the broker stops.
 pub(crate) async fn serve(
-    house: Arc<House>,
+    broker_state: Arc<BrokerState>,
     listener: TcpListener,
     tls: Option<Arc<ServerConfig>>,
-    places: Places,
+    connection_limits: ConnectionLimits,
     mut stop: broadcast::Receiver<()>,
 ) {
     let accept = AcceptLoop {
         listener,
-        limiter: places.limiter(),
+        limiter: connection_limits.limiter(),
         tls,
-        handshake_timeout: LOGIN,
+        handshake_timeout: LOGIN_TIMEOUT,
         error_pause: ACCEPT_PAUSE,
         drain_timeout: DRAIN_TIMEOUT,
     };
@@ -82,62 +82,67 @@ pub(crate) async fn serve(
     let client = |handshake: Handshake, slot| {
         let task = Task::new("BrokerClient", handshake.address().to_string());
         let stop = client_stop.resubscribe();
-        task.watch(welcome(Arc::clone(&house), handshake, slot, stop))
+        task.watch(serve_client(
+            Arc::clone(&broker_state),
+            handshake,
+            slot,
+            stop,
+        ))
     };
     let on_error = |error| match error {
         AcceptError::Io(error) => warn!(%error, "failed to accept an MQTT connection"),
         AcceptError::Refused(from, limit) => {
             let reason = peers::reason(limit);
-            house.refuse(reason, from, "no place for one more connection");
+            broker_state.refuse(reason, from, "connection limit reached");
         }
     };
     tokio::select! {
         () = accept.run(shutdown, client, on_error) => {}
-        () = house.housekeeping() => {}
+        () = broker_state.housekeeping() => {}
     }
-    house.count_messages();
+    broker_state.count_messages();
 }
 
-/// Serves a client, unless it does not log in in time, or others need its place until then.
-async fn welcome(
-    house: Arc<House>,
+/// Serves a client, unless its login times out or it is evicted first.
+async fn serve_client(
+    broker_state: Arc<BrokerState>,
     handshake: Handshake,
     slot: Slot<HalfOpen>,
     stop: broadcast::Receiver<()>,
 ) {
-    let until = Instant::now() + LOGIN;
+    let until = Instant::now() + LOGIN_TIMEOUT;
     let from = handshake.address();
     let stream = match handshake.complete(&slot).await {
         Ok(stream) => stream,
         Err(HandshakeError::Evicted) => return,
         Err(error) => {
-            house.refuse(Reason::Tls, from, &error.to_string());
+            broker_state.refuse(Reason::Tls, from, &error.to_string());
             return;
         }
     };
     let common_name = peer_certificate(&stream).and_then(common_name);
-    let seat = Arc::new(Seat::new(slot));
+    let seat = Arc::new(ClientSlot::new(slot));
     let wire = Arc::new(Wire::default());
     let (inspected, comes_back) = Inspected::new(Box::new(stream), from, Arc::clone(&wire));
-    let gate = Gate::new(
-        Arc::clone(&house.rules),
+    let client_auth = ClientAuth::new(
+        Arc::clone(&broker_state.rules),
         common_name,
         Arc::clone(&seat),
         Arc::clone(&wire),
     );
-    let gate = Arc::new(gate);
+    let client_auth = Arc::new(client_auth);
     let handler = ClientHandler::new(
         BrokerTransport::WebSocket(Box::new(inspected)),
         from,
-        Arc::clone(&house.config),
-        Arc::clone(&house.router),
-        Arc::clone(&gate) as _,
-        Some(Arc::clone(&house.storage)),
-        Arc::clone(&house.stats),
-        Arc::clone(&house.monitor),
+        Arc::clone(&broker_state.config),
+        Arc::clone(&broker_state.router),
+        Arc::clone(&client_auth) as _,
+        Some(Arc::clone(&broker_state.storage)),
+        Arc::clone(&broker_state.stats),
+        Arc::clone(&broker_state.monitor),
         stop,
     );
-    // A defect of mqtt5 may cost one connection, not the client's id.
+    // A panic in mqtt5 must not leave the client id locked.
     let running = AssertUnwindSafe(Box::pin(handler.run())).catch_unwind();
     let no_login = async {
         tokio::select! {
@@ -152,29 +157,29 @@ async fn welcome(
         biased;
         ended = running => ended,
         () = no_login => {
-            house.refuse(Reason::Timeout, from, "no login in time");
+            broker_state.refuse(Reason::Timeout, from, "no login in time");
             return;
         }
     };
-    gate.leave().await;
-    house.count_messages();
+    client_auth.leave().await;
+    broker_state.count_messages();
     let why = match ended {
         Ok(Ok(())) => None,
-        // Whatever comes after DISCONNECT is nobody's business.
+        // Errors after DISCONNECT do not matter.
         Ok(Err(error)) if error.is_normal_disconnect() => None,
         Ok(Err(error)) => {
-            let offence = wire
-                .offence()
-                .map(|offence| (Reason::Protocol, offence.reason()));
-            let offence = offence.or_else(|| offence_in(&error));
+            let violation = wire
+                .violation()
+                .map(|violation| (Reason::Protocol, violation.reason()));
+            let violation = violation.or_else(|| violation_in(&error));
             debug!(%from, %error, "connection ended");
-            // mqtt5 counts the time, too.
+            // mqtt5 has its own login timeout.
             if matches!(error, MqttError::Timeout) && !seat.is_kept() {
-                house.refuse(Reason::Timeout, from, "no login in time");
+                broker_state.refuse(Reason::Timeout, from, "no login in time");
             }
-            offence.map(|(reason, code)| {
+            violation.map(|(reason, code)| {
                 if let Some(reason) = reason_to_count(reason, &error) {
-                    house.refuse(reason, from, &error.to_string());
+                    broker_state.refuse(reason, from, &error.to_string());
                 }
                 let text = String::new();
                 Refusal { code, text }
@@ -192,8 +197,8 @@ async fn welcome(
     drop(seat);
 }
 
-/// What a client has done for which its connection was closed, and what it gets to know.
-fn offence_in(error: &MqttError) -> Option<(Reason, ReasonCode)> {
+/// Returns the protocol violation behind an error, as reported to the client.
+fn violation_in(error: &MqttError) -> Option<(Reason, ReasonCode)> {
     Some(match error {
         MqttError::PacketTooLarge { .. } => (Reason::PacketSize, ReasonCode::PacketTooLarge),
         MqttError::ProtocolError(_) => (Reason::Protocol, ReasonCode::ProtocolError),
@@ -211,7 +216,7 @@ fn offence_in(error: &MqttError) -> Option<(Reason, ReasonCode)> {
     })
 }
 
-/// Under what an end is counted. Who is away for long has done nothing.
+/// Returns the metric label for a closed connection. An idle timeout is not a refusal.
 const fn reason_to_count(reason: Reason, error: &MqttError) -> Option<Reason> {
     match error {
         MqttError::KeepAliveTimeout => None,
@@ -219,7 +224,7 @@ const fn reason_to_count(reason: Reason, error: &MqttError) -> Option<Reason> {
     }
 }
 
-impl House {
+impl BrokerState {
     /// Cleans up periodically. Never returns.
     async fn housekeeping(&self) {
         let mut ticks = interval(HOUSEKEEPING);
