@@ -1,15 +1,17 @@
-//! The stories: what muster promises, told against real and embedded servers.
+//! End-to-end tests, called stories, against real and embedded servers.
 //!
-//! One story a file under `stories/`, or a folder where a subject has many short ones. How
-//! they run, what is real and what a machine without the parts skips: `tests/README.md`.
+//! Each subject has a file or folder under `stories/`. `tests/README.md` explains how they run and
+//! what is skipped when a part is missing.
 
 use std::process::ExitCode;
 
-#[macro_use]
 mod support;
 
 /// The subjects.
 mod stories {
+    #[macro_use]
+    mod macros;
+
     pub(crate) mod agent_flags;
     pub(crate) mod api_semantics;
     pub(crate) mod benches;

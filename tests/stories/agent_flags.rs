@@ -1,4 +1,4 @@
-//! `muster agent` in the place of OCM's: its flags, its lease, its probes, its rights.
+//! `muster agent` as a replacement for OCM's: flags, lease, probes and permissions.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use serde_json::{Value, json};
 
 use crate::support::muster::run_to_end;
-use crate::support::own_process::{CannotHere, OwnProcess};
+use crate::support::own_process::{OwnProcess, Unsupported};
 use crate::support::{
     Cluster, Servers, Story, World, eventually, install_definitions, unique_name,
 };
@@ -21,13 +21,13 @@ pub(crate) fn stories() -> Vec<Story> {
         an_agent_runs_as_nobody_on_a_read_only_file_system,
         probes_are_answered_where_ocms_deployment_asks,
     ];
-    stories.extend(once![every_wrong_flag_is_told_at_once]);
+    stories.extend(once![every_wrong_flag_is_reported_at_once]);
     stories
 }
 
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// A hub and a cluster under a name of the story's own.
+/// A hub and a spoke, with a cluster name unique to the story.
 struct Site {
     name: String,
     hub: Cluster,
@@ -51,7 +51,7 @@ impl Site {
         Ok(Self { name, hub, spoke })
     }
 
-    /// Flags that say who and where, with these files.
+    /// Returns the flags for the cluster name and these kubeconfigs.
     fn flags(&self, hub: &Path, spoke: &Path) -> Vec<String> {
         vec![
             format!("--spoke-cluster-name={}", self.name),
@@ -129,7 +129,7 @@ async fn one_agent_works_and_another_stands_by(world: World) -> Result<()> {
     ensure!(holder.contains('_'), "{held}");
     ensure!(held["leaseDurationSeconds"] == 12, "{held}");
 
-    // The second is ready, so that a rolling replacement goes on, and does nothing.
+    // The standby is idle but ready, so that a rolling update can proceed.
     let flags = [&lease[..], &["--cloudevents-client-codecs=manifest"]].concat();
     let mut second = site.agent(&flags)?;
     let standby = eventually(LIMIT, "the second to have read the lease", || async {
@@ -151,7 +151,7 @@ async fn one_agent_works_and_another_stands_by(world: World) -> Result<()> {
     }
     ensure!(second.log().matches("--cloudevents-client-codecs").count() == 1);
 
-    // A signal gives the lease back.
+    // A signal releases the lease.
     first.terminate().await?;
     let ended = first.ended().await?;
     ensure!(ended.code() == Some(0), "{ended}\n{}", first.log());
@@ -162,7 +162,7 @@ async fn one_agent_works_and_another_stands_by(world: World) -> Result<()> {
     let taken = site.lease().await?;
     ensure!(taken["leaseTransitions"] == 1, "{taken}");
 
-    // Who finds another in its place ends with an error, to be started again.
+    // A leader that finds another holder exits with an error.
     let other = json!({"spec": {"holderIdentity": "other"}});
     let rest = site.spoke.rest();
     rest.merge_patch(&site.lease_path(), &other).await?.ok()?;
@@ -175,14 +175,14 @@ async fn one_agent_works_and_another_stands_by(world: World) -> Result<()> {
     second.says(&lost).await?;
     ensure!(site.lease().await?["holderIdentity"] == "other");
 
-    // Without election nobody asks.
+    // Without leader election, the lease is ignored.
     let third = site.agent(&["--disable-leader-election"])?;
     site.create_work("three").await?;
     site.applied("three", &third).await
 }
 
-/// With OCM's times of the lease, which lasts far longer than the story waits. A container that is
-/// started again in its pod is as a process on its host.
+/// Uses OCM's lease duration, which far exceeds the story's timeout. A container restarted in its
+/// pod behaves like a process restarted on its host.
 async fn an_agent_that_was_killed_takes_its_own_lease_back(world: World) -> Result<()> {
     let site = Site::new(&world).await?;
     site.create_work("one").await?;
@@ -191,7 +191,7 @@ async fn an_agent_that_was_killed_takes_its_own_lease_back(world: World) -> Resu
     let held = site.lease().await?;
     ensure!(held["leaseDurationSeconds"] == 137, "{held}");
 
-    // Beside one that works another is someone else, and stays so.
+    // A second process on the same host has a different identity.
     let mut other = site.agent(&[])?;
     eventually(LIMIT, "the other to have read the lease", || async {
         let (_, actors) = other.get("/debug/actors").await?;
@@ -216,7 +216,7 @@ async fn an_agent_that_was_killed_takes_its_own_lease_back(world: World) -> Resu
     Ok(())
 }
 
-/// Who runs as in OCM's deployment: another user than root, and no privileges.
+/// Runs a command as in OCM's deployment: not root, and without privileges.
 const NOBODY: [&str; 6] = [
     "setpriv",
     "--reuid=65532",
@@ -226,7 +226,7 @@ const NOBODY: [&str; 6] = [
     "--bounding-set=-all",
 ];
 
-/// Skips where the program cannot be started as somebody else.
+/// Skips the story if the program cannot run as another user.
 async fn can_be_nobody() -> Result<()> {
     let program = crate::support::muster::PROGRAM;
     let mut command = tokio::process::Command::new(NOBODY[0]);
@@ -238,12 +238,12 @@ async fn can_be_nobody() -> Result<()> {
     let works = output.is_ok_and(|output| output.status.success());
     ensure!(
         works,
-        CannotHere("needs root, setpriv, and a build that other users may read")
+        Unsupported("needs root, setpriv, and a build that other users may read")
     );
     Ok(())
 }
 
-/// A copy that anybody may read.
+/// Makes a world-readable copy.
 fn public_copy(file: &Path, copy: PathBuf) -> Result<PathBuf> {
     std::fs::copy(file, &copy)?;
     std::fs::set_permissions(&copy, std::fs::Permissions::from_mode(0o444))?;
@@ -284,13 +284,13 @@ async fn an_agent_runs_as_nobody_on_a_read_only_file_system(world: World) -> Res
         };
         let ours = Path::new("/proc/self/fd").join(descriptor.file_name());
         if std::fs::read_link(ours).is_ok_and(|ours| ours == target) {
-            continue; // inherited from whoever started the tests
+            continue; // inherited from the test runner
         }
         let info = process.join("fdinfo").join(descriptor.file_name());
         let info = std::fs::read_to_string(info)?;
         let flags = info.lines().find_map(|line| line.strip_prefix("flags:"));
         let flags = u32::from_str_radix(flags.context("no flags")?.trim(), 8)?;
-        let reads_only = flags % 4 == 0; // O_RDONLY; the rest says how
+        let reads_only = flags % 4 == 0; // O_RDONLY
         // Pipes, sockets and the like have no path.
         let is_file = target.is_absolute() && !target.starts_with("/dev");
         ensure!(
@@ -302,7 +302,7 @@ async fn an_agent_runs_as_nobody_on_a_read_only_file_system(world: World) -> Res
     let left: Vec<_> = std::fs::read_dir(dir.path())?.collect();
     ensure!(left.len() == 2, "{left:?}");
 
-    // A rotated kubeconfig ends the process, which gives the lease back.
+    // A rotated kubeconfig stops the process, which releases the lease.
     let text = std::fs::read_to_string(&hub)?;
     std::fs::remove_file(&hub)?;
     std::fs::write(&hub, text + "\n")?;
@@ -345,7 +345,7 @@ async fn probes_are_answered_where_ocms_deployment_asks(world: World) -> Result<
     Ok(())
 }
 
-async fn every_wrong_flag_is_told_at_once(_: Arc<Servers>) -> Result<()> {
+async fn every_wrong_flag_is_reported_at_once(_: Arc<Servers>) -> Result<()> {
     let ended = run_to_end(&[
         "agent",
         "--workload-source-driver=grpc",

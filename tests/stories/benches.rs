@@ -1,5 +1,5 @@
-//! The commands of `docs/benchmarks.md`, in a rehearsal: every bench runs, has its figures, and sees
-//! slowness where there is some.
+//! A smoke test of the commands in `docs/benchmarks.md`: every bench runs, prints its figures and
+//! detects an injected delay.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,15 +26,15 @@ pub(crate) fn stories() -> Vec<Story> {
 /// which is a quarter of an hour on two cores that are shared with a compiler.
 const LIMIT: Duration = Duration::from_secs(2400);
 
-/// What cargo tells its tests of themselves. Build scripts ask for some of it, and would run anew.
-const OF_TESTS: [&str; 4] = [
+/// Variables that cargo sets for tests. Build scripts read some of them and would rerun.
+const CARGO_TEST_VARS: [&str; 4] = [
     "CARGO_PKG_",
     "CARGO_MANIFEST_",
     "CARGO_BIN_",
     "CARGO_CRATE_",
 ];
 
-/// The page's lines, which are these.
+/// Checks and returns the commands of the page.
 fn lines() -> Result<[String; 4]> {
     let lines = section("docs/benchmarks.md", "Benchmarks")?.lines();
     let lines: [String; 4] = lines
@@ -45,12 +45,12 @@ fn lines() -> Result<[String; 4]> {
     Ok(lines)
 }
 
-/// Types a line, for a build without optimization.
+/// Runs a command with an unoptimized build.
 async fn types(line: &str) -> Result<String> {
     let mut command = Command::new("bash");
     for (name, _) in std::env::vars_os() {
         let text = name.to_string_lossy();
-        if OF_TESTS.iter().any(|start| text.starts_with(start)) {
+        if CARGO_TEST_VARS.iter().any(|start| text.starts_with(start)) {
             command.env_remove(name);
         }
     }
@@ -61,10 +61,10 @@ async fn types(line: &str) -> Result<String> {
     typed(&mut command, line).await
 }
 
-/// The figures that a run has told.
-fn figures(told: &str) -> Result<Vec<Value>> {
-    let figures: Result<Vec<Value>, _> = told.lines().map(serde_json::from_str).collect();
-    figures.with_context(|| told.to_owned())
+/// Parses the figures that a run printed.
+fn figures(reported: &str) -> Result<Vec<Value>> {
+    let figures: Result<Vec<Value>, _> = reported.lines().map(serde_json::from_str).collect();
+    figures.with_context(|| reported.to_owned())
 }
 
 fn goals(figures: &[Value]) -> BTreeSet<&str> {
@@ -81,9 +81,9 @@ async fn every_bench_has_its_figures(_: Arc<Servers>) -> Result<()> {
         .collect();
     ensure!(listed.len() > 10, "{listed:?}");
 
-    let told = figures(&types(&all).await?)?;
-    ensure!(goals(&told) == listed, "{:?}", goals(&told));
-    for figure in &told {
+    let reported = figures(&types(&all).await?)?;
+    ensure!(goals(&reported) == listed, "{:?}", goals(&reported));
+    for figure in &reported {
         ensure!(
             figure["value"].is_number()
                 && figure["unit"].is_string()
@@ -92,22 +92,22 @@ async fn every_bench_has_its_figures(_: Arc<Servers>) -> Result<()> {
             "{figure}"
         );
     }
-    let told = figures(&types(&some).await?)?;
+    let reported = figures(&types(&some).await?)?;
     ensure!(
-        goals(&told) == BTreeSet::from(["P4", "P7"]),
+        goals(&reported) == BTreeSet::from(["P4", "P7"]),
         "{:?}",
-        goals(&told)
+        goals(&reported)
     );
     Ok(())
 }
 
 async fn no_figure_meets_its_goal_when_all_is_slow(_: Arc<Servers>) -> Result<()> {
     let [.., slow] = lines()?;
-    let mut told = figures(&types(&slow).await?)?;
-    // That there is none that meets its goal, the command itself has looked at.
-    told.retain(|figure| figure["met"] == false);
+    let mut reported = figures(&types(&slow).await?)?;
+    // The command itself has checked that no figure meets its goal.
+    reported.retain(|figure| figure["met"] == false);
     let wanted = BTreeSet::from(["P1", "P3", "P4", "P6", "P7", "P8", "P13", "P14", "RULES"]);
-    let missed = goals(&told);
+    let missed = goals(&reported);
     ensure!(missed.is_superset(&wanted), "only of {missed:?}");
     Ok(())
 }

@@ -1,8 +1,8 @@
 //! Definitions of widely used software, as works deliver them: large and deep.
 //!
-//! Each bundle is delivered by as many works as it takes, is as wanted after a restart of the agent
-//! without a write, goes with the works, and is taken over when it was there before. After each step
-//! the agent is ready: nothing else may be held up by such objects.
+//! Each bundle is delivered in as many works as needed, survives an agent restart without a write,
+//! is deleted with its works, and is adopted if it already exists. The agent must stay ready
+//! throughout.
 
 use std::time::Duration;
 
@@ -65,7 +65,7 @@ fn definitions(world: &World, bundle: &str) -> Result<Vec<Value>> {
     files.iter().map(read).collect()
 }
 
-/// The same in parts that a work can hold.
+/// Splits the CRDs into groups that fit into a work.
 fn portions(definitions: &[Value]) -> Vec<Vec<Value>> {
     let mut portions: Vec<Vec<Value>> = Vec::new();
     let mut bytes = 0;

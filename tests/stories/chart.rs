@@ -16,11 +16,11 @@ pub(crate) fn stories() -> Vec<Story> {
     once![
         the_chart_is_in_order_and_refuses_wrong_values,
         the_chart_is_what_kustomize_has,
-        what_the_chart_renders_is_taken,
+        the_rendered_chart_is_accepted,
     ]
 }
 
-/// Hub and agent with all that can be added.
+/// Hub and agent with all options enabled.
 const EVERYTHING: &[&str] = &[
     "hub.resolvePlacements=true",
     "hub.mqttRights=true",
@@ -47,7 +47,7 @@ impl Helm {
         })
     }
 
-    /// What it prints to either side, and whether it succeeded.
+    /// Runs helm and returns its output and whether it succeeded.
     async fn run(&self, args: &[&str], values: &[&str]) -> Result<(bool, String)> {
         let set = values.iter().flat_map(|value| ["--set", value]);
         let output = Command::new(&self.program)
@@ -89,7 +89,7 @@ async fn the_chart_is_in_order_and_refuses_wrong_values(servers: Arc<Servers>) -
             .await?;
         ensure!(well && text.contains("0 chart(s) failed"), "{text}");
     }
-    for (value, told) in [
+    for (value, reported) in [
         ("hub.replicas=many", "/hub/replicas"),
         ("hub.replica=1", "replica"),
         ("agent.enabled=true", "clusterName"),
@@ -100,12 +100,12 @@ async fn the_chart_is_in_order_and_refuses_wrong_values(servers: Arc<Servers>) -
     ] {
         let args = ["template", "muster", "deploy/charts/muster"];
         let (well, text) = helm.run(&args, &[value]).await?;
-        ensure!(!well && text.contains(told), "{value}: {text}");
+        ensure!(!well && text.contains(reported), "{value}: {text}");
     }
     Ok(())
 }
 
-/// What has to be the same, by kind and name: rights word for word, and what decides how a pod runs.
+/// Extracts the parts that must match, by kind and name: RBAC rules and pod settings.
 fn essence(objects: Vec<Value>) -> BTreeMap<String, Value> {
     let mut all = BTreeMap::new();
     for object in objects {
@@ -207,8 +207,8 @@ async fn the_chart_is_what_kustomize_has(servers: Arc<Servers>) -> Result<()> {
     Ok(())
 }
 
-/// By a real API server.
-async fn what_the_chart_renders_is_taken(servers: Arc<Servers>) -> Result<()> {
+/// Uses a real API server.
+async fn the_rendered_chart_is_accepted(servers: Arc<Servers>) -> Result<()> {
     let helm = Helm::of(&servers)?;
     let server = servers.own_api_server().await?;
     let cluster = server.cluster();

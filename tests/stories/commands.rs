@@ -15,12 +15,12 @@ use crate::support::{Servers, Story, eventually, unique_name};
 pub(crate) fn stories() -> Vec<Story> {
     once![
         crds_are_those_under_deploy,
-        every_wrong_key_is_told_at_once_with_its_line,
+        every_wrong_key_is_reported_at_once_with_its_line,
         config_check_shows_where_each_value_comes_from,
         config_check_refuses_what_a_start_refuses,
-        who_reads_may_have_enough_before_the_end,
+        a_closed_output_pipe_is_not_an_error,
         a_hub_without_a_data_directory_is_found_while_it_runs,
-        a_kind_that_cannot_be_explained_is_told_with_a_tip,
+        a_kind_that_cannot_be_explained_is_reported_with_a_tip,
         agents_alone_need_a_hub_elsewhere,
         a_corrupt_store_is_never_started_over,
         a_data_directory_is_private_whatever_the_umask,
@@ -51,7 +51,7 @@ async fn crds_are_those_under_deploy(_: Arc<Servers>) -> Result<()> {
     }
     files.sort();
     let works = "work.open-cluster-management.io";
-    // What a spoke keeps for its agent, and what people write there.
+    // The spoke's CRDs, and those for watch rules.
     let of_set = |set: &str, name: &str| match set {
         "hub" => !name.starts_with("applied") && !name.ends_with("rules.muster.dev"),
         "spoke" => name == format!("appliedmanifestworks.{works}"),
@@ -97,7 +97,7 @@ fn config(text: &str) -> Result<tempfile::NamedTempFile> {
     Ok(file)
 }
 
-async fn every_wrong_key_is_told_at_once_with_its_line(_: Arc<Servers>) -> Result<()> {
+async fn every_wrong_key_is_reported_at_once_with_its_line(_: Arc<Servers>) -> Result<()> {
     let file = config("[hub]\nlissen = \"127.0.0.1:1\"\n\n[feedback]\npoll_interval = 5\n")?;
     let path = file.path().to_string_lossy();
     for command in [&["run"][..], &["hub"], &["config", "check"]] {
@@ -149,7 +149,7 @@ async fn config_check_shows_where_each_value_comes_from(_: Arc<Servers>) -> Resu
     Ok(())
 }
 
-/// With the same text, in which each file is named with the place of its setting.
+/// Both give the same message, which names each file and its setting.
 async fn config_check_refuses_what_a_start_refuses(_: Arc<Servers>) -> Result<()> {
     let sink = "[[sinks]]\nname = \"record\"\nkind = \"git\"\nurl = \"/srv/git\"\n";
     let cluster = "[[clusters]]\nname = \"edge\"\nkubeconfig = \"/no/such/file\"\n";
@@ -190,7 +190,7 @@ async fn config_check_refuses_what_a_start_refuses(_: Arc<Servers>) -> Result<()
     Ok(())
 }
 
-async fn a_kind_that_cannot_be_explained_is_told_with_a_tip(_: Arc<Servers>) -> Result<()> {
+async fn a_kind_that_cannot_be_explained_is_reported_with_a_tip(_: Arc<Servers>) -> Result<()> {
     let refused = run_to_end(&["explain", "hello"]).await?;
     ensure!(
         refused.code == Some(2)
@@ -201,7 +201,7 @@ async fn a_kind_that_cannot_be_explained_is_told_with_a_tip(_: Arc<Servers>) -> 
     Ok(())
 }
 
-/// Runs a command that nobody reads the output of.
+/// Runs a command with its output closed.
 async fn closed(command: &str) -> Result<Ended> {
     let mut child = Command::new(PROGRAM)
         .args(command.split(' '))
@@ -217,8 +217,8 @@ async fn closed(command: &str) -> Result<Ended> {
     })
 }
 
-/// As `muster crds | head -1` does. The demo still stops in order.
-async fn who_reads_may_have_enough_before_the_end(_: Arc<Servers>) -> Result<()> {
+/// Like `muster crds | head -1`. The demo still shuts down cleanly.
+async fn a_closed_output_pipe_is_not_an_error(_: Arc<Servers>) -> Result<()> {
     for command in ["crds", "config check", "completions bash", "man", "demo"] {
         let ended = closed(command).await?;
         ensure!(
@@ -359,12 +359,12 @@ pub(super) fn readable_by_others(path: &Path) -> Result<Vec<PathBuf>> {
     Ok(all)
 }
 
-/// What a hub writes is its owner's only, and so is what an earlier one has left.
+/// This includes files left by an earlier run.
 async fn a_data_directory_is_private_whatever_the_umask(_: Arc<Servers>) -> Result<()> {
     for umask in ["022", "000"] {
         let dir = tempfile::tempdir()?;
         let data = dir.path().join("data");
-        // The first life makes the files, the second finds them open to everybody.
+        // The first run creates the files, and the second finds them world-readable.
         for _ in 0..2 {
             let mut hub = Command::new("sh")
                 .args(["-c", "umask $0; exec \"$@\"", umask, PROGRAM, "hub"])
@@ -431,7 +431,7 @@ async fn every_shell_has_completions(_: Arc<Servers>) -> Result<()> {
             "{shell}: {printed:?}"
         );
     }
-    // Bash reads its own, and says then what comes after `muster expl`.
+    // Bash loads the script and completes `muster expl`.
     let dir = tempfile::tempdir()?;
     let file = dir.path().join("muster.bash");
     std::fs::write(&file, run_to_end(&["completions", "bash"]).await?.stdout)?;
@@ -477,7 +477,7 @@ async fn the_manual_has_a_page_for_each_command(_: Arc<Servers>) -> Result<()> {
             .with_context(|| format!("no page {name}.1"))?;
         ensure!(page.contains(".SH OPTIONS"), "{name}: {page}");
     }
-    // Where there is a program that shows pages, it has nothing to complain about.
+    // If a man page viewer is installed, it must give no warnings.
     let shown = Command::new("man")
         .args(["--warnings", "--pager=cat", "--local-file"])
         .arg(dir.path().join("muster-explain-mwrs.1"))

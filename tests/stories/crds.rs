@@ -1,5 +1,5 @@
-//! Our definitions, as `deploy/crds/` has them: a server accepts them, and objects in the form
-//! that Go programs write survive both the server and our own types.
+//! A server accepts the CRDs in `deploy/crds/`, and objects written by Go survive both the server
+//! and our types.
 
 use anyhow::{Context, Result, bail, ensure};
 use muster_api::cluster::ManagedCluster;
@@ -22,7 +22,7 @@ pub(crate) fn stories() -> Vec<Story> {
 async fn every_definition_is_accepted_and_established(world: World) -> Result<()> {
     let hub = world.hub().await?;
     for definition in install_definitions(&hub).await? {
-        // A schema that is not structural, or a name already taken, is told by a condition.
+        // A condition would report a non-structural schema or a name conflict.
         let conditions = definition["status"]["conditions"].as_array().cloned();
         for condition in conditions.unwrap_or_default() {
             let wanted = match condition["type"].as_str() {
@@ -51,7 +51,7 @@ async fn objects_that_go_programs_write_survive(world: World) -> Result<()> {
             .find(|definition| definition["spec"]["names"]["kind"] == object["kind"])
             .with_context(|| format!("no definition of {}", object["kind"]))?;
         let sample = Sample::new(&hub, definition, &namespace, &object)?;
-        let told = match object["kind"].as_str() {
+        let reported = match object["kind"].as_str() {
             Some("ManifestWork") => sample.survives::<ManifestWork>().await,
             Some("AppliedManifestWork") => sample.survives::<AppliedManifestWork>().await,
             Some("ManifestWorkReplicaSet") => sample.survives::<ManifestWorkReplicaSet>().await,
@@ -61,7 +61,8 @@ async fn objects_that_go_programs_write_survive(world: World) -> Result<()> {
             _ => bail!("no type of ours for {}", object["kind"]),
         };
         differences.extend(
-            told.err()
+            reported
+                .err()
                 .map(|err| format!("{} {}: {err:#}", object["kind"], object["metadata"]["name"])),
         );
     }
@@ -131,7 +132,7 @@ impl<'a> Sample<'a> {
     }
 }
 
-/// Requires that `seen` has all of `expected`; nulls and empty lists may be missing.
+/// Asserts that `seen` has all of `expected`; nulls and empty lists may be missing.
 fn keeps(path: &str, seen: &Value, expected: &Value) -> Result<()> {
     match expected {
         Value::Null => Ok(()),

@@ -14,7 +14,7 @@ pub(crate) fn stories() -> Vec<Story> {
     once![a_rollout_shows_as_it_goes, an_agent_alone_shows_what_it_has,]
 }
 
-/// A value that is markup, if somebody takes it for that.
+/// A value that would be markup if it were not escaped.
 const MARKUP: &str = "<b id='evil'>bold</b>";
 
 /// The text of the first element of a selector; empty if there is none.
@@ -81,7 +81,7 @@ async fn a_rollout_shows_as_it_goes(servers: Arc<Servers>) -> Result<()> {
         squares(many).await?;
     }
 
-    // What fails comes first, whatever its name.
+    // Failing sets are listed first, regardless of name.
     let mut fine = set(&json!([config_map("fine")]));
     fine["metadata"]["name"] = "fine".into();
     fleet.create(&fine).await?;

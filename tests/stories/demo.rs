@@ -12,7 +12,7 @@ pub(crate) fn stories() -> Vec<Story> {
         every_cluster_gets_there,
         many_at_once_all_get_there,
         a_file_takes_the_place_of_the_sample,
-        a_rollout_that_does_not_end_is_told_by_the_exit_code,
+        a_rollout_that_does_not_end_is_reported_by_the_exit_code,
         a_bad_file_is_refused_with_its_name,
         sigterm_ends_it_in_order,
     ];
@@ -58,7 +58,7 @@ async fn every_cluster_gets_there(_: Arc<Servers>) -> Result<()> {
     shows(&ended, 0, "5/5 ready")
 }
 
-/// However little time each has: what waits for an event that was lost would wait for ever.
+/// Under CPU pressure, a lost event would make a demo hang.
 async fn many_at_once_all_get_there(_: Arc<Servers>) -> Result<()> {
     let args = ["demo", "--once", "--pace", "10ms", "--timeout", "600s"];
     let all = (0..6).map(|_| run_to_end(&args));
@@ -99,7 +99,7 @@ async fn a_file_takes_the_place_of_the_sample(_: Arc<Servers>) -> Result<()> {
     Ok(())
 }
 
-async fn a_rollout_that_does_not_end_is_told_by_the_exit_code(_: Arc<Servers>) -> Result<()> {
+async fn a_rollout_that_does_not_end_is_reported_by_the_exit_code(_: Arc<Servers>) -> Result<()> {
     let file = file(&SET.replace("NAMESPACE", "missing"))?;
     let path = file.path().to_string_lossy();
     let args = [
@@ -112,7 +112,7 @@ async fn a_rollout_that_does_not_end_is_told_by_the_exit_code(_: Arc<Servers>) -
         "-f",
         &path,
     ];
-    // How far it comes in that time depends on the machine; nowhere is as far as it can.
+    // Progress within that time depends on the machine.
     let ended = run_to_end(&args).await?;
     shows(&ended, 3, "muster: 0 of ")?;
     shows(&ended, 3, "finished within 2s")?;

@@ -1,4 +1,4 @@
-//! What is in `deploy/`, on a real API server.
+//! Tests the manifests in `deploy/` on a real API server.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -11,13 +11,13 @@ use crate::support::{Cluster, Servers, Story, unique_name};
 
 pub(crate) fn stories() -> Vec<Story> {
     once![
-        every_kustomization_is_taken,
-        what_is_there_twice_is_the_same,
+        every_kustomization_is_accepted,
+        duplicated_files_are_identical,
     ]
 }
 
-/// The path of a folder below `deploy/kustomize`, as a kustomization in `from` has to name it: one
-/// that begins at the root is refused there.
+/// Returns the path of a folder in `deploy/kustomize` relative to `from`. Kustomize rejects
+/// absolute paths.
 fn named_from(from: &Path, folder: &str) -> String {
     let up = "../".repeat(from.components().count() - 1);
     let root = env!("CARGO_MANIFEST_DIR").trim_start_matches('/');
@@ -65,7 +65,7 @@ pub(super) async fn install_operator_crds(servers: &Servers, cluster: &Cluster) 
 }
 
 /// With each component that goes with it.
-async fn every_kustomization_is_taken(servers: Arc<Servers>) -> Result<()> {
+async fn every_kustomization_is_accepted(servers: Arc<Servers>) -> Result<()> {
     let server = servers.own_api_server().await?;
     let cluster = server.cluster();
     install_operator_crds(&servers, cluster).await?;
@@ -99,7 +99,7 @@ async fn every_kustomization_is_taken(servers: Arc<Servers>) -> Result<()> {
             "{taken}"
         );
     }
-    // Where what they are about is.
+    // Create the namespaces that they use.
     for namespace in ["muster-hub", "muster-agent"] {
         for object in [
             "servicemonitor/muster",
@@ -113,7 +113,7 @@ async fn every_kustomization_is_taken(servers: Arc<Servers>) -> Result<()> {
     server.stop().await
 }
 
-async fn what_is_there_twice_is_the_same(_: Arc<Servers>) -> Result<()> {
+async fn duplicated_files_are_identical(_: Arc<Servers>) -> Result<()> {
     let sync = Path::new(env!("CARGO_MANIFEST_DIR")).join("deploy/sync");
     let checked = tokio::process::Command::new(sync)
         .arg("--check")

@@ -39,9 +39,9 @@ pub(crate) fn stories() -> Vec<Story> {
 
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// Where the commands of a section are tried.
+/// Where the commands of a section are tested.
 enum Tried {
-    /// Typed in a story of this file.
+    /// In a story in this file.
     Here,
     /// In other tests.
     By(&'static str),
@@ -183,7 +183,7 @@ async fn the_readme_can_be_followed(servers: Arc<Servers>) -> Result<()> {
     let [status, pause, history, undo] = &lines[..] else {
         anyhow::bail!("other commands than this story knows: {lines:?}")
     };
-    // It would go on.
+    // With `--watch` it would never exit.
     let why = readme("Why is it stuck?")?.lines();
     let why = why.iter().map(|line| line.replace(" --watch", ""));
     shell.run(&why.collect::<Vec<_>>()).await?;
@@ -271,7 +271,7 @@ fn controllers(client: Client) -> impl Drop {
     stop.drop_guard()
 }
 
-/// Puts into a Secret what the controller of tokens would.
+/// Fills a Secret as the token controller would.
 async fn issue_token(cluster: &Cluster) -> Result<()> {
     let token = cluster.token("edge-1", "muster-agent").await?;
     let (_, ca) = cluster.server()?;
@@ -350,7 +350,7 @@ async fn a_deployment_can_be_followed(servers: Arc<Servers>) -> Result<()> {
         may.contains("appliedmanifestworks.work.open-cluster-management.io"),
         "{may}"
     );
-    // What is labelled for works reaches the agent by a controller that does not run here.
+    // The controller that aggregates ClusterRoles does not run here.
     let role = "/apis/rbac.authorization.k8s.io/v1/clusterroles/works-apps";
     let role = rest.get(role).await?.ok()?;
     ensure!(role["metadata"]["labels"]["muster.dev/aggregate-to-works"] == "true");
@@ -380,7 +380,7 @@ async fn pod_on_node(rest: &Rest, kubelet: u16) -> Result<()> {
     Ok(())
 }
 
-/// The program runs beside, and the pod's kubelet takes its port for the pod's.
+/// The program runs locally, and the fake kubelet forwards the pod's port to it.
 async fn the_dashboard_of_a_pod_can_be_reached(servers: Arc<Servers>) -> Result<()> {
     let program = servers.part(Part::Kubelet)?;
     let server = servers.own_api_server().await?;
@@ -447,7 +447,7 @@ async fn the_chart_can_be_installed(servers: Arc<Servers>) -> Result<()> {
     server.stop().await
 }
 
-/// What OCM's operator leaves on a cluster, as far as the page names it.
+/// Creates the objects of OCM's operator that the page mentions.
 async fn ocm(rest: &Rest) -> Result<()> {
     for (namespace, name) in [
         ("open-cluster-management", "klusterlet"),
@@ -477,7 +477,7 @@ fn lease(holder: &str) -> Value {
             "acquireTime": format!("{now:.6}"), "renewTime": format!("{now:.6}")}})
 }
 
-/// What is applied and written meanwhile is told in `conformance::takeover`.
+/// `conformance::takeover` checks the applied objects.
 async fn coming_from_ocm_can_be_followed(servers: Arc<Servers>) -> Result<()> {
     let server = servers.own_api_server().await?;
     let cluster = server.cluster();
@@ -500,9 +500,9 @@ async fn coming_from_ocm_can_be_followed(servers: Arc<Servers>) -> Result<()> {
     let flags = ours.strip_prefix("muster agent ");
     let flags = flags.with_context(|| format!("{ours} comes first"))?;
     let flags = flags.replace("CLUSTER", "edge-1");
-    // So that what the page says takes up to 26 s takes a second.
-    let hurried = "--leader-election-renew-deadline=10s --leader-election-retry-period=1s";
-    let flags = flags.split_whitespace().chain(hurried.split_whitespace());
+    // Shorten the handover from up to 26 s to about a second.
+    let sped_up = "--leader-election-renew-deadline=10s --leader-election-retry-period=1s";
+    let flags = flags.split_whitespace().chain(sped_up.split_whitespace());
     let flags: Vec<String> = flags.map(str::to_owned).collect();
     let agent = OwnProcess::agent(&[], &flags, |command| command.current_dir(&dir))?;
     let shows = async |path: &str, text: &str| {
@@ -568,8 +568,8 @@ async fn a_driver_file_of_ocm_brings_works(servers: Arc<Servers>) -> Result<()> 
     hub.rest.post(works, &work).await?.created()?;
     let path = format!("{works}/greeting");
     eventually(LIMIT, "the work to be applied", || async {
-        let told = hub.rest.get(&path).await?.ok()?;
-        let applied = work_condition(&told, "Applied")?;
+        let reported = hub.rest.get(&path).await?.ok()?;
+        let applied = work_condition(&reported, "Applied")?;
         ensure!(applied["status"] == "True", "{applied}\n{}", agent.log());
         Ok(())
     })

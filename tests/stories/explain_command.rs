@@ -1,4 +1,4 @@
-//! `muster explain`, by the program itself: what it finds as the first cause.
+//! Tests the root cause that `muster explain` reports.
 
 use std::time::Duration;
 
@@ -17,14 +17,14 @@ pub(crate) fn stories() -> Vec<Story> {
         a_work_that_the_hub_may_not_write_says_why,
         a_deletion_says_which_agent_it_waits_for,
         a_rule_says_what_is_not_watched,
-        what_is_not_there_is_named,
+        missing_objects_are_named,
     ]
 }
 
 const LIMIT: Duration = Duration::from_secs(60);
 
 impl Fleet {
-    /// What `muster explain` prints.
+    /// Returns the output of `muster explain`.
     async fn explains(&self, args: &[&str]) -> Result<String> {
         let ended = self.run(&[&["explain"], args].concat()).await?;
         ensure!(
@@ -34,7 +34,7 @@ impl Fleet {
         Ok(ended.stdout)
     }
 
-    /// Waits until its first line begins so; gives all of it.
+    /// Waits until the output starts with this text, and returns it.
     async fn finds(&self, args: &[&str], cause: &str) -> Result<String> {
         eventually(LIMIT, &format!("{args:?} to find {cause:?}"), || async {
             let said = self.explains(args).await?;
@@ -44,7 +44,7 @@ impl Fleet {
         .await
     }
 
-    /// A cluster that the hub knows and no agent works for, with the hub's namespace for it or not.
+    /// Registers a cluster without an agent, with or without its namespace.
     pub(super) async fn add_cluster(&self, name: &str, with_namespace: bool) -> Result<()> {
         if with_namespace {
             let namespace = json!({"apiVersion": "v1", "kind": "Namespace",
@@ -367,7 +367,7 @@ async fn a_rule_says_what_is_not_watched(world: World) -> Result<()> {
     fleet.muster.kill().await
 }
 
-async fn what_is_not_there_is_named(world: World) -> Result<()> {
+async fn missing_objects_are_named(world: World) -> Result<()> {
     let fleet = Fleet::on(&world, "").await?;
     for (args, code, text) in [
         (

@@ -87,7 +87,7 @@ async fn agent_gauges_match_the_api_servers(servers: Arc<Servers>) -> Result<()>
 
     // A work that vanishes while the agent is down leaves its record behind.
     agent.kill().await?;
-    agent.work("lost").let_go().await?;
+    agent.work("lost").remove_finalizers().await?;
     agent.work("lost").delete().await?;
     agent.work("lost").disappears().await?;
     agent.run().await?;
@@ -96,9 +96,9 @@ async fn agent_gauges_match_the_api_servers(servers: Arc<Servers>) -> Result<()>
     agent.metric_is("muster_agent_evicting_works", 1.0).await?;
 
     agent.metric_is("muster_agent_spoke_reachable", 1.0).await?;
-    agent.spoke_door().close();
+    agent.spoke_proxy().close();
     agent.metric_is("muster_agent_spoke_reachable", 0.0).await?;
-    agent.spoke_door().reopen();
+    agent.spoke_proxy().reopen();
     agent.metric_is("muster_agent_spoke_reachable", 1.0).await?;
     agent.kill().await
 }

@@ -1,6 +1,6 @@
-//! Several hubs over one API server: one works, by its lease, and another goes on where it ended.
+//! Leader election and failover between hubs on one API server.
 //!
-//! No agents run, except where a story says so: it reports in their place.
+//! Most stories run no agents and write the status of works themselves.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -9,8 +9,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
 
-use crate::support::door::Door;
 use crate::support::own_process::OwnProcess;
+use crate::support::proxy::Proxy;
 use crate::support::works::condition;
 use crate::support::{
     Cluster, OwnCluster, Rest, Story, Watch, World, eventually, install_definitions, unique_name,
@@ -45,7 +45,7 @@ struct Site {
 }
 
 impl Site {
-    /// With a set that no hub has seen yet, and whose placement somebody else has decided.
+    /// Creates a new set and an externally decided placement.
     async fn new(world: &World) -> Result<Self> {
         let site = Self {
             api: world.own_cluster().await?,
@@ -111,7 +111,7 @@ impl Site {
         Ok(self.rest().get(&path).await?.ok()?["spec"].clone())
     }
 
-    /// Somebody writes this holder into the lease.
+    /// Someone writes this holder into the lease.
     async fn give_lease_to(&self, holder: &str) -> Result<()> {
         let path = format!("{LEASES}/work-manager-lock");
         let change = json!({"spec": {"holderIdentity": holder}});
@@ -151,7 +151,7 @@ impl Site {
         .await
     }
 
-    /// Says of a work, as its agent would, that it is applied and there.
+    /// Marks a work as applied and available, as its agent would.
     async fn report(&self, work: &Value) -> Result<()> {
         let metadata = &work["metadata"];
         let is_true = |kind: &str| {
@@ -169,7 +169,7 @@ impl Site {
 
     /// Waits until the set's status is of its newest spec, with three works of that and this phase
     /// and message.
-    async fn tells(&self, phase: &str, message: &str, hub: &OwnProcess) -> Result<()> {
+    async fn reports_that(&self, phase: &str, message: &str, hub: &OwnProcess) -> Result<()> {
         eventually(LIMIT, &format!("the status to say {message:?}"), || async {
             let set = self.rest().get(SET).await?.ok()?;
             let status = &set["status"];
@@ -246,8 +246,7 @@ async fn roles(hub: &OwnProcess) -> Result<Vec<String>> {
     Ok(actors.iter().map(|actor| text(&actor["role"])).collect())
 }
 
-/// Waits until the process has read the lease, has nobody who could write, and is ready all the
-/// same.
+/// Waits until the process has read the lease and is ready, with no controllers running.
 async fn stands_by(hub: &OwnProcess, holder: &str) -> Result<()> {
     eventually(LIMIT, "the hub to have read the lease", || async {
         let (_, actors) = hub.get("/debug/actors").await?;
@@ -273,7 +272,7 @@ async fn is_ready(hub: &OwnProcess) -> Result<()> {
     .await
 }
 
-/// Requires that a process has written no work and no status of a set.
+/// Asserts that a process has written no work and no status of a set.
 async fn has_written_nothing(hub: &OwnProcess) -> Result<()> {
     let (_, metrics) = hub.get("/metrics").await?;
     let wrote = |line: &str| line.starts_with("muster_mwrs_") && line.contains("_total{");
@@ -291,9 +290,9 @@ async fn watch_works(site: &Site) -> Result<Watch> {
     site.rest().watch(&path).await
 }
 
-/// Requires that since the watch began works have been changed, and none created or deleted.
+/// Asserts that since the watch began works have been changed, and none created or deleted.
 async fn only_changes(site: &Site, watch: &mut Watch) -> Result<()> {
-    // What comes after this work came after everything else.
+    // This work marks the end of the events to check.
     let mark = json!({
         "apiVersion": "work.open-cluster-management.io/v1", "kind": "ManifestWork",
         "metadata": {"namespace": NAMESPACE, "name": "mark"}, "spec": template("mark")});
@@ -318,7 +317,7 @@ async fn one_hub_writes_and_another_takes_over_when_it_is_killed(world: World) -
     for work in works.values().take(2) {
         site.report(work).await?;
     }
-    site.tells("Progressing", TWO, &first).await?;
+    site.reports_that("Progressing", TWO, &first).await?;
     let held = site.lease().await?;
     let holder = text(&held["holderIdentity"]);
     ensure!(
@@ -335,7 +334,7 @@ async fn one_hub_writes_and_another_takes_over_when_it_is_killed(world: World) -
     for work in works.values() {
         site.report(work).await?;
     }
-    site.tells("Ready", ALL, &first).await?;
+    site.reports_that("Ready", ALL, &first).await?;
     has_written_nothing(&second).await?;
     ensure!(roles(&second).await? == ["LeaseHolder"]);
 
@@ -355,25 +354,25 @@ async fn one_hub_writes_and_another_takes_over_when_it_is_killed(world: World) -
     );
     only_changes(&site, &mut watch).await?;
 
-    site.tells("Progressing", NONE, &second).await?;
+    site.reports_that("Progressing", NONE, &second).await?;
     for work in works.values() {
         site.report(work).await?;
     }
-    site.tells("Ready", ALL, &second).await
+    site.reports_that("Ready", ALL, &second).await
 }
 
 async fn a_hub_that_ends_hands_over_at_once_and_one_that_is_replaced_fails(
     world: World,
 ) -> Result<()> {
     let site = Site::new(&world).await?;
-    // Whoever waits for this lease to lapse waits longer than the story may take.
+    // The lease outlasts the story, so only a release can hand it over.
     let times = "600s 500s 500ms";
     let mut first = site.hub(times)?;
     let works = site.works_have("first", &first).await?;
     for work in works.values().take(2) {
         site.report(work).await?;
     }
-    site.tells("Progressing", TWO, &first).await?;
+    site.reports_that("Progressing", TWO, &first).await?;
     let holder = text(&site.lease().await?["holderIdentity"]);
     let mut second = site.hub(times)?;
     stands_by(&second, &holder).await?;
@@ -384,11 +383,11 @@ async fn a_hub_that_ends_hands_over_at_once_and_one_that_is_replaced_fails(
     ensure!(ended.code() == Some(0), "{ended}\n{}", first.log());
     first.says("released the lease").await?;
     second.says("acquired the lease").await?;
-    // It counts what it has read beside what it is told of.
+    // It counts both listed works and later events.
     for work in works.values().skip(2) {
         site.report(work).await?;
     }
-    site.tells("Ready", ALL, &second).await?;
+    site.reports_that("Ready", ALL, &second).await?;
     site.change_template("second").await?;
     site.works_have("second", &second).await?;
     only_changes(&site, &mut watch).await?;
@@ -402,7 +401,7 @@ async fn a_hub_that_ends_hands_over_at_once_and_one_that_is_replaced_fails(
     second.says(&lost).await?;
     ensure!(site.lease().await?["holderIdentity"] == "other");
 
-    // Who is told that there is but one does not ask.
+    // Without leader election, the lease is ignored.
     let mut flags = site.flags(times)?;
     flags.extend(set(&[("hub.leader_election", "false")]));
     let third = OwnProcess::of_role("hub", &flags)?;
@@ -417,14 +416,14 @@ async fn a_hub_that_cannot_renew_ends_before_another_begins(world: World) -> Res
     let times = "12s 4s 500ms";
     let dir = world.dir(&unique_name("hub-lease"))?;
     let kubeconfig = dir.join("kubeconfig");
-    let door = Door::open(site.cluster().kubeconfig(), &kubeconfig).await?;
+    let proxy = Proxy::open(site.cluster().kubeconfig(), &kubeconfig).await?;
     let mut first = OwnProcess::of_role("hub", &flags_at(&kubeconfig, times)?)?;
     site.works_have("first", &first).await?;
     let holder = text(&site.lease().await?["holderIdentity"]);
     let second = site.hub(times)?;
     stands_by(&second, &holder).await?;
 
-    door.close();
+    proxy.close();
     site.change_template("second").await?;
     let ended = first.ended().await?;
     ensure!(ended.code() == Some(1), "{ended}\n{}", first.log());
@@ -455,7 +454,7 @@ async fn agents_beside_a_hub_that_waits_work_and_follow_the_settings(world: Worl
     flags.push(format!("--config={}", file.display()));
     let run = OwnProcess::of_role("run", &flags)?;
 
-    // The agent does what somebody wrote by hand, and the hub nothing.
+    // The agent applies a manually created work while the hub stays idle.
     let by_hand = json!({
         "apiVersion": "work.open-cluster-management.io/v1", "kind": "ManifestWork",
         "metadata": {"namespace": "c1", "name": "by-hand"}, "spec": template("by hand")});

@@ -23,10 +23,10 @@ use crate::support::{Cluster, Servers, Story, on_free_ports, unique_name};
 
 pub(crate) fn stories() -> Vec<Story> {
     let stories = once![
-        the_image_is_built_as_the_page_has_it,
+        the_image_builds_as_documented,
         the_pods_of_the_bases_run_on_a_root_that_is_read_only,
     ];
-    // They build, and start one program after the other, with what other stories leave of the machine.
+    // These build and start several programs while sharing the CPU with other stories.
     let limited = stories.into_iter().map(|story| story.within(LIMIT));
     limited.collect()
 }
@@ -36,7 +36,7 @@ const LIMIT: Duration = Duration::from_secs(900);
 /// The program in the image.
 const ENTRYPOINT: &str = "/muster";
 
-/// buildah with a storage of its own, without what needs a kernel or a user set up for it.
+/// buildah with private storage, configured to need no special kernel or user setup.
 struct Buildah {
     program: PathBuf,
     dir: PathBuf,
@@ -55,7 +55,7 @@ impl Buildah {
         Ok(Self { program, dir })
     }
 
-    /// Types a line at the root of the repository.
+    /// Runs a line at the root of the repository.
     async fn types(&self, line: &str) -> Result<String> {
         let program = self.program.display();
         let mut command = Command::new("bash");
@@ -117,7 +117,7 @@ fn files(root: &Path) -> Result<Vec<String>> {
     Ok(all)
 }
 
-async fn the_image_is_built_as_the_page_has_it(servers: Arc<Servers>) -> Result<()> {
+async fn the_image_builds_as_documented(servers: Arc<Servers>) -> Result<()> {
     let program = servers.part(Part::ImageRoot)?;
     let buildah = Buildah::new(&servers).await?;
     buildah.build(&program).await?;
@@ -134,7 +134,7 @@ async fn the_image_is_built_as_the_page_has_it(servers: Arc<Servers>) -> Result<
     Ok(())
 }
 
-/// What runs the pods of a cluster.
+/// Runs pods like a kubelet.
 struct Kubelet<'a> {
     crun: PathBuf,
     /// The root of the image.
@@ -205,8 +205,7 @@ impl Kubelet<'_> {
     }
 }
 
-/// What the actors of a demo say of themselves, by what it has printed: where one waits, this tells
-/// what for.
+/// Fetches the actor states of a demo, to explain a timeout.
 async fn actors_of(log: &str) -> String {
     let port = log.split_once("dashboard: http://127.0.0.1:");
     let port = port.and_then(|(_, rest)| rest.split_once('/')?.0.parse().ok());

@@ -17,12 +17,12 @@ pub(crate) fn stories() -> Vec<Story> {
         a_custom_type_is_listed_and_explained,
         apply_creates_changes_and_prunes_fields,
         a_list_of_objects_is_created_and_checked,
-        mistakes_are_told_in_the_words_of_the_server,
+        mistakes_are_reported_in_the_words_of_the_server,
         a_server_side_dry_run_changes_nothing,
     ]
 }
 
-/// Requires that kubectl prints exactly this.
+/// Asserts that kubectl prints exactly this.
 macro_rules! prints {
     ($cluster:expr, $args:expr, $expected:expr) => {{
         let printed = $cluster.kubectl(&$args).await?.ok()?;
@@ -34,7 +34,7 @@ macro_rules! prints {
     }};
 }
 
-/// Defines a Gadget type of the story's own; gives its group.
+/// Defines a Gadget type unique to the story and returns its group.
 async fn gadgets(cluster: &Cluster) -> Result<String> {
     let group = format!("{}.example.com", unique_name("gadgets"));
     let definition = include_str!("kubectl/gadgets.yaml").replace("GROUP", &group);
@@ -69,8 +69,8 @@ async fn gadgets(cluster: &Cluster) -> Result<String> {
 }
 
 async fn type_is_published(cluster: &Cluster, kind: &str) -> Result<()> {
-    // Reads discovery anew, which explain does not: it would take the type for a field of another
-    // story's type of the same plural that it has in its cache.
+    // Refresh the discovery cache, which explain does not do. It could otherwise find another
+    // story's type with the same plural.
     let listed = cluster
         .kubectl(&["api-resources", "-o", "name"])
         .await?
@@ -469,7 +469,7 @@ async fn apply_creates_changes_and_prunes_fields(world: World) -> Result<()> {
     );
     let configured = apply(r#"{"one":"11"}"#).await?;
     ensure!(configured == "configmap/a configured\n", "{configured}");
-    // What apply set and no longer has is removed; what others set stays.
+    // Fields dropped from the manifest are removed, and those set by others stay.
     prints!(
         hub,
         ["get", "configmap", "a", "-n", n, "-o", "jsonpath={.data}"],
@@ -501,7 +501,7 @@ async fn a_list_of_objects_is_created_and_checked(world: World) -> Result<()> {
     Ok(())
 }
 
-async fn mistakes_are_told_in_the_words_of_the_server(world: World) -> Result<()> {
+async fn mistakes_are_reported_in_the_words_of_the_server(world: World) -> Result<()> {
     let hub = world.hub().await?;
     let namespace = hub.namespace().await?;
     let n = namespace.as_str();

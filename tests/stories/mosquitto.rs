@@ -1,4 +1,4 @@
-//! A mosquitto as the page `deploy/mosquitto/README.md` has it made, under a systemd of the story's own.
+//! Sets up mosquitto as `deploy/mosquitto/README.md` describes, under a private systemd.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use rcgen::CertifiedKey;
 
 use crate::support::docs::{root, section};
-use crate::support::own_process::CannotHere;
+use crate::support::own_process::Unsupported;
 use crate::support::parts::Part;
 use crate::support::systemd::{Network, Systemd};
 use crate::support::{Servers, Story, eventually, unique_name};
@@ -28,7 +28,9 @@ fn at_terminal(line: &str) -> String {
 async fn the_page_makes_a_broker_that_knows_its_users(servers: Arc<Servers>) -> Result<()> {
     servers.part(Part::Mosquitto)?;
     if !Path::new("/usr/lib/systemd/system/mosquitto.service").exists() {
-        return Err(CannotHere("mosquitto has no unit here, as Debian's package brings it").into());
+        return Err(
+            Unsupported("mosquitto has no unit here, as Debian's package brings it").into(),
+        );
     }
     let program = servers.part(Part::Systemd)?;
     let dir = servers.new_dir(&unique_name("mosquitto-page"))?;
@@ -69,7 +71,7 @@ async fn the_page_makes_a_broker_that_knows_its_users(servers: Arc<Servers>) -> 
         return Err(error.context(log));
     }
 
-    // Who knows the password is let in, and reads what is for him and nobody else.
+    // A user with the right password can connect and read only its own topics.
     let client = |program: &str, port: u16, user: &str, password: &str, more: &str| {
         format!(
             "timeout 60 {program} -V mqttv5 -h localhost -p {port} --cafile tls.crt \

@@ -1,4 +1,4 @@
-//! The real parts themselves: what other stories rely on is shown to hold here.
+//! Checks the behaviour of the real parts that other stories rely on.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! One look tells why something is not done: the line of `kubectl get`, conditions, Events.
+//! `kubectl get`, conditions and Events explain why something is not done.
 
 use std::time::Duration;
 
@@ -11,11 +11,11 @@ use crate::support::{Backend, Story, World, eventually};
 
 pub(crate) fn stories() -> Vec<Story> {
     on_each_backend![
-        what_fails_on_every_cluster_is_told_in_one_line_and_in_events,
+        what_fails_on_every_cluster_is_reported_in_one_line_and_in_events,
         a_namespace_that_is_missing_on_every_cluster_is_named,
         a_cluster_of_two_placements_is_one_cluster,
         a_cluster_whose_agent_is_away_is_unknown,
-        a_concurrency_of_nothing_begins_nothing,
+        zero_concurrency_starts_nothing,
         a_deletion_that_waits_for_a_cluster_that_is_gone_has_a_way_out,
         a_deletion_ends_when_the_cluster_is_deleted,
     ]
@@ -26,7 +26,7 @@ const LIMIT: Duration = Duration::from_secs(60);
 const FINALIZER: &str = "cluster.open-cluster-management.io/manifest-work-cleanup";
 
 impl Fleet {
-    /// Waits until the line of the set begins so, and gives it.
+    /// Waits until the set's message starts with this text, and returns it.
     async fn line(&self, start: &str) -> Result<String> {
         eventually(LIMIT, &format!("a line that begins {start:?}"), || async {
             let line = self.table(&["--no-headers"]).await?.join("\n");
@@ -56,7 +56,9 @@ impl Fleet {
     }
 }
 
-async fn what_fails_on_every_cluster_is_told_in_one_line_and_in_events(world: World) -> Result<()> {
+async fn what_fails_on_every_cluster_is_reported_in_one_line_and_in_events(
+    world: World,
+) -> Result<()> {
     let fleet = Fleet::on(&world, ANOTHER).await?;
     fleet.create(&placement()).await?;
     let widget = json!({"apiVersion": "example.io/v1", "kind": "Widget",
@@ -99,7 +101,7 @@ async fn what_fails_on_every_cluster_is_told_in_one_line_and_in_events(world: Wo
             &["Warning NotApplied muster-hub"],
         )
         .await?;
-    // It is mended, and that is told, too.
+    // The recovery is reported too.
     let manifests = "/spec/manifestWorkTemplate/workload/manifests";
     let mend = json!([{"op": "replace", "path": manifests, "value": [config_map("app")]}]);
     fleet.patch("web", &mend).await?;
@@ -188,7 +190,7 @@ async fn a_cluster_whose_agent_is_away_is_unknown(world: World) -> Result<()> {
     Ok(())
 }
 
-async fn a_concurrency_of_nothing_begins_nothing(world: World) -> Result<()> {
+async fn zero_concurrency_starts_nothing(world: World) -> Result<()> {
     let fleet = Fleet::on(&world, ANOTHER).await?;
     fleet.create(&placement()).await?;
     let why = "rolloutStrategy.progressive.maxConcurrency: must be more than 0; leave it out for all \

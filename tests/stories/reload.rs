@@ -49,7 +49,7 @@ async fn agent_of(name: &str, world: &World, file: &Path, flags: &[&str]) -> Res
 }
 
 /// Waits until a line of its metrics is this.
-async fn tells(agent: &OwnProcess, wanted: &str) -> Result<()> {
+async fn reports_that(agent: &OwnProcess, wanted: &str) -> Result<()> {
     eventually(LIMIT, &format!("the metrics to say {wanted:?}"), || async {
         let (_, metrics) = agent.get("/metrics").await?;
         let name = wanted.split([' ', '{']).next().unwrap_or_default();
@@ -58,12 +58,12 @@ async fn tells(agent: &OwnProcess, wanted: &str) -> Result<()> {
             .filter(|line| line.starts_with(name))
             .collect();
         // Without the cluster, whose name is the story's own.
-        let told = lines.iter().any(|line| {
+        let reported = lines.iter().any(|line| {
             let (series, value) = line.rsplit_once(' ').unwrap_or_default();
             let (series_wanted, value_wanted) = wanted.rsplit_once(' ').unwrap_or_default();
             value == value_wanted && series.starts_with(series_wanted)
         });
-        ensure!(told, "{lines:?}");
+        ensure!(reported, "{lines:?}");
         Ok(())
     })
     .await
@@ -75,31 +75,31 @@ async fn a_signal_and_a_changed_file_are_taken_over(world: World) -> Result<()> 
     let write = |text: &str| std::fs::write(&file, text);
     write("[watch]\nmax_watches = 7\n")?;
     let agent = agent(&world, &file, &[]).await?;
-    tells(&agent, "muster_watches_cap 7").await?;
+    reports_that(&agent, "muster_watches_cap 7").await?;
 
     agent.hang_up().await?;
-    tells(
+    reports_that(
         &agent,
         "muster_config_reloads_total{result=\"unchanged\"} 1",
     )
     .await?;
 
     write("[watch]\nmax_watches = 9\n[telemetry]\nlog_level = \"debug\"\n")?;
-    tells(&agent, "muster_watches_cap 9").await?;
-    tells(&agent, "muster_config_reloads_total{result=\"ok\"} 1").await?;
+    reports_that(&agent, "muster_watches_cap 9").await?;
+    reports_that(&agent, "muster_config_reloads_total{result=\"ok\"} 1").await?;
     agent.says("settings applied").await?;
 
-    // What is wrong is told, and changes nothing.
+    // Invalid settings are reported and ignored.
     write("[watch]\nmax_watches = 3\nmax_watch = 4\n")?;
-    tells(&agent, "muster_config_reloads_total{result=\"failed\"} 1").await?;
+    reports_that(&agent, "muster_config_reloads_total{result=\"failed\"} 1").await?;
     agent
         .says("unknown key watch.max_watch, the closest match is watch.max_watches")
         .await?;
-    tells(&agent, "muster_watches_cap 9").await?;
+    reports_that(&agent, "muster_watches_cap 9").await?;
 
-    // What can only be read at the start is named.
+    // Settings that need a restart are named.
     write("[watch]\nmax_watches = 0\n[agent]\nhub_qps = 3\nspoke_burst = 3\n")?;
-    tells(&agent, "muster_watches_cap 0").await?;
+    reports_that(&agent, "muster_watches_cap 0").await?;
     agent
         .says("changed settings need a restart keys=\"agent.spoke_burst, agent.hub_qps\"")
         .await?;
@@ -111,10 +111,10 @@ async fn flags_stay_over_the_file(world: World) -> Result<()> {
     let file = dir.join("muster.toml");
     std::fs::write(&file, "[watch]\nmax_watches = 7\n")?;
     let agent = agent(&world, &file, &["--max-feedback-watch=3"]).await?;
-    tells(&agent, "muster_watches_cap 3").await?;
+    reports_that(&agent, "muster_watches_cap 3").await?;
     std::fs::write(&file, "[watch]\nmax_watches = 8\n[agent]\nworkers = 2\n")?;
-    tells(&agent, "muster_config_reloads_total{result=\"ok\"} 1").await?;
-    tells(&agent, "muster_watches_cap 3").await
+    reports_that(&agent, "muster_config_reloads_total{result=\"ok\"} 1").await?;
+    reports_that(&agent, "muster_watches_cap 3").await
 }
 
 async fn agents_that_waited_for_the_lease_begin_with_the_newest_settings(
@@ -140,16 +140,16 @@ async fn agents_that_waited_for_the_lease_begin_with_the_newest_settings(
     let agent = agent_of(&name, &world, &file, &flags).await?;
     agent.says("muster is up").await?;
     write("[watch]\nmax_watches = 4\n")?;
-    tells(&agent, "muster_config_reloads_total{result=\"ok\"} 1").await?;
+    reports_that(&agent, "muster_config_reloads_total{result=\"ok\"} 1").await?;
     let (_, metrics) = agent.get("/metrics").await?;
     ensure!(!metrics.contains("muster_watches_cap"), "{metrics}");
 
     let free = json!({"spec": {"holderIdentity": ""}});
     let path = format!("{leases}/work-agent-lock");
     rest.merge_patch(&path, &free).await?.ok()?;
-    tells(&agent, "muster_watches_cap 4").await?;
+    reports_that(&agent, "muster_watches_cap 4").await?;
     write("[watch]\nmax_watches = 5\n")?;
-    tells(&agent, "muster_watches_cap 5").await
+    reports_that(&agent, "muster_watches_cap 5").await
 }
 
 async fn all_agents_of_a_process_follow_its_file_and_no_mistake_in_it(
@@ -181,7 +181,7 @@ async fn all_agents_of_a_process_follow_its_file_and_no_mistake_in_it(
     std::fs::write(&file, good.replace("= 7", "= 9"))?;
     becomes(9, "ok", 1).await?;
 
-    // As a ConfigMap is replaced, and with a key that waits.
+    // Replace the file as a ConfigMap volume does, including a key that needs a restart.
     let lower = good.replace("= 7", "= 2");
     let lower = lower.replace("[hub]", "[hub]\ncontext = \"c\"");
     let next = dir.path().join("next");

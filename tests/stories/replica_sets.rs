@@ -1,4 +1,4 @@
-//! Replica sets by the program itself and as kubectl shows them: rollouts under a strategy, pauses,
+//! Replica sets as kubectl shows them: rollouts under a strategy, pauses,
 //! names and deletions.
 
 use std::time::Duration;
@@ -14,7 +14,7 @@ pub(crate) fn stories() -> Vec<Story> {
     on_each_backend![
         two_clusters_go_through_the_steps_of_the_design,
         a_paused_set_and_a_paused_cluster_get_nothing,
-        a_strategy_that_does_not_read_is_told_in_one_line,
+        an_invalid_strategy_is_reported_in_one_line,
         a_set_with_a_long_name_comes_and_goes,
         a_deletion_that_waits_names_cluster_and_object,
     ]
@@ -86,7 +86,7 @@ async fn two_clusters_go_through_the_steps_of_the_design(world: World) -> Result
     fleet.create(&placement()).await?;
     let body = json!({"maxConcurrency": 1, "minSuccessTime": "10s"});
     fleet.create(&progressive(&body)).await?;
-    // The first is there, and has to stay so for a while: long enough to be looked at.
+    // The first cluster is done and soaks long enough to be observed.
     fleet
         .conditions_are([
             "PlacementVerified=True AsExpected",
@@ -108,7 +108,7 @@ async fn two_clusters_go_through_the_steps_of_the_design(world: World) -> Result
         "{table:#?}"
     );
     ensure!(fleet.data("west").await?.is_none(), "too soon");
-    // Nothing happens, and yet the second has its turn.
+    // The second starts without any further event.
     fleet
         .conditions_are([
             "PlacementVerified=True AsExpected",
@@ -195,7 +195,7 @@ async fn a_paused_set_and_a_paused_cluster_get_nothing(world: World) -> Result<(
         fleet.data("west").await? == Some(json!({"a": "b"})),
         "written"
     );
-    // On with all clusters but one.
+    // Resume all clusters but one.
     fleet
         .kubectl(&[
             "annotate",
@@ -222,7 +222,7 @@ async fn a_paused_set_and_a_paused_cluster_get_nothing(world: World) -> Result<(
     line("web AsExpected True AsExpected True Ready ManifestWorks available in 2/2 clusters").await
 }
 
-async fn a_strategy_that_does_not_read_is_told_in_one_line(world: World) -> Result<()> {
+async fn an_invalid_strategy_is_reported_in_one_line(world: World) -> Result<()> {
     let fleet = Fleet::on(&world, "").await?;
     fleet.create(&placement()).await?;
     let created = fleet

@@ -1,5 +1,5 @@
-//! The roles in `deploy/` are enough, and each right in them is needed: muster runs under them on a real
-//! API server that writes down what it is asked.
+//! The roles in `deploy/` are sufficient and minimal. muster runs under them on a real API server
+//! with an audit log.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -35,8 +35,8 @@ const SETS: &str =
     "/apis/work.open-cluster-management.io/v1alpha1/namespaces/default/manifestworkreplicasets";
 const REVISIONS: &str = "/apis/apps/v1/namespaces/default/controllerrevisions";
 
-/// The way to a cluster as one of the accounts has it, with a token of its own: an agent acts in the
-/// name of others, which who acts in another's name already cannot.
+/// Writes a kubeconfig with the account's own token. Impersonation would not work, because the
+/// agent itself impersonates executors.
 async fn as_account(cluster: &Cluster, dir: &Path, account: &str) -> Result<String> {
     let mut names = account.rsplit(':');
     let (name, namespace) = (names.next(), names.next());
@@ -68,15 +68,14 @@ fn set(value: &str) -> Value {
                     "jsonPaths": [{"name": "a", "path": ".data.a"}]}]}]}}})
 }
 
-/// Hub and agent over one API server that writes down what it is asked, each as the account of its base
-/// and under its lease.
+/// A hub and an agent on one audited API server, each with its own account and lease.
 struct Site {
     server: RealApiServer,
     hub: OwnProcess,
     agent: OwnProcess,
 }
 
-/// What of `deploy/kustomize` a site has, and its processes.
+/// The Kustomize components and settings of a site.
 struct Plan<'a> {
     hub: &'a [&'a str],
     agent: &'a [&'a str],
@@ -91,7 +90,7 @@ struct Plan<'a> {
 const CLUSTERS: &str = "[[clusters]]\nname = \"edge-1\"\nsimulated = true\n\
                         [[clusters]]\nname = \"edge-2\"\nsimulated = true\nlabels = { a = \"b\" }\n";
 
-/// Makes a cluster as somebody else would have.
+/// Makes a cluster as someone else would have.
 async fn register(cluster: &Cluster, name: &str) -> Result<()> {
     let crd = "deploy/crds/managedclusters.cluster.open-cluster-management.io.yaml";
     let crd = Path::new(env!("CARGO_MANIFEST_DIR")).join(crd);
@@ -290,8 +289,7 @@ impl Site {
         self.are_gone(&[&left]).await
     }
 
-    /// A set whose work and revision somebody else has made, until these go; and an agent's write that
-    /// somebody else's comes before.
+    /// Covers a set whose work and revision already exist, and a write conflict for the agent.
     async fn meet_others(&self) -> Result<()> {
         let rest = self.server.cluster().rest();
         self.place("all").await?;
@@ -356,8 +354,7 @@ impl Site {
             .context("no write of the agent came too late")?
     }
 
-    /// Every right of an account's roles: a request of the account has needed it, and without it the API
-    /// server refuses that request.
+    /// Checks that each permission was used by a request that would be denied without it.
     async fn needs(&self, account: &str, roles: &[&str]) -> Result<()> {
         let rest = self.server.cluster().rest();
         for role in roles {
@@ -391,7 +388,7 @@ impl Site {
         Ok(())
     }
 
-    /// The right that admission asks for: without it no decision is made that its placement owns.
+    /// Checks the permission that admission needs for a decision's owner reference.
     async fn needs_finalizers(&self, role: &str) -> Result<()> {
         let rest = self.server.cluster().rest();
         let path = format!("{ROLES}/{role}");
@@ -499,7 +496,7 @@ impl Site {
             }
             self.create(&path, &rule).await?;
         }
-        // What becomes of a rule again and again is one Event that is patched.
+        // Repeated Events of a rule are patched.
         let rest = self.server.cluster().rest();
         let maps = format!("{group}/namespaces/default/watchrules/maps");
         for (destination, status) in [("nowhere", "False"), ("file", "True")].repeat(2) {
@@ -538,7 +535,7 @@ impl Site {
     }
 }
 
-/// Nothing is refused, and each right, taken away, would have something refused.
+/// Nothing is denied, and removing any permission would cause a denial.
 async fn the_rights_are_enough_and_each_is_needed(servers: Arc<Servers>) -> Result<()> {
     let events = servers.new_dir(&unique_name("events"))?.join("events.log");
     let sink = format!(
@@ -588,7 +585,7 @@ async fn the_rights_are_enough_and_each_is_needed(servers: Arc<Servers>) -> Resu
     site.server.stop().await
 }
 
-/// The same for works over MQTT, where the hub writes what agents report, and that they are away.
+/// The same over MQTT, where the hub writes status and presence for the agents.
 async fn over_mqtt_the_hub_writes_statuses(servers: Arc<Servers>) -> Result<()> {
     let port = on_free_ports(|[port]| async move { Ok(port) }).await?;
     let hub = format!(

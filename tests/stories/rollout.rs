@@ -1,5 +1,4 @@
-//! The main job from end to end, by the program itself: a replica set on the hub, its works, the
-//! objects on the clusters, their values back on the hub, and all of it gone again.
+//! A full rollout: a replica set, its works, the applied objects, their feedback, and deletion.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -25,15 +24,15 @@ pub(crate) fn stories() -> Vec<Story> {
     stories.extend(once![
         kubectl_drives_the_embedded_hub,
         a_killed_hub_loses_nothing_that_was_acknowledged,
-        probes_and_metrics_tell_how_it_goes,
-        bad_works_are_refused_at_the_door_of_the_embedded_hub,
+        probes_and_metrics_reflect_the_state,
+        the_embedded_hub_rejects_invalid_works,
     ]);
     stories
 }
 
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// A hub of the story's own, with a cluster of the backend and a simulated one, in one process.
+/// A hub unique to the story, with a cluster of the backend and a simulated one, in one process.
 pub(super) struct Fleet {
     pub(super) muster: Muster,
     kubectl: PathBuf,
@@ -98,7 +97,7 @@ impl Fleet {
         kubectl_at(&self.kubectl, &self.hub, args, "").await?.ok()
     }
 
-    /// `muster …` with access as kubectl has it, to its end.
+    /// Runs `muster …` with kubectl's kubeconfig.
     pub(super) async fn run(&self, args: &[&str]) -> Result<Ended> {
         let hub = self.hub.display().to_string();
         run_to_end(&[args, &["--kubeconfig", &hub]].concat()).await
@@ -296,7 +295,7 @@ async fn values_of_a_real_and_a_simulated_cluster_reach_the_set(world: World) ->
     fleet.muster.kill().await
 }
 
-/// What an agent leaves on a cluster beside the objects: its record, which owns them.
+/// Checks the record that owns the applied objects.
 async fn agent_left_its_record(spoke: &Cluster) -> Result<()> {
     let record = spoke
         .kubectl(&["get", "appliedmanifestworks", "-o", "json"])
@@ -346,12 +345,12 @@ async fn one_bad_manifest_stops_nothing_else(world: World) -> Result<()> {
                 found["message"].as_str()?.to_owned(),
             ))
         };
-        let told = (
+        let reported = (
             state(0, "Applied"),
             state(1, "StatusFeedbackSynced"),
             state(2, "Applied"),
         );
-        let (Some(unknown), Some(feedback), Some(config_map)) = told else {
+        let (Some(unknown), Some(feedback), Some(config_map)) = reported else {
             anyhow::bail!("{manifests}");
         };
         ensure!(
@@ -397,7 +396,7 @@ async fn a_cluster_that_is_away_says_so_and_others_go_on(world: World) -> Result
         let message = fleet
             .kubectl(&["get", "mwrs", "web", "-o", "jsonpath={.status.message}"])
             .await?;
-        // The cause is known, and told with the cluster's name.
+        // The message names the cause and the cluster.
         let start = "ManifestWorks available in 1/2 clusters, 1 failed; first failed away: Failed to \
                      apply manifest work: 1 of 1 failed";
         ensure!(message.starts_with(start), "{message}");
@@ -441,7 +440,7 @@ async fn an_agent_alone_takes_its_works_from_a_hub_elsewhere(world: World) -> Re
     );
     let hub = Muster::start(&dir.path().join("hub"), "hub", &config).await?;
     let access = hub_kubeconfig(&data);
-    // The cluster joins as an administrator lets it.
+    // An administrator registers the cluster.
     let cluster = json!({"apiVersion": "cluster.open-cluster-management.io/v1",
         "kind": "ManagedCluster", "metadata": {"name": "edge"}, "spec": {"hubAcceptsClient": true}});
     let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "edge"}});
@@ -584,7 +583,7 @@ async fn a_killed_hub_loses_nothing_that_was_acknowledged(servers: Arc<Servers>)
     muster.kill().await
 }
 
-async fn probes_and_metrics_tell_how_it_goes(servers: Arc<Servers>) -> Result<()> {
+async fn probes_and_metrics_reflect_the_state(servers: Arc<Servers>) -> Result<()> {
     let fleet = Fleet::start(servers.kubectl()?, EMBEDDED, "").await?;
     fleet.create(&placement()).await?;
     fleet.create(&set(&json!([config_map("cm")]))).await?;
@@ -630,9 +629,7 @@ async fn probes_and_metrics_tell_how_it_goes(servers: Arc<Servers>) -> Result<()
     fleet.muster.kill().await
 }
 
-async fn bad_works_are_refused_at_the_door_of_the_embedded_hub(
-    servers: Arc<Servers>,
-) -> Result<()> {
+async fn the_embedded_hub_rejects_invalid_works(servers: Arc<Servers>) -> Result<()> {
     let fleet = Fleet::start(servers.kubectl()?, EMBEDDED, "").await?;
     let work = |manifests: Value| {
         json!({"apiVersion": "work.open-cluster-management.io/v1", "kind": "ManifestWork",

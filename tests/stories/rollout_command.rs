@@ -1,4 +1,4 @@
-//! `muster rollout`, by the program itself: followed, paused, listed and taken back.
+//! Tests of `muster rollout`: status, pause, history and undo.
 
 use std::time::Duration;
 
@@ -13,10 +13,10 @@ pub(crate) fn stories() -> Vec<Story> {
     on_each_backend![
         a_rollout_is_followed_to_its_end,
         a_rollout_that_fails_or_takes_too_long_ends_with_3,
-        a_template_of_before_is_had_again,
-        a_paused_set_gets_nothing_and_is_not_taken_back,
+        undo_restores_an_earlier_template,
+        a_paused_set_is_neither_updated_nor_rolled_back,
         a_paused_cluster_waits_until_it_is_resumed,
-        what_is_not_there_is_named,
+        missing_objects_are_named,
     ]
 }
 
@@ -31,7 +31,7 @@ impl Fleet {
         self.run(&[&["rollout"], args].concat()).await
     }
 
-    /// What it prints when it does what was asked for.
+    /// Runs a command, asserts success and returns its output.
     async fn does(&self, args: &[&str]) -> Result<String> {
         let ended = self.rollout(args).await?;
         ensure!(
@@ -47,7 +47,7 @@ impl Fleet {
         Ok(())
     }
 
-    /// What it says on its standard error when it ends with this code.
+    /// Runs a command, asserts its exit code and returns its stderr.
     async fn ends(&self, code: i32, args: &[&str], text: &str) -> Result<Ended> {
         let ended = self.rollout(args).await?;
         ensure!(
@@ -146,7 +146,7 @@ async fn a_rollout_is_followed_to_its_end(world: World) -> Result<()> {
             .all(|line| line.starts_with("mwrs default/web: ")),
         "{lines}"
     );
-    // Now that it is there, there is one line, however it is asked for.
+    // A finished rollout prints one line with any flags.
     for more in [&[][..], &["--watch=false"], &["-w=false"], &["-w"]] {
         fleet
             .says(&[&["status", "mwrs/web"], more].concat(), done)
@@ -220,7 +220,7 @@ async fn a_rollout_that_fails_or_takes_too_long_ends_with_3(world: World) -> Res
     fleet
         .ends(3, &["status", "web", "-w=false"], failed)
         .await?;
-    // What is followed and deleted is no success.
+    // Deleting the set while it is followed is a failure.
     fleet.change("good").await?;
     fleet.is_done().await?;
     fleet.does(&["pause", "web"]).await?;
@@ -276,7 +276,7 @@ async fn three_revisions_are_listed_by_kubectl(fleet: &Fleet) -> Result<()> {
     Ok(())
 }
 
-async fn a_template_of_before_is_had_again(world: World) -> Result<()> {
+async fn undo_restores_an_earlier_template(world: World) -> Result<()> {
     let fleet = Fleet::on(&world, "").await?;
     fleet.create(&placement()).await?;
     fleet.create(&a_set()).await?;
@@ -304,10 +304,10 @@ async fn a_template_of_before_is_had_again(world: World) -> Result<()> {
         ("muster_mwrs_sweep_differences_total", "", 0.0),
         ("muster_mwrs_recount_differences_total", "", 0.0),
     ] {
-        let told = fleet.muster.metric(metric, label).await?;
+        let reported = fleet.muster.metric(metric, label).await?;
         ensure!(
-            (told - expected).abs() < 0.5,
-            "{metric}{{{label}}} is {told}"
+            (reported - expected).abs() < 0.5,
+            "{metric}{{{label}}} is {reported}"
         );
     }
 
@@ -317,7 +317,7 @@ async fn a_template_of_before_is_had_again(world: World) -> Result<()> {
     let shown: Value = serde_saphyr::from_str(&shown)?;
     ensure!(shown == first, "{shown}");
 
-    // Back by one, and again, which is forward.
+    // A second undo returns to the newer template.
     fleet
         .says(
             &["undo", "web"],
@@ -371,7 +371,7 @@ async fn a_template_of_before_is_had_again(world: World) -> Result<()> {
         )
         .await?;
 
-    // With the set its revisions go, although nobody collects garbage here.
+    // Revisions are deleted with the set, even without a garbage collector.
     fleet
         .kubectl(&["delete", "mwrs", "web", "--timeout=60s"])
         .await?;
@@ -380,7 +380,7 @@ async fn a_template_of_before_is_had_again(world: World) -> Result<()> {
     fleet.muster.kill().await
 }
 
-async fn a_paused_set_gets_nothing_and_is_not_taken_back(world: World) -> Result<()> {
+async fn a_paused_set_is_neither_updated_nor_rolled_back(world: World) -> Result<()> {
     let fleet = Fleet::on(&world, "").await?;
     fleet.create(&placement()).await?;
     fleet.create(&a_set()).await?;
@@ -411,7 +411,7 @@ async fn a_paused_set_gets_nothing_and_is_not_taken_back(world: World) -> Result
             &format!("muster: not done after 1s: {paused}"),
         )
         .await?;
-    // What no work has is no revision.
+    // A template that was never rolled out gets no revision.
     fleet.history_is(&["1 <none>", "2 second"]).await?;
     fleet
         .ends(
@@ -490,7 +490,7 @@ async fn a_paused_cluster_waits_until_it_is_resumed(world: World) -> Result<()> 
     fleet.muster.kill().await
 }
 
-async fn what_is_not_there_is_named(world: World) -> Result<()> {
+async fn missing_objects_are_named(world: World) -> Result<()> {
     let fleet = Fleet::on(&world, "").await?;
     for verb in ["status", "pause", "resume", "history", "undo"] {
         fleet

@@ -1,4 +1,4 @@
-//! `muster status`, by the program itself.
+//! `muster status`.
 
 use std::process::Stdio;
 use std::time::Duration;
@@ -164,7 +164,7 @@ async fn what_cannot_be_shown_is_refused(world: World) -> Result<()> {
             "{args:?}: {ended:?}"
         );
     }
-    // An API server without the definitions is no hub.
+    // An API server without the CRDs is not a hub.
     let other = world.own_cluster().await?;
     let other = other.cluster().kubeconfig().display().to_string();
     for (more, verb) in [(&[][..], "list"), (&["--watch"], "watch")] {

@@ -1,18 +1,4 @@
-//! Group S: how objects are written.
-//!
-//! | Rows | Story |
-//! |---|---|
-//! | S01 | `s01_create_only_never_changes` |
-//! | S02, S03, S21, S22 | `s02_s03_s21_s22_read_only_reads_and_never_writes` |
-//! | S04–S06, C011 | `s04_s06_c011_a_conflict_is_told_once_and_ends_when_the_field_is_given_up` |
-//! | S07–S11 | `s07_s11_two_works_share_an_object` |
-//! | S12–S14 | `s12_s14_on_spoke_change_holds_until_the_manifest_changes` |
-//! | S15, S16 | `s15_s16_on_spoke_present_holds_always` |
-//! | S17, S18 | `s17_s18_jq_names_an_item_of_a_list` |
-//! | S19 | `s19_a_bad_expression_is_told` |
-//! | S20, C008 | `s20_c008_what_is_applied_is_left_alone` |
-//! | C013 | `c013_ignored_fields_are_created_and_owners_follow` |
-//! | issue 4 | `drift_of_the_rest_is_repaired_and_strategies_can_be_swapped` |
+//! Update strategies.
 
 use anyhow::{Result, ensure};
 use http::Method;
@@ -26,12 +12,12 @@ pub(crate) fn stories() -> Vec<Story> {
     on_each_backend![
         s01_create_only_never_changes,
         s02_s03_s21_s22_read_only_reads_and_never_writes,
-        s04_s06_c011_a_conflict_is_told_once_and_ends_when_the_field_is_given_up,
+        s04_s06_c011_a_conflict_is_reported_once_and_ends_when_the_field_is_given_up,
         s07_s11_two_works_share_an_object,
         s12_s14_on_spoke_change_holds_until_the_manifest_changes,
         s15_s16_on_spoke_present_holds_always,
         s17_s18_jq_names_an_item_of_a_list,
-        s19_a_bad_expression_is_told,
+        s19_a_bad_expression_is_reported,
         s20_c008_what_is_applied_is_left_alone,
         c013_ignored_fields_are_created_and_owners_follow,
         drift_of_the_rest_is_repaired_and_strategies_can_be_swapped,
@@ -81,14 +67,14 @@ async fn replicas_are(agent: &Agent, replicas: i64) -> Result<Value> {
     agent.object("deployments", "deploy1").is(&what, is).await
 }
 
-/// Somebody else sets the replicas, in a name that is not the agent's.
+/// Someone else sets the replicas, in a name that is not the agent's.
 async fn set_replicas(agent: &Agent, replicas: i64) -> Result<()> {
     let patch = json!({"spec": {"replicas": replicas}});
     agent.object("deployments", "deploy1").merge(patch).await?;
     Ok(())
 }
 
-/// Somebody applies the replicas by force as `test-integration`.
+/// Someone applies the replicas by force as `test-integration`.
 async fn take_replicas(agent: &Agent, replicas: i64) -> Result<()> {
     let path = format!(
         "/apis/apps/v1/namespaces/{}/deployments/deploy1?fieldManager=test-integration&force=true",
@@ -114,7 +100,7 @@ async fn s01_create_only_never_changes(world: World) -> Result<()> {
     let three = spec(&agent, &deployment(&agent, 3), &strategy);
     agent.edit("work", three).await?;
     agent.settled("work").await?;
-    agent.looks_again("work", 2).await?;
+    agent.reconciles_again("work", 2).await?;
     replicas_are(&agent, 1).await?;
     Ok(())
 }
@@ -161,7 +147,7 @@ async fn s02_s03_s21_s22_read_only_reads_and_never_writes(world: World) -> Resul
     Ok(())
 }
 
-async fn s04_s06_c011_a_conflict_is_told_once_and_ends_when_the_field_is_given_up(
+async fn s04_s06_c011_a_conflict_is_reported_once_and_ends_when_the_field_is_given_up(
     world: World,
 ) -> Result<()> {
     let agent = Agent::start(&world).await?;
@@ -192,7 +178,7 @@ async fn s04_s06_c011_a_conflict_is_told_once_and_ends_when_the_field_is_given_u
     ] {
         ensure!(message.contains(part), "{message}");
     }
-    agent.looks_again("work", 2).await?;
+    agent.reconciles_again("work", 2).await?;
     replicas_are(&agent, 5).await?;
 
     let mut given_up = two(4);
@@ -270,7 +256,7 @@ async fn s12_s14_on_spoke_change_holds_until_the_manifest_changes(world: World) 
         .edit("work", spec(&agent, &deployment(&agent, 1), &strategy))
         .await?;
     agent.settled("work").await?;
-    agent.looks_again("work", 2).await?;
+    agent.reconciles_again("work", 2).await?;
     replicas_are(&agent, 2).await?;
 
     agent
@@ -296,7 +282,7 @@ async fn s15_s16_on_spoke_present_holds_always(world: World) -> Result<()> {
             .edit("work", spec(&agent, &deployment(&agent, 3), &strategy))
             .await?;
         agent.settled("work").await?;
-        agent.looks_again("work", 2).await?;
+        agent.reconciles_again("work", 2).await?;
         replicas_are(&agent, 2).await?;
     }
     Ok(())
@@ -336,7 +322,7 @@ async fn s17_s18_jq_names_an_item_of_a_list(world: World) -> Result<()> {
     Ok(())
 }
 
-async fn s19_a_bad_expression_is_told(world: World) -> Result<()> {
+async fn s19_a_bad_expression_is_reported(world: World) -> Result<()> {
     let agent = Agent::start(&world).await?;
     let expression = ".spec.containers[] | invalid syntax here";
     let strategy = ignoring(
@@ -392,7 +378,7 @@ async fn s20_c008_what_is_applied_is_left_alone(world: World) -> Result<()> {
     };
     let before = (deployment.get().await?, inner_work().await?);
     ensure!(before.0["metadata"]["generation"] == 1, "{}", before.0);
-    agent.looks_again("work", 3).await?;
+    agent.reconciles_again("work", 3).await?;
     let after = (deployment.get().await?, inner_work().await?);
     for (before, after) in [(before.0, after.0), (before.1, after.1)] {
         let version = |object: &Value| object["metadata"]["resourceVersion"].clone();
@@ -421,7 +407,7 @@ async fn c013_ignored_fields_are_created_and_owners_follow(world: World) -> Resu
     );
 
     agent.cm("a").merge(json!({"data": {"k": "x"}})).await?;
-    agent.looks_again("work", 2).await?;
+    agent.reconciles_again("work", 2).await?;
     let orphan = json!({"deleteOption": {"propagationPolicy": "Orphan"}});
     agent.edit("work", orphan).await?;
     let live = agent
@@ -472,7 +458,7 @@ async fn drift_of_the_rest_is_repaired_and_strategies_can_be_swapped(world: Worl
     Ok(())
 }
 
-/// The entries of a config map go with the manifest's, by whichever strategy they came.
+/// Removed keys are deleted regardless of the strategy that wrote them.
 async fn what_one_strategy_wrote_goes_when_the_other_drops_it(world: World) -> Result<()> {
     let agent = Agent::start(&world).await?;
     let by = |name: &str, strategy: &str, data: &Value| {
@@ -519,7 +505,7 @@ async fn what_one_strategy_wrote_goes_when_the_other_drops_it(world: World) -> R
         }
         // Nothing is left to write.
         let before = agent.cm(name).get().await?;
-        agent.looks_again(name, 2).await?;
+        agent.reconciles_again(name, 2).await?;
         let after = agent.cm(name).get().await?;
         let version = |object: &Value| object["metadata"]["resourceVersion"].clone();
         ensure!(version(&before) == version(&after), "{before} {after}");

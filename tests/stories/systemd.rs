@@ -1,5 +1,5 @@
-//! An agent on a machine without Kubernetes, as the page `deploy/README.md` has it made: the unit with
-//! all its restrictions, under a systemd of the story's own.
+//! Sets up an agent as `deploy/README.md` describes, with the unit's full sandbox, under a private
+//! systemd.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,13 +19,13 @@ use crate::support::{
 };
 
 pub(crate) fn stories() -> Vec<Story> {
-    once![an_agent_runs_on_a_machine_as_the_page_has_it]
+    once![an_agent_runs_under_systemd_as_documented]
 }
 
 const LIMIT: Duration = Duration::from_secs(60);
 const PASSWORD: &str = "of-edge";
 
-/// A machine with what the page begins with, in `/edge`: the program, two kubeconfigs, and `deploy`.
+/// A machine with the program, two kubeconfigs and `deploy` in `/edge`.
 struct Machine {
     systemd: Systemd,
     page: Section,
@@ -56,12 +56,12 @@ impl Machine {
         })
     }
 
-    /// Types lines in `/edge`.
+    /// Runs lines in `/edge`.
     async fn types(&self, lines: &str) -> Result<String> {
         self.systemd.run(&format!("cd /edge\n{lines}")).await
     }
 
-    /// The page's commands; what it says of the settings is done before the service begins.
+    /// Runs the page's commands, and edits the settings before the service starts.
     async fn install(&self) -> Result<()> {
         let lines = self.page.lines().join("\n");
         let (files, service) = lines
@@ -89,7 +89,7 @@ impl Machine {
         Ok(())
     }
 
-    /// What the page says of works over MQTT.
+    /// Follows the page's instructions for MQTT.
     async fn goes_over_mqtt(&self, broker: &str) -> Result<()> {
         let ([drop_in], [settings]) = (&self.page.texts("ini")[..], &self.page.texts("toml")[..])
         else {
@@ -170,7 +170,7 @@ async fn is_delivered(machine: &Machine, rest: &Rest, work: &str) -> Result<()> 
     }
 }
 
-async fn an_agent_runs_on_a_machine_as_the_page_has_it(servers: Arc<Servers>) -> Result<()> {
+async fn an_agent_runs_under_systemd_as_documented(servers: Arc<Servers>) -> Result<()> {
     let name = unique_name("machine");
     let dir = servers.new_dir(&unique_name("hub-of-machine"))?;
     let world = World::new(Backend::Embedded, Arc::clone(&servers));

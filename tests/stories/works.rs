@@ -77,7 +77,7 @@ async fn a_deep_definition_is_applied_and_found_again(world: World) -> Result<()
     agent.applied("work", spec).await?;
     agent.kill().await?;
     agent.run().await?;
-    agent.looks_again("work", 2).await?;
+    agent.reconciles_again("work", 2).await?;
     agent.settled("work").await?;
     agent.says_ready(true).await?;
     let live = of.live(&agent).get().await?;
@@ -102,9 +102,9 @@ async fn an_object_goes_through_another_version_when_its_own_is_not_served(
     of.live(&agent)
         .merge(json!({"spec": {"versions": one["spec"]["versions"]}}))
         .await?;
-    // That it cannot be applied any more is no reason to remove it.
+    // An object that can no longer be applied is not removed.
     agent.shows("work", &[("Applied", "F")]).await?;
-    agent.looks_again("work", 2).await?;
+    agent.reconciles_again("work", 2).await?;
     of.gear(&agent, "v1").get().await?;
     agent.records("work", &["gears g"]).await?;
     agent.work("work").delete().await?;
@@ -130,7 +130,7 @@ async fn a_record_of_the_hub_before_stays_until_the_new_owner_is_on_its_objects(
     agent.kill().await?;
 
     agent.move_hub().await?;
-    // What the new work wants is refused: a value of data has to be a text.
+    // The new manifest is invalid, because data values must be strings.
     let mut refused = agent.config_map("cm1", json!({"a": "b"}));
     refused["data"]["a"] = 1.into();
     agent.edit("work", manifests([refused])).await?;
@@ -141,7 +141,7 @@ async fn a_record_of_the_hub_before_stays_until_the_new_owner_is_on_its_objects(
         .record_named(&old)
         .is("be evicted after its grace period", evicting)
         .await?;
-    agent.looks_again("work", 8).await?;
+    agent.reconciles_again("work", 8).await?;
     agent.record_named(&old).get().await?;
 
     agent

@@ -1,8 +1,8 @@
-//! `muster agent` as users run it, on a cluster of its own as far as works can tell.
+//! Runs `muster agent` on what looks like its own cluster.
 //!
-//! The servers are those that all stories share. An agent has its name and so its namespace for
-//! itself, on both sides, and reaches each server by a [`Door`]: the URL of its hub, and so the
-//! names of its records, are its own, and each side can be cut off.
+//! All stories share the servers. Each agent has its own name and namespaces, and connects through
+//! a [`Proxy`] on each side. That gives it a unique hub URL, and lets the story cut either
+//! connection.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -12,15 +12,14 @@ use serde_json::{Value, json};
 
 use super::cluster::{Cluster, unique_name};
 use super::definitions::install_definitions;
-use super::door::Door;
 use super::live::{LIMIT, Live};
 use super::muster::Muster;
+use super::proxy::Proxy;
 use super::waiting::eventually;
 use super::works::shows;
 use super::world::World;
 
-/// How often the agents of stories look without a reason. Short, as most of what a story waits
-/// for comes with a look; long against what a look costs.
+/// The poll interval: short, because stories often wait for a poll, but well above the cost of one.
 const POLL: &str = "--status-sync-interval=500ms";
 
 const WORKS: &str = "/apis/work.open-cluster-management.io/v1";
@@ -30,9 +29,9 @@ pub(crate) struct Agent {
     name: String,
     hub: Cluster,
     spoke: Cluster,
-    hub_door: Door,
-    spoke_door: Door,
-    /// Flags beside those that say who and where.
+    hub_proxy: Proxy,
+    spoke_proxy: Proxy,
+    /// Extra flags.
     flags: Vec<String>,
     /// TOML.
     settings: String,
@@ -53,13 +52,13 @@ impl Agent {
         Ok(agent)
     }
 
-    /// All that an agent needs; [`Self::run`] starts it.
+    /// Prepares an agent. [`Self::run`] starts it.
     pub(crate) async fn prepare(world: &World, flags: &[&str]) -> Result<Self> {
         let (hub, spoke) = tokio::try_join!(world.hub(), world.spoke())?;
         Self::between(world, hub, spoke, flags).await
     }
 
-    /// [`Self::prepare`], for clusters that are not those of all stories.
+    /// Like [`Self::prepare`], with dedicated clusters.
     pub(crate) async fn between(
         world: &World,
         hub: Cluster,
@@ -78,8 +77,8 @@ impl Agent {
                 .created()?;
         }
         Ok(Self {
-            hub_door: Door::open(hub.kubeconfig(), &dir.join("hub.kubeconfig")).await?,
-            spoke_door: Door::open(spoke.kubeconfig(), &dir.join("spoke.kubeconfig")).await?,
+            hub_proxy: Proxy::open(hub.kubeconfig(), &dir.join("hub.kubeconfig")).await?,
+            spoke_proxy: Proxy::open(spoke.kubeconfig(), &dir.join("spoke.kubeconfig")).await?,
             name,
             hub,
             spoke,
@@ -105,7 +104,7 @@ impl Agent {
         Ok(())
     }
 
-    /// Gives the agent, which must not run yet, the rights of this user on its cluster.
+    /// Gives the agent, which must not run yet, the permissions of this user on its cluster.
     pub(crate) fn acts_on_its_cluster_as(&self, user: &str) -> Result<()> {
         let file = self.dir.join("spoke.kubeconfig");
         let mut config: Value = serde_json::from_str(&std::fs::read_to_string(&file)?)?;
@@ -146,7 +145,7 @@ impl Agent {
         Ok(muster.url(path))
     }
 
-    /// Kills the process as a power cut would.
+    /// Kills the process with SIGKILL.
     pub(crate) async fn kill(&mut self) -> Result<()> {
         let muster = self.muster.take().context("the agent does not run")?;
         muster.kill().await
@@ -157,7 +156,7 @@ impl Agent {
     pub(crate) async fn move_hub(&mut self) -> Result<()> {
         ensure!(self.muster.is_none(), "the agent runs");
         let file = self.dir.join("hub.kubeconfig");
-        self.hub_door = Door::open(self.hub.kubeconfig(), &file).await?;
+        self.hub_proxy = Proxy::open(self.hub.kubeconfig(), &file).await?;
         Ok(())
     }
 
@@ -176,19 +175,19 @@ impl Agent {
         &self.hub
     }
 
-    /// The way to the hub.
-    pub(crate) fn hub_door(&self) -> &Door {
-        &self.hub_door
+    /// The proxy to the hub.
+    pub(crate) fn hub_proxy(&self) -> &Proxy {
+        &self.hub_proxy
     }
 
-    /// The way to the cluster.
-    pub(crate) fn spoke_door(&self) -> &Door {
-        &self.spoke_door
+    /// The proxy to the spoke.
+    pub(crate) fn spoke_proxy(&self) -> &Proxy {
+        &self.spoke_proxy
     }
 
-    /// What the hub is called in the names of records.
+    /// The hub hash in the names of records.
     pub(crate) fn hub_hash(&self) -> String {
-        muster_core::applied_work::hub_hash(self.hub_door.url())
+        muster_core::applied_work::hub_hash(self.hub_proxy.url())
     }
 
     /// The name of the record of a work.
@@ -289,7 +288,7 @@ impl Agent {
     }
 
     /// Waits until the record lists exactly these objects, in this order, each as
-    /// `resource namespace/name`, and gives its entries.
+    /// `resource namespace/name`, and returns its entries.
     pub(crate) async fn records(&self, work: &str, expected: &[&str]) -> Result<Vec<Value>> {
         let entries = |record: &Value| {
             let resources = record["status"]["appliedResources"].as_array();
@@ -326,7 +325,7 @@ impl Agent {
         passes.with_context(|| format!("no passes in {state}"))
     }
 
-    /// What the actor of a work shows of itself.
+    /// Returns the snapshot of a work's actor.
     async fn state_of(&self, work: &str) -> Result<Value> {
         let muster = self.muster.as_ref().context("the agent does not run")?;
         let (code, actors) = muster.get("/debug/actors").await?;
@@ -342,11 +341,10 @@ impl Agent {
         Ok(actor["state"].clone())
     }
 
-    /// Waits until the agent has looked at a work `count` times more, each time from beginning
-    /// to end, for what must not change.
-    pub(crate) async fn looks_again(&self, work: &str, count: u64) -> Result<()> {
+    /// Waits for `count` more complete passes, to check that something stays unchanged.
+    pub(crate) async fn reconciles_again(&self, work: &str, count: u64) -> Result<()> {
         let until = eventually(LIMIT, "the agent to tell its passes", || self.passes(work)).await?;
-        // The pass that is under way may have seen an older state.
+        // The pass that is in progress may have seen an older state.
         self.has_passes(work, until + 1 + count).await
     }
 

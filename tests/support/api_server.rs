@@ -1,6 +1,6 @@
-//! A real kube-apiserver: the measure for the embedded one, and a cluster for agents.
+//! A real kube-apiserver, as a reference for the embedded one and as a cluster for agents.
 //!
-//! No controllers run beside it: see `tests/README.md` for what therefore never happens.
+//! It runs without controllers; see `tests/README.md`.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -34,9 +34,9 @@ pub(crate) struct RealApiServer {
 }
 
 impl RealApiServer {
-    /// Starts a server that keeps its objects in `etcd` under `prefix`, with its own files
-    /// under `dir`, and waits until it is ready. If `audited`, it writes down what it is asked, and asks
-    /// who names an owner that waits for the object whether he may.
+    /// Starts a server with its objects under `prefix` in `etcd` and its files in `dir`, and waits
+    /// until it is ready. `audited` enables the audit log and permission checks on owner
+    /// references.
     pub(crate) async fn start(
         parts: &Parts,
         dir: &Path,
@@ -105,7 +105,7 @@ impl RealApiServer {
                 let (process, mut config) =
                     Process::start("kube-apiserver", program, &args, log, ready).await?;
                 let client = Client::try_from(config.clone())?;
-                // What a story sends as plain HTTP is to be answered as it is, a 504 too.
+                // Return every response as it is, even a 504.
                 config.default_retry = false;
                 let plain = Client::try_from(config)?;
                 let cluster = Cluster::new(client, Rest::new(plain), kubeconfig.clone(), parts);
@@ -127,7 +127,7 @@ impl RealApiServer {
         &self.cluster
     }
 
-    /// Kills the server as a power cut would, starts it again on the same port with the same
+    /// Kills the server with SIGKILL, starts it again on the same port with the same
     /// etcd, and waits until it is ready. Clients made before go on working.
     pub(crate) async fn restart(self) -> Result<Self> {
         self.process.kill().await?;
@@ -143,7 +143,7 @@ impl RealApiServer {
         Ok(Self { process, ..self })
     }
 
-    /// Ends it.
+    /// Stops it.
     pub(crate) async fn stop(self) -> Result<()> {
         self.process.kill().await
     }
@@ -171,7 +171,7 @@ impl RealApiServer {
         sum(&self.metrics().await?, "apiserver_request_total", &labels)
     }
 
-    /// What it was asked so far, as its audit log has it; of an audited one.
+    /// Returns the entries of the audit log.
     pub(crate) fn asked(&self) -> Result<Vec<Value>> {
         let log = std::fs::read_to_string(&self.audit)?;
         let whole = log.lines().map(serde_json::from_str::<Value>);
@@ -245,7 +245,7 @@ fn write_kubeconfig(path: &Path, port: u16, ca: &Path) -> Result<()> {
     )?)
 }
 
-/// Gives the way to reach it once the server is ready and has made the namespace that every cluster has.
+/// Returns the client configuration once the server is ready and has its default namespace.
 async fn is_ready(kubeconfig: &Path) -> Result<Config> {
     let kubeconfig = Kubeconfig::read_from(kubeconfig)?;
     let config = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?;

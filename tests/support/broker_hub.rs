@@ -43,7 +43,7 @@ impl BrokerHub {
         })
     }
 
-    /// Ends it.
+    /// Stops it.
     pub(crate) async fn kill(self) -> Result<()> {
         self.muster.kill().await
     }

@@ -16,8 +16,7 @@ use super::waiting::eventually;
 
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// Without network, without what a first start does, and without a sandbox, which needs rights that
-/// containers do not have.
+/// Disables the network, first-run setup, and the sandbox, which containers do not allow.
 const FLAGS: [&str; 9] = [
     "--headless",
     "--no-sandbox",
@@ -38,7 +37,7 @@ pub(crate) struct Browser {
     session: String,
 }
 
-/// Where pictures are, which stay after the run: to be looked at.
+/// The folder for screenshots, which are kept after the run.
 fn screenshots() -> PathBuf {
     Path::new(env!("CARGO_TARGET_TMPDIR")).join("screenshots")
 }
@@ -86,13 +85,13 @@ impl Browser {
         Ok(())
     }
 
-    /// What a script gives.
+    /// Runs a script and returns its result.
     pub(crate) async fn run(&self, script: &str) -> Result<Value> {
         let body = json!({"script": script, "args": []});
         self.command("/execute/sync", &body).await
     }
 
-    /// Waits until a script gives a text that is as `wanted`.
+    /// Waits until the result of a script satisfies `wanted`.
     pub(crate) async fn shows(
         &self,
         what: &str,
@@ -108,7 +107,7 @@ impl Browser {
         .await
     }
 
-    /// As one whose user prefers a dark page, or a light one.
+    /// Sets the preferred colour scheme.
     pub(crate) async fn prefers(&self, scheme: &str) -> Result<()> {
         let feature = json!({"name": "prefers-color-scheme", "value": scheme});
         let media = json!({"cmd": "Emulation.setEmulatedMedia", "params": {"features": [feature]}});
@@ -124,7 +123,7 @@ impl Browser {
         Ok(())
     }
 
-    /// What the browser complained about: errors of scripts, and what policies forbade.
+    /// Returns script errors and policy violations.
     pub(crate) async fn complaints(&self) -> Result<Vec<String>> {
         let log = self.command("/se/log", &json!({"type": "browser"})).await?;
         let lines = log.as_array().into_iter().flatten();
@@ -132,7 +131,7 @@ impl Browser {
         Ok(texts.collect())
     }
 
-    /// Writes a picture of the page, and gives its size in bytes.
+    /// Writes a picture of the page, and returns its size in bytes.
     pub(crate) async fn screenshot(&self, name: &str) -> Result<usize> {
         let path = format!("/session/{}/screenshot", self.session);
         let answer = request(self.port, "GET", &path, "").await?;

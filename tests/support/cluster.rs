@@ -1,4 +1,4 @@
-//! A cluster as a story sees it, whoever serves it.
+//! A cluster on either backend.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -45,7 +45,7 @@ impl Cluster {
         }
     }
 
-    /// A client with the administrator's rights.
+    /// A client with the administrator's permissions.
     pub(crate) fn client(&self) -> Client {
         self.client.clone()
     }
@@ -60,7 +60,7 @@ impl Cluster {
         &self.kubeconfig
     }
 
-    /// Writes a file into `dir` that gives other programs the rights of a user.
+    /// Writes a file into `dir` that gives other programs the permissions of a user.
     pub(crate) fn kubeconfig_as(&self, user: &str, dir: &Path) -> Result<PathBuf> {
         let mut config: Value = serde_json::from_slice(&std::fs::read(&self.kubeconfig)?)?;
         config["users"][0]["user"]["as"] = user.into();
@@ -108,12 +108,12 @@ impl Cluster {
         Ok((server.to_owned(), std::fs::read_to_string(ca)?))
     }
 
-    /// Runs kubectl to its end.
+    /// Runs kubectl to completion.
     pub(crate) async fn kubectl(&self, args: &[&str]) -> Result<KubectlOutput> {
         self.kubectl_with_input(args, "").await
     }
 
-    /// Runs kubectl to its end with `input` as its standard input (`-f -`).
+    /// Runs kubectl to completion with `input` as its standard input (`-f -`).
     pub(crate) async fn kubectl_with_input(
         &self,
         args: &[&str],
@@ -124,7 +124,7 @@ impl Cluster {
     }
 }
 
-/// Runs kubectl to its end with the access that `kubeconfig` gives.
+/// Runs kubectl to completion with the access that `kubeconfig` gives.
 pub(crate) async fn kubectl_at(
     program: &Path,
     kubeconfig: &Path,
@@ -160,7 +160,7 @@ impl fmt::Debug for Cluster {
     }
 }
 
-/// What a run of kubectl left behind.
+/// The result of running kubectl.
 #[derive(Debug)]
 pub(crate) struct KubectlOutput {
     command: String,
@@ -185,8 +185,8 @@ impl KubectlOutput {
     }
 }
 
-/// Whether a line is one of the client's own log about a watch that it ends itself, as `kubectl wait`
-/// does once it has seen what it waits for: by chance it is told as an error, at level info.
+/// Returns whether a line is kubectl's log about a watch that it cancelled itself. `kubectl wait`
+/// sometimes prints one.
 fn is_remark(line: &str) -> bool {
     line.starts_with('I') && line.contains(" reflector.go:") && line.contains("context canceled")
 }

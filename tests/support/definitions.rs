@@ -1,4 +1,4 @@
-//! Our own types, as `deploy/crds/` defines them for people.
+//! Installs the CRDs in `deploy/crds/`.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! What the documents tell users to type, taken from the documents.
+//! Extracts and runs the commands in the documentation.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -18,7 +18,7 @@ pub(crate) enum Block {
     Text { language: String, text: String },
 }
 
-/// What stands between two headings.
+/// The content between two headings.
 #[derive(Debug)]
 pub(crate) struct Section {
     pub(crate) heading: String,
@@ -26,7 +26,7 @@ pub(crate) struct Section {
 }
 
 impl Section {
-    /// The commands, in order; what a backslash continues is one line, and comments are left out.
+    /// Returns the commands in order, with continuation lines joined and comments removed.
     pub(crate) fn lines(&self) -> Vec<String> {
         let commands = self.blocks.iter().filter_map(|block| match block {
             Block::Commands(text) => Some(text.replace("\\\n", "")),
@@ -59,7 +59,7 @@ pub(crate) fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// Takes a document apart, by its path from the root.
+/// Parses a document, given its path from the repository root.
 pub(crate) fn sections(document: &str) -> Result<Vec<Section>> {
     let text =
         std::fs::read_to_string(root().join(document)).with_context(|| document.to_owned())?;
@@ -154,13 +154,13 @@ impl Shell {
         })
     }
 
-    /// Has `text` stand for something else.
+    /// Replaces the placeholder `text` in later commands.
     pub(crate) fn with(mut self, text: &str, other: &str) -> Self {
         self.replaced.push((text.to_owned(), other.to_owned()));
         self
     }
 
-    /// Saves a text that begins with a comment of its path; gives the path.
+    /// Saves a text that begins with a comment of its path and returns the path.
     pub(crate) fn save(&self, text: &str) -> Result<PathBuf> {
         let first = text.lines().next().unwrap_or_default();
         let path = first
@@ -177,7 +177,7 @@ impl Shell {
         replaced.fold(text.to_owned(), |text, (from, to)| text.replace(from, to))
     }
 
-    /// Types lines; gives what they print. Each has to succeed.
+    /// Runs commands, asserts that each succeeds, and returns their output.
     pub(crate) async fn run(&self, lines: &[impl AsRef<str>]) -> Result<String> {
         let lines: Vec<&str> = lines.iter().map(AsRef::as_ref).collect();
         let script = self.replace(&lines.join("\n"));

@@ -58,7 +58,7 @@ impl EmbeddedApiServer {
         &self.cluster
     }
 
-    /// Ends it.
+    /// Stops it.
     pub(crate) async fn stop(self) {
         self.serving.stop().await;
         self.server.shutdown().await;

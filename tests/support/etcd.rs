@@ -49,7 +49,7 @@ impl Etcd {
         &self.url
     }
 
-    /// Ends it.
+    /// Stops it.
     pub(crate) async fn stop(self) -> Result<()> {
         self.process.kill().await
     }

@@ -11,7 +11,7 @@ use libtest_mimic::{Arguments, Completion, Failed, Trial};
 use tokio::runtime::{Builder, Handle};
 use tokio::time::{Instant, timeout};
 
-use super::own_process::CannotHere;
+use super::own_process::Unsupported;
 use super::parts::MissingPart;
 use super::world::{Backend, Servers, World};
 
@@ -23,13 +23,13 @@ const STORIES_AT_A_TIME: usize = 8;
 /// its own limit and a better message; this one only keeps a hanging story from hanging the run.
 const STORY_LIMIT: Duration = Duration::from_secs(360);
 
-type Telling = Pin<Box<dyn Future<Output = Result<()>> + Send>>;
+type StoryFn = Pin<Box<dyn Future<Output = Result<()>> + Send>>;
 
-/// A story, not yet told.
+/// A story that has not run yet.
 pub(crate) struct Story {
     name: String,
     limit: Duration,
-    tell: Box<dyn FnOnce(Arc<Servers>) -> Telling + Send>,
+    tell: Box<dyn FnOnce(Arc<Servers>) -> StoryFn + Send>,
 }
 
 impl Story {
@@ -58,7 +58,7 @@ impl Story {
         }]
     }
 
-    /// Lets it take so long.
+    /// Sets its timeout.
     pub(crate) fn within(self, limit: Duration) -> Self {
         Self { limit, ..self }
     }
@@ -71,14 +71,14 @@ impl Story {
             let started = Instant::now();
             // Spawned, not only waited for: a client's pooled connections live on the
             // runtime that first polls them, and stories share clients.
-            let told = async move { timeout(limit, (self.tell)(servers)).await };
-            let told = runtime.spawn(told);
-            let told = runtime.block_on(told);
+            let reported = async move { timeout(limit, (self.tell)(servers)).await };
+            let reported = runtime.spawn(reported);
+            let reported = runtime.block_on(reported);
             if std::env::var_os("MUSTER_STORY_TIMES").is_some() {
                 eprintln!("took {:.1} s: {name}", started.elapsed().as_secs_f64());
             }
-            match told {
-                Ok(Ok(told)) => verdict(told),
+            match reported {
+                Ok(Ok(reported)) => verdict(reported),
                 Ok(Err(_)) => Err(format!("not at its end after {limit:?}").into()),
                 Err(ended) => match ended.try_into_panic() {
                     Ok(panic) => std::panic::resume_unwind(panic),
@@ -90,11 +90,11 @@ impl Story {
 }
 
 /// A missing part skips a story, except where CI promises that every part is there.
-fn verdict(told: Result<()>) -> Result<Completion, Failed> {
-    match told {
+fn verdict(reported: Result<()>) -> Result<Completion, Failed> {
+    match reported {
         Ok(()) => Ok(Completion::Completed),
         Err(err)
-            if (err.is::<MissingPart>() || err.is::<CannotHere>())
+            if (err.is::<MissingPart>() || err.is::<Unsupported>())
                 && std::env::var("CI").as_deref() != Ok("true") =>
         {
             Ok(Completion::ignored_with(format!("{err:#}")))
@@ -103,7 +103,7 @@ fn verdict(told: Result<()>) -> Result<Completion, Failed> {
     }
 }
 
-/// Tells the stories that the command line asks for.
+/// Runs the stories selected on the command line.
 pub(crate) fn run(stories: Vec<Story>) -> Result<ExitCode> {
     let mut args = Arguments::from_args();
     args.test_threads.get_or_insert(STORIES_AT_A_TIME);

@@ -1,4 +1,4 @@
-//! One object of a cluster, as stories look at it, change it and wait for it.
+//! Reads, changes and waits for one object.
 
 use std::time::Duration;
 
@@ -8,12 +8,11 @@ use serde_json::{Value, json};
 use super::rest::Rest;
 use super::waiting::eventually;
 
-/// How long a story waits for what an agent does: twice the half minute after which a watch tries again
-/// at the latest whose server was away and the half minute that upstream's own tests wait, since eight
-/// stories share the machine.
+/// The timeout for an agent's actions. It covers the longest watch backoff (30 s) and upstream's
+/// test timeout (30 s), doubled for a busy machine.
 pub(crate) const LIMIT: Duration = Duration::from_secs(2 * 60);
 
-/// A finalizer of somebody else.
+/// A third party's finalizer.
 pub(crate) const HOLD: &str = "cluster.open-cluster-management.io/testing";
 
 /// An object by its path; it need not exist.
@@ -29,7 +28,7 @@ impl Live {
         Self { rest, path }
     }
 
-    /// Where it is.
+    /// Returns its API path.
     pub(crate) fn path(&self) -> &str {
         &self.path
     }
@@ -49,7 +48,7 @@ impl Live {
         found.with_context(|| format!("{} does not exist", self.path))
     }
 
-    /// Waits until it exists and is as `wanted`.
+    /// Waits until it exists and satisfies `wanted`.
     pub(crate) async fn is(&self, what: &str, wanted: impl Fn(&Value) -> bool) -> Result<Value> {
         eventually(LIMIT, &format!("{} to {what}", self.path), || async {
             let live = self.get().await?;
@@ -71,7 +70,7 @@ impl Live {
     }
 
     /// Waits until it is being deleted.
-    pub(crate) async fn is_going(&self) -> Result<Value> {
+    pub(crate) async fn is_terminating(&self) -> Result<Value> {
         self.is("be on its way out", |live| {
             live["metadata"]["deletionTimestamp"].is_string()
         })
@@ -88,14 +87,14 @@ impl Live {
         .await
     }
 
-    /// Requires that it does not exist now.
+    /// Asserts that it does not exist now.
     pub(crate) async fn is_absent(&self) -> Result<()> {
         let found = self.find().await?;
         ensure!(found.is_none(), "{} exists", self.path);
         Ok(())
     }
 
-    /// Somebody creates it.
+    /// Creates it.
     pub(crate) async fn create(&self, object: &Value) -> Result<Value> {
         let collection = self.path.rsplit_once('/').map(|(collection, _)| collection);
         let collection = collection.context("a path without a slash")?;
@@ -110,7 +109,7 @@ impl Live {
         self.rest.post(&path, object).await?.created()
     }
 
-    /// Somebody changes it, by a JSON merge patch.
+    /// Applies a JSON merge patch.
     pub(crate) async fn merge(&self, patch: Value) -> Result<Value> {
         self.rest.merge_patch(&self.path, &patch).await?.ok()
     }
@@ -122,13 +121,13 @@ impl Live {
         self.rest.merge_patch(&path, &change).await?.ok()
     }
 
-    /// Somebody deletes it, and finalizers may hold it.
+    /// Deletes it without waiting for finalizers.
     pub(crate) async fn delete(&self) -> Result<()> {
         self.rest.delete(&self.path).await?.ok()?;
         Ok(())
     }
 
-    /// Somebody puts a finalizer on it, [`HOLD`].
+    /// Adds the finalizer [`HOLD`].
     pub(crate) async fn hold(&self) -> Result<()> {
         self.merge(json!({"metadata": {"finalizers": [HOLD]}}))
             .await?;
@@ -136,14 +135,14 @@ impl Live {
     }
 
     /// Takes all finalizers off it.
-    pub(crate) async fn let_go(&self) -> Result<()> {
+    pub(crate) async fn remove_finalizers(&self) -> Result<()> {
         self.merge(json!({"metadata": {"finalizers": null}}))
             .await?;
         Ok(())
     }
 }
 
-/// What identifies the state of an object: neither changes unless somebody writes to it.
+/// Returns the fields that change only when the object is written.
 pub(crate) fn state(object: &Value) -> (Value, Value) {
     let metadata = &object["metadata"];
     (metadata["uid"].clone(), metadata["resourceVersion"].clone())

@@ -1,4 +1,4 @@
-//! What the stories stand on: real servers, one way to wait, one way to register.
+//! Support for the stories: servers, waiting and registration.
 //!
 //! A story asks its [`World`] for what it needs, and the world starts it on first use:
 //! `world.hub()`, `world.spoke()`, `world.mosquitto()`. A part that this machine does not
@@ -12,13 +12,10 @@ pub(crate) mod browser;
 mod cluster;
 mod definitions;
 pub(crate) mod docs;
-pub(crate) mod door;
 mod embedded;
 mod etcd;
 mod harness;
 pub(crate) mod live;
-#[macro_use]
-mod macros;
 mod mosquitto;
 pub(crate) mod muster;
 pub(crate) mod namespaces;
@@ -29,6 +26,7 @@ pub(crate) mod pod;
 mod ports;
 pub(crate) mod process;
 mod prometheus;
+pub(crate) mod proxy;
 mod rest;
 pub(crate) mod rights;
 pub(crate) mod systemd;

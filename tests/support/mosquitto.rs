@@ -11,12 +11,12 @@ use super::parts::{Part, Parts};
 use super::ports::on_free_ports;
 use super::process::Process;
 
-/// What a broker asks of its clients.
+/// The access configuration of a broker.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct MosquittoConf {
-    /// Users with their passwords; none: anybody may connect.
+    /// Users and passwords. If empty, any client may connect.
     pub(crate) users: &'static [(&'static str, &'static str)],
-    /// Lines of an ACL file; empty: everybody may do everything.
+    /// The ACL file. If empty, everything is allowed.
     pub(crate) acl: &'static str,
 }
 
@@ -41,7 +41,7 @@ impl Mosquitto {
         on_free_ports(|[port]| {
             let mut lines = vec![
                 format!("listener {port} 127.0.0.1"),
-                // Else one started by root turns into a user that cannot read our files.
+                // Otherwise one started by root turns into a user that cannot read our files.
                 "user root".to_owned(),
                 "log_type all".to_owned(),
                 // As in deploy/mosquitto: an answer does not wait for the next one.
@@ -87,7 +87,7 @@ impl Mosquitto {
         format!("127.0.0.1:{}", self.port)
     }
 
-    /// Kills it as a power cut would, and starts it again where it was.
+    /// Kills it with SIGKILL, and starts it again where it was.
     pub(crate) async fn kill_and_start(self) -> Result<Self> {
         self.process.kill().await?;
         let process = Self::process(&self.program, &self.dir, self.port).await?;
@@ -130,7 +130,7 @@ impl Mosquitto {
         mqtt5(&self.subscriber, self.port)
     }
 
-    /// Ends it.
+    /// Stops it.
     pub(crate) async fn stop(self) -> Result<()> {
         self.process.kill().await
     }

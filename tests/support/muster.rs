@@ -42,7 +42,7 @@ impl Muster {
         Self::start_until(dir, role, config, flags, ready).await
     }
 
-    /// [`Self::start`] of one that will not be ready: waits until it answers at all.
+    /// Like [`Self::start`], but waits only until the process responds.
     pub(crate) async fn start_unready(dir: &Path, role: &str, config: &str) -> Result<Self> {
         Self::start_until(dir, role, config, &[], |_, _| true).await
     }
@@ -116,14 +116,13 @@ impl Muster {
         .await
     }
 
-    /// Kills it as a power cut would.
+    /// Kills it with SIGKILL.
     pub(crate) async fn kill(self) -> Result<()> {
         self.process.kill().await
     }
 }
 
-/// Whether all that is missing are the streams of a cluster called `away`, as stories name one that
-/// does not exist.
+/// Returns whether only the deliberately unreachable cluster `away` is not ready.
 fn only_away(body: &str) -> bool {
     let reasons = body.strip_prefix("not ready: ").unwrap_or(body).lines();
     let mut reasons = reasons.filter(|line| !line.trim().is_empty()).peekable();
@@ -142,7 +141,7 @@ pub(crate) async fn get(port: u16, path: &str) -> Result<(u16, String)> {
     Ok((code, body.to_owned()))
 }
 
-/// What a run of the program to its end left behind.
+/// The result of running the program.
 #[derive(Debug)]
 pub(crate) struct Ended {
     pub(crate) code: Option<i32>,
@@ -150,12 +149,12 @@ pub(crate) struct Ended {
     pub(crate) stderr: String,
 }
 
-/// Runs the program to its end.
+/// Runs the program to completion.
 pub(crate) async fn run_to_end(args: &[&str]) -> Result<Ended> {
     run_with(args, "").await
 }
 
-/// Runs the program to its end with this on its standard input.
+/// Runs the program to completion with this on its standard input.
 pub(crate) async fn run_with(args: &[&str], input: &str) -> Result<Ended> {
     let mut child = Command::new(PROGRAM)
         .args(args)

@@ -6,15 +6,15 @@ use std::process::Stdio;
 use anyhow::Result;
 use tokio::process::Command;
 
-use super::own_process::CannotHere;
+use super::own_process::Unsupported;
 
-/// Fails where it does not.
+/// Checks that Linux namespaces can be created.
 ///
 /// # Errors
-/// [`CannotHere`]: we are not root, or root of a container without privileges.
+/// [`Unsupported`]: we are not root, or root of a container without privileges.
 pub(crate) async fn can_be_made() -> Result<()> {
     if std::fs::metadata("/proc/self")?.uid() != 0 {
-        return Err(CannotHere("this needs root").into());
+        return Err(Unsupported("this needs root").into());
     }
     let tried = Command::new("unshare")
         .args(["--mount", "--mount-proc", "--pid", "--fork", "true"])
@@ -24,7 +24,7 @@ pub(crate) async fn can_be_made() -> Result<()> {
         .status()
         .await;
     if !tried.is_ok_and(|status| status.success()) {
-        return Err(CannotHere("no namespaces can be made here, as in a plain container").into());
+        return Err(Unsupported("no namespaces can be made here, as in a plain container").into());
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! The program as a process of the story's own: with its environment, its exit code and its log.
+//! The program as a process unique to the story: with its environment, its exit code and its log.
 
 use std::process::{ExitStatus, Stdio};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -13,11 +13,10 @@ use super::waiting::{eventually, within};
 
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// Something that a process should be started with does not exist here, as root's rights or a
-/// program of the system. The harness skips the story.
+/// The machine lacks a prerequisite, such as root or a system program. The story is skipped.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(crate) struct CannotHere(pub(crate) &'static str);
+pub(crate) struct Unsupported(pub(crate) &'static str);
 
 /// A process, killed when it is dropped.
 pub(crate) struct OwnProcess {
@@ -72,13 +71,13 @@ impl OwnProcess {
         Ok(Self { child, log })
     }
 
-    /// What it has logged so far.
+    /// Returns the log so far.
     pub(crate) fn log(&self) -> String {
         let log = self.log.lock().unwrap_or_else(PoisonError::into_inner);
         log.clone()
     }
 
-    /// Waits for a line with `text`; gives what follows it in that line.
+    /// Waits for a line with `text` and returns what follows it in that line.
     pub(crate) async fn says(&self, text: &str) -> Result<String> {
         eventually(LIMIT, &format!("the log to say {text:?}"), || async {
             let log = self.log();
@@ -115,7 +114,7 @@ impl OwnProcess {
         self.signal("-HUP").await
     }
 
-    /// Kills it as a power cut would, and waits until it is gone.
+    /// Kills it with SIGKILL, and waits until it is gone.
     pub(crate) async fn kill(&mut self) -> Result<()> {
         Ok(self.child.kill().await?)
     }

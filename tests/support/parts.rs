@@ -17,11 +17,11 @@ pub(crate) enum Part {
     Crun,
     Etcd,
     Helm,
-    /// A folder: what is to lie in the image.
+    /// A folder with the contents of the image.
     ImageRoot,
     KubeApiServer,
     Kubectl,
-    /// Of a kubelet what `kubectl port-forward` needs.
+    /// A minimal kubelet for `kubectl port-forward`.
     Kubelet,
     Mosquitto,
     MosquittoPasswd,

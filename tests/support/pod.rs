@@ -1,4 +1,5 @@
-//! A container as a pod's template has it: crun runs it with the rights that a kubelet would give it.
+//! Runs the container of a pod template with crun, with the restrictions that a kubelet would
+//! apply.
 
 use std::fs::Permissions;
 use std::net::SocketAddr;
@@ -14,11 +15,11 @@ use super::live::LIMIT;
 use super::process::Process;
 use super::waiting::within;
 
-/// What the container engines of a machine take for `RuntimeDefault`.
+/// The seccomp profile that container engines use for `RuntimeDefault`.
 const SECCOMP: &str = "/usr/share/containers/seccomp.json";
 
-/// crun, in namespaces that end with all that is in them when it does. It refuses machines with both
-/// versions of cgroups, of which it uses none here; so it sees one of them only.
+/// Runs crun in namespaces that end with it. crun rejects hybrid cgroups, so only one version is
+/// left visible.
 const CRUN: &str = r#"
 mount -t cgroup2 cgroup2 /sys/fs/cgroup
 exec "$1" --root "$2/state" --cgroup-manager disabled run --bundle "$2" "$3"
@@ -72,7 +73,7 @@ impl Container {
         self
     }
 
-    /// Has one of the template's volumes hold these files, in a folder below `dir`.
+    /// Fills a volume of the template with these files, in a folder below `dir`.
     pub(crate) fn volume(mut self, dir: &Path, name: &str, files: &Value) -> Result<Self> {
         let named = |list: &Value| {
             let mut all = list.as_array().into_iter().flatten();
@@ -88,7 +89,7 @@ impl Container {
         Ok(self)
     }
 
-    /// Gives it an account's way to the API server, which a kubelet mounts without being told.
+    /// Mounts service account credentials, as a kubelet does by default.
     pub(crate) fn account(mut self, dir: &Path, server: SocketAddr, files: &Value) -> Result<Self> {
         let at = "/var/run/secrets/kubernetes.io/serviceaccount";
         self.mount(dir, at, files, 0o640)?;
@@ -111,7 +112,7 @@ impl Container {
         Ok(())
     }
 
-    /// The file for crun. What the template does not say, it gets as by default.
+    /// Builds crun's configuration, with Kubernetes' defaults.
     fn config(&self, entrypoint: &str) -> Result<Value> {
         for mount in self.first["volumeMounts"].as_array().into_iter().flatten() {
             let at = mount["mountPath"].as_str().unwrap_or_default();
@@ -219,7 +220,7 @@ fn seccomp() -> Result<Value> {
     }))
 }
 
-/// The id, outside, of the program in the container of this name.
+/// Returns the host PID of the program in this container.
 fn inside(name: &str) -> Result<u32> {
     let host = format!("HOSTNAME={name}");
     for entry in std::fs::read_dir("/proc")? {
@@ -245,7 +246,7 @@ pub(crate) struct Pod {
 }
 
 impl Pod {
-    /// What the kernel says of its program: `Uid`, `CapBnd`.
+    /// Returns a field of its `/proc` status, such as `Uid` or `CapBnd`.
     pub(crate) fn status(&self, name: &str) -> Result<String> {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.id))?;
         let mut lines = status.lines().filter_map(|line| line.split_once(':'));
@@ -269,7 +270,7 @@ impl Pod {
         Ok(all)
     }
 
-    /// Ends it as a kubelet does first; it has to end by itself, and well.
+    /// Sends SIGTERM and asserts a clean exit.
     pub(crate) async fn stop(self) -> Result<()> {
         let id = self.id.to_string();
         let sent = Command::new("kill").args(["-TERM", &id]).status().await?;

@@ -1,4 +1,4 @@
-//! Ports for servers that cannot be told to take any free one and say which.
+//! Free ports for servers that cannot bind port 0.
 
 use std::future::Future;
 use std::net::{Ipv4Addr, TcpStream};
@@ -14,8 +14,8 @@ use super::process::EndedEarly;
 const FIRST_PORT: u16 = 20_000;
 const PORTS: u16 = 12_000;
 
-/// Starts a server on `N` free ports. Another process may take one of them between our look
-/// and the server's bind, so a server that ends early is started again on other ports, twice.
+/// Starts a server on `N` free ports. Another process may take one first, so a server that exits
+/// early is retried twice on other ports.
 pub(crate) async fn on_free_ports<const N: usize, T, Fut>(
     start: impl Fn([u16; N]) -> Fut,
 ) -> Result<T>

@@ -16,7 +16,7 @@ use super::waiting::eventually;
 /// Runs the server in `$@` until it ends by itself or our standard input does.
 ///
 /// The write end of that pipe lives in the test process. When the story drops it, or the
-/// test process dies in any way, SIGKILL and Ctrl-C included, `cat` comes to its end and the
+/// test process dies in any way, SIGKILL and Ctrl-C included, `cat` comes to completion and the
 /// server is killed. Rust's process API has no "die with parent", Linux's `PR_SET_PDEATHSIG`
 /// needs unsafe code and follows the thread rather than the process, and killing in `Drop`
 /// alone leaves servers behind whenever a run is interrupted.
@@ -87,10 +87,10 @@ impl Process {
             Ok(Some(value)) => Ok((process, value)),
             Ok(None) => Err(EndedEarly {
                 name,
-                last_words: process.last_words(),
+                log_tail: process.log_tail(),
             }
             .into()),
-            Err(err) => Err(err.context(process.last_words())),
+            Err(err) => Err(err.context(process.log_tail())),
         }
     }
 
@@ -104,7 +104,7 @@ impl Process {
         Ok(self.child.lock().await.wait().await?)
     }
 
-    /// Kills the server as a power cut would, and waits until it is gone.
+    /// Kills the server with SIGKILL, and waits until it is gone.
     pub(crate) async fn kill(mut self) -> Result<()> {
         drop(self.lifeline.take());
         self.child.lock().await.wait().await?;
@@ -112,7 +112,7 @@ impl Process {
     }
 
     /// The end of the server's log, for a message.
-    fn last_words(&self) -> String {
+    fn log_tail(&self) -> String {
         let log = std::fs::read_to_string(&self.log).unwrap_or_default();
         let lines: Vec<&str> = log.lines().collect();
         let tail = lines[lines.len().saturating_sub(15)..].join("\n");
@@ -120,18 +120,17 @@ impl Process {
     }
 }
 
-/// How long a server may take to be ready. A kube-apiserver takes 3 s on a quiet machine, and a demo
-/// 2 s. How much longer beside compilers and other stories is up to the scheduler: demos that only get
-/// what others leave have taken two minutes, and all got there.
+/// The startup timeout. On a quiet machine, kube-apiserver takes 3 s and a demo 2 s. Next to
+/// compilers and other stories, demos have taken two minutes.
 const START_LIMIT: Duration = Duration::from_secs(300);
 
 /// A server ended before it was ready: its arguments are wrong, or another process took its
 /// port first.
 #[derive(Debug, thiserror::Error)]
-#[error("{name} ended before it was ready; {last_words}")]
+#[error("{name} ended before it was ready; {log_tail}")]
 pub(crate) struct EndedEarly {
     name: &'static str,
-    last_words: String,
+    log_tail: String,
 }
 
 impl fmt::Debug for Process {

@@ -1,4 +1,4 @@
-//! A Prometheus that scrapes, and its tool that checks.
+//! Prometheus and promtool.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -50,7 +50,7 @@ impl Prometheus {
         .await
     }
 
-    /// What the expression gives now: a list of series, each with its value.
+    /// Runs an instant query.
     pub(crate) async fn query(&self, expression: &str) -> Result<Vec<Value>> {
         let encoded: String = byte_serialize(expression.as_bytes()).collect();
         let data = self.data(&format!("query?query={encoded}")).await;
@@ -86,7 +86,7 @@ impl Prometheus {
         Ok(answer["data"].take())
     }
 
-    /// Ends it.
+    /// Stops it.
     pub(crate) async fn stop(self) -> Result<()> {
         self.process.kill().await
     }
@@ -109,7 +109,7 @@ impl Promtool {
     }
 
     /// Runs it in the repository, and requires that it finds nothing wrong.
-    pub(crate) async fn is_content(&self, args: &[&str], input: &str) -> Result<()> {
+    pub(crate) async fn succeeds(&self, args: &[&str], input: &str) -> Result<()> {
         let mut child = Command::new(&self.0)
             .args(args)
             .current_dir(env!("CARGO_MANIFEST_DIR"))

@@ -1,5 +1,4 @@
-//! The Kubernetes API as plain HTTP: what a server answers to the letter, which a typed
-//! client hides.
+//! The Kubernetes API over plain HTTP, for the details that a typed client hides.
 
 use anyhow::{Context, Result, anyhow, ensure};
 use futures::AsyncBufReadExt;
@@ -18,7 +17,7 @@ use super::waiting::within;
 /// How long a story waits for an answer or for the next event of a watch.
 const ANSWER_LIMIT: Duration = Duration::from_secs(30);
 
-/// Sends requests with an administrator's rights.
+/// Sends requests with an administrator's permissions.
 #[derive(Clone)]
 pub(crate) struct Rest {
     client: Client,
@@ -182,8 +181,8 @@ impl Answer {
         Ok(body)
     }
 
-    /// Requires a `Status` that refuses with exactly this code, reason (`""` for none) and
-    /// message, and gives its `details`.
+    /// Asserts a `Status` that refuses with exactly this code, reason (`""` for none) and
+    /// message, and returns its `details`.
     pub(crate) fn refused(self, code: u16, reason: &str, message: &str) -> Result<Value> {
         let Self {
             what,
@@ -214,7 +213,7 @@ impl Answer {
         Ok(details)
     }
 
-    /// Requires the plain text that a server has for paths under no group that it knows.
+    /// Asserts the plain text that a server has for paths under no group that it knows.
     pub(crate) fn no_such_path(self) -> Result<()> {
         let Self { what, code, body } = self;
         ensure!(
@@ -272,7 +271,7 @@ impl Watch {
         Ok(object)
     }
 
-    /// Requires that the server has ended the watch.
+    /// Asserts that the server has ended the watch.
     pub(crate) async fn has_ended(&mut self) -> Result<()> {
         let next = within(
             ANSWER_LIMIT,

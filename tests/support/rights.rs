@@ -1,4 +1,4 @@
-//! Rights of RBAC, and the requests of an audit log that need them.
+//! RBAC permissions, and the audited requests that use them.
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
@@ -22,7 +22,7 @@ fn texts(value: &Value) -> Vec<String> {
 }
 
 impl Right {
-    /// All that the rules of a role give.
+    /// Returns all permissions that a role grants.
     pub(crate) fn of_role(role: &Value) -> Vec<Self> {
         let mut all = Vec::new();
         for rule in role["rules"].as_array().into_iter().flatten() {
@@ -56,7 +56,7 @@ impl Right {
         rule
     }
 
-    /// Whether admission asks for this, and no request by itself.
+    /// Returns whether only admission checks this permission.
     pub(crate) fn is_of_admission(&self) -> bool {
         self.resource.ends_with("/finalizers")
     }
@@ -85,7 +85,7 @@ pub(crate) struct Request {
 }
 
 impl Request {
-    /// What an account asked for, by an audit log.
+    /// Returns an account's requests from an audit log.
     pub(crate) fn of_account(asked: &[Value], account: &str) -> Vec<Self> {
         let by = asked.iter().filter(|event| {
             event["user"]["username"] == account && event["objectRef"]["resource"].is_string()

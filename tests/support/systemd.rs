@@ -1,4 +1,4 @@
-//! A systemd of a story's own.
+//! A private systemd.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -10,21 +10,21 @@ use super::namespaces;
 use super::process::Process;
 use super::typed::typed;
 
-/// A running systemd, the first process of its namespaces, on a copy of this machine's root: all that
-/// is changed in it, and all that it runs, goes with it.
+/// A systemd that runs as PID 1 in its own namespaces, on a disposable copy of the root file
+/// system.
 #[derive(Debug)]
 pub(crate) struct Systemd {
     process: Process,
-    /// Its id outside.
+    /// Its host PID.
     id: String,
 }
 
-/// What it can reach.
+/// Its network namespace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Network {
-    /// What this machine can.
+    /// The host's.
     Machine,
-    /// Itself alone: its ports are its own.
+    /// An isolated one.
     Own,
 }
 
@@ -32,7 +32,7 @@ impl Systemd {
     /// Starts `program`, with what `dir/files` holds in its root.
     ///
     /// # Errors
-    /// `CannotHere` where no namespaces can be made.
+    /// `Unsupported` where no namespaces can be made.
     pub(crate) async fn start(program: &Path, dir: &Path, network: Network) -> Result<Self> {
         namespaces::can_be_made().await?;
         std::fs::create_dir(dir.join("root"))?;
@@ -52,12 +52,12 @@ impl Systemd {
         Ok(Self { process, id })
     }
 
-    /// Runs lines in a shell as root; gives what they print. Each has to succeed.
+    /// Runs lines in a shell as root and returns what they print. Each has to succeed.
     pub(crate) async fn run(&self, script: &str) -> Result<String> {
         enter(&self.id, script).await
     }
 
-    /// Ends it.
+    /// Stops it.
     pub(crate) async fn stop(self) -> Result<()> {
         self.process.kill().await
     }

@@ -1,12 +1,11 @@
-//! Lines that are typed: a command that has to succeed, and what it prints.
+//! Runs commands that must succeed.
 
 use std::process::Stdio;
 
 use anyhow::{Result, ensure};
 use tokio::process::Command;
 
-/// Runs a command without input to its end; gives what it prints. `line` is what a failure says was
-/// typed.
+/// Runs a command without input and returns its output. `line` identifies it in an error.
 pub(crate) async fn typed(command: &mut Command, line: &str) -> Result<String> {
     let output = command
         .stdin(Stdio::null())

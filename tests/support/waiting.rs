@@ -1,4 +1,4 @@
-//! The one way to wait for something.
+//! Polling and timeouts.
 
 use std::future::Future;
 use std::time::Duration;
@@ -6,13 +6,13 @@ use std::time::Duration;
 use anyhow::{Result, anyhow};
 use tokio::time::{Instant, sleep, timeout};
 
-/// Bounds of the pause between two looks. It grows with the wait: many looks start a process, and
-/// stories that poll at full speed starve the servers that they wait for.
+/// Bounds of the delay between checks. It grows with the wait, because many checks start a process
+/// and would otherwise starve the servers.
 const MIN_PAUSE: Duration = Duration::from_millis(25);
 const MAX_PAUSE: Duration = Duration::from_millis(500);
 
-/// Looks again and again until `look` gives a value, and fails after `limit` with what was
-/// seen last. `what` completes the sentence "waited for …".
+/// Calls `look` until it succeeds, and fails after `limit` with the last error. `what` completes
+/// the sentence "waited for …".
 pub(crate) async fn eventually<T, F, Fut>(limit: Duration, what: &str, mut look: F) -> Result<T>
 where
     F: FnMut() -> Fut,
@@ -22,7 +22,7 @@ where
     let deadline = started + limit;
     let mut last_seen = anyhow!("nothing, not even the first look came back");
     loop {
-        // A look that hangs counts as the state seen before it.
+        // If a check hangs, report the previous state.
         match timeout(deadline.saturating_duration_since(Instant::now()), look()).await {
             Ok(Ok(value)) => return Ok(value),
             Ok(Err(seen)) => last_seen = seen,

@@ -20,7 +20,7 @@ pub(crate) fn work_condition<'a>(work: &'a Value, kind: &str) -> Result<&'a Valu
     condition(conditions, kind).with_context(|| format!("no {kind} in {conditions}"))
 }
 
-/// What the status tells of the manifest at this place of the spec.
+/// Returns the status of the manifest at this index.
 pub(crate) fn manifest(work: &Value, ordinal: usize) -> &Value {
     &work["status"]["resourceStatus"]["manifests"][ordinal]
 }
@@ -56,7 +56,7 @@ pub(crate) fn json_raw(name: &str, value: &str) -> Value {
     json!({"name": name, "fieldValue": {"type": "JsonRaw", "jsonRaw": value}})
 }
 
-/// Requires that each manifest has, for one condition type, the status that its letter stands
+/// Asserts that each manifest has, for one condition type, the status that its letter stands
 /// for: `T` (True), `F` (False), `U` (Unknown), or `-` for no such condition.
 fn manifests_are(work: &Value, kind: &str, letters: &str) -> Result<()> {
     let all = work["status"]["resourceStatus"]["manifests"].as_array();
@@ -78,7 +78,7 @@ fn manifests_are(work: &Value, kind: &str, letters: &str) -> Result<()> {
     Ok(())
 }
 
-/// Requires the statuses that `letters` stand for of the manifests, and the one that follows from
+/// Asserts the statuses that `letters` stand for of the manifests, and the one that follows from
 /// them of the work, as of its newest spec. The work itself says nothing about feedback.
 pub(crate) fn shows(work: &Value, kind: &str, letters: &str) -> Result<()> {
     manifests_are(work, kind, letters)?;

@@ -1,4 +1,4 @@
-//! What a run shares: servers, started on first use and ended with the run.
+//! The servers that stories share. They start on first use and stop with the run.
 
 use std::future::Future;
 use std::path::PathBuf;
@@ -18,7 +18,7 @@ use super::mosquitto::{Mosquitto, MosquittoConf, mqtt5};
 use super::parts::{MissingPart, Part, Parts};
 use super::prometheus::{Prometheus, Promtool};
 
-/// Who serves the clusters of a story.
+/// The API server behind a story's clusters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Backend {
     /// muster's own API server, in process.
@@ -28,7 +28,7 @@ pub(crate) enum Backend {
 }
 
 impl Backend {
-    /// All of them: a story that tells of a cluster runs on each.
+    /// All backends.
     pub(crate) const ALL: [Self; 2] = [Self::Embedded, Self::Real];
 
     /// The first part of a story's name.
@@ -40,7 +40,7 @@ impl Backend {
     }
 }
 
-/// What a story may ask for.
+/// A story's access to servers and parts.
 #[derive(Clone, Debug)]
 pub(crate) struct World {
     backend: Backend,
@@ -78,12 +78,12 @@ impl World {
         self.servers.new_dir(name)
     }
 
-    /// Who serves the clusters of the story.
+    /// Returns the story's backend.
     pub(crate) const fn backend(&self) -> Backend {
         self.backend
     }
 
-    /// A cluster for this story alone, for what would disturb others: a hub whose controllers act
+    /// A cluster dedicated to this story, for what would disturb others: a hub whose controllers act
     /// on everything in it.
     pub(crate) async fn own_cluster(&self) -> Result<OwnCluster> {
         let servers = &self.servers;
@@ -93,7 +93,7 @@ impl World {
         })
     }
 
-    /// A mosquitto for this story alone.
+    /// A mosquitto dedicated to this story.
     pub(crate) async fn mosquitto(&self, conf: MosquittoConf) -> Result<Mosquitto> {
         self.servers.mosquitto(conf).await
     }
@@ -156,12 +156,12 @@ impl Servers {
         })
     }
 
-    /// A real API server for one story alone, which may count its watches or kill it.
+    /// A real API server dedicated to one story, which may count its watches or kill it.
     pub(crate) async fn own_api_server(&self) -> Result<RealApiServer> {
         self.start_real(&unique_name("own")).await
     }
 
-    /// The same, which writes down what is asked of it.
+    /// Like [`Self::own_api_server`], with an audit log.
     pub(crate) async fn audited_api_server(&self) -> Result<RealApiServer> {
         self.start_real_with(&unique_name("audited"), true).await
     }
@@ -199,12 +199,12 @@ impl Servers {
         Ok(self.parts.path(part)?.to_owned())
     }
 
-    /// An embedded API server for one story alone.
+    /// An embedded API server dedicated to one story.
     pub(crate) async fn own_embedded(&self) -> Result<EmbeddedApiServer> {
         Box::pin(self.start_embedded(&unique_name("own"))).await
     }
 
-    /// A Prometheus for one story alone, with these lines of settings.
+    /// A Prometheus dedicated to one story, with these lines of settings.
     pub(crate) async fn prometheus(&self, settings: &str) -> Result<Prometheus> {
         let dir = self.new_dir(&unique_name("prometheus"))?;
         Prometheus::start(&self.parts, &dir, settings).await
@@ -225,14 +225,14 @@ impl Servers {
         Ok(mqtt5(self.parts.path(Part::MosquittoSub)?, port))
     }
 
-    /// A mosquitto for one story alone.
+    /// A mosquitto dedicated to one story.
     pub(crate) async fn mosquitto(&self, conf: MosquittoConf) -> Result<Mosquitto> {
         let dir = self.dir.path().join(unique_name("mosquitto"));
         std::fs::create_dir(&dir)?;
         Mosquitto::start(&self.parts, &dir, conf).await
     }
 
-    /// A browser for one story alone.
+    /// A browser dedicated to one story.
     pub(crate) async fn browser(&self) -> Result<Browser> {
         let dir = self.new_dir(&unique_name("browser"))?;
         Browser::start(&self.parts, &dir).await
@@ -278,7 +278,7 @@ impl SharedCluster {
 }
 
 /// A server that stories share: started by the first that asks, and once only, since one that
-/// fails to start would fail again for every story, at the price of its time limit.
+/// fails to start would fail again forevery story, at the price of its time limit.
 #[derive(Debug)]
 struct Shared<T>(OnceCell<Result<T, String>>);
 

@@ -133,7 +133,7 @@ async fn unknown_fields_are_pruned_and_kept_where_the_schema_says_so(world: Worl
     )
 }
 
-/// A cause as a Status tells it.
+/// Builds a cause as it appears in a Status.
 fn cause(reason: &str, field: &str, message: &str) -> Value {
     json!({ "reason": reason, "message": message, "field": field })
 }
@@ -213,7 +213,7 @@ async fn what_the_schema_forbids_is_refused_by_field(world: World) -> Result<()>
             expected["field"].as_str().unwrap_or_default(),
             expected["message"].as_str().unwrap_or_default()
         );
-        let told = match answer.refused(422, "Invalid", &message) {
+        let reported = match answer.refused(422, "Invalid", &message) {
             Ok(details) => has(
                 &details,
                 &json!({
@@ -222,7 +222,7 @@ async fn what_the_schema_forbids_is_refused_by_field(world: World) -> Result<()>
             ),
             Err(err) => Err(err),
         };
-        differences.extend(told.err().map(|err| format!("{err:#}")));
+        differences.extend(reported.err().map(|err| format!("{err:#}")));
     }
     ensure!(differences.is_empty(), "{}", differences.join("\n\n"));
     // Both forms of an int-or-string are fine.
@@ -298,7 +298,7 @@ async fn rules_in_cel_are_checked(world: World) -> Result<()> {
             "Invalid value: a small one has at most 2 replicas",
         )] }),
     )?;
-    // A plain value is told, and not that of a field that a rule of an object names.
+    // The message includes a scalar value, but not a field named by a rule on an object.
     let unlucky = widgets.widget("a", &json!({ "size": "large", "replicas": 5 }));
     let refused = hub.rest().post(&widgets.path(), &unlucky).await?;
     refused.refused(

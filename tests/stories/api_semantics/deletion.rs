@@ -12,12 +12,12 @@ pub(super) fn stories() -> Vec<Story> {
         delete_of_a_custom_object_answers_with_a_status,
         delete_of_a_missing_object_is_refused,
         a_finalizer_holds_the_object_until_it_is_removed,
-        nothing_can_be_added_to_an_object_that_is_going,
-        an_object_that_is_going_keeps_its_name,
+        finalizers_cannot_be_added_to_a_terminating_object,
+        a_terminating_object_keeps_its_name,
         preconditions_protect_another_object,
         foreground_deletion_waits_by_a_finalizer,
         delete_collection_takes_what_the_selector_chooses,
-        a_namespace_that_is_going_takes_nothing_new,
+        a_terminating_namespace_rejects_new_objects,
     ]
 }
 
@@ -134,7 +134,7 @@ async fn a_finalizer_holds_the_object_until_it_is_removed(world: World) -> Resul
     let none_left = json!({ "metadata": { "finalizers": null } });
     hub.rest().merge_patch(&path, &none_left).await?.ok()?;
     let gone = watch.next_is("DELETED").await?;
-    // Shown as it was stored last, which is before the finalizer went.
+    // The event has the last stored state, which still has the finalizer.
     has(
         &gone,
         &json!({ "metadata": { "name": "a", "finalizers": ["example.com/two"] } }),
@@ -154,7 +154,7 @@ async fn a_finalizer_holds_the_object_until_it_is_removed(world: World) -> Resul
     Ok(())
 }
 
-async fn nothing_can_be_added_to_an_object_that_is_going(world: World) -> Result<()> {
+async fn finalizers_cannot_be_added_to_a_terminating_object(world: World) -> Result<()> {
     let hub = world.hub().await?;
     let path = format!("/api/v1/namespaces/{}/configmaps", hub.namespace().await?);
     let mut object = config_map("a", "1");
@@ -185,7 +185,7 @@ async fn nothing_can_be_added_to_an_object_that_is_going(world: World) -> Result
     Ok(())
 }
 
-async fn an_object_that_is_going_keeps_its_name(world: World) -> Result<()> {
+async fn a_terminating_object_keeps_its_name(world: World) -> Result<()> {
     let hub = world.hub().await?;
     let path = format!("/api/v1/namespaces/{}/configmaps", hub.namespace().await?);
     let mut object = config_map("a", "1");
@@ -293,7 +293,7 @@ async fn delete_collection_takes_what_the_selector_chooses(world: World) -> Resu
     Ok(())
 }
 
-async fn a_namespace_that_is_going_takes_nothing_new(world: World) -> Result<()> {
+async fn a_terminating_namespace_rejects_new_objects(world: World) -> Result<()> {
     let hub = world.hub().await?;
     let namespace = hub.namespace().await?;
     let path = format!("/api/v1/namespaces/{namespace}/configmaps");

@@ -11,7 +11,7 @@ pub(super) fn stories() -> Vec<Story> {
         a_custom_type_is_discovered,
         built_in_types_are_discovered,
         aggregated_discovery_has_everything_at_once,
-        the_version_is_told,
+        the_version_is_reported,
         openapi_describes_a_custom_type,
     ]
 }
@@ -171,7 +171,7 @@ async fn aggregated_discovery_has_everything_at_once(world: World) -> Result<()>
     )
 }
 
-async fn the_version_is_told(world: World) -> Result<()> {
+async fn the_version_is_reported(world: World) -> Result<()> {
     let hub = world.hub().await?;
     let version = hub.rest().get("/version").await?.ok()?;
     has(&version, &json!({ "major": "1", "minor": "36" }))?;

@@ -9,7 +9,7 @@ use crate::support::{Cluster, eventually, unique_name};
 
 pub(super) const LIMIT: Duration = Duration::from_secs(20);
 
-/// Requires that `seen` has every field of `expected`, with lists equal element by element.
+/// Asserts that `seen` has every field of `expected`, with lists equal element by element.
 pub(super) fn has(seen: &Value, expected: &Value) -> Result<()> {
     fn differs(path: &str, seen: &Value, expected: &Value) -> Option<String> {
         match (seen, expected) {
@@ -67,7 +67,7 @@ pub(super) fn config_map(name: &str, value: &str) -> Value {
     })
 }
 
-/// A custom type of a story's own: a Widget with a size that has a default and a limit, a
+/// A custom type unique to the story: a Widget with a size that has a default and a limit, a
 /// status and a scale subresource, and printer columns.
 pub(super) struct Widgets {
     pub(super) cluster: Cluster,

@@ -1,4 +1,4 @@
-//! Jobs: what the server fills in, and what it lets nobody change.
+//! Defaulting and immutable fields of Jobs.
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
@@ -16,7 +16,7 @@ pub(super) fn stories() -> Vec<Story> {
     ]
 }
 
-/// The Jobs of a namespace of the story's own.
+/// The Jobs of a namespace unique to the story.
 struct Jobs {
     cluster: Cluster,
     path: String,
@@ -53,7 +53,7 @@ impl Jobs {
         answer.ok()
     }
 
-    /// Requires that a new Job is refused with exactly these words.
+    /// Asserts that a new Job is refused with exactly this message.
     async fn refuses_new(&self, job: &Value, words: &str) -> Result<()> {
         let name = text(job, "/metadata/name")?;
         let message = format!("Job.batch \"{name}\" is invalid: {words}");
@@ -62,7 +62,7 @@ impl Jobs {
         Ok(())
     }
 
-    /// Requires that a change is refused with exactly these words.
+    /// Asserts that a change is refused with exactly this message.
     async fn refuses(&self, name: &str, spec: Value, words: &str) -> Result<()> {
         let answer = self.patch(name, spec).await?;
         let message = format!("Job.batch \"{name}\" is invalid: {words}");
@@ -70,7 +70,7 @@ impl Jobs {
         Ok(())
     }
 
-    /// Requires that a change is refused for one field that cannot be changed. The value that is
+    /// Asserts that a change is refused for one field that cannot be changed. The value that is
     /// in the message is the real server's own form of a Pod, and not compared.
     async fn cannot_change(&self, name: &str, spec: Value, field: &str) -> Result<()> {
         let answer = self.patch(name, spec).await?;
@@ -225,18 +225,18 @@ async fn a_job_keeps_its_template_and_its_mode(world: World) -> Result<()> {
     let mut suspended = place;
     suspended["suspend"] = true.into();
     jobs.cannot_change("pi", suspended, "spec.template").await?;
-    for (field, value, told) in [
+    for (field, value, reported) in [
         ("completions", json!(3), "3"),
         ("completions", json!(null), "null"),
         ("completionMode", json!("Indexed"), "\"Indexed\""),
         ("managedBy", json!("example.com/a"), "\"example.com/a\""),
     ] {
-        let words = format!("spec.{field}: Invalid value: {told}: field is immutable");
+        let words = format!("spec.{field}: Invalid value: {reported}: field is immutable");
         let spec = [(field.to_owned(), value)];
         let spec = Value::Object(spec.into_iter().collect());
         jobs.refuses("pi", spec, &words).await?;
     }
-    // Found wrong both as an object and as a change, and told once.
+    // It is invalid both as an object and as an update, and is reported once.
     jobs.refuses(
         "pi",
         json!({"backoffLimitPerIndex": 1}),

@@ -1,4 +1,4 @@
-//! What is answered at the limits and beyond them.
+//! Responses at and beyond the limits.
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
@@ -106,14 +106,14 @@ async fn rules_that_can_cost_too_much_are_refused(world: World) -> Result<()> {
         let answer = hub.rest().post(&path, &definition).await?;
         let details = answer.refused_beginning(422, "Invalid", &beginning)?;
         let found = details["causes"].as_array().cloned().unwrap_or_default();
-        let told = found.iter().any(|cause| {
+        let reported = found.iter().any(|cause| {
             let message = cause["message"].as_str().unwrap_or_default();
             cause["field"] == FIELD
                 && (message.contains(why)
                     // Which one it is depends on how deep: that of the parser or of the checker.
                     || message.contains("expression recursion limit exceeded"))
         });
-        ensure!(told, "{rule:.60}: {details:.2000}");
+        ensure!(reported, "{rule:.60}: {details:.2000}");
     }
     let deep_enough = format!("1{} > 0", "+1".repeat(200));
     for (rule, list) in [

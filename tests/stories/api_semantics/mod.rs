@@ -1,6 +1,6 @@
-//! What a Kubernetes API server answers, to the letter: status codes, reasons, messages,
-//! resource versions, events. Every expected value was read off the real server; where the
-//! embedded one differs, the embedded one is wrong.
+//! The exact responses of a Kubernetes API server: status codes, reasons, messages, resource
+//! versions and events. Expected values come from the real server, so any difference is a bug in
+//! the embedded one.
 
 mod access;
 mod crds;

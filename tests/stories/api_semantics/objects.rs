@@ -1,4 +1,4 @@
-//! Create, read, update: what is filled in, what is refused, and with which words.
+//! Create, get and update: defaults, rejections and their messages.
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
@@ -95,7 +95,7 @@ async fn create_in_a_missing_namespace_is_refused(world: World) -> Result<()> {
         &details,
         &json!({ "name": "nowhere", "kind": "namespaces" }),
     )?;
-    // Reading there is no mistake.
+    // Listing in a missing namespace is not an error.
     let list = hub
         .rest()
         .get("/api/v1/namespaces/nowhere/configmaps")

@@ -1,4 +1,4 @@
-//! ControllerRevisions: what controllers remember, which the server keeps as it came.
+//! ControllerRevisions, whose data the server stores unchanged.
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
@@ -15,7 +15,7 @@ pub(super) fn stories() -> Vec<Story> {
     ]
 }
 
-/// The revisions of a namespace of the story's own.
+/// The revisions of a namespace unique to the story.
 struct Revisions {
     cluster: Cluster,
     namespace: String,

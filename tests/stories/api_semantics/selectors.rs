@@ -17,7 +17,7 @@ pub(super) fn stories() -> Vec<Story> {
     ]
 }
 
-/// Makes four `ConfigMap`s, `a` to `d`; gives the path of their list.
+/// Makes four `ConfigMap`s, `a` to `d` and returns the path of their list.
 async fn some_config_maps(hub: &Cluster) -> Result<String> {
     let path = format!("/api/v1/namespaces/{}/configmaps", hub.namespace().await?);
     let labels = [
@@ -166,7 +166,7 @@ async fn pages_continue_where_the_last_one_ended(world: World) -> Result<()> {
     );
     has(&first, &json!({ "metadata": { "remainingItemCount": 1 } }))?;
 
-    // What comes between two pages is not in the second.
+    // An object created between two pages is not in the second.
     hub.rest()
         .post(&path, &json!({ "metadata": { "name": "e" } }))
         .await?

@@ -21,8 +21,7 @@ pub(super) fn stories() -> Vec<Story> {
 
 const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io";
 
-/// The cells of each row, with each age replaced, since it grows. `columns`: of a table that has
-/// them; a watch tells them once.
+/// Returns the cells of each row, with ages masked. A watch sends `columns` only once.
 fn cells_of(columns: &Value, table: &Value) -> Vec<Value> {
     let age = columns
         .as_array()
@@ -271,7 +270,7 @@ async fn one_object_is_a_table_of_one_row(world: World) -> Result<()> {
         "rows {rows:?}"
     );
 
-    // What cannot be a table is refused as usual.
+    // Errors are returned as usual.
     let none = hub
         .rest()
         .accepting(TABLE)
@@ -336,7 +335,7 @@ async fn a_watch_of_tables_has_a_row_an_event(world: World) -> Result<()> {
         cells(&first) == [json!(["a", "small", 1, null, "AGE"])],
         "{first}"
     );
-    // Columns are told once.
+    // Columns are sent once.
     let second = watch.next_is("ADDED").await?;
     ensure!(
         second["columnDefinitions"].is_null(),

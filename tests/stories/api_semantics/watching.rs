@@ -12,11 +12,11 @@ pub(super) fn stories() -> Vec<Story> {
         a_watch_without_a_version_starts_with_what_is_there,
         a_watch_sees_an_object_enter_and_leave_its_selector,
         a_watch_of_one_object_sees_no_other,
-        a_change_of_nothing_is_no_event,
+        a_no_op_update_causes_no_event,
         a_watch_asking_for_bookmarks_gets_the_initial_list_and_its_end,
         a_watch_ends_after_its_timeout,
-        a_watch_from_the_future_is_told_to_come_back,
-        a_watch_from_a_forgotten_version_is_told_so,
+        a_watch_from_a_future_version_must_retry,
+        a_watch_from_an_expired_version_fails,
         a_watch_with_a_bad_version_is_refused,
         a_deleted_object_is_shown_in_its_last_state,
         a_watch_across_namespaces_sees_them_all,
@@ -182,7 +182,7 @@ async fn a_watch_of_one_object_sees_no_other(world: World) -> Result<()> {
     )
 }
 
-async fn a_change_of_nothing_is_no_event(world: World) -> Result<()> {
+async fn a_no_op_update_causes_no_event(world: World) -> Result<()> {
     let hub = world.hub().await?;
     let path = format!("/api/v1/namespaces/{}/configmaps", hub.namespace().await?);
     let created = hub
@@ -267,7 +267,7 @@ async fn a_watch_ends_after_its_timeout(world: World) -> Result<()> {
     watch.has_ended().await
 }
 
-async fn a_watch_from_the_future_is_told_to_come_back(world: World) -> Result<()> {
+async fn a_watch_from_a_future_version_must_retry(world: World) -> Result<()> {
     let hub = world.hub().await?;
     let namespace = hub.namespace().await?;
     let path = format!("/api/v1/namespaces/{namespace}/configmaps");
@@ -296,7 +296,7 @@ async fn a_watch_from_the_future_is_told_to_come_back(world: World) -> Result<()
     Ok(())
 }
 
-async fn a_watch_from_a_forgotten_version_is_told_so(world: World) -> Result<()> {
+async fn a_watch_from_an_expired_version_fails(world: World) -> Result<()> {
     let hub = world.hub().await?;
     let widgets = Widgets::install(hub.clone()).await?;
     let widget = widgets.widget("a", &json!({ "size": "small" }));

@@ -1,23 +1,4 @@
-//! Group W: the life of a work.
-//!
-//! | Rows | Story |
-//! |---|---|
-//! | W01–W05 | `w01_w05_a_work_is_applied_and_reported` |
-//! | W06–W08 | `w06_w08_manifests_are_replaced_and_a_deleted_work_takes_them_along` |
-//! | W09–W12 | `w09_w12_one_failing_manifest_is_told_and_can_be_corrected` |
-//! | W13 | `w13_a_work_that_never_applied_whole_is_deleted_whole` |
-//! | W14, W15, W18, C001 | `w14_w15_w18_a_crd_and_its_object_come_and_go_in_one_work` |
-//! | W16, W17 | `w16_w17_annotations_and_finalizers_of_others_stay` |
-//! | W19, C018 | `w19_a_namespace_on_a_cluster_scoped_object_means_nothing` |
-//! | W20–W24 | `w20_w24_swapped_and_renamed_manifests_are_followed` |
-//! | W25, W26 | `w25_w26_conditions_follow_the_generation` |
-//! | W27 | `w27_an_edit_on_the_cluster_is_repaired_and_conditions_stay` |
-//! | W28, W29 | `feedback.rs` |
-//! | W30–W33 | `deletion.rs` |
-//! | W34 | `eviction.rs` |
-//! | W35 | `rules.rs` |
-//! | W36 | `w36_the_record_carries_the_labels_of_the_work` |
-//! | W37–W39 | `w37_w39_an_immutable_field_fails_its_manifest_and_no_other` |
+//! The lifecycle of a work.
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
@@ -33,7 +14,7 @@ pub(crate) fn stories() -> Vec<Story> {
     on_each_backend![
         w01_w05_a_work_is_applied_and_reported,
         w06_w08_manifests_are_replaced_and_a_deleted_work_takes_them_along,
-        w09_w12_one_failing_manifest_is_told_and_can_be_corrected,
+        w09_w12_one_failing_manifest_is_reported_and_can_be_corrected,
         w13_a_work_that_never_applied_whole_is_deleted_whole,
         w14_w15_w18_a_crd_and_its_object_come_and_go_in_one_work,
         w16_w17_annotations_and_finalizers_of_others_stay,
@@ -147,7 +128,7 @@ fn one_lost_of_three(agent: &Agent) -> Value {
     ])
 }
 
-async fn w09_w12_one_failing_manifest_is_told_and_can_be_corrected(world: World) -> Result<()> {
+async fn w09_w12_one_failing_manifest_is_reported_and_can_be_corrected(world: World) -> Result<()> {
     let agent = Agent::start(&world).await?;
     agent.create("work", one_lost_of_three(&agent)).await?;
     let work = agent
@@ -192,7 +173,7 @@ async fn w13_a_work_that_never_applied_whole_is_deleted_whole(world: World) -> R
     agent.cm("cm3").is_absent().await
 }
 
-/// A type of the story's own, and one object of it.
+/// A type unique to the story, and one object of it.
 pub(crate) struct Guestbook {
     group: String,
     crd: Value,
@@ -256,7 +237,7 @@ impl Guestbook {
 async fn w14_w15_w18_a_crd_and_its_object_come_and_go_in_one_work(world: World) -> Result<()> {
     let agent = Agent::start(&world).await?;
     let guestbook = Guestbook::new(&agent);
-    // C001: the object stands before its type.
+    // The object comes before its CRD.
     let mut spec = guestbook.work(json!({}));
     spec["workload"]["manifests"]
         .as_array_mut()
@@ -295,9 +276,9 @@ async fn w16_w17_annotations_and_finalizers_of_others_stay(world: World) -> Resu
     let live = guestbook.live(&agent);
     live.merge(json!({"metadata": {"annotations": {"foo": "bar"}, "finalizers": ["x.io/foo"]}}))
         .await?;
-    // C009: what others add is nothing to write about.
+    // Additions by others cause no write.
     let before = live.get().await?;
-    agent.looks_again("work", 3).await?;
+    agent.reconciles_again("work", 3).await?;
     let after = live.get().await?;
     ensure!(state(&before) == state(&after), "{before}\n{after}");
 
@@ -314,7 +295,7 @@ async fn w16_w17_annotations_and_finalizers_of_others_stay(world: World) -> Resu
             && state(&live_now) != state(&after),
         "{live_now}"
     );
-    live.let_go().await
+    live.remove_finalizers().await
 }
 
 async fn w19_a_namespace_on_a_cluster_scoped_object_means_nothing(world: World) -> Result<()> {
@@ -391,7 +372,7 @@ async fn w20_w24_swapped_and_renamed_manifests_are_followed(world: World) -> Res
     ];
     agent.records("work", &expected).await?;
 
-    // What was there before, and what has become of it.
+    // Check what happened to each previous object.
     for (ordinal, former) in [(0, Some(3)), (1, Some(1)), (2, Some(2)), (3, None)] {
         let conditions = manifest(&after, ordinal)["conditions"].as_array();
         let kinds = conditions.into_iter().flatten().map(|c| c["type"].as_str());
@@ -460,7 +441,7 @@ async fn w27_an_edit_on_the_cluster_is_repaired_and_conditions_stay(world: World
         .merge(json!({"data": {"a": "changed"}}))
         .await?;
     agent.cm("cm1").has_data(json!({"a": "b"})).await?;
-    agent.looks_again("work", 1).await?;
+    agent.reconciles_again("work", 1).await?;
     let after = agent.settled("work").await?;
     for kind in ["Applied", "Available"] {
         let (old, new) = (

@@ -1,16 +1,4 @@
-//! Group D and the rows of W about deletion: what goes, what stays, and what is waited for.
-//!
-//! | Rows | Story |
-//! |---|---|
-//! | W30, W31 | `w30_w31_a_held_object_that_left_the_spec_goes_when_it_is_let_go` |
-//! | W32, W33, C091 | `w32_w33_a_deletion_waits_for_held_objects_and_says_so` |
-//! | D01, D02, C087 | `d01_d02_an_object_of_two_works_goes_with_the_last` |
-//! | D03 | `d03_an_object_of_two_works_stays_when_one_drops_it` |
-//! | D04, D05 | `d04_d05_orphans_stay` |
-//! | D06–D08, C093 | `d06_d08_selected_orphans_stay` |
-//! | D09, D10 | `d09_d10_orphans_are_owned_again` |
-//! | C080 | `a_manifest_removed_right_after_creation_leaves_nothing_behind` |
-//! | C088 | `another_version_of_a_type_is_the_same_object` |
+//! Deletion, orphaning and finalizers.
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
@@ -52,7 +40,7 @@ async fn hold_all(agent: &Agent) -> Result<()> {
 async fn let_all_go(agent: &Agent) -> Result<()> {
     for name in NAMES {
         if agent.cm(name).find().await?.is_some() {
-            agent.cm(name).let_go().await?;
+            agent.cm(name).remove_finalizers().await?;
         }
     }
     Ok(())
@@ -62,7 +50,7 @@ async fn w30_w31_a_held_object_that_left_the_spec_goes_when_it_is_let_go(
     world: World,
 ) -> Result<()> {
     let agent = Agent::start(&world).await?;
-    // W31 waits until the work has settled before it drops cm1, W30 does not.
+    // Drop cm1 both before and after the work has settled.
     for (work, settles) in [("settled", true), ("fresh", false)] {
         agent.create(work, config_maps(&agent, NAMES)).await?;
         if settles {
@@ -75,13 +63,13 @@ async fn w30_w31_a_held_object_that_left_the_spec_goes_when_it_is_let_go(
         agent
             .edit(work, config_maps(&agent, ["cm2", "cm3"]))
             .await?;
-        agent.cm("cm1").is_going().await?;
+        agent.cm("cm1").is_terminating().await?;
         agent.settled(work).await?;
         // As long as it is there, it is on record.
         let all = ["configmaps cm1", "configmaps cm2", "configmaps cm3"];
-        agent.looks_again(work, 1).await?;
+        agent.reconciles_again(work, 1).await?;
         agent.records(work, &all).await?;
-        agent.cm("cm1").let_go().await?;
+        agent.cm("cm1").remove_finalizers().await?;
         agent.cm("cm1").disappears().await?;
         agent.records(work, &all[1..]).await?;
 
@@ -98,7 +86,7 @@ async fn w32_w33_a_deletion_waits_for_held_objects_and_says_so(world: World) -> 
     hold_all(&agent).await?;
     agent.work("work").delete().await?;
     for name in NAMES {
-        agent.cm(name).is_going().await?;
+        agent.cm(name).is_terminating().await?;
         let work = agent
             .work("work")
             .is("say what it waits for", |work| {
@@ -120,8 +108,8 @@ async fn w32_w33_a_deletion_waits_for_held_objects_and_says_so(world: World) -> 
             message.starts_with("ManifestWork is being deleted"),
             "{deleting}"
         );
-        agent.record("work").is_going().await?;
-        agent.cm(name).let_go().await?;
+        agent.record("work").is_terminating().await?;
+        agent.cm(name).remove_finalizers().await?;
     }
     agent.work("work").disappears().await?;
     agent.record("work").is_absent().await
@@ -134,9 +122,9 @@ async fn an_agent_killed_in_the_middle_of_a_deletion_ends_it_when_it_is_back(
     agent.applied("work", config_maps(&agent, NAMES)).await?;
     agent.cm("cm2").hold().await?;
     agent.work("work").delete().await?;
-    agent.cm("cm2").is_going().await?;
+    agent.cm("cm2").is_terminating().await?;
     agent.kill().await?;
-    agent.cm("cm2").let_go().await?;
+    agent.cm("cm2").remove_finalizers().await?;
     agent.run().await?;
     agent.work("work").disappears().await?;
     agent.record("work").is_absent().await?;
@@ -160,7 +148,7 @@ async fn d01_d02_an_object_of_two_works_goes_with_the_last(world: World) -> Resu
     agent.work("first").delete().await?;
     agent.work("first").disappears().await?;
     agent.record("first").is_absent().await?;
-    agent.looks_again("second", 2).await?;
+    agent.reconciles_again("second", 2).await?;
     let live = agent.cm("cm1").get().await?;
     ensure!(live["metadata"]["uid"] == uid, "{live}");
     ensure!(owners(&live) == [agent.record_name("second")], "{live}");
@@ -180,8 +168,8 @@ async fn d03_an_object_of_two_works_stays_when_one_drops_it(world: World) -> Res
     let uid = agent.cm("cm1").get().await?["metadata"]["uid"].clone();
     agent.edit("first", config_maps(&agent, ["cm2"])).await?;
     agent.records("first", &["configmaps cm2"]).await?;
-    agent.looks_again("first", 2).await?;
-    agent.looks_again("second", 2).await?;
+    agent.reconciles_again("first", 2).await?;
+    agent.reconciles_again("second", 2).await?;
     let live = agent.cm("cm1").get().await?;
     ensure!(
         live["metadata"]["uid"] == uid && owners(&live) == [agent.record_name("second")],
@@ -242,10 +230,10 @@ async fn d06_d08_selected_orphans_stay(world: World) -> Result<()> {
     agent.applied("work", orphan_cm1(&agent)).await?;
     is_owned(&agent, "cm1", false).await?;
     is_owned(&agent, "cm2", true).await?;
-    // D08 first: cm1 leaves the spec, and the cluster keeps it.
+    // cm1 is removed from the spec and stays on the cluster.
     agent.edit("work", config_maps(&agent, ["cm2"])).await?;
     agent.records("work", &["configmaps cm2"]).await?;
-    agent.looks_again("work", 1).await?;
+    agent.reconciles_again("work", 1).await?;
     agent.cm("cm1").get().await?;
 
     agent.edit("work", orphan_cm1(&agent)).await?;
@@ -317,7 +305,7 @@ async fn another_version_of_a_type_is_the_same_object(world: World) -> Result<()
             record["status"]["appliedResources"][1]["version"] == "v1"
         })
         .await?;
-    agent.looks_again("work", 2).await?;
+    agent.reconciles_again("work", 2).await?;
     agent.records("work", &expected).await?;
     let live = guestbook.live(&agent).get().await?;
     ensure!(live["metadata"]["uid"] == uid, "{live}");

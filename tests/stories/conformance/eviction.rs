@@ -1,12 +1,4 @@
-//! Group U: records whose work is gone from the hub, another hub, another agent.
-//!
-//! | Rows | Story |
-//! |---|---|
-//! | U01 | `u01_another_agent_of_another_hub_shares_the_objects` |
-//! | U02 | `u02_the_same_agent_takes_its_objects_along_to_another_hub` |
-//! | U03, W34 | `u03_w34_what_has_no_work_on_the_hub_goes_after_the_grace_period` |
-//! | U04 | `u04_a_work_that_comes_back_in_time_keeps_its_record` |
-//! | U05 | `u05_an_endless_grace_period_takes_the_eviction_back` |
+//! Eviction of records whose work is gone, and changes of hub or agent.
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
@@ -22,7 +14,7 @@ pub(crate) fn stories() -> Vec<Story> {
         u02_the_same_agent_takes_its_objects_along_to_another_hub,
         u03_w34_what_has_no_work_on_the_hub_goes_after_the_grace_period,
         u04_a_work_that_comes_back_in_time_keeps_its_record,
-        u05_an_endless_grace_period_takes_the_eviction_back,
+        u05_an_endless_grace_period_cancels_the_eviction,
     ]
 }
 
@@ -45,7 +37,7 @@ fn cm1(agent: &Agent) -> Value {
 
 /// The work vanishes without its agent: as when its hub is restored from an older backup.
 async fn remove_by_force(agent: &Agent) -> Result<()> {
-    agent.work("work").let_go().await?;
+    agent.work("work").remove_finalizers().await?;
     agent.work("work").delete().await?;
     agent.work("work").disappears().await
 }
@@ -71,7 +63,7 @@ async fn u01_another_agent_of_another_hub_shares_the_objects(world: World) -> Re
         })
         .await?;
     agent.records("work", &["configmaps cm1"]).await?;
-    agent.looks_again("work", 2).await?;
+    agent.reconciles_again("work", 2).await?;
     let record = agent.record_named(&old).get().await?;
     ensure!(!is_evicting(&record), "another agent's: {record}");
     Ok(())
@@ -103,7 +95,7 @@ async fn u03_w34_what_has_no_work_on_the_hub_goes_after_the_grace_period(
 ) -> Result<()> {
     let mut agent = start(&world, &grace("10s")).await?;
     agent.applied("work", cm1(&agent)).await?;
-    // W34: a record that never had a work.
+    // A record that never had a work.
     let hash = agent.hub_hash();
     let fake = json!({
         "apiVersion": "work.open-cluster-management.io/v1", "kind": "AppliedManifestWork",
@@ -157,7 +149,7 @@ async fn u04_a_work_that_comes_back_in_time_keeps_its_record(world: World) -> Re
     Ok(())
 }
 
-async fn u05_an_endless_grace_period_takes_the_eviction_back(world: World) -> Result<()> {
+async fn u05_an_endless_grace_period_cancels_the_eviction(world: World) -> Result<()> {
     let mut agent = start(&world, &grace("10s")).await?;
     agent.applied("work", cm1(&agent)).await?;
     agent.kill().await?;
@@ -170,10 +162,10 @@ async fn u05_an_endless_grace_period_takes_the_eviction_back(world: World) -> Re
     agent.run().await?;
     let record = agent.record("work");
     record.is("be kept", |record| !is_evicting(record)).await?;
-    // Whoever looks at the next work has looked at this record as well.
+    // By the time the next work is reconciled, this record has been seen.
     let marker = manifests([agent.config_map("cm2", json!({}))]);
     agent.applied("marker", marker).await?;
-    agent.looks_again("marker", 2).await?;
+    agent.reconciles_again("marker", 2).await?;
     let record = record.get().await?;
     ensure!(
         !is_evicting(&record) && record["metadata"]["deletionTimestamp"].is_null(),

@@ -1,14 +1,4 @@
-//! Group X: works that may do no more than a service account.
-//!
-//! | Rows | Story |
-//! |---|---|
-//! | X01, X02 | `x01_x02_without_rights_nothing_is_applied` |
-//! | X03, X04 | `x03_x04_each_manifest_needs_its_rights` |
-//! | X05–X07 | `x05_x07_the_right_to_delete_is_needed_for_what_the_work_owns` |
-//! | X08, X09, C095 | `x08_x09_nobody_grants_more_than_they_have` |
-//! | X10, X11 | `x10_x11_escalate_and_bind_allow_it` |
-//! | X12–X15, C097 | `x12_x15_rights_come_and_go` |
-//! | C094 | `a_rule_taken_out_of_a_bound_cluster_role_counts_at_once` |
+//! Executors: works limited to the permissions of a service account.
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
@@ -55,7 +45,7 @@ fn on_rbac(more: &[&str]) -> Value {
         "verbs": verbs}])
 }
 
-/// Gives a service account of the namespace these rights there. The first call creates the
+/// Gives a service account of the namespace these permissions there. The first call creates the
 /// account.
 async fn grant(agent: &Agent, account: &str, rules: Value) -> Result<()> {
     let role = agent.object("roles", account);
@@ -95,7 +85,7 @@ async fn x01_x02_without_rights_nothing_is_applied(world: World) -> Result<()> {
     let reviews = "muster_agent_access_reviews_total";
     ensure!(agent.metric(reviews, "answer=\"denied\"").await? >= 1.0);
     ensure!(agent.metric(reviews, "answer=\"allowed\"").await? < 1.0);
-    agent.looks_again("work", 1).await?;
+    agent.reconciles_again("work", 1).await?;
     agent.cm("cm1").is_absent().await?;
     agent.cm("cm2").is_absent().await
 }
@@ -160,7 +150,7 @@ fn self_granting(agent: &Agent) -> Value {
     executed(agent, "sa", objects)
 }
 
-/// The role is there before the work, with fewer rights.
+/// The role is there before the work, with fewer permissions.
 async fn small_role(agent: &Agent) -> Result<()> {
     let rules = json!([{"apiGroups": [""], "resources": ["configmaps"], "verbs": ["get"]}]);
     let role = agent.role("role-cm-creator", rules);
@@ -179,7 +169,7 @@ async fn x08_x09_nobody_grants_more_than_they_have(world: World) -> Result<()> {
     let applied = manifest_condition(&work, 1, "Applied")?;
     let message = applied["message"].as_str().unwrap_or_default();
     ensure!(message.contains("permission escalation"), "{applied}");
-    agent.looks_again("work", 1).await?;
+    agent.reconciles_again("work", 1).await?;
     agent.object("roles", "role-cm-creator").is_absent().await?;
     agent
         .object("rolebindings", "role-cm-creator-binding")
@@ -217,7 +207,7 @@ async fn x12_x15_rights_come_and_go(world: World) -> Result<()> {
     };
     agent.create("work", maps(&["cm1"])).await?;
     shows_both(&agent, "work", "F").await?;
-    // C097: account and binding come after the work, and nothing else changes.
+    // The account and binding are created after the work, with no other change.
     grant(&agent, "sa", on_maps(&WRITE_AND_DELETE, &[])).await?;
     shows_both(&agent, "work", "T").await?;
     agent.edit("work", maps(&["cm1", "cm2"])).await?;
@@ -228,7 +218,7 @@ async fn x12_x15_rights_come_and_go(world: World) -> Result<()> {
     agent
         .shows("work", &[("Applied", "FFF"), ("Available", "TTF")])
         .await?;
-    agent.looks_again("work", 1).await?;
+    agent.reconciles_again("work", 1).await?;
     agent.cm("cm1").get().await?;
     agent.cm("cm2").get().await?;
     agent.cm("cm3").is_absent().await

@@ -1,18 +1,4 @@
-//! Group F: values of live objects.
-//!
-//! | Rows | Story |
-//! |---|---|
-//! | F01, F02, W28, W29, C041 | `f01_f02_w28_w29_a_deployment_reports_its_replicas` |
-//! | F03–F05, C027, C028 | `f03_f05_what_cannot_be_reported_costs_only_itself` |
-//! | F06 | `f06_lists_are_reported_as_json_where_allowed` |
-//! | F07, F08 | `f07_f08_a_daemon_set_reports_its_numbers` |
-//! | F09, F10 | `f09_f10_wildcards_give_rules_to_several_objects` |
-//! | F11, C039 | `f11_the_first_matching_rules_win` |
-//! | F12 | `f12_a_watched_object_reports_without_a_poll` |
-//! | F13, C052 | `f13_a_cluster_scoped_object_is_watched_too` |
-//! | C022, C023, C025, C029, C033 | `paths_follow_the_dialect_of_kubectl` |
-//! | C036 | `raw_json_is_refused_above_the_limit_exactly` |
-//! | C040 | `rules_that_do_not_fit_an_object_are_told` |
+//! Status feedback.
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
@@ -36,7 +22,7 @@ pub(crate) fn stories() -> Vec<Story> {
         f13_a_cluster_scoped_object_is_watched_too,
         paths_follow_the_dialect_of_kubectl,
         raw_json_is_refused_above_the_limit_exactly,
-        rules_that_do_not_fit_an_object_are_told,
+        rules_that_do_not_fit_an_object_are_reported,
     ]
 }
 
@@ -85,8 +71,8 @@ fn replica_values(replicas: i64, ready: i64, available: i64) -> [Value; 3] {
     ]
 }
 
-/// Waits until the manifests of a work report exactly these values, and feedback is synced as the
-/// letters say. That a value cannot be had changes nothing else about the work.
+/// Waits until the manifests report exactly these values and sync statuses. A missing value must
+/// not affect the rest of the work.
 async fn reports(
     agent: &Agent,
     work: &str,
@@ -122,7 +108,7 @@ async fn f01_f02_w28_w29_a_deployment_reports_its_replicas(world: World) -> Resu
     live.set_status(replicas(3, 3, 3)).await?;
     reports(&agent, "work", "T", [json!(replica_values(3, 3, 3))]).await?;
 
-    // Times have seconds: values change until the second in which the first were reported is over.
+    // Timestamps have a resolution of one second, so keep changing values into the next second.
     let since = |work: &Value| -> Result<String> {
         let condition = manifest_condition(work, 0, SYNCED)?;
         let since = condition["lastTransitionTime"].as_str();
@@ -144,7 +130,7 @@ async fn f01_f02_w28_w29_a_deployment_reports_its_replicas(world: World) -> Resu
     })
     .await?;
     // And only then.
-    agent.looks_again("work", 2).await?;
+    agent.reconciles_again("work", 2).await?;
     let after = agent.work("work").get().await?;
     ensure!(since(&after)? == since(&moved)?, "{after}");
     Ok(())
@@ -203,7 +189,7 @@ async fn f03_f05_what_cannot_be_reported_costs_only_itself(world: World) -> Resu
     let live = agent.object("deployments", "deploy2");
     live.set_status(replicas(1, 1, 1)).await?;
     let expected = [json!(replica_values(1, 1, 1)), json!([])];
-    // Upstream: an error of the second. A kind without well-known values has none, which is none.
+    // Upstream reports an error for a kind without well-known values. We report no values.
     reports(&agent, "kinds", "TT", expected).await?;
     Ok(())
 }
@@ -419,7 +405,7 @@ async fn paths_follow_the_dialect_of_kubectl(world: World) -> Result<()> {
         string("whole", "1500m"),
     ]);
     let work = reports(&agent, "work", "TF", [json!([]), expected]).await?;
-    // What is not there is no error; what is no list is.
+    // A missing field is not an error, but indexing a non-list is.
     let condition = manifest_condition(&work, 1, SYNCED)?;
     ensure!(
         condition["message"]
@@ -461,7 +447,7 @@ async fn raw_json_is_refused_above_the_limit_exactly(world: World) -> Result<()>
     Ok(())
 }
 
-async fn rules_that_do_not_fit_an_object_are_told(world: World) -> Result<()> {
+async fn rules_that_do_not_fit_an_object_are_reported(world: World) -> Result<()> {
     let agent = Agent::start(&world).await?;
     let versions = json!({"type": "JSONPaths", "jsonPaths": [
         {"name": "other", "version": "v1beta1", "path": ".spec.replicas"},

@@ -1,8 +1,4 @@
 //! Jobs: the server completes them, and most of what is in them cannot be changed.
-//!
-//! | Rows | Story |
-//! |---|---|
-//! | case C015 | `an_unchanged_job_is_left_alone_and_a_changed_one_is_told` |
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
@@ -13,7 +9,7 @@ use crate::support::works::{manifest_condition, manifests};
 use crate::support::{Story, World};
 
 pub(crate) fn stories() -> Vec<Story> {
-    on_each_backend![an_unchanged_job_is_left_alone_and_a_changed_one_is_told]
+    on_each_backend![an_unchanged_job_is_left_alone_and_a_changed_one_is_reported]
 }
 
 /// Objects created, objects changed, and passes with a failure, as the agent counts them.
@@ -30,7 +26,7 @@ async fn writes(agent: &Agent) -> Result<String> {
     ))
 }
 
-async fn an_unchanged_job_is_left_alone_and_a_changed_one_is_told(world: World) -> Result<()> {
+async fn an_unchanged_job_is_left_alone_and_a_changed_one_is_reported(world: World) -> Result<()> {
     let agent = Agent::start(&world).await?;
     let spec = |image: &str, parallelism: Option<u32>, data: Value| {
         let mut job = agent.job("pi");
@@ -62,7 +58,7 @@ async fn an_unchanged_job_is_left_alone_and_a_changed_one_is_told(world: World) 
     let expected = "created 2, changed 0, failed 0";
     let written = writes(&agent).await?;
     ensure!(written == expected, "{written}");
-    agent.looks_again("work", 3).await?;
+    agent.reconciles_again("work", 3).await?;
     agent.settled("work").await?;
     let written = writes(&agent).await?;
     ensure!(written == expected, "{written}");
@@ -81,13 +77,13 @@ async fn an_unchanged_job_is_left_alone_and_a_changed_one_is_told(world: World) 
         "{applied}"
     );
     agent.cm("cm").has_data(json!({"a": "2"})).await?;
-    agent.looks_again("work", 1).await?;
+    agent.reconciles_again("work", 1).await?;
     ensure!(
         state(&job.get().await?) == state(&before),
         "neither changed nor made anew"
     );
 
-    // What may change of a Job is changed.
+    // Mutable fields of a Job are updated.
     agent
         .edit("work", spec(first, Some(2), json!({"a": "2"})))
         .await?;

@@ -1,13 +1,4 @@
-//! Robust loops: what goes wrong somewhere costs nothing elsewhere, and is over when it is over.
-//!
-//! | Case | Story |
-//! |---|---|
-//! | C019, C160 | `a_corrected_spec_is_tried_at_once` |
-//! | C109, C142 | `what_happens_while_the_hub_is_away_is_caught_up_with` |
-//! | C133 | `a_broken_api_group_costs_its_own_kinds_only` |
-//! | C145 | `a_cluster_that_is_away_is_told_and_found_again` |
-//! | C148 | `its_own_status_gives_the_agent_nothing_to_do` |
-//! | C156 | `secrets_are_in_no_log` |
+//! Failures stay isolated, and the agent recovers from them.
 
 use std::sync::Arc;
 
@@ -23,7 +14,7 @@ pub(crate) fn stories() -> Vec<Story> {
     let mut stories = on_each_backend![
         a_corrected_spec_is_tried_at_once,
         what_happens_while_the_hub_is_away_is_caught_up_with,
-        a_cluster_that_is_away_is_told_and_found_again,
+        a_cluster_that_is_away_is_reported_and_found_again,
         its_own_status_gives_the_agent_nothing_to_do,
         secrets_are_in_no_log,
     ];
@@ -45,10 +36,10 @@ async fn a_corrected_spec_is_tried_at_once(world: World) -> Result<()> {
     let applied = manifest_condition(&work, 0, "Applied")?;
     let message = applied["message"].as_str().unwrap_or_default();
     ensure!(message.contains("data[no key/]"), "{applied}");
-    agent.looks_again("work", 1).await?;
+    agent.reconciles_again("work", 1).await?;
 
     let good = agent.config_map("cm1", json!({"a": "b"}));
-    // How soon is told on a paused clock, in the agent's own tests.
+    // The agent's unit tests check the timing on a paused clock.
     agent.edit("work", manifests([good])).await?;
     agent.settled("work").await?;
     Ok(())
@@ -61,23 +52,23 @@ async fn what_happens_while_the_hub_is_away_is_caught_up_with(world: World) -> R
     }
     let stays = agent.cm("stays").get().await?;
 
-    // Once without a change, which nothing but the connection could tell of.
-    agent.hub_door().close();
+    // First without a change, so that only the connection shows the outage.
+    agent.hub_proxy().close();
     agent.says_ready(false).await?;
-    agent.hub_door().reopen();
+    agent.hub_proxy().reopen();
     agent.says_ready(true).await?;
 
-    agent.hub_door().close();
+    agent.hub_proxy().close();
     agent.work("goes").delete().await?;
     agent.edit("changes", map(&agent, "changed")).await?;
     agent.create("new", map(&agent, "new")).await?;
-    // The cluster is kept as the last known works want it.
+    // The agent keeps enforcing the last known works.
     agent.cm("stays").delete().await?;
     agent.cm("stays").appears().await?;
     agent.cm("goes").get().await?;
     agent.cm("new").is_absent().await?;
 
-    agent.hub_door().reopen();
+    agent.hub_proxy().reopen();
     agent.work("goes").disappears().await?;
     agent.cm("goes").is_absent().await?;
     agent.settled("changes").await?;
@@ -89,12 +80,12 @@ async fn what_happens_while_the_hub_is_away_is_caught_up_with(world: World) -> R
     Ok(())
 }
 
-async fn a_cluster_that_is_away_is_told_and_found_again(world: World) -> Result<()> {
+async fn a_cluster_that_is_away_is_reported_and_found_again(world: World) -> Result<()> {
     let agent = Agent::start(&world).await?;
     agent.applied("work", map(&agent, "cm1")).await?;
     let before = agent.cm("cm1").get().await?;
 
-    agent.spoke_door().close();
+    agent.spoke_proxy().close();
     let work = agent
         .shows("work", &[("Applied", "F"), ("Available", "U")])
         .await?;
@@ -118,7 +109,7 @@ async fn a_cluster_that_is_away_is_told_and_found_again(world: World) -> Result<
         })
         .await?;
 
-    agent.spoke_door().reopen();
+    agent.spoke_proxy().reopen();
     agent.settled("work").await?;
     agent.work("goes").disappears().await?;
     let after = agent.cm("cm1").get().await?;
@@ -127,7 +118,7 @@ async fn a_cluster_that_is_away_is_told_and_found_again(world: World) -> Result<
 }
 
 async fn its_own_status_gives_the_agent_nothing_to_do(world: World) -> Result<()> {
-    // No pass but the first, unless somebody asks.
+    // No polls, so only the first pass should run.
     let agent = Agent::start_with(&world, &["--status-sync-interval=1h"]).await?;
     agent.applied("work", map(&agent, "cm1")).await?;
     let passes = agent.metric("muster_agent_reconciles_total", "").await?;
@@ -185,7 +176,7 @@ async fn secrets_are_in_no_log(world: World) -> Result<()> {
             &[("Applied", "TFF"), ("StatusFeedbackSynced", "F--")],
         )
         .await?;
-    agent.looks_again("work", 1).await?;
+    agent.reconciles_again("work", 1).await?;
     let log = agent.log()?;
     ensure!(
         log.contains("reconcile failed, retrying"),
@@ -203,7 +194,7 @@ async fn secrets_are_in_no_log(world: World) -> Result<()> {
 /// Only a real server has aggregated APIs.
 async fn a_broken_api_group_costs_its_own_kinds_only(servers: Arc<Servers>) -> Result<()> {
     let world = World::new(Backend::Real, servers);
-    // The group shows in everybody's discovery.
+    // The broken group would affect discovery in other stories.
     let spoke = world.own_cluster().await?;
     let spoke = spoke.cluster().clone();
     let service = json!({"namespace": "default", "name": "nobody"});
@@ -235,7 +226,7 @@ async fn a_broken_api_group_costs_its_own_kinds_only(servers: Arc<Servers>) -> R
     let applied = manifest_condition(&work, 0, "Applied")?;
     ensure!(applied["message"] != Value::Null, "{applied}");
     agent.applied("other", map(&agent, "cm2")).await?;
-    // What left the spec may be of the broken group: it stays until that is known.
+    // A removed object may belong to the broken group, so it stays until that is known.
     agent.work("other").delete().await?;
     agent.work("other").disappears().await?;
     agent.cm("cm2").is_absent().await

@@ -1,17 +1,4 @@
-//! Group C: conditions that works derive from their objects.
-//!
-//! | Rows | Story |
-//! |---|---|
-//! | C01, C02 | `c01_c02_a_job_tells_that_it_is_finished` |
-//! | C03, C04 | `c03_c04_an_expression_makes_a_condition_and_its_message` |
-//! | C05 | `c05_an_unknown_well_known_condition_is_none` |
-//! | C06 | `c06_each_object_has_its_own_condition` |
-//! | C07 | `c07_the_first_matching_rules_win_and_a_bad_expression_is_told` |
-//! | C08 | in each: applied and available stay True |
-//! | W35 | `w35_a_work_is_complete_when_its_rule_says_so` |
-//! | case C016 | `a_finished_job_is_not_made_again` |
-//! | case C043 | `expressions_that_fail_give_conditions_that_say_so` |
-//! | case C044 | `one_manifest_in_progress_keeps_the_work_in_progress` |
+//! Condition rules.
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
@@ -27,7 +14,7 @@ pub(crate) fn stories() -> Vec<Story> {
         c03_c04_an_expression_makes_a_condition_and_its_message,
         c05_an_unknown_well_known_condition_is_none,
         c06_each_object_has_its_own_condition,
-        c07_the_first_matching_rules_win_and_a_bad_expression_is_told,
+        c07_the_first_matching_rules_win_and_a_bad_expression_is_reported,
         a_finished_job_is_not_made_again,
         expressions_that_fail_give_conditions_that_say_so,
         one_manifest_in_progress_keeps_the_work_in_progress,
@@ -87,7 +74,7 @@ async fn finishes(agent: &Agent, job: &str) -> Result<()> {
 
 /// Waits until one manifest has a condition with these values, for the newest spec, and
 /// everything is applied and available.
-async fn tells(
+async fn reports_that(
     agent: &Agent,
     work: &str,
     ordinal: usize,
@@ -119,13 +106,13 @@ async fn c01_c02_a_job_tells_that_it_is_finished(world: World) -> Result<()> {
     let spec = jobs(&agent, &["job1"], &[("job1", json!([complete()]))]);
     agent.applied("work", spec).await?;
     runs(&agent, "job1", 1).await?;
-    let work = tells(&agent, "work", 0, "Complete", "False", EVALUATED).await?;
+    let work = reports_that(&agent, "work", 0, "Complete", "False", EVALUATED).await?;
     let condition = manifest_condition(&work, 0, "Complete")?;
     ensure!(condition["message"] == "Job is not finished", "{condition}");
     shows(&work, "Complete", "F")?;
 
     finishes(&agent, "job1").await?;
-    let work = tells(&agent, "work", 0, "Complete", "True", EVALUATED).await?;
+    let work = reports_that(&agent, "work", 0, "Complete", "True", EVALUATED).await?;
     shows(&work, "Complete", "T")?;
     let condition = work_condition(&work, "Complete")?;
     ensure!(
@@ -148,7 +135,7 @@ async fn c03_c04_an_expression_makes_a_condition_and_its_message(world: World) -
         (1, "True", "One pod is active"),
     ] {
         runs(&agent, "job1", active).await?;
-        let work = tells(&agent, "work", 0, "OneActive", status, EVALUATED).await?;
+        let work = reports_that(&agent, "work", 0, "OneActive", status, EVALUATED).await?;
         let condition = manifest_condition(&work, 0, "OneActive")?;
         ensure!(condition["message"] == message, "{condition}");
     }
@@ -163,7 +150,7 @@ async fn c05_an_unknown_well_known_condition_is_none(world: World) -> Result<()>
     let spec = jobs(&agent, &["job1"], &[("job1", rules)]);
     agent.applied("work", spec).await?;
     runs(&agent, "job1", 1).await?;
-    let work = tells(&agent, "work", 0, "Complete", "False", EVALUATED).await?;
+    let work = reports_that(&agent, "work", 0, "Complete", "False", EVALUATED).await?;
     shows(&work, "NotWellKnown", "-")
 }
 
@@ -174,8 +161,8 @@ async fn c06_each_object_has_its_own_condition(world: World) -> Result<()> {
     runs(&agent, "job1", 1).await?;
     runs(&agent, "job2", 1).await?;
     finishes(&agent, "job2").await?;
-    tells(&agent, "work", 0, "Complete", "False", EVALUATED).await?;
-    let work = tells(&agent, "work", 1, "Complete", "True", EVALUATED).await?;
+    reports_that(&agent, "work", 0, "Complete", "False", EVALUATED).await?;
+    let work = reports_that(&agent, "work", 1, "Complete", "True", EVALUATED).await?;
     shows(&work, "Complete", "FT")?;
     let condition = work_condition(&work, "Complete")?;
     ensure!(
@@ -185,7 +172,9 @@ async fn c06_each_object_has_its_own_condition(world: World) -> Result<()> {
     Ok(())
 }
 
-async fn c07_the_first_matching_rules_win_and_a_bad_expression_is_told(world: World) -> Result<()> {
+async fn c07_the_first_matching_rules_win_and_a_bad_expression_is_reported(
+    world: World,
+) -> Result<()> {
     let agent = Agent::start(&world).await?;
     let bad = cel("Complete", "badexpression");
     let configs = [("job1", json!([complete()])), ("job*", json!([bad]))];
@@ -193,8 +182,8 @@ async fn c07_the_first_matching_rules_win_and_a_bad_expression_is_told(world: Wo
     agent.applied("work", spec).await?;
     runs(&agent, "job1", 1).await?;
     runs(&agent, "job2", 1).await?;
-    tells(&agent, "work", 0, "Complete", "False", EVALUATED).await?;
-    tells(&agent, "work", 1, "Complete", "False", EXPRESSION_ERROR).await?;
+    reports_that(&agent, "work", 0, "Complete", "False", EVALUATED).await?;
+    reports_that(&agent, "work", 1, "Complete", "False", EXPRESSION_ERROR).await?;
     Ok(())
 }
 
@@ -208,7 +197,7 @@ async fn w35_a_work_is_complete_when_its_rule_says_so(world: World) -> Result<()
     let rules = json!({"conditionRules": [rule]});
     spec["manifestConfigs"] = json!([agent.configure("", "configmaps", "cm1", rules)]);
     agent.create("work", spec).await?;
-    let work = tells(&agent, "work", 0, "Complete", "False", EVALUATED).await?;
+    let work = reports_that(&agent, "work", 0, "Complete", "False", EVALUATED).await?;
     let condition = manifest_condition(&work, 0, "Complete")?;
     ensure!(
         condition["message"] == "Manifest is not Complete",
@@ -219,7 +208,7 @@ async fn w35_a_work_is_complete_when_its_rule_says_so(world: World) -> Result<()
         .cm("cm1")
         .merge(json!({"data": {"complete": "true"}}))
         .await?;
-    let work = tells(&agent, "work", 0, "Complete", "True", EVALUATED).await?;
+    let work = reports_that(&agent, "work", 0, "Complete", "True", EVALUATED).await?;
     shows(&work, "Complete", "T")?;
     let condition = work_condition(&work, "Complete")?;
     ensure!(
@@ -232,7 +221,7 @@ async fn w35_a_work_is_complete_when_its_rule_says_so(world: World) -> Result<()
         .cm("cm1")
         .merge(json!({"data": {"a": "changed"}}))
         .await?;
-    agent.looks_again("work", 2).await?;
+    agent.reconciles_again("work", 2).await?;
     let live = agent.cm("cm1").get().await?;
     ensure!(live["data"]["a"] == "changed", "{live}");
     agent.work("work").delete().await?;
@@ -245,17 +234,17 @@ async fn a_finished_job_is_not_made_again(world: World) -> Result<()> {
     let spec = jobs(&agent, &["once"], &[("once", json!([complete()]))]);
     agent.applied("work", spec).await?;
     finishes(&agent, "once").await?;
-    tells(&agent, "work", 0, "Complete", "True", EVALUATED).await?;
-    // Its own time to live has come.
+    reports_that(&agent, "work", 0, "Complete", "True", EVALUATED).await?;
+    // Simulate the expiry of the Job's TTL.
     let once = agent.object("jobs", "once");
-    once.let_go().await?;
+    once.remove_finalizers().await?;
     once.delete().await?;
     if once.find().await?.is_some() {
         // Without a garbage collector the finalizer of a deletion that orphans stays.
-        once.let_go().await?;
+        once.remove_finalizers().await?;
     }
     once.disappears().await?;
-    agent.looks_again("work", 3).await?;
+    agent.reconciles_again("work", 3).await?;
     once.is_absent().await?;
     let work = agent.work("work").get().await?;
     shows(&work, "Applied", "T")?;
@@ -284,8 +273,8 @@ async fn expressions_that_fail_give_conditions_that_say_so(world: World) -> Resu
         .set_status(status)
         .await?;
 
-    tells(&agent, "work", 0, "NoKey", "False", EXPRESSION_ERROR).await?;
-    tells(&agent, "work", 0, "Message", "True", EVALUATED).await?;
+    reports_that(&agent, "work", 0, "NoKey", "False", EXPRESSION_ERROR).await?;
+    reports_that(&agent, "work", 0, "Message", "True", EVALUATED).await?;
     eventually(LIMIT, "the texts of the conditions", || async {
         let work = agent.work("work").get().await?;
         for (kind, text) in [
@@ -309,8 +298,8 @@ async fn one_manifest_in_progress_keeps_the_work_in_progress(world: World) -> Re
     let mut spec = manifests([map("cm1", "true"), map("cm2", "false")]);
     spec["manifestConfigs"] = json!([agent.configure("", "configmaps", "*", rules)]);
     agent.create("work", spec).await?;
-    tells(&agent, "work", 0, "Progressing", "True", EVALUATED).await?;
-    let work = tells(&agent, "work", 1, "Progressing", "False", EVALUATED).await?;
+    reports_that(&agent, "work", 0, "Progressing", "True", EVALUATED).await?;
+    let work = reports_that(&agent, "work", 1, "Progressing", "False", EVALUATED).await?;
     let progressing = work_condition(&work, "Progressing")?;
     ensure!(progressing["status"] == "True", "{progressing}");
 
@@ -320,6 +309,6 @@ async fn one_manifest_in_progress_keeps_the_work_in_progress(world: World) -> Re
             manifests([map("cm1", "false"), map("cm2", "false")]),
         )
         .await?;
-    let work = tells(&agent, "work", 0, "Progressing", "False", EVALUATED).await?;
+    let work = reports_that(&agent, "work", 0, "Progressing", "False", EVALUATED).await?;
     shows(&work, "Progressing", "FF")
 }

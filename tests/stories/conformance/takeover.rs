@@ -1,4 +1,4 @@
-//! muster's agent where OCM's agent was: it takes over what that left, and nobody notices.
+//! Taking over a cluster from OCM's agent without any writes.
 //!
 //! The stories build by hand what OCM's agent leaves: works with its finalizer and the status that
 //! it wrote, its records, and the objects with owners, annotations and field managers.
@@ -24,7 +24,7 @@ pub(crate) fn stories_with_apply() -> Vec<Story> {
     on_each_backend![an_applied_object_is_taken_over_without_a_write]
 }
 
-/// When OCM's agent did all of it.
+/// The time of OCM's writes.
 const THEN: &str = "2026-01-02T03:04:05Z";
 
 /// An object that OCM's agent has made, with the group and the plural of its type.
@@ -71,7 +71,7 @@ impl Left {
 
 /// SHA-256 in lower-case hex.
 fn sha256(text: &str) -> String {
-    // A hub's hash is nothing else.
+    // The hub hash is a plain SHA-256.
     muster_core::applied_work::hub_hash(text)
 }
 
@@ -101,7 +101,7 @@ fn left_by_update(agent: &Agent) -> Vec<Left> {
 const SERVICE_SPEC: &str =
     r#"{"ports":[{"protocol":"TCP","port":80,"targetPort":8080}],"selector":{"app":"web"}}"#;
 
-/// Makes the record of a work, as OCM's agent would, and gives the owner reference of its objects.
+/// Makes the record of a work, as OCM's agent would, and returns the owner reference of its objects.
 async fn leave_record(agent: &Agent) -> Result<Value> {
     let hash = agent.hub_hash();
     let name = agent.record_name("work");
@@ -211,7 +211,7 @@ async fn leave_by_update(agent: &Agent) -> Result<Vec<Left>> {
     Ok(left)
 }
 
-/// Requires that nobody has written to any of these since `before`.
+/// Asserts that nobody has written to any of these since `before`.
 async fn are_untouched(objects: &[Live], before: &[Value]) -> Result<()> {
     for (object, before) in objects.iter().zip(before) {
         let after = object.get().await?;
@@ -239,10 +239,10 @@ async fn a_cluster_is_taken_over_without_a_write(world: World) -> Result<()> {
     let before = all_of(&all).await?;
 
     agent.run().await?;
-    agent.looks_again("work", 2).await?;
+    agent.reconciles_again("work", 2).await?;
     are_untouched(&all, &before).await?;
 
-    // And it is muster's from now on: what is changed is repaired,
+    // From now on, muster repairs drift,
     agent
         .cm("cm1")
         .merge(json!({"data": {"a": "changed"}}))
@@ -258,7 +258,7 @@ async fn a_cluster_is_taken_over_without_a_write(world: World) -> Result<()> {
             live["spec"]["replicas"] == 2
         })
         .await?;
-    // what leaves the spec goes,
+    // deletes objects that are removed from the spec,
     let rest: Vec<_> = left
         .iter()
         .filter(|object| object.resource != "services")
@@ -272,7 +272,7 @@ async fn a_cluster_is_taken_over_without_a_write(world: World) -> Result<()> {
         record["metadata"]["uid"] == record_before["metadata"]["uid"],
         "{record}"
     );
-    // and so does everything else with the work.
+    // and deletes the rest with the work.
     agent.work("work").delete().await?;
     agent.work("work").disappears().await?;
     for object in all {
@@ -302,7 +302,7 @@ async fn what_ocm_was_deleting_is_deleted(world: World) -> Result<()> {
 /// story without the field that is ignored.
 const PRINTED: &str = "ee5b937d8f0dc2ffdc9cd157a610ad0b";
 
-/// A role under server-side apply whose rules are the cluster's once it is there.
+/// A role under server-side apply whose rules are ignored once it exists.
 async fn an_applied_object_is_taken_over_without_a_write(world: World) -> Result<()> {
     let mut agent = Agent::prepare(&world, &[]).await?;
     let owner = leave_record(&agent).await?;
@@ -343,7 +343,7 @@ async fn an_applied_object_is_taken_over_without_a_write(world: World) -> Result
     let before = all_of(&all).await?;
 
     agent.run().await?;
-    agent.looks_again("work", 2).await?;
+    agent.reconciles_again("work", 2).await?;
     are_untouched(&all, &before).await?;
     agent.work("work").delete().await?;
     agent.work("work").disappears().await?;

@@ -1,8 +1,4 @@
-//! Group G: works that are deleted some time after they have finished.
-//!
-//! | Rows | Story |
-//! |---|---|
-//! | G01–G05 | `g01_g05_a_finished_work_goes_after_its_time_and_no_other` |
+//! Deletion of finished works after their TTL.
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
@@ -57,7 +53,7 @@ async fn g01_g05_a_finished_work_goes_after_its_time_and_no_other(world: World) 
         let spec = spec(&agent, work, ttl, completes);
         agent.create_labelled(work, labels, spec).await?;
     }
-    // What has no time left may be gone before anybody sees it complete.
+    // A work with a TTL of zero may be deleted before it is seen as complete.
     agent.work("g04").disappears().await?;
     agent.cm("g04").is_absent().await?;
     agent.shows("g01", &[("Complete", "T")]).await?;

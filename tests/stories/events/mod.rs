@@ -26,7 +26,7 @@ pub(crate) fn stories() -> Vec<Story> {
         nothing_is_lost_while_the_broker_dies_again_and_again,
         nothing_is_lost_while_the_hub_dies_again_and_again,
         an_agent_that_was_away_catches_up,
-        the_identity_of_another_cluster_is_worth_nothing,
+        another_clusters_login_gives_no_access,
     ];
     stories.extend(once![one_process_is_hub_broker_and_agent]);
     stories
@@ -117,7 +117,7 @@ async fn a_set_rolls_out_over_a_broker_and_knows_who_is_away(world: World) -> Re
     ready("second").await?;
     ensure!(site.config_maps().await?["work-web"] == "second");
 
-    // An agent that is gone makes its cluster unknown, with the time; and known when it is back.
+    // The cluster is unknown while its agent is offline.
     site.kill_agent(SIMULATED).await?;
     eventually(LIMIT, "the cluster to be unknown", || async {
         let status = sets.get("web").await?.data["status"].clone();
@@ -130,7 +130,7 @@ async fn a_set_rolls_out_over_a_broker_and_knows_who_is_away(world: World) -> Re
         Ok(())
     })
     .await?;
-    // And so does the look at the whole fleet.
+    // `muster status` reports the same.
     let hub = site.hub_file().display().to_string();
     let row = async |state: &str| {
         eventually(LIMIT, &format!("{SIMULATED} to be {state}"), || async {
@@ -177,7 +177,7 @@ async fn the_dialect_of_the_design_carries_works(world: World) -> Result<()> {
     settled(&site, &wanted).await
 }
 
-/// What a load wants: the text of each work that is to be there.
+/// The desired text of each work.
 type Wanted = BTreeMap<String, String>;
 
 /// Creates, changes and deletes works at random.
@@ -205,7 +205,7 @@ async fn load(
                 Ok(_) => {
                     wanted.insert(name, text);
                 }
-                // The one before is still on its way out.
+                // The previous work of this name is still terminating.
                 Err(kube::Error::Api(status)) if status.code == 409 => {}
                 Err(error) => return Err(error.into()),
             }
@@ -214,7 +214,7 @@ async fn load(
     Ok(())
 }
 
-/// The cluster has what is wanted and nothing else, and the hub knows.
+/// Waits until the cluster has exactly the desired objects and the hub shows that.
 async fn settled(site: &Site, wanted: &Wanted) -> Result<()> {
     let works = site.works(EDGE).await?;
     eventually(LIMIT, "hub and cluster to agree", || async {
@@ -262,7 +262,7 @@ async fn nothing_is_lost_while_the_hub_dies_again_and_again(world: World) -> Res
     settled(&site, &wanted).await
 }
 
-/// C109: what was created, changed and deleted meanwhile; what stayed is not touched.
+/// Missed creations, updates and deletions are applied, and other objects are untouched.
 async fn an_agent_that_was_away_catches_up(world: World) -> Result<()> {
     let mut site = Site::start(&world, "").await?;
     let works = site.works(EDGE).await?;
@@ -307,8 +307,8 @@ async fn an_agent_that_was_away_catches_up(world: World) -> Result<()> {
     Ok(())
 }
 
-/// An agent that comes as another hears nothing and can say nothing; both brokers tell it so.
-async fn the_identity_of_another_cluster_is_worth_nothing(world: World) -> Result<()> {
+/// An agent with another cluster's login can neither receive nor publish, on either broker.
+async fn another_clusters_login_gives_no_access(world: World) -> Result<()> {
     let mut site = Site::start(&world, "").await?;
     let works = site.works(EDGE).await?;
     works
@@ -328,7 +328,7 @@ async fn the_identity_of_another_cluster_is_worth_nothing(world: World) -> Resul
             code != 200 && body.contains(&format!("{EDGE} events: ")),
             "{code} {body}"
         );
-        // mosquitto refuses no subscription, but what is said.
+        // mosquitto accepts the subscription but rejects the publish.
         ensure!(
             body.contains("(lost at") || body.contains("(refused since"),
             "{body}"
@@ -336,7 +336,7 @@ async fn the_identity_of_another_cluster_is_worth_nothing(world: World) -> Resul
         Ok(())
     })
     .await?;
-    // The one that it came as goes on.
+    // The real owner of the login is unaffected.
     let others = site.works(SIMULATED).await?;
     others
         .create(&PostParams::default(), &work("work-other", "first"))
@@ -350,8 +350,7 @@ async fn the_identity_of_another_cluster_is_worth_nothing(world: World) -> Resul
     Ok(())
 }
 
-/// Without another program: the broker in the process knows the process's own clients, and nobody
-/// else.
+/// The embedded broker accepts only the clients of its own process.
 async fn one_process_is_hub_broker_and_agent(_: Arc<Servers>) -> Result<()> {
     let dir = tempfile::tempdir()?;
     let data = dir.path().join("data");
@@ -371,7 +370,7 @@ async fn one_process_is_hub_broker_and_agent(_: Arc<Servers>) -> Result<()> {
                 .create(&PostParams::default(), &work(name, "first"))
                 .await?;
         } else {
-            // What the hub had before it was killed, and the agent, which kept nothing, has again.
+            // After a kill, the hub restores the work and resends it to the stateless agent.
             let spec = json!({"workload": {"manifests": [config_map(name, "second")]}});
             let patch = Patch::Merge(json!({ "spec": spec }));
             works.patch(name, &PatchParams::default(), &patch).await?;

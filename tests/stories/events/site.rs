@@ -45,7 +45,7 @@ pattern read /sources/+/clusters/%u/spec
 pattern read /sources/+/clusters/statusresync
 ";
 
-/// The broker between.
+/// The broker of a site.
 enum Broker {
     /// In a muster that does nothing else.
     Own {
@@ -111,7 +111,7 @@ impl Broker {
     }
 }
 
-/// Who may connect to muster's own broker.
+/// Writes the users file of the embedded broker.
 async fn users_file(dir: &Path) -> Result<PathBuf> {
     let mut text = String::new();
     for (name, password) in USERS {
@@ -126,7 +126,7 @@ async fn users_file(dir: &Path) -> Result<PathBuf> {
     Ok(file)
 }
 
-/// See the module.
+/// A hub, a broker and two agents.
 pub(super) struct Site {
     broker: Option<Broker>,
     hub: Option<Muster>,
@@ -141,7 +141,7 @@ pub(super) struct Site {
 }
 
 impl Site {
-    /// With this more in the section `mqtt` of all.
+    /// Starts a site with extra settings in every `mqtt` section.
     pub(super) async fn start(world: &World, mqtt: &str) -> Result<Self> {
         let dir = tempfile::tempdir()?;
         let broker = Broker::start(world, dir.path(), mqtt).await?;
@@ -170,7 +170,7 @@ impl Site {
             dir,
             mqtt: mqtt.to_owned(),
         };
-        // Registered as a hub with agents elsewhere has them: by its operator.
+        // Remote clusters are registered by the operator.
         site.hub_config = format!("[hub]\n{section}\n{}", site.transport("hub", "of-hub")?);
         site.start_hub().await?;
         site.register().await?;

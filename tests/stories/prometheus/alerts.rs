@@ -1,4 +1,4 @@
-//! The alerts, in a hurry.
+//! The alert rules, with time sped up.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -11,7 +11,7 @@ use super::fixtures::in_repository;
 use crate::support::Prometheus;
 
 /// Two minutes become one second.
-const HURRY: u64 = 120;
+const SPEEDUP: u64 = 120;
 
 pub(super) fn written() -> Result<String> {
     Ok(std::fs::read_to_string(in_repository(
@@ -19,10 +19,10 @@ pub(super) fn written() -> Result<String> {
     ))?)
 }
 
-/// The same rules with every time in them divided by [`HURRY`]: how long a condition has to hold
+/// The same rules with every time in them divided by [`SPEEDUP`]: how long a condition has to hold
 /// (`for: 15m`), windows (`[15m]`, `offset 15m`) and thresholds of values that are times
 /// (`_seconds > 600`). Nothing else of an expression changes.
-pub(super) fn hurried(rules: &str) -> Result<String> {
+pub(super) fn sped_up(rules: &str) -> Result<String> {
     let times = Regex::new(r"(for: |\[|offset )(\d+)([smh])")?;
     let thresholds = Regex::new(r"(_seconds > )(\d+)")?;
     let number = |found: &Captures<'_>| found[2].parse::<u64>().unwrap_or_default();
@@ -36,15 +36,15 @@ pub(super) fn hurried(rules: &str) -> Result<String> {
             "m" => 60_000,
             _ => 3_600_000,
         };
-        format!("{}{}ms", &found[1], number(found) * unit / HURRY)
+        format!("{}{}ms", &found[1], number(found) * unit / SPEEDUP)
     });
     let rules = thresholds.replace_all(&rules, |found: &Captures<'_>| {
-        format!("{}{}", &found[1], number(found) / HURRY)
+        format!("{}{}", &found[1], number(found) / SPEEDUP)
     });
     Ok(rules.into_owned())
 }
 
-/// Settings of a Prometheus in the same hurry, with these rules and targets by job.
+/// Returns Prometheus settings with the same speedup, for these rules and targets.
 pub(super) fn settings(rules: &Path, targets: &[(&str, String)]) -> String {
     let mut settings = format!(
         "global: {{scrape_interval: 500ms, scrape_timeout: 500ms, evaluation_interval: 500ms}}\n\

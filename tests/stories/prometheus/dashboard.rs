@@ -46,7 +46,7 @@ fn queries_of_row(row: &Value) -> Vec<(String, String)> {
     }
 }
 
-/// Every query can be evaluated, and gives something unless it is about what is quiet.
+/// Checks that every query evaluates and, unless its metric is quiet, returns data.
 pub(super) async fn every_panel_shows_something(prometheus: &Prometheus) -> Result<()> {
     let dashboard: Value = serde_json::from_str(&std::fs::read_to_string(in_repository(
         "deploy/grafana/muster.json",

@@ -1,4 +1,4 @@
-//! Metrics that only a defect of muster moves, or half an hour, as muster would write them.
+//! Fakes the metrics that change only after a bug or a long wait.
 
 use std::net::{Ipv4Addr, SocketAddr};
 
@@ -11,8 +11,7 @@ use tokio_util::task::AbortOnDropHandle;
 use muster::reference;
 use muster_metrics::Metric;
 
-/// A process that has found defects in itself. No healthy one can be brought to that, so the story
-/// writes their metrics in its place, with the program's own recorder and declarations.
+/// A fake process that reports internal errors, using the program's own recorder and descriptors.
 pub(super) struct Defects {
     address: SocketAddr,
     _serving: AbortOnDropHandle<()>,
@@ -60,7 +59,7 @@ fn page() -> String {
         ] {
             metrics::counter!(name).increment(1);
         }
-        // Nor for half an hour without progress is there time.
+        // The story cannot wait half an hour for a stalled rollout either.
         metrics::gauge!("muster_mwrs_sets", "phase" => "Stalled").set(1.0);
         let reason = "full";
         metrics::counter!("muster_actor_mail_refused_total", "message" => "Fact", "reason" => reason)

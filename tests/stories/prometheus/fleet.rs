@@ -1,4 +1,4 @@
-//! Processes of muster, each with a trouble that operators want to hear of.
+//! muster processes, each with failures that should trigger alerts.
 
 use std::convert::Infallible;
 use std::fmt::Write as _;
@@ -13,15 +13,14 @@ use serde_json::{Value, json};
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::defects::Defects;
-use crate::support::door::Door;
 use crate::support::muster::Muster;
+use crate::support::proxy::Proxy;
 use crate::support::{
     Cluster, EmbeddedApiServer, Servers, eventually, install_definitions, on_free_ports,
     unique_name,
 };
 
-/// How often users change something. A failure each time, since what fails is left alone for longer
-/// and longer.
+/// How often the fleet changes. Each change causes a new failure, because retries back off.
 const PACE: Duration = Duration::from_millis(400);
 
 /// How long a sink may take; rules are followed two seconds after they have come.
@@ -30,13 +29,13 @@ const LIMIT: Duration = Duration::from_secs(30);
 const WATCHED: &str = "/api/v1/namespaces/default/configmaps/watched";
 const WORK: &str = "work.open-cluster-management.io";
 
-/// | Process | Its trouble |
+/// | Process | Failures |
 /// |---|---|
 /// | `hub` | a selected cluster has no namespace, a work is never applied in time; it may not write statuses of sets |
-/// | `standby` | the lease is somebody else's |
+/// | `standby` | another process holds the lease |
 /// | `agents` | of three clusters: works that cannot be applied, and fewer watches than wanted; no right to watch, nor to write its statuses; no answer |
-/// | `rules` | its broker is away; one sink works now and then, one never; a rule that means nothing |
-/// | `bus` | a hub with a broker: it may write no status, nor change the works of a cluster, one work is too large, a client is away, and another lies |
+/// | `rules` | its broker is down; one sink fails intermittently and one always; a rule matches nothing |
+/// | `bus` | a hub with a broker: forbidden writes, an oversized work, an offline client and an impostor |
 /// | `edge` | none: an agent at that broker |
 /// | `defects` | see [`Defects`] |
 pub(super) struct Fleet {
@@ -52,7 +51,7 @@ pub(super) struct Fleet {
     /// Where the works of `edge` are.
     bus_api: EmbeddedApiServer,
     spoke: EmbeddedApiServer,
-    _away: Door,
+    _away: Proxy,
     standby_address: String,
     dir: PathBuf,
 }
@@ -79,7 +78,7 @@ impl Fleet {
         .await?;
 
         let closed = dir.join("away.kubeconfig");
-        let away = Door::open(spoke_at.kubeconfig(), &closed).await?;
+        let away = Proxy::open(spoke_at.kubeconfig(), &closed).await?;
         away.close();
         let agents = start_agents(&dir, hub_at, spoke_at, &closed).await?;
         let rules = start_rules(&dir, spoke_at).await?;
@@ -118,7 +117,7 @@ impl Fleet {
         ]
     }
 
-    /// What those processes serve that live.
+    /// Scrapes the running processes.
     pub(super) async fn scrapes(&self) -> Result<Vec<String>> {
         let mut scrapes = Vec::new();
         for process in [&self.hub, &self.agents, &self.rules, &self.bus, &self.edge] {
@@ -129,8 +128,8 @@ impl Fleet {
         Ok(scrapes)
     }
 
-    /// Goes on changing things until `end` has come, so that what fails goes on failing.
-    pub(super) async fn in_trouble_until<T>(
+    /// Keeps causing failures until `end` completes.
+    pub(super) async fn keep_failing_until<T>(
         &self,
         end: impl Future<Output = Result<T>>,
     ) -> Result<T> {
@@ -140,7 +139,7 @@ impl Fleet {
                 let Err(error) = failed;
                 Err(error)
             }
-            failed = self.fail_a_sink_for_ever() => {
+            failed = self.keep_failing_a_sink() => {
                 let Err(error) = failed;
                 Err(error)
             }
@@ -165,7 +164,7 @@ impl Fleet {
             "spec": {"placementRefs": [{"name": "all"}],
                 "manifestWorkTemplate": {"workload": {"manifests": [lost]}}}});
         create(self.hub_api.cluster(), &set).await?;
-        // What is watched.
+        // Change the watched object.
         let value = json!({"data": {"v": name}});
         let spoke = self.spoke.cluster().rest();
         let answer = spoke.merge_patch(WATCHED, &value).await?;
@@ -175,9 +174,9 @@ impl Fleet {
         create(self.bus_api.cluster(), &work).await
     }
 
-    /// A sink fails, and works again so that the next failure is not waited for: its folder is one, or
-    /// a file.
-    async fn fail_a_sink_for_ever(&self) -> Result<Infallible> {
+    /// Breaks and repairs a sink in a loop by swapping its folder with a file. Each repair resets
+    /// the backoff.
+    async fn keep_failing_a_sink(&self) -> Result<Infallible> {
         loop {
             point_sink_at(&self.dir, "full")?;
             self.sink_delivers("error").await?;
@@ -186,7 +185,7 @@ impl Fleet {
         }
     }
 
-    /// Something changes that the sink wants, until there is one more such result.
+    /// Changes an object until the sink records another delivery with this result.
     async fn sink_delivers(&self, result: &str) -> Result<()> {
         let label = format!("sink=\"now-and-then\",result=\"{result}\"");
         let count = || self.rules.metric("muster_rule_deliveries_total", &label);
@@ -338,7 +337,7 @@ async fn may_in(cluster: &Cluster, namespace: &str, user: &str, resources: &str)
     create(cluster, &binding).await
 }
 
-/// Agents of three clusters in one process: of the spoke with all rights, of the spoke without the
+/// Agents of three clusters in one process: of the spoke with all permissions, of the spoke without the
 /// right to watch, and of one that does not answer.
 async fn start_agents(dir: &Path, hub: &Cluster, spoke: &Cluster, away: &Path) -> Result<Muster> {
     may(
@@ -386,7 +385,7 @@ async fn start_agents(dir: &Path, hub: &Cluster, spoke: &Cluster, away: &Path) -
     second["metadata"]["namespace"] = json!("refused");
     second["spec"]["workload"]["manifests"] = json!([config_map("default", "watched", "1")]);
     second["spec"]["manifestConfigs"] = json!([first["spec"]["manifestConfigs"][0]]);
-    // It is not reached, which a try to apply something tells.
+    // Applying a work reveals that the cluster is unreachable.
     let third = work("away", "away", &config_map("default", "away", "1"));
     for work in [first, second, third] {
         create(hub, &work).await?;
@@ -394,7 +393,7 @@ async fn start_agents(dir: &Path, hub: &Cluster, spoke: &Cluster, away: &Path) -
     Ok(agents)
 }
 
-/// Has the path of a sink lead there, in one step: the sink makes a folder that it misses.
+/// Repoints the sink's path atomically, because the sink would create a missing folder.
 fn point_sink_at(dir: &Path, target: &str) -> Result<()> {
     let new = dir.join("sink-new");
     symlink(target, &new)?;
@@ -450,7 +449,7 @@ async fn start_bus(servers: &Servers, dir: &Path, api: &Cluster) -> Result<(Must
         ],
     )
     .await?;
-    // Works of other clusters it may not change, so they never get the finalizer that goes first.
+    // It may not update works of other clusters, so adding their finalizer fails.
     may_in(api, "edge", "bus", "manifestworks").await?;
     let access = access(&api.kubeconfig_as("bus", dir)?);
     let (bus, edge) = on_free_ports(|[port]| {
@@ -492,7 +491,7 @@ async fn slow_client(servers: &Servers, port: u16) -> Result<()> {
     Ok(())
 }
 
-/// Somebody says something about the works of a cluster in the name of another.
+/// Publishes a status in the name of another cluster.
 async fn imposter(servers: &Servers, port: u16) -> Result<()> {
     let mut client = servers.publisher(port)?;
     client.args([

@@ -1,5 +1,4 @@
-//! What Prometheus sees: every alert fires on processes that have its trouble, and the dashboard shows
-//! them.
+//! Every alert fires for its failure, and the dashboard shows the data.
 
 mod alerts;
 mod dashboard;
@@ -27,7 +26,7 @@ pub(crate) fn stories() -> Vec<Story> {
     ]
 }
 
-/// How long the slowest alert may take: that of the cap, which has to last for half a minute.
+/// Timeout for the slowest alert, whose condition must hold for half a minute.
 const LIMIT: Duration = Duration::from_secs(120);
 
 /// As docs/monitoring.md says to, and with the settings of deploy/README.md.
@@ -40,7 +39,7 @@ async fn promtool_takes_the_alerts_and_their_tests(servers: Arc<Servers>) -> Res
     let commands: Vec<Vec<_>> = commands.map(|line| line.split(' ').collect()).collect();
     ensure!(commands.len() == 2, "{commands:?}");
     for command in commands {
-        promtool.is_content(&command, "").await?;
+        promtool.succeeds(&command, "").await?;
     }
 
     let manual = std::fs::read_to_string(in_repository("deploy/README.md"))?;
@@ -53,10 +52,10 @@ async fn promtool_takes_the_alerts_and_their_tests(servers: Arc<Servers>) -> Res
     let file = dir.join("prometheus.yml");
     std::fs::write(&file, format!("scrape_configs{settings}"))?;
     let file = file.display().to_string();
-    promtool.is_content(&["check", "config", &file], "").await?;
+    promtool.succeeds(&["check", "config", &file], "").await?;
 
-    // It is not content with everything.
-    let wrong = promtool.is_content(&["check", "metrics"], "a_total x\n");
+    // Check that promtool can fail.
+    let wrong = promtool.succeeds(&["check", "metrics"], "a_total x\n");
     ensure!(wrong.await.is_err(), "promtool takes what is no metric");
     Ok(())
 }
@@ -66,27 +65,27 @@ async fn every_alert_fires_and_every_panel_shows_something(servers: Arc<Servers>
     let promtool = servers.promtool()?;
     let mut fleet = Box::pin(Fleet::start(&servers)).await?;
     let rules = fleet.dir().join("alerts.yaml");
-    std::fs::write(&rules, alerts::hurried(&alerts::written()?)?)?;
+    std::fs::write(&rules, alerts::sped_up(&alerts::written()?)?)?;
     let settings = alerts::settings(&rules, &fleet.targets());
     let prometheus = servers.prometheus(&settings).await?;
 
     let names = alerts::loaded(&prometheus).await?;
     fleet
-        .in_trouble_until(fire(&prometheus, &["MusterNoLeaseHolder".to_owned()]))
+        .keep_failing_until(fire(&prometheus, &["MusterNoLeaseHolder".to_owned()]))
         .await?;
     fleet.lose_a_process_and_get_wrong_settings().await?;
-    fleet.in_trouble_until(fire(&prometheus, &names)).await?;
+    fleet.keep_failing_until(fire(&prometheus, &names)).await?;
 
     every_series_is_declared(&prometheus).await?;
     dashboard::every_panel_shows_something(&prometheus).await?;
     for scrape in fleet.scrapes().await? {
-        promtool.is_content(&["check", "metrics"], &scrape).await?;
+        promtool.succeeds(&["check", "metrics"], &scrape).await?;
     }
     prometheus.stop().await?;
     fleet.stop().await
 }
 
-/// Waits until each of these alerts has fired, be it for a moment.
+/// Waits until each of these alerts has fired at least once.
 async fn fire(prometheus: &Prometheus, alerts: &[String]) -> Result<()> {
     eventually(LIMIT, "alerts to fire", || async {
         let fired = alerts::fired(prometheus).await?;
@@ -112,10 +111,10 @@ async fn every_series_is_declared(prometheus: &Prometheus) -> Result<()> {
         let labels = series.as_object().context("no labels")?;
         let name = labels["__name__"].as_str().context("no name")?;
         let fits = reference::metric_of_series(name).is_some_and(|metric| {
-            let told = &metadata[metric.name][0];
+            let reported = &metadata[metric.name][0];
             accepts(metric, labels)
-                && told["type"] == metric.kind.to_string()
-                && told["help"] == metric.help
+                && reported["type"] == metric.kind.to_string()
+                && reported["help"] == metric.help
         });
         if !fits {
             wrong.insert(series.to_string());

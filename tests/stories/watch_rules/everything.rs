@@ -1,18 +1,18 @@
-//! Rules for all types, for types of a cluster's own, and those that no server takes.
+//! Wildcard rules, custom types, and rules that the server rejects.
 
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
-use super::fixtures::{Ruled, config_map, rule};
+use super::fixtures::{RuleFixture, config_map, rule};
 use super::sinks::git;
 use crate::support::live::LIMIT;
 use crate::support::{Story, World, eventually, unique_name};
 
 pub(crate) fn stories() -> Vec<Story> {
     on_each_backend![
-        everything_is_kept_and_not_told_again_by_another_life,
+        a_restart_resends_nothing,
         types_of_a_cluster_are_kept_as_users_wrote_them,
         subresources_are_refused_by_the_server,
     ]
@@ -57,7 +57,7 @@ impl Record {
         self.git(&["log", "--format=%s", &format!("{tip}..main")])
     }
 
-    /// Waits until a file is there and is as `wanted`; gives back its text.
+    /// Waits until a file is there and satisfies `wanted` and returns its text.
     async fn file_is(&self, file: &str, wanted: impl Fn(&str) -> bool) -> Result<String> {
         eventually(LIMIT, &format!("{file} to be there"), || async {
             let text = self.git(&["show", &format!("main:{file}")])?;
@@ -67,7 +67,7 @@ impl Record {
         .await
     }
 
-    /// Waits until these are the commits after `tip`; gives back the last.
+    /// Waits until these are the commits after `tip` and returns the last.
     async fn commits_are(&self, tip: &str, expected: &str) -> Result<String> {
         eventually(LIMIT, &format!("{expected:?} to be committed"), || async {
             let commits = self.commits_since(tip)?;
@@ -84,7 +84,7 @@ fn cluster_rule(name: &str, item: &Value) -> Value {
 }
 
 /// Waits until all that a ClusterWatchRule selects is watched.
-async fn is_watched(ruled: &Ruled, rule: &str) -> Result<()> {
+async fn is_watched(ruled: &RuleFixture, rule: &str) -> Result<()> {
     eventually(LIMIT, &format!("{rule} to be watched"), || async {
         let row = ruled.kubectl(&["get", "cwr", rule, "--no-headers"]).await?;
         ensure!(row.contains("Watching"), "{row}");
@@ -94,7 +94,7 @@ async fn is_watched(ruled: &Ruled, rule: &str) -> Result<()> {
 }
 
 /// Waits until an agent that has just started has listed all that rules select, and the sink has it.
-async fn has_told_all(ruled: &Ruled) -> Result<()> {
+async fn has_delivered_all(ruled: &RuleFixture) -> Result<()> {
     ruled
         .metrics_are(&[
             (
@@ -107,9 +107,8 @@ async fn has_told_all(ruled: &Ruled) -> Result<()> {
         .await
 }
 
-/// S73, S148: an agent that starts again with rules for everything finds that the repository has it:
-/// no commit and no deletion, until something changes.
-async fn everything_is_kept_and_not_told_again_by_another_life(world: World) -> Result<()> {
+/// A restarted agent with wildcard rules makes no commit until something changes.
+async fn a_restart_resends_nothing(world: World) -> Result<()> {
     let dir = world.dir(&unique_name("everything"))?;
     let record = Record::new(&dir)?;
     let kept = dir.join("kept").display().to_string();
@@ -117,7 +116,7 @@ async fn everything_is_kept_and_not_told_again_by_another_life(world: World) -> 
         "{}[rules]\ndata_dir = {kept:?}\n[watch]\nmax_watches = 200\n",
         record.settings()
     );
-    let mut ruled = Ruled::with(&world, &more).await?;
+    let mut ruled = RuleFixture::with(&world, &more).await?;
     ruled.apply(&config_map("before", "1")).await?;
     let (name, namespace) = (ruled.agent.name().to_owned(), ruled.agent.name().to_owned());
     let maps = format!("clusters/{name}/v1/configmaps/{namespace}");
@@ -141,9 +140,9 @@ async fn everything_is_kept_and_not_told_again_by_another_life(world: World) -> 
 
     ruled.agent.kill().await?;
     ruled.agent.run().await?;
-    has_told_all(&ruled).await?;
+    has_delivered_all(&ruled).await?;
     ensure!(record.tip()? == tip, "{}", record.commits_since(&tip)?);
-    // Whatever it would have told comes before what changes now.
+    // Any spurious event would arrive before this change.
     ruled.apply(&config_map("after", "1")).await?;
     record
         .commits_are(&tip, &format!("[CREATE] v1/configmaps/{namespace}/after"))
@@ -153,11 +152,11 @@ async fn everything_is_kept_and_not_told_again_by_another_life(world: World) -> 
     Ok(())
 }
 
-/// S139, S140, S141, S142, S143: a definition is a file without a namespace; its objects are kept with
-/// what users wrote, and a status makes no commit.
+/// A CRD is stored without a namespace, its objects keep what users wrote, and a status change
+/// makes no commit.
 async fn types_of_a_cluster_are_kept_as_users_wrote_them(world: World) -> Result<()> {
     let record = Record::new(&world.dir(&unique_name("types"))?)?;
-    let ruled = Ruled::with(&world, &record.settings()).await?;
+    let ruled = RuleFixture::with(&world, &record.settings()).await?;
     let name = ruled.agent.name().to_owned();
     let group = format!("{name}.example.com");
     let crds = json!({"apiGroups": ["apiextensions.k8s.io"],
@@ -235,9 +234,9 @@ async fn types_of_a_cluster_are_kept_as_users_wrote_them(world: World) -> Result
     Ok(())
 }
 
-/// S154: what a watch cannot show is refused where it is written, with the reason and the field.
+/// The server rejects subresources, and names the field and the reason.
 async fn subresources_are_refused_by_the_server(world: World) -> Result<()> {
-    let ruled = Ruled::new(&world).await?;
+    let ruled = RuleFixture::new(&world).await?;
     ruled.create_rule(&rule("good", &["configmaps"])).await?;
     let (rest, namespace) = (ruled.agent.spoke().rest(), ruled.agent.name());
     let item = json!({"resources": ["pods/log"], "scope": "Namespaced"});

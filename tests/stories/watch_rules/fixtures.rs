@@ -13,7 +13,7 @@ use crate::support::{OwnCluster, World, eventually};
 
 /// An agent whose rules write to a file, on a cluster of its own: all agents of a cluster have all
 /// its rules.
-pub(super) struct Ruled {
+pub(super) struct RuleFixture {
     pub(super) agent: Agent,
     pub(super) file: PathBuf,
     pub(super) cluster: OwnCluster,
@@ -35,7 +35,7 @@ pub(super) fn sink_of(file: &Path) -> String {
     format!("[[sinks]]\nname = \"file\"\nkind = \"log\"\npath = {path:?}\n")
 }
 
-impl Ruled {
+impl RuleFixture {
     pub(super) async fn new(world: &World) -> Result<Self> {
         Self::with(world, "").await
     }
@@ -93,30 +93,30 @@ impl Ruled {
         .await
     }
 
-    /// Lines that tell of objects with this in their names: operation, name, and the value.
-    pub(super) fn told(&self, of: &str) -> Result<Vec<String>> {
+    /// Returns the operation, name and value of the events for matching objects.
+    pub(super) fn reported(&self, of: &str) -> Result<Vec<String>> {
         let text = match fs::read_to_string(&self.file) {
             Ok(text) => text,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
             Err(error) => return Err(error.into()),
         };
-        let mut told = Vec::new();
+        let mut reported = Vec::new();
         for line in text.lines() {
             let line: Value = serde_json::from_str(line).context("a line is no JSON")?;
             let name = line["name"].as_str().context("no name")?;
             if name.contains(of) {
                 let operation = line["operation"].as_str().context("no operation")?;
                 let value = line["object"]["data"]["a"].as_str().unwrap_or("-");
-                told.push(format!("{operation} {name} {value}"));
+                reported.push(format!("{operation} {name} {value}"));
             }
         }
-        Ok(told)
+        Ok(reported)
     }
 
-    pub(super) async fn tells(&self, of: &str, expected: &[&str]) -> Result<()> {
+    pub(super) async fn reports_that(&self, of: &str, expected: &[&str]) -> Result<()> {
         eventually(LIMIT, &format!("{expected:?} to be told"), || async {
-            let told = self.told(of)?;
-            ensure!(told == expected, "{told:?}");
+            let reported = self.reported(of)?;
+            ensure!(reported == expected, "{reported:?}");
             Ok(())
         })
         .await
@@ -164,7 +164,7 @@ impl Ruled {
         .await
     }
 
-    /// What the rule's condition tells people.
+    /// Returns the message of the rule's condition.
     pub(super) async fn message_of(&self, rule: &str) -> Result<String> {
         let path = "jsonpath={.status.conditions[0].message}";
         self.kubectl(&["get", "wr", rule, "-o", path]).await
@@ -183,7 +183,7 @@ impl Ruled {
         })
     }
 
-    /// Waits until there are so many more watches than `before`, for the agent and the server.
+    /// Waits until there are so manymore watches than `before`, for the agent and the server.
     pub(super) async fn opens(&self, types: &[&str], before: Option<u64>, more: u32) -> Result<()> {
         eventually(LIMIT, &format!("{more} watches"), || async {
             let (open, served) = (self.watches().await?, self.served(types).await?);

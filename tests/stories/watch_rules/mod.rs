@@ -1,9 +1,9 @@
-//! Watch rules: what changes on a cluster is told to a sink.
+//! Watch rules deliver cluster changes to a sink.
 
-mod ending;
 mod everything;
 mod fixtures;
-mod lives;
+mod restarts;
+mod shutdown;
 mod sinks;
 mod yaml;
 
@@ -11,46 +11,46 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use self::fixtures::{Ruled, config_map, rule};
+use self::fixtures::{RuleFixture, config_map, rule};
 use crate::support::live::LIMIT;
 use crate::support::{Story, World, eventually};
 
 pub(crate) fn stories() -> Vec<Story> {
     let mut stories = on_each_backend![
-        a_rule_has_changes_told_until_it_goes,
+        a_rule_delivers_changes_until_it_is_deleted,
         ten_rules_in_a_second_cost_one_update,
         a_type_that_comes_later_is_watched_then,
         rules_that_cannot_work_say_why_and_hold_up_nobody,
     ];
-    stories.extend(ending::stories());
+    stories.extend(shutdown::stories());
     stories.extend(everything::stories());
-    stories.extend(lives::stories());
+    stories.extend(restarts::stories());
     stories.extend(sinks::stories());
     stories.extend(yaml::stories());
     stories
 }
 
-/// C127, C129, S137, S150. That it takes no five seconds is tested on a paused clock.
-async fn a_rule_has_changes_told_until_it_goes(world: World) -> Result<()> {
-    let ruled = Ruled::new(&world).await?;
+/// Unit tests check the latency on a paused clock.
+async fn a_rule_delivers_changes_until_it_is_deleted(world: World) -> Result<()> {
+    let ruled = RuleFixture::new(&world).await?;
     ruled.apply(&config_map("before", "1")).await?;
     let types = ["configmaps"];
     let before = ruled.served(&types).await?;
     ruled.create_rule(&rule("maps", &["configmaps"])).await?;
-    ruled.tells("before", &["CREATE before 1"]).await?;
+    ruled.reports_that("before", &["CREATE before 1"]).await?;
     ruled.row_is("maps", "maps file True Watching 1 1").await?;
     ruled.opens(&types, before, 1).await?;
     ruled.apply(&config_map("during", "1")).await?;
     ruled.apply(&config_map("during", "2")).await?;
     ruled.kubectl(&["label", "cm", "during", "x=y"]).await?;
     ruled.kubectl(&["delete", "cm", "during"]).await?;
-    let told = [
+    let reported = [
         "CREATE during 1",
         "UPDATE during 2",
         "UPDATE during 2",
         "DELETE during -",
     ];
-    ruled.tells("during", &told).await?;
+    ruled.reports_that("during", &reported).await?;
     ruled
         .metrics_are(&[
             (
@@ -72,7 +72,7 @@ async fn a_rule_has_changes_told_until_it_goes(world: World) -> Result<()> {
             ("muster_rule_deliveries_total", "result=\"error\"", 0.0),
             ("muster_rule_queue_depth", "sink=\"file\"", 0.0),
             ("muster_rule_queue_age_seconds", "sink=\"file\"", 0.0),
-            // That rules have been listed, and the rule.
+            // One signal for the initial list, and one for the rule.
             ("muster_rule_signals_total", "result=\"sent\"", 2.0),
             ("muster_rule_signal_depth", "", 0.0),
             ("muster_watch_manager_gvrs_active", "", 1.0),
@@ -91,7 +91,7 @@ async fn a_rule_has_changes_told_until_it_goes(world: World) -> Result<()> {
         let delivered = ruled.agent.metric(metric, "sink=\"file\"").await?;
         ensure!((0.5..=5.5).contains(&delivered), "{metric}: {delivered}");
     }
-    // Another namespace is none of its business.
+    // Other namespaces are ignored.
     let spoke = ruled.agent.spoke();
     let elsewhere = spoke.namespace().await?;
     let args = [
@@ -109,16 +109,15 @@ async fn a_rule_has_changes_told_until_it_goes(world: World) -> Result<()> {
     let closed = [("muster_watch_manager_gvrs_active", "", 0.0)];
     ruled.metrics_are(&closed).await?;
     ruled.apply(&config_map("after", "1")).await?;
-    // A rule that comes back is told what is there, and with that what it has missed.
+    // A recreated rule delivers the current objects, including those it missed.
     ruled.create_rule(&rule("again", &["configmaps"])).await?;
-    ruled.tells("after", &["CREATE after 1"]).await?;
-    ensure!(ruled.told("elsewhere")?.is_empty());
+    ruled.reports_that("after", &["CREATE after 1"]).await?;
+    ensure!(ruled.reported("elsewhere")?.is_empty());
     Ok(())
 }
 
-/// C128, K4, S65.
 async fn ten_rules_in_a_second_cost_one_update(world: World) -> Result<()> {
-    let ruled = Ruled::new(&world).await?;
+    let ruled = RuleFixture::new(&world).await?;
     let types = ["configmaps", "limitranges", "services"];
     let served = ruled.served(&types).await?;
     ruled.create_rule(&rule("first", &["configmaps"])).await?;
@@ -142,7 +141,7 @@ async fn ten_rules_in_a_second_cost_one_update(world: World) -> Result<()> {
     let list = json!({"apiVersion": "v1", "kind": "List", "items": items});
     let began = Instant::now();
     ruled.apply(&list).await?;
-    // On a machine that is slow they take longer than rules that change are waited for.
+    // On a slow machine, creating the rules can take longer than the maximum debounce delay.
     let most = 1.0 + (began.elapsed().as_secs_f64() / 2.0).floor();
     for n in 0..10 {
         let name = format!("r{n}");
@@ -163,9 +162,8 @@ async fn ten_rules_in_a_second_cost_one_update(world: World) -> Result<()> {
     ruled.opens(&types, served, 3).await
 }
 
-/// C131, S43, S44.
 async fn a_type_that_comes_later_is_watched_then(world: World) -> Result<()> {
-    let ruled = Ruled::new(&world).await?;
+    let ruled = RuleFixture::new(&world).await?;
     let group = format!("{}.example.com", ruled.agent.name());
     let mut later = rule("later", &["widgets"]);
     later["spec"]["rules"][0]["apiGroups"] = json!([group]);
@@ -187,7 +185,7 @@ async fn a_type_that_comes_later_is_watched_then(world: World) -> Result<()> {
         ruled.apply(&widget).await
     })
     .await?;
-    ruled.tells("w1", &["CREATE w1 1"]).await?;
+    ruled.reports_that("w1", &["CREATE w1 1"]).await?;
     ruled
         .row_is("later", "later file True Watching 1 1")
         .await?;
@@ -198,11 +196,13 @@ async fn a_type_that_comes_later_is_watched_then(world: World) -> Result<()> {
         .kubectl(&["delete", "crd", &crd])
         .await?
         .ok()?;
-    ruled.tells("w1", &["CREATE w1 1", "DELETE w1 -"]).await
+    ruled
+        .reports_that("w1", &["CREATE w1 1", "DELETE w1 -"])
+        .await
 }
 
 async fn rules_that_cannot_work_say_why_and_hold_up_nobody(world: World) -> Result<()> {
-    let ruled = Ruled::new(&world).await?;
+    let ruled = RuleFixture::new(&world).await?;
     ruled.create_rule(&rule("good", &["configmaps"])).await?;
     let mut nowhere = rule("nowhere", &["configmaps"]);
     nowhere["spec"]["destination"] = json!("nowhere");
@@ -231,7 +231,7 @@ async fn rules_that_cannot_work_say_why_and_hold_up_nobody(world: World) -> Resu
     let message = ruled.message_of("wrong").await?;
     ensure!(message.contains("labelSelector"), "{message}");
     ruled.apply(&config_map("seen", "1")).await?;
-    ruled.tells("seen", &["CREATE seen 1"]).await?;
+    ruled.reports_that("seen", &["CREATE seen 1"]).await?;
     for (name, cause) in [
         ("good", "ok: WatchRule "),
         (

@@ -12,7 +12,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
 use super::super::commands::readable_by_others;
-use super::fixtures::{Ruled, config_map, rule};
+use super::fixtures::{RuleFixture, config_map, rule};
 use crate::support::live::LIMIT;
 use crate::support::{MosquittoConf, Story, World, eventually, unique_name};
 
@@ -32,7 +32,7 @@ async fn secrets_are_written_in_plain_only_where_that_is_allowed(world: World) -
         world.dir(&unique_name("kept-rules"))?,
     );
     let open = logs.join("open.log");
-    let ruled = Ruled::with(
+    let ruled = RuleFixture::with(
         &world,
         &format!(
             "[[sinks]]\nname = \"open\"\nkind = \"log\"\npath = {:?}\nplain_secrets = true\n\
@@ -63,9 +63,9 @@ async fn secrets_are_written_in_plain_only_where_that_is_allowed(world: World) -
         Ok(())
     })
     .await?;
-    // Whatever would have been told of it comes before this.
+    // An event for the Secret would arrive before this one.
     ruled.apply(&config_map("after", "1")).await?;
-    ruled.tells("after", &["CREATE after 1"]).await?;
+    ruled.reports_that("after", &["CREATE after 1"]).await?;
     let text = std::fs::read_to_string(&ruled.file)?;
     ensure!(
         !text.contains("hush") && !text.contains("aHVzaC1odXNo"),
@@ -87,7 +87,7 @@ pub(super) fn git(args: &[&str]) -> Result<String> {
     Ok(String::from_utf8(output.stdout)?)
 }
 
-/// Serves the repositories of a folder by Git's own protocol; gives back the port.
+/// Serves the repositories of a folder by Git's own protocol and returns the port.
 async fn git_server(root: &Path) -> Result<u16> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
     let port = listener.local_addr()?.port();
@@ -115,13 +115,13 @@ async fn git_server(root: &Path) -> Result<u16> {
     Ok(port)
 }
 
-/// A repository that comes later, on a server. Meanwhile the rule says why, what it wants waits,
-/// and another sink is told. Secrets without a key are for no repository.
+/// While a repository is missing, its rule reports why, its events are buffered, and another sink
+/// keeps working. Secrets are rejected without encryption.
 async fn a_sink_that_fails_holds_up_nobody_and_says_why(world: World) -> Result<()> {
     let dir = world.dir(&unique_name("repositories"))?;
     let port = git_server(&dir).await?;
     let kept = world.dir(&unique_name("kept-rules"))?.display().to_string();
-    let ruled = Ruled::with(
+    let ruled = RuleFixture::with(
         &world,
         &format!(
             "[[sinks]]\nname = \"record\"\nkind = \"git\"\n\
@@ -143,7 +143,7 @@ async fn a_sink_that_fails_holds_up_nobody_and_says_why(world: World) -> Result<
         .await?;
     ruled.apply(&to_record(&["configmaps"])).await?;
     ruled.apply(&config_map("kept", "1")).await?;
-    ruled.tells("kept", &["CREATE kept 1"]).await?;
+    ruled.reports_that("kept", &["CREATE kept 1"]).await?;
     ruled
         .row_is("record", "record record False SinkFailing 1 1")
         .await?;
@@ -203,7 +203,7 @@ async fn objects_are_kept_in_a_repository_and_published(world: World) -> Result<
          [mqtt]\nbroker = \"{}\"\n",
         mosquitto.address()
     );
-    let ruled = Ruled::with(&world, &more).await?;
+    let ruled = RuleFixture::with(&world, &more).await?;
     let mut listening = mosquitto
         .subscriber()
         .args(["-t", "rules/+"])

@@ -1,4 +1,4 @@
-//! What muster writes as YAML, read by kubectl.
+//! Checks muster's YAML output with kubectl.
 
 use std::process::Command;
 use std::sync::Arc;
@@ -81,7 +81,7 @@ fn object(name: usize, text: &str) -> Value {
         "data": {"text": text, "list": [text, [text], {"in": text}], text: {text: text}}})
 }
 
-/// Objects that nest, and such that are long.
+/// Deeply nested and long objects.
 fn structures() -> Vec<Value> {
     let mut deep = json!({"text": "a\nb", "list": [[], {}, [{}]]});
     for level in 0..60 {

@@ -1,4 +1,4 @@
-//! What changes, and what the hub is told of it.
+//! How changes to watched objects reach the hub.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -21,24 +21,23 @@ use crate::support::{Story, World, eventually, unique_name};
 
 pub(super) fn stories() -> Vec<Story> {
     on_each_backend![
-        c045_a_deleted_object_is_told_and_made_anew,
+        c045_a_deleted_object_is_reported_and_recreated,
         drift_of_a_watched_object_is_repaired_at_once,
         c052_cluster_scoped_objects_are_watched,
-        c053_a_restless_object_is_no_stream_of_patches,
+        c053_a_flapping_object_is_throttled,
         an_object_that_comes_later_is_reported_when_it_comes,
         a_type_that_goes_and_comes_back_is_watched_again,
     ]
 }
 
-/// Every state of a work that the hub has had since now, without those that an eye misses that
-/// looks from time to time.
-struct Eye {
+/// A watch that sees every state of a work, including those that polling would miss.
+struct WorkWatch {
     states: tokio::sync::mpsc::UnboundedReceiver<Value>,
     count: Arc<AtomicUsize>,
     _task: AbortOnDropHandle<()>,
 }
 
-impl Eye {
+impl WorkWatch {
     async fn on(agent: &Agent, work: &str) -> Result<Self> {
         let gvk = GroupVersionKind::gvk("work.open-cluster-management.io", "v1", "ManifestWork");
         let resource = ApiResource::from_gvk(&gvk);
@@ -66,7 +65,7 @@ impl Eye {
         })
     }
 
-    /// Waits for a state that is as wanted.
+    /// Waits for a matching state.
     async fn sees(&mut self, wanted: impl Fn(&Value) -> bool) -> Result<Value> {
         let seen = async {
             while let Some(work) = self.states.recv().await {
@@ -90,7 +89,7 @@ fn replicas(count: i64) -> Value {
     json!({"replicas": count, "readyReplicas": count, "availableReplicas": count})
 }
 
-async fn c045_a_deleted_object_is_told_and_made_anew(world: World) -> Result<()> {
+async fn c045_a_deleted_object_is_reported_and_recreated(world: World) -> Result<()> {
     let agent = watching(&world).await?;
     let ready = [("ready", ".status.readyReplicas")];
     let config = watched(&agent, "apps", "deployments", "web", &ready);
@@ -102,18 +101,18 @@ async fn c045_a_deleted_object_is_told_and_made_anew(world: World) -> Result<()>
     reports(&agent, "work", &[integer("ready", 3)]).await?;
 
     let before = live.get().await?;
-    let mut eye = Eye::on(&agent, "work").await?;
+    let mut states = WorkWatch::on(&agent, "work").await?;
     live.delete().await?;
-    // It is told to be gone, unless a pass that was under way mends it first. In any case its values
-    // are no more.
-    let mut told = eye.sees(|work| values(work, 0) == json!([])).await?;
-    if shows(&told, "Available", "T").is_err() {
-        shows(&told, "Available", "F")?;
-        told = eye
+    // It is reported as missing unless a running pass recreates it first. Either way, its values
+    // disappear.
+    let mut reported = states.sees(|work| values(work, 0) == json!([])).await?;
+    if shows(&reported, "Available", "T").is_err() {
+        shows(&reported, "Available", "F")?;
+        reported = states
             .sees(|work| shows(work, "Available", "T").is_ok())
             .await?;
     }
-    ensure!(values(&told, 0) == json!([]), "{told}");
+    ensure!(values(&reported, 0) == json!([]), "{reported}");
     let after = live.appears().await?;
     ensure!(
         before["metadata"]["uid"] != after["metadata"]["uid"],
@@ -150,10 +149,10 @@ async fn drift_of_a_watched_object_is_repaired_at_once(world: World) -> Result<(
     live.merge(json!({"spec": {"replicas": 9}})).await?;
     live.is("be repaired", |live| live["spec"]["replicas"] == 3)
         .await?;
-    // What others put there is theirs, and nothing to write about.
+    // Fields that others add cause no write.
     live.merge(json!({"metadata": {"annotations": {"other": "x"}}}))
         .await?;
-    agent.looks_again("deployed", 0).await?;
+    agent.reconciles_again("deployed", 0).await?;
     let left = live.get().await?;
     ensure!(left["metadata"]["annotations"]["other"] == "x", "{left}");
     Ok(())
@@ -192,7 +191,7 @@ async fn c052_cluster_scoped_objects_are_watched(world: World) -> Result<()> {
     Ok(())
 }
 
-async fn c053_a_restless_object_is_no_stream_of_patches(world: World) -> Result<()> {
+async fn c053_a_flapping_object_is_throttled(world: World) -> Result<()> {
     const PAUSE: Duration = Duration::from_millis(20);
     let agent = watching(&world).await?;
     let guestbook = Guestbook::new(&agent);
@@ -216,17 +215,21 @@ async fn c053_a_restless_object_is_no_stream_of_patches(world: World) -> Result<
         live.set_status(json!({ "beat": beat })).await?;
         tokio::time::sleep(PAUSE).await;
     }
-    // What is seen after all of that: one change, one write.
-    let mut eye = Eye::on(&agent, "work").await?;
+    // After all that, one change causes one write.
+    let mut states = WorkWatch::on(&agent, "work").await?;
     let after = agent.work("work").get().await?;
     ensure!(state(&before) == state(&after), "{before}\n{after}");
     live.set_status(json!({"phase": "b"})).await?;
     let phase = |phase: &str| json!([string("phase", phase)]);
     let values = |work: &Value| values(work, 1);
-    eye.sees(|work| values(work) == phase("b")).await?;
-    ensure!(eye.count() == 1, "{} writes for one change", eye.count());
+    states.sees(|work| values(work) == phase("b")).await?;
+    ensure!(
+        states.count() == 1,
+        "{} writes for one change",
+        states.count()
+    );
 
-    // A value that never rests: a burst, then a trickle, and the last one in the end.
+    // A flapping value is reported in a burst, then throttled, and its final state arrives.
     let begin = tokio::time::Instant::now();
     for flip in 0..200 {
         let phase = if flip % 2 == 0 { "c" } else { "d" };
@@ -234,10 +237,10 @@ async fn c053_a_restless_object_is_no_stream_of_patches(world: World) -> Result<
         tokio::time::sleep(PAUSE).await;
     }
     live.set_status(json!({"phase": "last"})).await?;
-    eye.sees(|work| values(work) == phase("last")).await?;
+    states.sees(|work| values(work) == phase("last")).await?;
     // Ten at once, two for each second that it took, one for the last.
     let seconds = usize::try_from(begin.elapsed().as_secs())? + 1;
-    let (writes, most) = (eye.count() - 1, 10 + 2 * seconds + 1);
+    let (writes, most) = (states.count() - 1, 10 + 2 * seconds + 1);
     ensure!(
         (2..=most).contains(&writes),
         "{writes} writes, at most {most}"

@@ -4,6 +4,7 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
 use crate::support::agent::Agent;
+use crate::support::live::LIMIT;
 use crate::support::works::{condition, manifest, manifests, shows, values};
 use crate::support::{World, eventually};
 
@@ -68,8 +69,7 @@ pub(super) async fn reports(agent: &Agent, work: &str, expected: &[Value]) -> Re
     .await
 }
 
-/// Waits until the first manifest of a work says this about how its values come; that is never an
-/// error.
+/// Waits until the first manifest reports this about its watch. A fallback is never an error.
 pub(super) async fn says(
     agent: &Agent,
     work: &str,

@@ -1,4 +1,4 @@
-//! What a replica set shows of watched values.
+//! Watched values in the status of a replica set.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -18,10 +18,10 @@ pub(super) fn stories() -> Vec<Story> {
 
 /// How many replicas become ready in each cluster, one after the other.
 const STEPS: i64 = 10;
-/// The pace of the design text's own story is ten seconds a step; this is a hundred times that.
+/// A hundred times faster than the ten seconds per step in the enhancement proposal.
 const PACE: Duration = Duration::from_millis(100);
 
-/// A process with a hub and two clusters, all of them API servers that others have made.
+/// One process for a hub and two clusters, all on external API servers.
 struct Fleet {
     name: String,
     hub: Cluster,
@@ -150,7 +150,7 @@ async fn a_set_shows_the_steps_of_its_clusters_and_not_only_the_last(world: Worl
         })
         .await?;
 
-    // Looks without a pause for all that the set shows.
+    // Poll continuously to record every value that the set shows.
     let seen = Arc::new(Mutex::new(BTreeSet::new()));
     let (set, noted) = (fleet.set(), Arc::clone(&seen));
     let looking = AbortOnDropHandle::new(tokio::spawn(async move {
@@ -184,7 +184,7 @@ async fn a_set_shows_the_steps_of_its_clusters_and_not_only_the_last(world: Worl
     shows(&fleet, STEPS).await?;
     fleet.deployment(0).appears().await?;
 
-    // The template is where the user says how: the works and their watches follow.
+    // Changing the scrape type in the template updates the works and their watches.
     let poll = json!([{"op": "replace",
         "path": "/spec/manifestWorkTemplate/manifestConfigs/0/feedbackScrapeType",
         "value": "Poll"}]);

@@ -29,7 +29,7 @@ pub(super) fn stories() -> Vec<Story> {
 /// difference.
 const TYPES: [&str; 4] = ["configmaps", "limitranges", "services", "cronjobs"];
 
-/// A cluster of the story's own, whose open watches can be counted.
+/// A cluster unique to the story, whose open watches can be counted.
 struct Counted {
     cluster: Arc<OwnCluster>,
     before: u64,
@@ -51,14 +51,14 @@ impl Counted {
         Ok(agent)
     }
 
-    /// Waits until just so many are open. The embedded server does not count them: there what the
-    /// agent says of itself has to do.
+    /// Waits until exactly this many are open. The embedded server does not count watches, so there
+    /// the agent's metric is used.
     async fn are(&self, agent: &Agent, wanted: u64) -> Result<()> {
         eventually(LIMIT, &format!("{wanted} watches to be open"), || async {
-            let told = agent.metric("muster_watches_open", "").await?;
+            let reported = agent.metric("muster_watches_open", "").await?;
             ensure!(
-                (told - f64::from(u32::try_from(wanted)?)).abs() < 0.5,
-                "{told} told"
+                (reported - f64::from(u32::try_from(wanted)?)).abs() < 0.5,
+                "{reported} told"
             );
             if self.is_real() {
                 let seen = open(&self.cluster).await? - self.before;
@@ -73,7 +73,7 @@ impl Counted {
         matches!(*self.cluster, OwnCluster::Real(_))
     }
 
-    /// Counts all the time.
+    /// Tracks the maximum continuously.
     fn most(&self) -> Most {
         let most = Arc::new(AtomicU64::new(0));
         let (cluster, before, seen) = (Arc::clone(&self.cluster), self.before, Arc::clone(&most));
@@ -186,7 +186,7 @@ async fn c048_what_waits_for_a_slot_is_up_to_date_at_each_poll(world: World) -> 
         reports(&agent, "waits", &[string("zone", zone)]).await?;
     }
     // However many polls there are, they take the slot from nobody.
-    agent.looks_again("waits", 2).await?;
+    agent.reconciles_again("waits", 2).await?;
     says(&agent, "waits", |message| message.contains("all 1 watches")).await?;
     counted.are(&agent, 1).await?;
     ensure!(most.seen() <= 1, "{} watches at a time", most.seen());
@@ -337,7 +337,7 @@ async fn a_new_cap_takes_effect_while_the_agent_runs(world: World) -> Result<()>
     Ok(())
 }
 
-/// All watches begin anew while what they show changes.
+/// All watches restart while their objects change.
 async fn another_plan_replaces_every_watch_and_loses_nothing(world: World) -> Result<()> {
     let counted = Counted::new(&world).await?;
     let hub = world.hub().await?;
@@ -373,7 +373,7 @@ async fn another_plan_replaces_every_watch_and_loses_nothing(world: World) -> Re
     })
     .await?;
     reports(&agent, "changing", &[string("v", &round.to_string())]).await?;
-    // The old requests are closed, also where the server looks.
+    // The server also sees the old requests close.
     counted.are(&agent, 3).await?;
     ensure!(most.seen() <= 4, "{} watches at a time", most.seen());
     ensure!(agent.metric("muster_watch_restarts_total", "").await? > 0.5);

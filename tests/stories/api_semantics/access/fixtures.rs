@@ -10,12 +10,12 @@ pub(super) const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
 
 pub(super) const REVIEWS: &str = "/apis/authorization.k8s.io/v1";
 
-/// A namespace with users of a story's own.
+/// A namespace and users that belong to one story.
 pub(super) struct Scene {
     pub(super) hub: Cluster,
     pub(super) rest: Rest,
     pub(super) namespace: String,
-    /// A user without rights, until a story gives some.
+    /// A user without permissions, until a story gives some.
     pub(super) user: String,
 }
 
@@ -69,8 +69,7 @@ impl Scene {
         self.bound(name).await
     }
 
-    /// Waits until the server acts by a Role with rules that it has just bound to the story's
-    /// user. The real one watches its own objects.
+    /// Waits until a new binding takes effect. The real server learns of it through a watch.
     pub(super) async fn bound(&self, name: &str) -> Result<()> {
         let question = json!({ "spec": { "namespace": self.namespace } });
         let role = format!("{}/{name}", self.local("roles"));
@@ -104,7 +103,7 @@ impl Scene {
         Ok(answer["status"].clone())
     }
 
-    /// Requires that reviews come to have this verdict.
+    /// Waits until reviews return this verdict.
     pub(super) async fn reviews(&self, cases: &[(Value, Value)]) -> Result<()> {
         for (spec, status) in cases {
             eventually(LIMIT, "the verdict", || async {
@@ -117,7 +116,7 @@ impl Scene {
         Ok(())
     }
 
-    /// What the story's user cannot do, without the place.
+    /// Returns the denial message for the story's user, without the scope.
     pub(super) fn refusal(&self, verb: &str, resource: &str, group: &str) -> String {
         format!(
             "User \"{}\" cannot {verb} resource \"{resource}\" in API group \"{group}\"",

@@ -19,7 +19,7 @@ pub(super) fn stories() -> Vec<Story> {
     ]
 }
 
-/// Lets the story's user write everything of RBAC in the namespace, and get config maps.
+/// Allows the story's user to write all RBAC objects in the namespace, and to get config maps.
 async fn editor(world: World) -> Result<Scene> {
     let scene = Scene::new(world).await?;
     let edit = json!([
@@ -76,7 +76,7 @@ async fn nobody_grants_a_role_with_more_than_they_hold(world: World) -> Result<(
     let missing = scene.rest.get(&format!("{roles}/more")).await?;
     ensure!(missing.code == 404, "{missing:?}");
 
-    // An existing role cannot be widened, nor one that holds more be touched at all.
+    // A role cannot be widened, and a wider role cannot be changed at all.
     let one = format!("{roles}/held");
     let update = "{APIGroups:[\"\"], Resources:[\"configmaps\"], Verbs:[\"update\"]}";
     let message = scene.escalation("roles", "held", update);
@@ -96,7 +96,7 @@ async fn nobody_grants_a_role_with_more_than_they_hold(world: World) -> Result<(
     let finalizer = json!({ "metadata": { "finalizers": ["example.com/f"] } });
     me.merge_patch(&one, &finalizer).await?.ok()?;
 
-    // Nobody can create what is there already without holding it either.
+    // The check also applies to a role that already exists.
     let message = scene.escalation("roles", "held", update);
     me.post(&roles, &widened)
         .await?
@@ -195,7 +195,7 @@ async fn applying_is_no_way_around(world: World) -> Result<()> {
     let missing = "{APIGroups:[\"*\"], Resources:[\"*\"], Verbs:[\"*\"]}";
     let message = scene.escalation("roles", "new", missing);
     apply(&all).await?.refused(403, "Forbidden", &message)?;
-    // What would be created needs the right to create too.
+    // An apply that creates an object needs the create permission.
     let message = format!(
         "roles.rbac.authorization.k8s.io \"new\" is forbidden: {} in the namespace \"{}\"",
         scene.refusal("create", "roles", "rbac.authorization.k8s.io"),

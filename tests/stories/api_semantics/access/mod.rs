@@ -1,8 +1,7 @@
-//! Who may do what: access reviews, impersonation, refusals, and the check that nobody grants
-//! more than they hold.
+//! Authorization: access reviews, impersonation, denials and escalation checks.
 //!
-//! Users are made up and acted as through the administrator. Every story binds users of its own,
-//! since cluster-wide bindings of other stories would give rights to shared ones.
+//! The administrator impersonates test users. Each story has its own, because cluster-wide bindings
+//! would affect shared ones.
 
 mod fixtures;
 mod grants;
@@ -121,7 +120,7 @@ async fn refusals_name_groups_subresources_and_scope(world: World) -> Result<()>
         let seen = answer.refused(403, "Forbidden", &message)?;
         ensure!(seen == details, "{message}\nhas details {seen}");
     }
-    // What everybody may ask.
+    // Public paths.
     me.get("/version").await?.ok()?;
     me.get("/apis").await?.ok()?;
     Ok(())
@@ -178,7 +177,7 @@ async fn impersonation_completes_an_identity(world: World) -> Result<()> {
     Ok(())
 }
 
-/// One can act as one other only, so the right is asked about in a review.
+/// Impersonation does not nest, so an access review checks the permission.
 async fn impersonation_needs_a_right_to_it(world: World) -> Result<()> {
     let scene = Scene::new(world).await?;
     let n = &scene.namespace;
@@ -204,7 +203,7 @@ async fn impersonation_needs_a_right_to_it(world: World) -> Result<()> {
         .await
 }
 
-/// `kubectl auth can-i` writes its review as protobuf only, so kubectl's plain commands ask.
+/// `kubectl auth can-i` sends only protobuf, so this uses ordinary commands.
 async fn kubectl_asks_as_another_user(world: World) -> Result<()> {
     let scene = Scene::new(world).await?;
     scene.grant("reader", config_maps(&["get", "list"])).await?;

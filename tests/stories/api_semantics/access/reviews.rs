@@ -62,7 +62,7 @@ async fn reviews_answer_with_the_binding_that_allows(world: World) -> Result<()>
         ])
         .await?;
 
-    // Rights end with their rule.
+    // Removing a rule revokes its permissions.
     let role = format!("{}/one", scene.local("roles"));
     let nothing = json!({ "rules": [] });
     scene.rest.merge_patch(&role, &nothing).await?.ok()?;
@@ -248,8 +248,8 @@ async fn a_cluster_role_counts_where_it_is_bound(world: World) -> Result<()> {
         .await
 }
 
-/// No controller runs beside the real server, so there the story writes the gathered rules as
-/// the controller would; the embedded server needs no controller.
+/// The real server runs without controllers, so the story aggregates the rules itself. The embedded
+/// server does that on its own.
 async fn roles_gather_the_rules_of_others(world: World) -> Result<()> {
     let scene = Scene::new(world).await?;
     let (n, user) = (&scene.namespace, &scene.user);

@@ -230,7 +230,7 @@ async fn an_emptied_map_of_a_custom_object_is_refused(world: World) -> Result<()
     let path = parts.path(&hub).await?;
     let full = parts.part(&json!({ "tags": { "a": "1" } }));
     apply(&hub, &path, "m", &full).await?.created()?;
-    // What loses its last field becomes null, which the type does not allow.
+    // A map that loses its last field becomes null, which the schema rejects.
     apply(&hub, &path, "m", &parts.part(&json!({ "tags": {} }))).await?.refused(
         422,
         "Invalid",

@@ -4,25 +4,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::{Map, Value, json};
 
 use super::super::fixtures::text;
-use crate::support::{Answer, Cluster, Story};
-
-pub(super) fn applying() -> Vec<Story> {
-    on_each_backend![
-        apply_creates_changes_and_leaves_equal_objects_alone,
-        fields_that_are_applied_no_more_go,
-        shared_fields_stay_until_nobody_applies_them,
-        a_conflict_names_the_manager_and_the_field,
-        many_conflicts_are_grouped_by_manager,
-        force_takes_fields_from_others,
-        lists_merge_by_their_keys,
-        sets_merge_by_value,
-        a_dry_run_changes_nothing,
-        a_manager_is_required_and_checked,
-        objects_that_cannot_be_applied_are_refused,
-        a_scale_is_applied_to_its_object,
-        kubectl_takes_over_from_its_client_side_apply,
-    ]
-}
+use crate::support::{Answer, Cluster};
 
 pub(super) const APPLY: &str = "application/apply-patch+yaml";
 
@@ -65,7 +47,7 @@ pub(super) fn owners(object: &Value) -> Result<Map<String, Value>> {
     Ok(owners)
 }
 
-/// Requires exactly these owners.
+/// Asserts exactly these owners.
 pub(super) fn owned_by(object: &Value, expected: &Value) -> Result<()> {
     let owners = Value::Object(owners(object)?);
     ensure!(owners == *expected, "owned by {owners}\nand not {expected}");

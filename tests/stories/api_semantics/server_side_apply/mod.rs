@@ -8,7 +8,7 @@ mod owners;
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
-use self::fixtures::{apply, applying, config_maps, data, deployment, owned_by, owners};
+use self::fixtures::{apply, config_maps, data, deployment, owned_by, owners};
 use super::fixtures::{has, resource_version};
 use crate::support::{Story, World, unique_name};
 
@@ -17,6 +17,24 @@ pub(super) fn stories() -> Vec<Story> {
         .into_iter()
         .flatten()
         .collect()
+}
+
+fn applying() -> Vec<Story> {
+    on_each_backend![
+        apply_creates_changes_and_leaves_equal_objects_alone,
+        omitted_fields_are_removed,
+        shared_fields_stay_until_nobody_applies_them,
+        a_conflict_names_the_manager_and_the_field,
+        many_conflicts_are_grouped_by_manager,
+        force_takes_fields_from_others,
+        lists_merge_by_their_keys,
+        sets_merge_by_value,
+        a_dry_run_changes_nothing,
+        a_manager_is_required_and_checked,
+        objects_that_cannot_be_applied_are_refused,
+        a_scale_is_applied_to_its_object,
+        kubectl_takes_over_from_its_client_side_apply,
+    ]
 }
 
 async fn apply_creates_changes_and_leaves_equal_objects_alone(world: World) -> Result<()> {
@@ -40,13 +58,13 @@ async fn apply_creates_changes_and_leaves_equal_objects_alone(world: World) -> R
     Ok(())
 }
 
-async fn fields_that_are_applied_no_more_go(world: World) -> Result<()> {
+async fn omitted_fields_are_removed(world: World) -> Result<()> {
     let hub = world.hub().await?;
     let path = format!("{}/a", config_maps(&hub).await?);
     let mut object = data(&json!({ "x": "1", "y": "2" }));
     object["metadata"]["labels"] = json!({ "app": "shop" });
     apply(&hub, &path, "m", &object).await?.created()?;
-    // What others have added stays, and so does what they have changed.
+    // Fields that others added or changed are kept.
     hub.rest()
         .merge_patch(
             &format!("{path}?fieldManager=hand"),
@@ -235,7 +253,7 @@ async fn lists_merge_by_their_keys(world: World) -> Result<()> {
         "Apply failed with 1 conflict: conflict with \"m\": \
              .spec.template.spec.containers[name=\"two\"].image",
     )?;
-    // An item goes with its last owner.
+    // An item is removed with its last owner.
     let left = apply(
         &hub,
         &path,
@@ -495,7 +513,7 @@ async fn kubectl_takes_over_from_its_client_side_apply(world: World) -> Result<(
     let path = format!("/api/v1/namespaces/{n}/configmaps/a");
     let object = hub.rest().get(&path).await?.ok()?;
     ensure!(object["data"] == json!({ "x": "2" }), "{object}");
-    // Somebody else is told what to do about a conflict.
+    // Another manager gets the conflict with a hint.
     let other = ["--server-side", "--field-manager=other"];
     let refused = apply(json!({ "x": "3" }), &other).await?;
     ensure!(

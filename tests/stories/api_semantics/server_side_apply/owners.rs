@@ -1,4 +1,4 @@
-//! Who owns which field after writes of all kinds.
+//! Field ownership after each kind of write.
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
@@ -106,7 +106,7 @@ async fn writes_of_all_kinds_are_tracked(world: World) -> Result<()> {
             "strategic Update": { "f:data": { "f:strategic": {} } },
         }),
     )?;
-    // What somebody else sets to the same value changes hands with the next change only.
+    // An update with the same value does not transfer ownership.
     let same = json!({ "data": { "json": "1", "strategic": "2" } });
     let changed = hub.rest().merge_patch(&at("merge"), &same).await?.ok()?;
     let fields = owners(&changed)?;

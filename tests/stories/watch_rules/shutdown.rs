@@ -1,26 +1,26 @@
-//! An agent that is asked to end while its sink has much to be told.
+//! Shutdown with a backlog of events.
 
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use futures::{StreamExt, TryStreamExt, stream};
 
-use super::fixtures::{Ruled, config_map, rule, sink_of};
-use super::lives::flags;
+use super::fixtures::{RuleFixture, config_map, rule, sink_of};
+use super::restarts::flags;
 use crate::support::live::LIMIT;
 use crate::support::own_process::OwnProcess;
 use crate::support::{Story, World, eventually, unique_name};
 
 pub(crate) fn stories() -> Vec<Story> {
-    on_each_backend![what_waits_is_written_before_the_end]
+    on_each_backend![buffered_events_are_flushed_at_shutdown]
 }
 
-/// S70, K13: SIGTERM while a thousand events wait for a reader, who comes then: each is written, and
-/// the process ends well.
-async fn what_waits_is_written_before_the_end(world: World) -> Result<()> {
+/// SIGTERM arrives while a thousand events wait for a reader. All are written, and the process
+/// exits cleanly.
+async fn buffered_events_are_flushed_at_shutdown(world: World) -> Result<()> {
     const EVENTS: usize = 1_000;
-    let mut ruled = Ruled::new(&world).await?;
-    // Stopped, for another one with a pipe in the place of its file.
+    let mut ruled = RuleFixture::new(&world).await?;
+    // Restart the agent with a pipe instead of its file.
     ruled.agent.kill().await?;
     let dir = world.dir(&unique_name("pipe"))?;
     let (pipe, settings) = (dir.join("events"), dir.join("muster.toml"));
@@ -64,8 +64,11 @@ async fn what_waits_is_written_before_the_end(world: World) -> Result<()> {
         !log.contains("ERROR") && !log.contains("undelivered events"),
         "{log}"
     );
-    let told = (0..EVENTS).filter(|n| text.contains(&format!("\"name\":\"n{n}\",")));
-    let told = told.count();
-    ensure!(told == EVENTS && text.ends_with('\n'), "{told} of {EVENTS}");
+    let reported = (0..EVENTS).filter(|n| text.contains(&format!("\"name\":\"n{n}\",")));
+    let reported = reported.count();
+    ensure!(
+        reported == EVENTS && text.ends_with('\n'),
+        "{reported} of {EVENTS}"
+    );
     Ok(())
 }

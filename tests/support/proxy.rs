@@ -1,4 +1,4 @@
-//! A way to a server that one story has for itself.
+//! A TCP proxy with fault injection.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -9,20 +9,20 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// Passes connections on to a server that stories share, under an address of its own, so that
-/// an agent behind it has a hub that no other has: a hub is known by its URL. Closed, it is a
-/// server that cannot be reached; stalled, a network that has forgotten its connections.
+/// Forwards connections to a shared server. Hubs are identified by URL, so each proxy acts as a
+/// separate hub. Closing it simulates an outage, and stalling it a network that silently drops
+/// connections.
 #[derive(Debug)]
-pub(crate) struct Door {
+pub(crate) struct Proxy {
     url: String,
     open: watch::Sender<bool>,
-    /// Changed, it stalls the connections there are.
+    /// A change stalls the current connections.
     stalls: watch::Sender<()>,
     _stop: DropGuard,
 }
 
-impl Door {
-    /// Opens a door to the server of `kubeconfig`, and writes a kubeconfig that uses it to `to`.
+impl Proxy {
+    /// Starts a proxy to the server of `kubeconfig`, and writes a kubeconfig for it to `to`.
     pub(crate) async fn open(kubeconfig: &Path, to: &Path) -> Result<Self> {
         let text = std::fs::read_to_string(kubeconfig)?;
         let mut config: Value = serde_saphyr::from_str(&text)?;
@@ -65,8 +65,7 @@ impl Door {
         self.open.send_replace(true);
     }
 
-    /// From now on nothing passes through the connections there are, and nobody is told: they stay
-    /// open on both sides. New ones work.
+    /// Stops forwarding on the current connections without closing them. New ones work.
     pub(crate) fn stall(&self) {
         self.stalls.send_replace(());
     }
@@ -82,7 +81,7 @@ async fn serve(
         let (mut open, mut stalls) = (open.clone(), stalls.clone());
         stalls.mark_unchanged();
         tokio::spawn(async move {
-            // A door that is dropped closes, too. How a connection ended is for its two ends.
+            // Dropping the proxy also closes it. Connection errors are left to the two ends.
             tokio::select! {
                 _ = open.wait_for(|open| !open) => {}
                 _ = pass(client, server, &mut stalls) => {}

@@ -1,4 +1,4 @@
-//! Servers that are away, and rights that come and go.
+//! Server outages and changing permissions.
 
 use std::time::Duration;
 
@@ -13,15 +13,15 @@ use crate::support::{OwnCluster, Story, World, eventually, unique_name};
 
 pub(super) fn stories() -> Vec<Story> {
     on_each_backend![
-        c142_what_happens_while_the_cluster_is_away_is_told,
+        c142_what_happens_while_the_cluster_is_away_is_reported,
         c145_connections_that_fall_silent_are_given_up,
-        what_changes_while_the_hub_is_away_is_told_when_it_is_back,
+        what_changes_while_the_hub_is_away_is_reported_when_it_is_back,
         a_server_that_is_killed_under_load_costs_no_value,
         rights_to_watch_come_and_go,
     ]
 }
 
-async fn c142_what_happens_while_the_cluster_is_away_is_told(world: World) -> Result<()> {
+async fn c142_what_happens_while_the_cluster_is_away_is_reported(world: World) -> Result<()> {
     let mut own = world.own_cluster().await?;
     let (hub, spoke) = (world.hub().await?, own.cluster().clone());
     let mut agent = Agent::between(&world, hub, spoke, &[NO_POLL]).await?;
@@ -39,7 +39,7 @@ async fn c142_what_happens_while_the_cluster_is_away_is_told(world: World) -> Re
     }
     // With a resource version that holds, and with one that the server has forgotten.
     for (value, forgets) in [("2", false), ("3", true)] {
-        agent.spoke_door().close();
+        agent.spoke_proxy().close();
         let maps = format!("/api/v1/namespaces/{}/configmaps", agent.name());
         let last_seen = agent.spoke().rest().get(&maps).await?.ok()?;
         agent.cm("a").delete().await?;
@@ -49,7 +49,7 @@ async fn c142_what_happens_while_the_cluster_is_away_is_told(world: World) -> Re
         }
         let code = resumed(&agent, &maps, &last_seen).await?;
         ensure!(code == if forgets { 410 } else { 200 }, "{code}");
-        agent.spoke_door().reopen();
+        agent.spoke_proxy().reopen();
         reports(&agent, "b", &[string("v", value)]).await?;
         agent
             .work("a")
@@ -69,7 +69,7 @@ async fn c142_what_happens_while_the_cluster_is_away_is_told(world: World) -> Re
 /// Makes a server forget the events that it has sent.
 async fn forget(own: OwnCluster, agent: &Agent) -> Result<OwnCluster> {
     match own {
-        // One that starts knows what is there, and not how that came about.
+        // A restarted server has no event history.
         OwnCluster::Real(server) => Ok(OwnCluster::Real(Box::new(server.restart().await?))),
         OwnCluster::Embedded(_) => {
             // More than it keeps.
@@ -82,7 +82,7 @@ async fn forget(own: OwnCluster, agent: &Agent) -> Result<OwnCluster> {
     }
 }
 
-/// The code that a watch gets which goes on from a list.
+/// Returns the status code of a watch that resumes from a list.
 async fn resumed(agent: &Agent, collection: &str, list: &Value) -> Result<u64> {
     let version = list["metadata"]["resourceVersion"].as_str();
     let version = version.context("no version")?;
@@ -94,9 +94,9 @@ async fn resumed(agent: &Agent, collection: &str, list: &Value) -> Result<u64> {
     object["code"].as_u64().context("an error without a code")
 }
 
-/// No packet comes through any more and nobody says so, as when a firewall forgets a connection.
+/// Packets are silently dropped, as when a firewall forgets a connection.
 async fn c145_connections_that_fall_silent_are_given_up(world: World) -> Result<()> {
-    // A minute beyond the half minute in which the case drops packets.
+    // A minute longer than the 30 s outage in the original report.
     const SILENCE: Duration = Duration::from_secs(30 + 60);
     // Polls find out what watches of objects have missed. Nothing polls the hub.
     let agent = Agent::start_with(&world, &["--status-sync-interval=10s"]).await?;
@@ -107,8 +107,8 @@ async fn c145_connections_that_fall_silent_are_given_up(world: World) -> Result<
     agent.applied("edited", map(&agent, "cm2", "1")).await?;
     reports(&agent, "edited", &[string("v", "1")]).await?;
 
-    agent.spoke_door().stall();
-    agent.hub_door().stall();
+    agent.spoke_proxy().stall();
+    agent.hub_proxy().stall();
     agent.cm("cm1").merge(json!({"data": {"v": "2"}})).await?;
     agent.edit("edited", map(&agent, "cm2", "2")).await?;
     // Its own requests may wait for their time limit once more.
@@ -122,19 +122,21 @@ async fn c145_connections_that_fall_silent_are_given_up(world: World) -> Result<
     .await
 }
 
-async fn what_changes_while_the_hub_is_away_is_told_when_it_is_back(world: World) -> Result<()> {
+async fn what_changes_while_the_hub_is_away_is_reported_when_it_is_back(
+    world: World,
+) -> Result<()> {
     let mut agent = watching(&world).await?;
     let mut spec = map(&agent, "cm1", "1");
     spec["manifestConfigs"][0]["updateStrategy"] = json!({"type": "CreateOnly"});
     agent.applied("work", spec).await?;
     reports(&agent, "work", &[string("v", "1")]).await?;
 
-    agent.hub_door().close();
+    agent.hub_proxy().close();
     agent.says_ready(false).await?;
     for value in ["2", "3"] {
         agent.cm("cm1").merge(json!({"data": {"v": value}})).await?;
     }
-    agent.hub_door().reopen();
+    agent.hub_proxy().reopen();
     reports(&agent, "work", &[string("v", "3")]).await?;
 
     // The same while the agent itself is not there.
@@ -179,11 +181,11 @@ async fn a_server_that_is_killed_under_load_costs_no_value(world: World) -> Resu
         own = match own {
             OwnCluster::Real(server) => OwnCluster::Real(Box::new(server.restart().await?)),
             embedded @ OwnCluster::Embedded(_) => {
-                // It lives in this process: all that can be lost is the way to it.
-                agent.spoke_door().close();
+                // The embedded server runs in this process, so only the connection can be cut.
+                agent.spoke_proxy().close();
                 round += 1;
                 change(&agent, round).await?;
-                agent.spoke_door().reopen();
+                agent.spoke_proxy().reopen();
                 embedded
             }
         };
@@ -201,7 +203,7 @@ async fn a_server_that_is_killed_under_load_costs_no_value(world: World) -> Resu
     Ok(())
 }
 
-/// The agent's own rights on its cluster: a role that the story changes.
+/// The agent's own permissions on its cluster: a role that the story changes.
 struct Rights {
     agent: Agent,
     role: String,
@@ -266,8 +268,7 @@ async fn rights_to_watch_come_and_go(world: World) -> Result<()> {
     reports(agent, "work", &[string("v", "2")]).await?;
     agent.metric_is("muster_watches_refused", 0.0).await?;
 
-    // Taken back, the open watch goes on: a server asks for rights when a watch begins. The next
-    // one is refused, and told.
+    // Permissions are checked when a watch starts, so only the next watch is refused and reported.
     rights.change(&[]).await?;
     eventually(LIMIT, "the right to be gone", || async {
         let path = format!("/api/v1/namespaces/{}/configmaps", agent.name());
@@ -281,13 +282,13 @@ async fn rights_to_watch_come_and_go(world: World) -> Result<()> {
         Ok(())
     })
     .await?;
-    agent.spoke_door().close();
+    agent.spoke_proxy().close();
     // Long enough for the connection to be noticed, which the next request of the agent would.
     agent.says_ready(false).await.context("not noticed")?;
-    agent.spoke_door().reopen();
+    agent.spoke_proxy().reopen();
     let why = says(agent, "work", |message| !message.is_empty()).await?;
     ensure!(why.contains("is forbidden"), "{why}");
-    // One line a denial, however often it is tried.
+    // Each denial is logged once, regardless of retries.
     let opened = agent.metric("muster_watches_opened_total", "").await?;
     eventually(LIMIT, "the watch to be tried again", || async {
         let more = agent.metric("muster_watches_opened_total", "").await? - opened;
