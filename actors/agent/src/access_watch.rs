@@ -22,8 +22,8 @@ use kube::{Api, Client, Resource};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::reconcile::Env;
-use muster_runtime::supervision::{Health, Io, Snapshot, Stop};
+use crate::env::Env;
+use muster_runtime::supervision::{Health, Io, Snapshot, Stop, tell};
 use muster_runtime::watching::{Seen, watch};
 
 /// How long the API server may take to act on a change that it has already told.
@@ -76,7 +76,7 @@ impl std::fmt::Debug for AccessWatch {
 }
 
 impl AccessWatch {
-    pub(super) fn new(
+    pub(crate) fn new(
         env: Arc<Env>,
         client: Client,
         io: Io,
@@ -134,7 +134,7 @@ impl AccessWatch {
             self.settling = Some(ctx.run_later(SETTLES_WITHIN, move |actor, ctx| {
                 actor.settling = None;
                 actor.env.access.changed();
-                let told = actor.owner.try_send(AccessChanged).is_ok();
+                let told = tell(&actor.owner, AccessChanged).is_ok();
                 // A change since then has not had its time yet; and what found no room is said
                 // later.
                 if !told || actor.changes != changes {

@@ -25,11 +25,19 @@ use serde::Serialize;
 use tokio_stream::wrappers::WatchStream;
 use tracing::{info, warn};
 
-use super::eviction::LookAgain;
-use super::reconcile::{Env, Heard};
-use super::record_watch::RecordBook;
-use super::work::Work;
-use super::{AgentDeps, AgentSettings, ManifestWork, SettingsChanged, WorkChanged, metrics};
+use crate::access_watch::AccessChanged;
+use crate::access_watch::AccessWatch;
+use crate::cache::records;
+use crate::client::applied_work::name_of;
+use crate::env::{Env, Heard};
+use crate::eviction::Eviction;
+use crate::eviction::LookAgain;
+use crate::manifest_work::ExecutorUsed;
+use crate::manifest_work::RecordSeen;
+use crate::record_book::{Ending, Record, RecordBook};
+use crate::work::Work;
+use crate::{AgentDeps, AgentSettings, ManifestWork, SettingsChanged, WorkChanged, metrics};
+use muster_api::work::AppliedManifestWork;
 use muster_informers::{ChangeLimits, WatchSupervisor};
 use muster_rules::{ClusterDeps, RuleActors};
 use muster_runtime::event_link::say;
@@ -40,7 +48,7 @@ use muster_runtime::watching::{Seen, watch};
 
 /// How long the actor of a work may take to end. It cancels what it does, so this is only
 /// reached when the arbiter itself is stuck.
-pub(super) const STOP_LIMIT: Duration = Duration::from_secs(5);
+const STOP_LIMIT: Duration = Duration::from_secs(5);
 
 /// Pause before messages that did not fit are tried again.
 const FLUSH_AFTER: Duration = Duration::from_millis(50);
@@ -78,10 +86,10 @@ enum Child {
 /// The actor of one managed cluster.
 #[derive(Debug)]
 pub struct ClusterAgent {
-    pub(super) deps: AgentDeps,
-    pub(super) env: Arc<Env>,
+    deps: AgentDeps,
+    env: Arc<Env>,
     /// Records on the cluster.
-    pub(super) book: RecordBook,
+    book: RecordBook,
     children: HashMap<Arc<str>, Child>,
     /// States that an actor had no room for.
     outbox: Outbox<Arc<str>, WorkChanged>,
@@ -100,7 +108,7 @@ pub struct ClusterAgent {
 }
 
 impl ClusterAgent {
-    pub(super) fn new(deps: AgentDeps) -> Self {
+    pub(crate) fn new(deps: AgentDeps) -> Self {
         let env = Arc::new(Env::new(&deps));
         Self {
             deps,
@@ -120,15 +128,15 @@ impl ClusterAgent {
         }
     }
 
-    pub(super) fn child(&self, name: &Arc<str>) -> Option<Addr<ManifestWork>> {
+    pub(crate) fn child(&self, name: &Arc<str>) -> Option<&Addr<ManifestWork>> {
         match self.children.get(name) {
-            Some(Child::Running(addr)) => Some(addr.clone()),
+            Some(Child::Running(addr)) => Some(addr),
             _ => None,
         }
     }
 
     /// Whether the hub has this work. One whose actor is being stopped is gone.
-    pub(super) fn has_work(&self, name: &str) -> bool {
+    fn has_work(&self, name: &str) -> bool {
         match self.children.get(name) {
             Some(Child::Running(_)) => true,
             Some(Child::Stopping { next, .. }) => next.is_some(),
@@ -137,16 +145,16 @@ impl ClusterAgent {
     }
 
     /// Whether the works on the hub have been listed.
-    pub(super) const fn is_synced(&self) -> bool {
+    const fn is_synced(&self) -> bool {
         self.synced
     }
 
     /// Whether nothing new may start.
-    pub(super) const fn is_stopping(&self) -> bool {
+    const fn is_stopping(&self) -> bool {
         self.stopping
     }
 
-    pub(super) fn running(&self) -> impl Iterator<Item = &Addr<ManifestWork>> {
+    fn running(&self) -> impl Iterator<Item = &Addr<ManifestWork>> {
         self.children.values().filter_map(|child| match child {
             Child::Running(addr) => Some(addr),
             Child::Stopping { .. } => None,
@@ -184,7 +192,7 @@ impl ClusterAgent {
 
     fn stop_child(&mut self, name: Arc<str>, ctx: &mut Context<Self>) {
         self.outbox.forget(&name);
-        if let Some(addr) = self.child(&name) {
+        if let Some(addr) = self.child(&name).cloned() {
             let stopping = Child::Stopping {
                 addr: addr.clone(),
                 next: None,
@@ -444,7 +452,9 @@ impl Handler<Stop> for ClusterAgent {
         for stream in self.works.take().into_iter().chain(self.link.drain(..)) {
             ctx.cancel_future(stream);
         }
-        self.book.close(ctx);
+        if let Some(stream) = self.book.stream.take() {
+            ctx.cancel_future(stream);
+        }
         for child in self.children.values_mut() {
             if let Child::Stopping { next, .. } = child {
                 *next = None;
@@ -472,5 +482,207 @@ impl Handler<Stop> for ClusterAgent {
             metrics::works(&actor.deps.cluster, 0);
             ctx.stop();
         }))
+    }
+}
+
+impl ClusterAgent {
+    fn watch_records(&mut self, ctx: &mut Context<Self>) {
+        metrics::evicting(&self.deps.cluster, self.book.endings.len());
+        // After a restart nobody waits any more for those that were being stopped.
+        let stopping = self
+            .book
+            .endings
+            .iter()
+            .filter_map(|(name, end)| match end {
+                Ending::Stopping(addr) => Some((Arc::clone(name), addr.clone())),
+                Ending::Running(_) => None,
+            });
+        for (name, addr) in stopping.collect::<Vec<_>>() {
+            Self::await_end(name, addr, ctx);
+        }
+        let health = format!("{} records", self.deps.cluster);
+        let health = self.deps.health.stream(health);
+        let api: Api<AppliedManifestWork> = Api::all(self.deps.spoke.clone());
+        let agent_id = self.env.identity.agent_id.clone();
+        let reduce = move |record: AppliedManifestWork| Record {
+            version: records::version_of(&record),
+            own: record.spec.agent_id == agent_id,
+            work: record.spec.manifest_work_name.into(),
+            name: record.metadata.name.unwrap_or_default().into(),
+        };
+        let config = watcher::Config::default();
+        let records = watch(&self.deps.io, api, config, health, reduce);
+        self.book.stream = Some(ctx.add_stream(records));
+    }
+
+    fn record_seen(&mut self, record: Record, ctx: &mut Context<Self>) {
+        let Record {
+            name,
+            work,
+            own,
+            version,
+        } = record;
+        if let Some(listed) = &mut self.book.listing {
+            listed.insert(Arc::clone(&name));
+        }
+        if !own {
+            // Another agent has taken it over, or it never was ours.
+            self.record_gone(&name, ctx);
+            return;
+        }
+        self.env.records.seen(&name, version);
+        self.book.works.insert(Arc::clone(&name), Arc::clone(&work));
+        if self.is_wanted(&name, &work) {
+            self.tell_of_record(&work, Some(version));
+        } else if let Some(Ending::Running(addr)) = self.book.endings.get(&name) {
+            // One that has no room has a look before it.
+            let _ = tell(addr, LookAgain);
+        }
+        self.judge(&name, ctx);
+    }
+
+    fn record_gone(&mut self, name: &Arc<str>, ctx: &mut Context<Self>) {
+        self.env.records.gone(name);
+        if let Some(work) = self.book.works.remove(name)
+            && self.is_wanted(name, &work)
+        {
+            self.tell_of_record(&work, None);
+        }
+        self.stop_eviction(name, ctx);
+    }
+
+    /// What does not reach the actor of a work is found out by its next poll.
+    fn tell_of_record(&self, work: &Arc<str>, version: Option<u64>) {
+        if let Some(addr) = self.child(work) {
+            let _ = tell(addr, RecordSeen(version));
+        }
+    }
+
+    /// Whether there is a work that the record is for.
+    fn is_wanted(&self, record: &str, work: &str) -> bool {
+        self.has_work(work) && name_of(&self.env.identity, work) == record
+    }
+
+    /// Starts or stops the eviction of a record.
+    fn judge(&mut self, record: &Arc<str>, ctx: &mut Context<Self>) {
+        if self.is_stopping() || !self.is_synced() {
+            return;
+        }
+        let Some(work) = self.book.works.get(record) else {
+            return;
+        };
+        if self.is_wanted(record, work) {
+            self.stop_eviction(record, ctx);
+        } else if !self.book.endings.contains_key(record) {
+            let (env, io) = (Arc::clone(&self.env), self.deps.io.clone());
+            let actor = Eviction::new(env, io, Arc::clone(record));
+            let label = format!("{}/{record}", self.deps.cluster);
+            let addr = self.deps.registry.start("Eviction", label, actor);
+            let record = Arc::clone(record);
+            self.book.endings.insert(record, Ending::Running(addr));
+            metrics::evicting(&self.deps.cluster, self.book.endings.len());
+        }
+    }
+
+    /// The set of works has changed by this one.
+    fn judge_record_of(&mut self, work: &str, ctx: &mut Context<Self>) {
+        let record = name_of(&self.env.identity, work).into();
+        self.judge(&record, ctx);
+    }
+
+    /// The works have been listed.
+    fn judge_all(&mut self, ctx: &mut Context<Self>) {
+        for record in self.book.works.keys().cloned().collect::<Vec<_>>() {
+            self.judge(&record, ctx);
+        }
+    }
+
+    fn stop_eviction(&mut self, record: &Arc<str>, ctx: &mut Context<Self>) {
+        if let Some(Ending::Running(addr)) = self.book.endings.get(record) {
+            let addr = addr.clone();
+            let stopping = Ending::Stopping(addr.clone());
+            self.book.endings.insert(Arc::clone(record), stopping);
+            Self::await_end(Arc::clone(record), addr, ctx);
+        }
+    }
+
+    fn await_end(record: Arc<str>, addr: Addr<Eviction>, ctx: &mut Context<Self>) {
+        let stopped = async move { stop(&addr, STOP_LIMIT).await };
+        ctx.spawn(
+            wrap_future::<_, Self>(stopped).map(move |in_time, actor, ctx| {
+                if !in_time {
+                    let cluster = &actor.deps.cluster;
+                    warn!(cluster, %record, "eviction did not stop in time");
+                }
+                actor.book.endings.remove(&record);
+                metrics::evicting(&actor.deps.cluster, actor.book.endings.len());
+                actor.judge(&record, ctx);
+            }),
+        );
+    }
+
+    /// Ends a list of records: what it did not name is gone.
+    fn records_listed(&mut self, ctx: &mut Context<Self>) {
+        let listed = self.book.listing.take().unwrap_or_default();
+        let known = self.book.works.keys();
+        let gone: Vec<_> = known
+            .filter(|name| !listed.contains(*name))
+            .cloned()
+            .collect();
+        for name in gone {
+            self.record_gone(&name, ctx);
+        }
+    }
+}
+
+impl StreamHandler<Seen<Record>> for ClusterAgent {
+    fn handle(&mut self, seen: Seen<Record>, ctx: &mut Self::Context) {
+        if self.is_stopping() {
+            return;
+        }
+        match seen {
+            Seen::Listing => {
+                // Nothing is known of the time before it.
+                self.env.records.forget();
+                self.book.listing = Some(HashSet::new());
+            }
+            Seen::Item(record) | Seen::Changed(record) => self.record_seen(record, ctx),
+            Seen::Listed => self.records_listed(ctx),
+            Seen::Gone(record) => self.record_gone(&record.name, ctx),
+        }
+    }
+
+    /// The stream ends only with the runtime; the default would stop this actor.
+    fn finished(&mut self, _: &mut Self::Context) {}
+}
+
+/// The first work with an executor makes the agent watch who may do what.
+impl Handler<ExecutorUsed> for ClusterAgent {
+    type Result = ();
+
+    fn handle(&mut self, _: ExecutorUsed, ctx: &mut Self::Context) {
+        if self.book.access.is_none() && !self.is_stopping() {
+            let actor = AccessWatch::new(
+                Arc::clone(&self.env),
+                self.deps.spoke.clone(),
+                self.deps.io.clone(),
+                self.deps.health.clone(),
+                ctx.address().recipient(),
+            );
+            let label = self.deps.cluster.clone();
+            let addr = self.deps.registry.start("AccessWatch", label, actor);
+            self.book.access = Some(addr);
+        }
+    }
+}
+
+impl Handler<AccessChanged> for ClusterAgent {
+    type Result = ();
+
+    fn handle(&mut self, _: AccessChanged, _: &mut Self::Context) {
+        for addr in self.running() {
+            // One that has no room asks again at its next poll.
+            let _ = tell(addr, AccessChanged);
+        }
     }
 }

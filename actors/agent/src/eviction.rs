@@ -1,6 +1,6 @@
 //! `Eviction`: the end of a record that no work on the hub stands for.
 //!
-//! Its [`ClusterAgent`](super::ClusterAgent) starts one for each AppliedManifestWork of this agent
+//! Its [`ClusterAgent`](crate::ClusterAgent) starts one for each AppliedManifestWork of this agent
 //! whose work is not among those that the hub has listed, and stops it when the work is there
 //! (again). A record with the name of another hub counts as one, too: the agent has moved.
 //!
@@ -26,12 +26,12 @@ use muster_api::work::AppliedManifestWork;
 use serde::Serialize;
 use tracing::{info, warn};
 
-use super::AgentSettings;
-use super::applied_work;
-use super::calls::ApiError;
-use super::deletion::{self, Progress};
-use super::reconcile::{Env, Heard};
-use super::requeue::PENDING;
+use crate::AgentSettings;
+use crate::client::applied_work;
+use crate::client::calls::ApiError;
+use crate::env::{Env, Heard};
+use crate::pass::deletion::{self, Progress};
+use crate::requeue::PENDING;
 use muster_runtime::supervision::{Backoff, BackoffPolicy, Io, IoError, Snapshot, Stop};
 
 /// The record has changed, or the settings have: look again.
@@ -77,7 +77,7 @@ pub struct Eviction {
 }
 
 impl Eviction {
-    pub(super) fn new(env: Arc<Env>, io: Io, record: Arc<str>) -> Self {
+    pub(crate) fn new(env: Arc<Env>, io: Io, record: Arc<str>) -> Self {
         Self {
             env,
             io,

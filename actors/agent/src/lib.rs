@@ -26,31 +26,22 @@
 //!
 //! What to write and what to report is decided in `muster-core`; nothing here decides twice.
 
-mod access;
 mod access_watch;
-mod applied_work;
-mod apply;
-mod calls;
-mod claims;
+mod cache;
+mod client;
 mod cluster_agent;
-mod deletion;
-mod evaluation;
+mod deps;
+mod env;
 mod eviction;
-mod hub;
-mod manifest;
 mod manifest_work;
 mod metrics;
+mod object_key;
 mod observe;
+mod pass;
 mod plans;
-mod reconcile;
-mod record_watch;
-mod records;
+mod record_book;
 mod requeue;
-mod rest_mapper;
-mod served;
 mod settings;
-mod spoke;
-mod status;
 #[cfg(test)]
 mod tests;
 mod work;
@@ -58,6 +49,7 @@ mod work_receiver;
 
 pub use access_watch::{AccessChanged, AccessWatch, AccessWatchState};
 pub use cluster_agent::{ChangeSettings, ClusterAgent, ClusterAgentState};
+pub use deps::AgentDeps;
 pub use eviction::{Eviction, EvictionState, LookAgain};
 pub use manifest_work::{
     ExecutorUsed, ManifestWork, ManifestWorkState, RecordSeen, SettingsChanged, WorkChanged,
@@ -70,49 +62,6 @@ pub use work::Work;
 pub use work_receiver::{WorkReceiver, WorkReceiverState};
 
 use actix::Addr;
-use muster_workclient::events::HubLink;
-
-use muster_rules::RulesDeps;
-use muster_runtime::supervision::{Health, Io, Registry};
-
-/// What the agent of a cluster is made of.
-#[derive(Clone)]
-pub struct AgentDeps {
-    /// Name of the cluster, which is the namespace of its works on the hub.
-    pub cluster: String,
-    /// Where its works are read and written (from `muster-workclient`).
-    pub hub: kube::Client,
-    /// How the link goes over which they come; `None` where they are read from the hub's API.
-    pub hub_link: Option<HubLink>,
-    /// The text that the hub is known by; its hash is part of the names of AppliedManifestWorks.
-    pub hub_id: String,
-    /// Whose AppliedManifestWorks these are; the hub's hash unless set.
-    pub agent_id: Option<String>,
-    /// The managed cluster.
-    pub spoke: kube::Client,
-    /// Watch rules on the cluster; `None` for none.
-    pub rules: Option<RulesDeps>,
-    /// Settings to begin with; [`ChangeSettings`] replaces them.
-    pub settings: AgentSettings,
-    /// Where requests run.
-    pub io: Io,
-    /// Where its actors are known.
-    pub registry: Registry,
-    /// Where it says whether its streams live: `<cluster> works`, `<cluster> events` where there is a
-    /// link, and `<cluster> spoke` while the cluster does not answer.
-    pub health: Health,
-}
-
-impl std::fmt::Debug for AgentDeps {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("AgentDeps")
-            .field("cluster", &self.cluster)
-            .field("hub_id", &self.hub_id)
-            .field("agent_id", &self.agent_id)
-            .field("settings", &self.settings)
-            .finish_non_exhaustive()
-    }
-}
 
 /// Starts the agent of a cluster on the current arbiter.
 ///

@@ -130,7 +130,7 @@ pub const METRICS: &[Metric] = &[
 
 /// How a reconcile ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum ReconcileResult {
+pub(crate) enum ReconcileResult {
     /// All is as wanted.
     Ok,
     /// Something failed and is retried.
@@ -145,7 +145,7 @@ pub(super) enum ReconcileResult {
 
 impl ReconcileResult {
     /// As a label.
-    pub(super) const fn as_str(self) -> &'static str {
+    pub(crate) const fn as_str(self) -> &'static str {
         match self {
             Self::Ok => "ok",
             Self::Failed => "failed",
@@ -156,20 +156,20 @@ impl ReconcileResult {
     }
 }
 
-pub(super) fn reconciled(result: ReconcileResult, took: Duration) {
+pub(crate) fn reconciled(result: ReconcileResult, took: Duration) {
     counter!(RECONCILES.name, "result" => result.as_str()).increment(1);
     histogram!(RECONCILE_DURATION.name).record(took);
 }
 
 /// How a status patch ended.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum PatchResult {
+pub(crate) enum PatchResult {
     Written,
     Conflict,
     Failed,
 }
 
-pub(super) fn status_patched(result: PatchResult) {
+pub(crate) fn status_patched(result: PatchResult) {
     let result = match result {
         PatchResult::Written => "written",
         PatchResult::Conflict => "conflict",
@@ -180,14 +180,14 @@ pub(super) fn status_patched(result: PatchResult) {
 
 /// What it took to bring an object to the wanted state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Write {
+pub(crate) enum Write {
     Create,
     Update,
     Delete,
     None,
 }
 
-pub(super) fn applied(write: Write) {
+pub(crate) fn applied(write: Write) {
     let write = match write {
         Write::Create => "create",
         Write::Update => "update",
@@ -197,18 +197,18 @@ pub(super) fn applied(write: Write) {
     counter!(APPLY_WRITES.name, "write" => write).increment(1);
 }
 
-pub(super) fn feedback_evaluated(failed: bool) {
+pub(crate) fn feedback_evaluated(failed: bool) {
     counter!(FEEDBACK.name, "result" => if failed { "failed" } else { "ok" }).increment(1);
 }
 
 /// What the state of a watched object means to a work.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Event {
+pub(crate) enum Event {
     Changed,
     Irrelevant,
 }
 
-pub(super) fn watch_event(event: Event) {
+pub(crate) fn watch_event(event: Event) {
     let event = match event {
         Event::Changed => "changed",
         Event::Irrelevant => "irrelevant",
@@ -216,24 +216,24 @@ pub(super) fn watch_event(event: Event) {
     counter!(WATCH_EVENTS.name, "result" => event).increment(1);
 }
 
-pub(super) fn watch_missed() {
+pub(crate) fn watch_missed() {
     counter!(WATCH_MISSED.name).increment(1);
 }
 
-pub(super) fn feedback_latency(took: Duration) {
+pub(crate) fn feedback_latency(took: Duration) {
     histogram!(FEEDBACK_LATENCY.name).record(took);
 }
 
 /// A question about an executor.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Review {
+pub(crate) enum Review {
     /// May it do this.
     Access,
     /// May it give these rights.
     Grant,
 }
 
-pub(super) fn reviewed(review: Review, allowed: bool) {
+pub(crate) fn reviewed(review: Review, allowed: bool) {
     let review = match review {
         Review::Access => "access",
         Review::Grant => "grant",
@@ -243,16 +243,16 @@ pub(super) fn reviewed(review: Review, allowed: bool) {
 }
 
 #[allow(clippy::cast_precision_loss, reason = "no agent has 2^52 works")]
-pub(super) fn works(cluster: &str, count: usize) {
+pub(crate) fn works(cluster: &str, count: usize) {
     gauge!(WORKS.name, "cluster" => cluster.to_owned()).set(count as f64);
 }
 
-pub(super) fn spoke_reachable(cluster: &str, reachable: bool) {
+pub(crate) fn spoke_reachable(cluster: &str, reachable: bool) {
     gauge!(SPOKE_REACHABLE.name, "cluster" => cluster.to_owned())
         .set(f64::from(u8::from(reachable)));
 }
 
 #[allow(clippy::cast_precision_loss, reason = "no agent has 2^52 works")]
-pub(super) fn evicting(cluster: &str, count: usize) {
+pub(crate) fn evicting(cluster: &str, count: usize) {
     gauge!(EVICTING.name, "cluster" => cluster.to_owned()).set(count as f64);
 }

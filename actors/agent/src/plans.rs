@@ -7,18 +7,27 @@ use muster_core::feedback::FeedbackPlan;
 
 /// The compiled feedback and condition rules of a manifest.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Plans {
-    pub(super) feedback: Arc<FeedbackPlan>,
-    pub(super) rules: RulePlan,
+pub(crate) struct Plans {
+    pub(crate) feedback: Arc<FeedbackPlan>,
+    pub(crate) rules: RulePlan,
 }
 
 impl Plans {
     /// Returns whether each plan is either shared with `other`, or empty in both.
-    pub(super) fn is_same(&self, other: &Self) -> bool {
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
         let same_feedback = Arc::ptr_eq(&self.feedback, &other.feedback)
             || self.feedback.is_empty() && other.feedback.is_empty();
         let same_rules =
             self.rules.is_same(&other.rules) || self.rules.is_empty() && other.rules.is_empty();
         same_feedback && same_rules
     }
+}
+
+/// Where the rules of some options are, which are not copied, and for which kind of objects: group,
+/// version and kind.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(crate) struct RulesOfKind {
+    pub(crate) feedback_rules: usize,
+    pub(crate) condition_rules: usize,
+    pub(crate) gvk: [String; 3],
 }

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use muster_runtime::supervision::{Backoff, BackoffPolicy};
+use muster_workqueue::Retry;
 
-use super::calls::ApiError;
+use crate::client::calls::ApiError;
 
 /// For kinds that the cluster does not have yet. CRDs come and go, and discovery is shared by all
 /// works of the cluster, at most one request a second for each group version.
@@ -15,7 +16,7 @@ const TYPES: BackoffPolicy = BackoffPolicy {
 };
 
 /// For objects that a finalizer holds; upstream's bounds for deletions.
-pub(super) const PENDING: BackoffPolicy = BackoffPolicy {
+pub(crate) const PENDING: BackoffPolicy = BackoffPolicy {
     first: Duration::from_millis(50),
     max: Duration::from_secs(60),
     reset_after: Duration::from_secs(300),
@@ -30,37 +31,39 @@ const DENIED: Duration = Duration::from_secs(muster_core::executor::RETRY_SECOND
     clippy::struct_excessive_bools,
     reason = "independent reasons, each with its own backoff"
 )]
-pub(super) struct RequeueReasons {
+pub(crate) struct RequeueReasons {
     /// A request failed.
-    pub(super) requests: bool,
+    pub(crate) requests: bool,
     /// A kind is not served yet.
-    pub(super) types: bool,
+    pub(crate) types: bool,
     /// Objects are being deleted.
-    pub(super) pending: bool,
+    pub(crate) pending: bool,
     /// The executor lacks a permission.
-    pub(super) denied: bool,
+    pub(crate) denied: bool,
     /// The minimum delay that a server asked for.
-    pub(super) after: Option<Duration>,
+    pub(crate) after: Option<Duration>,
 }
 
 impl RequeueReasons {
     /// Records a failed request.
-    pub(super) fn retry(&mut self, error: &ApiError) {
+    pub(crate) fn retry(&mut self, error: &ApiError) {
         self.requests = true;
-        self.after = self.after.max(error.retry_after());
+        if let Retry::After(delay) = error.retry() {
+            self.after = self.after.max(Some(delay));
+        }
     }
 }
 
 /// A separate backoff for each reason.
 #[derive(Debug)]
-pub(super) struct RequeueBackoff {
-    pub(super) requests: Backoff,
+pub(crate) struct RequeueBackoff {
+    pub(crate) requests: Backoff,
     types: Backoff,
     pending: Backoff,
 }
 
 impl RequeueBackoff {
-    pub(super) const fn new() -> Self {
+    pub(crate) const fn new() -> Self {
         Self {
             requests: Backoff::new(BackoffPolicy::REQUEST),
             types: Backoff::new(TYPES),
@@ -69,7 +72,7 @@ impl RequeueBackoff {
     }
 
     /// Returns the shortest delay among `reasons`, and resets the backoff of all other reasons.
-    pub(super) fn delay(&mut self, reasons: RequeueReasons) -> Option<Duration> {
+    pub(crate) fn delay(&mut self, reasons: RequeueReasons) -> Option<Duration> {
         let next = |applies: bool, backoff: &mut Backoff| {
             if !applies {
                 backoff.succeeded();

@@ -54,7 +54,7 @@ impl AgentSettings {
     pub const EVICTION_OFF: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
     /// Time from one poll to the next.
-    pub(super) fn next_poll(&self) -> Duration {
+    pub(crate) fn next_poll(&self) -> Duration {
         self.poll_interval
             .mul_f64(rand::rng().random_range(1.0..1.25))
             .max(SHORTEST_POLL)
@@ -62,7 +62,7 @@ impl AgentSettings {
 
     /// Time to the first poll: anywhere in an interval, so that the works of an agent that has
     /// just started do not poll in the same second ever after.
-    pub(super) fn first_poll(&self) -> Duration {
+    pub(crate) fn first_poll(&self) -> Duration {
         self.poll_interval
             .mul_f64(rand::rng().random_range(0.0..1.0))
     }

@@ -84,7 +84,7 @@ impl Work {
 
     /// Decodes the spec and, for a work that came as an event, checks its size: no API server has.
     /// The error is the text for the work's condition.
-    pub(super) fn admitted_spec(&self) -> Result<ManifestWorkSpec, String> {
+    pub(crate) fn admitted_spec(&self) -> Result<ManifestWorkSpec, String> {
         let spec = self
             .spec()
             .map_err(|error| format!("the spec cannot be read: {error}"))?;

@@ -2,7 +2,7 @@
 # ClusterRole that carries one of these labels. The agent needs, for each type that works hold,
 #
 #   get, create, update, patch, delete   to apply and to clean up, and to read feedback:
-#                                        actors/agent/src/spoke.rs, with apply.rs and applied_work.rs
+#                                        actors/agent/src/client/spoke.rs, with apply.rs and applied_work.rs
 #   list, watch                          for feedbackScrapeType: Watch only:
 #                                        actors/informers/src/informer/actor.rs
 #

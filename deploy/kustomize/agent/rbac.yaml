@@ -6,12 +6,12 @@ kind: ClusterRole
 metadata:
   name: muster-agent
 rules:
-  # Its records of what it has applied. list, watch: actors/agent/src/record_watch.rs. The others:
-  # actors/agent/src/applied_work.rs, ensure, delete and release.
+  # Its records of what it has applied. list, watch: actors/agent/src/cluster_agent.rs. The others:
+  # actors/agent/src/client/applied_work.rs, ensure, delete and release.
   - apiGroups: [work.open-cluster-management.io]
     resources: [appliedmanifestworks]
     verbs: [get, list, watch, create, patch, delete]
-  # What is in them: actors/agent/src/applied_work.rs, record_resources and set_eviction_start.
+  # What is in them: actors/agent/src/client/applied_work.rs, record_resources and set_eviction_start.
   - apiGroups: [work.open-cluster-management.io]
     resources: [appliedmanifestworks/status]
     verbs: [patch]

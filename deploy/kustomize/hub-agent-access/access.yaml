@@ -10,11 +10,11 @@ metadata:
   name: muster-agent
 rules:
   # Its works. list, watch: actors/agent/src/cluster_agent.rs. get, patch: the finalizer, and once more
-  # after a conflict, actors/agent/src/hub.rs, set_finalizers and get.
+  # after a conflict, actors/agent/src/client/hub_works.rs, set_finalizers and get.
   - apiGroups: [work.open-cluster-management.io]
     resources: [manifestworks]
     verbs: [get, list, watch, patch]
-  # What became of them: actors/agent/src/hub.rs, patch_status.
+  # What became of them: actors/agent/src/client/hub_works.rs, patch_status.
   - apiGroups: [work.open-cluster-management.io]
     resources: [manifestworks/status]
     verbs: [patch]

@@ -1,6 +1,6 @@
 //! `ManifestWork`: decides when one work is reconciled and when its observations are reported.
 //!
-//! Its [`ClusterAgent`](super::ClusterAgent) starts it, sends it each new state of the work, and
+//! Its [`ClusterAgent`](crate::ClusterAgent) starts it, sends it each new state of the work, and
 //! stops it when the work is gone. A change starts a pass at once, and changes during a pass lead to
 //! exactly one more. Failures are retried, and every work is polled.
 //!
@@ -27,12 +27,16 @@ use tracing::{info, warn};
 
 pub use self::messages::{ExecutorUsed, RecordSeen, SettingsChanged, WorkChanged};
 use self::state::{Action, Event, State};
-use super::access_watch::AccessChanged;
-use super::metrics::{self, ReconcileResult};
-use super::observe::{Pace, PendingObservations, report};
-use super::reconcile::{Env, Memory, Outcome, reconcile};
-use super::requeue::{RequeueBackoff, RequeueReasons};
-use super::work::Work;
+use crate::access_watch::AccessChanged;
+use crate::env::Env;
+use crate::metrics::{self, ReconcileResult};
+use crate::observe::{Pace, PendingObservations};
+use crate::pass::memory::Memory;
+use crate::pass::outcome::Outcome;
+use crate::pass::reconcile::reconcile;
+use crate::pass::report::report;
+use crate::requeue::{RequeueBackoff, RequeueReasons};
+use crate::work::Work;
 
 /// Repairs back off, because another controller may change the object again after each one.
 const DRIFT: BackoffPolicy = BackoffPolicy {
@@ -105,7 +109,7 @@ pub struct ManifestWork {
 }
 
 impl ManifestWork {
-    pub(super) fn new(
+    pub(crate) fn new(
         env: Arc<Env>,
         io: Io,
         work: Work,

@@ -20,15 +20,15 @@ use crate::plans::Plans;
 
 /// The filter of one subscription.
 #[derive(Debug)]
-pub(super) struct FeedbackFilter {
+pub(crate) struct FeedbackFilter {
     resource: Resource,
     kind: Box<str>,
-    pub(super) plans: Plans,
-    pub(super) limits: FeedbackLimits,
+    pub(crate) plans: Plans,
+    pub(crate) limits: FeedbackLimits,
 }
 
 impl FeedbackFilter {
-    pub(super) fn new(
+    pub(crate) fn new(
         resource: Resource,
         kind: &str,
         plans: Plans,
@@ -43,7 +43,7 @@ impl FeedbackFilter {
     }
 
     /// Decodes an object, including its API version and kind.
-    pub(super) fn decode(&self, object: &WatchedObject) -> serde_json::Result<Value> {
+    pub(crate) fn decode(&self, object: &WatchedObject) -> serde_json::Result<Value> {
         object.decode(&api_version(&self.resource), &self.kind)
     }
 }
@@ -100,7 +100,7 @@ fn picked(fields: Vec<(Cow<'_, str>, &RawValue)>, gvk: Gvk<'_>) -> Value {
     Value::Object(object)
 }
 
-pub(super) fn hash_of_values(feedback: &Feedback) -> u64 {
+pub(crate) fn hash_of_values(feedback: &Feedback) -> u64 {
     let mut hasher = DefaultHasher::new();
     for named in &feedback.values {
         let value = &named.value;

@@ -5,12 +5,10 @@
 //! | `subscriptions` | a pass | subscribes to objects and tracks what is known of each |
 //! | `filter` | the informer's worker | defines which changes are relevant |
 //! | `pending`, `pace` | the work's actor | queue observations and limit the report rate |
-//! | `report` | a worker | writes observations to the work's status |
 
 mod filter;
 mod pace;
 mod pending;
-mod report;
 mod subscriptions;
 #[cfg(test)]
 mod tests;
@@ -18,6 +16,5 @@ mod watched_group;
 
 pub(crate) use pace::Pace;
 pub(crate) use pending::PendingObservations;
-pub(crate) use report::report;
 pub(crate) use subscriptions::{Reading, Subscriptions};
 pub use watched_group::WatchedGroup;

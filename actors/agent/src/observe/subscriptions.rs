@@ -52,9 +52,9 @@ struct Lag {
 pub(crate) struct SubscribedObject {
     /// The position of its manifest in the work.
     pub(crate) ordinal: i32,
-    pub(super) filter: Arc<FeedbackFilter>,
-    pub(super) guard: SubscriptionGuard,
-    pub(super) last: LastSeen,
+    pub(crate) filter: Arc<FeedbackFilter>,
+    pub(crate) guard: SubscriptionGuard,
+    pub(crate) last: LastSeen,
     coverage: Coverage,
     reading: Option<Reading>,
     /// Boxed because it is rare.
@@ -91,7 +91,7 @@ impl SubscribedObject {
     }
 
     /// Records that an observation went into the status.
-    pub(super) fn record_reported(&mut self, observation: &Observation) {
+    pub(crate) fn record_reported(&mut self, observation: &Observation) {
         match observation.state {
             ObjectState::Present(_) => self.reading = Some(Reading::Version(observation.version)),
             ObjectState::Deleted => self.reading = Some(Reading::Absent),
@@ -100,7 +100,7 @@ impl SubscribedObject {
     }
 
     /// Compares an observation with the previous one. Returns it unless it is stale or unchanged.
-    pub(super) fn accept(&mut self, mut observation: Observation) -> Option<Observation> {
+    pub(crate) fn accept(&mut self, mut observation: Observation) -> Option<Observation> {
         observation.change |= self.last.advance(observation.version, observation.state)?;
         // The polled version itself never arrives if its change was irrelevant. Its values do.
         let values = self.last.fingerprint().map(|it| it.reported);
@@ -115,7 +115,7 @@ impl SubscribedObject {
     }
 
     /// Returns whether an observation is newer than what the work has read or reported.
-    pub(super) fn is_behind(&self, observation: &Observation) -> bool {
+    pub(crate) fn is_behind(&self, observation: &Observation) -> bool {
         match (observation.state, self.reading) {
             (ObjectState::Present(_) | ObjectState::Deleted, Some(Reading::Version(read))) => {
                 read == 0 || observation.version > read
@@ -126,7 +126,7 @@ impl SubscribedObject {
     }
 
     /// Updates the coverage. Returns whether the status must change as a result.
-    pub(super) fn set_coverage(&mut self, coverage: Coverage) -> bool {
+    pub(crate) fn set_coverage(&mut self, coverage: Coverage) -> bool {
         let before = self.poll_reason().cloned();
         self.coverage = coverage;
         self.lag = None;
@@ -211,7 +211,7 @@ impl Subscriptions {
     }
 
     /// Returns the object of a subscription, unless that has ended or been replaced.
-    pub(super) fn by_id(&mut self, id: &SubscriptionId) -> Option<&mut SubscribedObject> {
+    pub(crate) fn by_id(&mut self, id: &SubscriptionId) -> Option<&mut SubscribedObject> {
         self.get_mut(id.key())
             .filter(|object| object.guard.id() == id)
     }

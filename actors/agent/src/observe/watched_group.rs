@@ -11,7 +11,7 @@ use muster_informers::{
 
 use super::pending::PendingObservations;
 use super::subscriptions::Subscriptions;
-use crate::manifest::key_of;
+use crate::object_key::key_of;
 use crate::plans::Plans;
 
 /// An actor with the per-object state and logic of a work, up to the status patch.

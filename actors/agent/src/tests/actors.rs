@@ -5,9 +5,9 @@ use muster_api::constants::WORK_APPLIED;
 use muster_api::work::RawManifestWork;
 use serde_json::{Value, json};
 
-use super::super::ChangeSettings;
-use super::super::Work;
 use super::*;
+use crate::ChangeSettings;
+use crate::Work;
 use muster_runtime::supervision::{Snapshot, Stop};
 use muster_runtime::watching::Seen;
 
@@ -22,10 +22,10 @@ pub(super) struct Panic;
 
 /// Asks the agent for the actor of a work.
 #[derive(Debug, actix::Message)]
-#[rtype(result = "Option<Addr<super::super::ManifestWork>>")]
+#[rtype(result = "Option<Addr<crate::ManifestWork>>")]
 pub(super) struct ActorOf(pub(super) &'static str);
 
-impl Handler<Panic> for super::super::ManifestWork {
+impl Handler<Panic> for crate::ManifestWork {
     type Result = ();
     fn handle(&mut self, _: Panic, _: &mut Self::Context) {
         panic!("asked to");
@@ -40,9 +40,9 @@ impl Handler<Panic> for ClusterAgent {
 }
 
 impl Handler<ActorOf> for ClusterAgent {
-    type Result = Option<Addr<super::super::ManifestWork>>;
+    type Result = Option<Addr<crate::ManifestWork>>;
     fn handle(&mut self, ActorOf(name): ActorOf, _: &mut Self::Context) -> Self::Result {
-        self.child(&name.into())
+        self.child(&name.into()).cloned()
     }
 }
 

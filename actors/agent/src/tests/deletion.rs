@@ -289,7 +289,7 @@ async fn a_deleted_record_of_a_wanted_work_comes_back() {
         .await;
     world.settled("w").await;
     let old = world.record("w").await.unwrap();
-    super::super::applied_work::delete(&world.spoke, &old)
+    crate::client::applied_work::delete(&world.spoke, &old)
         .await
         .unwrap();
     let is_new = |record: &Option<AppliedManifestWork>| {

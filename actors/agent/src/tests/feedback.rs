@@ -476,7 +476,7 @@ async fn an_oversized_status_without_large_values_is_truncated() {
     world.polls(3).await;
     assert_eq!(world.hub_tap.writes(), []);
 
-    let observed = crate::status::observe(status(&work), &[], 1, jiff::Timestamp::MAX);
+    let observed = crate::pass::work_status::observe(status(&work), &[], 1, jiff::Timestamp::MAX);
     assert_eq!(&observed, status(&work), "a watch event changes nothing");
 
     world.edit_work("w", workload(&objects[..4])).await;

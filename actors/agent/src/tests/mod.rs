@@ -91,8 +91,8 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 
 use self::tap::Tap;
-use super::spoke::{Spoke, Target};
 use super::{AgentDeps, AgentSettings, ClusterAgent, start};
+use crate::client::spoke::{Spoke, Target};
 use muster_runtime::supervision::{Health, Io, Registry, stop};
 
 const CLUSTER: &str = "cluster1";
@@ -312,7 +312,9 @@ impl World {
     /// The record of a work.
     async fn record(&self, name: &str) -> Option<AppliedManifestWork> {
         let name = Self::record_name(name);
-        super::applied_work::get(&self.spoke, &name).await.unwrap()
+        crate::client::applied_work::get(&self.spoke, &name)
+            .await
+            .unwrap()
     }
 
     /// Names of the recorded objects as `resource/name`, in order.

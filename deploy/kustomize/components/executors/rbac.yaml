@@ -4,7 +4,7 @@ kind: ClusterRole
 metadata:
   name: muster-agent-executors
 rules:
-  # Whether the executor could do it: actors/agent/src/access.rs, may.
+  # Whether the executor could do it: actors/agent/src/cache/access.rs, may.
   - apiGroups: [authorization.k8s.io]
     resources: [subjectaccessreviews]
     verbs: [create]
@@ -14,7 +14,7 @@ rules:
     resources: [roles, rolebindings, clusterroles, clusterrolebindings]
     verbs: [list, watch]
   # Whether the executor could give the rights that a Role or a binding in a work gives: a dry run in
-  # its name, actors/agent/src/spoke.rs, try_create_as.
+  # its name, actors/agent/src/client/spoke.rs, try_create_as.
   - apiGroups: [""]
     resources: [serviceaccounts]
     verbs: [impersonate]

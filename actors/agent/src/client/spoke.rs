@@ -16,25 +16,25 @@ use muster_api::work::{AppliedManifestResourceMeta, ManifestResourceMeta};
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
 
-use super::calls::{ApiError, Calls, Lookup, if_found};
-use super::metrics;
-use super::rest_mapper::RestMapper;
-use super::served::{Served, served};
+use crate::client::calls::{ApiError, Calls, Lookup, if_found};
+use crate::client::rest_mapper::RestMapper;
+use crate::client::served::{Served, served};
+use crate::metrics;
 use muster_runtime::supervision::{Health, StreamHealth};
 
 /// Identifies an object on the cluster by its path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Target<'a> {
+pub(crate) struct Target<'a> {
     /// API group; empty for the core group.
-    pub(super) group: &'a str,
+    pub(crate) group: &'a str,
     /// API version.
-    pub(super) version: &'a str,
+    pub(crate) version: &'a str,
     /// Resource name in plural.
-    pub(super) resource: &'a str,
+    pub(crate) resource: &'a str,
     /// Namespace; empty for objects without one.
-    pub(super) namespace: &'a str,
+    pub(crate) namespace: &'a str,
     /// Name.
-    pub(super) name: &'a str,
+    pub(crate) name: &'a str,
 }
 
 impl<'a> From<&'a ManifestResourceMeta> for Target<'a> {
@@ -112,7 +112,7 @@ fn check_segment(field: &str, text: &str) -> Result<(), ApiError> {
 
 /// What became of a delete.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Deletion {
+pub(crate) enum Deletion {
     /// Accepted; finalizers may still hold the object.
     Requested,
     /// There is no such object (any more), or another one took its place.
@@ -121,10 +121,10 @@ pub(super) enum Deletion {
 
 /// One managed cluster. Cheap to clone.
 #[derive(Debug, Clone)]
-pub(super) struct Spoke {
+pub(crate) struct Spoke {
     calls: Calls,
     /// Paths of its kinds.
-    pub(super) mapper: RestMapper,
+    pub(crate) mapper: RestMapper,
     reachability: Arc<Reachability>,
 }
 
@@ -174,7 +174,7 @@ fn encoded(object: &impl serde::Serialize) -> Result<Vec<u8>, ApiError> {
 
 impl Spoke {
     /// The cluster behind `client`; failures to reach it show in `health` as `<cluster> spoke`.
-    pub(super) fn new(cluster: &str, client: kube::Client, health: Health) -> Self {
+    pub(crate) fn new(cluster: &str, client: kube::Client, health: Health) -> Self {
         let calls = Calls::new(client);
         Self {
             mapper: RestMapper::new(calls.clone()),
@@ -189,12 +189,12 @@ impl Spoke {
     }
 
     /// Says that nobody has to talk to the cluster any more, reachable or not.
-    pub(super) fn idle(&self) {
+    pub(crate) fn idle(&self) {
         self.reachability.note(None);
     }
 
     /// Reads an object.
-    pub(super) async fn get<T: DeserializeOwned>(
+    pub(crate) async fn get<T: DeserializeOwned>(
         &self,
         target: Target<'_>,
     ) -> Result<Option<T>, ApiError> {
@@ -203,7 +203,7 @@ impl Spoke {
     }
 
     /// Looks for an object.
-    pub(super) async fn find<T: DeserializeOwned>(
+    pub(crate) async fn find<T: DeserializeOwned>(
         &self,
         target: Target<'_>,
     ) -> Result<Lookup<T>, ApiError> {
@@ -212,17 +212,17 @@ impl Spoke {
     }
 
     /// The name of the cluster.
-    pub(super) fn cluster(&self) -> &str {
+    pub(crate) fn cluster(&self) -> &str {
         &self.reachability.cluster
     }
 
     /// In which versions the cluster serves a type.
-    pub(super) async fn served(&self, group: &str, resource: &str) -> Result<Served, ApiError> {
+    pub(crate) async fn served(&self, group: &str, resource: &str) -> Result<Served, ApiError> {
         self.noted(served(&self.calls, group, resource).await)
     }
 
     /// Creates an object.
-    pub(super) async fn create<T: DeserializeOwned>(
+    pub(crate) async fn create<T: DeserializeOwned>(
         &self,
         target: Target<'_>,
         object: &impl serde::Serialize,
@@ -232,7 +232,7 @@ impl Spoke {
     }
 
     /// Asks the cluster's authorizer.
-    pub(super) async fn review(
+    pub(crate) async fn review(
         &self,
         review: &SubjectAccessReview,
     ) -> Result<SubjectAccessReview, ApiError> {
@@ -245,7 +245,7 @@ impl Spoke {
     ///
     /// Its groups are not named: the API server adds those that all service accounts have, and who
     /// names one needs the right to impersonate it, which for `groups` is a right to nearly everything.
-    pub(super) async fn try_create_as(
+    pub(crate) async fn try_create_as(
         &self,
         target: Target<'_>,
         object: &Value,
@@ -264,7 +264,7 @@ impl Spoke {
     }
 
     /// Writes an object over the one of the resource version that it carries.
-    pub(super) async fn replace(
+    pub(crate) async fn replace(
         &self,
         target: Target<'_>,
         object: &Value,
@@ -275,7 +275,7 @@ impl Spoke {
     }
 
     /// Applies an object by server-side apply as `manager`; creates it if there is none.
-    pub(super) async fn apply(
+    pub(crate) async fn apply(
         &self,
         target: Target<'_>,
         object: &Value,
@@ -293,7 +293,7 @@ impl Spoke {
     }
 
     /// Changes an object by a JSON merge patch.
-    pub(super) async fn merge<T: DeserializeOwned>(
+    pub(crate) async fn merge<T: DeserializeOwned>(
         &self,
         target: Target<'_>,
         patch: &Value,
@@ -304,7 +304,7 @@ impl Spoke {
     }
 
     /// Changes the status of an object by a JSON merge patch.
-    pub(super) async fn merge_status<T: DeserializeOwned>(
+    pub(crate) async fn merge_status<T: DeserializeOwned>(
         &self,
         target: Target<'_>,
         patch: &Value,
@@ -317,7 +317,7 @@ impl Spoke {
 
     /// Deletes the object if it still is the one of this uid; its dependents follow in the
     /// background.
-    pub(super) async fn delete(&self, target: Target<'_>, uid: &str) -> Result<Deletion, ApiError> {
+    pub(crate) async fn delete(&self, target: Target<'_>, uid: &str) -> Result<Deletion, ApiError> {
         let params = DeleteParams {
             preconditions: Some(Preconditions {
                 uid: Some(uid.to_owned()),

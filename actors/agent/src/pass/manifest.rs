@@ -22,24 +22,26 @@ use muster_watchdog::working_on;
 use serde_json::Value;
 use tracing::warn;
 
-use super::access::Questions;
-use super::apply::{ApplyError, Completion, Last, Strategy, Wanted, apply, apply_on_server};
-use super::calls::{ApiError, Lookup};
-use super::evaluation::{compile_ignore_fields, compile_rules, derive_conditions};
-use super::metrics;
-use super::observe::Reading;
-use super::plans::Plans;
-use super::reconcile::{Pass, completes};
-use super::rest_mapper::MapError;
-use super::spoke::Target;
-use super::status::{ManifestReport, Seen};
+use crate::cache::access::Questions;
+use crate::client::calls::{ApiError, Lookup};
+use crate::client::rest_mapper::MapError;
+use crate::client::spoke::Target;
+use crate::metrics;
+use crate::object_key::key_of;
+use crate::observe::Reading;
+use crate::pass::apply::{ApplyError, Completion, Last, Strategy, Wanted, apply, apply_on_server};
+use crate::pass::evaluation::{compile_ignore_fields, compile_rules, derive_conditions};
+use crate::pass::state::{Pass, completes};
+use crate::pass::work_status::{ManifestReport, NotApplied, Seen};
+use crate::plans::Plans;
+use crate::plans::RulesOfKind;
 
 /// How long to wait for a subscription. The supervisor replies at once unless it is restarting.
 const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What a manifest means for the record of applied objects.
 #[derive(Debug)]
-pub(super) enum Tracked {
+pub(crate) enum Tracked {
     /// This object exists.
     Object(AppliedManifestResourceMeta),
     /// It names no object that exists.
@@ -50,9 +52,9 @@ pub(super) enum Tracked {
 
 /// What came of one manifest.
 #[derive(Debug)]
-pub(super) struct Object {
-    pub(super) report: ManifestReport,
-    pub(super) tracked: Tracked,
+pub(crate) struct Object {
+    pub(crate) report: ManifestReport,
+    pub(crate) tracked: Tracked,
 }
 
 /// What was found of the object.
@@ -73,15 +75,6 @@ enum Intent {
     Read,
     /// It is made what the manifest says.
     Write(Wanted),
-}
-
-/// Where the rules of some options are, which are not copied, and for which kind of objects: group,
-/// version and kind.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(super) struct RulesOfKind {
-    feedback_rules: usize,
-    condition_rules: usize,
-    gvk: [String; 3],
 }
 
 /// What the manifest says of its object. The resource is not known from it.
@@ -113,7 +106,7 @@ fn reading_of(live: &Live, meta: &ManifestResourceMeta) -> (Option<Reading>, Tra
 impl<'a> Pass<'a> {
     /// Applies one manifest and looks at its object. Never fails as a whole: what goes wrong is
     /// in the report, and what may come right is in [`Pass::requeue`].
-    pub(super) async fn manifest(
+    pub(crate) async fn manifest(
         &mut self,
         ordinal: usize,
         parsed: Result<ParsedManifest, ManifestError>,
@@ -127,8 +120,8 @@ impl<'a> Pass<'a> {
                     ordinal: position,
                     ..ManifestResourceMeta::default()
                 };
-                let error = Err(error.to_string());
-                return self.object(meta, error, Live::Unidentified, Tracked::Unresolved);
+                let error = error.to_string();
+                return self.not_applied(meta, error, Live::Unidentified, Tracked::Unresolved);
             }
         };
         let gvk = parsed.gvk();
@@ -136,8 +129,8 @@ impl<'a> Pass<'a> {
         working_on(format!("{} {}/{}", meta.kind, meta.namespace, meta.name));
         if let Err(error) = parsed.check_name() {
             // Such a manifest can never have been applied.
-            let error = Err(error.to_string());
-            return self.object(meta, error, Live::Unidentified, Tracked::Absent);
+            let error = error.to_string();
+            return self.not_applied(meta, error, Live::Unidentified, Tracked::Absent);
         }
         if let Err(error) = owner {
             return self.given_up(meta, error);
@@ -151,8 +144,8 @@ impl<'a> Pass<'a> {
             (Ok(mapping), _) => mapping,
             // The other one says that the kind is not there, and which object it is for.
             (Err(MapError::NoKind { .. }), Err(duplicate)) => {
-                let error = Err(duplicate.to_string());
-                return self.object(meta, error, Live::Unidentified, Tracked::Absent);
+                let error = duplicate.to_string();
+                return self.not_applied(meta, error, Live::Unidentified, Tracked::Absent);
             }
             (Err(error), _) => return self.unmapped(meta, &error),
         };
@@ -160,8 +153,8 @@ impl<'a> Pass<'a> {
         if !mapping.namespaced {
             meta.namespace.clear();
         } else if meta.namespace.is_empty() {
-            let error = Err(ApplyError::NoNamespace(meta.kind.clone()).to_string());
-            return self.object(meta, error, Live::NotFound, Tracked::Absent);
+            let error = ApplyError::NoNamespace(meta.kind.clone()).to_string();
+            return self.not_applied(meta, error, Live::NotFound, Tracked::Absent);
         }
 
         let key = key_of(&meta);
@@ -170,7 +163,7 @@ impl<'a> Pass<'a> {
             Err(error) => {
                 let error = error.to_string();
                 let live = Live::Failed(error.clone());
-                return self.object(meta, Err(error), live, Tracked::Unresolved);
+                return self.not_applied(meta, error, live, Tracked::Unresolved);
             }
         };
         let rights = could_escalate(id_of(&meta)).then(|| parsed.object.clone());
@@ -202,15 +195,16 @@ impl<'a> Pass<'a> {
             None => self.look_up(&meta).await,
         };
         let (read, tracked) = reading_of(&live, &meta);
-        let failure = applied.as_ref().err().map(ApplyError::failure);
-        let applied = applied.map_err(|error| error.to_string());
+        let applied = applied.map_err(|error| NotApplied {
+            reason: error.failure(),
+            message: error.to_string(),
+        });
         let (seen, feedback, derived) = self.read(live, hidden, &plans).await;
         let polled = self.compare(&key, read, feedback.as_ref());
         Object {
             report: ManifestReport {
                 meta,
                 applied,
-                failure: failure.unwrap_or_default(),
                 seen,
                 feedback,
                 derived,
@@ -576,8 +570,8 @@ impl<'a> Pass<'a> {
             }
             MapError::Discovery { source, .. } => self.failed(source),
         }
-        let error = Err(error.to_string());
-        self.object(meta, error, Live::Unidentified, Tracked::Unresolved)
+        let error = error.to_string();
+        self.not_applied(meta, error, Live::Unidentified, Tracked::Unresolved)
     }
 
     /// Reports a manifest that was not tried, since requests to the cluster fail. The resource is
@@ -601,14 +595,14 @@ impl<'a> Pass<'a> {
             meta = known.clone();
         }
         let live = Live::Failed(error.to_string());
-        self.object(meta, Err(error.to_string()), live, Tracked::Unresolved)
+        self.not_applied(meta, error.to_string(), live, Tracked::Unresolved)
     }
 
     /// The report of a manifest whose object was not looked at.
-    fn object(
+    fn not_applied(
         &self,
         meta: ManifestResourceMeta,
-        applied: Result<(), String>,
+        message: String,
         live: Live,
         tracked: Tracked,
     ) -> Object {
@@ -622,8 +616,10 @@ impl<'a> Pass<'a> {
         Object {
             report: ManifestReport {
                 meta,
-                applied,
-                failure: ApplyFailure::default(),
+                applied: Err(NotApplied {
+                    reason: ApplyFailure::default(),
+                    message,
+                }),
                 seen,
                 feedback: None,
                 derived: None,
@@ -666,18 +662,6 @@ fn gvk_of(meta: &ManifestResourceMeta) -> Gvk<'_> {
         version: &meta.version,
         kind: &meta.kind,
     }
-}
-
-/// Names the object, whatever version it is served in.
-pub(super) fn key_of(meta: &ManifestResourceMeta) -> String {
-    let ManifestResourceMeta {
-        group,
-        resource,
-        namespace,
-        name,
-        ..
-    } = meta;
-    format!("{group}/{resource}/{namespace}/{name}")
 }
 
 fn record_of(meta: &ManifestResourceMeta, object: &Value) -> AppliedManifestResourceMeta {

@@ -7,12 +7,14 @@ use muster_core::feedback::is_truncated;
 use muster_informers::{ObjectState, Observation, SubscriptionId};
 use muster_watchdog::working_on;
 
-use crate::evaluation::derive_conditions;
-use crate::hub::Hub;
-use crate::manifest::key_of;
+use crate::client::hub_works::Hub;
+use crate::env::Env;
 use crate::metrics::{self, ReconcileResult};
-use crate::reconcile::{Env, Memory, Outcome};
-use crate::status::{self, ObservedManifest};
+use crate::object_key::key_of;
+use crate::pass::evaluation::derive_conditions;
+use crate::pass::memory::Memory;
+use crate::pass::outcome::Outcome;
+use crate::pass::work_status::{self, ObservedManifest};
 use crate::work::Work;
 
 /// Patches the status of a work that has had a pass. Skips subscriptions that have ended.
@@ -69,10 +71,10 @@ pub(crate) async fn report(
         });
     }
     let now = Timestamp::now();
-    let compose = |before: &_| status::observe(before, &observed, generation, now);
+    let compose = |before: &_| work_status::observe(before, &observed, generation, now);
     let hub: &Hub = &env.hub;
     let refused = &mut memory.refused;
-    let written = hub.patch_feedback(&work, refused, compose).await;
+    let written = hub.patch_feedback(&work, &before, refused, compose).await;
     let mut outcome = Outcome::new(Some(work), memory, ReconcileResult::Ok);
     // Only a full pass can update a truncated status.
     outcome.again = is_truncated(&before);

@@ -13,7 +13,7 @@ use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork};
 use muster_core::ownership::Owner;
 use tokio::time::Instant;
 
-use super::applied_work;
+use crate::client::applied_work;
 
 /// How long a record is believed to be what the watch says, should the watch be dead and nobody
 /// have noticed.
@@ -21,23 +21,23 @@ const BELIEVED_FOR: Duration = Duration::from_secs(600);
 
 /// Versions of the records, by name, as the watch has seen them.
 #[derive(Debug, Default)]
-pub(super) struct Records(Mutex<HashMap<Arc<str>, u64>>);
+pub(crate) struct Records(Mutex<HashMap<Arc<str>, u64>>);
 
 impl Records {
     fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<Arc<str>, u64>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn seen(&self, name: &Arc<str>, version: u64) {
+    pub(crate) fn seen(&self, name: &Arc<str>, version: u64) {
         self.lock().insert(Arc::clone(name), version);
     }
 
-    pub(super) fn gone(&self, name: &str) {
+    pub(crate) fn gone(&self, name: &str) {
         self.lock().remove(name);
     }
 
     /// Nobody watches any more.
-    pub(super) fn forget(&self) {
+    pub(crate) fn forget(&self) {
         self.lock().clear();
     }
 
@@ -47,7 +47,7 @@ impl Records {
 }
 
 /// The resource version as a number; they compare as numbers within one type.
-pub(super) fn version_of(record: &AppliedManifestWork) -> u64 {
+pub(crate) fn version_of(record: &AppliedManifestWork) -> u64 {
     let version = record.metadata.resource_version.as_deref();
     version
         .and_then(|version| version.parse().ok())
@@ -56,9 +56,9 @@ pub(super) fn version_of(record: &AppliedManifestWork) -> u64 {
 
 /// What a work remembers of its record.
 #[derive(Debug, Clone)]
-pub(super) struct KnownRecord {
-    pub(super) owner: Owner,
-    pub(super) version: u64,
+pub(crate) struct KnownRecord {
+    pub(crate) owner: Owner,
+    pub(crate) version: u64,
     /// The labels of the work that the record has.
     labels: Arc<BTreeMap<String, String>>,
     resources: u64,
@@ -67,7 +67,7 @@ pub(super) struct KnownRecord {
 
 impl KnownRecord {
     /// A record that is as it should be.
-    pub(super) fn new(
+    pub(crate) fn new(
         record: &AppliedManifestWork,
         labels: &Arc<BTreeMap<String, String>>,
     ) -> Self {
@@ -81,7 +81,7 @@ impl KnownRecord {
     }
 
     /// Whether the record is still as it was.
-    pub(super) fn holds(&self, records: &Records, labels: &BTreeMap<String, String>) -> bool {
+    pub(crate) fn holds(&self, records: &Records, labels: &BTreeMap<String, String>) -> bool {
         records.version(&self.owner.name) == Some(self.version)
             && self.version > 0
             && *self.labels == *labels
@@ -89,7 +89,7 @@ impl KnownRecord {
     }
 
     /// Whether it lists just these objects, given sorted.
-    pub(super) fn lists(&self, resources: &[AppliedManifestResourceMeta]) -> bool {
+    pub(crate) fn lists(&self, resources: &[AppliedManifestResourceMeta]) -> bool {
         self.resources == hash_of(resources)
     }
 }

@@ -10,7 +10,7 @@ use muster_watchdog::cancellable;
 use serde_json::Value;
 
 /// Compiles rules on a thread where nobody else waits: parsing them takes a while.
-pub(super) async fn compile_rules(rules: &[ConditionRule], gvk: Gvk<'_>) -> RulePlan {
+pub(crate) async fn compile_rules(rules: &[ConditionRule], gvk: Gvk<'_>) -> RulePlan {
     if rules.is_empty() {
         return RulePlan::default();
     }
@@ -31,7 +31,7 @@ pub(super) async fn compile_rules(rules: &[ConditionRule], gvk: Gvk<'_>) -> Rule
 }
 
 /// Compiles fields to ignore, aside where they have jq expressions.
-pub(super) async fn compile_ignore_fields(
+pub(crate) async fn compile_ignore_fields(
     settings: &ServerSideApplyConfig,
 ) -> Result<IgnoreFields, IgnoreFieldsError> {
     let is_costly = |field: &IgnoreField| !field.jq_path_expressions.is_empty();
@@ -43,7 +43,7 @@ pub(super) async fn compile_ignore_fields(
 }
 
 /// Runs `compute` on a blocking thread. Dropping the future cancels it.
-pub(super) async fn aside<T: Send + 'static>(compute: impl FnOnce() -> T + Send + 'static) -> T {
+pub(crate) async fn aside<T: Send + 'static>(compute: impl FnOnce() -> T + Send + 'static) -> T {
     let (_cancel, compute) = cancellable(compute);
     match tokio::task::spawn_blocking(compute).await {
         Ok(result) => result,
@@ -55,7 +55,7 @@ pub(super) async fn aside<T: Send + 'static>(compute: impl FnOnce() -> T + Send 
 }
 
 /// Evaluates rules on a thread where nobody else waits: they may be hostile.
-pub(super) async fn derive_conditions(
+pub(crate) async fn derive_conditions(
     rules: RulePlan,
     object: Value,
     generation: i64,

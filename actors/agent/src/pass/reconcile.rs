@@ -16,222 +16,40 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use muster_api::conditions as read;
-use muster_api::constants::{
-    MANIFEST_COMPLETE, WORK_APPLIED, WORK_AVAILABLE, WORK_COMPLETE, WORK_PROGRESSING,
-};
+use muster_api::constants::{WORK_APPLIED, WORK_AVAILABLE, WORK_COMPLETE, WORK_PROGRESSING};
 use muster_api::work::{
-    AppliedManifestResourceMeta, AppliedManifestWork, ConditionRule, ManifestCondition,
-    ManifestResourceMeta, ManifestWorkSpec, ManifestWorkStatus,
+    AppliedManifestResourceMeta, AppliedManifestWork, ManifestResourceMeta, ManifestWorkSpec,
+    ManifestWorkStatus,
 };
 use muster_cloudevents::work::MOST_CONTENT_BYTES;
 use muster_core::apply::apply_order;
-use muster_core::apply::server_side::IgnoreFields;
-use muster_core::executor::{Executor, ExecutorError};
+use muster_core::executor::Executor;
 use muster_core::feedback::FeedbackLimits;
 use muster_core::manifest::{ManifestObjects, ParsedManifest};
 use muster_core::manifest_config::ManifestConfigs;
 use muster_core::ownership::{Orphans, Owner, untracked};
-use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 
-use super::access::Access;
-use super::applied_work::{self, Identity};
-use super::apply::{ApplyError, Last};
-use super::calls::ApiError;
-use super::claims::Claims;
-use super::deletion::{self, Progress};
-use super::hub::{Hub, Refused};
-use super::manifest::{Object, RulesOfKind, Tracked, key_of};
-use super::metrics::ReconcileResult;
-use super::observe::Subscriptions;
-use super::plans::Plans;
-use super::records::{KnownRecord, Records};
-use super::requeue::RequeueReasons;
-use super::spoke::Spoke;
-use super::status::{self, ManifestReport};
-use super::work::Work;
-use super::{AgentDeps, AgentSettings};
+use crate::AgentSettings;
+use crate::cache::records::KnownRecord;
+use crate::client::applied_work;
+use crate::client::calls::ApiError;
+use crate::env::Env;
+use crate::metrics::ReconcileResult;
+use crate::object_key::key_of;
+use crate::pass::apply::ApplyError;
+use crate::pass::deletion::{self, Progress};
+use crate::pass::manifest::{Object, Tracked};
+use crate::pass::memory::Memory;
+use crate::pass::outcome::Outcome;
+use crate::pass::state::{KnownManifests, Pass, completes};
+use crate::pass::work_status::{self, ManifestReport};
+use crate::requeue::RequeueReasons;
+use crate::work::Work;
 use muster_informers::SubscriptionClient;
 
-/// What the works of a cluster share.
-#[derive(Debug)]
-pub(super) struct Env {
-    pub(super) cluster: String,
-    pub(super) hub: Hub,
-    pub(super) spoke: Spoke,
-    pub(super) identity: Identity,
-    pub(super) records: Records,
-    pub(super) access: Access,
-    /// Objects that works have and do not own yet.
-    pub(super) claims: Claims,
-    current: watch::Sender<Current>,
-    heard: watch::Sender<Heard>,
-}
-
-/// Whether what the hub has is heard of.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Heard {
-    /// Its API tells all of it whenever it tells anything.
-    Always,
-    /// Works come over a bus, and no source is heard there.
-    Not,
-    /// Works come over a bus, and a source has been heard since then.
-    Since(Timestamp),
-}
-
-/// What can change while the agent runs.
-#[derive(Debug, Clone)]
-struct Current {
-    settings: Arc<AgentSettings>,
-    /// As many permits as there may be reconciles at a time.
-    workers: Arc<Semaphore>,
-}
-
-impl Current {
-    fn new(settings: AgentSettings) -> Self {
-        Self {
-            workers: Arc::new(Semaphore::new(settings.workers.max(1))),
-            settings: Arc::new(settings),
-        }
-    }
-}
-
-impl Env {
-    pub(super) fn new(deps: &AgentDeps) -> Self {
-        let hub_hash = muster_core::applied_work::hub_hash(&deps.hub_id);
-        Self {
-            cluster: deps.cluster.clone(),
-            hub: Hub::new(deps.hub.clone(), &deps.cluster),
-            spoke: Spoke::new(&deps.cluster, deps.spoke.clone(), deps.health.clone()),
-            identity: Identity {
-                agent_id: deps.agent_id.clone().unwrap_or_else(|| hub_hash.clone()),
-                hub_hash,
-            },
-            records: Records::default(),
-            access: Access::default(),
-            claims: Claims::default(),
-            current: watch::Sender::new(Current::new(deps.settings.clone())),
-            heard: watch::Sender::new(match deps.hub_link {
-                None => Heard::Always,
-                Some(_) => Heard::Not,
-            }),
-        }
-    }
-
-    pub(super) fn heard(&self) -> Heard {
-        *self.heard.borrow()
-    }
-
-    pub(super) fn set_heard(&self, heard: Heard) {
-        self.heard.send_replace(heard);
-    }
-
-    pub(super) fn settings(&self) -> Arc<AgentSettings> {
-        Arc::clone(&self.current.borrow().settings)
-    }
-
-    pub(super) fn workers(&self) -> Arc<Semaphore> {
-        Arc::clone(&self.current.borrow().workers)
-    }
-
-    /// Passes under way finish under the old settings.
-    pub(super) fn change_settings(&self, settings: AgentSettings) {
-        self.current.send_replace(Current::new(settings));
-    }
-}
-
-/// What a work remembers from pass to pass. All of it can be found out again.
-#[derive(Debug, Default)]
-pub(super) struct Memory {
-    uid: Arc<str>,
-    generation: i64,
-    /// By object.
-    pub(super) applied: HashMap<Box<str>, Last>,
-    /// The record as it was left.
-    pub(super) record: Option<KnownRecord>,
-    /// Compiled rules by ordinal; manifests without rules have none.
-    pub(super) plans: HashMap<usize, Plans>,
-    /// Compiled fields to ignore by ordinal.
-    pub(super) ignore_fields: HashMap<usize, Arc<IgnoreFields>>,
-    /// Values that the hub does not take.
-    pub(super) refused: Refused,
-    /// The watched objects.
-    pub(super) subscriptions: Subscriptions,
-    /// Nothing is watched, because the work is ready (`watch.stop_when_ready`).
-    pub(super) resting: bool,
-    /// Since when nothing about the work has changed.
-    pub(super) quiet_since: Option<Instant>,
-    /// The generation that was looked at to the end.
-    pub(super) looked_at: Option<i64>,
-}
-
-impl Memory {
-    /// What still holds for this state of the work.
-    fn for_work(mut self, work: &Work) -> Self {
-        if self.uid != work.uid {
-            return Self {
-                uid: Arc::clone(&work.uid),
-                generation: work.generation,
-                ..Self::default()
-            };
-        }
-        if self.generation != work.generation {
-            self.generation = work.generation;
-            self.plans.clear();
-            self.ignore_fields.clear();
-            self.refused = Refused::default();
-            self.resting = false;
-            self.quiet_since = None;
-        }
-        self
-    }
-
-    /// Whether all of this state of the work has been looked at.
-    pub(super) fn is_of(&self, work: &Work) -> bool {
-        self.uid == work.uid && self.looked_at == Some(work.generation)
-    }
-}
-
-/// How a pass ended.
-#[derive(Debug)]
-pub(super) struct Outcome {
-    /// The work after the pass; `None` if the hub has it no more.
-    pub(super) work: Option<Work>,
-    pub(super) memory: Memory,
-    pub(super) requeue: RequeueReasons,
-    pub(super) result: ReconcileResult,
-    /// What is in the way, for people.
-    pub(super) error: Option<String>,
-    /// Whether the work is applied for an executor.
-    pub(super) has_executor: bool,
-    /// Whether the work is to be looked at again right away.
-    pub(super) again: bool,
-}
-
-impl Outcome {
-    pub(super) fn new(work: Option<Work>, memory: Memory, result: ReconcileResult) -> Self {
-        Self {
-            work,
-            memory,
-            requeue: RequeueReasons::default(),
-            result,
-            error: None,
-            has_executor: false,
-            again: false,
-        }
-    }
-
-    /// Adds a failed request to `side` (hub or spoke).
-    pub(super) fn failed(mut self, error: &ApiError, side: &str) -> Self {
-        self.result = ReconcileResult::Failed;
-        self.requeue.retry(error);
-        self.error.get_or_insert_with(|| format!("{side}: {error}"));
-        self
-    }
-}
-
 /// Runs one pass. Subscribes to watched objects through `informers`.
-pub(super) async fn reconcile(
+pub(crate) async fn reconcile(
     env: &Env,
     work: Work,
     memory: Memory,
@@ -269,7 +87,7 @@ pub(super) async fn reconcile(
 /// Reports why the spec is rejected. Only a new spec helps, so there is no retry of its own.
 async fn reject(env: &Env, work: Work, memory: Memory, error: &str) -> Outcome {
     let now = Timestamp::now();
-    let compose = |before: &_| status::rejected(before, error, work.generation, now);
+    let compose = |before: &_| work_status::rejected(before, error, work.generation, now);
     let written = env.hub.patch_status(&work, compose).await;
     let mut outcome = Outcome::new(Some(work), memory, ReconcileResult::Failed);
     outcome.error = Some(error.to_owned());
@@ -382,14 +200,17 @@ async fn look(
 
     let now = Timestamp::now();
     let generation = work.generation;
-    let compose = |before: &_| status::compose(before, &reports, generation, now);
+    let compose = |before: &_| work_status::compose(before, &reports, generation, now);
     let refused = &mut memory.refused;
-    let written = env.hub.patch_feedback(&work, refused, compose).await;
+    let written = env
+        .hub
+        .patch_feedback(&work, &before, refused, compose)
+        .await;
 
     let failed = reports
         .iter()
         .find_map(|report| report.applied.as_ref().err());
-    let error = error.or_else(|| failed.cloned());
+    let error = error.or_else(|| failed.map(ToString::to_string));
     let result = match (&error, requeue) {
         (Some(_), _) => ReconcileResult::Failed,
         (None, requeue) if requeue == RequeueReasons::default() => ReconcileResult::Ok,
@@ -481,43 +302,6 @@ impl Record {
             Self::Known(known) => known.owner.clone(),
         }
     }
-}
-
-/// One pass over the manifests of a work.
-pub(super) struct Pass<'a> {
-    pub(super) env: &'a Env,
-    pub(super) work: &'a Work,
-    pub(super) spec: &'a ManifestWorkSpec,
-    /// The status that the pass began with.
-    pub(super) before: &'a ManifestWorkStatus,
-    pub(super) settings: Arc<AgentSettings>,
-    pub(super) memory: Memory,
-    pub(super) requeue: RequeueReasons,
-    /// The work is done for good: nothing is written any more.
-    pub(super) complete: bool,
-    /// In whose name the work is applied, if not in the agent's.
-    pub(super) executor: Option<Result<Executor, ExecutorError>>,
-    /// Why the cluster is not asked any more in this pass.
-    pub(super) lost: Option<ApiError>,
-    /// Some manifests were not tried, so it is not known which objects they are for.
-    pub(super) gave_up: bool,
-    /// The objects met so far, with the position of the manifest of each.
-    pub(super) objects: HashMap<Box<str>, usize>,
-    /// The same by kind, for kinds that the cluster does not have.
-    pub(super) named: ManifestObjects,
-    /// `None` once a subscription has failed, so that a pass waits for at most one timeout.
-    pub(super) informers: Option<&'a SubscriptionClient>,
-    /// What was compiled in this pass. Manifests with the same options share it: a work may have
-    /// thousands of one kind.
-    pub(super) compiled: HashMap<RulesOfKind, Plans>,
-    /// The same of fields to ignore, by where their settings are.
-    pub(super) ignore_fields: HashMap<usize, Arc<IgnoreFields>>,
-    /// The options of the work.
-    pub(super) configs: ManifestConfigs<'a>,
-    /// What stays when the work goes.
-    pub(super) orphans: Orphans<'a>,
-    /// What the status says of the manifests.
-    pub(super) known: KnownManifests<'a>,
 }
 
 impl Pass<'_> {
@@ -613,66 +397,4 @@ impl Pass<'_> {
         let record = applied_work::record_resources(spoke, record, resources).await?;
         Ok(Some(KnownRecord::new(&record, &self.work.labels)))
     }
-
-    /// Whether the object of this entry is done for good and must not be written again.
-    pub(super) fn is_complete(
-        &self,
-        meta: &muster_api::work::ManifestResourceMeta,
-        rules: &[ConditionRule],
-    ) -> bool {
-        self.complete || completes(rules) && self.known.is_complete(meta)
-    }
-}
-
-/// What the status says of manifests, found by what they are for: a work may have thousands.
-pub(super) struct KnownManifests<'a> {
-    exact: HashMap<&'a ManifestResourceMeta, &'a ManifestCondition>,
-    at: HashMap<i32, &'a ManifestCondition>,
-    /// Group, kind, namespace and name of objects that are complete.
-    complete: HashSet<[&'a str; 4]>,
-}
-
-impl<'a> KnownManifests<'a> {
-    fn of(manifests: &'a [ManifestCondition]) -> Self {
-        let mut all = Self {
-            exact: HashMap::with_capacity(manifests.len()),
-            at: HashMap::with_capacity(manifests.len()),
-            complete: HashSet::new(),
-        };
-        for known in manifests {
-            let meta = &known.resource_meta;
-            all.exact.entry(meta).or_insert(known);
-            all.at.entry(meta.ordinal).or_insert(known);
-            if read::is_true(&known.conditions, MANIFEST_COMPLETE) {
-                all.complete.insert(object_of(meta));
-            }
-        }
-        all
-    }
-
-    /// The entry of a manifest.
-    pub(super) fn get(&self, meta: &ManifestResourceMeta) -> Option<&'a ManifestCondition> {
-        self.exact.get(meta).copied()
-    }
-
-    /// The entry at a position.
-    pub(super) fn at(&self, ordinal: i32) -> Option<&'a ManifestResourceMeta> {
-        self.at.get(&ordinal).map(|known| &known.resource_meta)
-    }
-
-    fn is_complete(&self, meta: &ManifestResourceMeta) -> bool {
-        self.complete.contains(&object_of(meta))
-    }
-}
-
-fn object_of(meta: &ManifestResourceMeta) -> [&str; 4] {
-    [&meta.group, &meta.kind, &meta.namespace, &meta.name].map(String::as_str)
-}
-
-/// Whether one of the rules says when an object is complete.
-///
-/// Differs from upstream: `Complete` without a rule for it is a leftover. Upstream goes on ignoring
-/// such a work until its spec changes once more.
-pub(super) fn completes(rules: &[ConditionRule]) -> bool {
-    rules.iter().any(|rule| rule.condition == MANIFEST_COMPLETE)
 }

@@ -10,6 +10,7 @@ use kube::Client;
 use kube::client::Body;
 use kube::core::Status;
 use kube::core::response::StatusDetails;
+use muster_workqueue::Retry;
 use serde::de::DeserializeOwned;
 
 /// How long one request may take. An API server answers even a slow admission chain (its own limit
@@ -19,7 +20,7 @@ const REQUEST_LIMIT: Duration = Duration::from_secs(30);
 /// Why a request had no success. The texts end up in conditions that everyone on the hub can read:
 /// they hold what the server said or how the connection failed, and no credentials.
 #[derive(Debug, Clone, thiserror::Error)]
-pub(super) enum ApiError {
+pub(crate) enum ApiError {
     /// The server refused.
     #[error("{}", refusal(.0))]
     Refused(Box<Status>),
@@ -48,13 +49,13 @@ fn refusal(status: &Status) -> String {
 
 impl ApiError {
     /// The object does not exist, or its type does not.
-    pub(super) fn is_not_found(&self) -> bool {
+    pub(crate) fn is_not_found(&self) -> bool {
         self.code() == Some(404)
     }
 
     /// What does not exist is the path rather than the object: the type is not served, or not in
     /// this version. Only what is said of an object names it.
-    pub(super) fn is_missing_route(&self) -> bool {
+    pub(crate) fn is_missing_route(&self) -> bool {
         let Self::Refused(status) = self else {
             return false;
         };
@@ -63,7 +64,7 @@ impl ApiError {
     }
 
     /// What does not exist is the namespace that the object is to be in.
-    pub(super) fn is_missing_namespace(&self) -> bool {
+    pub(crate) fn is_missing_namespace(&self) -> bool {
         let Self::Refused(status) = self else {
             return false;
         };
@@ -73,20 +74,20 @@ impl ApiError {
 
     /// The object has changed since it was read (not: it exists already,
     /// nor: its fields belong to others).
-    pub(super) fn is_conflict(&self) -> bool {
+    pub(crate) fn is_conflict(&self) -> bool {
         matches!(self, Self::Refused(status) if status.code == 409 && !exists(status))
             && !self.is_field_conflict()
     }
 
     /// Fields to apply belong to somebody else, who is named in the text. Trying again is of no
     /// use until somebody gives way.
-    pub(super) fn is_field_conflict(&self) -> bool {
+    pub(crate) fn is_field_conflict(&self) -> bool {
         self.causes()
             .any(|(reason, _)| reason == "FieldManagerConflict")
     }
 
     /// Reasons and messages of what is in the way in detail.
-    pub(super) fn causes(&self) -> impl Iterator<Item = (&str, &str)> {
+    pub(crate) fn causes(&self) -> impl Iterator<Item = (&str, &str)> {
         let details = match self {
             Self::Refused(status) => status.details.as_ref(),
             _ => None,
@@ -96,7 +97,7 @@ impl ApiError {
     }
 
     /// Fields that are in the way, each with what the server says of it.
-    pub(super) fn fields(&self) -> impl Iterator<Item = (&str, &str)> {
+    pub(crate) fn fields(&self) -> impl Iterator<Item = (&str, &str)> {
         let details = match self {
             Self::Refused(status) if status.code == 422 => status.details.as_ref(),
             _ => None,
@@ -106,23 +107,23 @@ impl ApiError {
     }
 
     /// An object of this name exists.
-    pub(super) fn is_already_exists(&self) -> bool {
+    pub(crate) fn is_already_exists(&self) -> bool {
         matches!(self, Self::Refused(status) if status.code == 409 && exists(status))
     }
 
     /// The caller lacks a permission.
-    pub(super) fn is_forbidden(&self) -> bool {
+    pub(crate) fn is_forbidden(&self) -> bool {
         self.code() == Some(403)
     }
 
     /// The object is not one that the server would store.
-    pub(super) fn is_invalid(&self) -> bool {
+    pub(crate) fn is_invalid(&self) -> bool {
         matches!(self.code(), Some(400 | 422))
     }
 
     /// The request or the resulting object is too large. kube-apiserver may pass on the errors of
     /// etcd and its client as a plain 500.
-    pub(super) fn is_too_large(&self) -> bool {
+    pub(crate) fn is_too_large(&self) -> bool {
         let Self::Refused(status) = self else {
             return false;
         };
@@ -132,12 +133,17 @@ impl ApiError {
     }
 
     /// The server was not reached, so that further requests are of no use for now.
-    pub(super) const fn is_unreachable(&self) -> bool {
+    pub(crate) const fn is_unreachable(&self) -> bool {
         matches!(self, Self::Unreachable(_) | Self::TimedOut(_) | Self::Login)
     }
 
+    /// Returns when to retry. Even a rejection is retried, because permissions and webhooks change.
+    pub(crate) fn retry(&self) -> Retry {
+        self.retry_after().map_or(Retry::Backoff, Retry::After)
+    }
+
     /// How long the server asks to be left alone.
-    pub(super) fn retry_after(&self) -> Option<Duration> {
+    pub(crate) fn retry_after(&self) -> Option<Duration> {
         let Self::Refused(status) = self else {
             return None;
         };
@@ -187,7 +193,7 @@ fn innermost(error: &(dyn std::error::Error + 'static)) -> String {
 
 /// Sends requests to one API server. Cheap to clone.
 #[derive(Clone)]
-pub(super) struct Calls(Client);
+pub(crate) struct Calls(Client);
 
 impl fmt::Debug for Calls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -197,17 +203,17 @@ impl fmt::Debug for Calls {
 
 impl Calls {
     /// Uses `client`.
-    pub(super) const fn new(client: Client) -> Self {
+    pub(crate) const fn new(client: Client) -> Self {
         Self(client)
     }
 
     /// The client, for requests that are not made here.
-    pub(super) fn client(&self) -> Client {
+    pub(crate) fn client(&self) -> Client {
         self.0.clone()
     }
 
     /// Sends what the builder made and reads the answer as `T`.
-    pub(super) async fn send<T: DeserializeOwned>(
+    pub(crate) async fn send<T: DeserializeOwned>(
         &self,
         request: Result<Request<Vec<u8>>, kube::core::request::Error>,
     ) -> Result<T, ApiError> {
@@ -216,7 +222,7 @@ impl Calls {
     }
 
     /// Sends a delete, whose answer is the object or a status.
-    pub(super) async fn delete(
+    pub(crate) async fn delete(
         &self,
         request: Result<Request<Vec<u8>>, kube::core::request::Error>,
     ) -> Result<(), ApiError> {
@@ -262,7 +268,7 @@ const fn no_details() -> StatusDetails {
 }
 
 /// Bounds a request in time.
-pub(super) async fn within_limit<T, E>(
+pub(crate) async fn within_limit<T, E>(
     request: impl Future<Output = Result<T, E>>,
 ) -> Result<T, ApiError>
 where
@@ -276,7 +282,7 @@ where
 
 /// What came of looking for an object.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Lookup<T> {
+pub(crate) enum Lookup<T> {
     /// It is there.
     Found(T),
     /// It does not exist.
@@ -287,7 +293,7 @@ pub(super) enum Lookup<T> {
 
 impl<T> Lookup<T> {
     /// Reads the answer to a request for an object.
-    pub(super) fn of(answer: Result<T, ApiError>) -> Result<Self, ApiError> {
+    pub(crate) fn of(answer: Result<T, ApiError>) -> Result<Self, ApiError> {
         match answer {
             Ok(object) => Ok(Self::Found(object)),
             Err(error) if error.is_missing_route() => Ok(Self::NoRoute),
@@ -298,7 +304,7 @@ impl<T> Lookup<T> {
 }
 
 /// Turns the answer that an object does not exist into `None`.
-pub(super) fn if_found<T>(answer: Result<T, ApiError>) -> Result<Option<T>, ApiError> {
+pub(crate) fn if_found<T>(answer: Result<T, ApiError>) -> Result<Option<T>, ApiError> {
     match answer {
         Ok(object) => Ok(Some(object)),
         Err(error) if error.is_not_found() => Ok(None),

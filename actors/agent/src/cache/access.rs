@@ -1,7 +1,7 @@
 //! What executors may do on the cluster: asks its API server, and remembers the answers for as
 //! long as nothing about rights changes.
 //!
-//! Answers are kept only while [`AccessWatch`](super::AccessWatch) sees all RBAC objects of the
+//! Answers are kept only while [`AccessWatch`](crate::AccessWatch) sees all RBAC objects of the
 //! cluster, and any change there forgets all of them: which rights a changed role gives to whom
 //! is the API server's affair.
 
@@ -16,9 +16,9 @@ use muster_core::ownership::ObjectId;
 use serde_json::{Map, Value, json};
 use tokio::time::Instant;
 
-use super::calls::ApiError;
-use super::metrics::{self, Review};
-use super::spoke::{Spoke, Target};
+use crate::client::calls::ApiError;
+use crate::client::spoke::{Spoke, Target};
+use crate::metrics::{self, Review};
 
 /// How long a permission is believed. The watch sees what RBAC gives and takes; other
 /// authorizers of the API server (webhooks) can change their mind unseen.
@@ -33,7 +33,7 @@ const SWEEP_FROM: usize = 1_000;
 
 /// The answers of one cluster.
 #[derive(Debug, Default)]
-pub(super) struct Access(Mutex<Answers>);
+pub(crate) struct Access(Mutex<Answers>);
 
 #[derive(Debug, Default)]
 struct Answers {
@@ -53,14 +53,14 @@ struct Answer {
 
 impl Access {
     /// Says whether changes of rights are seen from now on.
-    pub(super) fn watched(&self, watched: bool) {
+    pub(crate) fn watched(&self, watched: bool) {
         let mut answers = self.lock();
         answers.watched = watched;
         answers.forget();
     }
 
     /// Rights have changed: nothing is known any more.
-    pub(super) fn changed(&self) {
+    pub(crate) fn changed(&self) {
         self.lock().forget();
     }
 
@@ -109,11 +109,11 @@ impl Answers {
 }
 
 /// Questions about one executor and one object.
-pub(super) struct Questions<'a> {
-    pub(super) spoke: &'a Spoke,
-    pub(super) access: &'a Access,
-    pub(super) executor: &'a Executor,
-    pub(super) target: Target<'a>,
+pub(crate) struct Questions<'a> {
+    pub(crate) spoke: &'a Spoke,
+    pub(crate) access: &'a Access,
+    pub(crate) executor: &'a Executor,
+    pub(crate) target: Target<'a>,
 }
 
 impl Questions<'_> {
@@ -139,7 +139,7 @@ impl Questions<'_> {
     }
 
     /// Whether the executor may do all of this; the first refusal ends it.
-    pub(super) async fn may(&self, verbs: &[Verb]) -> Result<Result<(), Denial>, ApiError> {
+    pub(crate) async fn may(&self, verbs: &[Verb]) -> Result<Result<(), Denial>, ApiError> {
         for verb in verbs {
             let question = self.question(verb.as_str());
             let allowed = match self.access.find(&question) {
@@ -169,7 +169,7 @@ impl Questions<'_> {
     ///
     /// The API server lets nobody give away rights that he does not have. A dry run in the
     /// executor's name finds out; that the object exists already is found out after that.
-    pub(super) async fn may_grant(&self, manifest: &Value) -> Result<Result<(), Denial>, ApiError> {
+    pub(crate) async fn may_grant(&self, manifest: &Value) -> Result<Result<(), Denial>, ApiError> {
         if !could_escalate(self.object()) {
             return Ok(Ok(()));
         }

@@ -13,23 +13,23 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::APIResourceList;
 use muster_core::manifest::Gvk;
 use tokio::time::Instant;
 
-use super::calls::{ApiError, Calls, within_limit};
+use crate::client::calls::{ApiError, Calls, within_limit};
 
 /// Least time between two discoveries of one group version.
 const REFRESH_AFTER: Duration = Duration::from_secs(1);
 
 /// Where objects of a kind live.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Mapping {
+pub(crate) struct Mapping {
     /// Resource name in plural.
-    pub(super) resource: String,
+    pub(crate) resource: String,
     /// Whether the objects have a namespace.
-    pub(super) namespaced: bool,
+    pub(crate) namespaced: bool,
 }
 
 /// Why a kind has no path.
 #[derive(Debug, Clone, thiserror::Error)]
-pub(super) enum MapError {
+pub(crate) enum MapError {
     /// The server does not have it, for now. The text is upstream's.
     #[error("the server doesn't have a resource type {kind:?}")]
     NoKind {
@@ -59,7 +59,7 @@ type Slot = Arc<tokio::sync::Mutex<Option<Known>>>;
 
 /// The table of one cluster. Cheap to clone; clones share it.
 #[derive(Debug, Clone)]
-pub(super) struct RestMapper {
+pub(crate) struct RestMapper {
     calls: Calls,
     /// One slot a group version, locked while it is being asked.
     slots: Arc<Mutex<HashMap<String, Slot>>>,
@@ -67,7 +67,7 @@ pub(super) struct RestMapper {
 
 impl RestMapper {
     /// An empty table.
-    pub(super) fn new(calls: Calls) -> Self {
+    pub(crate) fn new(calls: Calls) -> Self {
         Self {
             calls,
             slots: Arc::default(),
@@ -79,7 +79,7 @@ impl RestMapper {
     /// # Errors
     ///
     /// [`MapError`]; a failed question is not repeated within a second.
-    pub(super) async fn find(&self, gvk: Gvk<'_>) -> Result<Mapping, MapError> {
+    pub(crate) async fn find(&self, gvk: Gvk<'_>) -> Result<Mapping, MapError> {
         let group_version = group_version(gvk);
         let slot = self.slot(&group_version);
         let mut known = slot.lock().await;
@@ -107,7 +107,7 @@ impl RestMapper {
     }
 
     /// Forgets a kind, since the server denied the path that the table had for it.
-    pub(super) async fn forget(&self, gvk: Gvk<'_>) {
+    pub(crate) async fn forget(&self, gvk: Gvk<'_>) {
         let slot = self.slot(&group_version(gvk));
         if let Some(Known {
             kinds: Ok(kinds), ..

@@ -5,11 +5,11 @@ use kube::api::GetParams;
 use kube::core::Request;
 use serde::de::{DeserializeOwned, IgnoredAny};
 
-use super::calls::{ApiError, Calls, Lookup};
+use crate::client::calls::{ApiError, Calls, Lookup};
 
 /// Where objects of a type can be reached.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Served {
+pub(crate) enum Served {
     /// In this version.
     In(String),
     /// In none, but the type is there, and so may be its objects.
@@ -21,7 +21,7 @@ pub(super) enum Served {
 }
 
 /// Asks the server which versions of a group have a resource, the preferred one first.
-pub(super) async fn served(calls: &Calls, group: &str, resource: &str) -> Result<Served, ApiError> {
+pub(crate) async fn served(calls: &Calls, group: &str, resource: &str) -> Result<Served, ApiError> {
     for version in versions(calls, group).await? {
         let path = match group {
             "" => "/api".to_owned(),

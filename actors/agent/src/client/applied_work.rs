@@ -15,21 +15,21 @@ use muster_core::ownership::{Owner, Removal, plan_removal};
 use serde_json::{Value, json};
 use tracing::warn;
 
-use super::calls::{ApiError, Lookup};
-use super::metrics::{self, Write};
-use super::served::Served;
-use super::spoke::{Deletion, Spoke, Target};
-use super::work::Work;
+use crate::client::calls::{ApiError, Lookup};
+use crate::client::served::Served;
+use crate::client::spoke::{Deletion, Spoke, Target};
+use crate::metrics::{self, Write};
+use crate::work::Work;
 
 /// Whose records an agent keeps.
 #[derive(Debug, Clone)]
-pub(super) struct Identity {
-    pub(super) hub_hash: String,
-    pub(super) agent_id: String,
+pub(crate) struct Identity {
+    pub(crate) hub_hash: String,
+    pub(crate) agent_id: String,
 }
 
 /// Name of the record of a work.
-pub(super) fn name_of(identity: &Identity, work: &str) -> String {
+pub(crate) fn name_of(identity: &Identity, work: &str) -> String {
     applied_work_name(&identity.hub_hash, work)
 }
 
@@ -43,7 +43,7 @@ fn target(name: &str) -> Target<'_> {
     }
 }
 
-pub(super) async fn get(
+pub(crate) async fn get(
     spoke: &Spoke,
     name: &str,
 ) -> Result<Option<AppliedManifestWork>, ApiError> {
@@ -54,7 +54,7 @@ pub(super) async fn get(
 ///
 /// Differs from upstream: labels that the work got later are added here, too; upstream copies
 /// them only on creation.
-pub(super) async fn ensure(
+pub(crate) async fn ensure(
     spoke: &Spoke,
     identity: &Identity,
     work: &Work,
@@ -125,7 +125,7 @@ fn correction(
 }
 
 /// The record as the owner of objects.
-pub(super) fn owner(record: &AppliedManifestWork) -> Owner {
+pub(crate) fn owner(record: &AppliedManifestWork) -> Owner {
     Owner {
         name: record.metadata.name.clone().unwrap_or_default(),
         uid: record.metadata.uid.clone().unwrap_or_default(),
@@ -133,7 +133,7 @@ pub(super) fn owner(record: &AppliedManifestWork) -> Owner {
 }
 
 /// The objects on record.
-pub(super) fn recorded(record: &AppliedManifestWork) -> &[AppliedManifestResourceMeta] {
+pub(crate) fn recorded(record: &AppliedManifestWork) -> &[AppliedManifestResourceMeta] {
     record
         .status
         .as_ref()
@@ -142,7 +142,7 @@ pub(super) fn recorded(record: &AppliedManifestWork) -> &[AppliedManifestResourc
 
 /// Writes the list of objects, sorted and each once, if it differs from the one on record.
 /// Returns the record as it is then.
-pub(super) async fn record_resources(
+pub(crate) async fn record_resources(
     spoke: &Spoke,
     record: AppliedManifestWork,
     mut resources: Vec<AppliedManifestResourceMeta>,
@@ -161,13 +161,13 @@ pub(super) async fn record_resources(
 }
 
 /// Since when the record is to be evicted.
-pub(super) fn eviction_start(record: &AppliedManifestWork) -> Option<Timestamp> {
+pub(crate) fn eviction_start(record: &AppliedManifestWork) -> Option<Timestamp> {
     let status = record.status.as_ref()?;
     status.eviction_start_time.as_ref().map(|time| time.0)
 }
 
 /// Notes since when the record is to be evicted, or that it is not any more.
-pub(super) async fn set_eviction_start(
+pub(crate) async fn set_eviction_start(
     spoke: &Spoke,
     record: &AppliedManifestWork,
     start: Option<Timestamp>,
@@ -184,7 +184,7 @@ pub(super) async fn set_eviction_start(
 }
 
 /// Asks for the deletion of a record; its finalizer holds it until its objects are gone.
-pub(super) async fn delete(spoke: &Spoke, record: &AppliedManifestWork) -> Result<(), ApiError> {
+pub(crate) async fn delete(spoke: &Spoke, record: &AppliedManifestWork) -> Result<(), ApiError> {
     let name = record.metadata.name.as_deref().unwrap_or_default();
     let uid = record.metadata.uid.as_deref().unwrap_or_default();
     spoke.delete(target(name), uid).await?;
@@ -192,7 +192,7 @@ pub(super) async fn delete(spoke: &Spoke, record: &AppliedManifestWork) -> Resul
 }
 
 /// Lets go of a record whose objects are gone. Returns what else holds it, for people.
-pub(super) async fn release(
+pub(crate) async fn release(
     spoke: &Spoke,
     record: &AppliedManifestWork,
 ) -> Result<Option<String>, ApiError> {
@@ -215,18 +215,18 @@ pub(super) async fn release(
 
 /// What is left of objects that are to go.
 #[derive(Debug, Default)]
-pub(super) struct Removed {
+pub(crate) struct Removed {
     /// Objects that still exist, or could not be asked for; they stay on record.
-    pub(super) pending: Vec<AppliedManifestResourceMeta>,
+    pub(crate) pending: Vec<AppliedManifestResourceMeta>,
     /// The first of them and what holds it, for people.
-    pub(super) waits_for: Option<String>,
+    pub(crate) waits_for: Option<String>,
     /// The first request that failed.
-    pub(super) error: Option<ApiError>,
+    pub(crate) error: Option<ApiError>,
 }
 
 /// Removes recorded objects that `owner` still owns, each on its own: what fails or waits does not
 /// keep the others.
-pub(super) async fn remove(
+pub(crate) async fn remove(
     spoke: &Spoke,
     owner: &Owner,
     resources: Vec<AppliedManifestResourceMeta>,

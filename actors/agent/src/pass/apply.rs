@@ -15,18 +15,18 @@ use muster_core::manifest::{DuplicateManifest, ManifestError};
 use muster_core::ownership::OwnerChange;
 use serde_json::{Value, json};
 
-use super::calls::ApiError;
-use super::evaluation::{aside, derive_conditions};
-use super::metrics::{self, Write};
-use super::rest_mapper::MapError;
-use super::spoke::{Spoke, Target};
+use crate::client::calls::ApiError;
+use crate::client::rest_mapper::MapError;
+use crate::client::spoke::{Spoke, Target};
+use crate::metrics::{self, Write};
+use crate::pass::evaluation::{aside, derive_conditions};
 
 /// Tries when others change the object at the same time: what upstream gives a whole pass.
 const CONFLICT_TRIES: usize = 4;
 
 /// Why a manifest was not applied. The texts are what users read in the manifest's condition.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum ApplyError {
+pub(crate) enum ApplyError {
     /// The manifest is no object, or has no usable name.
     #[error(transparent)]
     Manifest(#[from] ManifestError),
@@ -78,7 +78,7 @@ pub(super) enum ApplyError {
 
 impl ApplyError {
     /// What went wrong, as far as it shows in the reason of the condition.
-    pub(super) const fn failure(&self) -> ApplyFailure {
+    pub(crate) const fn failure(&self) -> ApplyFailure {
         match self {
             Self::IgnoreFields(_) => ApplyFailure::IgnoreFields,
             _ => ApplyFailure::Apply,
@@ -86,7 +86,7 @@ impl ApplyError {
     }
 
     /// The failed request, if it was one.
-    pub(super) const fn request(&self) -> Option<&ApiError> {
+    pub(crate) const fn request(&self) -> Option<&ApiError> {
         match self {
             Self::Api(error)
             | Self::Review(error)
@@ -99,7 +99,7 @@ impl ApplyError {
 
 /// How an object is written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Strategy {
+pub(crate) enum Strategy {
     Update,
     CreateOnly,
     ServerSideApply,
@@ -122,7 +122,7 @@ impl TryFrom<&UpdateStrategyType> for Strategy {
 
 /// A manifest that may be written, prepared for how it is written.
 #[derive(Debug)]
-pub(super) enum Wanted {
+pub(crate) enum Wanted {
     /// By Update.
     Update(Desired),
     /// By CreateOnly.
@@ -133,7 +133,7 @@ pub(super) enum Wanted {
 
 /// What to remember of having applied a manifest.
 #[derive(Debug)]
-pub(super) enum Last {
+pub(crate) enum Last {
     /// By Update.
     Update(LastApplied),
     /// By server-side apply.
@@ -142,7 +142,7 @@ pub(super) enum Last {
 
 impl Last {
     /// Of an update.
-    pub(super) const fn update(&self) -> Option<&LastApplied> {
+    pub(crate) const fn update(&self) -> Option<&LastApplied> {
         match self {
             Self::Update(last) => Some(last),
             Self::ServerSideApply(_) => None,
@@ -150,7 +150,7 @@ impl Last {
     }
 
     /// Of a server-side apply.
-    pub(super) const fn intent(&self) -> Option<&LastIntent> {
+    pub(crate) const fn intent(&self) -> Option<&LastIntent> {
         match self {
             Self::Update(_) => None,
             Self::ServerSideApply(last) => Some(last),
@@ -160,16 +160,16 @@ impl Last {
 
 /// An object as it is now, and what to remember of having applied it.
 #[derive(Debug)]
-pub(super) struct Applied {
-    pub(super) live: Value,
-    pub(super) last: Option<Last>,
+pub(crate) struct Applied {
+    pub(crate) live: Value,
+    pub(crate) last: Option<Last>,
 }
 
 /// When an object must not be written any more.
 #[derive(Debug, Default)]
-pub(super) struct Completion {
+pub(crate) struct Completion {
     /// The rules that say so, and the generation of the work; `None` if none does.
-    pub(super) rules: Option<(RulePlan, i64)>,
+    pub(crate) rules: Option<(RulePlan, i64)>,
 }
 
 impl Completion {
@@ -185,7 +185,7 @@ impl Completion {
 }
 
 /// Applies a manifest that may be written. A conflict costs one more look at this one object.
-pub(super) async fn apply(
+pub(crate) async fn apply(
     spoke: &Spoke,
     target: Target<'_>,
     strategy: Strategy,
@@ -263,7 +263,7 @@ async fn update(
 /// Fields from the agent's earlier updates are taken over before every apply. With `first_pass`,
 /// they are taken over even if the applied fields already match, because another strategy may have
 /// added fields in the meantime.
-pub(super) async fn apply_on_server(
+pub(crate) async fn apply_on_server(
     spoke: &Spoke,
     target: Target<'_>,
     intent: Intent,

@@ -9,16 +9,18 @@
 use jiff::Timestamp;
 use muster_api::work::AppliedManifestWork;
 
-use super::applied_work::{self, Removed};
-use super::calls::ApiError;
-use super::metrics::ReconcileResult;
-use super::reconcile::{Env, Memory, Outcome};
-use super::requeue::RequeueReasons;
-use super::status;
-use super::work::Work;
+use crate::client::applied_work::{self, Removed};
+use crate::client::calls::ApiError;
+use crate::env::Env;
+use crate::metrics::ReconcileResult;
+use crate::pass::memory::Memory;
+use crate::pass::outcome::Outcome;
+use crate::pass::work_status;
+use crate::requeue::RequeueReasons;
+use crate::work::Work;
 
 /// How far the removal of a record has come.
-pub(super) enum Progress {
+pub(crate) enum Progress {
     /// Record and objects are gone.
     Gone,
     /// Something is still there.
@@ -31,7 +33,7 @@ pub(super) enum Progress {
 }
 
 /// Removes a record and the objects it owns, as far as possible now.
-pub(super) async fn remove_record(
+pub(crate) async fn remove_record(
     env: &Env,
     record: &AppliedManifestWork,
 ) -> Result<Progress, ApiError> {
@@ -62,7 +64,7 @@ pub(super) async fn remove_record(
 }
 
 /// Takes the deletion of a work as far as possible now.
-pub(super) async fn run(env: &Env, work: Work, mut memory: Memory) -> Outcome {
+pub(crate) async fn run(env: &Env, work: Work, mut memory: Memory) -> Outcome {
     if !work.has_finalizer() {
         // Others' finalizers hold it; the agent is done with it, or never began.
         return Outcome::new(Some(work), memory, ReconcileResult::Deleted);
@@ -92,7 +94,7 @@ pub(super) async fn run(env: &Env, work: Work, mut memory: Memory) -> Outcome {
     let written = env
         .hub
         .patch_status(&work, |before| {
-            status::deleting(before, Some(&what), work.generation, now)
+            work_status::deleting(before, Some(&what), work.generation, now)
         })
         .await;
     let mut outcome = Outcome::new(Some(work), memory, ReconcileResult::Pending);

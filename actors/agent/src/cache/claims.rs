@@ -9,8 +9,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use muster_api::work::{AppliedManifestResourceMeta, ManifestResourceMeta};
 
-use super::spoke::Target;
-use super::work::Work;
+use crate::client::spoke::Target;
+use crate::work::Work;
 
 /// What is known about the latest spec of one work.
 #[derive(Debug)]
@@ -23,7 +23,7 @@ struct Claim {
 
 /// The works of one cluster.
 #[derive(Debug, Default)]
-pub(super) struct Claims(Mutex<HashMap<Arc<str>, Claim>>);
+pub(crate) struct Claims(Mutex<HashMap<Arc<str>, Claim>>);
 
 impl Claims {
     fn lock(&self) -> MutexGuard<'_, HashMap<Arc<str>, Claim>> {
@@ -31,7 +31,7 @@ impl Claims {
     }
 
     /// Claims every object for a work until this spec of it is settled.
-    pub(super) fn expect(&self, work: &Work) {
+    pub(crate) fn expect(&self, work: &Work) {
         let claim = Claim {
             uid: Arc::clone(&work.uid),
             generation: work.generation,
@@ -41,7 +41,7 @@ impl Claims {
     }
 
     /// Narrows the claim to the objects that could not be applied, unless the spec has changed since.
-    pub(super) fn settle(&self, work: &Work, unsettled: Vec<ManifestResourceMeta>) {
+    pub(crate) fn settle(&self, work: &Work, unsettled: Vec<ManifestResourceMeta>) {
         if let Some(claim) = self.lock().get_mut(&work.name)
             && claim.uid == work.uid
             && claim.generation == work.generation
@@ -51,12 +51,12 @@ impl Claims {
     }
 
     /// A work is gone.
-    pub(super) fn forget(&self, work: &str) {
+    pub(crate) fn forget(&self, work: &str) {
         self.lock().remove(work);
     }
 
     /// What keeps a record with these objects, for people; `None` if nothing does.
-    pub(super) fn hold(&self, objects: &[AppliedManifestResourceMeta]) -> Option<String> {
+    pub(crate) fn hold(&self, objects: &[AppliedManifestResourceMeta]) -> Option<String> {
         if objects.is_empty() {
             return None;
         }

@@ -1,36 +1,40 @@
 //! The agent's side of the hub: the works in its namespace, read and written.
 
+use std::borrow::Cow;
+
 use jiff::Timestamp;
 use kube::api::{GetParams, Patch, PatchParams};
 use kube::core::Request;
+use muster_api::Condition;
 use muster_api::constants::{DEFAULT_FIELD_MANAGER, MANIFEST_WORK_FINALIZER};
-use muster_api::work::{ManifestWorkStatus, RawManifestWork};
+use muster_api::work::{ManifestCondition, ManifestWorkStatus, RawManifestWork};
 use muster_core::feedback::{RefusedValues, StatusBudget};
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::json;
 
-use super::calls::{ApiError, Calls, if_found};
-use super::metrics::{self, PatchResult};
-use super::work::Work;
+use crate::client::calls::{ApiError, Calls, if_found};
+use crate::metrics::{self, PatchResult};
+use crate::work::Work;
 
 /// Tries of a patch when others change the work at the same time.
 const TRIES: usize = 4;
 
 /// What the hub has refused of the status of one work.
 #[derive(Debug, Default)]
-pub(super) struct Refused {
+pub(crate) struct Refused {
     values: RefusedValues,
     budget: StatusBudget,
 }
 
 /// The works of one cluster on the hub. Cheap to clone.
 #[derive(Debug, Clone)]
-pub(super) struct Hub {
+pub(crate) struct Hub {
     calls: Calls,
     namespace: String,
 }
 
 impl Hub {
-    pub(super) fn new(client: kube::Client, cluster: &str) -> Self {
+    pub(crate) fn new(client: kube::Client, cluster: &str) -> Self {
         Self {
             calls: Calls::new(client),
             namespace: cluster.to_owned(),
@@ -51,7 +55,7 @@ impl Hub {
     }
 
     /// Adds the agent's finalizer.
-    pub(super) async fn add_finalizer(&self, work: &Work) -> Result<Work, ApiError> {
+    pub(crate) async fn add_finalizer(&self, work: &Work) -> Result<Work, ApiError> {
         let mut finalizers = work.finalizers.to_vec();
         finalizers.push(MANIFEST_WORK_FINALIZER.to_owned());
         self.set_finalizers(work, &finalizers).await
@@ -59,7 +63,7 @@ impl Hub {
 
     /// Removes the agent's finalizer: the hub may forget the work. A work that is gone already is
     /// as good.
-    pub(super) async fn remove_finalizer(&self, work: &Work) -> Result<(), ApiError> {
+    pub(crate) async fn remove_finalizer(&self, work: &Work) -> Result<(), ApiError> {
         let mut work = work.clone();
         for attempt in 1.. {
             if !work.has_finalizer() {
@@ -81,7 +85,7 @@ impl Hub {
     }
 
     async fn set_finalizers(&self, work: &Work, finalizers: &[String]) -> Result<Work, ApiError> {
-        let mut patch = precondition(work);
+        let mut patch = json!({"metadata": Precondition::new(work)});
         patch["metadata"]["finalizers"] = json!(finalizers);
         let params = patched();
         let request = self
@@ -96,26 +100,28 @@ impl Hub {
     ///
     /// Lists are written whole, so the patch holds only for the resource version it was made
     /// from; a conflict reads the work again and composes anew.
-    pub(super) async fn patch_status(
+    pub(crate) async fn patch_status(
         &self,
         work: &Work,
         compose: impl Fn(&ManifestWorkStatus) -> ManifestWorkStatus,
     ) -> Result<Option<Work>, ApiError> {
         let mut refused = Refused::default();
-        self.patch_feedback(work, &mut refused, compose).await
+        self.patch_feedback(work, &work.status(), &mut refused, compose)
+            .await
     }
 
     /// As [`Hub::patch_status`], without the values that the API server has `refused`. If it refuses
     /// others, these are left out, too, and the status is sent once more.
-    pub(super) async fn patch_feedback(
+    pub(crate) async fn patch_feedback(
         &self,
         work: &Work,
+        present: &ManifestWorkStatus,
         refused: &mut Refused,
         compose: impl Fn(&ManifestWorkStatus) -> ManifestWorkStatus,
     ) -> Result<Option<Work>, ApiError> {
         let mut work = work.clone();
+        let mut present = Cow::Borrowed(present);
         for attempt in 1.. {
-            let present = work.status();
             let mut wanted = compose(&present);
             let now = Timestamp::now();
             refused.values.remove_from(
@@ -140,7 +146,10 @@ impl Hub {
                 Err(error) if error.is_conflict() && attempt < TRIES => {
                     metrics::status_patched(PatchResult::Conflict);
                     match self.get(&work.name).await? {
-                        Some(fresh) if fresh.uid == work.uid => work = fresh,
+                        Some(fresh) if fresh.uid == work.uid => {
+                            present = Cow::Owned(fresh.status());
+                            work = fresh;
+                        }
                         _ => return Ok(None),
                     }
                 }
@@ -172,33 +181,57 @@ fn patched() -> PatchParams {
 }
 
 /// Names the state of the work that a patch was made from.
-fn precondition(work: &Work) -> Value {
-    json!({"metadata": {
-        "uid": &*work.uid,
-        "resourceVersion": &*work.resource_version,
-    }})
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Precondition<'a> {
+    uid: &'a str,
+    resource_version: &'a str,
+}
+
+impl<'a> Precondition<'a> {
+    fn new(work: &'a Work) -> Self {
+        Self {
+            uid: &work.uid,
+            resource_version: &work.resource_version,
+        }
+    }
 }
 
 /// The merge patch from one status to another, with only the part that differs.
-fn status_patch(
-    work: &Work,
+fn status_patch<'a>(
+    work: &'a Work,
     present: &ManifestWorkStatus,
-    wanted: &ManifestWorkStatus,
-) -> Option<Value> {
-    let mut status = serde_json::Map::new();
-    if present.conditions != wanted.conditions {
-        status.insert("conditions".to_owned(), json!(wanted.conditions));
-    }
-    if present.resource_status != wanted.resource_status {
-        let manifests = &wanted.resource_status.manifests;
-        status.insert(
-            "resourceStatus".to_owned(),
-            json!({ "manifests": manifests }),
-        );
-    }
-    (!status.is_empty()).then(|| {
-        let mut patch = precondition(work);
-        patch["status"] = Value::Object(status);
-        patch
-    })
+    wanted: &'a ManifestWorkStatus,
+) -> Option<StatusPatch<'a>> {
+    let manifests = &wanted.resource_status.manifests;
+    let status = ChangedFields {
+        conditions: (present.conditions != wanted.conditions).then_some(&wanted.conditions),
+        resource_status: (present.resource_status != wanted.resource_status)
+            .then_some(Manifests { manifests }),
+    };
+    let metadata = Precondition::new(work);
+    (status.conditions.is_some() || status.resource_status.is_some())
+        .then_some(StatusPatch { metadata, status })
+}
+
+/// A merge patch that borrows from the status, which is therefore encoded only once.
+#[derive(Debug, Serialize)]
+struct StatusPatch<'a> {
+    metadata: Precondition<'a>,
+    status: ChangedFields<'a>,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ChangedFields<'a> {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    conditions: Option<&'a [Condition]>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    resource_status: Option<Manifests<'a>>,
+}
+
+/// Unlike the API type, this writes an empty list, which a merge patch needs to clear the field.
+#[derive(Debug, Serialize)]
+struct Manifests<'a> {
+    manifests: &'a [ManifestCondition],
 }

@@ -16,11 +16,11 @@ use muster_core::conditions::{
 };
 use muster_core::feedback::{self, Feedback};
 
-use super::plans::Plans;
+use crate::plans::Plans;
 
 /// What came of looking for the object of a manifest.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Seen {
+pub(crate) enum Seen {
     Found,
     NotFound,
     Failed(String),
@@ -38,37 +38,43 @@ impl Seen {
     }
 }
 
+/// The reason and message of a manifest's failed `Applied` condition.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub(crate) struct NotApplied {
+    pub(crate) reason: ApplyFailure,
+    pub(crate) message: String,
+}
+
 /// What a pass saw of one manifest.
 #[derive(Debug, Clone)]
-pub(super) struct ManifestReport {
-    pub(super) meta: ManifestResourceMeta,
+pub(crate) struct ManifestReport {
+    pub(crate) meta: ManifestResourceMeta,
     /// The error's text where it could not be applied.
-    pub(super) applied: Result<(), String>,
-    /// What went wrong then.
-    pub(super) failure: ApplyFailure,
-    pub(super) seen: Seen,
+    pub(crate) applied: Result<(), NotApplied>,
+    pub(crate) seen: Seen,
     /// Values of the live object; `None` if it was not read, which leaves the former values.
-    pub(super) feedback: Option<Feedback>,
+    pub(crate) feedback: Option<Feedback>,
     /// Conditions that the rules derive from the live object; `None` if it was not read, which
     /// leaves those of this generation.
-    pub(super) derived: Option<Vec<Condition>>,
-    pub(super) plans: Plans,
+    pub(crate) derived: Option<Vec<Condition>>,
+    pub(crate) plans: Plans,
     /// Why the object is polled although it was to be watched.
-    pub(super) polled: Option<String>,
+    pub(crate) polled: Option<String>,
 }
 
 /// What a watch showed of the object of a manifest.
 #[derive(Debug, Clone)]
-pub(super) struct ObservedManifest {
-    pub(super) meta: ManifestResourceMeta,
+pub(crate) struct ObservedManifest {
+    pub(crate) meta: ManifestResourceMeta,
     /// Values and conditions of the object; `None` if it is gone.
-    pub(super) read: Option<(Feedback, Option<Vec<Condition>>)>,
-    pub(super) plans: Plans,
-    pub(super) polled: Option<String>,
+    pub(crate) read: Option<(Feedback, Option<Vec<Condition>>)>,
+    pub(crate) plans: Plans,
+    pub(crate) polled: Option<String>,
 }
 
 /// The status of a work after a pass over its manifests.
-pub(super) fn compose(
+pub(crate) fn compose(
     before: &ManifestWorkStatus,
     reports: &[ManifestReport],
     generation: i64,
@@ -79,7 +85,7 @@ pub(super) fn compose(
         .map(|report| {
             let outcome = match &report.applied {
                 Ok(()) => Ok(()),
-                Err(error) => Err((report.failure, error.as_str())),
+                Err(error) => Err((error.reason, error.message.as_str())),
             };
             ManifestCondition {
                 resource_meta: report.meta.clone(),
@@ -97,7 +103,7 @@ pub(super) fn compose(
 
 /// The status of a work after a watch has shown some of its objects; says nothing new about how
 /// manifests were applied. Objects that the status does not have are left out.
-pub(super) fn observe(
+pub(crate) fn observe(
     before: &ManifestWorkStatus,
     observed: &[ObservedManifest],
     generation: i64,
@@ -130,7 +136,6 @@ pub(super) fn observe(
         let report = ManifestReport {
             meta: meta.clone(),
             applied: Ok(()),
-            failure: ApplyFailure::default(),
             seen,
             feedback,
             derived,
@@ -212,7 +217,7 @@ fn record_feedback(manifest: &mut ManifestCondition, report: &ManifestReport, no
 }
 
 /// The status of a work whose spec is rejected: nothing is known about its manifests.
-pub(super) fn rejected(
+pub(crate) fn rejected(
     before: &ManifestWorkStatus,
     error: &str,
     generation: i64,
@@ -235,7 +240,7 @@ pub(super) fn rejected(
 ///
 /// Differs from upstream: upstream's text stops after "deleted", which leaves a user to search
 /// the cluster for what is in the way.
-pub(super) fn deleting(
+pub(crate) fn deleting(
     before: &ManifestWorkStatus,
     waits_for: Option<&str>,
     generation: i64,

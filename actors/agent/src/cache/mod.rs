@@ -1,0 +1,5 @@
+//! Caches that concurrent passes share on the workers. See ADR 0019 for their locks.
+
+pub(crate) mod access;
+pub(crate) mod claims;
+pub(crate) mod records;

@@ -1,0 +1,8 @@
+//! Requests to the hub and the spoke.
+
+pub(crate) mod applied_work;
+pub(crate) mod calls;
+pub(crate) mod hub_works;
+pub(crate) mod rest_mapper;
+pub(crate) mod served;
+pub(crate) mod spoke;

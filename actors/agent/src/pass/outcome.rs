@@ -1,0 +1,45 @@
+//! The result of a pass or a report.
+
+use crate::client::calls::ApiError;
+use crate::metrics::ReconcileResult;
+use crate::pass::memory::Memory;
+use crate::requeue::RequeueReasons;
+use crate::work::Work;
+
+/// How a pass ended.
+#[derive(Debug)]
+pub(crate) struct Outcome {
+    /// The work after the pass; `None` if the hub has it no more.
+    pub(crate) work: Option<Work>,
+    pub(crate) memory: Memory,
+    pub(crate) requeue: RequeueReasons,
+    pub(crate) result: ReconcileResult,
+    /// What is in the way, for people.
+    pub(crate) error: Option<String>,
+    /// Whether the work is applied for an executor.
+    pub(crate) has_executor: bool,
+    /// Whether the work is to be looked at again right away.
+    pub(crate) again: bool,
+}
+
+impl Outcome {
+    pub(crate) fn new(work: Option<Work>, memory: Memory, result: ReconcileResult) -> Self {
+        Self {
+            work,
+            memory,
+            requeue: RequeueReasons::default(),
+            result,
+            error: None,
+            has_executor: false,
+            again: false,
+        }
+    }
+
+    /// Adds a failed request to `side` (hub or spoke).
+    pub(crate) fn failed(mut self, error: &ApiError, side: &str) -> Self {
+        self.result = ReconcileResult::Failed;
+        self.requeue.retry(error);
+        self.error.get_or_insert_with(|| format!("{side}: {error}"));
+        self
+    }
+}

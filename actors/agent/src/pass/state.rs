@@ -1,0 +1,126 @@
+//! The state of a running pass.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use muster_api::conditions as read;
+use muster_api::constants::MANIFEST_COMPLETE;
+use muster_api::work::{
+    ConditionRule, ManifestCondition, ManifestResourceMeta, ManifestWorkSpec, ManifestWorkStatus,
+};
+use muster_core::apply::server_side::IgnoreFields;
+use muster_core::executor::{Executor, ExecutorError};
+use muster_core::manifest::ManifestObjects;
+use muster_core::manifest_config::ManifestConfigs;
+use muster_core::ownership::Orphans;
+
+use crate::AgentSettings;
+use crate::client::calls::ApiError;
+use crate::env::Env;
+use crate::pass::memory::Memory;
+use crate::plans::Plans;
+use crate::plans::RulesOfKind;
+use crate::requeue::RequeueReasons;
+use crate::work::Work;
+use muster_informers::SubscriptionClient;
+
+/// One pass over the manifests of a work.
+pub(crate) struct Pass<'a> {
+    pub(crate) env: &'a Env,
+    pub(crate) work: &'a Work,
+    pub(crate) spec: &'a ManifestWorkSpec,
+    /// The status that the pass began with.
+    pub(crate) before: &'a ManifestWorkStatus,
+    pub(crate) settings: Arc<AgentSettings>,
+    pub(crate) memory: Memory,
+    pub(crate) requeue: RequeueReasons,
+    /// The work is done for good: nothing is written any more.
+    pub(crate) complete: bool,
+    /// In whose name the work is applied, if not in the agent's.
+    pub(crate) executor: Option<Result<Executor, ExecutorError>>,
+    /// Why the cluster is not asked any more in this pass.
+    pub(crate) lost: Option<ApiError>,
+    /// Some manifests were not tried, so it is not known which objects they are for.
+    pub(crate) gave_up: bool,
+    /// The objects met so far, with the position of the manifest of each.
+    pub(crate) objects: HashMap<Box<str>, usize>,
+    /// The same by kind, for kinds that the cluster does not have.
+    pub(crate) named: ManifestObjects,
+    /// `None` once a subscription has failed, so that a pass waits for at most one timeout.
+    pub(crate) informers: Option<&'a SubscriptionClient>,
+    /// What was compiled in this pass. Manifests with the same options share it: a work may have
+    /// thousands of one kind.
+    pub(crate) compiled: HashMap<RulesOfKind, Plans>,
+    /// The same of fields to ignore, by where their settings are.
+    pub(crate) ignore_fields: HashMap<usize, Arc<IgnoreFields>>,
+    /// The options of the work.
+    pub(crate) configs: ManifestConfigs<'a>,
+    /// What stays when the work goes.
+    pub(crate) orphans: Orphans<'a>,
+    /// What the status says of the manifests.
+    pub(crate) known: KnownManifests<'a>,
+}
+
+impl Pass<'_> {
+    /// Whether the object of this entry is done for good and must not be written again.
+    pub(crate) fn is_complete(
+        &self,
+        meta: &muster_api::work::ManifestResourceMeta,
+        rules: &[ConditionRule],
+    ) -> bool {
+        self.complete || completes(rules) && self.known.is_complete(meta)
+    }
+}
+
+/// What the status says of manifests, found by what they are for: a work may have thousands.
+pub(crate) struct KnownManifests<'a> {
+    pub(crate) exact: HashMap<&'a ManifestResourceMeta, &'a ManifestCondition>,
+    pub(crate) at: HashMap<i32, &'a ManifestCondition>,
+    /// Group, kind, namespace and name of objects that are complete.
+    pub(crate) complete: HashSet<[&'a str; 4]>,
+}
+
+impl<'a> KnownManifests<'a> {
+    pub(crate) fn of(manifests: &'a [ManifestCondition]) -> Self {
+        let mut all = Self {
+            exact: HashMap::with_capacity(manifests.len()),
+            at: HashMap::with_capacity(manifests.len()),
+            complete: HashSet::new(),
+        };
+        for known in manifests {
+            let meta = &known.resource_meta;
+            all.exact.entry(meta).or_insert(known);
+            all.at.entry(meta.ordinal).or_insert(known);
+            if read::is_true(&known.conditions, MANIFEST_COMPLETE) {
+                all.complete.insert(object_of(meta));
+            }
+        }
+        all
+    }
+
+    /// The entry of a manifest.
+    pub(crate) fn get(&self, meta: &ManifestResourceMeta) -> Option<&'a ManifestCondition> {
+        self.exact.get(meta).copied()
+    }
+
+    /// The entry at a position.
+    pub(crate) fn at(&self, ordinal: i32) -> Option<&'a ManifestResourceMeta> {
+        self.at.get(&ordinal).map(|known| &known.resource_meta)
+    }
+
+    pub(crate) fn is_complete(&self, meta: &ManifestResourceMeta) -> bool {
+        self.complete.contains(&object_of(meta))
+    }
+}
+
+pub(crate) fn object_of(meta: &ManifestResourceMeta) -> [&str; 4] {
+    [&meta.group, &meta.kind, &meta.namespace, &meta.name].map(String::as_str)
+}
+
+/// Whether one of the rules says when an object is complete.
+///
+/// Differs from upstream: `Complete` without a rule for it is a leftover. Upstream goes on ignoring
+/// such a work until its spec changes once more.
+pub(crate) fn completes(rules: &[ConditionRule]) -> bool {
+    rules.iter().any(|rule| rule.condition == MANIFEST_COMPLETE)
+}
