@@ -140,14 +140,16 @@ where
     }
 
     /// Retries all held messages. `find` returns the recipient for a key, or `None` if it is gone.
-    pub fn flush<A>(&mut self, find: impl Fn(&K) -> Option<Addr<A>>)
+    ///
+    /// The address is borrowed, because actix lets every new clone exceed the mailbox limit.
+    pub fn flush<'a, A>(&mut self, find: impl Fn(&K) -> Option<&'a Addr<A>>)
     where
         A: Actor + Handler<M>,
         A::Context: ToEnvelope<A, M>,
     {
         for (key, message) in self.held.drain() {
             if let Some(addr) = find(&key) {
-                self.tell(key, &addr, message);
+                self.tell(key, addr, message);
             }
         }
     }

@@ -194,7 +194,7 @@ async fn an_outbox_delivers_the_newest_refused_message() {
     outbox.tell("k", &addr, Add(7));
     assert!(!outbox.is_empty());
     addr.send(Add(0)).await.unwrap(); // drains the mailbox
-    outbox.flush(|key| (*key == "k").then(|| addr.clone()));
+    outbox.flush(|key| (*key == "k").then_some(&addr));
     assert!(outbox.is_empty());
     assert_eq!(addr.send(Add(0)).await, Ok(7));
 

@@ -460,7 +460,7 @@ impl Actor for ReplicaSets {
                 let sets = &router.sets;
                 router
                     .outbox
-                    .flush(|(set, _)| sets.get(set).map(|set| set.addr.clone()));
+                    .flush(|(set, _)| sets.get(set).map(|set| &set.addr));
             }
             router.send_synced();
         });
