@@ -374,6 +374,12 @@ impl Guard {
     /// specially.
     fn key(self, key: Term<&str>) -> Term<&str> {
         match key {
+            // An interpolation can contain any expression.
+            Term::Str(format, parts)
+                if parts.iter().any(|part| matches!(part, StrPart::Term(_))) =>
+            {
+                self.text(format, parts)
+            }
             Term::Str(..) | Term::Var(_) | Term::Num(_) => key,
             other => self.term(other),
         }

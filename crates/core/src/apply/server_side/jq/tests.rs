@@ -208,6 +208,14 @@ fn errors_say_what_is_wrong() {
             "select(\"x\" * 9 == .s)",
             "failed to compile jq expression: a multiplication cannot be used",
         ),
+        (
+            r#"select({"\("x" * 100000000 | length)": 1})"#,
+            "failed to compile jq expression: a multiplication cannot be used",
+        ),
+        (
+            r#". as {"\("x" * 100000000 | length)": $x} | .a"#,
+            "failed to compile jq expression: a multiplication cannot be used",
+        ),
         (".n[]", "failed to execute jq expression: "),
         (".s.x", "failed to execute jq expression: "),
         ("1", "failed to execute jq expression: "),
