@@ -13,9 +13,9 @@ use crate::supervision::StreamHealth;
 /// Unlike a stream added to the context, the channel and its messages survive a restart. Spawn
 /// this in `started`. The channel's cooperative budget keeps it from starving other actors.
 #[derive(Debug)]
-pub struct Inbox<A, M>(pub fn(&mut A, &mut Context<'_>) -> Poll<Option<M>>);
+pub struct OwnedStream<A, M>(pub fn(&mut A, &mut Context<'_>) -> Poll<Option<M>>);
 
-impl<A: StreamHandler<M>, M> ActorFuture<A> for Inbox<A, M> {
+impl<A: StreamHandler<M>, M> ActorFuture<A> for OwnedStream<A, M> {
     type Output = ();
 
     fn poll(
@@ -32,7 +32,7 @@ impl<A: StreamHandler<M>, M> ActorFuture<A> for Inbox<A, M> {
 }
 
 /// Reports the state of the bus connection to readiness.
-pub fn say(health: &StreamHealth, state: &ConnectionState) {
+pub fn report_connection(health: &StreamHealth, state: &ConnectionState) {
     match state {
         ConnectionState::Connecting => {}
         ConnectionState::Subscribed => health.alive(),

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use actix::Addr;
 use kube::Client;
-use muster_runtime::lease::{LeaseDeps, LeaseHolder, LeaseSettings, Standing};
+use muster_runtime::lease::{Leadership, LeaseDeps, LeaseHolder, LeaseSettings};
 use muster_runtime::supervision::{Health, Io, Registry, stop};
 use sha2::{Digest, Sha256};
 use tokio::sync::watch;
@@ -245,7 +245,7 @@ fn uuid(version: u128, bits: u128) -> String {
 #[derive(Debug)]
 pub(super) struct Lease {
     holder: Addr<LeaseHolder>,
-    standing: watch::Receiver<Standing>,
+    standing: watch::Receiver<Leadership>,
     /// From its loss until another may work.
     grace: Duration,
 }
@@ -286,24 +286,24 @@ impl Lease {
 
     /// Waits until this process holds it; `false` if it never will.
     pub(super) async fn taken(&mut self) -> bool {
-        let decided = |standing: &Standing| *standing != Standing::Waiting;
-        self.next(decided).await == Standing::Leading
+        let decided = |standing: &Leadership| *standing != Leadership::Waiting;
+        self.next(decided).await == Leadership::Leading
     }
 
     /// Waits until it is lost, and says why.
     pub(super) async fn lost(&mut self) -> String {
-        let lost = |standing: &Standing| matches!(standing, Standing::Lost(_));
+        let lost = |standing: &Leadership| matches!(standing, Leadership::Lost(_));
         match self.next(lost).await {
-            Standing::Lost(why) => why,
+            Leadership::Lost(why) => why,
             other => format!("{other:?}"), // not what was waited for
         }
     }
 
     /// A holder that has ended holds nothing.
-    async fn next(&mut self, wanted: impl FnMut(&Standing) -> bool) -> Standing {
+    async fn next(&mut self, wanted: impl FnMut(&Leadership) -> bool) -> Leadership {
         let next = self.standing.wait_for(wanted).await;
         next.map_or_else(
-            |_| Standing::Lost("the leader election task has stopped".to_owned()),
+            |_| Leadership::Lost("the leader election task has stopped".to_owned()),
             |standing| standing.clone(),
         )
     }

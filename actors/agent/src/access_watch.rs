@@ -1,12 +1,11 @@
-//! `AccessWatch`: sees when rights change on the cluster.
+//! `AccessWatch`: detects RBAC changes on the spoke.
 //!
-//! It watches Roles, ClusterRoles and their bindings and keeps nothing of them. Any change makes
-//! [`Access`] forget its answers at once, and again after a moment, when the works that have an
-//! executor are told to look again. It starts when the first such work shows up: most clusters
-//! never have one.
+//! It watches Roles, ClusterRoles and their bindings without caching them. Any change clears the
+//! [`Access`] cache immediately, and again shortly after, when works with an executor are requeued.
+//! It starts with the first such work, because most clusters have none.
 //!
-//! The moment is for the API server, whose authorizer hears of a change through a watch of its
-//! own and may still answer by the old rights when this actor has seen the new ones.
+//! The delay allows for the API server's authorizer, which has its own watch and may lag behind
+//! ours.
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -24,36 +23,36 @@ use serde::de::DeserializeOwned;
 
 use crate::env::Env;
 use muster_runtime::supervision::{Health, Io, Snapshot, Stop, tell};
-use muster_runtime::watching::{Seen, watch};
+use muster_runtime::watching::{WatchEvent, watch};
 
-/// How long the API server may take to act on a change that it has already told.
+/// How long the authorizer may lag behind a watch event.
 const SETTLES_WITHIN: Duration = Duration::from_secs(1);
 
-/// Kinds whose objects give rights.
+/// The number of RBAC kinds.
 const KINDS: usize = 4;
 
-/// Rights on the cluster have changed: works with an executor are to be looked at.
+/// Permissions have changed, so works with an executor must be reconciled.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
 pub struct AccessChanged;
 
-/// What the watch of rights shows of itself.
+/// The snapshot of an [`AccessWatch`].
 #[derive(Debug, Clone, Serialize)]
 pub struct AccessWatchState {
-    /// Whether all kinds are watched, without which no answer is remembered.
+    /// Whether all kinds are watched. Until then, nothing is cached.
     pub synced: bool,
-    /// Changes of rights seen since it started.
+    /// The number of changes seen.
     pub changes: u64,
 }
 
-/// One step of the watch of one kind.
+/// An event from the watch of one kind.
 #[derive(Debug)]
 struct Step {
     kind: usize,
-    seen: Seen<()>,
+    seen: WatchEvent<()>,
 }
 
-/// The actor that sees changes of rights on one cluster.
+/// The actor that watches RBAC on one cluster.
 pub struct AccessWatch {
     env: Arc<Env>,
     cluster: String,
@@ -134,10 +133,9 @@ impl AccessWatch {
             self.settling = Some(ctx.run_later(SETTLES_WITHIN, move |actor, ctx| {
                 actor.settling = None;
                 actor.env.access.changed();
-                let told = tell(&actor.owner, AccessChanged).is_ok();
-                // A change since then has not had its time yet; and what found no room is said
-                // later.
-                if !told || actor.changes != changes {
+                let sent = tell(&actor.owner, AccessChanged).is_ok();
+                // Wait again after a newer change or a refused message.
+                if !sent || actor.changes != changes {
                     actor.settle_later(ctx);
                 }
             }));
@@ -167,19 +165,19 @@ impl StreamHandler<Step> for AccessWatch {
     fn handle(&mut self, Step { kind, seen }: Step, ctx: &mut Self::Context) {
         match seen {
             // A list follows a gap, in which anything may have changed.
-            Seen::Listing => {
+            WatchEvent::Listing => {
                 self.listed[kind] = false;
                 self.env.access.watched(false);
             }
-            Seen::Item(()) => {}
-            Seen::Listed => {
+            WatchEvent::Item(()) => {}
+            WatchEvent::Listed => {
                 self.listed[kind] = true;
                 if self.synced() {
                     self.env.access.watched(true);
                     self.changed(ctx);
                 }
             }
-            Seen::Changed(()) | Seen::Gone(()) => self.changed(ctx),
+            WatchEvent::Changed(()) | WatchEvent::Gone(()) => self.changed(ctx),
         }
     }
 

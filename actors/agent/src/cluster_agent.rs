@@ -1,10 +1,8 @@
-//! `ClusterAgent`: which works the cluster has.
+//! `ClusterAgent`: starts and stops the actors of one cluster.
 //!
-//! It watches the cluster's namespace on the hub and has one [`ManifestWork`] actor for each work
-//! there. Each state of a work goes to its actor, the newest always arriving; works that are gone,
-//! also those that went while the watch was down, have their actors stopped. After a restart it
-//! lists again and keeps the actors it has. What it does with the records on the cluster is in
-//! `record_watch`.
+//! It watches the cluster's namespace on the hub, runs one [`ManifestWork`] per work, and forwards
+//! each work's newest state. It also watches the records on the spoke and runs an [`Eviction`] for
+//! each that has no work. After a restart it relists and keeps its children.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -29,28 +27,28 @@ use crate::access_watch::AccessChanged;
 use crate::access_watch::AccessWatch;
 use crate::cache::records;
 use crate::client::applied_work::name_of;
-use crate::env::{Env, Heard};
+use crate::env::{Env, HubLiveness};
 use crate::eviction::Eviction;
-use crate::eviction::LookAgain;
+use crate::eviction::Recheck;
 use crate::manifest_work::ExecutorUsed;
 use crate::manifest_work::RecordSeen;
-use crate::record_book::{Ending, Record, RecordBook};
+use crate::record_book::{EvictionChild, Record, RecordBook};
 use crate::work::Work;
 use crate::{AgentDeps, AgentSettings, ManifestWork, SettingsChanged, WorkChanged, metrics};
 use muster_api::work::AppliedManifestWork;
 use muster_informers::{ChangeLimits, WatchSupervisor};
 use muster_rules::{ClusterDeps, RuleActors};
-use muster_runtime::event_link::say;
+use muster_runtime::event_link::report_connection;
 use muster_runtime::supervision::{
     Outbox, Snapshot, Stop, StreamHealth, stop, tell, tell_past_limit,
 };
-use muster_runtime::watching::{Seen, watch};
+use muster_runtime::watching::{WatchEvent, watch};
 
-/// How long the actor of a work may take to end. It cancels what it does, so this is only
-/// reached when the arbiter itself is stuck.
+/// Timeout for stopping a child. Children cancel their work, so it expires only if the arbiter is
+/// blocked.
 const STOP_LIMIT: Duration = Duration::from_secs(5);
 
-/// Pause before messages that did not fit are tried again.
+/// Delay before refused messages are retried.
 const FLUSH_AFTER: Duration = Duration::from_millis(50);
 
 /// Replaces the settings of the agent; takes effect at once.
@@ -58,7 +56,7 @@ const FLUSH_AFTER: Duration = Duration::from_millis(50);
 #[rtype(result = "()")]
 pub struct ChangeSettings(pub AgentSettings);
 
-/// What the agent of a cluster shows of itself.
+/// The snapshot of a [`ClusterAgent`].
 #[derive(Debug, Clone, Serialize)]
 pub struct ClusterAgentState {
     /// Name of the cluster.
@@ -71,14 +69,14 @@ pub struct ClusterAgentState {
     pub evictions: usize,
 }
 
-/// The actor of a work, from the side of its owner.
+/// The lifecycle of a work's actor.
 #[derive(Debug)]
 enum Child {
     Running(Addr<ManifestWork>),
     /// It is being stopped.
     Stopping {
         addr: Addr<ManifestWork>,
-        /// The state of the work, should it come back meanwhile.
+        /// The new state, if the work reappears in the meantime.
         next: Option<Work>,
     },
 }
@@ -91,19 +89,19 @@ pub struct ClusterAgent {
     /// Records on the cluster.
     book: RecordBook,
     children: HashMap<Arc<str>, Child>,
-    /// States that an actor had no room for.
+    /// Updates that a full mailbox refused.
     outbox: Outbox<Arc<str>, WorkChanged>,
     flushing: bool,
     works: Option<SpawnHandle>,
-    /// How the link to the hub goes.
+    /// The streams that follow the bus connection.
     link: Vec<SpawnHandle>,
     link_health: Option<StreamHealth>,
     watches: Option<Addr<WatchSupervisor>>,
     rules: Option<RuleActors>,
-    /// The works named by the list under way.
+    /// The works seen in the running list.
     listing: Option<HashSet<Arc<str>>>,
     synced: bool,
-    /// A cancelled stream may still give what it had ready: nothing new starts any more.
+    /// Set while stopping, because a cancelled stream may still deliver buffered events.
     stopping: bool,
 }
 
@@ -187,7 +185,7 @@ impl ClusterAgent {
         self.children
             .insert(Arc::clone(&name), Child::Running(addr));
         metrics::works(&self.deps.cluster, self.children.len());
-        self.judge_record_of(&name, ctx);
+        self.sync_eviction_of(&name, ctx);
     }
 
     fn stop_child(&mut self, name: Arc<str>, ctx: &mut Context<Self>) {
@@ -222,7 +220,7 @@ impl ClusterAgent {
             self.start_child(work, ctx);
         } else {
             self.env.claims.forget(name);
-            self.judge_record_of(name, ctx);
+            self.sync_eviction_of(name, ctx);
         }
         if self.children.is_empty() {
             self.env.spoke.idle();
@@ -230,7 +228,7 @@ impl ClusterAgent {
         metrics::works(&self.deps.cluster, self.children.len());
     }
 
-    /// Ends a list: what it did not name is gone.
+    /// Finishes a list and stops the actors of works that it did not contain.
     fn listed(&mut self, ctx: &mut Context<Self>) {
         let listed = self.listing.take().unwrap_or_default();
         let gone: Vec<_> = self
@@ -250,7 +248,7 @@ impl ClusterAgent {
             );
         }
         self.synced = true;
-        self.judge_all(ctx);
+        self.sync_evictions(ctx);
     }
 
     fn flush_later(&mut self, ctx: &mut Context<Self>) {
@@ -272,7 +270,7 @@ impl Actor for ClusterAgent {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
-        // After a restart nobody waits any more for those that were being stopped.
+        // A restart cancels the futures that wait for stopping children.
         for (name, child) in &self.children {
             if let Child::Stopping { addr, .. } = child {
                 Self::await_stop(Arc::clone(name), addr.clone(), ctx);
@@ -324,10 +322,10 @@ impl ClusterAgent {
         if let Some(link) = self.deps.hub_link.clone() {
             let name = format!("{} events", self.deps.cluster);
             self.link_health = Some(self.deps.health.stream(name));
-            let heard = WatchStream::new(link.heard).map(HeardSince);
+            let source_active = WatchStream::new(link.source_active).map(SourceActive);
             self.link = vec![
                 ctx.add_stream(WatchStream::new(link.state)),
-                ctx.add_stream(heard),
+                ctx.add_stream(source_active),
             ];
         }
     }
@@ -351,7 +349,7 @@ impl ClusterAgent {
 
 impl Supervised for ClusterAgent {
     fn restarting(&mut self, _: &mut Self::Context) {
-        // The actors of works live on; the list says which of them still have one.
+        // The children keep running, and the next list shows which still have a work.
         self.outbox = Outbox::default();
         self.flushing = false;
         self.works = None;
@@ -363,16 +361,16 @@ impl Supervised for ClusterAgent {
     }
 }
 
-impl StreamHandler<Seen<Work>> for ClusterAgent {
-    fn handle(&mut self, seen: Seen<Work>, ctx: &mut Self::Context) {
+impl StreamHandler<WatchEvent<Work>> for ClusterAgent {
+    fn handle(&mut self, seen: WatchEvent<Work>, ctx: &mut Self::Context) {
         if self.stopping {
             return;
         }
         match seen {
-            Seen::Listing => self.listing = Some(HashSet::new()),
-            Seen::Item(work) | Seen::Changed(work) => self.work_seen(work, ctx),
-            Seen::Listed => self.listed(ctx),
-            Seen::Gone(work) => self.stop_child(work.name, ctx),
+            WatchEvent::Listing => self.listing = Some(HashSet::new()),
+            WatchEvent::Item(work) | WatchEvent::Changed(work) => self.work_seen(work, ctx),
+            WatchEvent::Listed => self.listed(ctx),
+            WatchEvent::Gone(work) => self.stop_child(work.name, ctx),
         }
     }
 
@@ -380,23 +378,24 @@ impl StreamHandler<Seen<Work>> for ClusterAgent {
     fn finished(&mut self, _: &mut Self::Context) {}
 }
 
-/// Since when a source of works has been heard.
+/// When a source first sent something on this connection.
 #[derive(Debug)]
-struct HeardSince(Option<Timestamp>);
+struct SourceActive(Option<Timestamp>);
 
 impl StreamHandler<ConnectionState> for ClusterAgent {
     fn handle(&mut self, state: ConnectionState, _: &mut Self::Context) {
         if let Some(health) = &self.link_health {
-            say(health, &state);
+            report_connection(health, &state);
         }
     }
 
     fn finished(&mut self, _: &mut Self::Context) {}
 }
 
-impl StreamHandler<HeardSince> for ClusterAgent {
-    fn handle(&mut self, HeardSince(since): HeardSince, _: &mut Self::Context) {
-        self.env.set_heard(since.map_or(Heard::Not, Heard::Since));
+impl StreamHandler<SourceActive> for ClusterAgent {
+    fn handle(&mut self, SourceActive(since): SourceActive, _: &mut Self::Context) {
+        self.env
+            .set_liveness(since.map_or(HubLiveness::Unknown, HubLiveness::Since));
         self.wake_evictions();
     }
 
@@ -406,8 +405,8 @@ impl StreamHandler<HeardSince> for ClusterAgent {
 impl ClusterAgent {
     fn wake_evictions(&self) {
         for addr in self.book.evictions() {
-            // One that has no room has a look before it.
-            let _ = tell(&addr, LookAgain);
+            // If its mailbox is full, a pending check will pick this up.
+            let _ = tell(&addr, Recheck);
         }
     }
 }
@@ -423,7 +422,7 @@ impl Handler<ChangeSettings> for ClusterAgent {
             tell_past_limit(watches, ChangeLimits(limits));
         }
         for addr in self.running() {
-            // One that has no room polls once more at its old pace.
+            // If its mailbox is full, it polls once more at the old interval.
             let _ = tell(addr, SettingsChanged);
         }
         self.wake_evictions();
@@ -443,7 +442,7 @@ impl Handler<Snapshot> for ClusterAgent {
     }
 }
 
-/// First the watch, so that no work starts any more, then the works, then itself.
+/// Stops the watch first so that no new work starts, then the children, then itself.
 impl Handler<Stop> for ClusterAgent {
     type Result = ResponseActFuture<Self, ()>;
 
@@ -487,15 +486,15 @@ impl Handler<Stop> for ClusterAgent {
 
 impl ClusterAgent {
     fn watch_records(&mut self, ctx: &mut Context<Self>) {
-        metrics::evicting(&self.deps.cluster, self.book.endings.len());
-        // After a restart nobody waits any more for those that were being stopped.
+        metrics::evicting(&self.deps.cluster, self.book.evictions.len());
+        // A restart cancels the futures that wait for stopping evictions.
         let stopping = self
             .book
-            .endings
+            .evictions
             .iter()
             .filter_map(|(name, end)| match end {
-                Ending::Stopping(addr) => Some((Arc::clone(name), addr.clone())),
-                Ending::Running(_) => None,
+                EvictionChild::Stopping(addr) => Some((Arc::clone(name), addr.clone())),
+                EvictionChild::Running(_) => None,
             });
         for (name, addr) in stopping.collect::<Vec<_>>() {
             Self::await_end(name, addr, ctx);
@@ -533,12 +532,12 @@ impl ClusterAgent {
         self.env.records.seen(&name, version);
         self.book.works.insert(Arc::clone(&name), Arc::clone(&work));
         if self.is_wanted(&name, &work) {
-            self.tell_of_record(&work, Some(version));
-        } else if let Some(Ending::Running(addr)) = self.book.endings.get(&name) {
-            // One that has no room has a look before it.
-            let _ = tell(addr, LookAgain);
+            self.notify_work(&work, Some(version));
+        } else if let Some(EvictionChild::Running(addr)) = self.book.evictions.get(&name) {
+            // If its mailbox is full, a pending check will pick this up.
+            let _ = tell(addr, Recheck);
         }
-        self.judge(&name, ctx);
+        self.sync_eviction(&name, ctx);
     }
 
     fn record_gone(&mut self, name: &Arc<str>, ctx: &mut Context<Self>) {
@@ -546,13 +545,14 @@ impl ClusterAgent {
         if let Some(work) = self.book.works.remove(name)
             && self.is_wanted(name, &work)
         {
-            self.tell_of_record(&work, None);
+            self.notify_work(&work, None);
         }
         self.stop_eviction(name, ctx);
     }
 
-    /// What does not reach the actor of a work is found out by its next poll.
-    fn tell_of_record(&self, work: &Arc<str>, version: Option<u64>) {
+    /// Notifies a work of its record's version. If the message is refused, the next poll catches
+    /// up.
+    fn notify_work(&self, work: &Arc<str>, version: Option<u64>) {
         if let Some(addr) = self.child(work) {
             let _ = tell(addr, RecordSeen(version));
         }
@@ -564,7 +564,7 @@ impl ClusterAgent {
     }
 
     /// Starts or stops the eviction of a record.
-    fn judge(&mut self, record: &Arc<str>, ctx: &mut Context<Self>) {
+    fn sync_eviction(&mut self, record: &Arc<str>, ctx: &mut Context<Self>) {
         if self.is_stopping() || !self.is_synced() {
             return;
         }
@@ -573,35 +573,37 @@ impl ClusterAgent {
         };
         if self.is_wanted(record, work) {
             self.stop_eviction(record, ctx);
-        } else if !self.book.endings.contains_key(record) {
+        } else if !self.book.evictions.contains_key(record) {
             let (env, io) = (Arc::clone(&self.env), self.deps.io.clone());
             let actor = Eviction::new(env, io, Arc::clone(record));
             let label = format!("{}/{record}", self.deps.cluster);
             let addr = self.deps.registry.start("Eviction", label, actor);
             let record = Arc::clone(record);
-            self.book.endings.insert(record, Ending::Running(addr));
-            metrics::evicting(&self.deps.cluster, self.book.endings.len());
+            self.book
+                .evictions
+                .insert(record, EvictionChild::Running(addr));
+            metrics::evicting(&self.deps.cluster, self.book.evictions.len());
         }
     }
 
-    /// The set of works has changed by this one.
-    fn judge_record_of(&mut self, work: &str, ctx: &mut Context<Self>) {
+    /// Updates the eviction of one work's record.
+    fn sync_eviction_of(&mut self, work: &str, ctx: &mut Context<Self>) {
         let record = name_of(&self.env.identity, work).into();
-        self.judge(&record, ctx);
+        self.sync_eviction(&record, ctx);
     }
 
-    /// The works have been listed.
-    fn judge_all(&mut self, ctx: &mut Context<Self>) {
+    /// Updates the evictions of all records.
+    fn sync_evictions(&mut self, ctx: &mut Context<Self>) {
         for record in self.book.works.keys().cloned().collect::<Vec<_>>() {
-            self.judge(&record, ctx);
+            self.sync_eviction(&record, ctx);
         }
     }
 
     fn stop_eviction(&mut self, record: &Arc<str>, ctx: &mut Context<Self>) {
-        if let Some(Ending::Running(addr)) = self.book.endings.get(record) {
+        if let Some(EvictionChild::Running(addr)) = self.book.evictions.get(record) {
             let addr = addr.clone();
-            let stopping = Ending::Stopping(addr.clone());
-            self.book.endings.insert(Arc::clone(record), stopping);
+            let stopping = EvictionChild::Stopping(addr.clone());
+            self.book.evictions.insert(Arc::clone(record), stopping);
             Self::await_end(Arc::clone(record), addr, ctx);
         }
     }
@@ -614,14 +616,14 @@ impl ClusterAgent {
                     let cluster = &actor.deps.cluster;
                     warn!(cluster, %record, "eviction did not stop in time");
                 }
-                actor.book.endings.remove(&record);
-                metrics::evicting(&actor.deps.cluster, actor.book.endings.len());
-                actor.judge(&record, ctx);
+                actor.book.evictions.remove(&record);
+                metrics::evicting(&actor.deps.cluster, actor.book.evictions.len());
+                actor.sync_eviction(&record, ctx);
             }),
         );
     }
 
-    /// Ends a list of records: what it did not name is gone.
+    /// Finishes a list and drops the records that it did not contain.
     fn records_listed(&mut self, ctx: &mut Context<Self>) {
         let listed = self.book.listing.take().unwrap_or_default();
         let known = self.book.works.keys();
@@ -635,20 +637,20 @@ impl ClusterAgent {
     }
 }
 
-impl StreamHandler<Seen<Record>> for ClusterAgent {
-    fn handle(&mut self, seen: Seen<Record>, ctx: &mut Self::Context) {
+impl StreamHandler<WatchEvent<Record>> for ClusterAgent {
+    fn handle(&mut self, seen: WatchEvent<Record>, ctx: &mut Self::Context) {
         if self.is_stopping() {
             return;
         }
         match seen {
-            Seen::Listing => {
-                // Nothing is known of the time before it.
+            WatchEvent::Listing => {
+                // Anything may have changed before this list.
                 self.env.records.forget();
                 self.book.listing = Some(HashSet::new());
             }
-            Seen::Item(record) | Seen::Changed(record) => self.record_seen(record, ctx),
-            Seen::Listed => self.records_listed(ctx),
-            Seen::Gone(record) => self.record_gone(&record.name, ctx),
+            WatchEvent::Item(record) | WatchEvent::Changed(record) => self.record_seen(record, ctx),
+            WatchEvent::Listed => self.records_listed(ctx),
+            WatchEvent::Gone(record) => self.record_gone(&record.name, ctx),
         }
     }
 
@@ -656,7 +658,7 @@ impl StreamHandler<Seen<Record>> for ClusterAgent {
     fn finished(&mut self, _: &mut Self::Context) {}
 }
 
-/// The first work with an executor makes the agent watch who may do what.
+/// Starts watching RBAC when the first work uses an executor.
 impl Handler<ExecutorUsed> for ClusterAgent {
     type Result = ();
 
@@ -681,7 +683,7 @@ impl Handler<AccessChanged> for ClusterAgent {
 
     fn handle(&mut self, _: AccessChanged, _: &mut Self::Context) {
         for addr in self.running() {
-            // One that has no room asks again at its next poll.
+            // If its mailbox is full, it checks again at its next poll.
             let _ = tell(addr, AccessChanged);
         }
     }

@@ -6,31 +6,31 @@ use muster_workclient::events::HubLink;
 use muster_rules::RulesDeps;
 use muster_runtime::supervision::{Health, Io, Registry};
 
-/// What the agent of a cluster is made of.
+/// The dependencies of a cluster's agent.
 #[derive(Clone)]
 pub struct AgentDeps {
     /// Name of the cluster, which is the namespace of its works on the hub.
     pub cluster: String,
-    /// Where its works are read and written (from `muster-workclient`).
+    /// The client for its works, from `muster-workclient`.
     pub hub: kube::Client,
-    /// How the link goes over which they come; `None` where they are read from the hub's API.
+    /// The state of the bus connection. `None` if works come from the hub's API.
     pub hub_link: Option<HubLink>,
-    /// The text that the hub is known by; its hash is part of the names of AppliedManifestWorks.
+    /// The hub id. Its hash is part of the names of AppliedManifestWorks.
     pub hub_id: String,
-    /// Whose AppliedManifestWorks these are; the hub's hash unless set.
+    /// The agent id in AppliedManifestWorks. Defaults to the hub hash.
     pub agent_id: Option<String>,
     /// The managed cluster.
     pub spoke: kube::Client,
-    /// Watch rules on the cluster; `None` for none.
+    /// The configuration of watch rules, if they are enabled.
     pub rules: Option<RulesDeps>,
-    /// Settings to begin with; [`ChangeSettings`](crate::ChangeSettings) replaces them.
+    /// The initial settings. [`ChangeSettings`](crate::ChangeSettings) replaces them.
     pub settings: AgentSettings,
-    /// Where requests run.
+    /// Runs requests on the workers.
     pub io: Io,
-    /// Where its actors are known.
+    /// Supervises the actors.
     pub registry: Registry,
-    /// Where it says whether its streams live: `<cluster> works`, `<cluster> events` where there is a
-    /// link, and `<cluster> spoke` while the cluster does not answer.
+    /// Receives the streams `<cluster> works`, `<cluster> events` with a bus, and `<cluster> spoke`
+    /// while the cluster is unreachable.
     pub health: Health,
 }
 

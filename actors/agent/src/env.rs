@@ -13,7 +13,7 @@ use crate::client::hub_works::Hub;
 use crate::client::spoke::Spoke;
 use crate::{AgentDeps, AgentSettings};
 
-/// What the works of a cluster share.
+/// The shared environment of a cluster's works.
 #[derive(Debug)]
 pub(crate) struct Env {
     pub(crate) cluster: String,
@@ -22,28 +22,28 @@ pub(crate) struct Env {
     pub(crate) identity: Identity,
     pub(crate) records: Records,
     pub(crate) access: Access,
-    /// Objects that works have and do not own yet.
+    /// Objects that works want but do not own yet.
     pub(crate) claims: Claims,
     current: watch::Sender<Current>,
-    heard: watch::Sender<Heard>,
+    liveness: watch::Sender<HubLiveness>,
 }
 
-/// Whether what the hub has is heard of.
+/// Whether our view of the hub is up to date.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Heard {
-    /// Its API tells all of it whenever it tells anything.
+pub(crate) enum HubLiveness {
+    /// Works come from the hub's API, whose lists are always complete.
     Always,
-    /// Works come over a bus, and no source is heard there.
-    Not,
-    /// Works come over a bus, and a source has been heard since then.
+    /// Works come over a bus, and no source has sent anything yet.
+    Unknown,
+    /// Works come over a bus, and a source has been active since this time.
     Since(Timestamp),
 }
 
-/// What can change while the agent runs.
+/// The reloadable settings.
 #[derive(Debug, Clone)]
 struct Current {
     settings: Arc<AgentSettings>,
-    /// As many permits as there may be reconciles at a time.
+    /// One permit per concurrent reconcile.
     workers: Arc<Semaphore>,
 }
 
@@ -71,19 +71,19 @@ impl Env {
             access: Access::default(),
             claims: Claims::default(),
             current: watch::Sender::new(Current::new(deps.settings.clone())),
-            heard: watch::Sender::new(match deps.hub_link {
-                None => Heard::Always,
-                Some(_) => Heard::Not,
+            liveness: watch::Sender::new(match deps.hub_link {
+                None => HubLiveness::Always,
+                Some(_) => HubLiveness::Unknown,
             }),
         }
     }
 
-    pub(crate) fn heard(&self) -> Heard {
-        *self.heard.borrow()
+    pub(crate) fn liveness(&self) -> HubLiveness {
+        *self.liveness.borrow()
     }
 
-    pub(crate) fn set_heard(&self, heard: Heard) {
-        self.heard.send_replace(heard);
+    pub(crate) fn set_liveness(&self, liveness: HubLiveness) {
+        self.liveness.send_replace(liveness);
     }
 
     pub(crate) fn settings(&self) -> Arc<AgentSettings> {
@@ -94,7 +94,7 @@ impl Env {
         Arc::clone(&self.current.borrow().workers)
     }
 
-    /// Passes under way finish under the old settings.
+    /// Replaces the settings. Running passes keep the old ones.
     pub(crate) fn change_settings(&self, settings: AgentSettings) {
         self.current.send_replace(Current::new(settings));
     }

@@ -1,18 +1,16 @@
-//! `Eviction`: the end of a record that no work on the hub stands for.
+//! `Eviction`: removes a record whose work is missing from the hub.
 //!
-//! Its [`ClusterAgent`](crate::ClusterAgent) starts one for each AppliedManifestWork of this agent
-//! whose work is not among those that the hub has listed, and stops it when the work is there
-//! (again). A record with the name of another hub counts as one, too: the agent has moved.
+//! The [`ClusterAgent`](crate::ClusterAgent) starts one for each of its AppliedManifestWorks
+//! without a work, including those of a previous hub, and stops it if the work returns.
 //!
 //! ```text
 //! no start time ─► note it ─► wait out the grace period ─► delete the record ─► its objects ─► gone
 //! ```
 //!
-//! The start time is kept in the record, so that a restart does not begin the wait anew. Nothing
-//! here depends on how often the record changes meanwhile: the end is a point in time, put off only
-//! while a work of the hub may have objects of the record and does not own them yet. Where works
-//! come over a bus, it is a whole grace period after a source was last heard anew: an agent that hears
-//! nothing of a work must not take it for gone.
+//! The start time is stored in the record, so neither a restart nor a change to the record resets
+//! it. Eviction is postponed while a current work wants one of the objects but does not own it yet.
+//! Over a bus, the grace period restarts when a source becomes active, because silence does not
+//! mean deletion.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,36 +27,36 @@ use tracing::{info, warn};
 use crate::AgentSettings;
 use crate::client::applied_work;
 use crate::client::calls::ApiError;
-use crate::env::{Env, Heard};
+use crate::env::{Env, HubLiveness};
 use crate::pass::deletion::{self, Progress};
 use crate::requeue::PENDING;
 use muster_runtime::supervision::{Backoff, BackoffPolicy, Io, IoError, Snapshot, Stop};
 
-/// The record has changed, or the settings have: look again.
+/// Checks the record again after it or the settings changed.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
-pub struct LookAgain;
+pub struct Recheck;
 
-/// What an eviction shows of itself.
+/// The snapshot of an [`Eviction`].
 #[derive(Debug, Clone, Serialize)]
 pub struct EvictionState {
     /// Name of the record.
     pub record: Arc<str>,
-    /// What is in its way.
+    /// The reason why it is blocked.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub waits_for: Option<String>,
 }
 
-/// What is next for a record.
+/// The result of a step.
 #[derive(Debug, PartialEq, Eq)]
 enum Next {
-    /// It does not exist any more.
+    /// The record no longer exists.
     Gone,
     /// Nothing, until it changes.
     Stays,
     /// The grace period ends after this.
     Due(Duration),
-    /// Objects on their way out; this one among them.
+    /// Objects are terminating. Describes the first.
     Pending(String),
 }
 
@@ -159,7 +157,7 @@ async fn step(env: &Env, name: &str) -> Result<Next, ApiError> {
     if record.metadata.deletion_timestamp.is_none() {
         let began = applied_work::eviction_start(&record);
         let now = Timestamp::now();
-        match plan_heard(env.heard(), began, env.settings().eviction_grace, now) {
+        match plan_with_liveness(env.liveness(), began, env.settings().eviction_grace, now) {
             Plan::Clear => {
                 applied_work::set_eviction_start(&env.spoke, &record, None).await?;
                 return Ok(Next::Stays);
@@ -194,7 +192,7 @@ async fn end(env: &Env, record: &AppliedManifestWork) -> Result<Next, ApiError> 
     }
 }
 
-/// What a record without a work is due.
+/// The next action for a record without a work.
 #[derive(Debug, PartialEq, Eq)]
 enum Plan {
     Begin(Duration),
@@ -204,13 +202,18 @@ enum Plan {
     Stays,
 }
 
-fn plan_heard(heard: Heard, began: Option<Timestamp>, grace: Duration, now: Timestamp) -> Plan {
-    match heard {
-        Heard::Always => plan(began, grace, now),
-        // Nobody knows what the hub has.
-        Heard::Not => Plan::Stays,
-        // What came before the link tells nothing of what it would have brought since.
-        Heard::Since(since) => plan(began.map(|began| began.max(since)), grace, now),
+fn plan_with_liveness(
+    liveness: HubLiveness,
+    began: Option<Timestamp>,
+    grace: Duration,
+    now: Timestamp,
+) -> Plan {
+    match liveness {
+        HubLiveness::Always => plan(began, grace, now),
+        // The state of the hub is unknown.
+        HubLiveness::Unknown => Plan::Stays,
+        // Time without a connection does not count.
+        HubLiveness::Since(since) => plan(began.map(|began| began.max(since)), grace, now),
     }
 }
 
@@ -222,7 +225,7 @@ fn plan(began: Option<Timestamp>, grace: Duration, now: Timestamp) -> Plan {
             Plan::Stays
         };
     }
-    // The start is kept in whole seconds, cut off: one more, so that it is never too early.
+    // The start is truncated to seconds, so add one to never evict early.
     let wait = grace + Duration::from_secs(1);
     let Some(began) = began else {
         return Plan::Begin(wait);
@@ -256,10 +259,10 @@ impl Supervised for Eviction {
     }
 }
 
-impl Handler<LookAgain> for Eviction {
+impl Handler<Recheck> for Eviction {
     type Result = ();
 
-    fn handle(&mut self, _: LookAgain, ctx: &mut Self::Context) {
+    fn handle(&mut self, _: Recheck, ctx: &mut Self::Context) {
         self.run(ctx);
     }
 }
@@ -289,7 +292,7 @@ mod tests {
 
     const NEVER: Duration = AgentSettings::EVICTION_OFF;
 
-    /// C082: the end is a point in time, however often and whenever somebody looks.
+    /// The deadline does not depend on when or how often it is checked.
     #[test]
     fn the_grace_period_ends_when_it_ends() {
         let grace = Duration::from_secs(600);
@@ -310,21 +313,22 @@ mod tests {
     }
 
     #[test]
-    fn over_a_bus_the_grace_period_begins_anew_with_each_link() {
+    fn over_a_bus_the_grace_period_begins_again_with_each_link() {
         let grace = Duration::from_secs(600);
         let began: Timestamp = "2026-01-01T10:00:00Z".parse().unwrap();
         let after = |seconds: i64| began + SignedDuration::from_secs(seconds);
-        let at = |heard, seconds| plan_heard(heard, Some(began), grace, after(seconds));
-        assert_eq!(at(Heard::Always, 700), Plan::Evict);
-        assert_eq!(at(Heard::Not, 100_000), Plan::Stays);
+        let at =
+            |liveness, seconds| plan_with_liveness(liveness, Some(began), grace, after(seconds));
+        assert_eq!(at(HubLiveness::Always, 700), Plan::Evict);
+        assert_eq!(at(HubLiveness::Unknown, 100_000), Plan::Stays);
         let left = Duration::from_secs(501);
-        assert_eq!(at(Heard::Since(after(600)), 700), Plan::Wait(left));
-        assert_eq!(at(Heard::Since(after(600)), 1_201), Plan::Evict);
-        assert_eq!(at(Heard::Since(after(-50)), 601), Plan::Evict);
+        assert_eq!(at(HubLiveness::Since(after(600)), 700), Plan::Wait(left));
+        assert_eq!(at(HubLiveness::Since(after(600)), 1_201), Plan::Evict);
+        assert_eq!(at(HubLiveness::Since(after(-50)), 601), Plan::Evict);
     }
 
     #[test]
-    fn a_century_of_grace_is_none_at_all() {
+    fn a_century_of_grace_disables_eviction() {
         let now = Timestamp::now();
         assert_eq!(plan(None, NEVER, now), Plan::Stays);
         assert_eq!(plan(Some(now), NEVER, now), Plan::Clear);

@@ -7,24 +7,22 @@
 //!        └───────────── status, finalizer ───────────────────── reconcile ──► spoke API
 //! ```
 //!
-//! | File | What |
+//! | Module | Contents |
 //! |---|---|
 //! | `work_receiver` | actor: the agent side of a bus |
-//! | `cluster_agent` | actor: which works there are |
-//! | `manifest_work` | actor: when a work is looked at |
-//! | `record_watch`, `eviction` | its records on the cluster; actor: the end of one without a work |
-//! | `access_watch`, `access` | actor: when rights change; what executors may do |
-//! | `reconcile`, `manifest`, `apply`, `deletion` | what one look does |
-//! | `evaluation` | condition rules, aside |
-//! | `applied_work`, `records` | the record on the cluster, removal of objects |
-//! | `observe` | subscriptions, and the path from an observation to a status patch |
-//! | `status` | from what was seen to the work's status; pure |
-//! | `hub`, `spoke`, `rest_mapper`, `calls` | requests |
-//! | `work` | a work as it is kept |
+//! | `cluster_agent`, `record_book` | actor: starts and stops works and evictions |
+//! | `manifest_work` | actor: schedules the passes and reports of one work |
+//! | `eviction` | actor: removes a record without a work |
+//! | `access_watch` | actor: detects RBAC changes |
+//! | `pass` | reconcile, deletion and status, on the workers |
+//! | `cache` | access reviews, record versions and claims |
+//! | `observe` | subscriptions, filters and pending observations |
+//! | `client` | requests to the hub and the spoke |
+//! | `work` | a work with its spec and status undecoded |
 //! | `plans`, `requeue` | compiled rules; when to reconcile again |
-//! | `settings`, `metrics` | what operators set and see |
+//! | `settings`, `metrics` | configuration and metrics |
 //!
-//! What to write and what to report is decided in `muster-core`; nothing here decides twice.
+//! Pure functions in `muster-core` decide what to write and what to report.
 
 mod access_watch;
 mod cache;
@@ -50,7 +48,7 @@ mod work_receiver;
 pub use access_watch::{AccessChanged, AccessWatch, AccessWatchState};
 pub use cluster_agent::{ChangeSettings, ClusterAgent, ClusterAgentState};
 pub use deps::AgentDeps;
-pub use eviction::{Eviction, EvictionState, LookAgain};
+pub use eviction::{Eviction, EvictionState, Recheck};
 pub use manifest_work::{
     ExecutorUsed, ManifestWork, ManifestWorkState, RecordSeen, SettingsChanged, WorkChanged,
 };

@@ -1,4 +1,4 @@
-//! The agent's metrics, each declared here once.
+//! The agent's metrics.
 
 use std::time::Duration;
 
@@ -112,7 +112,7 @@ const REVIEWS: Metric = Metric::counter(
     Label::one_of("answer", &[("allowed", "yes"), ("denied", "no")]),
 ]);
 
-/// What is recorded of agents.
+/// The metrics of this crate.
 pub const METRICS: &[Metric] = &[
     WORKS,
     SPOKE_REACHABLE,
@@ -131,20 +131,20 @@ pub const METRICS: &[Metric] = &[
 /// How a reconcile ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ReconcileResult {
-    /// All is as wanted.
+    /// The work is reconciled.
     Ok,
     /// Something failed and is retried.
     Failed,
     /// A deletion waits for objects.
     Pending,
-    /// The work is deleted for good.
+    /// The deletion has finished.
     Deleted,
     /// The reconcile itself panicked.
     Panicked,
 }
 
 impl ReconcileResult {
-    /// As a label.
+    /// Returns the label value.
     pub(crate) const fn as_str(self) -> &'static str {
         match self {
             Self::Ok => "ok",
@@ -178,7 +178,7 @@ pub(crate) fn status_patched(result: PatchResult) {
     counter!(STATUS_PATCHES.name, "result" => result).increment(1);
 }
 
-/// What it took to bring an object to the wanted state.
+/// The write that an object needed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Write {
     Create,
@@ -201,7 +201,7 @@ pub(crate) fn feedback_evaluated(failed: bool) {
     counter!(FEEDBACK.name, "result" => if failed { "failed" } else { "ok" }).increment(1);
 }
 
-/// What the state of a watched object means to a work.
+/// Whether a watch event affects a work.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Event {
     Changed,
@@ -224,12 +224,12 @@ pub(crate) fn feedback_latency(took: Duration) {
     histogram!(FEEDBACK_LATENCY.name).record(took);
 }
 
-/// A question about an executor.
+/// The kind of an executor check.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Review {
-    /// May it do this.
+    /// Whether it may perform an action.
     Access,
-    /// May it give these rights.
+    /// Whether it may grant permissions.
     Grant,
 }
 

@@ -2,7 +2,7 @@
 
 use muster_api::work::ManifestResourceMeta;
 
-/// Names the object, whatever version it is served in.
+/// Returns a key for the object that does not depend on its API version.
 pub(crate) fn key_of(meta: &ManifestResourceMeta) -> String {
     let ManifestResourceMeta {
         group,

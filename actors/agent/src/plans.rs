@@ -23,8 +23,7 @@ impl Plans {
     }
 }
 
-/// Where the rules of some options are, which are not copied, and for which kind of objects: group,
-/// version and kind.
+/// A cache key for compiled rules: the addresses of their sources, and the group, version and kind.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct RulesOfKind {
     pub(crate) feedback_rules: usize,

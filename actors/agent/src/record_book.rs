@@ -1,8 +1,8 @@
-//! The cluster's side of what [`ClusterAgent`] knows: records, and which of them have no work.
+//! The records on the spoke and their evictions, as [`ClusterAgent`](crate::ClusterAgent) tracks
+//! them.
 //!
-//! A record whose work is there belongs to the actor of that work, which hears of every change to
-//! it. One without a work, or with the name of another hub, gets an [`Eviction`]. Nothing is
-//! evicted before the hub has listed its works once.
+//! Changes to a record go to the actor of its work. A record without a work, or from another hub,
+//! gets an [`Eviction`], but not before the hub's works have been listed.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use actix::{Addr, SpawnHandle};
 use crate::access_watch::AccessWatch;
 use crate::eviction::Eviction;
 
-/// A record as far as it matters here.
+/// The relevant fields of a record.
 #[derive(Debug)]
 pub(crate) struct Record {
     pub(crate) name: Arc<str>,
@@ -22,14 +22,14 @@ pub(crate) struct Record {
     pub(crate) version: u64,
 }
 
-/// The eviction of a record, from the side of its owner.
+/// The lifecycle of an eviction's actor.
 #[derive(Debug)]
-pub(crate) enum Ending {
+pub(crate) enum EvictionChild {
     Running(Addr<Eviction>),
     Stopping(Addr<Eviction>),
 }
 
-impl Ending {
+impl EvictionChild {
     const fn addr(&self) -> &Addr<Eviction> {
         match self {
             Self::Running(addr) | Self::Stopping(addr) => addr,
@@ -37,34 +37,34 @@ impl Ending {
     }
 }
 
-/// The records of this agent, and who sees to those without a work.
+/// This agent's records and evictions.
 #[derive(Debug, Default)]
 pub(crate) struct RecordBook {
     /// The work of each record.
     pub(crate) works: HashMap<Arc<str>, Arc<str>>,
-    pub(crate) endings: HashMap<Arc<str>, Ending>,
-    /// The records named by the list under way.
+    pub(crate) evictions: HashMap<Arc<str>, EvictionChild>,
+    /// The records seen in the running list.
     pub(crate) listing: Option<HashSet<Arc<str>>>,
     pub(crate) stream: Option<SpawnHandle>,
     pub(crate) access: Option<Addr<AccessWatch>>,
 }
 
 impl RecordBook {
-    /// Forgets what a new list says again; evictions go on.
+    /// Resets the watch state. Evictions keep running.
     pub(crate) fn restarting(&mut self) {
         self.listing = None;
         self.stream = None;
     }
 
-    /// Evictions at present.
+    /// Returns the current evictions.
     pub(crate) fn evictions(&self) -> Vec<Addr<Eviction>> {
-        self.endings
+        self.evictions
             .values()
             .map(|end| end.addr().clone())
             .collect()
     }
 
-    /// The watch of rights, if any work needed it.
+    /// Returns the RBAC watch, if it was started.
     pub(crate) fn access(&self) -> Option<Addr<AccessWatch>> {
         self.access.clone()
     }

@@ -1,4 +1,4 @@
-//! What an operator sets about an agent; all of it can change while the agent runs.
+//! The settings of an agent. All of them can be reloaded.
 
 use std::time::Duration;
 
@@ -9,26 +9,22 @@ use rand::Rng;
 /// Settings of the agent of one cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AgentSettings {
-    /// How often each work is looked at without a reason: drift is repaired, feedback read. The
-    /// interval between two looks is this times 1.0 to 1.25 at random. Upstream's flag is
-    /// `--status-sync-interval`, with 10 s in code and 60 s in its usual deployment.
+    /// How often each work is reconciled without a trigger, plus up to 25% jitter. Upstream:
+    /// `--status-sync-interval`, which is 10 s by default and 60 s in its usual deployment.
     pub poll_interval: Duration,
     /// Pause between two reconciles of one work when changes come faster than that.
     pub coalesce: Duration,
     /// How feedback values are read.
     pub feedback: FeedbackLimits,
-    /// Reconciles at the same time, over all works of the cluster. Upstream:
-    /// `--workload-agent-workers`.
+    /// Maximum number of concurrent reconciles. Upstream: `--workload-agent-workers`.
     pub workers: usize,
-    /// How long the record of a work that is gone from the hub, without having been deleted there,
-    /// keeps its objects. From [`AgentSettings::EVICTION_OFF`] on they are kept for ever. Upstream:
+    /// How long objects are kept after their work disappears from the hub without a deletion.
+    /// [`AgentSettings::EVICTION_OFF`] or more keeps them forever. Upstream:
     /// `--appliedmanifestwork-eviction-grace-period`.
     pub eviction_grace: Duration,
-    /// How many watches there may be for objects whose scrape type is Watch. Upstream:
-    /// `--max-feedback-watch`, which counts only some of them.
+    /// The watch limits. Upstream: `--max-feedback-watch`, which counts only some watches.
     pub watch: WatchLimits,
-    /// Whether the objects of a work that is available, with no progress going on, are polled
-    /// until something about them or the work changes.
+    /// Whether an available, settled work releases its watches until something changes.
     pub stop_when_ready: bool,
 }
 
@@ -60,8 +56,8 @@ impl AgentSettings {
             .max(SHORTEST_POLL)
     }
 
-    /// Time to the first poll: anywhere in an interval, so that the works of an agent that has
-    /// just started do not poll in the same second ever after.
+    /// Returns a random delay for the first poll, so that works that start together do not poll
+    /// together.
     pub(crate) fn first_poll(&self) -> Duration {
         self.poll_interval
             .mul_f64(rand::rng().random_range(0.0..1.0))
@@ -72,7 +68,7 @@ impl AgentSettings {
 mod tests {
     use super::*;
 
-    /// C149: no second of the third interval holds more than three times the mean.
+    /// No second of the third interval has more than three times the mean.
     #[test]
     fn polls_of_works_that_start_together_are_spread() {
         const WORKS: u32 = 1_000;

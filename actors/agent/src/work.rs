@@ -1,8 +1,7 @@
-//! A ManifestWork as the agent keeps it: metadata, and spec and status as the JSON they came in.
+//! A ManifestWork with its spec and status as raw JSON.
 //!
-//! An agent holds thousands of works and looks inside one at a time, so nothing is decoded that
-//! is not needed now. It also means that a work whose spec does not decode is a problem of that
-//! work: the list it came in stays readable.
+//! An agent holds thousands of works, so it decodes them only on demand. An invalid spec then
+//! affects only its own work, not the whole list.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -18,7 +17,7 @@ use serde_json::value::RawValue;
 pub struct Work {
     /// Name on the hub.
     pub name: Arc<str>,
-    /// Identity; another one under the same name is another work.
+    /// The UID, which changes if the work is recreated.
     pub uid: Arc<str>,
     /// Counts the changes of the spec.
     pub generation: i64,
@@ -39,7 +38,7 @@ pub struct Work {
     status: Arc<str>,
 }
 
-/// Specs hold Secrets: only which state of which work it is.
+/// Omits the spec and status, which can contain Secrets.
 impl fmt::Debug for Work {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Work")
@@ -76,9 +75,9 @@ impl Work {
     ///
     /// # Errors
     ///
-    /// The spec does not have the shape of one; the text names line and column.
+    /// Fails with the line and column if the spec is invalid.
     pub fn spec(&self) -> serde_json::Result<ManifestWorkSpec> {
-        // `null`, as some writers put it, is no spec.
+        // Some writers send `null` for an empty spec.
         Ok(serde_json::from_str::<Option<_>>(&self.spec)?.unwrap_or_default())
     }
 
@@ -94,8 +93,7 @@ impl Work {
         Ok(spec)
     }
 
-    /// Decodes the status. One that does not decode is not ours and counts as empty, to be
-    /// written anew.
+    /// Decodes the status. An invalid one counts as empty and will be overwritten.
     pub fn status(&self) -> ManifestWorkStatus {
         serde_json::from_str::<Option<_>>(&self.status)
             .ok()
@@ -110,9 +108,8 @@ impl Work {
             .any(|name| name == MANIFEST_WORK_FINALIZER)
     }
 
-    /// Whether this is an older state of the same work than `other`. Kubernetes promises that
-    /// resource versions of one type compare as numbers; where they are none, what comes later
-    /// counts as newer.
+    /// Returns whether this is an older state of the same work. Non-numeric resource versions do
+    /// not compare, so the later arrival wins.
     pub fn is_older_than(&self, other: &Self) -> bool {
         let number = |work: &Self| work.resource_version.parse::<u64>();
         match (number(self), number(other)) {
@@ -121,9 +118,9 @@ impl Work {
         }
     }
 
-    /// Whether `newer` asks for something that `self` did not. Status and annotations do not
-    /// count: the agent's own status patches must not make it apply again (C148).
-    pub fn asks_more(&self, newer: &Self) -> bool {
+    /// Returns whether `newer` needs a pass. Status and annotations do not count, or the agent's
+    /// own patches would trigger one.
+    pub fn needs_pass(&self, newer: &Self) -> bool {
         self.uid != newer.uid
             || self.generation != newer.generation
             || self.labels != newer.labels
@@ -172,7 +169,7 @@ mod tests {
             work["metadata"]["annotations"] = json!({"x": "y"});
             work["status"] = json!({"resourceStatus": {}});
         });
-        assert!(!old.asks_more(&patched));
+        assert!(!old.needs_pass(&patched));
     }
 
     #[test]
@@ -203,7 +200,7 @@ mod tests {
             |work| work["metadata"]["finalizers"] = json!([]),
         ];
         for (index, change) in changes.into_iter().enumerate() {
-            assert!(old.asks_more(&work(change)), "change {index}");
+            assert!(old.needs_pass(&work(change)), "change {index}");
         }
     }
 

@@ -14,7 +14,7 @@ use actix::{
     Actor, ActorContext, ActorFutureExt, Addr, AsyncContext, Context, Handler, MessageResult,
     ResponseActFuture, StreamHandler, Supervised, WrapFuture,
 };
-use muster_runtime::event_link::Inbox;
+use muster_runtime::event_link::OwnedStream;
 use muster_runtime::supervision::{Io, Registry, Snapshot, Stop};
 use muster_workclient::events::{AgentMessage, AgentSession};
 use serde::Serialize;
@@ -50,7 +50,7 @@ impl Actor for WorkReceiver {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
-        let inbox = Inbox::<Self, _>(|actor, task| actor.session.poll_message(task));
+        let inbox = OwnedStream::<Self, _>(|actor, task| actor.session.poll_message(task));
         ctx.spawn(inbox);
     }
 }

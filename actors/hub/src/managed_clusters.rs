@@ -10,7 +10,7 @@ use muster_api::{conditions, constants as names};
 use muster_core::departures::AbandonReason;
 use muster_core::explain::agent_verdict;
 use muster_core::replicaset::is_paused;
-use muster_runtime::watching::{ANEW_AFTER, Seen, answer_of, watch_some};
+use muster_runtime::watching::{WATCH_TIMEOUT_SECONDS, WatchEvent, answer_of, watch_some};
 
 use crate::HubDeps;
 
@@ -67,7 +67,7 @@ fn written_by_hub(available: &Condition) -> bool {
 /// An event from the ManagedCluster watch.
 #[derive(Debug)]
 pub(super) enum ClusterEvent {
-    Watch(Seen<ClusterView>),
+    Watch(WatchEvent<ClusterView>),
     /// Access is forbidden, or the type is not served. The hub continues without ManagedClusters.
     Unreadable(String),
 }
@@ -79,17 +79,17 @@ pub(super) fn watch_clusters(
 ) -> impl Stream<Item = ClusterEvent> + Unpin + 'static {
     let clusters: Api<ManagedCluster> = Api::all(deps.client.clone());
     let config = watcher::Config {
-        timeout: Some(ANEW_AFTER),
+        timeout: Some(WATCH_TIMEOUT_SECONDS),
         ..watcher::Config::default()
     };
     let health = deps.health.optional_stream(stream);
     watch_some(&deps.io, clusters, config, health, |event| {
         let seen = match event {
-            Ok(watcher::Event::Init) => Seen::Listing,
-            Ok(watcher::Event::InitApply(cluster)) => Seen::Item(ClusterView::new(&cluster)),
-            Ok(watcher::Event::InitDone) => Seen::Listed,
-            Ok(watcher::Event::Apply(cluster)) => Seen::Changed(ClusterView::new(&cluster)),
-            Ok(watcher::Event::Delete(cluster)) => Seen::Gone(ClusterView::new(&cluster)),
+            Ok(watcher::Event::Init) => WatchEvent::Listing,
+            Ok(watcher::Event::InitApply(cluster)) => WatchEvent::Item(ClusterView::new(&cluster)),
+            Ok(watcher::Event::InitDone) => WatchEvent::Listed,
+            Ok(watcher::Event::Apply(cluster)) => WatchEvent::Changed(ClusterView::new(&cluster)),
+            Ok(watcher::Event::Delete(cluster)) => WatchEvent::Gone(ClusterView::new(&cluster)),
             Err(error) => {
                 let response = answer_of(error)?;
                 let refused = response.is_forbidden() || response.is_not_found();

@@ -9,7 +9,7 @@ use muster_api::work::ManifestWork;
 use muster_core::events::{EventDraft, WorkFingerprint, removed_work_event, work_event};
 
 use muster_runtime::events::{Recorder, reference};
-use muster_runtime::watching::Seen;
+use muster_runtime::watching::WatchEvent;
 
 /// Maximum number of tracked works, at about 20 bytes each. At the limit the table is cleared, so
 /// one change per work goes unreported.
@@ -34,22 +34,22 @@ impl WorkEvents {
     /// Records an Event if this watch event changes the state of a work.
     pub(super) fn observe<K: Resource>(
         &mut self,
-        seen: &Seen<K>,
+        seen: &WatchEvent<K>,
         conditions: impl Fn(&K) -> &[Condition],
     ) {
         if self.recorder.is_none() {
             return;
         }
         let (work, event) = match seen {
-            Seen::Item(work) | Seen::Changed(work) => {
+            WatchEvent::Item(work) | WatchEvent::Changed(work) => {
                 (work, self.changed(work.meta(), conditions(work)))
             }
-            Seen::Gone(work) => (work, self.removed(work.meta())),
-            Seen::Listing | Seen::Listed => return,
+            WatchEvent::Gone(work) => (work, self.removed(work.meta())),
+            WatchEvent::Listing | WatchEvent::Listed => return,
         };
         if let (Some(recorder), Some(event)) = (&self.recorder, event) {
             let (version, kind) = (ManifestWork::api_version(&()), ManifestWork::kind(&()));
-            recorder.tell(reference(&version, &kind, work.meta()), event);
+            recorder.record(reference(&version, &kind, work.meta()), event);
         }
     }
 

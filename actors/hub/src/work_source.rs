@@ -27,9 +27,9 @@ use tokio_stream::wrappers::WatchStream;
 use tracing::info;
 
 use super::HubDeps;
-use muster_runtime::event_link::{Inbox, say};
+use muster_runtime::event_link::{OwnedStream, report_connection};
 use muster_runtime::supervision::{Snapshot, Stop, StreamHealth};
-use muster_runtime::watching::{ANEW_AFTER, watch_some};
+use muster_runtime::watching::{WATCH_TIMEOUT_SECONDS, watch_some};
 
 /// What the source shows of itself.
 #[derive(Debug, Serialize)]
@@ -82,7 +82,7 @@ impl WorkSource {
     fn watch_works(&mut self, ctx: &mut Context<Self>) {
         let store = self.session.store();
         let config = watcher::Config {
-            timeout: Some(ANEW_AFTER),
+            timeout: Some(WATCH_TIMEOUT_SECONDS),
             ..watcher::Config::default()
         };
         let messages = watch_some(
@@ -107,7 +107,7 @@ impl Actor for WorkSource {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
-        let inbox = Inbox::<Self, _>(|actor, task| actor.session.poll_message(task));
+        let inbox = OwnedStream::<Self, _>(|actor, task| actor.session.poll_message(task));
         self.streams.push(ctx.spawn(inbox));
         self.watch_works(ctx);
         self.follow_link(ctx);
@@ -140,7 +140,7 @@ impl StreamHandler<SourceMessage> for WorkSource {
 
 impl StreamHandler<ConnectionState> for WorkSource {
     fn handle(&mut self, state: ConnectionState, _: &mut Self::Context) {
-        say(&self.health, &state);
+        report_connection(&self.health, &state);
     }
 
     fn finished(&mut self, _: &mut Self::Context) {}

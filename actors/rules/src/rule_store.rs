@@ -22,7 +22,7 @@ use tracing::{info, warn};
 use crate::config::ClusterDeps;
 use crate::rule_slot::{ObservedRule, RulePublisher, Rules, SlotFilled};
 use muster_runtime::supervision::{Snapshot, Stop, tell};
-use muster_runtime::watching::{Seen, watch};
+use muster_runtime::watching::{WatchEvent, watch};
 
 /// A rule object, compiled on the watch's worker.
 #[derive(Debug)]
@@ -33,7 +33,7 @@ struct ParsedRule {
 }
 
 #[derive(Debug)]
-struct RuleEvent(RuleKind, Seen<ParsedRule>);
+struct RuleEvent(RuleKind, WatchEvent<ParsedRule>);
 
 /// The snapshot of a rule store.
 #[derive(Debug, Clone, Serialize)]
@@ -169,27 +169,27 @@ impl StreamHandler<RuleEvent> for RuleStore {
     fn handle(&mut self, RuleEvent(kind, event): RuleEvent, _: &mut Self::Context) {
         let cluster = &self.deps.cluster;
         let wake = match event {
-            Seen::Listing => {
+            WatchEvent::Listing => {
                 self.listing.insert(kind, Vec::new());
                 false
             }
-            Seen::Item(rule) => {
+            WatchEvent::Item(rule) => {
                 self.listing.entry(kind).or_default().push(rule);
                 false
             }
-            Seen::Listed => {
+            WatchEvent::Listed => {
                 let listed = self.listing.remove(&kind).unwrap_or_default();
                 self.publisher
                     .change(|rules| replace_all(cluster, rules, kind, listed))
             }
-            Seen::Changed(rule) => self.publisher.change(|rules| {
+            WatchEvent::Changed(rule) => self.publisher.change(|rules| {
                 let name = rule.name.clone();
                 match observe(cluster, rules, rule) {
                     Some(compiled) => rules.compiled.put(compiled),
                     None => rules.compiled.remove(&name),
                 }
             }),
-            Seen::Gone(rule) => self.publisher.change(|rules| {
+            WatchEvent::Gone(rule) => self.publisher.change(|rules| {
                 rules.observed.remove(&rule.name);
                 rules.compiled.remove(&rule.name)
             }),

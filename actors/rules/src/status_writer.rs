@@ -154,7 +154,7 @@ pub(crate) async fn write(client: Client, events: Recorder, writes: Vec<Write>) 
                         resource_version: None,
                         ..rule
                     };
-                    events.tell(rule, event);
+                    events.record(rule, event);
                 }
             }
             // The rule was deleted.

@@ -1,7 +1,7 @@
 //! Records Kubernetes Events, which `kubectl describe` lists for an object.
 //!
 //! ```text
-//! Recorder::tell ──► queue ──► series: repeated Events aggregate ──► API
+//! Recorder::record ► queue ──► series: repeated Events aggregate ──► API
 //!                (bounded)     rate limits: per object and in total
 //! ```
 //!
@@ -75,7 +75,7 @@ impl Recorder {
     }
 
     /// Queues an Event for an object.
-    pub fn tell(&self, about: ObjectReference, draft: EventDraft) {
+    pub fn record(&self, about: ObjectReference, draft: EventDraft) {
         let crowded = is_work(&about) && self.0.sender.capacity() <= RESERVED;
         if crowded || self.0.sender.try_send((about, draft)).is_err() {
             metrics::recorded("dropped");

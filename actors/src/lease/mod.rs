@@ -17,7 +17,7 @@
 //! not at its deadline. A standby retries after 1.0 to 1.2 retry periods, not 1.0 to 2.2, which
 //! speeds up a handover.
 //!
-//! The caller starts and stops the guarded work by following the holder's [`Standing`].
+//! The caller starts and stops the guarded work by following the holder's [`Leadership`].
 
 mod record;
 mod settings;
@@ -79,7 +79,7 @@ impl std::fmt::Debug for LeaseDeps {
 
 /// The role of this process in the election.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub enum Standing {
+pub enum Leadership {
     /// The lease has not been acquired yet. The guarded work must not start.
     Waiting,
     /// This process holds the lease.
@@ -92,8 +92,8 @@ pub enum Standing {
 /// Starts a holder on the current arbiter.
 ///
 /// It runs until [`Stop`], which releases the lease. The guarded work must have stopped by then.
-pub fn start(deps: LeaseDeps) -> (Addr<LeaseHolder>, watch::Receiver<Standing>) {
-    let (sender, receiver) = watch::channel(Standing::Waiting);
+pub fn start(deps: LeaseDeps) -> (Addr<LeaseHolder>, watch::Receiver<Leadership>) {
+    let (sender, receiver) = watch::channel(Leadership::Waiting);
     let name = format!("{}/{}", deps.settings.namespace, deps.settings.name);
     let registry = deps.registry.clone();
     let holder = LeaseHolder::new(deps, sender);
@@ -110,7 +110,7 @@ pub struct LeaseHolderState {
     /// The holder when the lease was last read.
     pub holder: Option<String>,
     /// The role of this process.
-    pub standing: Standing,
+    pub standing: Leadership,
 }
 
 /// The actor of one lease. A restart clears its cached Lease but keeps its role and deadline.
@@ -118,7 +118,7 @@ pub struct LeaseHolderState {
 pub struct LeaseHolder {
     deps: LeaseDeps,
     cached: CachedLease,
-    standing: watch::Sender<Standing>,
+    standing: watch::Sender<Leadership>,
     /// When the last successful renewal was sent, on this machine's clock.
     renewed: Option<Instant>,
     last_error: Option<String>,
@@ -131,7 +131,7 @@ pub struct LeaseHolder {
 }
 
 impl LeaseHolder {
-    fn new(deps: LeaseDeps, standing: watch::Sender<Standing>) -> Self {
+    fn new(deps: LeaseDeps, standing: watch::Sender<Leadership>) -> Self {
         metrics::gauge!(HELD.name).set(0.0);
         Self {
             deps,
@@ -197,10 +197,10 @@ impl LeaseHolder {
                 self.readable();
                 self.renewed = Some(sent);
                 self.watch_deadline(ctx);
-                if *self.standing.borrow() == Standing::Waiting {
+                if *self.standing.borrow() == Leadership::Waiting {
                     info!(lease = self.name(), "acquired the lease");
                     metrics::gauge!(HELD.name).set(1.0);
-                    self.standing.send_replace(Standing::Leading);
+                    self.standing.send_replace(Leadership::Leading);
                 }
                 Some(self.settings().retry_period)
             }
@@ -276,7 +276,7 @@ impl LeaseHolder {
         if let Some(stream) = &self.stream {
             stream.failing(&why);
         }
-        self.standing.send_replace(Standing::Lost(why));
+        self.standing.send_replace(Leadership::Lost(why));
     }
 
     fn name(&self) -> String {
@@ -293,7 +293,7 @@ impl Actor for LeaseHolder {
 
     fn started(&mut self, ctx: &mut Context<Self>) {
         self.stream = Some(self.deps.health.stream("lease"));
-        if matches!(*self.standing.borrow(), Standing::Lost(_)) {
+        if matches!(*self.standing.borrow(), Leadership::Lost(_)) {
             return;
         }
         self.watch_deadline(ctx);
@@ -332,7 +332,7 @@ impl Handler<Stop> for LeaseHolder {
             ctx.cancel_future(handle);
         }
         metrics::gauge!(HELD.name).set(0.0);
-        let lost = matches!(*self.standing.borrow(), Standing::Lost(_));
+        let lost = matches!(*self.standing.borrow(), Leadership::Lost(_));
         let may_hold = self.renewed.take().is_some() || self.request_in_flight;
         if lost || !may_hold {
             ctx.stop();

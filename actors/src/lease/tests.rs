@@ -26,7 +26,7 @@ const SILENT: usize = 2;
 
 struct Holder {
     addr: Addr<LeaseHolder>,
-    standing: watch::Receiver<Standing>,
+    standing: watch::Receiver<Leadership>,
     connection: Arc<AtomicUsize>,
     requests: Arc<AtomicUsize>,
     health: Health,
@@ -94,7 +94,7 @@ fn holder(server: &ApiServer, identity: &str) -> Holder {
 
 impl Holder {
     /// Waits for a matching state and returns the elapsed time.
-    async fn until(&mut self, wanted: impl Fn(&Standing) -> bool) -> Duration {
+    async fn until(&mut self, wanted: impl Fn(&Leadership) -> bool) -> Duration {
         let begin = Instant::now();
         let change = self.standing.wait_for(|standing| wanted(standing));
         let in_time = tokio::time::timeout(300 * SECOND, change).await.is_ok();
@@ -103,18 +103,19 @@ impl Holder {
     }
 
     async fn leading(&mut self) -> Duration {
-        self.until(|standing| *standing == Standing::Leading).await
+        self.until(|standing| *standing == Leadership::Leading)
+            .await
     }
 
     async fn lost(&mut self) -> (Duration, String) {
-        let after = self.until(|s| matches!(s, Standing::Lost(_))).await;
-        let Standing::Lost(why) = self.now() else {
+        let after = self.until(|s| matches!(s, Leadership::Lost(_))).await;
+        let Leadership::Lost(why) = self.now() else {
             panic!("not lost")
         };
         (after, why)
     }
 
-    fn now(&self) -> Standing {
+    fn now(&self) -> Leadership {
         self.standing.borrow().clone()
     }
 
@@ -146,8 +147,8 @@ async fn a_standby_waits_until_the_lease_is_released() {
     // Many lease durations later, only the renew time has changed.
     let taken = spec(&server).await;
     tokio::time::sleep(100 * SECOND).await;
-    assert_eq!(first.now(), Standing::Leading);
-    assert_eq!(second.now(), Standing::Waiting);
+    assert_eq!(first.now(), Leadership::Leading);
+    assert_eq!(second.now(), Leadership::Waiting);
     assert!(second.health.not_ready().is_empty(), "ready to take over");
     let renewed = spec(&server).await;
     assert_eq!(renewed.holder_identity.as_deref(), Some("first"));
@@ -175,7 +176,7 @@ async fn a_disconnected_leader_steps_down_before_a_standby_takes_over() {
     gone.connection(BROKEN);
     let mut next = holder(&server, "next");
     let (after, why) = gone.lost().await;
-    assert_eq!(next.now(), Standing::Waiting, "two at a time");
+    assert_eq!(next.now(), Leadership::Waiting, "two at a time");
     assert!(after <= 10 * SECOND + TICK, "{after:?}");
     assert!(
         why.starts_with("lost the lease default/lock: not renewed within 10s, last error: "),
@@ -186,7 +187,7 @@ async fn a_disconnected_leader_steps_down_before_a_standby_takes_over() {
     // It neither releases a lease that it has lost nor rejoins the election.
     gone.connection(OPEN);
     tokio::time::sleep(60 * SECOND).await;
-    assert!(matches!(gone.now(), Standing::Lost(_)));
+    assert!(matches!(gone.now(), Leadership::Lost(_)));
     gone.end().await;
     assert_eq!(spec(&server).await.holder_identity.as_deref(), Some("next"));
     next.end().await;
@@ -207,7 +208,7 @@ async fn an_outage_shorter_than_the_deadline_costs_nothing() {
         }
         holder.connection(OPEN);
         tokio::time::sleep(30 * SECOND).await;
-        assert_eq!(holder.now(), Standing::Leading);
+        assert_eq!(holder.now(), Leadership::Leading);
         assert!(holder.health.not_ready().is_empty());
         holder.end().await;
     }
@@ -295,7 +296,7 @@ async fn a_lease_that_is_deleted_or_edited_is_taken_again_by_its_holder() {
         .await
         .unwrap();
     tokio::time::sleep(30 * SECOND).await;
-    assert_eq!(holder.now(), Standing::Leading);
+    assert_eq!(holder.now(), Leadership::Leading);
     assert_eq!(spec(&server).await.holder_identity.as_deref(), Some("one"));
     let state = holder.addr.send(Snapshot).await.unwrap();
     assert_eq!(state["holder"], "one");
@@ -319,7 +320,7 @@ async fn a_missing_namespace_is_reported() {
         health: health.clone(),
     });
     tokio::time::sleep(10 * SECOND).await;
-    assert_eq!(*standing.borrow_and_update(), Standing::Waiting);
+    assert_eq!(*standing.borrow_and_update(), Leadership::Waiting);
     let reasons = health.not_ready();
     assert!(
         reasons[0].contains("namespaces \"nowhere\" not found"),

@@ -40,15 +40,15 @@ const RECOVERY_PERIOD: Duration = Duration::from_secs(5);
 /// version. A silently dropped connection is detected 5 s after this timeout, so it is shorter than
 /// the default of five minutes. Bookmarks cannot be used for that, because a quiet type may get
 /// none.
-pub const ANEW_AFTER: u32 = 80;
+pub const WATCH_TIMEOUT_SECONDS: u32 = 80;
 
 /// Delay after a panic. The next list will probably contain the same object.
 pub const PANIC_DELAY: Duration = Duration::from_secs(1);
 
 /// An event of a watch, with its object reduced to `T`.
 #[derive(Debug)]
-pub enum Seen<T> {
-    /// A list has started. Objects that do not appear before [`Seen::Listed`] were deleted.
+pub enum WatchEvent<T> {
+    /// A list has started. Objects that do not appear before [`WatchEvent::Listed`] were deleted.
     Listing,
     /// An item of the list.
     Item(T),
@@ -60,15 +60,15 @@ pub enum Seen<T> {
     Gone(T),
 }
 
-impl<T> Seen<T> {
+impl<T> WatchEvent<T> {
     /// Converts the object of this event, if it has one.
-    pub fn map<U>(self, convert: impl FnOnce(T) -> U) -> Seen<U> {
+    pub fn map<U>(self, convert: impl FnOnce(T) -> U) -> WatchEvent<U> {
         match self {
-            Self::Listing => Seen::Listing,
-            Self::Item(object) => Seen::Item(convert(object)),
-            Self::Listed => Seen::Listed,
-            Self::Changed(object) => Seen::Changed(convert(object)),
-            Self::Gone(object) => Seen::Gone(convert(object)),
+            Self::Listing => WatchEvent::Listing,
+            Self::Item(object) => WatchEvent::Item(convert(object)),
+            Self::Listed => WatchEvent::Listed,
+            Self::Changed(object) => WatchEvent::Changed(convert(object)),
+            Self::Gone(object) => WatchEvent::Gone(convert(object)),
         }
     }
 }
@@ -84,12 +84,12 @@ pub fn watch<K, T>(
     config: watcher::Config,
     health: StreamHealth,
     mut reduce: impl FnMut(K) -> T + Send + 'static,
-) -> impl Stream<Item = Seen<T>> + Unpin + 'static
+) -> impl Stream<Item = WatchEvent<T>> + Unpin + 'static
 where
     K: Resource + Clone + Debug + DeserializeOwned + Send + 'static,
     T: Send + 'static,
 {
-    watch_steps(io, api, config, health, move |seen: Seen<K>| {
+    watch_steps(io, api, config, health, move |seen: WatchEvent<K>| {
         seen.map(&mut reduce)
     })
 }
@@ -100,23 +100,23 @@ pub fn watch_steps<K, T>(
     api: Api<K>,
     config: watcher::Config,
     health: StreamHealth,
-    mut reduce: impl FnMut(Seen<K>) -> Seen<T> + Send + 'static,
-) -> impl Stream<Item = Seen<T>> + Unpin + 'static
+    mut reduce: impl FnMut(WatchEvent<K>) -> WatchEvent<T> + Send + 'static,
+) -> impl Stream<Item = WatchEvent<T>> + Unpin + 'static
 where
     K: Resource + Clone + Debug + DeserializeOwned + Send + 'static,
     T: Send + 'static,
 {
     let config = watcher::Config {
-        timeout: config.timeout.or(Some(ANEW_AFTER)),
+        timeout: config.timeout.or(Some(WATCH_TIMEOUT_SECONDS)),
         ..config
     };
     watch_some(io, api, config, health, move |step| {
         Some(reduce(match step {
-            Ok(watcher::Event::Init) => Seen::Listing,
-            Ok(watcher::Event::InitApply(object)) => Seen::Item(object),
-            Ok(watcher::Event::InitDone) => Seen::Listed,
-            Ok(watcher::Event::Apply(object)) => Seen::Changed(object),
-            Ok(watcher::Event::Delete(object)) => Seen::Gone(object),
+            Ok(watcher::Event::Init) => WatchEvent::Listing,
+            Ok(watcher::Event::InitApply(object)) => WatchEvent::Item(object),
+            Ok(watcher::Event::InitDone) => WatchEvent::Listed,
+            Ok(watcher::Event::Apply(object)) => WatchEvent::Changed(object),
+            Ok(watcher::Event::Delete(object)) => WatchEvent::Gone(object),
             Err(_) => return None,
         }))
     })
@@ -386,8 +386,8 @@ mod tests {
             health.stream("maps"),
             |_| (),
         );
-        assert!(matches!(seen.next().await, Some(Seen::Listing)));
-        assert!(matches!(seen.next().await, Some(Seen::Listed)));
+        assert!(matches!(seen.next().await, Some(WatchEvent::Listing)));
+        assert!(matches!(seen.next().await, Some(WatchEvent::Listed)));
         assert!(!requests.recv().await.unwrap().contains("watch=true"));
         for _ in 0..3 {
             let request = timeout(Duration::from_secs(90), requests.recv()).await;
@@ -424,8 +424,8 @@ mod tests {
         );
         loop {
             match seen.next().await.unwrap() {
-                Seen::Listed => break,
-                Seen::Listing | Seen::Item(_) => {}
+                WatchEvent::Listed => break,
+                WatchEvent::Listing | WatchEvent::Item(_) => {}
                 other => panic!("{other:?}"),
             }
         }
@@ -433,7 +433,7 @@ mod tests {
         create(&client, "bad").await;
         // The gap is signalled at once. The next list panics again, and the third delivers the
         // object.
-        assert!(matches!(seen.next().await, Some(Seen::Listing)));
+        assert!(matches!(seen.next().await, Some(WatchEvent::Listing)));
         let reasons = health.not_ready();
         assert!(
             reasons[0].starts_with("maps: panicked: asked to"),
@@ -442,15 +442,15 @@ mod tests {
         let mut listings = 0;
         let listed = loop {
             match seen.next().await.unwrap() {
-                Seen::Listing => listings += 1,
-                Seen::Item(name) => break name,
+                WatchEvent::Listing => listings += 1,
+                WatchEvent::Item(name) => break name,
                 other => panic!("{other:?}"),
             }
         };
         assert_eq!((listings, &*listed), (3, "bad"));
-        assert!(matches!(seen.next().await, Some(Seen::Listed)));
+        assert!(matches!(seen.next().await, Some(WatchEvent::Listed)));
         assert!(health.not_ready().is_empty());
         create(&client, "good").await;
-        assert!(matches!(seen.next().await, Some(Seen::Changed(name)) if name == "good"));
+        assert!(matches!(seen.next().await, Some(WatchEvent::Changed(name)) if name == "good"));
     }
 }

@@ -1,9 +1,7 @@
-//! What executors may do on the cluster: asks its API server, and remembers the answers for as
-//! long as nothing about rights changes.
+//! Checks the permissions of executors, and caches the results until RBAC changes.
 //!
-//! Answers are kept only while [`AccessWatch`](crate::AccessWatch) sees all RBAC objects of the
-//! cluster, and any change there forgets all of them: which rights a changed role gives to whom
-//! is the API server's affair.
+//! Results are cached only while [`AccessWatch`](crate::AccessWatch) is synced. Any change clears
+//! the whole cache, because only the API server knows whom a role affects.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -20,26 +18,26 @@ use crate::client::calls::ApiError;
 use crate::client::spoke::{Spoke, Target};
 use crate::metrics::{self, Review};
 
-/// How long a permission is believed. The watch sees what RBAC gives and takes; other
-/// authorizers of the API server (webhooks) can change their mind unseen.
+/// How long an approval is cached. Authorizers other than RBAC, such as webhooks, can change
+/// without an event.
 const ALLOWED_FOR: Duration = Duration::from_secs(300);
 
-/// How long a refusal is believed: until the manifest is tried again.
+/// How long a denial is cached: until the manifest is retried.
 const DENIED_FOR: Duration = Duration::from_secs(RETRY_SECONDS - 5);
 
-/// From this many answers on, the outdated are looked for and dropped. Ten thousand objects under
-/// executors have 50,000; each takes about 150 bytes.
+/// The cache size at which expired entries are removed. Ten thousand objects need 50,000 entries of
+/// about 150 bytes.
 const SWEEP_FROM: usize = 1_000;
 
-/// The answers of one cluster.
+/// The access review cache of one cluster.
 #[derive(Debug, Default)]
 pub(crate) struct Access(Mutex<Answers>);
 
 #[derive(Debug, Default)]
 struct Answers {
-    /// Moves with every change of rights; an answer to a question asked before is not kept.
+    /// Increases with every RBAC change. Results of earlier reviews are discarded.
     epoch: u64,
-    /// Whether changes of rights are seen.
+    /// Whether RBAC is being watched.
     watched: bool,
     known: HashMap<Box<str>, Answer>,
     sweep_from: usize,
@@ -52,14 +50,14 @@ struct Answer {
 }
 
 impl Access {
-    /// Says whether changes of rights are seen from now on.
+    /// Sets whether RBAC is being watched.
     pub(crate) fn watched(&self, watched: bool) {
         let mut answers = self.lock();
         answers.watched = watched;
         answers.forget();
     }
 
-    /// Rights have changed: nothing is known any more.
+    /// Clears the cache after an RBAC change.
     pub(crate) fn changed(&self) {
         self.lock().forget();
     }
@@ -68,7 +66,7 @@ impl Access {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The remembered answer, or the epoch to give with a new one.
+    /// Returns the cached result, or the epoch to store a new one with.
     fn find(&self, question: &str) -> Result<Result<(), Denial>, u64> {
         let answers = self.lock();
         match answers.known.get(question) {
@@ -85,7 +83,7 @@ impl Access {
         let now = Instant::now();
         if answers.known.len() >= answers.sweep_from.max(SWEEP_FROM) {
             answers.known.retain(|_, answer| answer.until > now);
-            // Twice what is in use, so that a full table is not swept at every question.
+            // Double the threshold, so that a full cache is not swept on every review.
             answers.sweep_from = answers.known.len() * 2;
         }
         let lasts = if allowed.is_ok() {
@@ -108,15 +106,15 @@ impl Answers {
     }
 }
 
-/// Questions about one executor and one object.
-pub(crate) struct Questions<'a> {
+/// The access reviews for one executor and one object.
+pub(crate) struct Reviews<'a> {
     pub(crate) spoke: &'a Spoke,
     pub(crate) access: &'a Access,
     pub(crate) executor: &'a Executor,
     pub(crate) target: Target<'a>,
 }
 
-impl Questions<'_> {
+impl Reviews<'_> {
     fn object(&self) -> ObjectId<'_> {
         ObjectId {
             group: self.target.group,
@@ -138,7 +136,7 @@ impl Questions<'_> {
         format!("{user} {what} {group}/{version}/{resource}/{namespace}/{name}")
     }
 
-    /// Whether the executor may do all of this; the first refusal ends it.
+    /// Checks all verbs, stopping at the first denial.
     pub(crate) async fn may(&self, verbs: &[Verb]) -> Result<Result<(), Denial>, ApiError> {
         for verb in verbs {
             let question = self.question(verb.as_str());
@@ -165,10 +163,10 @@ impl Questions<'_> {
         Ok(Ok(()))
     }
 
-    /// Whether the executor could write this object itself, if it is of a kind that gives rights.
+    /// Checks that the executor could write this role or binding itself.
     ///
-    /// The API server lets nobody give away rights that he does not have. A dry run in the
-    /// executor's name finds out; that the object exists already is found out after that.
+    /// The API server prevents privilege escalation, so an impersonated dry run gives the answer.
+    /// That check comes before the one for an existing object.
     pub(crate) async fn may_grant(&self, manifest: &Value) -> Result<Result<(), Denial>, ApiError> {
         if !could_escalate(self.object()) {
             return Ok(Ok(()));
@@ -188,7 +186,7 @@ impl Questions<'_> {
             Ok(()) => Ok(()),
             Err(error) if error.is_already_exists() => Ok(()),
             Err(error) if error.is_forbidden() => Err(Denial::Escalation(error.to_string())),
-            // A malformed role fails for everybody; the write itself tells why.
+            // An invalid role fails for any user, and the real write reports why.
             Err(error) if error.is_invalid() => return Ok(Ok(())),
             Err(error) => return Err(error),
         };
@@ -198,7 +196,7 @@ impl Questions<'_> {
     }
 }
 
-/// The part of a role or binding that gives rights, as an object of its own.
+/// Extracts the part of a role or binding that grants permissions.
 fn rights_of(manifest: &Value, target: Target<'_>) -> Value {
     let mut role: Map<String, Value> = manifest.as_object().cloned().unwrap_or_default();
     let mut metadata = json!({"name": target.name});
@@ -259,7 +257,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn answers_nobody_asks_for_any_more_are_dropped() {
+    async fn expired_answers_are_dropped() {
         let access = Access::default();
         access.watched(true);
         let epoch = access.find("q").unwrap_err();
@@ -271,7 +269,7 @@ mod tests {
         assert_eq!(access.lock().known.len(), 1);
     }
 
-    /// C094: entries come and go from many threads at once, and none is lost.
+    /// Concurrent updates lose no entry.
     #[test]
     fn many_threads_share_the_answers() {
         let runtime = tokio::runtime::Runtime::new().unwrap();

@@ -1,8 +1,8 @@
-//! Which objects the works of the hub have and do not own yet.
+//! Tracks the objects that works want but do not own yet.
 //!
-//! A record that no work stands for, such as one of the hub that the agent had before, may list objects
-//! that works of this hub have, too. As long as such a work has not put its own owner on an object,
-//! removing the record would delete it, only to have it made anew.
+//! A record without a work, for example from a previous hub, may list objects that current works
+//! also contain. Evicting it before those works have added their owner reference would delete and
+//! recreate the objects.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,7 +12,7 @@ use muster_api::work::{AppliedManifestResourceMeta, ManifestResourceMeta};
 use crate::client::spoke::Target;
 use crate::work::Work;
 
-/// What is known about the latest spec of one work.
+/// The claim of one work's latest spec.
 #[derive(Debug)]
 struct Claim {
     uid: Arc<str>,
@@ -21,7 +21,7 @@ struct Claim {
     unsettled: Option<Vec<ManifestResourceMeta>>,
 }
 
-/// The works of one cluster.
+/// The claims of all works of a cluster.
 #[derive(Debug, Default)]
 pub(crate) struct Claims(Mutex<HashMap<Arc<str>, Claim>>);
 
@@ -50,12 +50,12 @@ impl Claims {
         }
     }
 
-    /// A work is gone.
+    /// Removes the claim of a deleted work.
     pub(crate) fn forget(&self, work: &str) {
         self.lock().remove(work);
     }
 
-    /// What keeps a record with these objects, for people; `None` if nothing does.
+    /// Describes the claim that blocks the eviction of these objects, if any.
     pub(crate) fn hold(&self, objects: &[AppliedManifestResourceMeta]) -> Option<String> {
         if objects.is_empty() {
             return None;
@@ -80,8 +80,8 @@ impl Claims {
     }
 }
 
-/// Whether a manifest is for a recorded object. Of a kind that could not be found neither resource
-/// nor scope are known.
+/// Returns whether a manifest may be for a recorded object. An unresolved kind has no known
+/// resource or scope.
 fn is(meta: &ManifestResourceMeta, object: &AppliedManifestResourceMeta) -> bool {
     let found = !meta.resource.is_empty();
     meta.group == object.group

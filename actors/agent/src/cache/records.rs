@@ -1,8 +1,8 @@
-//! What is known of the records on the cluster without asking for them.
+//! A cache of record versions.
 //!
-//! The agent watches its AppliedManifestWorks, and its works remember what they last wrote there.
-//! While the one agrees with the other a pass need not read the record, which for an idle work
-//! with one object is half of its requests.
+//! The agent watches its AppliedManifestWorks, and each work remembers what it last wrote. While
+//! the versions match, a pass does not read the record. That halves the requests of an idle work
+//! with one object.
 
 use std::collections::{BTreeMap, HashMap};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -15,9 +15,8 @@ use tokio::time::Instant;
 
 use crate::client::applied_work;
 
-/// How long a record is believed to be what the watch says, should the watch be dead and nobody
-/// have noticed.
-const BELIEVED_FOR: Duration = Duration::from_secs(600);
+/// How long a cached record is trusted, in case the watch has silently died.
+const CACHE_TTL: Duration = Duration::from_secs(600);
 
 /// Versions of the records, by name, as the watch has seen them.
 #[derive(Debug, Default)]
@@ -36,7 +35,7 @@ impl Records {
         self.lock().remove(name);
     }
 
-    /// Nobody watches any more.
+    /// Clears the cache when the watch is interrupted.
     pub(crate) fn forget(&self) {
         self.lock().clear();
     }
@@ -54,7 +53,7 @@ pub(crate) fn version_of(record: &AppliedManifestWork) -> u64 {
         .unwrap_or(0)
 }
 
-/// What a work remembers of its record.
+/// A work's cached view of its record.
 #[derive(Debug, Clone)]
 pub(crate) struct KnownRecord {
     pub(crate) owner: Owner,
@@ -66,7 +65,7 @@ pub(crate) struct KnownRecord {
 }
 
 impl KnownRecord {
-    /// A record that is as it should be.
+    /// Caches an up-to-date record.
     pub(crate) fn new(
         record: &AppliedManifestWork,
         labels: &Arc<BTreeMap<String, String>>,
@@ -76,11 +75,11 @@ impl KnownRecord {
             version: version_of(record),
             labels: Arc::clone(labels),
             resources: hash_of(applied_work::recorded(record)),
-            until: Instant::now() + BELIEVED_FOR,
+            until: Instant::now() + CACHE_TTL,
         }
     }
 
-    /// Whether the record is still as it was.
+    /// Returns whether the record is unchanged.
     pub(crate) fn holds(&self, records: &Records, labels: &BTreeMap<String, String>) -> bool {
         records.version(&self.owner.name) == Some(self.version)
             && self.version > 0
@@ -88,7 +87,7 @@ impl KnownRecord {
             && self.until > Instant::now()
     }
 
-    /// Whether it lists just these objects, given sorted.
+    /// Returns whether it lists exactly these sorted objects.
     pub(crate) fn lists(&self, resources: &[AppliedManifestResourceMeta]) -> bool {
         self.resources == hash_of(resources)
     }
@@ -137,7 +136,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_record_is_read_again_when_anything_speaks_for_it() {
+    async fn a_cached_record_is_invalidated_by_any_change() {
         let records = Records::default();
         let labels = Arc::new(BTreeMap::new());
         let known = KnownRecord::new(&record("7"), &labels);
@@ -147,9 +146,9 @@ mod tests {
         let other = [("a".to_owned(), "b".to_owned())].into();
         assert!(!known.holds(&records, &other), "the work has new labels");
         records.seen(&"h-w".into(), 8);
-        assert!(!known.holds(&records, &labels), "somebody changed it");
+        assert!(!known.holds(&records, &labels), "another writer changed it");
         records.seen(&"h-w".into(), 7);
-        tokio::time::advance(BELIEVED_FOR).await;
+        tokio::time::advance(CACHE_TTL).await;
         assert!(!known.holds(&records, &labels), "long ago");
         let known = KnownRecord::new(&record("7"), &labels);
         records.gone("h-w");

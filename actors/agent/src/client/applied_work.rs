@@ -1,8 +1,8 @@
 //! The record of a work on the managed cluster: AppliedManifestWork.
 //!
-//! It owns the applied objects and lists them, so that what leaves the work can be removed, even
-//! after the agent was away. Its finalizer keeps it until that is done: owner references alone do
-//! not collect cluster-scoped objects.
+//! It owns and lists the applied objects, so that they can be removed when they leave the work,
+//! even after a restart. Its finalizer keeps it until then, because owner references alone do not
+//! collect cluster-scoped objects.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ use crate::client::spoke::{Deletion, Spoke, Target};
 use crate::metrics::{self, Write};
 use crate::work::Work;
 
-/// Whose records an agent keeps.
+/// Identifies the records of an agent.
 #[derive(Debug, Clone)]
 pub(crate) struct Identity {
     pub(crate) hub_hash: String,
@@ -50,7 +50,7 @@ pub(crate) async fn get(
     spoke.get(target(name)).await
 }
 
-/// Brings the record of a work into being, or up to date.
+/// Creates or updates the record of a work.
 ///
 /// Differs from upstream: labels that the work got later are added here, too; upstream copies
 /// them only on creation.
@@ -75,7 +75,7 @@ pub(crate) async fn ensure(
         return Ok(record);
     }
     let record = if eviction_start(&record).is_some() {
-        // The work is there again.
+        // The work has returned, so cancel the eviction.
         set_eviction_start(spoke, &record, None).await?
     } else {
         record
@@ -86,7 +86,7 @@ pub(crate) async fn ensure(
     }
 }
 
-/// The merge patch that a record needs to say what it should.
+/// Returns the merge patch that brings a record up to date.
 fn correction(
     record: &AppliedManifestWork,
     spec: &AppliedManifestWorkSpec,
@@ -140,8 +140,7 @@ pub(crate) fn recorded(record: &AppliedManifestWork) -> &[AppliedManifestResourc
         .map_or(&[], |status| status.applied_resources.as_slice())
 }
 
-/// Writes the list of objects, sorted and each once, if it differs from the one on record.
-/// Returns the record as it is then.
+/// Writes the sorted, deduplicated list of objects if it has changed. Returns the updated record.
 pub(crate) async fn record_resources(
     spoke: &Spoke,
     record: AppliedManifestWork,
@@ -160,13 +159,13 @@ pub(crate) async fn record_resources(
     spoke.merge_status(target(name), &patch).await
 }
 
-/// Since when the record is to be evicted.
+/// Returns when the record's eviction started.
 pub(crate) fn eviction_start(record: &AppliedManifestWork) -> Option<Timestamp> {
     let status = record.status.as_ref()?;
     status.eviction_start_time.as_ref().map(|time| time.0)
 }
 
-/// Notes since when the record is to be evicted, or that it is not any more.
+/// Sets or clears the start of the eviction.
 pub(crate) async fn set_eviction_start(
     spoke: &Spoke,
     record: &AppliedManifestWork,
@@ -191,7 +190,7 @@ pub(crate) async fn delete(spoke: &Spoke, record: &AppliedManifestWork) -> Resul
     Ok(())
 }
 
-/// Lets go of a record whose objects are gone. Returns what else holds it, for people.
+/// Removes our finalizer from a record. Returns a description of anything else that blocks it.
 pub(crate) async fn release(
     spoke: &Spoke,
     record: &AppliedManifestWork,
@@ -213,19 +212,18 @@ pub(crate) async fn release(
     }
 }
 
-/// What is left of objects that are to go.
+/// The result of removing objects.
 #[derive(Debug, Default)]
 pub(crate) struct Removed {
-    /// Objects that still exist, or could not be asked for; they stay on record.
+    /// Objects that still exist or could not be checked. They stay in the record.
     pub(crate) pending: Vec<AppliedManifestResourceMeta>,
-    /// The first of them and what holds it, for people.
+    /// A description of the first of them and what blocks it.
     pub(crate) waits_for: Option<String>,
     /// The first request that failed.
     pub(crate) error: Option<ApiError>,
 }
 
-/// Removes recorded objects that `owner` still owns, each on its own: what fails or waits does not
-/// keep the others.
+/// Removes the recorded objects that `owner` still owns. A failure does not stop the others.
 pub(crate) async fn remove(
     spoke: &Spoke,
     owner: &Owner,
@@ -233,7 +231,7 @@ pub(crate) async fn remove(
 ) -> Removed {
     let mut removed = Removed::default();
     for resource in resources {
-        // A cluster that cannot be reached is not asked once more for every object.
+        // Do not retry an unreachable cluster forevery object.
         let lost = removed.error.as_ref().is_some_and(ApiError::is_unreachable);
         let outcome = if lost {
             Ok(Some(None))
@@ -259,8 +257,7 @@ pub(crate) async fn remove(
     removed
 }
 
-/// Takes the next step with one object. Returns `None` once it needs no more, else what it waits
-/// for.
+/// Advances the removal of one object. Returns what it waits for, or `None` when it is done.
 async fn remove_one(
     spoke: &Spoke,
     owner: &Owner,
@@ -287,7 +284,7 @@ async fn remove_one(
             match spoke.merge::<Value>(target, &patch).await {
                 Err(error) if error.is_missing_route() => Err(error),
                 Err(error) if error.is_not_found() => Ok(None),
-                // Changed meanwhile: the next look decides anew.
+                // It has changed, so the next pass decides again.
                 Err(error) if error.is_conflict() => Ok(Some(None)),
                 answer => answer.map(|_| None),
             }
@@ -298,8 +295,8 @@ async fn remove_one(
             if spoke.delete(target, &uid).await? == Deletion::Gone {
                 return Ok(None);
             }
-            // Most objects are gone at once; asking saves another pass, and a status that says
-            // what is waited for only to take it back.
+            // Most objects disappear immediately. Checking now saves a pass and a short-lived
+            // status.
             let rest: Option<Value> = spoke.get(target).await?;
             Ok(rest.map(|rest| Some(describe_wait(target, Some(&rest)))))
         }
@@ -312,15 +309,13 @@ enum Located {
     At(AppliedManifestResourceMeta, Option<Value>),
     /// Nowhere: its type is gone.
     Gone,
-    /// Its type is there, and no version of it is served.
+    /// Its type exists, but no version is served.
     OutOfReach,
 }
 
-/// Looks for a recorded object in the version on record, and where that is not served any more in
-/// another.
+/// Finds a recorded object in its recorded version or, if that is no longer served, in another.
 ///
-/// Differs from upstream, which takes an object in a version that is not served for gone, and leaves
-/// it on the cluster.
+/// Differs from upstream, which treats an object in an unserved version as deleted and leaks it.
 async fn locate(
     spoke: &Spoke,
     resource: &AppliedManifestResourceMeta,
@@ -347,7 +342,7 @@ async fn locate(
     match spoke.find(Target::from(&resource)).await? {
         Lookup::Found(live) => Ok(Located::At(resource, Some(live))),
         Lookup::NoObject => Ok(Located::At(resource, None)),
-        // What is served is changing just now.
+        // The served versions are changing right now.
         Lookup::NoRoute => Ok(Located::OutOfReach),
     }
 }
@@ -424,7 +419,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_deletion_waits_for_is_told_with_its_finalizer() {
+    fn what_a_deletion_waits_for_is_reported_with_its_finalizer() {
         let resource = AppliedManifestResourceMeta {
             version: "v1".to_owned(),
             resource: "configmaps".to_owned(),

@@ -1,4 +1,4 @@
-//! Requests to one API server, with a time limit and errors that say what to do next.
+//! Requests to an API server, with timeouts and classified errors.
 
 use std::fmt;
 use std::time::Duration;
@@ -15,30 +15,29 @@ use serde::de::DeserializeOwned;
 
 /// How long one request may take. An API server answers even a slow admission chain (its own limit
 /// is 10 s a webhook) within this; a half-open connection never would.
-const REQUEST_LIMIT: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Why a request had no success. The texts end up in conditions that everyone on the hub can read:
-/// they hold what the server said or how the connection failed, and no credentials.
+/// A failed request. The texts appear in conditions on the hub, so they never contain credentials.
 #[derive(Debug, Clone, thiserror::Error)]
 pub(crate) enum ApiError {
     /// The server refused.
     #[error("{}", refusal(.0))]
     Refused(Box<Status>),
-    /// No answer, since no connection could be made or it broke.
+    /// The connection failed.
     #[error("the API server cannot be reached: {0}")]
     Unreachable(String),
-    /// No answer in time.
+    /// The request timed out.
     #[error("the API server cannot be reached: no answer within {} s", .0.as_secs())]
     TimedOut(Duration),
-    /// This client cannot log in; details may hold secrets and stay here.
+    /// Authentication failed. The details are omitted because they may contain secrets.
     #[error("the client cannot authenticate to the API server")]
     Login,
-    /// The request could not be built, or the answer not be read.
+    /// The request could not be built, or the response could not be parsed.
     #[error("{0}")]
     Malformed(String),
 }
 
-/// What a refusal says; some proxies and old servers answer without a text.
+/// Returns the text of a rejection. Some proxies and old servers send none.
 fn refusal(status: &Status) -> String {
     match (status.message.trim(), status.reason.trim()) {
         ("", "") => format!("the API server answered with HTTP status {}", status.code),
@@ -53,8 +52,8 @@ impl ApiError {
         self.code() == Some(404)
     }
 
-    /// What does not exist is the path rather than the object: the type is not served, or not in
-    /// this version. Only what is said of an object names it.
+    /// Returns whether the type or version is not served. Only a 404 for an object includes its
+    /// name.
     pub(crate) fn is_missing_route(&self) -> bool {
         let Self::Refused(status) = self else {
             return false;
@@ -63,7 +62,7 @@ impl ApiError {
         self.is_not_found() && details.is_none_or(|details| details.name.is_empty())
     }
 
-    /// What does not exist is the namespace that the object is to be in.
+    /// Returns whether the object's namespace does not exist.
     pub(crate) fn is_missing_namespace(&self) -> bool {
         let Self::Refused(status) = self else {
             return false;
@@ -72,21 +71,20 @@ impl ApiError {
         self.is_not_found() && details.is_some_and(|details| details.kind == "namespaces")
     }
 
-    /// The object has changed since it was read (not: it exists already,
-    /// nor: its fields belong to others).
+    /// Returns whether the object has changed since it was read. Excludes other 409s.
     pub(crate) fn is_conflict(&self) -> bool {
         matches!(self, Self::Refused(status) if status.code == 409 && !exists(status))
             && !self.is_field_conflict()
     }
 
-    /// Fields to apply belong to somebody else, who is named in the text. Trying again is of no
-    /// use until somebody gives way.
+    /// Returns whether another manager owns an applied field. A retry cannot succeed until that
+    /// changes.
     pub(crate) fn is_field_conflict(&self) -> bool {
         self.causes()
             .any(|(reason, _)| reason == "FieldManagerConflict")
     }
 
-    /// Reasons and messages of what is in the way in detail.
+    /// Iterates over the reason and message of each cause.
     pub(crate) fn causes(&self) -> impl Iterator<Item = (&str, &str)> {
         let details = match self {
             Self::Refused(status) => status.details.as_ref(),
@@ -96,7 +94,7 @@ impl ApiError {
         causes.map(|cause| (cause.reason.as_str(), cause.message.as_str()))
     }
 
-    /// Fields that are in the way, each with what the server says of it.
+    /// Iterates over the invalid fields and their messages.
     pub(crate) fn fields(&self) -> impl Iterator<Item = (&str, &str)> {
         let details = match self {
             Self::Refused(status) if status.code == 422 => status.details.as_ref(),
@@ -116,7 +114,7 @@ impl ApiError {
         self.code() == Some(403)
     }
 
-    /// The object is not one that the server would store.
+    /// The object is invalid.
     pub(crate) fn is_invalid(&self) -> bool {
         matches!(self.code(), Some(400 | 422))
     }
@@ -132,7 +130,7 @@ impl ApiError {
             || status.code == 500 && texts.iter().any(|text| status.message.contains(text))
     }
 
-    /// The server was not reached, so that further requests are of no use for now.
+    /// The server was not reached, so further requests should wait.
     pub(crate) const fn is_unreachable(&self) -> bool {
         matches!(self, Self::Unreachable(_) | Self::TimedOut(_) | Self::Login)
     }
@@ -142,7 +140,7 @@ impl ApiError {
         self.retry_after().map_or(Retry::Backoff, Retry::After)
     }
 
-    /// How long the server asks to be left alone.
+    /// Returns the delay that the server asked for.
     pub(crate) fn retry_after(&self) -> Option<Duration> {
         let Self::Refused(status) = self else {
             return None;
@@ -182,7 +180,7 @@ impl From<kube::core::request::Error> for ApiError {
     }
 }
 
-/// The text of the first cause: "Connection refused" tells more than "client error (Connect)".
+/// Returns the root cause: "Connection refused" is more useful than "client error (Connect)".
 fn innermost(error: &(dyn std::error::Error + 'static)) -> String {
     let mut cause = error;
     while let Some(source) = cause.source() {
@@ -212,7 +210,7 @@ impl Calls {
         self.0.clone()
     }
 
-    /// Sends what the builder made and reads the answer as `T`.
+    /// Sends a request and parses the response as `T`.
     pub(crate) async fn send<T: DeserializeOwned>(
         &self,
         request: Result<Request<Vec<u8>>, kube::core::request::Error>,
@@ -230,10 +228,10 @@ impl Calls {
         Ok(())
     }
 
-    /// The body of a good answer.
+    /// Returns the body of a successful response.
     ///
-    /// kube's own way from a bad answer to an error drops the headers, and with them the time that
-    /// a throttling server asks for: API priority and fairness gives it nowhere else.
+    /// kube's own error conversion drops the headers, and API priority and fairness sends its delay
+    /// only there.
     async fn answer(&self, request: Request<Vec<u8>>) -> Result<Bytes, ApiError> {
         let response = self.0.send(request.map(Body::from)).await?;
         let (head, body) = response.into_parts();
@@ -267,20 +265,20 @@ const fn no_details() -> StatusDetails {
     }
 }
 
-/// Bounds a request in time.
+/// Applies the request timeout.
 pub(crate) async fn within_limit<T, E>(
     request: impl Future<Output = Result<T, E>>,
 ) -> Result<T, ApiError>
 where
     ApiError: From<E>,
 {
-    match tokio::time::timeout(REQUEST_LIMIT, request).await {
+    match tokio::time::timeout(REQUEST_TIMEOUT, request).await {
         Ok(answer) => answer.map_err(ApiError::from),
-        Err(_) => Err(ApiError::TimedOut(REQUEST_LIMIT)),
+        Err(_) => Err(ApiError::TimedOut(REQUEST_TIMEOUT)),
     }
 }
 
-/// What came of looking for an object.
+/// The result of a get.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Lookup<T> {
     /// It is there.
@@ -303,7 +301,7 @@ impl<T> Lookup<T> {
     }
 }
 
-/// Turns the answer that an object does not exist into `None`.
+/// Turns a 404 into `None`.
 pub(crate) fn if_found<T>(answer: Result<T, ApiError>) -> Result<Option<T>, ApiError> {
     match answer {
         Ok(object) => Ok(Some(object)),
@@ -321,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn a_conflict_and_an_existing_object_are_told_apart() {
+    fn a_conflict_differs_from_an_existing_object() {
         let conflict = refused(serde_json::json!({"code": 409, "reason": "Conflict"}));
         assert!(conflict.is_conflict() && !conflict.is_already_exists());
         let exists = refused(serde_json::json!({"code": 409, "reason": "AlreadyExists"}));
@@ -337,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_path_and_a_missing_object_are_told_apart() {
+    fn a_missing_path_differs_from_a_missing_object() {
         let lookup = |error: ApiError| Lookup::<()>::of(Err(error)).unwrap();
         let object = serde_json::json!({"code": 404, "reason": "NotFound",
             "message": "gears.example.org \"a\" not found",
@@ -375,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn the_wish_of_a_throttling_server_is_read() {
+    fn the_delay_of_a_throttling_server_is_read() {
         let throttled = refused(serde_json::json!({
             "code": 429, "message": "slow down", "details": {"retryAfterSeconds": 7},
         }));
@@ -387,7 +385,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_refused_connection_is_told_by_its_cause() {
+    async fn a_refused_connection_is_reported_by_its_cause() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
         drop(listener);

@@ -1,4 +1,4 @@
-//! The agent's side of the hub: the works in its namespace, read and written.
+//! Reads and patches the cluster's works on the hub.
 
 use std::borrow::Cow;
 
@@ -16,10 +16,10 @@ use crate::client::calls::{ApiError, Calls, if_found};
 use crate::metrics::{self, PatchResult};
 use crate::work::Work;
 
-/// Tries of a patch when others change the work at the same time.
+/// Maximum number of attempts when patches conflict.
 const TRIES: usize = 4;
 
-/// What the hub has refused of the status of one work.
+/// The parts of a work's status that the hub has rejected.
 #[derive(Debug, Default)]
 pub(crate) struct Refused {
     values: RefusedValues,
@@ -61,8 +61,7 @@ impl Hub {
         self.set_finalizers(work, &finalizers).await
     }
 
-    /// Removes the agent's finalizer: the hub may forget the work. A work that is gone already is
-    /// as good.
+    /// Removes the agent's finalizer. Succeeds if the work is already gone.
     pub(crate) async fn remove_finalizer(&self, work: &Work) -> Result<(), ApiError> {
         let mut work = work.clone();
         for attempt in 1.. {
@@ -95,11 +94,11 @@ impl Hub {
         Ok(raw.into())
     }
 
-    /// Brings the status to what `compose` makes of the present one; writes nothing if that is
-    /// the same. Returns the work as it is then, or `None` if it is gone.
+    /// Patches the status with the result of `compose`, if that differs. Returns the updated work,
+    /// or `None` if it is gone.
     ///
-    /// Lists are written whole, so the patch holds only for the resource version it was made
-    /// from; a conflict reads the work again and composes anew.
+    /// Lists are replaced whole, so the patch requires the resource version. After a conflict, the
+    /// work is read and the status composed again.
     pub(crate) async fn patch_status(
         &self,
         work: &Work,
@@ -110,8 +109,8 @@ impl Hub {
             .await
     }
 
-    /// As [`Hub::patch_status`], without the values that the API server has `refused`. If it refuses
-    /// others, these are left out, too, and the status is sent once more.
+    /// Like [`Hub::patch_status`], for a work whose `present` status is already decoded. Omits the
+    /// `refused` values, and retries without any others that the server rejects.
     pub(crate) async fn patch_feedback(
         &self,
         work: &Work,

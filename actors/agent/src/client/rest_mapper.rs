@@ -1,9 +1,8 @@
-//! From group, version and kind to the path of the API: one table per cluster, filled by discovery.
+//! Maps group, version and kind to an API path, with a discovery cache per cluster.
 //!
-//! Only the group version that is asked for is discovered, so that a broken API group (an
-//! aggregated server that is down, a CRD conversion that fails) costs its own kinds and no others.
-//! A kind that is not in the table is looked up again at most once a second, by one request at a
-//! time: a thousand works that wait for one CRD ask as often as one.
+//! Only the requested group version is discovered, so a broken API group affects only its own
+//! kinds. A missing kind is looked up at most once a second, by one request at a time, however many
+//! works wait for it.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -15,10 +14,10 @@ use tokio::time::Instant;
 
 use crate::client::calls::{ApiError, Calls, within_limit};
 
-/// Least time between two discoveries of one group version.
+/// Minimum time between two discoveries of one group version.
 const REFRESH_AFTER: Duration = Duration::from_secs(1);
 
-/// Where objects of a kind live.
+/// The resource and scope of a kind.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Mapping {
     /// Resource name in plural.
@@ -27,27 +26,27 @@ pub(crate) struct Mapping {
     pub(crate) namespaced: bool,
 }
 
-/// Why a kind has no path.
+/// Failure to map a kind.
 #[derive(Debug, Clone, thiserror::Error)]
 pub(crate) enum MapError {
-    /// The server does not have it, for now. The text is upstream's.
+    /// The kind is not served. The text is upstream's.
     #[error("the server doesn't have a resource type {kind:?}")]
     NoKind {
         /// The kind.
         kind: String,
     },
-    /// The server could not be asked.
+    /// Discovery failed.
     #[error("failed to discover {group_version}: {source}")]
     Discovery {
         /// Group and version.
         group_version: String,
-        /// What went wrong.
+        /// The cause.
         #[source]
         source: ApiError,
     },
 }
 
-/// What discovery last said about a group version.
+/// The last discovery result for a group version.
 #[derive(Debug)]
 struct Known {
     /// By kind; empty if the group version is not served.
@@ -61,7 +60,7 @@ type Slot = Arc<tokio::sync::Mutex<Option<Known>>>;
 #[derive(Debug, Clone)]
 pub(crate) struct RestMapper {
     calls: Calls,
-    /// One slot a group version, locked while it is being asked.
+    /// One slot per group version, locked during its discovery.
     slots: Arc<Mutex<HashMap<String, Slot>>>,
 }
 
@@ -78,7 +77,7 @@ impl RestMapper {
     ///
     /// # Errors
     ///
-    /// [`MapError`]; a failed question is not repeated within a second.
+    /// Fails if the kind is not served or discovery fails. Failures are cached for a second.
     pub(crate) async fn find(&self, gvk: Gvk<'_>) -> Result<Mapping, MapError> {
         let group_version = group_version(gvk);
         let slot = self.slot(&group_version);
@@ -106,7 +105,7 @@ impl RestMapper {
         }
     }
 
-    /// Forgets a kind, since the server denied the path that the table had for it.
+    /// Evicts a kind whose cached path returned a 404.
     pub(crate) async fn forget(&self, gvk: Gvk<'_>) {
         let slot = self.slot(&group_version(gvk));
         if let Some(Known {

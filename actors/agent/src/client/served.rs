@@ -1,4 +1,4 @@
-//! In which version a type is served, when it is not in the one that is known.
+//! Finds another served version of a type.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{APIGroup, APIResourceList};
 use kube::api::GetParams;
@@ -12,7 +12,7 @@ use crate::client::calls::{ApiError, Calls, Lookup};
 pub(crate) enum Served {
     /// In this version.
     In(String),
-    /// In none, but the type is there, and so may be its objects.
+    /// No version is served, but the type and its objects may still exist.
     Nowhere,
     /// The type is gone, and its objects with it.
     Gone,

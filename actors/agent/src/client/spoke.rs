@@ -1,4 +1,4 @@
-//! The managed cluster: objects of any type, by path.
+//! An untyped client for the managed cluster.
 //!
 //! Objects are plain JSON values: what is read is compared and written back whole, and typed
 //! structs would drop the fields they do not know.
@@ -61,7 +61,7 @@ impl<'a> From<&'a AppliedManifestResourceMeta> for Target<'a> {
     }
 }
 
-/// For people: `configmaps ns1/a`.
+/// Formats as `configmaps ns1/a`.
 impl fmt::Display for Target<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.resource)?;
@@ -76,12 +76,12 @@ impl fmt::Display for Target<'_> {
 }
 
 impl Target<'_> {
-    /// The collection's requests.
+    /// Returns a request builder for the collection.
     ///
     /// # Errors
     ///
-    /// A name or namespace that is no path segment: pasted into a path it would reach another
-    /// object than the one it names.
+    /// Fails if the name or namespace is not a valid path segment, which would address another
+    /// object.
     fn requests(&self) -> Result<Request, ApiError> {
         check_segment("metadata.name", self.name)?;
         check_segment("metadata.namespace", self.namespace)?;
@@ -99,23 +99,23 @@ impl Target<'_> {
     }
 }
 
-/// Accepts what every kind's names are made of; the server has the finer rules.
+/// Checks the characters that all kinds allow in names. The server applies stricter rules.
 fn check_segment(field: &str, text: &str) -> Result<(), ApiError> {
     let allowed = |c: char| c.is_ascii_alphanumeric() || "-._~:@!$&'()*+,;=".contains(c);
     if text == "." || text == ".." || !text.chars().all(allowed) {
         return Err(ApiError::Malformed(format!(
-            "{field}: Invalid value: {text:?}: not a name that a path can hold"
+            "{field}: Invalid value: {text:?}: not a valid path segment"
         )));
     }
     Ok(())
 }
 
-/// What became of a delete.
+/// The result of a delete.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Deletion {
     /// Accepted; finalizers may still hold the object.
     Requested,
-    /// There is no such object (any more), or another one took its place.
+    /// The object does not exist or has been replaced.
     Gone,
 }
 
@@ -128,8 +128,8 @@ pub(crate) struct Spoke {
     reachability: Arc<Reachability>,
 }
 
-/// Whether the cluster answers. It is a stream of [`Health`] only while it does not: a cluster
-/// that nobody has to talk to is not asked whether it is there.
+/// Whether the cluster responds. It appears in [`Health`] only while failing, because an idle
+/// cluster is not probed.
 #[derive(Debug)]
 struct Reachability {
     cluster: String,
@@ -188,7 +188,7 @@ impl Spoke {
         }
     }
 
-    /// Says that nobody has to talk to the cluster any more, reachable or not.
+    /// Clears the failure once no work needs the cluster.
     pub(crate) fn idle(&self) {
         self.reachability.note(None);
     }
@@ -241,10 +241,10 @@ impl Spoke {
         self.noted(self.calls.send(request).await)
     }
 
-    /// Tries in the name of a service account whether an object could be created; creates nothing.
+    /// Runs a dry-run create as a service account.
     ///
-    /// Its groups are not named: the API server adds those that all service accounts have, and who
-    /// names one needs the right to impersonate it, which for `groups` is a right to nearly everything.
+    /// It names no groups. The API server adds those of service accounts, and the permission to
+    /// impersonate groups would be far too broad.
     pub(crate) async fn try_create_as(
         &self,
         target: Target<'_>,
@@ -263,7 +263,7 @@ impl Spoke {
         self.noted(answer).map(|_| ())
     }
 
-    /// Writes an object over the one of the resource version that it carries.
+    /// Replaces an object, conditional on its resource version.
     pub(crate) async fn replace(
         &self,
         target: Target<'_>,
@@ -315,8 +315,7 @@ impl Spoke {
         self.noted(self.calls.send(request).await)
     }
 
-    /// Deletes the object if it still is the one of this uid; its dependents follow in the
-    /// background.
+    /// Deletes the object if it still has this UID, with background propagation.
     pub(crate) async fn delete(&self, target: Target<'_>, uid: &str) -> Result<Deletion, ApiError> {
         let params = DeleteParams {
             preconditions: Some(Preconditions {
@@ -383,7 +382,7 @@ mod tests {
         assert!(uri(system).ends_with("/system:auth-delegator"));
     }
 
-    /// Whatever the client behind it calls itself: the server would take its user agent.
+    /// Without a field manager, the server would use the client's user agent.
     #[test]
     fn writes_are_in_the_agents_name() {
         let requests = || TARGET.requests().unwrap();

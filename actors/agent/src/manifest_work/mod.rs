@@ -48,20 +48,20 @@ const DRIFT: BackoffPolicy = BackoffPolicy {
 /// How long a stopping work waits for its final report.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What the actor of a work shows of itself.
+/// The snapshot of a [`ManifestWork`].
 #[derive(Debug, Clone, Serialize)]
 pub struct ManifestWorkState {
-    /// Generation of the work that is known.
+    /// The latest known generation.
     pub generation: i64,
     /// Whether the work is being deleted.
     pub deleting: bool,
-    /// Whether a pass is under way.
+    /// Whether a pass is in progress.
     pub running: bool,
-    /// Passes that have ended.
+    /// The number of finished passes.
     pub passes: u64,
-    /// How the last one ended.
+    /// The result of the last pass.
     pub last_result: Option<&'static str>,
-    /// What was in its way.
+    /// The error of the last pass.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_error: Option<String>,
 }
@@ -160,7 +160,7 @@ impl ManifestWork {
         if work.is_older_than(&self.work) {
             return false;
         }
-        let needs_pass = self.work.asks_more(&work);
+        let needs_pass = self.work.needs_pass(&work);
         self.work = work;
         if needs_pass {
             self.env.claims.expect(&self.work);
@@ -307,9 +307,8 @@ impl ManifestWork {
         }
     }
 
-    /// Whether others have changed the record since the last pass. A change that was there when it
-    /// began is none: what such a pass could not do, it would fail to do again, and there is a
-    /// back-off for that.
+    /// Returns whether others have changed the record since the last pass. Earlier changes do not
+    /// count, because a failed pass already has its backoff.
     fn record_has_moved(&self) -> bool {
         let RecordSeen(seen) = self.record;
         let known = self.memory.record.as_ref();
@@ -320,7 +319,7 @@ impl ManifestWork {
     fn settle(&mut self, outcome: Outcome) -> RequeueReasons {
         self.log(&outcome);
         if outcome.has_executor && !self.has_executor {
-            // If the owner has no room the next pass says it again.
+            // If the owner's mailbox is full, the next pass retries.
             self.has_executor = tell(&self.owner, ExecutorUsed).is_ok();
         }
         self.memory = outcome.memory;
@@ -330,17 +329,17 @@ impl ManifestWork {
         outcome.requeue
     }
 
-    /// What was written comes back through the watch, too, but later.
+    /// Adopts the result of a write without waiting for the watch.
     fn take_written(&mut self, work: Option<Work>) {
         if let Some(work) = work
             && !work.is_older_than(&self.work)
-            && !self.work.asks_more(&work)
+            && !self.work.needs_pass(&work)
         {
             self.work = work;
         }
     }
 
-    /// Tells each trouble once, not at every try.
+    /// Logs each error once, not on every retry.
     fn log(&self, outcome: &Outcome) {
         let (cluster, work) = (&self.env.cluster, &self.work.name);
         match &outcome.error {
@@ -394,8 +393,7 @@ impl Actor for ManifestWork {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
-        // The default mailbox of 16 holds: each message replaces the one before, and the sender
-        // keeps what does not fit.
+        // The default mailbox of 16 is enough, because senders coalesce and retry refused messages.
         self.dispatch(Event::PassRequested, ctx);
         let first = self.env.settings().first_poll();
         self.poll_after(first, ctx);
@@ -453,11 +451,11 @@ impl Handler<RecordSeen> for ManifestWork {
     fn handle(&mut self, seen: RecordSeen, ctx: &mut Self::Context) {
         self.record = seen;
         let RecordSeen(version) = seen;
-        // In a deletion it is mostly the agent itself that takes the record away.
+        // During a deletion, the agent usually removed the record itself.
         let lost = version.is_none() && !(self.work.deleting && self.state.is_busy());
-        let news = lost && (self.state.is_busy() || self.memory.record.is_some());
-        // A pass under way compares at its end: it may be what moved the record.
-        if news || !self.state.is_busy() && self.record_has_moved() {
+        let changed = lost && (self.state.is_busy() || self.memory.record.is_some());
+        // A running pass may have caused the change, so it compares when it finishes.
+        if changed || !self.state.is_busy() && self.record_has_moved() {
             self.dispatch(Event::PassRequested, ctx);
         }
     }
@@ -574,7 +572,7 @@ mod tests {
     };
 
     #[actix::test]
-    async fn each_kind_of_trouble_has_its_own_pace_and_the_soonest_wins() {
+    async fn each_requeue_reason_has_its_own_backoff() {
         let mut actor = actor();
         for _ in 0..10 {
             actor.backoff.delay(REQUESTS);
@@ -593,7 +591,7 @@ mod tests {
     }
 
     #[actix::test]
-    async fn a_server_that_asks_for_rest_gets_it() {
+    async fn retry_after_is_respected() {
         let mut actor = actor();
         let after = Some(Duration::from_secs(7));
         let throttled = RequeueReasons { after, ..REQUESTS };

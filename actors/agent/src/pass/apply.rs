@@ -1,4 +1,4 @@
-//! Brings one object to what its manifest says, and reads it back.
+//! Applies one manifest and returns the live object.
 
 use muster_api::conditions as read;
 use muster_api::constants::MANIFEST_COMPLETE;
@@ -19,21 +19,21 @@ use crate::client::calls::ApiError;
 use crate::client::rest_mapper::MapError;
 use crate::client::spoke::{Spoke, Target};
 use crate::metrics::{self, Write};
-use crate::pass::evaluation::{aside, derive_conditions};
+use crate::pass::evaluation::{blocking, derive_conditions};
 
-/// Tries when others change the object at the same time: what upstream gives a whole pass.
+/// Maximum number of attempts on conflicts. Upstream allows as many for a whole pass.
 const CONFLICT_TRIES: usize = 4;
 
 /// Why a manifest was not applied. The texts are what users read in the manifest's condition.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ApplyError {
-    /// The manifest is no object, or has no usable name.
+    /// The manifest is not an object or has no valid name.
     #[error(transparent)]
     Manifest(#[from] ManifestError),
     /// The manifest contradicts itself.
     #[error(transparent)]
     Prepare(#[from] apply::ApplyError),
-    /// The kind has no path.
+    /// The kind could not be resolved.
     #[error(transparent)]
     Map(#[from] MapError),
     /// The cluster refused, or did not answer.
@@ -44,7 +44,7 @@ pub(crate) enum ApplyError {
     Record {
         /// Name of the record.
         name: String,
-        /// What went wrong.
+        /// The cause.
         #[source]
         source: ApiError,
     },
@@ -54,8 +54,8 @@ pub(crate) enum ApplyError {
     /// Another manifest of the work is for the same object.
     #[error(transparent)]
     Duplicate(#[from] DuplicateManifest),
-    /// A strategy that this agent does not have. Doing something else in its place could
-    /// overwrite what the user wants kept.
+    /// An unknown update strategy. Falling back to another could overwrite what the user wants to
+    /// keep.
     #[error("the update strategy {0} is not supported by this version of the agent")]
     Strategy(String),
     /// Settings of server-side apply that cannot be used.
@@ -64,20 +64,19 @@ pub(crate) enum ApplyError {
     /// The fields to ignore cannot be found.
     #[error(transparent)]
     IgnoreFields(#[from] IgnoreFieldsError),
-    /// The executor is no identity.
+    /// The executor is invalid.
     #[error(transparent)]
     Executor(#[from] ExecutorError),
     /// The executor lacks a permission; see [`muster_core::executor::denial_message`].
     #[error("{0}")]
     Denied(String),
-    /// The cluster could not be asked what the executor may do, without which nothing is applied
-    /// for it.
+    /// The access review failed, so nothing is applied.
     #[error("failed to ask what the executor may do: {0}")]
     Review(#[source] ApiError),
 }
 
 impl ApplyError {
-    /// What went wrong, as far as it shows in the reason of the condition.
+    /// Returns the category that determines the condition's reason.
     pub(crate) const fn failure(&self) -> ApplyFailure {
         match self {
             Self::IgnoreFields(_) => ApplyFailure::IgnoreFields,
@@ -120,7 +119,7 @@ impl TryFrom<&UpdateStrategyType> for Strategy {
     }
 }
 
-/// A manifest that may be written, prepared for how it is written.
+/// A manifest, prepared for its update strategy.
 #[derive(Debug)]
 pub(crate) enum Wanted {
     /// By Update.
@@ -131,7 +130,7 @@ pub(crate) enum Wanted {
     ServerSideApply(Box<Intent>),
 }
 
-/// What to remember of having applied a manifest.
+/// The state to keep after an apply.
 #[derive(Debug)]
 pub(crate) enum Last {
     /// By Update.
@@ -141,7 +140,7 @@ pub(crate) enum Last {
 }
 
 impl Last {
-    /// Of an update.
+    /// Returns the state if it is from an update.
     pub(crate) const fn update(&self) -> Option<&LastApplied> {
         match self {
             Self::Update(last) => Some(last),
@@ -149,7 +148,7 @@ impl Last {
         }
     }
 
-    /// Of a server-side apply.
+    /// Returns the state if it is from a server-side apply.
     pub(crate) const fn intent(&self) -> Option<&LastIntent> {
         match self {
             Self::Update(_) => None,
@@ -158,23 +157,23 @@ impl Last {
     }
 }
 
-/// An object as it is now, and what to remember of having applied it.
+/// The live object after an apply, and the state to keep.
 #[derive(Debug)]
 pub(crate) struct Applied {
     pub(crate) live: Value,
     pub(crate) last: Option<Last>,
 }
 
-/// When an object must not be written any more.
+/// Decides when an object is complete and must no longer be written.
 #[derive(Debug, Default)]
 pub(crate) struct Completion {
-    /// The rules that say so, and the generation of the work; `None` if none does.
+    /// The completion rules and the work's generation, if there are any.
     pub(crate) rules: Option<(RulePlan, i64)>,
 }
 
 impl Completion {
-    /// Whether the object has become complete since it was looked at last. It is asked of the very
-    /// state that a write would replace, since that could undo what says so.
+    /// Returns whether the object is complete. It checks the state that a write would replace,
+    /// because the write could undo the completion.
     async fn is_reached(&self, live: Option<&Value>) -> bool {
         let (Some((rules, generation)), Some(live)) = (&self.rules, live) else {
             return false;
@@ -184,7 +183,7 @@ impl Completion {
     }
 }
 
-/// Applies a manifest that may be written. A conflict costs one more look at this one object.
+/// Applies a manifest. After a conflict, it reads the object again and retries.
 pub(crate) async fn apply(
     spoke: &Spoke,
     target: Target<'_>,
@@ -205,11 +204,11 @@ pub(crate) async fn apply(
         let attempt = match (strategy, live) {
             (Strategy::Update, live) => update(spoke, target, desired, live, owner, history).await,
             (_, Some(live)) => own(spoke, target, live, owner).await,
-            // Of a missing object, Update would create just what CreateOnly does.
+            // Update and CreateOnly create the same object.
             (_, None) => update(spoke, target, desired, None, owner, history).await,
         };
         match attempt {
-            // Somebody was quicker; a create that met an object looks at that one.
+            // Another writer was faster. Retry with the current object.
             Err(error) if (error.is_conflict() || error.is_already_exists()) && tries > 0 => {}
             Err(error) => return Err(error),
             Ok(live) => {
@@ -257,8 +256,7 @@ async fn update(
     }
 }
 
-/// Applies a manifest by server-side apply, at most once: who meets a conflict with another
-/// manager would only meet it again.
+/// Runs a server-side apply. A conflict with another manager is not retried.
 ///
 /// Fields from the agent's earlier updates are taken over before every apply. With `first_pass`,
 /// they are taken over even if the applied fields already match, because another strategy may have
@@ -330,7 +328,7 @@ pub(crate) async fn apply_on_server(
                 }
                 break;
             }
-            // Somebody was quicker: the references may be others by now.
+            // Another writer was faster, and the owner references may have changed.
             Err(error) if error.is_conflict() && tries > 0 => {
                 live = spoke.get(target).await?.ok_or(error)?;
             }
@@ -354,7 +352,7 @@ fn takeover_patch(live: &Value, manager: &str) -> Option<Value> {
     }}))
 }
 
-/// Decides what to send; aside, if that may take long.
+/// Plans the request, on a blocking thread if that may be slow.
 async fn planned(
     intent: Intent,
     live: Option<Value>,
@@ -365,10 +363,14 @@ async fn planned(
         let plan = intent.plan(live.as_ref(), last.as_ref());
         (intent, live, plan)
     };
-    if is_costly { aside(plan).await } else { plan() }
+    if is_costly {
+        blocking(plan).await
+    } else {
+        plan()
+    }
 }
 
-/// Puts the owner reference of a live object right and leaves the rest alone.
+/// Corrects only the owner reference of a live object.
 async fn own(
     spoke: &Spoke,
     target: Target<'_>,
@@ -384,8 +386,8 @@ async fn own(
     Ok(patched)
 }
 
-/// The patch that puts the owner reference of a live object right; `None` if it is. It holds only
-/// for the object as it was read, since the list is written whole.
+/// Returns the patch that corrects the owner reference, if needed. It requires the resource
+/// version, because the list is replaced whole.
 fn owner_patch(live: &Value, owner: &OwnerChange) -> Option<Value> {
     let metadata = &live["metadata"];
     let references = serde_json::from_value::<Option<Vec<_>>>(metadata["ownerReferences"].clone())

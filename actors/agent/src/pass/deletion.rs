@@ -1,9 +1,9 @@
-//! What one look at a work that is being deleted does.
+//! A pass over a work that is being deleted.
 //!
 //! ```text
 //! delete the record ─► remove its objects ─► none left ─► release the record ─► release the work
 //!                            │
-//!                            └─ some left: say which, look again
+//!                            └─ some left: report them, requeue
 //! ```
 
 use jiff::Timestamp;
@@ -19,13 +19,13 @@ use crate::pass::work_status;
 use crate::requeue::RequeueReasons;
 use crate::work::Work;
 
-/// How far the removal of a record has come.
+/// The progress of removing a record.
 pub(crate) enum Progress {
     /// Record and objects are gone.
     Gone,
     /// Something is still there.
     Waits {
-        /// The first thing waited for, for people.
+        /// A description of the first blocker.
         what: String,
         /// A request that failed.
         error: Option<ApiError>,
@@ -63,10 +63,10 @@ pub(crate) async fn remove_record(
     })
 }
 
-/// Takes the deletion of a work as far as possible now.
+/// Advances the deletion of a work as far as possible.
 pub(crate) async fn run(env: &Env, work: Work, mut memory: Memory) -> Outcome {
     if !work.has_finalizer() {
-        // Others' finalizers hold it; the agent is done with it, or never began.
+        // Only other finalizers remain.
         return Outcome::new(Some(work), memory, ReconcileResult::Deleted);
     }
     let name = applied_work::name_of(&env.identity, &work.name);

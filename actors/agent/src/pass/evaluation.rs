@@ -1,4 +1,4 @@
-//! Conditions by rules, evaluated aside.
+//! Runs user-supplied expressions on blocking threads.
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
@@ -9,7 +9,7 @@ use muster_core::manifest::Gvk;
 use muster_watchdog::cancellable;
 use serde_json::Value;
 
-/// Compiles rules on a thread where nobody else waits: parsing them takes a while.
+/// Compiles condition rules on a blocking thread, because parsing is slow.
 pub(crate) async fn compile_rules(rules: &[ConditionRule], gvk: Gvk<'_>) -> RulePlan {
     if rules.is_empty() {
         return RulePlan::default();
@@ -27,10 +27,10 @@ pub(crate) async fn compile_rules(rules: &[ConditionRule], gvk: Gvk<'_>) -> Rule
             },
         )
     };
-    aside(compile).await
+    blocking(compile).await
 }
 
-/// Compiles fields to ignore, aside where they have jq expressions.
+/// Compiles ignored fields, on a blocking thread if they use jq.
 pub(crate) async fn compile_ignore_fields(
     settings: &ServerSideApplyConfig,
 ) -> Result<IgnoreFields, IgnoreFieldsError> {
@@ -39,11 +39,11 @@ pub(crate) async fn compile_ignore_fields(
         return IgnoreFields::compile(settings);
     }
     let settings = settings.clone();
-    aside(move || IgnoreFields::compile(&settings)).await
+    blocking(move || IgnoreFields::compile(&settings)).await
 }
 
 /// Runs `compute` on a blocking thread. Dropping the future cancels it.
-pub(crate) async fn aside<T: Send + 'static>(compute: impl FnOnce() -> T + Send + 'static) -> T {
+pub(crate) async fn blocking<T: Send + 'static>(compute: impl FnOnce() -> T + Send + 'static) -> T {
     let (_cancel, compute) = cancellable(compute);
     match tokio::task::spawn_blocking(compute).await {
         Ok(result) => result,
@@ -54,7 +54,7 @@ pub(crate) async fn aside<T: Send + 'static>(compute: impl FnOnce() -> T + Send 
     }
 }
 
-/// Evaluates rules on a thread where nobody else waits: they may be hostile.
+/// Evaluates untrusted condition rules on a blocking thread.
 pub(crate) async fn derive_conditions(
     rules: RulePlan,
     object: Value,

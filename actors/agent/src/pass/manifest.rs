@@ -1,4 +1,4 @@
-//! What a pass does with one manifest.
+//! Reconciles one manifest.
 
 use std::ptr;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use muster_watchdog::working_on;
 use serde_json::Value;
 use tracing::warn;
 
-use crate::cache::access::Questions;
+use crate::cache::access::Reviews;
 use crate::client::calls::{ApiError, Lookup};
 use crate::client::rest_mapper::MapError;
 use crate::client::spoke::Target;
@@ -32,52 +32,52 @@ use crate::observe::Reading;
 use crate::pass::apply::{ApplyError, Completion, Last, Strategy, Wanted, apply, apply_on_server};
 use crate::pass::evaluation::{compile_ignore_fields, compile_rules, derive_conditions};
 use crate::pass::state::{Pass, completes};
-use crate::pass::work_status::{ManifestReport, NotApplied, Seen};
+use crate::pass::work_status::{ManifestReport, NotApplied, ReadOutcome};
 use crate::plans::Plans;
 use crate::plans::RulesOfKind;
 
 /// How long to wait for a subscription. The supervisor replies at once unless it is restarting.
 const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What a manifest means for the record of applied objects.
+/// A manifest's entry in the record.
 #[derive(Debug)]
 pub(crate) enum Tracked {
     /// This object exists.
     Object(AppliedManifestResourceMeta),
-    /// It names no object that exists.
+    /// Its object does not exist.
     Absent,
     /// It is not known which object it is for, or whether that exists.
     Unresolved,
 }
 
-/// What came of one manifest.
+/// The result for one manifest.
 #[derive(Debug)]
 pub(crate) struct Object {
     pub(crate) report: ManifestReport,
     pub(crate) tracked: Tracked,
 }
 
-/// What was found of the object.
+/// The live state of the object.
 enum Live {
     Found(Value),
     NotFound,
     Failed(String),
-    /// Nobody looked, since it is not known where.
+    /// It was not read, because its path is unknown.
     Unidentified,
 }
 
-/// What is to be done with an object.
+/// The action for an object.
 #[derive(Debug)]
 enum Intent {
-    /// It is done for good.
+    /// None, because it is complete.
     Nothing,
-    /// It is looked at.
+    /// Only read it.
     Read,
-    /// It is made what the manifest says.
+    /// Apply the manifest.
     Write(Wanted),
 }
 
-/// What the manifest says of its object. The resource is not known from it.
+/// Returns the identity in a manifest, without the resource.
 fn identity(ordinal: i32, parsed: &ParsedManifest) -> ManifestResourceMeta {
     let gvk = parsed.gvk();
     ManifestResourceMeta {
@@ -91,7 +91,7 @@ fn identity(ordinal: i32, parsed: &ParsedManifest) -> ManifestResourceMeta {
     }
 }
 
-/// What a look at the object shows, and how it is recorded.
+/// Returns the outcome of a read, and the record entry.
 fn reading_of(live: &Live, meta: &ManifestResourceMeta) -> (Option<Reading>, Tracked) {
     match live {
         Live::Found(object) => (
@@ -104,8 +104,8 @@ fn reading_of(live: &Live, meta: &ManifestResourceMeta) -> (Option<Reading>, Tra
 }
 
 impl<'a> Pass<'a> {
-    /// Applies one manifest and looks at its object. Never fails as a whole: what goes wrong is
-    /// in the report, and what may come right is in [`Pass::requeue`].
+    /// Applies one manifest and reads its object. Errors go into the report, and retries into
+    /// [`Pass::requeue`].
     pub(crate) async fn manifest(
         &mut self,
         ordinal: usize,
@@ -142,7 +142,7 @@ impl<'a> Pass<'a> {
         let duplicate = self.named.add(&parsed, None);
         let mapping = match (self.env.spoke.mapper.find(gvk).await, duplicate) {
             (Ok(mapping), _) => mapping,
-            // The other one says that the kind is not there, and which object it is for.
+            // The first manifest for this object reports the missing kind.
             (Err(MapError::NoKind { .. }), Err(duplicate)) => {
                 let error = duplicate.to_string();
                 return self.not_applied(meta, error, Live::Unidentified, Tracked::Absent);
@@ -255,7 +255,7 @@ impl<'a> Pass<'a> {
         subscriptions.remove(key);
     }
 
-    /// Remembers how the object was read, and says why it is not watched if it should be.
+    /// Records the read, and returns why the object is polled if it should be watched.
     fn compare(
         &mut self,
         key: &str,
@@ -269,7 +269,7 @@ impl<'a> Pass<'a> {
         watched.poll_reason().map(ToString::to_string)
     }
 
-    /// What says that an applied object is complete, and not to be written any more.
+    /// Returns the completion rules of an applied object.
     fn completion(
         &self,
         meta: &ManifestResourceMeta,
@@ -309,22 +309,21 @@ impl<'a> Pass<'a> {
         plans
     }
 
-    /// What the rules make of an object. `hidden` is what to say in place of values that the
-    /// executor may not see.
+    /// Evaluates the rules on an object. `hidden` replaces values that the executor may not read.
     async fn read(
         &self,
         live: Live,
         hidden: Option<Feedback>,
         plans: &Plans,
-    ) -> (Seen, Option<Feedback>, Option<Vec<Condition>>) {
+    ) -> (ReadOutcome, Option<Feedback>, Option<Vec<Condition>>) {
         let object = match live {
             Live::Found(object) => object,
-            Live::NotFound => return (Seen::NotFound, None, None),
-            Live::Failed(error) => return (Seen::Failed(error), None, None),
-            Live::Unidentified => return (Seen::Unidentified, None, None),
+            Live::NotFound => return (ReadOutcome::NotFound, None, None),
+            Live::Failed(error) => return (ReadOutcome::Failed(error), None, None),
+            Live::Unidentified => return (ReadOutcome::Unidentified, None, None),
         };
         if hidden.is_some() {
-            return (Seen::Found, hidden, None);
+            return (ReadOutcome::Found, hidden, None);
         }
         let values = plans.feedback.evaluate(&object, self.settings.feedback);
         if !plans.feedback.is_empty() {
@@ -332,12 +331,11 @@ impl<'a> Pass<'a> {
         }
         let generation = self.work.generation;
         let derived = derive_conditions(plans.rules.clone(), object, generation).await;
-        (Seen::Found, Some(values), derived)
+        (ReadOutcome::Found, Some(values), derived)
     }
 
-    /// Asks whether the executor of the work, if it has one, may do what applying the manifest
-    /// takes; of an object that is not to be touched, whether it may be read. If not, says what to
-    /// report in place of values that the executor may not see.
+    /// Checks that the executor, if any, may apply the manifest or read the object. On a denial,
+    /// also returns the message for hidden values.
     async fn executor_may(
         &mut self,
         meta: &ManifestResourceMeta,
@@ -354,7 +352,7 @@ impl<'a> Pass<'a> {
             Some(Ok(executor)) => executor,
             Some(Err(error)) => return (Err(error.into()), Some(hide(error.to_string()))),
         };
-        let questions = Questions {
+        let questions = Reviews {
             spoke: &self.env.spoke,
             access: &self.env.access,
             executor: &executor,
@@ -442,7 +440,7 @@ impl<'a> Pass<'a> {
     ) -> Result<server_side::Intent, ApplyError> {
         let strategy = config.update_strategy;
         let settings = strategy.and_then(|strategy| strategy.server_side_apply.as_ref());
-        // Where the settings are, which manifests with the same options share.
+        // Manifests with the same options share them, so their address is the cache key.
         let place = settings.map_or(0, |settings| ptr::from_ref(settings).addr());
         let settings = settings.cloned().unwrap_or_default();
         let ordinal = parsed.ordinal;
@@ -510,7 +508,7 @@ impl<'a> Pass<'a> {
                 (Ok(()), Some(applied.live))
             }
             Err(error) => {
-                // Whatever was written before no longer tells what the object is.
+                // The cached state may no longer match the object.
                 self.memory.applied.remove(key);
                 if let Some(request) = error.request() {
                     if request.is_not_found() && !request.is_missing_namespace() {
@@ -542,10 +540,10 @@ impl<'a> Pass<'a> {
             Ok(Lookup::Found(object)) => Live::Found(object),
             Ok(Lookup::NoObject) => Live::NotFound,
             Ok(Lookup::NoRoute) => {
-                // In another version it may well be there.
+                // It may exist in another version.
                 self.env.spoke.mapper.forget(gvk_of(meta)).await;
                 self.requeue.types = true;
-                Live::Failed(format!("{} is not served any more", Target::from(meta)))
+                Live::Failed(format!("{} is no longer served", Target::from(meta)))
             }
             Err(error) => {
                 self.failed(&error);
@@ -554,7 +552,7 @@ impl<'a> Pass<'a> {
         }
     }
 
-    /// Wants a failed request tried again, and stops asking a cluster that does not answer.
+    /// Requeues after a failed request, and stops using an unreachable cluster.
     fn failed(&mut self, error: &ApiError) {
         self.requeue.retry(error);
         if error.is_unreachable() {
@@ -598,7 +596,7 @@ impl<'a> Pass<'a> {
         self.not_applied(meta, error.to_string(), live, Tracked::Unresolved)
     }
 
-    /// The report of a manifest whose object was not looked at.
+    /// Builds the report of a manifest that was not applied.
     fn not_applied(
         &self,
         meta: ManifestResourceMeta,
@@ -608,10 +606,10 @@ impl<'a> Pass<'a> {
     ) -> Object {
         let ordinal = usize::try_from(meta.ordinal).unwrap_or(usize::MAX);
         let seen = match live {
-            Live::Found(_) => Seen::Found,
-            Live::NotFound => Seen::NotFound,
-            Live::Failed(error) => Seen::Failed(error),
-            Live::Unidentified => Seen::Unidentified,
+            Live::Found(_) => ReadOutcome::Found,
+            Live::NotFound => ReadOutcome::NotFound,
+            Live::Failed(error) => ReadOutcome::Failed(error),
+            Live::Unidentified => ReadOutcome::Unidentified,
         };
         Object {
             report: ManifestReport {

@@ -13,33 +13,33 @@ use crate::pass::apply::Last;
 use crate::plans::Plans;
 use crate::work::Work;
 
-/// What a work remembers from pass to pass. All of it can be found out again.
+/// A work's cache between passes. All of it can be rebuilt.
 #[derive(Debug, Default)]
 pub(crate) struct Memory {
     pub(crate) uid: Arc<str>,
     pub(crate) generation: i64,
     /// By object.
     pub(crate) applied: HashMap<Box<str>, Last>,
-    /// The record as it was left.
+    /// The record after the last pass.
     pub(crate) record: Option<KnownRecord>,
     /// Compiled rules by ordinal; manifests without rules have none.
     pub(crate) plans: HashMap<usize, Plans>,
     /// Compiled fields to ignore by ordinal.
     pub(crate) ignore_fields: HashMap<usize, Arc<IgnoreFields>>,
-    /// Values that the hub does not take.
+    /// Values that the hub rejected.
     pub(crate) refused: Refused,
     /// The watched objects.
     pub(crate) subscriptions: Subscriptions,
     /// Nothing is watched, because the work is ready (`watch.stop_when_ready`).
     pub(crate) resting: bool,
-    /// Since when nothing about the work has changed.
+    /// When the work last changed.
     pub(crate) quiet_since: Option<Instant>,
-    /// The generation that was looked at to the end.
-    pub(crate) looked_at: Option<i64>,
+    /// The generation of the last complete pass.
+    pub(crate) reconciled_generation: Option<i64>,
 }
 
 impl Memory {
-    /// What still holds for this state of the work.
+    /// Drops the parts that are stale for this state of the work.
     pub(crate) fn for_work(mut self, work: &Work) -> Self {
         if self.uid != work.uid {
             return Self {
@@ -59,8 +59,8 @@ impl Memory {
         self
     }
 
-    /// Whether all of this state of the work has been looked at.
+    /// Returns whether this generation of the work has had a complete pass.
     pub(crate) fn is_of(&self, work: &Work) -> bool {
-        self.uid == work.uid && self.looked_at == Some(work.generation)
+        self.uid == work.uid && self.reconciled_generation == Some(work.generation)
     }
 }

@@ -9,16 +9,16 @@ use crate::work::Work;
 /// How a pass ended.
 #[derive(Debug)]
 pub(crate) struct Outcome {
-    /// The work after the pass; `None` if the hub has it no more.
+    /// The work after the pass, or `None` if it was deleted on the hub.
     pub(crate) work: Option<Work>,
     pub(crate) memory: Memory,
     pub(crate) requeue: RequeueReasons,
     pub(crate) result: ReconcileResult,
-    /// What is in the way, for people.
+    /// A description of the first error or blocker.
     pub(crate) error: Option<String>,
     /// Whether the work is applied for an executor.
     pub(crate) has_executor: bool,
-    /// Whether the work is to be looked at again right away.
+    /// Whether to reconcile again immediately.
     pub(crate) again: bool,
 }
 

@@ -1,4 +1,4 @@
-//! What one look at a work does: apply, clean up, report.
+//! One pass over a work: apply, clean up, report.
 //!
 //! ```text
 //! finalizer ─► record ─► each manifest, in kind order ─► what left the spec ─► status
@@ -75,7 +75,7 @@ pub(crate) async fn reconcile(
         }
     };
     match work.admitted_spec() {
-        Ok(spec) => look(env, work, &spec, memory, informers).await,
+        Ok(spec) => apply_and_report(env, work, &spec, memory, informers).await,
         Err(error) => {
             memory.subscriptions.clear();
             // The claim stays unsettled: a rejected spec may want any object.
@@ -94,7 +94,7 @@ async fn reject(env: &Env, work: Work, memory: Memory, error: &str) -> Outcome {
     report(outcome, written)
 }
 
-/// Adds what came of the status patch.
+/// Adds the result of the status patch to the outcome.
 fn report(mut outcome: Outcome, written: Result<Option<Work>, ApiError>) -> Outcome {
     match written {
         Ok(work) => {
@@ -105,8 +105,8 @@ fn report(mut outcome: Outcome, written: Result<Option<Work>, ApiError>) -> Outc
     }
 }
 
-/// The settings that a work is looked at with: where its source wants the whole status of its object,
-/// that is reported as JSON whatever the agent does elsewhere.
+/// Returns the settings for a work. One from a `manifest` event always reports raw JSON, because
+/// its source wants the object's full status.
 fn settings_for(work: &Work, settings: Arc<AgentSettings>) -> Arc<AgentSettings> {
     if !work.is_single_manifest {
         return settings;
@@ -132,7 +132,7 @@ fn configs_for<'a>(work: &Work, spec: &'a ManifestWorkSpec) -> ManifestConfigs<'
 }
 
 /// Applies the work and reports.
-async fn look(
+async fn apply_and_report(
     env: &Env,
     work: Work,
     spec: &ManifestWorkSpec,
@@ -196,7 +196,7 @@ async fn look(
         requeue,
         ..
     } = pass;
-    memory.looked_at = Some(work.generation);
+    memory.reconciled_generation = Some(work.generation);
 
     let now = Timestamp::now();
     let generation = work.generation;
@@ -223,7 +223,7 @@ async fn look(
     let mut outcome = report(outcome, written);
     let settings = env.settings();
     if settings.stop_when_ready {
-        rest(&mut outcome, &before, settings.poll_interval);
+        release_watches_when_ready(&mut outcome, &before, settings.poll_interval);
     } else {
         outcome.again |= std::mem::take(&mut outcome.memory.resting);
     }
@@ -243,9 +243,9 @@ fn unsettled(reports: &[ManifestReport]) -> Vec<ManifestResourceMeta> {
         .collect()
 }
 
-/// Ends the watches of a work that is ready and has been quiet for as long as `quiet`, and takes
-/// them back when it is not, as when a poll has found other values.
-fn rest(outcome: &mut Outcome, before: &ManifestWorkStatus, quiet: Duration) {
+/// Releases the watches of a work that has been ready and unchanged for `quiet`, and restores them
+/// when that ends.
+fn release_watches_when_ready(outcome: &mut Outcome, before: &ManifestWorkStatus, quiet: Duration) {
     let Some(work) = &outcome.work else { return };
     let status = work.status();
     let ready = read::is_true_for(&status.conditions, WORK_AVAILABLE, work.generation)
@@ -263,8 +263,8 @@ fn rest(outcome: &mut Outcome, before: &ManifestWorkStatus, quiet: Duration) {
     }
 }
 
-/// Somebody deletes the record of a work that is still wanted: its objects go, as for any
-/// deletion of a record, and the next pass begins anew.
+/// Handles the deletion of a record whose work still exists. Its objects are removed, and the next
+/// pass starts over.
 async fn remove_and_begin_again(
     env: &Env,
     work: Work,
@@ -289,7 +289,7 @@ async fn remove_and_begin_again(
     }
 }
 
-/// The record of a work, read in this pass or known to be as it was left.
+/// The record of a work, freshly read or cached.
 enum Record {
     Read(Box<AppliedManifestWork>),
     Known(KnownRecord),
@@ -332,7 +332,7 @@ impl Pass<'_> {
             tracked.push(object.tracked);
             reports[ordinal] = Some(object.report);
         }
-        // Of manifests that are gone nothing needs to be remembered.
+        // Drop the state of removed manifests.
         let objects = &self.objects;
         self.memory
             .applied
@@ -345,8 +345,8 @@ impl Pass<'_> {
         (reports.into_iter().flatten().collect(), tracked)
     }
 
-    /// Removes what left the spec, and brings the record up to date. Returns the record as it is
-    /// left; `None` if that is not known.
+    /// Removes objects that left the spec and updates the record. Returns the record if its state
+    /// is known.
     async fn clean_up(
         &mut self,
         record: Record,
@@ -378,9 +378,8 @@ impl Pass<'_> {
             Record::Read(record) => *record,
         };
         let left = untracked(applied_work::recorded(&record), &resources);
-        // A work without Applied was never applied in this life: after the hub was restored from
-        // a backup, or replaced under the same name, its spec may still be on its way to what
-        // the record shows.
+        // A work without Applied is new. After the hub was restored or replaced, its spec may still
+        // be catching up with the record.
         let first_time = read::find(&self.before.conditions, WORK_APPLIED).is_none();
         if unresolved || first_time || self.complete {
             self.requeue.pending |= first_time && !unresolved && !left.is_empty();

@@ -34,11 +34,11 @@ pub(crate) struct Pass<'a> {
     pub(crate) settings: Arc<AgentSettings>,
     pub(crate) memory: Memory,
     pub(crate) requeue: RequeueReasons,
-    /// The work is done for good: nothing is written any more.
+    /// Whether the work is complete, so that nothing is written.
     pub(crate) complete: bool,
-    /// In whose name the work is applied, if not in the agent's.
+    /// The work's executor, if it has one.
     pub(crate) executor: Option<Result<Executor, ExecutorError>>,
-    /// Why the cluster is not asked any more in this pass.
+    /// The error that stopped requests to the cluster for this pass.
     pub(crate) lost: Option<ApiError>,
     /// Some manifests were not tried, so it is not known which objects they are for.
     pub(crate) gave_up: bool,
@@ -48,21 +48,20 @@ pub(crate) struct Pass<'a> {
     pub(crate) named: ManifestObjects,
     /// `None` once a subscription has failed, so that a pass waits for at most one timeout.
     pub(crate) informers: Option<&'a SubscriptionClient>,
-    /// What was compiled in this pass. Manifests with the same options share it: a work may have
-    /// thousands of one kind.
+    /// Rules compiled in this pass, shared by manifests with the same options.
     pub(crate) compiled: HashMap<RulesOfKind, Plans>,
-    /// The same of fields to ignore, by where their settings are.
+    /// Compiled ignored fields, by the address of their settings.
     pub(crate) ignore_fields: HashMap<usize, Arc<IgnoreFields>>,
     /// The options of the work.
     pub(crate) configs: ManifestConfigs<'a>,
-    /// What stays when the work goes.
+    /// The objects to orphan.
     pub(crate) orphans: Orphans<'a>,
-    /// What the status says of the manifests.
+    /// The previous status of the manifests.
     pub(crate) known: KnownManifests<'a>,
 }
 
 impl Pass<'_> {
-    /// Whether the object of this entry is done for good and must not be written again.
+    /// Returns whether the object is complete and must not be written again.
     pub(crate) fn is_complete(
         &self,
         meta: &muster_api::work::ManifestResourceMeta,
@@ -72,7 +71,7 @@ impl Pass<'_> {
     }
 }
 
-/// What the status says of manifests, found by what they are for: a work may have thousands.
+/// An index of the manifests in a status.
 pub(crate) struct KnownManifests<'a> {
     pub(crate) exact: HashMap<&'a ManifestResourceMeta, &'a ManifestCondition>,
     pub(crate) at: HashMap<i32, &'a ManifestCondition>,

@@ -1,4 +1,4 @@
-//! From what a pass saw to the status of the work. Pure.
+//! Builds the status of a work. Pure.
 
 use std::collections::HashMap;
 
@@ -18,17 +18,17 @@ use muster_core::feedback::{self, Feedback};
 
 use crate::plans::Plans;
 
-/// What came of looking for the object of a manifest.
+/// The outcome of reading a manifest's object.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Seen {
+pub(crate) enum ReadOutcome {
     Found,
     NotFound,
     Failed(String),
     Unidentified,
 }
 
-impl Seen {
-    fn sighting(&self) -> FetchOutcome<'_> {
+impl ReadOutcome {
+    fn fetch_outcome(&self) -> FetchOutcome<'_> {
         match self {
             Self::Found => FetchOutcome::Found,
             Self::NotFound => FetchOutcome::NotFound,
@@ -46,24 +46,24 @@ pub(crate) struct NotApplied {
     pub(crate) message: String,
 }
 
-/// What a pass saw of one manifest.
+/// The result of a pass for one manifest.
 #[derive(Debug, Clone)]
 pub(crate) struct ManifestReport {
     pub(crate) meta: ManifestResourceMeta,
-    /// The error's text where it could not be applied.
+    /// The result of the apply.
     pub(crate) applied: Result<(), NotApplied>,
-    pub(crate) seen: Seen,
+    pub(crate) seen: ReadOutcome,
     /// Values of the live object; `None` if it was not read, which leaves the former values.
     pub(crate) feedback: Option<Feedback>,
     /// Conditions that the rules derive from the live object; `None` if it was not read, which
     /// leaves those of this generation.
     pub(crate) derived: Option<Vec<Condition>>,
     pub(crate) plans: Plans,
-    /// Why the object is polled although it was to be watched.
+    /// Why the object is polled instead of watched.
     pub(crate) polled: Option<String>,
 }
 
-/// What a watch showed of the object of a manifest.
+/// The evaluated observation of a manifest's object.
 #[derive(Debug, Clone)]
 pub(crate) struct ObservedManifest {
     pub(crate) meta: ManifestResourceMeta,
@@ -96,13 +96,13 @@ pub(crate) fn compose(
         .collect();
     let mut manifests = merge_manifest_conditions(&before.resource_status.manifests, applied);
     for (manifest, report) in manifests.iter_mut().zip(reports) {
-        record_sight(manifest, report, generation, now);
+        record_object(manifest, report, generation, now);
     }
     of_manifests(before, manifests, generation, now)
 }
 
-/// The status of a work after a watch has shown some of its objects; says nothing new about how
-/// manifests were applied. Objects that the status does not have are left out.
+/// Merges observations into a status. Leaves `Applied` alone, and ignores objects that the status
+/// does not list.
 pub(crate) fn observe(
     before: &ManifestWorkStatus,
     observed: &[ObservedManifest],
@@ -130,8 +130,8 @@ pub(crate) fn observe(
             continue;
         };
         let (seen, feedback, derived) = match read.clone() {
-            Some((feedback, derived)) => (Seen::Found, Some(feedback), derived),
-            None => (Seen::NotFound, None, None),
+            Some((feedback, derived)) => (ReadOutcome::Found, Some(feedback), derived),
+            None => (ReadOutcome::NotFound, None, None),
         };
         let report = ManifestReport {
             meta: meta.clone(),
@@ -142,24 +142,24 @@ pub(crate) fn observe(
             plans: plans.clone(),
             polled: polled.clone(),
         };
-        record_sight(manifest, &report, generation, now);
+        record_object(manifest, &report, generation, now);
     }
     of_manifests(before, manifests, generation, now)
 }
 
-/// Puts into the status of a manifest what was seen of its object.
-fn record_sight(
+/// Records the state of an object in its manifest's status.
+fn record_object(
     manifest: &mut ManifestCondition,
     report: &ManifestReport,
     generation: i64,
     now: Timestamp,
 ) {
-    let available = manifest_available(report.seen.sighting(), now);
+    let available = manifest_available(report.seen.fetch_outcome(), now);
     conditions::set(&mut manifest.conditions, available);
     record_feedback(manifest, report, now);
     let derived = match (&report.derived, &report.seen) {
         (Some(derived), _) => derived.clone(),
-        (None, Seen::NotFound) => {
+        (None, ReadOutcome::NotFound) => {
             let rules = &report.plans.rules;
             rules.without_object(&manifest.conditions, generation, now)
         }
@@ -192,9 +192,9 @@ fn of_manifests(
     status
 }
 
-/// Values of an object that is gone are taken back, unless it was complete: those are its result.
+/// Records feedback. Values of a deleted object are cleared unless it was complete.
 ///
-/// Differs from upstream, which shows the last values for ever.
+/// Differs from upstream, which shows the last values forever.
 fn record_feedback(manifest: &mut ManifestCondition, report: &ManifestReport, now: Timestamp) {
     let feedback = match (&report.feedback, &report.seen) {
         (Some(feedback), _) => {
@@ -202,7 +202,7 @@ fn record_feedback(manifest: &mut ManifestCondition, report: &ManifestReport, no
             feedback.notes.extend(report.polled.clone());
             feedback
         }
-        (None, Seen::NotFound)
+        (None, ReadOutcome::NotFound)
             if !manifest.status_feedback.values.is_empty()
                 && !read::is_true(&manifest.conditions, MANIFEST_COMPLETE) =>
         {
@@ -236,10 +236,9 @@ pub(crate) fn rejected(
     status
 }
 
-/// The status of a work that is being deleted, and what that waits for.
+/// Returns the status of a terminating work, including what it waits for.
 ///
-/// Differs from upstream: upstream's text stops after "deleted", which leaves a user to search
-/// the cluster for what is in the way.
+/// Differs from upstream, whose message does not name the blocker.
 pub(crate) fn deleting(
     before: &ManifestWorkStatus,
     waits_for: Option<&str>,

@@ -9,7 +9,7 @@ use super::*;
 use crate::ChangeSettings;
 use crate::Work;
 use muster_runtime::supervision::{Snapshot, Stop};
-use muster_runtime::watching::Seen;
+use muster_runtime::watching::WatchEvent;
 
 async fn snapshot(world: &World) -> Value {
     world.agent.send(Snapshot).await.unwrap()
@@ -50,12 +50,12 @@ impl Handler<ActorOf> for ClusterAgent {
 #[derive(Debug, actix::Message)]
 #[rtype(result = "()")]
 struct Feed {
-    steps: Vec<Seen<Work>>,
+    steps: Vec<WatchEvent<Work>>,
     then_panic: bool,
 }
 
 impl Feed {
-    fn of(steps: Vec<Seen<Work>>) -> Self {
+    fn of(steps: Vec<WatchEvent<Work>>) -> Self {
         let then_panic = false;
         Self { steps, then_panic }
     }
@@ -85,7 +85,7 @@ async fn a_work_that_comes_back_while_its_actor_stops_gets_a_new_one() {
     world.settled("w").await;
     let work = observed(&world, "w").await;
     let old = world.agent.send(ActorOf("w")).await.unwrap().unwrap();
-    let steps = vec![Seen::Gone(work.clone()), Seen::Changed(work)];
+    let steps = vec![WatchEvent::Gone(work.clone()), WatchEvent::Changed(work)];
     world.agent.send(Feed::of(steps)).await.unwrap();
     eventually(|| snapshot(&world), |state| state["works"] == 1).await;
     let new = world.agent.send(ActorOf("w")).await.unwrap().unwrap();
@@ -310,7 +310,7 @@ async fn a_panic_while_a_work_stops_does_not_strand_it() {
     world.settled("w").await;
     let old = world.agent.send(ActorOf("w")).await.unwrap().unwrap();
     let gone_then_panic = Feed {
-        steps: vec![Seen::Gone(observed(&world, "w").await)],
+        steps: vec![WatchEvent::Gone(observed(&world, "w").await)],
         then_panic: true,
     };
     assert!(world.agent.send(gone_then_panic).await.is_err());
@@ -338,7 +338,7 @@ async fn a_work_that_is_seen_while_the_agent_stops_gets_no_actor() {
     let mut late = observed(&world, "w").await;
     late.name = "late".into();
     // What a watch had ready when it was cancelled comes after the order to stop.
-    let seen = Feed::of(vec![Seen::Changed(late)]);
+    let seen = Feed::of(vec![WatchEvent::Changed(late)]);
     let (stopped, _) = tokio::join!(world.agent.send(Stop), world.agent.send(seen));
     assert!(stopped.is_ok());
     assert_eq!(world.deps.registry.ended(POLL).await, Ok(()));
@@ -362,7 +362,7 @@ async fn of_more_states_than_a_mailbox_holds_the_newest_arrives() {
         let mut state = work.clone();
         state.generation += n;
         state.resource_version = (1_000_000 + n).to_string().into();
-        Seen::Changed(state)
+        WatchEvent::Changed(state)
     };
     let steps = (1..=200).map(state).collect();
     world.agent.send(Feed::of(steps)).await.unwrap();

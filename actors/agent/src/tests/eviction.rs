@@ -108,8 +108,11 @@ async fn a_record_without_a_work_goes_after_the_grace_period() {
 #[actix::test]
 async fn without_a_source_nothing_is_evicted() {
     let (link, state) = watch::channel(ConnectionState::Connecting);
-    let (source, heard) = watch::channel(None);
-    let hub_link = HubLink { state, heard };
+    let (source, source_active) = watch::channel(None);
+    let hub_link = HubLink {
+        state,
+        source_active,
+    };
     let world = World::linked(|settings| settings.eviction_grace = GRACE, hub_link).await;
     let record = record_of(HUB_ID, &hub_hash(HUB_ID), "fakework");
     leave_behind(&world, &record, "cm1").await;

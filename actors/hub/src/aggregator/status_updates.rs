@@ -87,7 +87,7 @@ impl ReplicaSetAggregator {
     pub(super) fn record_event(&self, event: EventDraft) {
         if let (Some(events), Some(view)) = (&self.deps.events, &self.view) {
             let (version, kind) = (SetView::api_version(&()), SetView::kind(&()));
-            events.tell(reference(&version, &kind, &view.metadata), event);
+            events.record(reference(&version, &kind, &view.metadata), event);
         }
     }
 

@@ -27,7 +27,7 @@ use kube::runtime::watcher;
 use muster_api::constants as names;
 use muster_core::departures::{AbandonReason, Departure, availability};
 use muster_runtime::supervision::{Snapshot, Stop};
-use muster_runtime::watching::{Seen, watch};
+use muster_runtime::watching::{WatchEvent, watch};
 use serde::Serialize;
 use tokio::time::timeout;
 use tracing::debug;
@@ -55,7 +55,7 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) enum Event {
     Cluster(ClusterEvent),
     /// A labelled work and, if it is terminating, the meaning of its label.
-    Work(Seen<(ObjectName, Option<AbandonReason>)>),
+    Work(WatchEvent<(ObjectName, Option<AbandonReason>)>),
 }
 
 /// The actor's snapshot.
@@ -240,17 +240,17 @@ impl Departures {
 
     fn cluster_changed(&mut self, event: ClusterEvent) {
         match event {
-            ClusterEvent::Watch(Seen::Listing) => self.known_clusters.begin_list(),
-            ClusterEvent::Watch(Seen::Item(cluster) | Seen::Changed(cluster)) => {
+            ClusterEvent::Watch(WatchEvent::Listing) => self.known_clusters.begin_list(),
+            ClusterEvent::Watch(WatchEvent::Item(cluster) | WatchEvent::Changed(cluster)) => {
                 self.known_clusters.insert(&cluster.name);
                 self.deleted_clusters.remove(&cluster.name);
                 self.clusters.insert(cluster.name.clone(), cluster);
             }
-            ClusterEvent::Watch(Seen::Gone(cluster)) => {
+            ClusterEvent::Watch(WatchEvent::Gone(cluster)) => {
                 self.known_clusters.remove(&cluster.name);
                 self.cluster_deleted(cluster.name);
             }
-            ClusterEvent::Watch(Seen::Listed) => {
+            ClusterEvent::Watch(WatchEvent::Listed) => {
                 for name in self.known_clusters.finish_list() {
                     self.cluster_deleted(name);
                 }
@@ -327,12 +327,12 @@ impl StreamHandler<Event> for Departures {
     fn handle(&mut self, event: Event, _: &mut Self::Context) {
         match event {
             Event::Cluster(event) => self.cluster_changed(event),
-            Event::Work(Seen::Listing) => self.known_works.begin_list(),
-            Event::Work(Seen::Item((work, cause)) | Seen::Changed((work, cause))) => {
+            Event::Work(WatchEvent::Listing) => self.known_works.begin_list(),
+            Event::Work(WatchEvent::Item((work, cause)) | WatchEvent::Changed((work, cause))) => {
                 self.work_changed(work, cause);
             }
-            Event::Work(Seen::Gone((work, _))) => self.known_works.remove(&work),
-            Event::Work(Seen::Listed) => {
+            Event::Work(WatchEvent::Gone((work, _))) => self.known_works.remove(&work),
+            Event::Work(WatchEvent::Listed) => {
                 self.known_works.finish_list();
             }
         }

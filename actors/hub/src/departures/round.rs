@@ -212,7 +212,7 @@ impl Round {
     fn record_event(&self, work: &DeletionView, event: EventDraft) {
         if let Some(events) = &self.events {
             let (version, kind) = (ManifestWork::api_version(&()), ManifestWork::kind(&()));
-            events.tell(reference(&version, &kind, &work.metadata), event);
+            events.record(reference(&version, &kind, &work.metadata), event);
         }
     }
 }

@@ -27,7 +27,7 @@ use muster_api::constants as names;
 use muster_core::departures::is_unanswered;
 use muster_core::finished_works::{expires_at, time_until};
 use muster_runtime::supervision::{IoError, Snapshot, Stop};
-use muster_runtime::watching::{Seen, watch_steps};
+use muster_runtime::watching::{WatchEvent, watch_steps};
 use muster_workqueue::Retry;
 use serde::Serialize;
 use tracing::{debug, info, warn};
@@ -56,7 +56,7 @@ struct StandaloneWork {
     deletion_pending: bool,
 }
 
-type Event = Seen<StandaloneWork>;
+type Event = WatchEvent<StandaloneWork>;
 
 /// The actor's snapshot.
 #[derive(Debug, Serialize)]
@@ -235,7 +235,7 @@ impl FinishedWorks {
             works,
             standalone,
             stream,
-            move |seen: Seen<DeletionView>| {
+            move |seen: WatchEvent<DeletionView>| {
                 events.observe(&seen, DeletionView::conditions);
                 seen.map(reduce_work)
             },
@@ -252,11 +252,11 @@ impl Supervised for FinishedWorks {
 impl StreamHandler<Event> for FinishedWorks {
     fn handle(&mut self, event: Event, ctx: &mut Self::Context) {
         match event {
-            Seen::Listing => {
+            WatchEvent::Listing => {
                 self.queue.begin_list();
                 self.deletions.clear();
             }
-            Seen::Item(work) | Seen::Changed(work) => {
+            WatchEvent::Item(work) | WatchEvent::Changed(work) => {
                 let ObjectName { namespace, name } = &work.name;
                 self.deletions
                     .update(namespace, name, work.deletion_pending);
@@ -266,11 +266,11 @@ impl StreamHandler<Event> for FinishedWorks {
                 }
             }
             // Also sent when the work gains the owner label of a replica set.
-            Seen::Gone(StandaloneWork { name, .. }) => {
+            WatchEvent::Gone(StandaloneWork { name, .. }) => {
                 self.deletions.update(&name.namespace, &name.name, false);
                 self.queue.remove(&name);
             }
-            Seen::Listed => {
+            WatchEvent::Listed => {
                 self.synced = true;
                 self.queue.finish_list();
             }

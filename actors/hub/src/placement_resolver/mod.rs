@@ -22,7 +22,7 @@ use muster_api::constants as names;
 use muster_api::placement::{Placement, PlacementDecision};
 use muster_core::placement::ClusterFacts;
 use muster_runtime::supervision::{Backoff, BackoffPolicy, IoError, Registry, Snapshot, Stop};
-use muster_runtime::watching::{Seen, watch};
+use muster_runtime::watching::{WatchEvent, watch};
 use muster_workclient::api_text;
 use serde::Serialize;
 use tracing::warn;
@@ -59,9 +59,9 @@ impl ResolveError {
 /// An event from one of the resolver's watches.
 #[derive(Debug)]
 enum Event {
-    Cluster(Seen<ManagedCluster>),
-    Placement(Seen<Placement>),
-    Decision(Seen<PlacementDecision>),
+    Cluster(WatchEvent<ManagedCluster>),
+    Placement(WatchEvent<Placement>),
+    Decision(WatchEvent<PlacementDecision>),
 }
 
 /// The resolver's snapshot.
@@ -279,40 +279,44 @@ impl StreamHandler<Event> for PlacementResolver {
     fn handle(&mut self, event: Event, ctx: &mut Self::Context) {
         match event {
             // A list replaces the cache. Nothing is reconciled until it is complete.
-            Event::Cluster(Seen::Listing) => {
+            Event::Cluster(WatchEvent::Listing) => {
                 self.synced[0] = false;
                 self.clusters.clear();
             }
-            Event::Cluster(Seen::Item(c) | Seen::Changed(c)) => self.cluster_changed(c),
-            Event::Cluster(Seen::Gone(c)) => {
+            Event::Cluster(WatchEvent::Item(c) | WatchEvent::Changed(c)) => self.cluster_changed(c),
+            Event::Cluster(WatchEvent::Gone(c)) => {
                 self.clusters.remove(&c.metadata.name.unwrap_or_default());
                 self.requeue_all();
             }
-            Event::Cluster(Seen::Listed) => {
+            Event::Cluster(WatchEvent::Listed) => {
                 self.synced[0] = true;
                 self.requeue_all();
             }
-            Event::Placement(Seen::Listing) => {
+            Event::Placement(WatchEvent::Listing) => {
                 self.synced[1] = false;
                 self.placements.clear();
             }
-            Event::Placement(Seen::Item(p) | Seen::Changed(p)) => self.placement_changed(p),
-            Event::Placement(Seen::Gone(p)) => {
+            Event::Placement(WatchEvent::Item(p) | WatchEvent::Changed(p)) => {
+                self.placement_changed(p);
+            }
+            Event::Placement(WatchEvent::Gone(p)) => {
                 let id = ObjectName::from_meta(&p.metadata);
                 self.placements.remove(&id);
                 self.waiting.insert(id);
             }
-            Event::Placement(Seen::Listed) => {
+            Event::Placement(WatchEvent::Listed) => {
                 self.synced[1] = true;
                 self.waiting.extend(self.decisions.keys().cloned());
             }
-            Event::Decision(Seen::Listing) => {
+            Event::Decision(WatchEvent::Listing) => {
                 self.synced[2] = false;
                 self.decisions.clear();
             }
-            Event::Decision(Seen::Item(d) | Seen::Changed(d)) => self.decision_changed(d),
-            Event::Decision(Seen::Gone(d)) => self.decision_deleted(&d),
-            Event::Decision(Seen::Listed) => {
+            Event::Decision(WatchEvent::Item(d) | WatchEvent::Changed(d)) => {
+                self.decision_changed(d);
+            }
+            Event::Decision(WatchEvent::Gone(d)) => self.decision_deleted(&d),
+            Event::Decision(WatchEvent::Listed) => {
                 self.synced[2] = true;
                 self.requeue_all();
             }

@@ -19,7 +19,7 @@ use futures::future::join_all;
 use jiff::Timestamp;
 use muster_core::replicaset::{WorkFacts, WorkKey, owner_label};
 use muster_runtime::supervision::{Outbox, Snapshot, Stop, stop};
-use muster_runtime::watching::Seen;
+use muster_runtime::watching::WatchEvent;
 use serde::Serialize;
 use tokio::sync::watch;
 use tracing::{info, warn};
@@ -193,20 +193,20 @@ impl ReplicaSets {
 
     fn cluster_changed(&mut self, event: ClusterEvent) {
         let changed = match event {
-            ClusterEvent::Watch(Seen::Listing) => {
+            ClusterEvent::Watch(WatchEvent::Listing) => {
                 self.known_clusters.begin_list();
                 false
             }
-            ClusterEvent::Watch(Seen::Item(cluster)) => {
+            ClusterEvent::Watch(WatchEvent::Item(cluster)) => {
                 self.update_cluster(cluster);
                 false // sent when the list is complete
             }
-            ClusterEvent::Watch(Seen::Changed(cluster)) => self.update_cluster(cluster),
-            ClusterEvent::Watch(Seen::Gone(cluster)) => {
+            ClusterEvent::Watch(WatchEvent::Changed(cluster)) => self.update_cluster(cluster),
+            ClusterEvent::Watch(WatchEvent::Gone(cluster)) => {
                 self.known_clusters.remove(&cluster.name);
                 self.clusters.remove(&cluster.name).is_some()
             }
-            ClusterEvent::Watch(Seen::Listed) => {
+            ClusterEvent::Watch(WatchEvent::Listed) => {
                 for name in self.known_clusters.finish_list() {
                     self.clusters.remove(&name);
                 }
@@ -491,15 +491,15 @@ impl StreamHandler<Event> for ReplicaSets {
             return;
         }
         match event {
-            Event::Set(Seen::Listing) => self.known_sets.begin_list(),
-            Event::Set(Seen::Item((set, hash)) | Seen::Changed((set, hash))) => {
+            Event::Set(WatchEvent::Listing) => self.known_sets.begin_list(),
+            Event::Set(WatchEvent::Item((set, hash)) | WatchEvent::Changed((set, hash))) => {
                 self.set_changed(set, hash, ctx);
             }
-            Event::Set(Seen::Gone((set, _))) => {
+            Event::Set(WatchEvent::Gone((set, _))) => {
                 let id = ObjectName::from_meta(&set.metadata);
                 self.set_deleted(&id, ctx);
             }
-            Event::Set(Seen::Listed) => {
+            Event::Set(WatchEvent::Listed) => {
                 for id in self.known_sets.finish_list() {
                     self.set_deleted(&id, ctx);
                 }
@@ -507,13 +507,15 @@ impl StreamHandler<Event> for ReplicaSets {
             Event::Placement(event) => self.placements.observe_placement(event),
             Event::Decision(event) => self.placements.observe_decision(event),
             Event::Cluster(event) => self.cluster_changed(event),
-            Event::Work(Seen::Listing) => self.known_works.begin_list(),
-            Event::Work(Seen::Item(work) | Seen::Changed(work)) => self.work_changed(work),
-            Event::Work(Seen::Gone(work)) => {
+            Event::Work(WatchEvent::Listing) => self.known_works.begin_list(),
+            Event::Work(WatchEvent::Item(work) | WatchEvent::Changed(work)) => {
+                self.work_changed(work);
+            }
+            Event::Work(WatchEvent::Gone(work)) => {
                 let key = work.map_or_else(|key| key, |work| work.key);
                 self.work_deleted(&key);
             }
-            Event::Work(Seen::Listed) => {
+            Event::Work(WatchEvent::Listed) => {
                 for key in self.known_works.finish_list() {
                     self.work_deleted(&key);
                 }

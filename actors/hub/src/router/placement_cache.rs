@@ -6,7 +6,7 @@ use std::sync::Arc;
 use muster_api::constants as names;
 use muster_api::placement::{Placement, PlacementDecision};
 use muster_core::replicaset::{Decision, PlacementFacts};
-use muster_runtime::watching::Seen;
+use muster_runtime::watching::WatchEvent;
 
 use crate::known_keys::KnownKeys;
 use crate::views::ObjectName;
@@ -64,14 +64,16 @@ impl PlacementCache {
         std::mem::take(&mut self.changed_placements)
     }
 
-    pub(super) fn observe_placement(&mut self, event: Seen<Placement>) {
+    pub(super) fn observe_placement(&mut self, event: WatchEvent<Placement>) {
         match event {
-            Seen::Listing => self.known_placements.begin_list(),
-            Seen::Item(placement) | Seen::Changed(placement) => self.placement_changed(&placement),
-            Seen::Gone(placement) => {
+            WatchEvent::Listing => self.known_placements.begin_list(),
+            WatchEvent::Item(placement) | WatchEvent::Changed(placement) => {
+                self.placement_changed(&placement);
+            }
+            WatchEvent::Gone(placement) => {
                 self.placement_deleted(&ObjectName::from_meta(&placement.metadata));
             }
-            Seen::Listed => {
+            WatchEvent::Listed => {
                 for id in self.known_placements.finish_list() {
                     self.placement_deleted(&id);
                 }
@@ -79,14 +81,16 @@ impl PlacementCache {
         }
     }
 
-    pub(super) fn observe_decision(&mut self, event: Seen<PlacementDecision>) {
+    pub(super) fn observe_decision(&mut self, event: WatchEvent<PlacementDecision>) {
         match event {
-            Seen::Listing => self.known_decisions.begin_list(),
-            Seen::Item(decision) | Seen::Changed(decision) => self.decision_changed(&decision),
-            Seen::Gone(decision) => {
+            WatchEvent::Listing => self.known_decisions.begin_list(),
+            WatchEvent::Item(decision) | WatchEvent::Changed(decision) => {
+                self.decision_changed(&decision);
+            }
+            WatchEvent::Gone(decision) => {
                 self.decision_deleted(&ObjectName::from_meta(&decision.metadata));
             }
-            Seen::Listed => {
+            WatchEvent::Listed => {
                 for id in self.known_decisions.finish_list() {
                     self.decision_deleted(&id);
                 }

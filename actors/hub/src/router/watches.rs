@@ -10,7 +10,7 @@ use muster_api::constants as names;
 use muster_api::placement::{Placement, PlacementDecision};
 use muster_core::apply::raw_spec_hash;
 use muster_core::replicaset::WorkKey;
-use muster_runtime::watching::{Seen, watch, watch_steps};
+use muster_runtime::watching::{WatchEvent, watch, watch_steps};
 use tokio::sync::watch;
 
 use crate::managed_clusters::{ClusterEvent, watch_clusters};
@@ -22,10 +22,10 @@ use crate::{Agents, HubDeps};
 #[derive(Debug)]
 pub(super) enum Event {
     /// A set and the hash of its template.
-    Set(Seen<(SetView, SpecHash)>),
-    Placement(Seen<Placement>),
-    Decision(Seen<PlacementDecision>),
-    Work(Seen<Result<OwnedWork, WorkKey>>),
+    Set(WatchEvent<(SetView, SpecHash)>),
+    Placement(WatchEvent<Placement>),
+    Decision(WatchEvent<PlacementDecision>),
+    Work(WatchEvent<Result<OwnedWork, WorkKey>>),
     Cluster(ClusterEvent),
 }
 
@@ -41,14 +41,14 @@ struct CachedHash {
 }
 
 impl TemplateHasher {
-    fn reduce(&mut self, event: Seen<SetView>) -> Seen<(SetView, SpecHash)> {
+    fn reduce(&mut self, event: WatchEvent<SetView>) -> WatchEvent<(SetView, SpecHash)> {
         let event = event.map(|set| {
             let hash = self.template_hash(&set);
             (set, hash)
         });
         match &event {
-            Seen::Listing => self.0.clear(),
-            Seen::Gone((set, _)) => {
+            WatchEvent::Listing => self.0.clear(),
+            WatchEvent::Gone((set, _)) => {
                 self.0.remove(&ObjectName::from_meta(&set.metadata));
             }
             _ => {}
@@ -92,16 +92,16 @@ pub(super) fn open_watches(deps: &HubDeps) -> [LocalBoxStream<'static, Event>; 5
     let owned = all().labels(names::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY);
     let mut reducer = WorkReducer::default();
     let mut events = WorkEvents::new(deps.events.clone());
-    let reduce_work = move |seen: Seen<WorkView>| {
+    let reduce_work = move |seen: WatchEvent<WorkView>| {
         events.observe(&seen, |work| work.status.conditions.as_slice());
         let seen = seen.map(|work| reducer.reduce(work));
-        if let Seen::Gone(Ok(OwnedWork { key, .. }) | Err(key)) = &seen {
+        if let WatchEvent::Gone(Ok(OwnedWork { key, .. }) | Err(key)) = &seen {
             reducer.forget(key);
         }
         seen
     };
     let mut hasher = TemplateHasher::default();
-    let reduce_set = move |seen: Seen<SetView>| hasher.reduce(seen);
+    let reduce_set = move |seen: WatchEvent<SetView>| hasher.reduce(seen);
     let stream = |name: &str| health.stream(format!("hub/{name}"));
     [
         watch_steps(

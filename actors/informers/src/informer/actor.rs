@@ -17,7 +17,7 @@ use kube::Client;
 use kube::api::WatchParams;
 use muster_core::watch_plan::WatchKey;
 use muster_runtime::supervision::{Health, Io, Refused, Running, Snapshot, Stop, tell};
-use muster_runtime::watching::ANEW_AFTER;
+use muster_runtime::watching::WATCH_TIMEOUT_SECONDS;
 use serde::Serialize;
 use tokio::sync::mpsc;
 use tokio_util::sync::DropGuard;
@@ -154,7 +154,7 @@ impl WatchedResource {
         let (api, mut config) = watch_request(self.deps.client.clone(), &key);
         if !scope.areas.is_empty() {
             // Area subscriptions have no poll that would detect a dead connection.
-            config = config.timeout(ANEW_AFTER);
+            config = config.timeout(WATCH_TIMEOUT_SECONDS);
         }
         let (sender, mut statuses) = mpsc::channel(2);
         let (slot, counters) = (Arc::clone(&self.slot), Arc::clone(&self.counters));

@@ -14,7 +14,7 @@ pub struct HubLink {
     pub state: watch::Receiver<ConnectionState>,
     /// When a source first sent something on the current connection. Until then, a missing work may
     /// still exist.
-    pub heard: watch::Receiver<Option<Timestamp>>,
+    pub source_active: watch::Receiver<Option<Timestamp>>,
 }
 
 /// A view of a session's connection to a bus.

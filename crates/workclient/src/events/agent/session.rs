@@ -101,7 +101,7 @@ impl AgentSession {
     pub(super) fn hub_link(&self) -> HubLink {
         HubLink {
             state: self.client.state(),
-            heard: self.client.heard(),
+            source_active: self.client.heard(),
         }
     }
 

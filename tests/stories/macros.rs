@@ -1,0 +1,23 @@
+//! Macros that register stories.
+
+/// Names stories after their functions and runs each on every backend.
+macro_rules! on_each_backend {
+    ($($story:ident),+ $(,)?) => { register!(on_each_backend, $($story),+) };
+}
+
+/// Names stories after their functions and runs each once: those about a part itself.
+macro_rules! once {
+    ($($story:ident),+ $(,)?) => { register!(once, $($story),+) };
+}
+
+macro_rules! register {
+    ($how:ident, $($story:ident),+) => {{
+        let subject = module_path!().trim_start_matches("stories::stories::");
+        let mut stories = Vec::new();
+        $(stories.extend($crate::support::Story::$how(
+            &format!("{subject}::{}", stringify!($story)),
+            $story,
+        ));)+
+        stories
+    }};
+}
