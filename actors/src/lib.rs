@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`supervision`] | restart after a panic, bounded mail, ordered stop, worker threads, readiness |
 //! | [`watching`] | a Kubernetes watch as a bounded stream of messages |
+//! | [`spans`] | log context by cluster, work, set and rule |
 //! | [`lease`] | leader election |
 //! | [`events`] | a rate-limited recorder of Kubernetes Events |
 //! | [`event_link`] | the state of the bus connection in readiness |
@@ -14,5 +15,6 @@
 pub mod event_link;
 pub mod events;
 pub mod lease;
+pub mod spans;
 pub mod supervision;
 pub mod watching;

@@ -39,6 +39,7 @@ use muster_api::work::AppliedManifestWork;
 use muster_informers::{ChangeLimits, WatchSupervisor};
 use muster_rules::{ClusterDeps, RuleActors};
 use muster_runtime::event_link::report_connection;
+use muster_runtime::spans;
 use muster_runtime::supervision::{
     Outbox, Snapshot, Stop, StreamHealth, stop, tell, tell_past_limit,
 };
@@ -181,7 +182,8 @@ impl ClusterAgent {
         let owner = ctx.address().recipient();
         let actor = ManifestWork::new(env, io, work, owner, self.watch_supervisor());
         let label = format!("{}/{name}", self.deps.cluster);
-        let addr = self.deps.registry.start("ManifestWork", label, actor);
+        let addr =
+            spans::work(&name).in_scope(|| self.deps.registry.start("ManifestWork", label, actor));
         self.children
             .insert(Arc::clone(&name), Child::Running(addr));
         metrics::works(&self.deps.cluster, self.children.len());

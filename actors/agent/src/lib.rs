@@ -67,5 +67,6 @@ use actix::Addr;
 pub fn start(deps: AgentDeps) -> Addr<ClusterAgent> {
     let name = deps.cluster.clone();
     let registry = deps.registry.clone();
+    let _span = muster_runtime::spans::cluster(&name).entered();
     registry.start("ClusterAgent", name, ClusterAgent::new(deps))
 }

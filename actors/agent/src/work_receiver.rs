@@ -15,6 +15,7 @@ use actix::{
     ResponseActFuture, StreamHandler, Supervised, WrapFuture,
 };
 use muster_runtime::event_link::OwnedStream;
+use muster_runtime::spans;
 use muster_runtime::supervision::{Io, Registry, Snapshot, Stop};
 use muster_workclient::events::{AgentMessage, AgentSession};
 use serde::Serialize;
@@ -42,6 +43,7 @@ impl WorkReceiver {
     /// Starts the actor on the current arbiter.
     pub fn start(session: AgentSession, io: Io, registry: &Registry) -> Addr<Self> {
         let cluster = session.cluster().to_owned();
+        let _span = spans::cluster(&cluster).entered();
         registry.start("WorkReceiver", cluster, Self { session, io })
     }
 }

@@ -21,6 +21,7 @@ use tracing::{info, warn};
 
 use crate::config::ClusterDeps;
 use crate::rule_slot::{ObservedRule, RulePublisher, Rules, SlotFilled};
+use muster_runtime::spans;
 use muster_runtime::supervision::{Snapshot, Stop, tell};
 use muster_runtime::watching::{WatchEvent, watch};
 
@@ -77,6 +78,8 @@ impl RuleStore {
 /// Stores the observed state of a rule. Returns the compiled rule if it is valid.
 fn observe(cluster: &str, rules: &mut Rules, rule: ParsedRule) -> Option<CompiledRule> {
     if let Err(error) = &rule.compiled {
+        let _span = spans::rule(&rule.name).entered();
+
         let previous = rules.observed.get(&rule.name);
         if previous.is_none_or(|previous| previous.error != rule.observed.error) {
             warn!(cluster, %error, "failed to parse rule");

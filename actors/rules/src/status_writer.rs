@@ -20,6 +20,7 @@ use crate::rule_status::{RuleFacts, status};
 use crate::running_sinks::Sinks;
 use muster_informers::Coverage;
 use muster_runtime::events::Recorder;
+use muster_runtime::spans;
 
 /// Minimum time between writes that only update the event count.
 const COUNTS_INTERVAL: Duration = Duration::from_secs(10);
@@ -160,6 +161,7 @@ pub(crate) async fn write(client: Client, events: Recorder, writes: Vec<Write>) 
             // The rule was deleted.
             Err(RequestError::Api(kube::Error::Api(status))) if status.is_not_found() => {}
             Err(error) => {
+                let _span = spans::rule(&name).entered();
                 debug!(rule = %name, %error, "failed to write rule status");
                 failed.push(name);
             }

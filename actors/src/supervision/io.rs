@@ -12,6 +12,7 @@ use std::task::{Context, Poll};
 use muster_watchdog::Task;
 use tokio::runtime::Handle;
 use tokio_util::task::AbortOnDropHandle;
+use tracing::Instrument;
 
 /// A task did not run to completion.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -52,7 +53,9 @@ impl Io {
     {
         let task = muster_watchdog::current()
             .map_or_else(|| Task::new("Task", "unnamed"), |caller| caller.sibling());
-        Running(AbortOnDropHandle::new(self.0.spawn(task.watch(work))))
+        Running(AbortOnDropHandle::new(
+            self.0.spawn(task.watch(work.in_current_span())),
+        ))
     }
 
     /// Calls `call` in the context of the runtime, so that the tasks it spawns run on the workers.

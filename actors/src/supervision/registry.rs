@@ -12,6 +12,7 @@ use jiff::Timestamp;
 use muster_watchdog::Task;
 use serde::Serialize;
 use tokio::sync::watch;
+use tracing::Instrument;
 
 use super::metrics;
 use super::supervise::{Lifecycle, Supervision};
@@ -138,6 +139,8 @@ impl Registry {
     /// Starts `actor` on the current arbiter. After a panic and a backoff, it is restarted with the
     /// same mailbox. Its [`Supervised::restarting`] must reset any state that may be inconsistent.
     ///
+    /// The actor runs in the caller's current span.
+    ///
     /// The actor ends when it calls `ctx.stop()`, normally on [`Stop`](super::Stop).
     pub fn start<A>(&self, role: &'static str, name: impl Into<String>, actor: A) -> Addr<A>
     where
@@ -169,7 +172,7 @@ impl Registry {
             self.0.count.send_replace(live.len());
         }
         metrics::actor_began(role);
-        actix::spawn(Supervision::new(context, entry));
+        actix::spawn(Supervision::new(context, entry).in_current_span());
         addr
     }
 

@@ -178,10 +178,11 @@ async fn secrets_are_in_no_log(world: World) -> Result<()> {
         .await?;
     agent.reconciles_again("work", 1).await?;
     let log = agent.log()?;
-    ensure!(
-        log.contains("reconcile failed, retrying"),
-        "the log tells of it: {log}"
-    );
+    let span = format!("cluster{{name={}}}:work{{name=work}}:", agent.name());
+    let failure = log
+        .lines()
+        .find(|line| line.contains("reconcile failed, retrying"));
+    ensure!(failure.is_some_and(|line| line.contains(&span)), "{log}");
     let status = work["status"].to_string();
     // As text, and as base64 without what depends on its end.
     for text in ["hush-hush", "aHVzaC1odXNo"] {

@@ -27,6 +27,7 @@ use actix::{
     ResponseActFuture, Supervised, WrapFuture,
 };
 use jiff::Timestamp;
+use muster_runtime::spans;
 use muster_runtime::supervision::{Registry, Stop};
 use tracing::{debug, error};
 
@@ -51,6 +52,7 @@ impl ReplicaSetAggregator {
     ) -> Addr<Self> {
         let registry: Registry = deps.registry.clone();
         let name = id.to_string();
+        let _span = spans::set(&name).entered();
         registry.start(
             "ReplicaSetAggregator",
             name,
