@@ -1,7 +1,7 @@
 //! P4, P7, P8: allocations per status event, per evaluation of feedback and per state of a watched
 //! object, and the bytes that a watched object takes.
 //!
-//! A program of its own, since the counting allocator would be part of what others measure.
+//! This is a separate program, because the counting allocator would distort other benches.
 
 mod support;
 
@@ -28,12 +28,12 @@ static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 const TIMES: usize = sized(1_000, 100);
 const CLUSTERS: usize = sized(10_000, 500);
 /// The goal for feedback from bytes.
-const MOST_FROM_BYTES: f64 = 6.0;
-/// Watched objects, in namespaces of so many.
+const MAX_FROM_BYTES: f64 = 6.0;
+/// Watched objects, in namespaces of this many.
 const OBJECTS: usize = sized(10_000, 1_000);
 const IN_NAMESPACE: usize = 200;
 /// The goal for the bytes of one.
-const MOST_OBJECT_BYTES: f64 = 400.0;
+const MAX_OBJECT_BYTES: f64 = 400.0;
 
 /// Allocations, reallocations included, that `work` takes for each of `TIMES`.
 #[allow(clippy::cast_precision_loss, reason = "no bench counts to 2^52")]
@@ -80,15 +80,15 @@ async fn watched(report: &mut Report) -> Result<()> {
             informers.push(subscribed.add(objects).await?);
         }
         Subscribed::settle().await;
-        let slowness = slow::injected().then(|| vec![1_u8; OBJECTS << 10]);
-        Ok((informers, slowness))
+        let slowdown = slow::injected().then(|| vec![1_u8; OBJECTS << 10]);
+        Ok((informers, slowdown))
     })
     .await?;
     let plan = kept(1, async { Ok(FeedbackPlan::compile(&rules)) }).await?;
     report.add(
         Figure::new("P8", "bytes of a watched object in the agent", all, "B")
             .below(39_000.0, "OCM agent, informer and registration, recorded")
-            .met(all <= MOST_OBJECT_BYTES)
+            .met(all <= MAX_OBJECT_BYTES)
             .params(
                 json!({"objects": OBJECTS, "objects_in_namespace": IN_NAMESPACE,
                 "bytes_of_compiled_rules": plan, "name_bytes": names[0].len()}),
@@ -174,7 +174,7 @@ fn main() -> Result<()> {
             "allocations",
         )
         .below(399.0, "OCM statusfeedback, recorded")
-        .met(from_bytes <= MOST_FROM_BYTES)
+        .met(from_bytes <= MAX_FROM_BYTES)
         .params(params.clone()),
     );
     report.add(

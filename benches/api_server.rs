@@ -1,9 +1,8 @@
-//! API: the embedded API server beside a real kube-apiserver with etcd.
+//! API: the embedded API server compared with a real kube-apiserver with etcd.
 //!
-//! The same client does the same to both over HTTPS, in alternating rounds: creates ConfigMaps,
-//! lists 10,000 of them, and tells a change to 1,000 watches. The embedded server is asked in
-//! process, too, as muster's own hub is. Where this machine has no kube-apiserver, that is said
-//! and there is no baseline.
+//! One client creates ConfigMaps, lists 10,000 of them and sends a change to 1,000 watches, against
+//! both servers over HTTPS in alternating rounds. The embedded server is also measured in process,
+//! as the hub uses it. Without a kube-apiserver, the bench says so and has no baseline.
 //!
 //! The embedded server shares this process with the client and keeps objects in memory; the real
 //! one is a process of its own, and its etcd does not wait for the disk.
@@ -30,21 +29,21 @@ use crate::support::{fixtures, servers, slow};
 use crate::tests_support::{RealApiServer, Servers};
 
 const ROUNDS: usize = sized(5, 2);
-/// Objects created in a round, and how many requests are under way at a time.
+/// Objects created in a round, and how many requests are in flight at a time.
 const CREATED: usize = sized(400, 40);
-const AT_A_TIME: usize = 16;
+const CONCURRENCY: usize = 16;
 const LISTED: usize = sized(10_000, 200);
 const WATCHES: usize = sized(1_000, 20);
 /// How long all watches may take to see an event.
 const WATCH_LIMIT: Duration = Duration::from_secs(20);
 
 /// The goal for this bench: at least as good as the real server.
-const LEAST_RATIO: f64 = 1.0;
+const MIN_RATIO: f64 = 1.0;
 
 /// A server under test.
 struct Subject {
     client: Client,
-    /// Whether slowness may be injected here.
+    /// Whether a slowdown may be injected here.
     ours: bool,
     /// Namespaces made for rounds so far.
     namespaces: usize,
@@ -118,10 +117,10 @@ async fn measure(report: &mut Report, real: Option<&RealApiServer>) -> Result<()
         for (index, subject) in subjects.iter_mut().enumerate() {
             created[index].push(subject.create().await?);
             listed[index].push(subject.list().await?);
-            told[index].push(subject.tell_watches(round).await?);
+            told[index].push(subject.notify_watches(round).await?);
         }
     }
-    let of_create = json!({"objects": CREATED, "at_a_time": AT_A_TIME});
+    let of_create = json!({"objects": CREATED, "at_a_time": CONCURRENCY});
     let bytes: Vec<usize> = subjects.iter().map(|subject| subject.list_bytes).collect();
     let of_list = json!({"objects": LISTED, "bytes": bytes});
     let of_change = json!({"watches": WATCHES});
@@ -146,9 +145,9 @@ async fn measure(report: &mut Report, real: Option<&RealApiServer>) -> Result<()
                     Ratio::of(theirs, ours)
                 };
                 line = line.in_rounds(median(theirs), &*peer, ratio);
-                // In process there is no peer: the real server has no such way.
+                // The real server cannot be called in process, so there is no baseline.
                 if index == 0 {
-                    line = line.met_in_full(ratio.median >= LEAST_RATIO);
+                    line = line.met_in_full(ratio.median >= MIN_RATIO);
                 }
             }
             report.add(
@@ -185,12 +184,12 @@ async fn create(api: &Api<ConfigMap>, count: usize, at_a_time: usize, ours: bool
         .await
 }
 
-/// Creates what is listed.
+/// Creates the objects to list.
 async fn fill(client: &Client) -> Result<()> {
     create(
         &make_namespace(client, "listed").await?,
         LISTED,
-        2 * AT_A_TIME,
+        2 * CONCURRENCY,
         false,
     )
     .await
@@ -220,7 +219,7 @@ impl Subject {
         let name = format!("{namespace}-{}", self.namespaces);
         let api = make_namespace(&self.client, &name).await?;
         let begin = Instant::now();
-        create(&api, CREATED, AT_A_TIME, self.ours).await?;
+        create(&api, CREATED, CONCURRENCY, self.ours).await?;
         Ok(CREATED as f64 / begin.elapsed().as_secs_f64())
     }
 
@@ -254,7 +253,7 @@ impl Subject {
             let params = WatchParams::default().timeout(290);
             anyhow::Ok(self.watched.watch(&params, &version).await?.boxed())
         });
-        let streams: Vec<_> = open.buffered(AT_A_TIME).try_collect().await?;
+        let streams: Vec<_> = open.buffered(CONCURRENCY).try_collect().await?;
         for mut events in streams {
             let watches = Arc::clone(&self.watches);
             tokio::spawn(async move {
@@ -271,7 +270,7 @@ impl Subject {
     }
 
     /// Milliseconds from a change to its arrival at the last watch.
-    async fn tell_watches(&self, round: usize) -> Result<f64> {
+    async fn notify_watches(&self, round: usize) -> Result<f64> {
         self.watches.missing.store(WATCHES, Ordering::Release);
         let patch = Patch::Merge(json!({"data": {"round": round.to_string()}}));
         let begin = Instant::now();

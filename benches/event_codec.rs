@@ -27,12 +27,12 @@ const NS_PER_US: f64 = 1_000.0;
 const CLUSTER: &str = "edge-a";
 const UID: &str = "feff1176-ace6-586b-a395-3f189c8ed350";
 
-/// One of the four ways of a work.
+/// One of the four operations: encoding or decoding a spec or a status.
 struct Way {
     name: &'static str,
     /// sdk-go's CPU time in µs.
     peer: f64,
-    /// The goal: at most so many µs, and at least so many times less than the peer.
+    /// The goal: at most this many µs, and at least this many times less than the peer.
     goal: Option<(f64, f64)>,
     floor_is: &'static str,
     ours: Vec<f64>,
@@ -56,7 +56,7 @@ impl Way {
         }
     }
 
-    fn tell(&self, report: &mut Report, calibration: Calibration, params: &Value) {
+    fn command(&self, report: &mut Report, calibration: Calibration, params: &Value) {
         let ours = median(&self.ours);
         let peer = calibration.scaled(self.peer);
         let name = format!("{} of a work's event", self.name);
@@ -85,13 +85,13 @@ impl Way {
     }
 }
 
-/// The known slowness: more than sdk-go takes.
-const SLOWNESS: Duration = Duration::from_micros(200);
+/// The injected slowdown: more than sdk-go takes.
+const SLOWDOWN: Duration = Duration::from_micros(200);
 
 fn encode_each(mut encode: impl FnMut() -> Result<Outgoing>) -> Result<f64> {
     let mut failed = None;
     let each = cpu_each(TIMES, || {
-        slow::spin(SLOWNESS);
+        slow::spin(SLOWDOWN);
         match encode() {
             Ok(outgoing) => drop(black_box(outgoing)),
             Err(error) => failed = Some(error),
@@ -100,13 +100,13 @@ fn encode_each(mut encode: impl FnMut() -> Result<Outgoing>) -> Result<f64> {
     failed.map_or(Ok(each), Err)
 }
 
-/// Reads messages that are there already: whoever gets one does not copy it.
+/// Decodes prepared messages, because a receiver does not copy them.
 fn decode_each(outgoing: &Outgoing, mut decode: impl FnMut(&str, Message) -> bool) -> Result<f64> {
     let messages = vec![outgoing.message.clone(); TIMES];
     let mut messages = messages.into_iter();
     let mut read = 0;
     let each = cpu_each(TIMES, || {
-        slow::spin(SLOWNESS);
+        slow::spin(SLOWDOWN);
         if let Some(message) = messages.next() {
             read += usize::from(decode(&outgoing.topic, message));
         }
@@ -192,7 +192,7 @@ pub(crate) fn run() -> Result<()> {
         let params = json!({"times": TIMES, "manifest_bytes": manifest.len(),
             "data_bytes": message.message.payload.len(),
             "message_bytes": bytes_of(&message.topic, &message.message)});
-        way.tell(&mut report, calibration, &params);
+        way.command(&mut report, calibration, &params);
     }
     Ok(())
 }

@@ -1,10 +1,9 @@
 //! P9, P14 (part): what 100,000 works over events cost a hub, and how soon it is back.
 //!
-//! The hub is a process of its own with an API server on a file, and 100 works in each cluster, all of
-//! them with a status. Its start is timed from the first line of the program: the file is opened, works
-//! are listed into the index, and the broker is joined. No agent runs: it is the hub that is measured.
-//! After that it tells all works once, since it cannot know what its agents have heard. Baseline, in
-//! alternating rounds: a process that opens the same file and only lists the works.
+//! The hub runs in its own process with a file-backed API server and 100 works per cluster, all
+//! with a status. No agent runs. Startup covers opening the file, indexing the works and connecting
+//! to the broker. The hub then resends every work, because it cannot know what its agents received.
+//! The baseline, in alternating rounds, only opens the file and lists the works.
 //!
 //! The memory of the index for each work is the slope over five steps, in a process that has no
 //! works in its API.
@@ -26,9 +25,9 @@ const STEPS: usize = 5;
 const ROUNDS: usize = sized(3, 1);
 const LIMIT: Duration = Duration::from_secs(480);
 /// The goals: seconds and bytes of a restart, and bytes of a work.
-const MOST_SECONDS: f64 = 3.0;
-const MOST_BYTES: f64 = 400e6;
-const MOST_WORK_BYTES: f64 = 450.0;
+const MAX_SECONDS: f64 = 3.0;
+const MAX_BYTES: f64 = 400e6;
+const MAX_WORK_BYTES: f64 = 450.0;
 /// KubeFleet's hub agent with 100,000 works: until all are reprocessed after a restart, and its memory.
 const KUBEFLEET_SECONDS: f64 = 675.0;
 const KUBEFLEET_BYTES: f64 = 8e9;
@@ -65,7 +64,7 @@ async fn index(report: &mut Report) -> Result<()> {
             4_400.0,
             "OCM's informer store on the hub, Go heap, recorded",
         )
-        .met_in_full(bytes <= MOST_WORK_BYTES)
+        .met_in_full(bytes <= MAX_WORK_BYTES)
         .params(
             json!({"works": WORKS, "steps": STEPS, "allocator": "system",
                 "resident_by_works": points}),
@@ -115,7 +114,7 @@ async fn restart(report: &mut Report) -> Result<()> {
                 "a process that opens the file and lists the works, alternating",
                 ratio,
             )
-            .met(took <= MOST_SECONDS)
+            .met(took <= MAX_SECONDS)
             .params(params.clone()),
     );
     let name = format!("start of a hub with {WORKS} works, until all are told once");
@@ -132,7 +131,7 @@ async fn restart(report: &mut Report) -> Result<()> {
     report.add(
         Figure::new("P14", &*name, bytes / MIB, "MiB")
             .below(KUBEFLEET_BYTES / MIB, "KubeFleet's hub agent, published")
-            .met_in_full(bytes <= MOST_BYTES)
+            .met_in_full(bytes <= MAX_BYTES)
             .params(params.clone()),
     );
     report.add(

@@ -1,13 +1,10 @@
 //! P10: how long it takes until a hub and an agent with 10,000 works agree after their broker was away.
 //!
-//! Hub and agent are processes of their own, each with its API server; muster's own broker, which is
-//! stopped and started again, is in this one. What the agent does with a work is to write its status.
-//! The time is from the later of the two subscriptions until the last message has been dealt with and
-//! every work has the status of its generation in the hub's API. Three cases: nothing has changed, nor
-//! been said for a minute;
-//! 1 % of the specs changed while the broker was away; the agent starts with nothing. Beside it, after
-//! each: as many bare MQTT messages of the same bytes, one way after the other, through the same broker
-//! and driver.
+//! Hub and agent run in separate processes, and the embedded broker, which is restarted, in this
+//! one. The agent only writes status. Time runs from the later subscription until every work has a
+//! current status on the hub. The cases are: no changes, 1% of the specs changed during the outage,
+//! and an empty agent. The baseline sends as many bare MQTT messages of the same size through the
+//! same broker and driver.
 
 use std::time::Duration;
 
@@ -29,24 +26,23 @@ use crate::support::size::{lasting, sized};
 const WORKS: usize = sized(10_000, 200);
 const CHANGED: usize = WORKS / 100;
 const ROUNDS: usize = sized(3, 1);
-/// Both sides say again what they have said within the minute before. Where nothing has changed,
-/// nothing was said.
+/// Both sides resend the last minute's events, so the unchanged case waits that long first.
 const SILENCE: Duration = lasting(61_000, 1_000);
 /// Rounds in which the agent starts with nothing.
 const EMPTY_ROUNDS: usize = sized(3, 1);
 const LIMIT: Duration = Duration::from_secs(900);
 /// How long one convergence may take.
-const PATIENCE: Duration = Duration::from_secs(90);
-/// How long nothing may happen until it counts as the end.
-const CALM: Duration = Duration::from_millis(300);
-/// The goals: ms when nothing has changed, and memory of either side beside that of before.
-const MOST_UNCHANGED_MILLIS: f64 = 50.0;
-const MOST_MEMORY: f64 = 2.0;
-/// What sdk-go takes for so many statuses: it sends 50 a second after the first 100.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
+/// The quiet period that marks the end of a resync.
+const QUIET_PERIOD: Duration = Duration::from_millis(300);
+/// The goals: ms when nothing has changed, and memory of either side compared with that of before.
+const MAX_UNCHANGED_MILLIS: f64 = 50.0;
+const MAX_MEMORY: f64 = 2.0;
+/// What sdk-go takes for this many statuses: it sends 50 a second after the first 100.
 #[allow(clippy::cast_precision_loss, reason = "10,000")]
 const OCM_MILLIS: f64 = (WORKS - 100) as f64 / 50.0 * 1e3;
 
-/// Both sides and what is between them.
+/// Both sides and their broker.
 struct Pair {
     broker: Option<Broker>,
     address: String,
@@ -55,7 +51,7 @@ struct Pair {
     agent: EventSide,
 }
 
-/// What both sides say at one time.
+/// The state of both sides at one time.
 #[derive(Clone, Copy)]
 struct Both {
     hub: State,
@@ -90,10 +86,10 @@ impl Pair {
         })
     }
 
-    async fn tell(&mut self, command: &str) -> Result<Both> {
+    async fn command(&mut self, command: &str) -> Result<Both> {
         Ok(Both {
-            hub: self.hub.tell(command).await?,
-            agent: self.agent.tell(command).await?,
+            hub: self.hub.command(command).await?,
+            agent: self.agent.command(command).await?,
         })
     }
 
@@ -102,7 +98,7 @@ impl Pair {
         let begin = Instant::now();
         let mut last: Option<(Both, Instant)> = None;
         loop {
-            let now = self.tell("state").await?;
+            let now = self.command("state").await?;
             let settled = |state: &State, sessions| {
                 let traffic = state.traffic;
                 traffic.sessions == sessions
@@ -117,7 +113,7 @@ impl Pair {
             };
             match last {
                 Some((before, since)) if agree && at(&before) == at(&now) => {
-                    if since.elapsed() >= CALM {
+                    if since.elapsed() >= QUIET_PERIOD {
                         return Ok(now);
                     }
                 }
@@ -125,8 +121,8 @@ impl Pair {
                 _ => last = None,
             }
             ensure!(
-                begin.elapsed() < PATIENCE,
-                "no agreement within {PATIENCE:?}: the hub has {} of {WORKS} statuses, the agent {}, \
+                begin.elapsed() < WAIT_TIMEOUT,
+                "no agreement within {WAIT_TIMEOUT:?}: the hub has {} of {WORKS} statuses, the agent {}, \
                  {} and {} wait",
                 now.hub.done,
                 now.agent.done,
@@ -143,19 +139,19 @@ impl Pair {
         Ok(())
     }
 
-    /// Stops the broker, has `meanwhile` done, and starts it again.
+    /// Stops the broker, runs `meanwhile`, and restarts it.
     async fn outage(&mut self, meanwhile: Meanwhile) -> Result<Converged> {
-        let mut before = self.tell("forget").await?;
+        let mut before = self.command("forget").await?;
         self.stop_broker().await?;
         if let Meanwhile::Changes = meanwhile {
-            self.hub.tell(&format!("change {CHANGED}")).await?;
+            self.hub.command(&format!("change {CHANGED}")).await?;
         }
         let started = Instant::now();
         self.broker = Some(broker(self.port).await?);
         if let Meanwhile::NewAgent = meanwhile {
-            // Not before the hub is there: nobody else hears what it asks for.
+            // Wait for the hub, or the agent's resync request would be lost.
             let joined = before.hub.traffic.sessions + 1;
-            while self.hub.tell("state").await?.traffic.sessions < joined {
+            while self.hub.command("state").await?.traffic.sessions < joined {
                 sleep(Duration::from_millis(20)).await;
             }
             let agent = EventSide::start(&["agent", &self.address])?;
@@ -223,12 +219,12 @@ pub(crate) fn run() -> Result<()> {
             unchanged.push(pair.outage(Meanwhile::Nothing).await?);
             changed.push(pair.outage(Meanwhile::Changes).await?);
         }
-        tell(&mut report, "nothing changed", &unchanged, true);
-        tell(&mut report, "1 % of the specs changed", &changed, false);
+        command(&mut report, "nothing changed", &unchanged, true);
+        command(&mut report, "1 % of the specs changed", &changed, false);
         for _ in 0..EMPTY_ROUNDS {
             empty.push(pair.outage(Meanwhile::NewAgent).await?);
         }
-        tell(&mut report, "the agent has nothing", &empty, false);
+        command(&mut report, "the agent has nothing", &empty, false);
         unchanged.extend(changed);
         unchanged.extend(empty);
         tell_memory(&mut report, &unchanged);
@@ -237,7 +233,7 @@ pub(crate) fn run() -> Result<()> {
 }
 
 #[allow(clippy::cast_precision_loss, reason = "no bench counts to 2^52")]
-fn tell(report: &mut Report, case: &str, rounds: &[Converged], goal: bool) {
+fn command(report: &mut Report, case: &str, rounds: &[Converged], goal: bool) {
     let of = |value: fn(&Converged) -> f64| rounds.iter().map(value).collect::<Vec<f64>>();
     let (ours, bare) = (of(|it| it.millis), of(|it| it.bare_millis));
     let by_hub = |it: &Converged| sent(&it.before.hub, &it.after.hub);
@@ -257,7 +253,7 @@ fn tell(report: &mut Report, case: &str, rounds: &[Converged], goal: bool) {
         Ratio::of(&bare, &ours),
     );
     if goal {
-        figure = figure.met_in_full(median(&ours) <= MOST_UNCHANGED_MILLIS);
+        figure = figure.met_in_full(median(&ours) <= MAX_UNCHANGED_MILLIS);
     }
     report.add(figure.params(params.clone()));
     report.add(
@@ -304,7 +300,7 @@ fn tell_memory(report: &mut Report, rounds: &[Converged]) {
         report.add(
             Figure::new("P10", name, peak, "MiB")
                 .below(steady, "its resident memory before, median")
-                .met_in_full(peak <= MOST_MEMORY * steady)
+                .met_in_full(peak <= MAX_MEMORY * steady)
                 .params(json!({"works": WORKS, "allocator": "system"})),
         );
     }

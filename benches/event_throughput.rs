@@ -1,10 +1,8 @@
 //! P5 (part): how many works a second get from one source to 100 agents over a broker.
 //!
-//! All works of the source change at once. It sends their specs as events; each agent decodes its own
-//! and takes them into a store that only remembers versions; it is over when the broker has
-//! acknowledged all, and all have been taken. Beside it, in alternating rounds through the same broker
-//! and driver: bare MQTT messages with QoS 1 and of the same bytes, from one publisher to 100 listeners
-//! that throw them away.
+//! All works change at once. Each agent decodes its specs into a store that keeps only versions. A
+//! round ends when all are acknowledged and stored. The baseline, in alternating rounds, sends bare
+//! QoS 1 messages of the same size to 100 subscribers that discard them.
 //!
 //! Muster's own broker shares the process with both ends. mosquitto is a process of its own; it logs
 //! every message, for either side.
@@ -41,9 +39,9 @@ const ROUNDS: usize = sized(7, 2);
 const AGENTS: usize = sized(100, 10);
 const WORKS_EACH: usize = sized(20, 4);
 const WORKS: usize = AGENTS * WORKS_EACH;
-const PATIENCE: Duration = Duration::from_secs(30);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The goal: at least this part of what the broker does bare.
-const LEAST_RATIO: f64 = 0.7;
+const MIN_RATIO: f64 = 0.7;
 
 /// The works of the source, which nobody but the bench changes.
 struct Works(Mutex<HashMap<String, Arc<ManifestWork>>>);
@@ -102,7 +100,7 @@ impl SourceStore for Works {
     }
 }
 
-/// What the agents of a round still have to take.
+/// The number of works that the agents have yet to receive in this round.
 #[derive(Default)]
 struct Missing {
     count: AtomicUsize,
@@ -179,7 +177,7 @@ fn cluster(index: usize) -> String {
 
 async fn subscribed(mut state: watch::Receiver<ConnectionState>) -> Result<()> {
     let subscribed = state.wait_for(|state| *state == ConnectionState::Subscribed);
-    tokio::time::timeout(PATIENCE, subscribed)
+    tokio::time::timeout(WAIT_TIMEOUT, subscribed)
         .await
         .context("a client does not get to the broker")??;
     Ok(())
@@ -221,7 +219,7 @@ impl Fleet {
             version: 1,
             _subscriptions: subscriptions,
         };
-        // Once around, so that all is warm and nothing of the beginning is under way any more.
+        // Warm up, and let the initial traffic finish.
         fleet.round().await?;
         Ok(fleet)
     }
@@ -243,11 +241,11 @@ impl Fleet {
                 tokio::task::yield_now().await;
             }
         };
-        tokio::time::timeout(PATIENCE, arrived)
+        tokio::time::timeout(WAIT_TIMEOUT, arrived)
             .await
             .with_context(|| {
                 let missing = self.missing.count.load(Ordering::SeqCst);
-                format!("{missing} of {WORKS} works did not arrive within {PATIENCE:?}")
+                format!("{missing} of {WORKS} works did not arrive within {WAIT_TIMEOUT:?}")
             })?;
         Ok(begin.elapsed().as_secs_f64())
     }
@@ -312,13 +310,9 @@ async fn measure(report: &mut Report, name: &str, broker: &str) -> Result<()> {
         "bare MQTT messages of the same bytes, same broker and driver, alternating",
         ratio,
     );
-    report.add(
-        figure
-            .met_in_full(ratio.median >= LEAST_RATIO)
-            .params(json!({
-                "agents": AGENTS, "works_each": WORKS_EACH, "message_bytes": bytes, "qos": 1,
-                "cpu_us_each_in_this_process": median(&cpu),
-            })),
-    );
+    report.add(figure.met_in_full(ratio.median >= MIN_RATIO).params(json!({
+        "agents": AGENTS, "works_each": WORKS_EACH, "message_bytes": bytes, "qos": 1,
+        "cpu_us_each_in_this_process": median(&cpu),
+    })));
     Ok(())
 }

@@ -4,8 +4,8 @@
 //! with a filter, from the object's bytes and from the decoded object. Floor, in the same rounds:
 //! `serde_json` decoding the bytes and nothing else. Peer: upstream's evaluation, as recorded.
 //!
-//! Then each rule on its own, from the decoded object and from its bytes. Floors, in the same rounds:
-//! the same fields looked up by hand, for nobody to report, and `serde_json` alone.
+//! Each rule is then measured alone, from the decoded object and from bytes. The floors are a
+//! direct field lookup and `serde_json` alone.
 
 use std::hint::black_box;
 
@@ -105,7 +105,7 @@ pub(crate) fn run() -> Result<()> {
 /// A rule on its own.
 struct Single {
     name: &'static str,
-    /// A way to its fields without the rule; tells how many there are.
+    /// Looks up the same fields directly and returns their number.
     by_hand: fn(&Value) -> usize,
     by_hand_is: &'static str,
     /// Upstream's CPU time from the decoded object, in µs.

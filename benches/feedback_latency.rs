@@ -35,7 +35,7 @@ use crate::support::size::sized;
 use crate::support::{fixtures, slow};
 
 /// The goal in one process: p50 in ms, for all of the way.
-const MOST_P50: f64 = 0.2;
+const MAX_P50: f64 = 0.2;
 const ROUNDS: usize = sized(5, 2);
 /// Clusters, which is also changes a second over all of them: each work changes once a second.
 const CLUSTERS: [usize; 2] = [sized(10, 2), sized(100, 4)];
@@ -45,7 +45,7 @@ const BY_POLL: usize = sized(8, 2);
 const POLL: Duration = Duration::from_secs(1);
 /// So long that no poll of a watched work falls into the bench.
 const NEVER: Duration = Duration::from_secs(30 * 24 * 60 * 60);
-const PATIENCE: Duration = Duration::from_secs(6);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(6);
 /// Names of the two places where changes are seen.
 const STAGES: [&str; 2] = ["work status", "MWRS status"];
 /// What OCM's agent takes from the change to the hub, with 100 works watched, and by poll with 200
@@ -74,7 +74,7 @@ struct System {
     made: Vec<u64>,
     /// And of all.
     changes: usize,
-    /// Whether slowness may be injected here.
+    /// Whether a slowdown may be injected here.
     ours: bool,
     seen: UnboundedReceiver<Seen>,
     _hub: Option<Hub>,
@@ -113,7 +113,7 @@ impl System {
         Self::new(&client, deployments, Some(hub), agents).await
     }
 
-    /// The least that an agent and a hub have to do.
+    /// Starts the minimal agent and hub that form the floor.
     async fn bare(clusters: usize) -> Result<Self> {
         let hub = bare_hub::start(clusters).await?;
         let mut deployments = Vec::new();
@@ -152,17 +152,17 @@ impl System {
             _hub: hub,
             _agents: agents,
         };
-        // Once around, so that every work has reported.
+        // Warm up until every work has reported.
         system.round(1).await?;
         Ok(system)
     }
 
-    /// Changes every Deployment once a second, for so many seconds.
+    /// Changes every Deployment once a second, for this many seconds.
     async fn round(&mut self, seconds: usize) -> Result<[Vec<f64>; 2]> {
         let clusters = self.deployments.len();
         let gap = Duration::from_secs(1) / u32::try_from(clusters)?;
         let changes = (0..seconds * clusters).map(|_| self.next()).collect();
-        open_loop::run_through(changes, gap, PATIENCE, &mut self.seen).await
+        open_loop::run_through(changes, gap, WAIT_TIMEOUT, &mut self.seen).await
     }
 
     fn next(&mut self) -> Change {
@@ -222,9 +222,8 @@ async fn relay(mut changes: Changes<Deployment>, works: Api<ManifestWork>) -> Re
     Ok(())
 }
 
-/// What is seen at the hub. A work shows its own value, the replica set the sum of all. It takes in
-/// works in the order of their events, as everybody does, so it shows a change once its sum is what
-/// all works together had reported with that change.
+/// Tracks what the hub shows. The set sums the works' values in event order, so a change is visible
+/// there once the sum reaches the total at the time of that change.
 #[derive(Default)]
 struct Progress {
     values: HashMap<usize, u64>,
@@ -327,10 +326,10 @@ fn params(clusters: usize) -> Value {
         "coalesce_ms": 20})
 }
 
-/// The goal is about the middle of all of the way, which its first part must not exceed either.
+/// The goal applies to the median of the whole path, and so to its first leg too.
 fn judged(figure: Figure, share: f64, value: f64) -> Figure {
     if share < 0.9 {
-        figure.met(value <= MOST_P50)
+        figure.met(value <= MAX_P50)
     } else {
         figure
     }

@@ -1,6 +1,6 @@
 //! The benches: `figures BENCH [GOAL…]` runs one and prints its figures, all or those of the goals.
 //!
-//! `benches/run` is the entry for people. One question a file.
+//! Use `benches/run` to run them. Each bench has its own file.
 
 mod api_server;
 mod event_codec;
@@ -57,7 +57,7 @@ fn main() -> Result<()> {
         Some("status_latency") => status_latency::run(),
         Some("watched_objects") => watched_objects::run(),
         Some("work_status") => work_status::run(),
-        // What benches start as processes of their own.
+        // The child processes of benches.
         Some(support::agent::ARGUMENT) => support::agent::run(),
         Some(support::event_side::ARGUMENT) => support::event_side::run(),
         Some(support::watcher::ARGUMENT) => support::watcher::run(),

@@ -1,10 +1,8 @@
 //! P9, P12, P13: what an agent costs that has nothing to do.
 //!
-//! The agent (ClusterAgent and its works, polling) runs in a process of its own. Hub and cluster are
-//! embedded API servers in the first process, reached over HTTPS, so that only the agent counts.
-//! Works are loaded in five steps; after each, once every work has reported its feedback, the agent
-//! tells its resident memory. Then nothing happens for a while, and what it uses and asks for
-//! meanwhile is its idle cost.
+//! A polling agent runs in its own process and reaches embedded API servers in this one over HTTPS.
+//! Works are loaded in five steps, and resident memory is read after each. CPU and requests are
+//! then measured over an idle period.
 
 use std::time::Duration;
 
@@ -20,12 +18,12 @@ use crate::support::idle::{
 use crate::support::machine::Calibration;
 use crate::support::rounds::slope;
 use crate::support::servers;
-use crate::support::size::{REHEARSAL, lasting, sized};
+use crate::support::size::{SMOKE_RUN, lasting, sized};
 
 const WORKS: usize = sized(1_000, 20);
 /// A ConfigMap and a Deployment.
 const LOAD: Load = Load {
-    steps: if REHEARSAL {
+    steps: if SMOKE_RUN {
         &[0, 10, WORKS]
     } else {
         &[0, 100, 250, 500, WORKS]
@@ -36,9 +34,9 @@ const LOAD: Load = Load {
 const MINUTE: Duration = Duration::from_secs(60);
 
 /// The goals: a lone agent, a work, and an idle minute with 1,000 works.
-const MOST_ALONE_BYTES: f64 = 8e6;
-const MOST_WORK_BYTES: f64 = 3e3;
-const MOST_MINUTE_MILLIS: f64 = 5.0;
+const MAX_ALONE_BYTES: f64 = 8e6;
+const MAX_WORK_BYTES: f64 = 3e3;
+const MAX_MINUTE_MILLIS: f64 = 5.0;
 /// One list per type and namespace and poll: ConfigMaps and Deployments of one namespace.
 const LISTS_A_POLL: f64 = 2.0;
 
@@ -89,7 +87,7 @@ fn tell_memory(report: &mut Report, measured: &Measured) {
             .params(params.clone());
         // The goal is about a lone agent.
         report.add(if *works == 0 {
-            figure.met(bytes <= MOST_ALONE_BYTES)
+            figure.met(bytes <= MAX_ALONE_BYTES)
         } else {
             figure
         });
@@ -103,7 +101,7 @@ fn tell_memory(report: &mut Report, measured: &Measured) {
     report.add(
         Figure::new("P9", name, per_work / 1e3, "KB")
             .below(31.0, "OCM work agent, poll mode, recorded")
-            .met_in_full(per_work <= MOST_WORK_BYTES)
+            .met_in_full(per_work <= MAX_WORK_BYTES)
             .params(params)
             .params(json!({"resident_bytes_by_works": resident})),
     );
@@ -139,7 +137,7 @@ fn tell_idle(report: &mut Report, measured: &Measured, calibration: Calibration)
             "ms",
         )
         .below(calibration.scaled(5_000.0), peer)
-        .met(measured.cpu <= MOST_MINUTE_MILLIS)
+        .met(measured.cpu <= MAX_MINUTE_MILLIS)
         .params(calibration.params())
         .params(params.clone()),
     );

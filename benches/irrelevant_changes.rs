@@ -39,17 +39,17 @@ const ROUNDS: usize = sized(5, 2);
 /// Irrelevant changes a second, and in a round.
 const RATE: usize = sized(1_000, 100);
 const IRRELEVANT: usize = 2 * RATE;
-/// How often a part of them is made.
+/// Changes are made in batches at this interval.
 const TICK: Duration = Duration::from_millis(10);
-/// For events on their way.
+/// Time for in-flight events to arrive.
 const SETTLE: Duration = lasting(500, 200);
 /// Requests of the bench at a time.
-const AT_A_TIME: usize = 16;
+const CONCURRENCY: usize = 16;
 const LOAD_LIMIT: Duration = Duration::from_secs(100);
 
 /// The goals: CPU of 1,000 events of watched objects, and of 1,000 changes that are reported.
-const MOST_IRRELEVANT_MILLIS: f64 = 10.0;
-const MOST_REPORTED_MILLIS: f64 = 50.0;
+const MAX_IRRELEVANT_MILLIS: f64 = 10.0;
+const MAX_REPORTED_MILLIS: f64 = 50.0;
 
 pub(crate) fn run() -> Result<()> {
     servers::block_on(async {
@@ -67,7 +67,7 @@ pub(crate) fn run() -> Result<()> {
             let at_hub = Requests::of_embedded("hub", &hub);
             at_hub.and(Requests::of_embedded("spoke", &spoke))
         };
-        // What the bench itself asks for does not count.
+        // The bench's own requests do not count.
         let works = Api::namespaced(hub.uncounted_client(), CLUSTER);
         let mut world = World {
             works,
@@ -99,7 +99,7 @@ struct World {
     spoke: Client,
     agent: Agent,
     bare: Watcher,
-    /// What the Deployments say last.
+    /// The latest number of ready replicas.
     ready: i64,
 }
 
@@ -135,7 +135,7 @@ impl World {
     async fn patch_all(&self, numbers: impl Iterator<Item = usize>, status: &Value) -> Result<()> {
         stream::iter(numbers)
             .map(Ok)
-            .try_for_each_concurrent(AT_A_TIME, |number| self.patch(number, status))
+            .try_for_each_concurrent(CONCURRENCY, |number| self.patch(number, status))
             .await
     }
 
@@ -163,7 +163,7 @@ impl World {
         self.reports(OBJECTS, self.ready).await
     }
 
-    /// Waits until works report this value of so many objects.
+    /// Waits until works report this value of this many objects.
     async fn reports(&self, count: usize, ready: i64) -> Result<()> {
         until(LOAD_LIMIT, "what works report", async || {
             let works = self.works.list(&ListParams::default()).await?;
@@ -190,7 +190,7 @@ impl World {
             changes: 0,
             shown: 0,
         };
-        let shown = self.agent.sightings().await?;
+        let shown = self.agent.observations().await?;
         for _ in 0..ROUNDS {
             sleep(SETTLE).await;
             let (agent, bare) = (self.agent.usage().await?, self.bare.usage().await?);
@@ -203,7 +203,7 @@ impl World {
                 let from = measured.changes;
                 measured.changes += each;
                 let numbers = (from..measured.changes).map(|number| number % OBJECTS);
-                // It stays a number of its own for 1,000 times around.
+                // The value stays unique for 1,000 rounds.
                 let status = json!({"collisionCount": from / each + 1});
                 self.patch_all(numbers, &status).await?;
             }
@@ -219,12 +219,12 @@ impl World {
             measured.bare.push(millis_for_1000(used, IRRELEVANT));
             // On a busy machine the agent lags. Asking costs it CPU, so this follows the measurement.
             until(LOAD_LIMIT, "the agent to see every change", async || {
-                measured.shown = self.agent.sightings().await?.saturating_sub(shown);
+                measured.shown = self.agent.observations().await?.saturating_sub(shown);
                 Ok(measured.shown >= measured.changes as u64)
             })
             .await?;
         }
-        // Else "no writes" would only mean that the agent does not watch.
+        // Otherwise "no writes" would only mean that the agent does not watch.
         ensure!(
             measured.shown == measured.changes as u64,
             "the agent was shown {} of {} changes",
@@ -303,7 +303,7 @@ fn tell_irrelevant(report: &mut Report, measured: &Irrelevant, asked: &Requests)
             "ms",
         )
         .in_rounds(median(&measured.bare), baseline, ratio)
-        .met(value <= MOST_IRRELEVANT_MILLIS)
+        .met(value <= MAX_IRRELEVANT_MILLIS)
         .params(params)
         .params(more)
         .params(json!({"ocm_recorded_ms": 3_300})),
@@ -318,7 +318,7 @@ fn tell_reported(report: &mut Report, rounds: &[f64], asked: &Requests, calibrat
                 calibration.scaled(14_100.0),
                 "OCM work agent, 1,000 objects watched, recorded, scaled by calibration",
             )
-            .met(value <= MOST_REPORTED_MILLIS)
+            .met(value <= MAX_REPORTED_MILLIS)
             .params(calibration.params())
             .params(params(asked))
             .params(json!({"changes": ROUNDS * WORKS, "changes_per_s": WORKS,

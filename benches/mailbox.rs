@@ -61,7 +61,7 @@ fn bare() -> Bare {
     let (sender, mut receiver) = mpsc::channel::<(u64, oneshot::Sender<u64>)>(CAPACITY);
     actix::spawn(async move {
         while let Some((number, answer)) = receiver.recv().await {
-            // Nobody waits any more when the bench ends.
+            // Nobody waits anymore when the bench ends.
             let _ = answer.send(number + 1);
         }
     });

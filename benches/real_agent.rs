@@ -39,9 +39,9 @@ const POLLED: [&str; 2] = ["configmaps", "deployments"];
 const HOUR: Duration = Duration::from_secs(60 * 60);
 /// The goal: one list per type and namespace and poll, and all works are in one namespace.
 const LISTS_A_POLL: f64 = 2.0;
-/// The goal until then: each manifest is read once. Polls under way when the window begins and
+/// The goal until then: each manifest is read once. Polls in flight when the window begins and
 /// ends make up to a hundredth of difference.
-const MOST_READS: f64 = 1.01 * 5.0;
+const MAX_READS: f64 = 1.01 * 5.0;
 
 const MIB: f64 = 1024.0 * 1024.0;
 
@@ -112,7 +112,7 @@ fn tell_use(report: &mut Report, measured: &Measured, calibration: Calibration) 
     );
 }
 
-/// Upstream's numbers are for 1,000 works: beside fewer they would say nothing.
+/// Upstream's figures are for 1,000 works and do not apply to fewer.
 trait BesidePeer {
     fn beside_peer(self, baseline: f64, is: impl Into<String>) -> Self;
 }
@@ -127,7 +127,7 @@ impl BesidePeer for Figure {
     }
 }
 
-/// Whether a poll is why this was asked for.
+/// Returns whether a poll caused this request.
 fn of_a_poll(kind: &Kind) -> bool {
     kind.reads() && POLLED.contains(&kind.resource.as_str())
 }
@@ -138,18 +138,18 @@ fn of_a_poll(kind: &Kind) -> bool {
 )]
 fn tell_requests(report: &mut Report, measured: &Measured) -> Result<()> {
     let Measured {
-        requests, looks, ..
+        requests, passes, ..
     } = measured;
     let params: Value = json!({"manifests_a_work": LOAD.manifests, "window_s": WINDOW.as_secs(),
-        "poll_interval_s": IDLE_POLL.as_secs(), "looks_in_window": looks,
+        "poll_interval_s": IDLE_POLL.as_secs(), "looks_in_window": passes,
         "requests_in_window": requests.params()});
     let in_hour = |count: u64| count as f64 * windows_in(HOUR, WINDOW);
 
     let polls = requests.count(of_a_poll);
-    // Else "no writes" would only mean that the counts are not read right.
+    // Otherwise "no writes" would only mean that the counts are not read right.
     ensure!(
-        *looks > 0 && polls > 0,
-        "the agent looked {looks} times at works, and the server counted {polls} reads for it"
+        *passes > 0 && polls > 0,
+        "the agent looked {passes} times at works, and the server counted {polls} reads for it"
     );
     let writes = requests.count(|kind| !kind.reads());
     let name = format!("writes of an idle hour, {WORKS} works of 5 manifests");
@@ -158,7 +158,7 @@ fn tell_requests(report: &mut Report, measured: &Measured) -> Result<()> {
             .met_in_full(writes == 0)
             .params(params.clone()),
     );
-    // A watch that goes on by another request costs the same however little a window sees of it.
+    // A renewed watch is one request, however short the window is.
     let is_watch = |kind: &Kind| kind.verb == "WATCH";
     let others = requests.count(|kind| kind.reads() && !of_a_poll(kind) && !is_watch(kind));
     let name = "reads of an idle hour that are of no poll";
@@ -167,12 +167,12 @@ fn tell_requests(report: &mut Report, measured: &Measured) -> Result<()> {
             .met_in_full(others == 0)
             .params(params.clone()),
     );
-    let each = polls as f64 / *looks as f64;
+    let each = polls as f64 / *passes as f64;
     let name = "reads for each poll of a work of 5 manifests";
     report.add(
         Figure::new("P13", name, each, "requests")
             .below(5.0, "OCM work agent, one for each manifest, read")
-            .met_in_full(each <= MOST_READS)
+            .met_in_full(each <= MAX_READS)
             .params(params.clone()),
     );
     let reads = in_hour(polls + others);

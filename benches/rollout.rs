@@ -1,9 +1,9 @@
 //! P5: how long a replica set takes to reach N clusters, when it is new and when its template
 //! changes, by strategy; and what that asks of the API server.
 //!
-//! All in one process: the hub, its API in memory, and one that does for all clusters what agents
-//! do as soon as they can: it writes that a work is applied and available. Floor, after each: as
-//! many bare writes of works and of their statuses, through an API server of the same kind.
+//! The hub, its in-memory API and a fake agent for all clusters run in one process. The agent
+//! immediately marks each work as applied and available. The floor makes as many bare writes of
+//! works and statuses.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -29,14 +29,14 @@ use crate::support::size::sized;
 use crate::support::{fixtures, machine, servers, slow};
 
 const SIZES: [usize; 2] = [sized(1_000, 10), sized(5_000, 20)];
-/// Writes under way at a time, of the agents and of the floor: as many as one set has.
-const AT_A_TIME: usize = 32;
+/// Writes in flight at a time, of the agents and of the floor: as many as one set has.
+const CONCURRENCY: usize = 32;
 const LIMIT: Duration = Duration::from_secs(900);
-const PATIENCE: Duration = Duration::from_secs(300);
-/// The goal: at most so many requests of the hub for each cluster that gets a template.
-const MOST_REQUESTS: f64 = 1.1;
+const WAIT_TIMEOUT: Duration = Duration::from_secs(300);
+/// The goal: at most this many requests of the hub for each cluster that gets a template.
+const MAX_REQUESTS: f64 = 1.1;
 /// The goal: at most this exponent of the time over clusters.
-const MOST_EXPONENT: f64 = 1.05;
+const MAX_EXPONENT: f64 = 1.05;
 
 /// How the set rolls out.
 #[derive(Clone, Copy)]
@@ -81,8 +81,8 @@ pub(crate) fn run() -> Result<()> {
             for clusters in SIZES {
                 let (new, change) = roll_out(strategy, clusters).await?;
                 let floor = bare_writes(clusters).await?;
-                tell(&mut report, strategy, clusters, "new", &new, floor);
-                tell(&mut report, strategy, clusters, "changed", &change, floor);
+                command(&mut report, strategy, clusters, "new", &new, floor);
+                command(&mut report, strategy, clusters, "changed", &change, floor);
                 #[allow(clippy::cast_precision_loss, reason = "at most 5,000")]
                 changes.push((clusters as f64, change.millis));
             }
@@ -93,7 +93,7 @@ pub(crate) fn run() -> Result<()> {
             let value = exponent(&changes);
             report.add(
                 Figure::new("P5", what, value, "")
-                    .met_in_full(value <= MOST_EXPONENT)
+                    .met_in_full(value <= MAX_EXPONENT)
                     .params(json!({"clusters": SIZES})),
             );
         }
@@ -101,7 +101,7 @@ pub(crate) fn run() -> Result<()> {
     })
 }
 
-/// Has a set rolled out, and then another template of it.
+/// Rolls out a set, and then a second template.
 async fn roll_out(strategy: Strategy, clusters: usize) -> Result<(Run, Run)> {
     let hub = Hub::start(clusters).await?;
     let written = Arc::new(AtomicU64::new(0));
@@ -160,10 +160,13 @@ async fn time(
         }
         anyhow::bail!("the watch ended")
     };
-    if tokio::time::timeout(PATIENCE, rolled_out).await.is_err() {
+    if tokio::time::timeout(WAIT_TIMEOUT, rolled_out)
+        .await
+        .is_err()
+    {
         let all: Api<ManifestWorkReplicaSet> = Api::namespaced(hub.client.clone(), "default");
         let reached = all.get(SET).await?.status.unwrap_or_default();
-        anyhow::bail!("not rolled out in {PATIENCE:?}: {}", reached.message);
+        anyhow::bail!("not rolled out in {WAIT_TIMEOUT:?}: {}", reached.message);
     }
     #[allow(clippy::cast_precision_loss, reason = "no machine has that much")]
     Ok(Run {
@@ -181,7 +184,7 @@ async fn answer(client: Client, written: Arc<AtomicU64>) -> Result<()> {
         .default_backoff()
         .applied_objects();
     seen.filter_map(|work| std::future::ready(work.ok()))
-        .for_each_concurrent(AT_A_TIME, |work| {
+        .for_each_concurrent(CONCURRENCY, |work| {
             let (client, written) = (client.clone(), Arc::clone(&written));
             async move {
                 let generation = work.metadata.generation.unwrap_or_default();
@@ -213,7 +216,7 @@ async fn say(client: &Client, cluster: &str, name: &str, generation: i64) -> kub
     Ok(())
 }
 
-/// Milliseconds that so many works and statuses take to write, with nobody who looks.
+/// Returns the milliseconds needed to write this many works and statuses without watchers.
 async fn bare_writes(clusters: usize) -> Result<f64> {
     let client = servers::hub_api().await?.client();
     let namespaces: Api<Namespace> = Api::all(client.clone());
@@ -235,13 +238,13 @@ async fn bare_writes(clusters: usize) -> Result<f64> {
         Ok(())
     };
     stream::iter((0..clusters).map(write))
-        .buffer_unordered(AT_A_TIME)
+        .buffer_unordered(CONCURRENCY)
         .try_collect::<()>()
         .await?;
     Ok(started.elapsed().as_secs_f64() * 1e3)
 }
 
-fn tell(
+fn command(
     report: &mut Report,
     strategy: Strategy,
     clusters: usize,
@@ -256,7 +259,7 @@ fn tell(
     let name = strategy.name();
     let params = json!({"clusters": clusters, "strategy": name, "requests": run.requests.params(),
         "writes_of_agents": run.of_agents,
-        "peak_mib": run.peak_mib, "writes_at_a_time": AT_A_TIME});
+        "peak_mib": run.peak_mib, "writes_at_a_time": CONCURRENCY});
     report.add(
         Figure::new(
             "P5",
@@ -277,7 +280,7 @@ fn tell(
             each,
             "",
         )
-        .met(each <= MOST_REQUESTS)
+        .met(each <= MAX_REQUESTS)
         .params(params),
     );
 }

@@ -1,7 +1,7 @@
 //! RULES: how many events of watch rules a second get into each sink.
 //!
-//! Each sink is given the events of 1,000 objects that change again and again, in batches as an agent
-//! gives them, and has a batch before it gets the next. Baselines, alternating:
+//! Each sink receives repeated changes of 1,000 objects, one batch at a time, as in an agent. The
+//! baselines run in alternating rounds:
 //!
 //! - `log`: the same lines written to a file one by one.
 //! - `mqtt`: the same messages published bare, with QoS 1, through the same broker and driver; as many
@@ -43,10 +43,10 @@ const OBJECTS: usize = 1_000;
 const EVENTS: usize = sized(2_000, 200);
 /// Events in a batch, and messages on their way at a time, as an agent gives them and its sink.
 const BATCH: usize = sized(200, 50);
-const AT_A_TIME: usize = 64;
+const CONCURRENCY: usize = 64;
 const UID: &str = "7d1c3a52-0a3e-4a53-9f0e-3d6f1c1f0a11";
 const TOPIC: &str = "rules/c1";
-const PATIENCE: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(crate) fn run() -> Result<()> {
     servers::block_on(async {
@@ -122,7 +122,7 @@ async fn deliver(sink: &mut dyn Sink, events: &[Event]) -> Result<f64> {
     Ok(rate(begin))
 }
 
-fn tell(
+fn command(
     report: &mut Report,
     sink: &str,
     [ours, floors]: [Vec<f64>; 2],
@@ -165,7 +165,7 @@ async fn log(report: &mut Report) -> Result<()> {
         told = text.len();
     }
     let is = "the same lines, written one by one, alternating";
-    tell(report, "log", rates, is, told / ROUNDS / EVENTS);
+    command(report, "log", rates, is, told / ROUNDS / EVENTS);
     Ok(())
 }
 
@@ -183,25 +183,28 @@ async fn messages(events: &[Event]) -> Result<Vec<Outgoing>> {
         will: None,
     });
     let mut sink = publishing(bus);
-    let hear = async {
-        let mut heard = Vec::new();
-        while heard.len() < events.len() {
+    let receive = async {
+        let mut delivered = Vec::new();
+        while delivered.len() < events.len() {
             let event = listening.events.recv().await.context("no bus")?;
             if let BusEvent::Message(mut delivery) = event {
                 let (topic, message) = (delivery.topic.clone(), delivery.take());
-                heard.push(Outgoing { topic, message });
+                delivered.push(Outgoing { topic, message });
             }
         }
-        anyhow::Ok(heard)
+        anyhow::Ok(delivered)
     };
-    let (delivered, heard) = tokio::join!(deliver(sink.as_mut(), events), hear);
-    delivered?;
-    heard
+    let (sent, delivered) = tokio::join!(deliver(sink.as_mut(), events), receive);
+    sent?;
+    delivered
 }
 
 /// Tries again until there is a connection.
 async fn connected(mut work: impl AsyncFnMut() -> Result<()>) -> Result<()> {
-    servers::until(PATIENCE, "a connection", async || Ok(work().await.is_ok())).await
+    servers::until(WAIT_TIMEOUT, "a connection", async || {
+        Ok(work().await.is_ok())
+    })
+    .await
 }
 
 async fn published(report: &mut Report, name: &str, broker: &str) -> Result<()> {
@@ -225,13 +228,13 @@ async fn published(report: &mut Report, name: &str, broker: &str) -> Result<()> 
         let begin = Instant::now();
         stream::iter(messages)
             .map(|outgoing| publisher.publish(outgoing))
-            .buffered(AT_A_TIME)
+            .buffered(CONCURRENCY)
             .try_collect::<()>()
             .await?;
         rates[1].push(rate(begin));
     }
     let is = "the same messages published bare, same broker and driver, alternating";
-    tell(report, &format!("mqtt over {name}"), rates, is, bytes);
+    command(report, &format!("mqtt over {name}"), rates, is, bytes);
     Ok(())
 }
 
@@ -299,6 +302,6 @@ async fn committed(report: &mut Report) -> Result<()> {
     }
     let is = "the program git: files written, add, commit for each batch, alternating";
     let name = "git, a repository of this machine";
-    tell(report, name, rates, is, bytes);
+    command(report, name, rates, is, bytes);
     Ok(())
 }

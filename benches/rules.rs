@@ -3,17 +3,16 @@
 //!
 //! The goals are those of the design of the dynamic watch manager.
 //!
-//! - A change of one of 100 and 1,000 rules, from its object up to the table and the signal, and with
-//!   the reading that follows. Baselines: a bare map and a bare channel, and a copy of that map, in the
-//!   same rounds.
+//! - A change of one of 100 or 1,000 rules, up to the signal and including the read that follows.
+//!   Baselines: a bare map and channel, and a copy of that map.
 //! - A rule created until the sink has its first event, and deleted until the watch is closed, as the
 //!   server counts. Baseline, alternating: the debounce, and then a bare list, or a bare watch dropped.
 //! - Ten changes at once: how many restarts. Baseline: the same changes one after the other, without
 //!   the debounce.
 //! - A restart of 50 types with 100 objects each without the debounce: from a rule that changes until
-//!   every watch has listed anew. Baseline, alternating: 50 bare lists of the same.
-//! - An agent of its own, over HTTPS: CPU of an event up to the sink's file, beside a process with a
-//!   bare watch that decodes the same; memory after 1,000 restarts, beside that after the first 100.
+//!   every watch has listed again. Baseline, alternating: 50 bare lists of the same.
+//! - An agent of its own, over HTTPS: CPU of an event up to the sink's file, compared with a process with a
+//!   bare watch that decodes the same; memory after 1,000 restarts, compared with that after the first 100.
 
 use std::collections::BTreeMap;
 use std::hint::black_box;
@@ -41,8 +40,8 @@ use crate::support::agent::{Agent, CLUSTER, EVENTS_FILE, KUBECONFIGS};
 use crate::support::figure::{Figure, Report};
 use crate::support::machine::{cpu_each, millis};
 use crate::support::rounds::{Ratio, median, slope};
-use crate::support::ruled::{self, NAMESPACE, Ruled, delete_rule, plural, put_rule, watched};
-use crate::support::size::{REHEARSAL, lasting, sized};
+use crate::support::ruled::{self, NAMESPACE, RuleAgent, delete_rule, plural, put_rule, watched};
+use crate::support::size::{SMOKE_RUN, lasting, sized};
 use crate::support::watcher::{Kind, Watcher, object_name};
 use crate::support::{fixtures, servers, slow};
 
@@ -57,27 +56,27 @@ const LONG_ROUNDS: usize = sized(5, 1);
 const AT_ONCE: usize = 10;
 const TYPES: usize = sized(50, 5);
 const OBJECTS: usize = sized(100, 10);
-/// Types and restarts over which memory is looked at, in so many steps.
+/// Types and restarts over which memory is looked at, in this many steps.
 const KEPT: usize = 10;
 const RESTARTS: usize = sized(1_000, 20);
 const STEPS: usize = 10;
 /// Objects that change once in each round.
 const CHANGED: usize = sized(1_000, 50);
-const AT_A_TIME: usize = 16;
+const CONCURRENCY: usize = 16;
 /// Watches of an agent, unless a bench says otherwise.
 const WATCHES: usize = 50;
 const NEVER: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 /// What a watch that is closed takes until its slot is free.
-const LINGERS: Duration = Duration::from_millis(600);
-const PATIENCE: Duration = Duration::from_secs(60);
+const CLOSE_DELAY: Duration = Duration::from_millis(600);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 const LIMIT: Duration = Duration::from_secs(900);
 
 /// The goals.
-const MOST_CHANGE_MICROS: f64 = 10.0;
-const MOST_READ_MICROS: f64 = 1_000.0;
-const MOST_FOLLOW_MILLIS: f64 = if REHEARSAL { 1_000.0 } else { 5_000.0 };
-const MOST_RESTART_MILLIS: f64 = 2_000.0;
-const MOST_GROWTH: f64 = 1.1;
+const MAX_CHANGE_MICROS: f64 = 10.0;
+const MAX_READ_MICROS: f64 = 1_000.0;
+const MAX_FOLLOW_MILLIS: f64 = if SMOKE_RUN { 1_000.0 } else { 5_000.0 };
+const MAX_RESTART_MILLIS: f64 = 2_000.0;
+const MAX_GROWTH: f64 = 1.1;
 
 pub(crate) fn run() -> Result<()> {
     let mut report = Report::start();
@@ -94,7 +93,7 @@ pub(crate) fn run() -> Result<()> {
     })
 }
 
-/// What is written of a rule.
+/// Returns the status of a rule.
 fn status() -> Result<WatchRuleStatus> {
     let status = json!({"observedGeneration": 1, "types": 1, "watches": {"total": 1, "synced": 1},
         "events": 7, "lastEventTime": "2026-03-01T10:00:00Z",
@@ -149,7 +148,7 @@ fn changes(report: &mut Report, rules: usize) -> Result<()> {
         ours.push(cpu_each(CHANGES_EACH, &mut change));
         let mut held = receiver.take();
         ensure!(held.is_some(), "no change was published");
-        // As when watches follow each change: they hold what they read last.
+        // As in the supervisor, the reader holds on to its last snapshot.
         read.push(cpu_each(CHANGES_EACH, || {
             change();
             held = receiver.take();
@@ -172,14 +171,14 @@ fn changes(report: &mut Report, rules: usize) -> Result<()> {
             ours,
             floors,
             "compiled into a bare map, bare channel, alternating",
-            MOST_CHANGE_MICROS,
+            MAX_CHANGE_MICROS,
         ),
         (
             "and of reading them all",
             read,
             copies,
             "a copy of a bare map of them, alternating",
-            MOST_READ_MICROS,
+            MAX_READ_MICROS,
         ),
     ] {
         let value = median(&ours);
@@ -203,24 +202,24 @@ async fn since(begin: Instant, done: impl Future<Output = Result<()>>) -> Result
 /// From a rule to its first event, and from its end to the end of its watch.
 async fn follow(report: &mut Report) -> Result<()> {
     const MAPS: &str = "configmaps";
-    // The known slowness.
+    // The injected slowdown.
     let debounce = if slow::injected() { 3 } else { 1 } * DEBOUNCE;
-    let mut ruled = Ruled::start(ruled::cluster(0, 0).await?, debounce, WATCHES).await?;
+    let mut ruled = RuleAgent::start(ruled::cluster(0, 0).await?, debounce, WATCHES).await?;
     let maps: Api<ConfigMap> = Api::namespaced(ruled.client.clone(), NAMESPACE);
     let map = serde_json::from_value(fixtures::config_map("map", NAMESPACE))?;
     maps.create(&PostParams::default(), &map).await?;
     let closed = |api: &ApiServer| !api.stats().watches.contains_key(MAPS);
     let (mut first, mut bare_first) = (Vec::new(), Vec::new());
     let (mut end, mut bare_end) = (Vec::new(), Vec::new());
-    // One more round, so that nothing of the beginning is under way any more.
+    // One extra round to warm up.
     for round in 0..=LONG_ROUNDS {
         let begin = Instant::now();
         put_rule(&ruled.client, "maps", &[MAPS.to_owned()]).await?;
-        let heard = tokio::time::timeout(PATIENCE, ruled.heard.recv()).await;
-        let event = heard.context("no event")?.context("no agent")?;
+        let delivered = tokio::time::timeout(WAIT_TIMEOUT, ruled.delivered.recv()).await;
+        let event = delivered.context("no event")?.context("no agent")?;
         let to_first = millis(begin.elapsed());
         ensure!(&*event.key.name == "map", "an event of {}", event.key);
-        // The event is in its list; one that is not open yet would be taken for closed.
+        // Wait for the watch, or one that is not open yet would look closed.
         ruled.until("the watch", |api| !closed(api)).await?;
         let begin = Instant::now();
         delete_rule(&ruled.client, "maps").await?;
@@ -261,17 +260,17 @@ async fn follow(report: &mut Report) -> Result<()> {
         report.add(
             Figure::new("RULES", name, median(&ours), "ms")
                 .in_rounds(median(&floors), is, ratio)
-                .met(slowest <= MOST_FOLLOW_MILLIS)
+                .met(slowest <= MAX_FOLLOW_MILLIS)
                 .params(json!({"debounce_ms": millis(debounce), "slowest_ms": slowest})),
         );
     }
     Ok(())
 }
 
-/// Ten changes, each of which wants one type more: how often what was watched before is watched anew.
+/// Counts the restarts caused by ten changes that each add a type.
 async fn restarts_by(debounce: Duration, one_by_one: bool) -> Result<u64> {
     let types = KEPT + AT_ONCE;
-    let ruled = Ruled::start(ruled::cluster(types, 1).await?, debounce, WATCHES).await?;
+    let ruled = RuleAgent::start(ruled::cluster(types, 1).await?, debounce, WATCHES).await?;
     let kept: Vec<String> = (0..KEPT).map(plural).collect();
     put_rule(&ruled.client, "kept", &kept).await?;
     let open = |to: usize| {
@@ -279,18 +278,18 @@ async fn restarts_by(debounce: Duration, one_by_one: bool) -> Result<u64> {
         ruled.until("watches", all)
     };
     open(KEPT).await?;
-    sleep(2 * debounce + LINGERS).await;
+    sleep(2 * debounce + CLOSE_DELAY).await;
     let before = watched(&ruled.api, 0..1);
     for number in KEPT..types {
         let name = format!("rule-{number}");
         put_rule(&ruled.client, &name, &[plural(number)]).await?;
         if one_by_one {
             open(number + 1).await?;
-            sleep(LINGERS).await;
+            sleep(CLOSE_DELAY).await;
         }
     }
     open(types).await?;
-    sleep(2 * debounce + LINGERS).await;
+    sleep(2 * debounce + CLOSE_DELAY).await;
     let after = watched(&ruled.api, 0..1);
     ruled.end().await?;
     Ok(after[0] - before[0])
@@ -298,7 +297,7 @@ async fn restarts_by(debounce: Duration, one_by_one: bool) -> Result<u64> {
 
 #[allow(clippy::cast_precision_loss, reason = "a few restarts")]
 async fn at_once(report: &mut Report) -> Result<()> {
-    // The known slowness: somebody who waits for each.
+    // The injected slowdown waits after each change.
     let ours = restarts_by(DEBOUNCE, slow::injected()).await?;
     let each = restarts_by(Duration::ZERO, true).await?;
     let name = format!("restarts by {AT_ONCE} changes of rules at once");
@@ -324,7 +323,7 @@ struct Restarts<'a> {
 }
 
 impl<'a> Restarts<'a> {
-    /// Has so many types watched, and one of two more.
+    /// Watches `kept` types, plus one of two others.
     async fn new(api: &'a ApiServer, kept: usize) -> Result<Self> {
         let client = api.client();
         let names: Vec<String> = (0..kept).map(plural).collect();
@@ -332,7 +331,7 @@ impl<'a> Restarts<'a> {
         put_rule(&client, "turn", &[plural(kept)]).await?;
         let all = |api: &ApiServer| watched(api, 0..=kept).iter().all(|times| *times > 0);
         ruled::until(api, "watches", all).await?;
-        sleep(LINGERS).await;
+        sleep(CLOSE_DELAY).await;
         Ok(Self {
             api,
             client,
@@ -341,7 +340,7 @@ impl<'a> Restarts<'a> {
         })
     }
 
-    /// Until all have listed anew: a watch is asked for once its list has been taken in.
+    /// Restarts once, and waits until every watch request has been sent again.
     async fn once(&mut self) -> Result<()> {
         self.turn += 1;
         let turn = self.kept + self.turn % 2;
@@ -358,14 +357,14 @@ impl<'a> Restarts<'a> {
 
 async fn restart(report: &mut Report, watches: usize) -> Result<()> {
     let cluster = ruled::cluster(TYPES + 1, OBJECTS).await?;
-    let ruled = Ruled::start(cluster, Duration::ZERO, watches).await?;
+    let ruled = RuleAgent::start(cluster, Duration::ZERO, watches).await?;
     let mut restarts = Restarts::new(&ruled.api, TYPES - 1).await?;
     let (mut ours, mut floors) = (Vec::new(), Vec::new());
     for _ in 0..ROUNDS {
         let begin = Instant::now();
         slow::spin(Duration::from_secs(3));
         ours.push(since(begin, restarts.once()).await?);
-        sleep(LINGERS).await;
+        sleep(CLOSE_DELAY).await;
         let begin = Instant::now();
         let lists = (0..TYPES).map(|number| {
             let things = ruled::things(&ruled.client, number);
@@ -388,13 +387,13 @@ async fn restart(report: &mut Report, watches: usize) -> Result<()> {
     report.add(
         Figure::new("RULES", name, value, "ms")
             .in_rounds(median(&floors), "as many bare lists, alternating", ratio)
-            .met(value <= MOST_RESTART_MILLIS)
+            .met(value <= MAX_RESTART_MILLIS)
             .params(json!({"types": TYPES, "objects_each": OBJECTS, "max_watches": watches})),
     );
     Ok(())
 }
 
-/// An agent of its own.
+/// Measures an agent in its own process.
 async fn apart(report: &mut Report) -> Result<()> {
     let hub = servers::hub_api().await?;
     let cluster = ruled::cluster(KEPT + 2, KEPT).await?;
@@ -410,10 +409,10 @@ async fn apart(report: &mut Report) -> Result<()> {
     memory(report, &cluster, &mut agent).await
 }
 
-/// Waits until the sink's file has so many lines.
+/// Waits until the sink's file has this many lines.
 async fn lines(dir: &Path, wanted: usize) -> Result<()> {
     let path = dir.join(EVENTS_FILE);
-    servers::until(PATIENCE, "the lines of events", async || {
+    servers::until(WAIT_TIMEOUT, "the lines of events", async || {
         let text = std::fs::read_to_string(&path).unwrap_or_default();
         Ok(text.lines().count() >= wanted)
     })
@@ -444,7 +443,7 @@ async fn events(
         let patch = Patch::Merge(json!({"spec": {"replicas": 3 + round}}));
         stream::iter((0..CHANGED).map(object_name))
             .map(Ok)
-            .try_for_each_concurrent(AT_A_TIME, async |name| {
+            .try_for_each_concurrent(CONCURRENCY, async |name| {
                 let params = PatchParams::default();
                 deployments.patch(&name, &params, &patch).await.map(drop)
             })
@@ -477,8 +476,8 @@ async fn memory(report: &mut Report, cluster: &ApiServer, agent: &mut Agent) -> 
     for number in 1..=RESTARTS {
         restarts.once().await?;
         if number % (RESTARTS / STEPS) == 0 {
-            // What is being closed is not yet given back.
-            sleep(LINGERS).await;
+            // Wait until closing watches have released their memory.
+            sleep(CLOSE_DELAY).await;
             let resident = agent.usage().await?.resident_kib;
             steps.push((number as f64, resident as f64));
         }
@@ -490,7 +489,7 @@ async fn memory(report: &mut Report, cluster: &ApiServer, agent: &mut Agent) -> 
     report.add(
         Figure::new("RULES", name, last, "MiB")
             .below(first, is)
-            .met_in_full(last <= MOST_GROWTH * first)
+            .met_in_full(last <= MAX_GROWTH * first)
             .params(
                 json!({"types": KEPT + 1, "objects_each": KEPT, "steps_mib": mib,
                 "slope_bytes_each": slope(&steps) * 1024.0}),

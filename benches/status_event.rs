@@ -27,12 +27,12 @@ const SIZES: &[usize] = ALL_SIZES.split_at(sized(5, 2)).0;
 const EVENTS: usize = sized(4_000, 400);
 /// Events made at a time: few enough to stay in a CPU's cache.
 const AT_ONCE: usize = 100;
-/// The goal: at most so many µs an event.
-const MOST_MICROS: f64 = 5.0;
+/// The goal: at most this many µs an event.
+const MAX_MICROS: f64 = 5.0;
 /// The goal: at most this slope of log(cost) over log(clusters).
-const MOST_SLOPE: f64 = 0.05;
+const MAX_SLOPE: f64 = 0.05;
 /// The goal: at most this exponent of a wave over all clusters.
-const MOST_WAVE_EXPONENT: f64 = 1.05;
+const MAX_WAVE_EXPONENT: f64 = 1.05;
 
 /// CPU milliseconds that one event costs upstream's controller, and the ratio that the goal asks
 /// for where it names one. Some are computed from the law of the others, 0.55 ms a cluster.
@@ -108,7 +108,7 @@ impl Costs {
         let value = median(&self.ours[index]);
         let (peer_millis, wanted_ratio, how) = PEER[index];
         let peer = calibration.scaled(peer_millis * 1e3);
-        let met = value <= MOST_MICROS && wanted_ratio.is_none_or(|ratio| peer / value >= ratio);
+        let met = value <= MAX_MICROS && wanted_ratio.is_none_or(|ratio| peer / value >= ratio);
         let params = json!({"clusters": clusters, "events": events, "rounds": ROUNDS, "seed": 4});
         let named = |name: &str| {
             let figure = Figure::new("P4", format!("{name}, {clusters} clusters"), value, "µs");
@@ -149,7 +149,7 @@ impl Costs {
         report.add(
             named("slope of log(cost of an event) over log(clusters)")
                 .below(slope_of(&self.recounts), "recount of everything, same run")
-                .met_in_full(slope <= MOST_SLOPE),
+                .met_in_full(slope <= MAX_SLOPE),
         );
         report.add(named("the same slope beside a hash map's").control(
             slope_of(&self.floors),
@@ -181,8 +181,8 @@ fn micros_of_map(map: &mut HashMap<WorkKey, WorkFacts>, events: Vec<Event>) -> f
     micros(thread_cpu().saturating_sub(begin))
 }
 
-/// Brings caches to the subject, and lets the allocator tidy up what a recount before it left: at
-/// 100,000 clusters that takes 50 ms, which are not the next subject's.
+/// Warms the caches and lets the allocator clean up after a recount, which takes 50 ms at 100,000
+/// clusters.
 fn warm_up(subject: &mut Subject) {
     subject.recount();
     for event in subject.events(500) {
@@ -190,7 +190,7 @@ fn warm_up(subject: &mut Subject) {
     }
 }
 
-/// CPU time in µs of `events`, with a recount after every `slow_step`th of them if slowness is asked
+/// CPU time in µs of `events`, with a recount after every `slow_step`th of them if a slowdown is asked
 /// for.
 fn micros_of(subject: &mut Subject, events: Vec<Event>, slow_step: usize) -> f64 {
     let begin = thread_cpu();
@@ -206,7 +206,7 @@ fn micros_of(subject: &mut Subject, events: Vec<Event>, slow_step: usize) -> f64
 /// One event of every cluster: the whole must grow no faster than the number of clusters.
 #[allow(clippy::cast_precision_loss, reason = "at most 100,000 clusters")]
 fn wave() -> Figure {
-    // With a recount for every tenth event, 100,000 clusters would take an hour.
+    // With a recount forevery tenth event, 100,000 clusters would take an hour.
     let sizes = if slow::injected() {
         &[100, 300, 1_000, 2_000, 3_000][..sized(5, 2)]
     } else {
@@ -236,6 +236,6 @@ fn wave() -> Figure {
         "",
     )
     .below(2.0, "OCM controller, measured")
-    .met_in_full(value <= MOST_WAVE_EXPONENT)
+    .met_in_full(value <= MAX_WAVE_EXPONENT)
     .params(json!({"clusters": sizes, "rounds": exponents.len(), "seed": 4}))
 }

@@ -20,19 +20,19 @@ use crate::support::hub::{self, Hub, cluster};
 use crate::support::open_loop::{self, Change, Seen};
 use crate::support::rounds::{Ratio, percentile};
 use crate::support::servers;
-use crate::support::size::{REHEARSAL, sized};
+use crate::support::size::{SMOKE_RUN, sized};
 use crate::support::{bare_hub, fixtures, slow};
 
 /// The goal in one process: p50 in ms.
-const MOST_P50: f64 = 0.2;
+const MAX_P50: f64 = 0.2;
 const ROUNDS: usize = sized(5, 2);
 /// Clusters, changes a second over all of them, changes a round.
-const HUB_LEG: [(usize, u32, usize); 2] = if REHEARSAL {
+const HUB_LEG: [(usize, u32, usize); 2] = if SMOKE_RUN {
     [(2, 10, 4), (4, 20, 8)]
 } else {
     [(10, 10, 20), (100, 100, 150)]
 };
-const PATIENCE: Duration = Duration::from_secs(6);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(6);
 
 pub(crate) fn run() -> Result<()> {
     servers::block_on(async {
@@ -52,7 +52,7 @@ struct Side {
     reported: Vec<u64>,
     /// Changes made so far, which is the sum over all works.
     changes: u64,
-    /// Whether slowness may be injected here.
+    /// Whether a slowdown may be injected here.
     ours: bool,
     seen: UnboundedReceiver<Seen>,
 }
@@ -86,14 +86,14 @@ impl Side {
             ours,
             seen,
         };
-        // Once around, so that every work is there with a status.
+        // Warm up until every work has a status.
         side.round(clusters, Duration::from_millis(20)).await?;
         Ok(side)
     }
 
     async fn round(&mut self, count: usize, gap: Duration) -> Result<Vec<f64>> {
         let changes = (0..count).map(|_| self.next()).collect();
-        open_loop::run(changes, gap, PATIENCE, &mut self.seen).await
+        open_loop::run(changes, gap, WAIT_TIMEOUT, &mut self.seen).await
     }
 
     /// Raises what the next work reports by one. Changes are far enough apart to come in order,
@@ -153,7 +153,7 @@ async fn hub_leg(report: &mut Report, clusters: usize, rate: u32, changes: usize
             .params(params.clone());
         // The goal's p99 is one against a raw MQTT ping; in one process it names p50 alone.
         report.add(if share < 0.9 {
-            figure.met(value <= MOST_P50)
+            figure.met(value <= MAX_P50)
         } else {
             figure
         });

@@ -1,16 +1,14 @@
-//! P8: what it costs to watch 10,000 objects over 50 watches, beside kube's reflector.
+//! P8: what it costs to watch 10,000 objects over 50 watches, compared with kube's reflector.
 //!
 //! muster's watches and the reflector have a process each and watch the same cluster over HTTPS, so
 //! that only they count. Objects are taken on in five steps, namespace by namespace. After each step
 //! both processes tell their memory, and then values of objects change, which both see.
 //!
-//! Each watch has a connection of its own, which takes more than a hundred objects do. So two more
-//! processes have as many watches with few objects each: together the slopes tell what an object
-//! takes and what a watch.
+//! Each watch has its own connection, which costs more than a hundred objects. So two more
+//! processes run as many watches with few objects, and the two slopes separate the costs.
 //!
-//! No works are around the watches: this is about the watches, and about what an agent keeps and
-//! does for each watched object until it writes to the hub. A whole agent is measured in
-//! `irrelevant_changes`.
+//! There are no works. This measures the informers and an agent's per-object state, up to the
+//! status write. `irrelevant_changes` measures a whole agent.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -33,13 +31,13 @@ use crate::support::machine::cpu_each;
 use crate::support::process::Usage;
 use crate::support::rounds::{Ratio, exponent, median, slope};
 use crate::support::servers;
-use crate::support::size::{REHEARSAL, lasting, sized};
+use crate::support::size::{SMOKE_RUN, lasting, sized};
 use crate::support::subscribed::Subscribed;
 use crate::support::watcher::{Kind, Watcher, object_name};
 use crate::support::{fixtures, slow};
 
 /// Namespaces after each step; each has a watch.
-const STEPS: [usize; 6] = if REHEARSAL {
+const STEPS: [usize; 6] = if SMOKE_RUN {
     [0, 1, 2, 3, 4, 5]
 } else {
     [0, 2, 5, 10, 25, 50]
@@ -54,16 +52,16 @@ const CHANGES: usize = 1_000;
 /// From the last event to the reading of memory.
 const SETTLE: Duration = lasting(500, 50);
 /// Requests of the bench at a time.
-const AT_A_TIME: usize = 16;
+const CONCURRENCY: usize = 16;
 
-/// The goals, for each object: bytes, also beside the reflector; and µs to take it on and for a
+/// The goals, for each object: bytes, also compared with the reflector; and µs to take it on and for a
 /// change. The exponent of what a change costs over the objects is that of P4's.
-const MOST_BYTES: f64 = 400.0;
-const LEAST_BYTES_RATIO: f64 = 10.0;
-const MOST_START_MICROS: f64 = 5.0;
-const MOST_START_EXPONENT: f64 = 1.05;
-const MOST_CHANGE_MICROS: f64 = 10.0;
-const MOST_CHANGE_EXPONENT: f64 = 0.05;
+const MAX_BYTES: f64 = 400.0;
+const MIN_BYTES_RATIO: f64 = 10.0;
+const MAX_START_MICROS: f64 = 5.0;
+const MAX_START_EXPONENT: f64 = 1.05;
+const MAX_CHANGE_MICROS: f64 = 10.0;
+const MAX_CHANGE_EXPONENT: f64 = 0.05;
 
 pub(crate) fn run() -> Result<()> {
     servers::block_on(async {
@@ -83,7 +81,7 @@ pub(crate) fn run() -> Result<()> {
             Api::namespaced_with(client, &name(0), &ApiResource::erase::<Deployment>(&()));
         let object = deployments.get(&object_name(0)).await?;
         let object = serde_json::to_value(&object)?;
-        tell(&mut report, &measured, object.to_string().len());
+        command(&mut report, &measured, object.to_string().len());
         one_state(&mut report, object).await
     })
 }
@@ -116,7 +114,7 @@ async fn create(client: &Client, namespace: &str, count: usize) -> Result<()> {
     };
     stream::iter(0..count)
         .map(Ok)
-        .try_for_each_concurrent(AT_A_TIME, create)
+        .try_for_each_concurrent(CONCURRENCY, create)
         .await
 }
 
@@ -135,7 +133,7 @@ struct Cost {
     changes: Vec<(f64, Vec<f64>)>,
 }
 
-/// Somebody who is measured.
+/// A measured process.
 struct Subject {
     watcher: Watcher,
     begin: Usage,
@@ -155,8 +153,8 @@ impl Subject {
         })
     }
 
-    /// Takes on namespaces, one after the other: together their lists would be in memory at once,
-    /// and what a process gives back it may keep resident. Tells what it used.
+    /// Adds namespaces one by one, because concurrent lists would inflate resident memory. Returns
+    /// the usage.
     #[allow(
         clippy::cast_precision_loss,
         reason = "bytes of memory are far below 2^52"
@@ -202,8 +200,7 @@ async fn each_watch(kind: Kind, dir: &Path) -> Result<f64> {
     Ok(slope(&points))
 }
 
-/// What an object takes and what a watch, from what a watch takes with its few objects and what an
-/// object takes with its share of a watch.
+/// Solves the two measurements for the cost of an object and of a watch.
 #[allow(clippy::cast_precision_loss, reason = "a few hundred")]
 fn apart(watch: f64, object: f64) -> (f64, f64) {
     let (few, each) = (FEW as f64, EACH as f64);
@@ -271,7 +268,7 @@ async fn round(
     let of_all = (0..each).flat_map(|number| (0..namespaces).map(move |place| (place, number)));
     stream::iter(of_all)
         .map(Ok)
-        .try_for_each_concurrent(AT_A_TIME, async |place| change(place).await.map(drop))
+        .try_for_each_concurrent(CONCURRENCY, async |place| change(place).await.map(drop))
         .await?;
     for subject in &mut *subjects {
         let after = subject.watcher.sees(each * namespaces).await?;
@@ -284,7 +281,7 @@ async fn round(
     Ok(())
 }
 
-fn tell(report: &mut Report, [muster, reflector]: &[Cost; 2], object_bytes: usize) {
+fn command(report: &mut Report, [muster, reflector]: &[Cost; 2], object_bytes: usize) {
     let baseline = "kube reflector, DynamicObject, the same objects in a process of its own";
     let params = json!({"objects": objects(STEPS[STEPS.len() - 1]), "watches": STEPS[STEPS.len() - 1],
         "object_bytes": object_bytes, "steps": STEPS.map(objects)});
@@ -295,7 +292,7 @@ fn tell(report: &mut Report, [muster, reflector]: &[Cost; 2], object_bytes: usiz
     report.add(
         Figure::new("P8", "memory of a watched object, slopes", ours, "B")
             .below(theirs, baseline)
-            .met_in_full(ours <= MOST_BYTES && theirs / ours >= LEAST_BYTES_RATIO)
+            .met_in_full(ours <= MAX_BYTES && theirs / ours >= MIN_BYTES_RATIO)
             .params(params.clone())
             .params(json!({"allocator": "system",
                 "resident_without_objects": alone(muster),
@@ -314,7 +311,7 @@ fn tell(report: &mut Report, [muster, reflector]: &[Cost; 2], object_bytes: usiz
     report.add(
         Figure::new("P8", "CPU to take on an object, slope", ours, "µs")
             .in_rounds(theirs, baseline, ratio)
-            .met(ours <= MOST_START_MICROS)
+            .met(ours <= MAX_START_MICROS)
             .params(params.clone())
             .params(json!({"ocm_recorded_ms_for_3000": 26_700})),
     );
@@ -322,7 +319,7 @@ fn tell(report: &mut Report, [muster, reflector]: &[Cost; 2], object_bytes: usiz
     report.add(
         Figure::new("P8", "exponent of that over the objects", ours, "")
             .control(theirs, baseline)
-            .met_in_full(ours <= MOST_START_EXPONENT)
+            .met_in_full(ours <= MAX_START_EXPONENT)
             .params(params.clone())
             .params(json!({"ocm_recorded": 2.2})),
     );
@@ -342,7 +339,7 @@ fn tell_changes(report: &mut Report, costs: [&Cost; 2], baseline: &str, params: 
                     baseline.clone(),
                     Ratio::of(theirs, ours),
                 )
-                .met(value <= MOST_CHANGE_MICROS)
+                .met(value <= MAX_CHANGE_MICROS)
                 .params(params.clone())
                 .params(json!({"changes": CHANGES, "ocm_recorded_us_at_3000": 13_200})),
         );
@@ -358,13 +355,12 @@ fn tell_changes(report: &mut Report, costs: [&Cost; 2], baseline: &str, params: 
     report.add(
         Figure::new("P8", "exponent of that over the objects watched", ours, "")
             .control(theirs, baseline)
-            .met_in_full(ours <= MOST_CHANGE_EXPONENT)
+            .met_in_full(ours <= MAX_CHANGE_EXPONENT)
             .params(params.clone()),
     );
 }
 
-/// What becomes of the bytes of one state that has nothing new for anybody, without a connection
-/// around it.
+/// Measures one irrelevant event, from its bytes and without a connection.
 async fn one_state(report: &mut Report, mut object: Value) -> Result<()> {
     let meta = fixtures::deployment_meta(&object_name(0), &name(0));
     let subscribed = Subscribed::start()?;
@@ -413,7 +409,7 @@ async fn one_state(report: &mut Report, mut object: Value) -> Result<()> {
             "µs",
         )
         .in_rounds(median(&theirs), baseline, Ratio::of(&theirs, &ours))
-        .met(value <= MOST_CHANGE_MICROS)
+        .met(value <= MAX_CHANGE_MICROS)
         .params(json!({"event_bytes": state().len(), "states_per_round": CHANGES})),
     );
     Ok(())

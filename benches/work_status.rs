@@ -2,8 +2,8 @@
 //! each has four feedback values, and one shows other values than before.
 //!
 //! A pure library bench. Subject: the functions of `muster_core` that the agent computes a status of,
-//! one after the other as there. Beside it, in the same rounds: `serde_json` encodes the status,
-//! which is what a write would cost at least. Control for growth: the status is computed anew for
+//! one after the other as there. Baseline, in the same rounds: `serde_json` encodes the status,
+//! which is what a write would cost at least. Control for growth: the status is computed again for
 //! each manifest, which must grow by one power more, or the bench cannot see growth.
 
 use std::hint::black_box;
@@ -35,15 +35,15 @@ const MANIFESTS: usize = sized(4_000, 400);
 const GENERATION: i64 = 1;
 const NOW: Timestamp = Timestamp::UNIX_EPOCH;
 /// The goal: at most this exponent of growth over the number of manifests.
-const MOST_EXPONENT: f64 = 1.05;
+const MAX_EXPONENT: f64 = 1.05;
 
-/// What was seen of one manifest: found, and read.
+/// The result of reading one manifest's object.
 struct Seen {
     meta: ManifestResourceMeta,
     feedback: Feedback,
 }
 
-/// A work of so many manifests, and what two passes saw of it.
+/// A work of this many manifests, and what two passes saw of it.
 struct Subject {
     plan: FeedbackPlan,
     before: ManifestWorkStatus,
@@ -193,7 +193,7 @@ pub(crate) fn run() -> Result<()> {
                 exponents(&controls),
                 "computed anew for each manifest, same rounds",
             )
-            .met_in_full(growth <= MOST_EXPONENT)
+            .met_in_full(growth <= MAX_EXPONENT)
             .params(json!({"manifests": SIZES, "rounds": ROUNDS})),
     );
     Ok(())

@@ -1,4 +1,4 @@
-//! An agent (ClusterAgent and its works) in a process of its own. Only the agent counts there, not the servers and not who measures.
+//! An agent in its own process, so that servers and measurement do not count.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -29,31 +29,29 @@ pub const KUBECONFIGS: [&str; 2] = ["hub", "spoke"];
 /// Name of the file in that folder that an agent with rules writes events to.
 pub const EVENTS_FILE: &str = "events.log";
 
-/// What each look at its use costs an agent that is to be slow.
-const WASTED_EACH_LOOK: usize = 16 << 20;
+/// The CPU time that a slowed agent wastes on each usage query.
+const WASTED_PER_QUERY: usize = 16 << 20;
 
-/// What actors count that the agent is asked for: looks at a work, and states of wanted objects that
-/// a watch has shown.
-const LOOKS: &str = "passes";
-const SIGHTINGS: &str = "wanted";
-const COUNTS: [&str; 2] = [LOOKS, SIGHTINGS];
+/// The snapshot counters that can be queried: passes, and events of subscribed objects.
+const PASSES: &str = "passes";
+const OBSERVATIONS: &str = "wanted";
+const COUNTS: [&str; 2] = [PASSES, OBSERVATIONS];
 
-/// How long a busy work may take to say how often it was looked at.
+/// Timeout for the snapshot of a busy work.
 const REPORT_LIMIT: Duration = Duration::from_secs(5);
 
-/// It ends by the end of its commands; this is for a bench that hangs.
+/// It exits at the end of its input. This limit is for a bench that hangs.
 const LIMIT: Duration = Duration::from_secs(900);
 
-/// Runs the agent: `agent FOLDER POLL_MILLISECONDS [DEBOUNCE_MILLISECONDS]`, with watch rules if a
-/// debounce of theirs is given. Obeys `poll MILLISECONDS`, `usage` and what it is
-/// to count ([`COUNTS`]) from standard input until its end.
+/// Runs `agent FOLDER POLL_MILLISECONDS [DEBOUNCE_MILLISECONDS]`. A debounce enables watch rules.
+/// Reads the commands `poll MILLISECONDS`, `usage` and those in [`COUNTS`] from standard input.
 pub fn run() -> Result<()> {
     let mut arguments = std::env::args().skip_while(|arg| arg != ARGUMENT).skip(1);
     let dir = PathBuf::from(arguments.next().context("no folder with kubeconfigs")?);
     let poll = arguments.next().context("no poll interval")?;
     let debounce = arguments.next().map(|millis| millis.parse()).transpose()?;
     let rules = debounce.map(|millis| with_rules(&dir, Duration::from_millis(millis)));
-    servers::block_on_for(LIMIT, obey(&dir, settings(&poll)?, rules))
+    servers::block_on_for(LIMIT, serve_commands(&dir, settings(&poll)?, rules))
 }
 
 fn with_rules(dir: &Path, debounce: Duration) -> RulesDeps {
@@ -72,7 +70,11 @@ fn settings(poll_millis: &str) -> Result<AgentSettings> {
     })
 }
 
-async fn obey(dir: &Path, begin_with: AgentSettings, rules: Option<RulesDeps>) -> Result<()> {
+async fn serve_commands(
+    dir: &Path,
+    begin_with: AgentSettings,
+    rules: Option<RulesDeps>,
+) -> Result<()> {
     let [hub, spoke] = KUBECONFIGS.map(|name| Kubeconfig::read_from(dir.join(name)));
     let (hub, spoke) = (hub?, spoke?);
     let hub_id = hub
@@ -109,7 +111,7 @@ async fn obey(dir: &Path, begin_with: AgentSettings, rules: Option<RulesDeps>) -
             agent.send(ChangeSettings(settings(poll)?)).await?;
         }
         if slow::injected() {
-            ballast.push(vec![1_u8; WASTED_EACH_LOOK]);
+            ballast.push(vec![1_u8; WASTED_PER_QUERY]);
         }
         let usage = Usage::now()?;
         println!("{}", serde_json::to_string(&usage)?);
@@ -117,7 +119,7 @@ async fn obey(dir: &Path, begin_with: AgentSettings, rules: Option<RulesDeps>) -
     Ok(())
 }
 
-/// A number that actors show of themselves, summed over all of them.
+/// Sums a snapshot field over all actors.
 async fn count(registry: &Registry, state: &str) -> u64 {
     let actors = registry.report(REPORT_LIMIT).await;
     actors
@@ -126,8 +128,7 @@ async fn count(registry: &Registry, state: &str) -> u64 {
         .sum()
 }
 
-/// The known slowness: memory that no agent needs, more for each work, CPU, reads of works and of
-/// their objects, and writes, also of a status.
+/// The injected slowdown: extra memory, CPU, reads and writes.
 async fn waste(hub: Client, spoke: Client) {
     const READ_AGAIN: usize = 100;
     let works: Api<ManifestWork> = Api::namespaced(hub, CLUSTER);
@@ -158,14 +159,14 @@ async fn waste(hub: Client, spoke: Client) {
             .patch("waste", &params, &Patch::Apply(&wasted))
             .await
         {
-            eprintln!("slowness without its writes: {error}");
+            eprintln!("slowdown without its writes: {error}");
         }
         slow::spin(Duration::from_millis(100));
         sleep(Duration::from_secs(1)).await;
     }
 }
 
-/// The agent's process, from outside.
+/// A handle to the child process.
 pub struct Agent(Process);
 
 impl Agent {
@@ -182,24 +183,24 @@ impl Agent {
         Process::start(&[ARGUMENT, dir, &poll, &debounce]).map(Self)
     }
 
-    /// What it uses now.
+    /// Returns its current usage.
     pub async fn usage(&mut self) -> Result<Usage> {
         self.0.usage().await
     }
 
-    /// How often it has looked at works so far, all works together.
-    pub async fn looks(&mut self) -> Result<u64> {
-        self.0.tell(LOOKS).await
+    /// Returns the total number of passes.
+    pub async fn passes(&mut self) -> Result<u64> {
+        self.0.command(PASSES).await
     }
 
-    /// How many states of watched objects it has been shown so far.
-    pub async fn sightings(&mut self) -> Result<u64> {
-        self.0.tell(SIGHTINGS).await
+    /// Returns the number of events for subscribed objects.
+    pub async fn observations(&mut self) -> Result<u64> {
+        self.0.command(OBSERVATIONS).await
     }
 
     /// Sets its poll interval.
     pub async fn poll_each(&mut self, interval: Duration) -> Result<()> {
         let command = format!("poll {}", interval.as_millis());
-        self.0.tell::<Usage>(&command).await.map(drop)
+        self.0.command::<Usage>(&command).await.map(drop)
     }
 }

@@ -1,4 +1,4 @@
-//! The floor of a hub: works and a replica set whose status a bare watch and a bare patch keep.
+//! The floor of a hub: a bare watch and a bare patch maintain the status of a set.
 
 use std::collections::HashMap;
 
@@ -20,8 +20,7 @@ pub const WORK: &str = "web";
 /// The value that works report.
 pub const VALUE: &str = "ReadyReplicas";
 
-/// Starts a hub with a work in each of so many clusters. Nobody looks after it but one who patches
-/// the replica set for each event of a work.
+/// Starts a hub with one work per cluster, and a task that patches the set for each work event.
 pub async fn start(clusters: usize) -> Result<Client> {
     let client = servers::hub_api().await?.client();
     hub::create_set(&client, &fixtures::work_spec(WORK, "default")).await?;
@@ -51,7 +50,7 @@ pub async fn start(clusters: usize) -> Result<Client> {
     Ok(client)
 }
 
-/// What an agent reports of a work whose Deployment has so many ready replicas.
+/// What an agent reports of a work whose Deployment has this many ready replicas.
 pub fn work_status(ready: u64) -> Value {
     let condition = |kind: &str| {
         json!({"type": kind, "status": "True", "observedGeneration": 1, "reason": "Bench",

@@ -14,25 +14,25 @@ use tokio::time::Instant;
 
 use super::events;
 
-/// As many as a client of works has on their way.
-const AT_A_TIME: usize = 64;
+/// The same number in flight as in a work client.
+const CONCURRENCY: usize = 64;
 
-/// How long listeners may take to hear what the broker has.
-const PATIENCE: Duration = Duration::from_secs(20);
+/// Timeout for delivery to the subscribers.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// One that publishes, and listeners that do nothing.
+/// One publisher, and subscribers that discard messages.
 pub struct Bare {
     publisher: Publisher,
     /// Its end is the end of the connection.
     _events: mpsc::Receiver<BusEvent>,
     topics: Vec<String>,
-    heard: Arc<Heard>,
+    delivered: Arc<Received>,
     /// They end with this.
     _listeners: JoinSet<()>,
 }
 
 #[derive(Default)]
-struct Heard {
+struct Received {
     missing: AtomicUsize,
     all: Notify,
 }
@@ -50,9 +50,9 @@ async fn open(broker: &str, client_id: &str, filters: Vec<String>) -> Result<Con
 }
 
 impl Bare {
-    /// Connects to a broker, with so many listeners.
+    /// Connects to a broker, with this many listeners.
     pub async fn start(broker: &str, listeners: usize) -> Result<Self> {
-        let heard = Arc::new(Heard::default());
+        let delivered = Arc::new(Received::default());
         let mut topics = Vec::new();
         let mut tasks = JoinSet::new();
         for number in 0..listeners {
@@ -60,13 +60,13 @@ impl Bare {
             let client_id = format!("bare-listener-{number}");
             let mut connection = open(broker, &client_id, vec![topic.clone()]).await?;
             topics.push(topic);
-            let heard = Arc::clone(&heard);
+            let delivered = Arc::clone(&delivered);
             tasks.spawn(async move {
                 while let Some(event) = connection.events.recv().await {
                     if matches!(event, BusEvent::Message(_))
-                        && heard.missing.fetch_sub(1, Ordering::SeqCst) == 1
+                        && delivered.missing.fetch_sub(1, Ordering::SeqCst) == 1
                     {
-                        heard.all.notify_one();
+                        delivered.all.notify_one();
                     }
                 }
             });
@@ -76,16 +76,16 @@ impl Bare {
             publisher: connection.publisher,
             _events: connection.events,
             topics,
-            heard,
+            delivered,
             _listeners: tasks,
         })
     }
 
-    /// Publishes this so many times, to one listener after the other; seconds until the broker has
-    /// acknowledged all, and all have been heard.
+    /// Publishes to the subscribers in turn. Returns the seconds until all messages are
+    /// acknowledged and received.
     pub async fn send(&self, message: &Message, count: usize) -> Result<f64> {
         ensure!(count > 0, "nothing to send");
-        self.heard.missing.store(count, Ordering::SeqCst);
+        self.delivered.missing.store(count, Ordering::SeqCst);
         let begin = Instant::now();
         let publish = |topic: &String| {
             let outgoing = Outgoing {
@@ -95,13 +95,13 @@ impl Bare {
             self.publisher.publish(outgoing)
         };
         stream::iter(self.topics.iter().cycle().take(count).map(publish))
-            .buffer_unordered(AT_A_TIME)
+            .buffer_unordered(CONCURRENCY)
             .try_collect::<()>()
             .await?;
-        let heard = tokio::time::timeout(PATIENCE, self.heard.all.notified());
-        heard.await.with_context(|| {
-            let missing = self.heard.missing.load(Ordering::SeqCst);
-            format!("{missing} of {count} bare messages were not heard within {PATIENCE:?}")
+        let delivered = tokio::time::timeout(WAIT_TIMEOUT, self.delivered.all.notified());
+        delivered.await.with_context(|| {
+            let missing = self.delivered.missing.load(Ordering::SeqCst);
+            format!("{missing} of {count} bare messages were not heard within {WAIT_TIMEOUT:?}")
         })?;
         Ok(begin.elapsed().as_secs_f64())
     }

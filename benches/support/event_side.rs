@@ -1,5 +1,5 @@
-//! One side of works over MQTT in a process of its own: a hub or an agent, each with its API server;
-//! or a hub that only starts. Only the side counts there, not the broker and not who measures.
+//! Runs a hub or an agent for works over MQTT in its own process, so that the broker and
+//! measurement do not count.
 
 use std::collections::{BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
@@ -34,28 +34,28 @@ pub const ARGUMENT: &str = "event_side";
 /// The cluster of the hub and the agent.
 pub const CLUSTER: &str = "c0";
 /// Works that are written at a time.
-const AT_A_TIME: usize = 16;
+const CONCURRENCY: usize = 16;
 /// A hub that restarts may take a while with all its works.
 const LIMIT: Duration = Duration::from_secs(600);
 /// Works of a cluster, where a hub has many.
 const IN_CLUSTER: usize = 100;
 
-/// What a side tells of itself.
+/// The state that a side reports.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct State {
-    /// What went over its bus.
+    /// Its bus traffic.
     pub traffic: Traffic,
     /// Works whose last state is not at the broker yet.
     pub waiting: usize,
     /// Works that have the status of their generation.
     pub done: usize,
-    /// Resident memory, now and at most since that was last forgotten.
+    /// Current resident memory.
     pub resident_kib: u64,
-    /// See `resident_kib`.
+    /// Peak resident memory since the last reset.
     pub peak_kib: u64,
 }
 
-/// What the start of a hub took.
+/// The cost of starting a hub.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct Started {
     /// Seconds until its API has opened its file.
@@ -66,9 +66,9 @@ pub struct Started {
     pub joined: f64,
     /// Works.
     pub works: usize,
-    /// Resident memory at that time, and at most until then.
+    /// Resident memory after startup.
     pub resident_kib: u64,
-    /// See `resident_kib`.
+    /// Peak resident memory during startup.
     pub peak_kib: u64,
 }
 
@@ -137,7 +137,7 @@ impl Tally {
 }
 
 /// Answers `state` and `forget`; everything else is done by `other`.
-async fn obey(
+async fn serve_commands(
     link: &EventLink,
     meter: &Meter,
     tally: &Tally,
@@ -152,7 +152,7 @@ async fn obey(
                 drop(std::mem::take(&mut ballast));
                 machine::forget_peak()?;
                 if slow::injected() {
-                    // As much again and again as there is.
+                    // Allocate a multiple of the current memory.
                     let bytes = usize::try_from(machine::resident_kib()? * 1024 * 3)?;
                     ballast = vec![1_u8; bytes];
                 }
@@ -211,7 +211,7 @@ async fn hub(broker: &str, works: usize) -> Result<()> {
         Ok(())
     };
     stream::iter((0..works).map(create))
-        .buffer_unordered(AT_A_TIME)
+        .buffer_unordered(CONCURRENCY)
         .try_collect::<()>()
         .await?;
     let (meter, tally) = (Arc::new(Meter::default()), Arc::new(Tally::default()));
@@ -227,7 +227,7 @@ async fn hub(broker: &str, works: usize) -> Result<()> {
     let link = session.join(&bus);
     tokio::spawn(session.run(events));
     let mut image = 0;
-    obey(&link, &meter, &tally, async |command| {
+    serve_commands(&link, &meter, &tally, async |command| {
         let count: usize = command
             .strip_prefix("change ")
             .context("a hub changes works")?
@@ -247,7 +247,7 @@ async fn hub(broker: &str, works: usize) -> Result<()> {
             Ok(())
         };
         stream::iter((0..count).map(change))
-            .buffer_unordered(AT_A_TIME)
+            .buffer_unordered(CONCURRENCY)
             .try_collect::<()>()
             .await
     })
@@ -268,21 +268,21 @@ async fn agent(broker: &str) -> Result<()> {
     let works = AgentWorks::start(agent, &bus).await?;
     let api = Api::namespaced(works.client(), CLUSTER);
     tokio::spawn(apply(api, Arc::clone(&tally), Arc::clone(&meter)));
-    obey(works.link(), &meter, &tally, async |command| {
+    serve_commands(works.link(), &meter, &tally, async |command| {
         bail!("an agent does not know {command}")
     })
     .await
 }
 
-/// Does what an agent does with works, save for what is in them.
+/// Handles works like an agent, without applying their manifests.
 async fn apply(api: Api<RawManifestWork>, tally: Arc<Tally>, meter: Arc<Meter>) {
     let works = watcher(api.clone(), watcher::Config::default())
         .default_backoff()
         .applied_objects();
-    // A watch that was too slow is told so once, and begins anew.
+    // A watch that falls behind gets one error and restarts.
     let works = works.filter_map(|work| std::future::ready(work.ok()));
     works
-        .for_each_concurrent(AT_A_TIME, |work| {
+        .for_each_concurrent(CONCURRENCY, |work| {
             tally.seen(&work, &meter);
             let api = api.clone();
             async move {
@@ -301,7 +301,7 @@ async fn write(api: &Api<RawManifestWork>, work: &RawManifestWork) -> kube::Resu
     let (name, params) = (work.name_any(), PatchParams::default());
     if work.finalizers().is_empty() {
         let finalizers = json!({"metadata": {"finalizers": [MANIFEST_WORK_FINALIZER]}});
-        // That is told, and the status follows.
+        // The patch causes an event, which triggers the status.
         api.patch(&name, &params, &Patch::Merge(finalizers)).await?;
     } else {
         let generation = work.metadata.generation.unwrap_or_default();
@@ -316,7 +316,7 @@ fn hub_cluster(number: usize) -> String {
     format!("c{}", number / IN_CLUSTER)
 }
 
-/// A work as a hub has it that has sent it, with the status that its agent has sent.
+/// Returns a delivered work with its agent's status.
 fn settled(number: usize) -> serde_json::Result<serde_json::Value> {
     let (cluster, name) = (hub_cluster(number), work_name(number));
     let uid = muster_cloudevents::work::uid(SOURCE, &cluster, &name);
@@ -354,8 +354,8 @@ async fn durable_api(file: PathBuf) -> Result<ApiServer> {
     Ok(builder.build().await?)
 }
 
-/// Starts a hub with the works of a file, or, without a broker, only lists them. Tells what that took
-/// when asked to (`started`), and what it uses when all works are with the broker (`sent`).
+/// Starts a hub from a file, or only lists its works if there is no broker. The command `started`
+/// returns the cost of startup, and `sent` the usage once all works are published.
 async fn restart(begun: Instant, file: PathBuf, broker: Option<&str>) -> Result<()> {
     let server = durable_api(file).await?;
     let opened = begun.elapsed();
@@ -418,7 +418,7 @@ async fn restart(begun: Instant, file: PathBuf, broker: Option<&str>) -> Result<
     Ok(())
 }
 
-/// Keeps an index of works that are in no API: `add COUNT` adds so many.
+/// Keeps an index of works that are in no API: `add COUNT` adds this many.
 async fn index() -> Result<()> {
     let server = servers::hub_api().await?;
     let mut session = source_session(server.uncounted_client())?;
@@ -449,7 +449,7 @@ async fn index() -> Result<()> {
     Ok(())
 }
 
-/// Such a process, from outside.
+/// A handle to the child process.
 pub struct EventSide(Process);
 
 impl EventSide {
@@ -461,12 +461,12 @@ impl EventSide {
     /// Fills a file with the works of a hub.
     pub async fn fill(file: &str, works: usize) -> Result<()> {
         let mut process = Process::start(&[ARGUMENT, "fill", file, &works.to_string()])?;
-        process.tell::<usize>("").await.map(drop)
+        process.command::<usize>("").await.map(drop)
     }
 
     /// Gives a command to a hub or an agent.
-    pub async fn tell(&mut self, command: &str) -> Result<State> {
-        self.0.tell(command).await
+    pub async fn command(&mut self, command: &str) -> Result<State> {
+        self.0.command(command).await
     }
 
     /// Ends it, and waits until it has let go of its file.
@@ -474,18 +474,18 @@ impl EventSide {
         self.0.end().await
     }
 
-    /// What the start took.
+    /// Returns the cost of startup.
     pub async fn started(&mut self) -> Result<Started> {
-        self.0.tell("started").await
+        self.0.command("started").await
     }
 
     /// The same when all works have been sent.
     pub async fn sent(&mut self) -> Result<Started> {
-        self.0.tell("sent").await
+        self.0.command("sent").await
     }
 
-    /// Adds so many works to an index.
+    /// Adds this many works to an index.
     pub async fn add(&mut self, works: usize) -> Result<Usage> {
-        self.0.tell(&format!("add {works}")).await
+        self.0.command(&format!("add {works}")).await
     }
 }

@@ -1,4 +1,4 @@
-//! Works over MQTT: who talks to whom, brokers, and a bus that counts.
+//! Topics, brokers and a metered bus for works over MQTT.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use super::slow;
 
 /// The only source.
 pub const SOURCE: &str = "hub";
-/// What OCM speaks.
+/// OCM's format.
 pub const CODEC: WorkCodec = WorkCodec(Form::Bundles);
 
 /// The topics that OCM's documentation names.
@@ -42,7 +42,7 @@ pub fn agent_of(cluster: &str) -> String {
     format!("{cluster}-work-agent")
 }
 
-/// Muster's own broker, in this process, that lets everybody do everything; port 0 is any.
+/// Muster's own broker, in this process, that lets everyone do everything; port 0 is any.
 pub async fn broker(port: u16) -> Result<Broker> {
     Ok(Broker::start(BrokerSettings {
         listen: SocketAddr::from(([127, 0, 0, 1], port)),
@@ -54,7 +54,7 @@ pub async fn broker(port: u16) -> Result<Broker> {
     .await?)
 }
 
-/// A client's way to a broker. Pauses do not grow: brokers that go again and again are the bench's.
+/// Creates a bus with a constant reconnect delay, because the bench restarts brokers repeatedly.
 pub fn mqtt(broker: &str, client_id: &str) -> Result<Mqtt> {
     let options = MqttOptions::new(broker, client_id);
     let longest_pause = options.first_pause;
@@ -74,7 +74,7 @@ pub fn bytes_of(topic: &str, message: &Message) -> usize {
     topic.len() + content_type + properties + message.payload.len()
 }
 
-/// What has gone over a bus.
+/// Traffic counters of a bus.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 pub struct Traffic {
     /// Subscriptions so far.
@@ -110,12 +110,12 @@ fn now() -> u64 {
 }
 
 impl Meter {
-    /// Something has happened just now.
+    /// Records the time of the latest activity.
     pub fn touch(&self) {
         self.last.store(now(), Ordering::SeqCst);
     }
 
-    /// What has been counted.
+    /// Returns the counters.
     pub fn read(&self) -> Traffic {
         let read = |count: &AtomicU64| count.load(Ordering::SeqCst);
         Traffic {
@@ -143,7 +143,7 @@ pub struct Counted<B> {
 }
 
 impl<B> Counted<B> {
-    /// Counts there.
+    /// Wraps a bus with a meter.
     pub fn new(inner: B, meter: Arc<Meter>) -> Self {
         Self { inner, meter }
     }
@@ -196,7 +196,7 @@ async fn carry(
             BusEvent::Subscribed => {
                 meter.subscribed.store(now(), Ordering::SeqCst);
                 meter.count(&meter.sessions, 1);
-                // The known slowness.
+                // The injected slowdown.
                 slow::spin(Duration::from_millis(500));
                 BusEvent::Subscribed
             }

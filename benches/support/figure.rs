@@ -1,4 +1,4 @@
-//! Figures and how they are told: a JSON line each on standard output, a table on standard error.
+//! Prints figures as JSON lines on standard output and as a table on standard error.
 
 use std::env;
 
@@ -6,7 +6,7 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::rounds::Ratio;
-use super::size::REHEARSAL;
+use super::size::SMOKE_RUN;
 use super::slow;
 
 /// One measured number beside its baseline.
@@ -62,8 +62,7 @@ impl Figure {
             .params(json!({"rounds": ratio.rounds, "ratio_spread": spread}))
     }
 
-    /// Sets a baseline that shows what the measurement can tell; to be how many times less would say
-    /// nothing, as with exponents near 0.
+    /// Sets a control value without a ratio, which would be meaningless for exponents near 0.
     #[must_use]
     pub fn control(self, control: f64, is: impl Into<String>) -> Self {
         self.beside(control, is, f64::NAN)
@@ -83,15 +82,14 @@ impl Figure {
         self
     }
 
-    /// The same for a goal that a rehearsal says nothing of: its sizes are too small for memory and
-    /// growth, its windows too short to count requests in, and it runs beside others, which a ratio of
-    /// two times on the clock does not bear.
+    /// Like [`Self::met`], but gives no verdict in a smoke run, which is too small and too noisy
+    /// for this goal.
     #[must_use]
     pub fn met_in_full(self, met: bool) -> Self {
-        if REHEARSAL { self } else { self.met(met) }
+        if SMOKE_RUN { self } else { self.met(met) }
     }
 
-    /// Adds what it was measured with.
+    /// Adds the parameters of the measurement.
     #[must_use]
     pub fn params(mut self, more: Value) -> Self {
         if let (Value::Object(params), Value::Object(more)) = (&mut self.params, more) {
@@ -125,7 +123,7 @@ impl Figure {
 /// Four significant digits: more would be noise.
 fn rounded(value: f64) -> f64 {
     if value == 0.0 {
-        return 0.0; // of two zeros the one without a sign
+        return 0.0; // avoid negative zero
     }
     if !value.is_finite() {
         return value;

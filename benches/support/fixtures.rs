@@ -108,7 +108,7 @@ pub fn work_spec(name: &str, namespace: &str) -> Value {
     work_spec_of(name, namespace, 2)
 }
 
-/// The same with so many manifests: a Deployment, and ConfigMaps, the first of them `name`.
+/// The same with this many manifests: a Deployment, and ConfigMaps, the first of them `name`.
 pub fn work_spec_of(name: &str, namespace: &str, manifests: usize) -> Value {
     let config_maps = (1..manifests).map(|number| match number {
         1 => config_map(name, namespace),

@@ -30,7 +30,7 @@ pub struct Hub {
     pub api: ApiServer,
     /// A client of it.
     pub client: Client,
-    /// What its actors work with.
+    /// The dependencies of its actors.
     pub deps: HubDeps,
     _actors: (Addr<PlacementResolver>, Addr<ReplicaSets>),
 }
@@ -113,8 +113,7 @@ pub async fn create_set_by(client: &Client, template: &Value, strategy: &Value) 
     Ok(())
 }
 
-/// Watches the replica set's status, as anybody would, and tells what each of its values shows:
-/// `show` turns a value into a key and a number.
+/// Watches the set's status. `show` maps each feedback value to a key and a number.
 pub async fn observe(
     client: &Client,
     show: fn(&AggregatedValue) -> Option<(usize, u64)>,

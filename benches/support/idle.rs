@@ -1,4 +1,4 @@
-//! Loads an agent with works in steps, then lets it idle, and takes down what that costs.
+//! Loads an agent with works in steps, then measures it while idle.
 
 use std::collections::HashSet;
 use std::fmt::Debug;
@@ -35,14 +35,14 @@ const SETTLE: Duration = lasting(2_000, 500);
 /// How long a step may take.
 const LOAD_LIMIT: Duration = Duration::from_secs(140);
 /// Works created at a time.
-const AT_A_TIME: usize = 16;
+const CONCURRENCY: usize = 16;
 
 /// How many such windows make `whole`.
 pub fn windows_in(whole: Duration, window: Duration) -> f64 {
     whole.as_secs_f64() / window.as_secs_f64()
 }
 
-/// Who answers the agent, and counts.
+/// The servers that answer and count the agent's requests.
 pub enum Backend {
     /// Two servers in this process.
     Embedded {
@@ -82,7 +82,7 @@ impl Backend {
     }
 }
 
-/// What the agent is loaded with.
+/// The load on the agent.
 #[derive(Debug, Clone, Copy)]
 pub struct Load {
     /// Works at each step.
@@ -97,13 +97,12 @@ pub struct Load {
 pub struct Measured {
     /// Resident bytes at each number of works.
     pub resident: Vec<(usize, u64)>,
-    /// CPU milliseconds of an idle minute with all works, and without works, which is not a number
-    /// if there is no such step.
+    /// CPU milliseconds per idle minute with all works.
     pub cpu: f64,
     pub cpu_alone: f64,
-    /// Within [`WINDOW`]: requests, and how often a work was looked at.
+    /// The requests within [`WINDOW`].
     pub requests: Requests,
-    pub looks: u64,
+    pub passes: u64,
 }
 
 /// The agent's surroundings.
@@ -131,7 +130,7 @@ impl World {
         };
         stream::iter(from..count)
             .map(Ok)
-            .try_for_each_concurrent(AT_A_TIME, create)
+            .try_for_each_concurrent(CONCURRENCY, create)
             .await?;
         let all = self.reported.wait_for(|reported| *reported == count);
         let waited = timeout(LOAD_LIMIT, all).await.map(|seen| seen.map(drop));
@@ -153,8 +152,8 @@ fn reports_ready(work: &ManifestWork) -> bool {
         .any(|value| value.name == "ReadyReplicas" && value.value.integer == Some(3))
 }
 
-/// The objects of `api` and each change to one. A watch that a server has no room or no memory for
-/// begins again; right after its type was defined, a real one is not sure of its versions.
+/// Streams the objects of `api` and their changes. Failed watches restart, which happens on a real
+/// server right after a CRD is created.
 fn seen<K>(api: Api<K>) -> impl Stream<Item = K>
 where
     K: Resource + Clone + DeserializeOwned + Debug + Send + 'static,
@@ -168,7 +167,7 @@ where
     })
 }
 
-/// Counts works that have reported once; told by a watch, since lists would keep the server busy.
+/// Counts the works that have reported. Uses a watch, because lists would load the server.
 async fn count_reports(works: Api<ManifestWork>, counted: watch::Sender<usize>) -> Result<()> {
     let mut reported = HashSet::new();
     let mut works = pin!(seen(works));
@@ -236,14 +235,14 @@ async fn steps(backend: &Backend, world: &mut World, mut agent: Agent) -> Result
     }
     agent.poll_each(IDLE_POLL).await?;
     sleep(SETTLE).await;
-    let (looks, requests) = (agent.looks().await?, backend.requests().await?);
+    let (passes, requests) = (agent.passes().await?, backend.requests().await?);
     let cpu = idle(&mut agent, WINDOW).await?;
     Ok(Measured {
         resident,
         cpu_alone,
         cpu,
         requests: backend.requests().await?.since(&requests),
-        looks: agent.looks().await? - looks,
+        passes: agent.passes().await? - passes,
     })
 }
 

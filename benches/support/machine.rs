@@ -67,7 +67,7 @@ pub fn peak_kib() -> std::io::Result<u64> {
     status_kib("VmHWM:")
 }
 
-/// Lets the peak begin anew with what is resident now.
+/// Resets the peak to the current resident memory.
 pub fn forget_peak() -> std::io::Result<()> {
     std::fs::write("/proc/self/clear_refs", "5")
 }

@@ -1,5 +1,4 @@
-//! What the benches share: figures and their output, alternating rounds, clocks of CPU time,
-//! the objects that are measured, servers, and an agent of its own.
+//! Shared support: output, rounds, CPU clocks, fixtures, servers and child processes.
 
 #![allow(
     dead_code,

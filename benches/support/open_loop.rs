@@ -18,7 +18,7 @@ const WAKE_EARLY: Duration = Duration::from_micros(150);
 
 /// A change to be made.
 pub struct Change {
-    /// What shows the change.
+    /// The key that reflects the change.
     pub key: usize,
     /// It is there once `key` shows at least this number.
     pub number: u64,
@@ -26,12 +26,12 @@ pub struct Change {
     pub make: BoxFuture<'static, Result<()>>,
 }
 
-/// Something was seen to show a number.
+/// An observed value.
 #[derive(Debug, Clone, Copy)]
 pub struct Seen {
     /// Where, in the order in which changes get there: 0 for the first place.
     pub stage: usize,
-    /// What shows it.
+    /// The key that was observed.
     pub key: usize,
     /// The number.
     pub number: u64,
@@ -39,23 +39,23 @@ pub struct Seen {
     pub at: Instant,
 }
 
-/// Makes the changes, one each `gap`, and returns the latency of each in milliseconds. One that is
-/// not seen until `patience` after the last counts as that long.
+/// Makes one change per `gap` and returns each latency in milliseconds. A change that is not seen
+/// before the timeout counts as that long.
 pub async fn run(
     changes: Vec<Change>,
     gap: Duration,
-    patience: Duration,
+    timeout_after: Duration,
     seen: &mut UnboundedReceiver<Seen>,
 ) -> Result<Vec<f64>> {
-    let [latencies] = run_through(changes, gap, patience, seen).await?;
+    let [latencies] = run_through(changes, gap, timeout_after, seen).await?;
     Ok(latencies)
 }
 
-/// The same where changes are seen at so many stages: the latencies to each.
+/// The same where changes are seen at this many stages: the latencies to each.
 pub async fn run_through<const STAGES: usize>(
     changes: Vec<Change>,
     gap: Duration,
-    patience: Duration,
+    timeout_after: Duration,
     seen: &mut UnboundedReceiver<Seen>,
 ) -> Result<[Vec<f64>; STAGES]> {
     let begin = Instant::now() + gap;
@@ -77,7 +77,7 @@ pub async fn run_through<const STAGES: usize>(
         });
         made.collect::<Vec<_>>()
     });
-    let deadline = scheduled + patience;
+    let deadline = scheduled + timeout_after;
     let mut latencies = [(); STAGES].map(|()| Vec::new());
     let mut shown: HashMap<(usize, usize), u64> = HashMap::new();
     while !waiting.is_empty() {

@@ -1,5 +1,5 @@
-//! A process of its own for what is measured: this program, started again. It obeys commands, a
-//! line each, and answers each with a line of JSON.
+//! Runs the subject in a child process of this program. The child reads one command per line and
+//! replies with a line of JSON.
 
 use std::process::Stdio;
 
@@ -12,7 +12,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::machine;
 
-/// What a process tells of itself.
+/// The resource usage of a process.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct Usage {
     /// Resident memory.
@@ -50,7 +50,7 @@ pub fn commands() -> UnboundedReceiver<String> {
     commands
 }
 
-/// Such a process, from outside.
+/// A handle to the child process.
 pub struct Process {
     child: Child,
     commands: ChildStdin,
@@ -76,14 +76,14 @@ impl Process {
     }
 
     /// Gives a command and waits for the answer.
-    pub async fn tell<T: DeserializeOwned>(&mut self, command: &str) -> Result<T> {
+    pub async fn command<T: DeserializeOwned>(&mut self, command: &str) -> Result<T> {
         let line = format!("{command}\n");
         self.commands.write_all(line.as_bytes()).await?;
         let answer = self.answers.next_line().await?;
         Ok(serde_json::from_str(&answer.context("the process ended")?)?)
     }
 
-    /// Ends it by the end of its commands, and waits for that.
+    /// Closes its input and waits for it to exit.
     pub async fn end(self) -> Result<()> {
         let Self {
             mut child,
@@ -96,8 +96,8 @@ impl Process {
         Ok(())
     }
 
-    /// What it uses now.
+    /// Returns its current usage.
     pub async fn usage(&mut self) -> Result<Usage> {
-        self.tell("usage").await
+        self.command("usage").await
     }
 }

@@ -123,8 +123,7 @@ impl Subject {
         )
     }
 
-    /// What the hub does for each event, up to the status write: takes it in and looks for
-    /// wanted writes.
+    /// Handles each event as the hub does, excluding the status write.
     pub fn take(&mut self, (key, facts): Event) {
         self.set.set_work(key, facts);
         black_box(self.set.take_actions(usize::MAX));

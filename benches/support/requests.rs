@@ -1,4 +1,4 @@
-//! Requests as the servers have counted them, which no client can do without.
+//! Request counts from the servers' side.
 
 use std::collections::BTreeMap;
 
@@ -10,8 +10,8 @@ use serde_json::Value;
 
 /// The metric that a kube-apiserver counts answered requests in. A watch counts when it ends.
 const TOTAL: &str = "apiserver_request_total";
-/// What a kube-apiserver asks itself for while it idles (its lease of 10 s, its API documents), and
-/// what asks for the counts. No label tells who asked.
+/// Requests of an idle kube-apiserver to itself, and those that fetch the counts. No label
+/// identifies the client.
 const OF_THE_SERVER: [(&str, &str); 3] = [
     ("resource", "leases"),
     ("subresource", "openapi/v3"),
@@ -21,14 +21,14 @@ const OF_THE_SERVER: [(&str, &str); 3] = [
 /// Verbs that change nothing, in the words of either server.
 const READS: [&str; 3] = ["GET", "LIST", "WATCH"];
 
-/// What a request was.
+/// The kind of a request.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Kind {
     /// `hub` or `spoke`; empty where one server is both.
     pub server: &'static str,
     /// In capitals.
     pub verb: String,
-    /// Plural, or the path of what is no resource.
+    /// The plural resource name, or a non-resource path.
     pub resource: String,
 }
 
@@ -94,14 +94,14 @@ impl Requests {
         Ok(Self(requests))
     }
 
-    /// Both.
+    /// Adds two sets of counts.
     #[must_use]
     pub fn and(mut self, more: Self) -> Self {
         self.0.extend(more.0);
         self
     }
 
-    /// What came after `before`.
+    /// Returns the requests since `before`.
     #[must_use]
     pub fn since(mut self, before: &Self) -> Self {
         self.0.retain(|kind, count| {

@@ -1,5 +1,4 @@
-//! Watch rules: a cluster with types for them, an agent that follows them, and a sink that tells
-//! what it was told.
+//! Fixtures for watch rules: a cluster with custom types, an agent, and a recording sink.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,9 +33,9 @@ pub const SINK: &str = "sink";
 pub const NAMESPACE: &str = "default";
 
 const GROUP: &str = "bench.example.com";
-const PATIENCE: Duration = Duration::from_secs(60);
-/// How exactly a bench sees that a watch was opened or closed.
-const LOOK_EACH: Duration = Duration::from_millis(1);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+/// The poll interval for detecting opened and closed watches.
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Plural of the `number`th type.
 pub fn plural(number: usize) -> String {
@@ -59,7 +58,7 @@ pub fn things(client: &Client, number: usize) -> Api<DynamicObject> {
     Api::namespaced_with(client.clone(), NAMESPACE, &resource)
 }
 
-/// A cluster that knows rules and so many types, with so many objects of each.
+/// A cluster that knows rules and this many types, with this many objects of each.
 pub async fn cluster(types: usize, objects: usize) -> Result<ApiServer> {
     let mut builder = ApiServer::builder().storage(Storage::Memory);
     for crd in [muster_api::crds::spoke(), muster_api::crds::rules()].concat() {
@@ -120,15 +119,15 @@ pub async fn delete_rule(client: &Client, name: &str) -> Result<()> {
     Ok(())
 }
 
-/// Looks at the server until this is so.
+/// Polls the server until the condition holds.
 pub async fn until(api: &ApiServer, what: &str, so: impl Fn(&ApiServer) -> bool) -> Result<()> {
-    let looks = async {
+    let passes = async {
         while !so(api) {
-            tokio::time::sleep(LOOK_EACH).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
-    let waited = tokio::time::timeout(PATIENCE, looks).await;
-    waited.with_context(|| format!("waited {PATIENCE:?} for {what}"))
+    let waited = tokio::time::timeout(WAIT_TIMEOUT, passes).await;
+    waited.with_context(|| format!("waited {WAIT_TIMEOUT:?} for {what}"))
 }
 
 /// How often each of these types has been watched so far.
@@ -156,17 +155,17 @@ pub fn rules_of(debounce: Duration, sink: Arc<dyn SinkFactory>) -> RulesDeps {
     }
 }
 
-/// A sink that tells what it was told.
+/// A sink that forwards its events to a channel.
 #[derive(Debug, Clone)]
-struct Ear(UnboundedSender<Event>);
+struct ChannelSink(UnboundedSender<Event>);
 
-impl SinkFactory for Ear {
+impl SinkFactory for ChannelSink {
     fn create(&self, _: &str, _: bool) -> Box<dyn Sink> {
         Box::new(self.clone())
     }
 }
 
-impl Sink for Ear {
+impl Sink for ChannelSink {
     fn deliver<'a>(&'a mut self, events: &'a [Event]) -> BoxFuture<'a, Result<(), SinkError>> {
         for event in events {
             let _ = self.0.send(event.clone()); // nobody listens: the bench is over
@@ -176,32 +175,32 @@ impl Sink for Ear {
 }
 
 /// An agent with rules, in this process.
-pub struct Ruled {
+pub struct RuleAgent {
     /// Its cluster.
     pub api: ApiServer,
     /// A client of it.
     pub client: Client,
-    /// What its sink was told.
-    pub heard: UnboundedReceiver<Event>,
+    /// The events that its sink received.
+    pub delivered: UnboundedReceiver<Event>,
     agent: Addr<ClusterAgent>,
     registry: Registry,
     _hub: ApiServer,
 }
 
-impl Ruled {
-    /// Starts it on this cluster, with so many watches at most.
+impl RuleAgent {
+    /// Starts it on this cluster, with this many watches at most.
     pub async fn start(api: ApiServer, debounce: Duration, max_watches: usize) -> Result<Self> {
         let hub = servers::hub_api().await?;
         register_cluster(&hub.client(), CLUSTER, &[].into()).await?;
         let (client, registry) = (api.client(), Registry::new());
-        let (ear, heard) = unbounded_channel();
+        let (ear, delivered) = unbounded_channel();
         let agent = muster_agent::start(AgentDeps {
             cluster: CLUSTER.to_owned(),
             hub: hub.client(),
             hub_link: None,
             hub_id: "loopback".to_owned(),
             agent_id: None,
-            rules: Some(rules_of(debounce, Arc::new(Ear(ear)))),
+            rules: Some(rules_of(debounce, Arc::new(ChannelSink(ear)))),
             spoke: client.clone(),
             settings: AgentSettings {
                 watch: WatchLimits {
@@ -217,19 +216,19 @@ impl Ruled {
         Ok(Self {
             api,
             client,
-            heard,
+            delivered,
             agent,
             registry,
             _hub: hub,
         })
     }
 
-    /// Looks at its cluster until this is so.
+    /// Polls its cluster until the condition holds.
     pub async fn until(&self, what: &str, so: impl Fn(&ApiServer) -> bool) -> Result<()> {
         until(&self.api, what, so).await
     }
 
-    /// Ends it.
+    /// Stops it.
     pub async fn end(self) -> Result<()> {
         let ended = stop(&self.agent, Duration::from_secs(20)).await;
         ensure!(ended, "the agent does not end");

@@ -20,7 +20,7 @@ pub fn block_on(bench: impl Future<Output = Result<()>>) -> Result<()> {
 
 /// The same for a bench that has much to build up, and takes at most so long.
 pub fn block_on_for(limit: Duration, bench: impl Future<Output = Result<()>>) -> Result<()> {
-    // Twice only where a program calls this twice; the first choice stays then.
+    // A second call fails and keeps the first provider.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let system = actix::System::with_tokio_rt(|| {
         tokio::runtime::Builder::new_multi_thread()
@@ -73,19 +73,19 @@ pub async fn client(kubeconfig: Kubeconfig) -> Result<Client> {
     Ok(Client::try_from(config)?)
 }
 
-/// Looks again and again until `look` says true; fails after `limit`.
+/// Polls until `look` returns true, and fails after `limit`.
 pub async fn until(
     limit: Duration,
     what: &str,
     mut look: impl AsyncFnMut() -> Result<bool>,
 ) -> Result<()> {
-    let looks = async {
+    let passes = async {
         while !look().await? {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         Ok(())
     };
-    tokio::time::timeout(limit, looks)
+    tokio::time::timeout(limit, passes)
         .await
         .with_context(|| format!("waited {limit:?} for {what}"))?
 }

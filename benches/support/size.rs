@@ -1,17 +1,17 @@
-//! How large benches are: in full, which takes an optimized build, or in a rehearsal, which an
-//! unoptimized one is. A rehearsal shows that a bench runs and finds its figures, and no more.
+//! Bench sizes. An optimized build runs at full size. An unoptimized one makes a smoke run, which
+//! only shows that each bench works.
 
 use std::time::Duration;
 
-/// Whether this is one.
-pub const REHEARSAL: bool = cfg!(debug_assertions);
+/// Whether this is a smoke run.
+pub const SMOKE_RUN: bool = cfg!(debug_assertions);
 
 /// A number of objects or rounds.
 pub const fn sized(full: usize, rehearsed: usize) -> usize {
-    if REHEARSAL { rehearsed } else { full }
+    if SMOKE_RUN { rehearsed } else { full }
 }
 
 /// A time in milliseconds.
 pub const fn lasting(full: u64, rehearsed: u64) -> Duration {
-    Duration::from_millis(if REHEARSAL { rehearsed } else { full })
+    Duration::from_millis(if SMOKE_RUN { rehearsed } else { full })
 }

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use super::machine::thread_cpu;
 
-/// Whether slowness is asked for.
+/// Whether a slowdown is asked for.
 pub fn injected() -> bool {
     env::var_os("MUSTER_BENCH_SLOW").is_some_and(|value| value == "1")
 }
 
-/// Keeps the thread busy for `time`, if slowness is asked for.
+/// Keeps the thread busy for `time`, if a slowdown is asked for.
 pub fn spin(time: Duration) {
     if injected() {
         let end = thread_cpu() + time;

@@ -1,5 +1,4 @@
-//! Somebody who watches Deployments of a cluster, in a process of its own: muster's watches without
-//! works around them, or what they are measured against.
+//! Watches Deployments in a separate process, with muster's informers or with a baseline.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -31,10 +30,10 @@ use super::{fixtures, servers, slow};
 pub const ARGUMENT: &str = "watcher";
 
 /// How long it may take until something was seen.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The known slowness of muster's watches: bytes for each object, and busy time for each report of
-/// an object, for every object that is watched.
+/// The injected slowdown of muster's watches: bytes for each object, and busy time for each report of
+/// an object, forevery object that is watched.
 const BALLAST: usize = 8 << 10;
 const RECOUNT: Duration = if cfg!(debug_assertions) {
     Duration::from_micros(1)
@@ -42,7 +41,7 @@ const RECOUNT: Duration = if cfg!(debug_assertions) {
     Duration::from_nanos(100)
 };
 
-/// Who watches.
+/// The watcher implementation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// A `WatchSupervisor`, its informers, and what an agent keeps of each watched object.
@@ -73,10 +72,10 @@ pub fn run() -> Result<()> {
     let kind = Kind::ALL.into_iter().find(|(_, name)| *name == kind);
     let (kind, _) = kind.context("no such kind")?;
     let dir = PathBuf::from(arguments.next().context("no folder with kubeconfigs")?);
-    servers::block_on(obey(kind, &dir))
+    servers::block_on(serve_commands(kind, &dir))
 }
 
-async fn obey(kind: Kind, dir: &Path) -> Result<()> {
+async fn serve_commands(kind: Kind, dir: &Path) -> Result<()> {
     let [_, spoke] = KUBECONFIGS.map(|name| dir.join(name));
     let client = servers::client(Kubeconfig::read_from(spoke)?).await?;
     let (seen, mut seen_so_far) = watch::channel(0);
@@ -94,10 +93,10 @@ async fn obey(kind: Kind, dir: &Path) -> Result<()> {
             ["seen", count] => {
                 let count: usize = count.parse()?;
                 let all = seen_so_far.wait_for(|seen| *seen >= count);
-                let waited = tokio::time::timeout(PATIENCE, all).await;
-                waited
-                    .map(|seen| seen.map(drop))
-                    .with_context(|| format!("{kind:?} has not seen {count} in {PATIENCE:?}"))??;
+                let waited = tokio::time::timeout(WAIT_TIMEOUT, all).await;
+                waited.map(|seen| seen.map(drop)).with_context(|| {
+                    format!("{kind:?} has not seen {count} in {WAIT_TIMEOUT:?}")
+                })??;
             }
             ["usage"] => {}
             _ => bail!("odd command: {command}"),
@@ -229,7 +228,7 @@ async fn values(client: Client, namespace: &str, seen: watch::Sender<usize>) -> 
     Ok(())
 }
 
-/// Its process, from outside.
+/// A handle to the child process.
 pub struct Watcher {
     process: Process,
     seen: usize,
@@ -249,20 +248,20 @@ impl Watcher {
         })
     }
 
-    /// Begins to watch one more namespace, which has so many objects.
+    /// Begins to watch one more namespace, which has this many objects.
     pub async fn watch(&mut self, objects: usize, namespace: &str) -> Result<Usage> {
         self.process
-            .tell(&format!("watch {objects} {namespace}"))
+            .command(&format!("watch {objects} {namespace}"))
             .await
     }
 
-    /// Waits until it has seen so many more states of objects.
+    /// Waits until it has seen so manymore states of objects.
     pub async fn sees(&mut self, more: usize) -> Result<Usage> {
         self.seen += more;
-        self.process.tell(&format!("seen {}", self.seen)).await
+        self.process.command(&format!("seen {}", self.seen)).await
     }
 
-    /// What it uses now.
+    /// Returns its current usage.
     pub async fn usage(&mut self) -> Result<Usage> {
         self.process.usage().await
     }
