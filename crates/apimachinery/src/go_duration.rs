@@ -97,9 +97,9 @@ fn magnitude(text: &str, max: u64) -> Result<u64, ParseError> {
     Ok(nanoseconds)
 }
 
-/// So many nanoseconds as the decimal places `fraction` are of `scale`, cut off.
+/// Returns the decimal `fraction` of `scale` nanoseconds, rounded down.
 fn part_of(fraction: &str, scale: u128) -> u128 {
-    // A unit has at most 13 digits of nanoseconds: what comes after them is below one.
+    // A unit has at most 13 digits in nanoseconds, so further digits do not matter.
     let digits = &fraction[..fraction.len().min(18)];
     let places = u32::try_from(digits.len()).unwrap_or_default();
     let value: u128 = digits.parse().unwrap_or_default();
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_none_is_refused_in_the_words_of_go() {
+    fn invalid_durations_get_the_messages_of_go() {
         for (text, error) in [
             ("", "time: invalid duration \"\""),
             (".", "time: invalid duration \".\""),

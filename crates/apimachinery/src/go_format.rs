@@ -13,7 +13,7 @@ use thiserror::Error;
 pub enum Numeric {
     /// An integer literal that fits.
     Integer(i64),
-    /// Everything else, among it integers above `i64::MAX`.
+    /// Any other number, including integers above `i64::MAX`.
     Double(f64),
 }
 
@@ -133,8 +133,7 @@ pub enum NotExact {
     Rounded,
 }
 
-/// As [`write_json`], with all digits of integers, for at most `limit` bytes in `out`; writes
-/// little more than that.
+/// Like [`write_json`], but keeps all digits of integers and stops shortly after `limit` bytes.
 pub fn write_exact_json(out: &mut String, value: &Value, limit: usize) -> Result<(), NotExact> {
     let number = |out: &mut String, number: &Number| {
         match (number.as_u64(), Numeric::from(number)) {
@@ -156,8 +155,7 @@ pub fn write_exact_json(out: &mut String, value: &Value, limit: usize) -> Result
     within(out.len())
 }
 
-/// Writes numbers by `number`; before a text or an item that takes `out` beyond what `within` allows,
-/// it ends.
+/// Formats numbers with `number`, and stops before a string or item that `within` rejects.
 fn write_json_with<E>(
     out: &mut String,
     value: &Value,
@@ -227,7 +225,7 @@ struct DoubleForm {
     lowest_plain: i32,
     /// Decimal exponents from this one on are written as an exponent.
     first_large: i32,
-    /// Least number of digits of a negative exponent.
+    /// Minimum number of digits of a negative exponent.
     negative_digits: usize,
 }
 

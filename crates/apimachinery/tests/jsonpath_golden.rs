@@ -14,7 +14,7 @@ const DATA: &str = include_str!(concat!(
     "/../../tests/golden/jsonpath.json"
 ));
 
-/// What we give, on purpose, where the reference gives something else.
+/// Returns our result where it deliberately differs from upstream's.
 fn departure(id: &str) -> Option<Value> {
     Some(match id {
         // A quoted key is also the key as it is written.
@@ -24,7 +24,7 @@ fn departure(id: &str) -> Option<Value> {
         "jp0128" => json!([["at"]]),
         "jp0133" => json!([["backslash"]]),
         "jp0140" => json!([["dotted"]]),
-        // Null, missing and empty are one thing, which is no error and does not exist.
+        // Null, missing and empty values yield nothing, without an error.
         "jp0032" | "jp0256" | "jp0259" | "jp0260" | "jp0275" | "jp0276" | "jp0296" | "jp0297"
         | "jp0302" | "jp0303" | "jp0304" | "jp0308" | "jp0311" | "jp0312" | "jp0327" | "jp0352"
         | "jp0355" | "jp0357" | "jp0358" | "jp0360" | "jp0363" | "jp0513" | "jp0547" | "jp0548"

@@ -1,4 +1,4 @@
-//! What holds for every path and every object, and the limits that are ours.
+//! Property tests, and tests of our own limits.
 
 #![allow(
     clippy::unwrap_used,
@@ -186,7 +186,7 @@ proptest! {
 }
 
 #[test]
-fn a_path_that_multiplies_its_results_is_given_up() {
+fn a_path_that_multiplies_its_results_is_aborted() {
     let mut object = json!("leaf");
     for _ in 0..100 {
         object = json!({ "x": object });
@@ -201,9 +201,9 @@ fn a_path_that_multiplies_its_results_is_given_up() {
     );
 }
 
-/// Not only values that are found count: here nearly none are.
+/// Visits count even if almost nothing matches.
 #[test]
-fn a_path_that_looks_at_values_again_and_again_is_given_up() {
+fn repeated_visits_exhaust_the_budget() {
     let nulls = json!({"a": vec![json!(null); 100_000], "n": {"l": vec![0; 100_000]}});
     let again = |text: &str| vec![text; 1_000].join(",");
     for path in [
@@ -284,7 +284,7 @@ fn null_missing_and_empty_give_nothing_and_no_error() {
         let values = found.iter().flat_map(|block| block.iter());
         values.map(|found| found.value().clone()).collect::<Value>()
     };
-    // What is there is found beside what is not.
+    // Existing elements are found despite missing ones.
     assert_eq!(found(".two[1:9]"), json!([2]));
     assert_eq!(found(".two[-9:1]"), json!([1]));
     assert_eq!(found(".two[0,5]"), json!([1]));
@@ -394,7 +394,7 @@ fn every_step_and_every_compared_text_is_paid_for() {
     let nested = json!({ "l": {"l": [{"a": long, "b": long}]}, "x": object });
     let path = JsonPath::parse(&format!("[{many}]{path}")).unwrap();
     assert_eq!(path.eval(&nested).unwrap_err(), EvalError::TooManyVisits);
-    // What is left over of one path is what the next one has.
+    // Paths share one budget.
     let path = JsonPath::parse(".l[*]").unwrap();
     let mut visits = 500_000;
     assert!(path.eval_within(&wide, &mut visits).is_ok());

@@ -17,7 +17,7 @@ pub enum Element {
     Key(Vec<(String, Ordered)>),
     /// The item of a list that is this value: `v:"a"`.
     Value(Ordered),
-    /// An item by its place: `i:0`.
+    /// An item by its index: `i:0`.
     Index(u64),
 }
 
@@ -87,7 +87,7 @@ fn json(value: &Value) -> String {
 }
 
 impl fmt::Display for Element {
-    /// Writes the step as conflicts tell it: `.name`, `[name="a"]`, `[="a"]`, `[0]`.
+    /// Formats the step as in conflict messages: `.name`, `[name="a"]`, `[="a"]`, `[0]`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Field(name) => write!(f, ".{name}"),
@@ -104,7 +104,7 @@ impl fmt::Display for Element {
     }
 }
 
-/// A path as conflicts tell it.
+/// Formats a path as in conflict messages.
 pub fn path_text(path: &[Element]) -> String {
     path.iter().map(ToString::to_string).collect()
 }

@@ -71,7 +71,7 @@ fn first_difference(mut orders: impl Iterator<Item = Ordering>) -> Ordering {
         .unwrap_or(Ordering::Equal)
 }
 
-/// True when two values are the same to field management.
+/// Returns whether two values are the same to field management.
 pub fn same(a: &Value, b: &Value) -> bool {
     compare_values(a, b) == Ordering::Equal
 }

@@ -32,7 +32,7 @@ impl FieldSet {
         self.members.is_empty() && self.children.is_empty()
     }
 
-    /// Adds a path. The empty path, the whole object, is nobody's.
+    /// Adds a path. The empty path stands for the whole object and is ignored.
     pub fn insert(&mut self, path: &[Element]) {
         match path {
             [] => {}
@@ -129,14 +129,13 @@ impl FieldSet {
         }
     }
 
-    /// What is in this set and not in the other. A path in the other does not take along what
-    /// is below it.
+    /// Returns the paths that are not in `other`. The children of a removed path are kept.
     #[must_use]
     pub fn difference(&self, other: &Self) -> Self {
         self.without(other, false)
     }
 
-    /// The same, where a path in the other takes along all that is below it.
+    /// Like [`Self::difference`], but also removes the children.
     #[must_use]
     pub fn recursive_difference(&self, other: &Self) -> Self {
         self.without(other, true)
@@ -179,7 +178,7 @@ impl FieldSet {
     ///
     /// # Errors
     ///
-    /// Fails on keys that are no steps and on values that are no objects.
+    /// Fails on a malformed key or a value that is not an object.
     pub fn from_json(fields: &Value) -> Result<Self, ParseError> {
         let mut set = Self::default();
         for (key, below) in object(fields)? {

@@ -7,19 +7,19 @@ use serde_json::Value;
 pub(super) enum Part {
     /// Text outside braces. Always a [`Value::String`].
     Text(Value),
-    /// What stands in one pair of braces.
+    /// The steps in one pair of braces.
     Action(Vec<Step>),
 }
 
-/// What an action does with the values found so far.
+/// An operation on the values found so far.
 #[derive(Debug, Clone)]
 pub(super) enum Step {
     /// Replaces everything found so far by one text.
     Text(Value),
-    /// Replaces each value by a number or a truth value.
+    /// Replaces each value by a number or a boolean.
     Constant(Value),
     Field(String),
-    /// `['key']`: what the reference makes of it, or else the entry of just that key.
+    /// `['key']`: evaluated as upstream does, falling back to the literal key.
     Quoted {
         key: String,
         steps: Vec<Self>,
@@ -36,7 +36,7 @@ pub(super) enum Step {
     Union(Vec<Vec<Self>>),
     Range,
     End,
-    /// A bare word that means nothing: an error when it is reached, not before.
+    /// An unknown identifier. It fails only when it is evaluated.
     Unknown(String),
 }
 

@@ -1,4 +1,4 @@
-//! From the steps of a path to the values it finds.
+//! Evaluates a path.
 
 use std::cmp::Ordering;
 
@@ -10,7 +10,7 @@ use super::few::Few;
 use super::found::{Found, Matches};
 use crate::go_format::{is_rounded, write_value};
 
-/// Most values that one evaluation may visit: some 20 ms of work, and far above what a path over
+/// Maximum number of values that one evaluation may visit: some 20 ms of work, and far above what a path over
 /// one object of the largest size Kubernetes stores (1.5 MB) needs. Paths such as `..x..x..x`
 /// would otherwise take time and memory without bound.
 pub const MAX_VISITS: usize = 1_000_000;
@@ -28,8 +28,8 @@ pub const MAX_RANGES: usize = 16;
 /// Bytes of a value that an error shows. A condition's message holds 32 KiB.
 const MAX_SHOWN_BYTES: usize = 4096;
 
-/// Why a path has no result for an object. The texts are those of the reference, since they end
-/// in conditions; a missing key is no error.
+/// An evaluation error. The texts match upstream's, because they appear in conditions. A missing
+/// key is not an error.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum EvalError {
     /// A bare word that is neither `range`, `end`, `true` nor `false`.
@@ -38,10 +38,10 @@ pub enum EvalError {
     /// `end` without `range`.
     #[error("not in range, nothing to end")]
     EndOutsideRange,
-    /// An index or slice on something else than a list; names its Go type.
+    /// An index or slice on a non-list, with its Go type.
     #[error("{0} is not array or slice")]
     NotAList(&'static str),
-    /// A filter on something else than a list; shows the value as Go prints it.
+    /// A filter on a non-list, with the value as Go prints it.
     #[error("{0} is not array or slice and cannot be filtered")]
     NotFilterable(String),
     /// A slice that ends before it starts, whatever the length of the list.
@@ -64,17 +64,17 @@ pub enum EvalError {
     /// A comparison of two kinds of value, such as an integer with a double or a string.
     #[error("incompatible types for comparison")]
     IncompatibleTypes,
-    /// A comparison of a list or an object, or of the order of truth values.
+    /// A comparison of a list or an object, or of the order of booleans.
     #[error("invalid type for comparison")]
     InvalidType,
-    /// A comparison of a number that was rounded when it was read. Ours: the reference compares
-    /// the rounded ones.
+    /// A comparison of a number that was rounded during parsing. Upstream compares the rounded
+    /// values.
     #[error("{0} is beyond 64 bits and cannot be compared exactly")]
     Inexact(String),
-    /// More than [`MAX_RANGES`] nested `range`s. Ours.
+    /// More than [`MAX_RANGES`] nested `range`s. Not in upstream.
     #[error("range nests more than {MAX_RANGES} deep")]
     RangesTooDeep,
-    /// More than [`MAX_VISITS`] values, or than are left for this path. Ours.
+    /// The visit budget is exhausted; see [`MAX_VISITS`]. Not in upstream.
     #[error("the path visits too many values")]
     TooManyVisits,
 }
@@ -181,7 +181,7 @@ impl Evaluation {
     }
 
     fn step<'a>(&mut self, input: Matches<'a>, step: &'a Step) -> Result<Matches<'a>, EvalError> {
-        // A step without input takes time too, and a filter repeats it for every element.
+        // A step without input takes time too, and a filter repeats it forevery element.
         self.charge(input.len().max(1))?;
         match step {
             Step::Text(text) => Ok(Matches::One(Found::Literal(text))),
@@ -288,8 +288,8 @@ impl Evaluation {
         Ok(())
     }
 
-    /// Gives a value and everything below it, as far as it has something below itself. In the
-    /// reference a text has: its bytes. So texts that are not empty are given too.
+    /// Emits a value and its descendants, if they have children. Upstream treats the bytes of a
+    /// string as children, so non-empty strings count too.
     fn descend<'a>(&mut self, found: Found<'a>, output: &mut Matches<'a>) -> Result<(), EvalError> {
         self.visit()?;
         let value = found.value();
@@ -374,8 +374,8 @@ fn children(value: &Value) -> impl Iterator<Item = Found<'_>> {
         .map(Found::Object)
 }
 
-/// The part of a list that a slice selects, and its step; `None` if that is no element. Bounds
-/// beyond an end of the list mean that end: what is not there is not selected.
+/// Returns the range and step that a slice selects, or `None` if it is empty. Bounds are clamped to
+/// the list.
 fn bounds(slice: Slice, length: usize) -> Result<Option<(usize, usize, usize)>, EvalError> {
     let count = i64::try_from(length).unwrap_or(i64::MAX);
     if let (Some(start), Some(end), false) = (slice.start, slice.end, slice.single)
@@ -411,7 +411,7 @@ fn bounds(slice: Slice, length: usize) -> Result<Option<(usize, usize, usize)>, 
     Ok(Some((index(start), index(end), index(step))))
 }
 
-/// The one value of a side of a comparison, if it has any; null is none.
+/// Returns the single operand of a comparison. Null counts as missing.
 fn one<'a>(found: &[Found<'a>]) -> Result<Option<Found<'a>>, EvalError> {
     match found {
         [] => Ok(None),

@@ -10,7 +10,7 @@ use crate::go_format::Numeric;
 pub enum Found<'a> {
     /// A part of the object.
     Object(&'a Value),
-    /// A text, number or truth value that stands in the path itself.
+    /// A literal in the path itself.
     Literal(&'a Value),
 }
 

@@ -5,8 +5,8 @@
 //! object and from the path and copies nothing. Maps are walked in the order of their keys, where
 //! the reference walks them in random order.
 //!
-//! Null, missing and empty are one thing, and give nothing: a filter, an index or a comparison on
-//! null, an index or the bound of a slice outside of the list, and a `range` over nothing.
+//! Null, missing and empty values are treated alike and yield no result. This covers filters,
+//! indexes and comparisons on null, out-of-range indexes and slices, and an empty `range`.
 //!
 //! Differs from upstream: there, most of those are errors, or crash; an empty list among several
 //! is skipped instead of ending the step; a path that fails inside an existence filter means
@@ -81,7 +81,7 @@ impl JsonPath {
         self.eval_within(object, &mut MAX_VISITS.clone())
     }
 
-    /// As [`JsonPath::eval`], visiting at most `visits` values, of which those it visits are taken.
+    /// Like [`JsonPath::eval`], but deducts from the budget in `visits`.
     #[inline]
     pub fn eval_within<'a>(
         &'a self,

@@ -1,4 +1,4 @@
-//! From the text of a path to its steps.
+//! Parses a path.
 
 use std::str::Chars;
 
@@ -8,11 +8,11 @@ use thiserror::Error;
 use super::ast::{Operator, Part, Slice, Step};
 use crate::go_format::unicode_point;
 
-/// Longest path, in bytes. Paths that people write have some dozen; a longer one costs time at each
-/// look at the object, whatever the object is.
+/// Maximum length of a path in bytes. Real paths have a few dozen, and a long one slows down every
+/// evaluation.
 pub const MAX_PATH_BYTES: usize = 16 * 1024;
 
-/// Why a text is no path. The texts are those of the reference, since they end in conditions.
+/// A syntax error. The texts match upstream's, because they appear in conditions.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ParseError {
     /// A line ended, or the text did, before the closing brace.
@@ -24,13 +24,13 @@ pub enum ParseError {
     /// `..` right after `..`.
     #[error("invalid multiple recursive descent")]
     RepeatedRecursion,
-    /// A text that begins like a number and is none.
+    /// A malformed number.
     #[error("cannot parse number {0}")]
     InvalidNumber(String),
     /// `[` without `]`.
     #[error("unterminated array")]
     UnterminatedArray,
-    /// Something between brackets that is no index, slice, union or quoted key.
+    /// The brackets contain neither an index, a slice, a union nor a quoted key.
     #[error("invalid array index {0}")]
     InvalidIndex(String),
     /// An index beyond 64 bits, or a lone minus sign.
@@ -48,7 +48,7 @@ pub enum ParseError {
     /// A quoted text with an escape that does not exist.
     #[error("unquote string {0} error invalid syntax")]
     InvalidEscape(String),
-    /// More than [`MAX_PATH_BYTES`]; names the length. Ours.
+    /// The path exceeds [`MAX_PATH_BYTES`]. Not in upstream.
     #[error("the path has {0} bytes, at most {MAX_PATH_BYTES} are allowed")]
     TooLong(usize),
 }
@@ -277,8 +277,8 @@ impl<'t> Parser<'t> {
     }
 }
 
-/// Splits at the first run of operator characters; both sides hold at least one character, to
-/// which end the run gives up its last one.
+/// Splits at the first run of operator characters. If the right side would be empty, it takes the
+/// run's last character.
 fn split_comparison(text: &str) -> Option<(&str, Operator, &str)> {
     let is_operator = |character| matches!(character, '!' | '<' | '>' | '=');
     let start = text.find(is_operator).filter(|&start| start > 0)?;
@@ -361,7 +361,7 @@ fn unquote(text: &str, quote: char) -> Option<String> {
             }
         }
     }
-    // `\xff` makes a byte that is no text; JSON could not carry it either.
+    // `\xff` is not valid UTF-8, which JSON could not carry either.
     Some(String::from_utf8_lossy(&bytes).into_owned())
 }
 

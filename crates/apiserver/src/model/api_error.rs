@@ -53,7 +53,7 @@ impl Subject {
 /// Marks the one error that has no Status as its body.
 pub(crate) const NO_SUCH_PAGE: &str = "NoSuchPage";
 
-/// An answer other than success.
+/// An error response.
 #[derive(Clone, Debug)]
 pub(crate) struct ApiError {
     pub(crate) code: StatusCode,
@@ -62,7 +62,7 @@ pub(crate) struct ApiError {
     pub(crate) details: Option<Value>,
 }
 
-/// Result of anything that a request asks for.
+/// The result of handling a request.
 pub(crate) type ApiResult<T> = Result<T, ApiError>;
 
 impl ApiError {
@@ -261,7 +261,7 @@ impl ApiError {
         )
     }
 
-    /// As [`Self::too_large`], for another reason than the size of the body.
+    /// Like [`Self::too_large`], for another reason than the size of the body.
     pub(crate) fn too_large_because(why: &str) -> Self {
         Self::new(
             StatusCode::PAYLOAD_TOO_LARGE,
@@ -333,7 +333,7 @@ impl ApiError {
         )
     }
 
-    /// An error that the real server has no reason for.
+    /// An error without a reason, as the real server returns for unexpected failures.
     pub(crate) fn unexpected(message: impl Into<String>) -> Self {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, "", message, None)
     }
@@ -364,7 +364,7 @@ impl ApiError {
         )
     }
 
-    /// The body of the answer.
+    /// The body of the response.
     pub(crate) fn to_value(&self) -> Value {
         let mut status = json!({
             "kind": "Status",

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-/// Most errors that are collected about one object.
+/// Maximum number of errors that are collected about one object.
 pub(crate) const MAX_ERRORS: usize = 100;
 
 /// One problem in an object, named by its field path.
@@ -39,7 +39,7 @@ impl FieldError {
         }
     }
 
-    /// As [`Self::invalid`], with the offending value already in Go's spelling.
+    /// Like [`Self::invalid`], with the offending value already in Go's spelling.
     pub(crate) fn invalid_text(field: impl Into<String>, value: &str, detail: &str) -> Self {
         let message = format!("Invalid value: {value}: {detail}");
         Self {

@@ -3,8 +3,8 @@
 use jiff::Timestamp;
 use serde_json::{Map, Value};
 
-/// Deepest nesting of an object that is stored. Whoever reads it back, from the storage or in a
-/// list or an event, parses up to 127 levels.
+/// Maximum nesting of a stored object. Readers parse up to 127 levels, including the list or event
+/// around it.
 pub(crate) const MAX_DEPTH: usize = 100;
 
 /// How many levels of lists and maps a value has, which the parser or [`MAX_DEPTH`] bounds.
@@ -96,7 +96,7 @@ pub(crate) fn finalizers(object: &Value) -> Vec<&str> {
         .unwrap_or_default()
 }
 
-/// True once a deletion was asked for.
+/// Returns whether a deletion was asked for.
 pub(crate) fn is_deleting(object: &Value) -> bool {
     object
         .pointer("/metadata/deletionTimestamp")

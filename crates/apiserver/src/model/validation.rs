@@ -1,4 +1,4 @@
-//! Rules for names, labels and other metadata, the same for every type.
+//! Rules for names, labels and other metadata, the same forevery type.
 
 use muster_apimachinery::validation::{
     MAX_DNS_LABEL, MAX_DNS_SUBDOMAIN, MAX_LABEL_VALUE, is_dns_label, is_dns_subdomain,
@@ -31,7 +31,7 @@ const QUALIFIED_NAME: &str = "name part must consist of alphanumeric characters,
 const MAX_ANNOTATIONS_BYTES: usize = 256 * 1024;
 
 impl NameRule {
-    /// What is wrong with the name, if anything.
+    /// Validates a name.
     pub(crate) fn check(self, name: &str) -> Vec<String> {
         let (max, valid, text) = match self {
             Self::Subdomain => (MAX_DNS_SUBDOMAIN, is_dns_subdomain(name), SUBDOMAIN),
@@ -217,7 +217,7 @@ pub(crate) fn validate_metadata_update(old: &Value, new: &Value, errors: &mut Ve
     }
 }
 
-/// True for types whose maps and strings obey JSON's own types in `metadata`.
+/// Describes the first value in `metadata` that has the wrong JSON type, if any.
 pub(crate) fn metadata_type_problem(metadata: &Value) -> Option<String> {
     let Some(map) = metadata.as_object() else {
         return Some(format!(

@@ -4,7 +4,7 @@
 
 use crate::model::validation::NameRule;
 
-/// What the server has to know about a built-in type.
+/// The properties of a built-in type.
 #[derive(Debug)]
 #[allow(
     clippy::struct_excessive_bools,

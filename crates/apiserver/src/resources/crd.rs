@@ -45,7 +45,7 @@ fn versions(crd: &Value) -> impl Iterator<Item = &Value> {
         .flatten()
 }
 
-/// Where errors say that a schema is which all versions have in common.
+/// The error path of a schema that all versions share.
 const SHARED_SCHEMA: &str = "spec.validation.openAPIV3Schema";
 
 fn schemas(crd: &Value) -> impl Iterator<Item = &Value> {
@@ -80,7 +80,7 @@ pub(crate) fn set_defaults(crd: &mut Value) {
     }
 }
 
-/// Checks a CRD; what changes only with effort, as names in use, is left to its status.
+/// Validates a CRD. Name conflicts are reported in its status instead.
 pub(crate) fn validate(crd: &Value, old: Option<&Value>, errors: &mut Vec<FieldError>) {
     let (group, plural) = (text(crd, "/spec/group"), text(crd, "/spec/names/plural"));
     let required = [
@@ -365,7 +365,7 @@ pub(crate) fn served(types: &Types, crd: &Value) -> Option<Value> {
     (new != *crd).then_some(new)
 }
 
-/// True when the CRD's type is to be served.
+/// Returns whether the CRD's type is to be served.
 pub(crate) fn is_established(crd: &Value) -> bool {
     crd.pointer("/status/conditions")
         .and_then(Value::as_array)

@@ -92,7 +92,7 @@ pub(crate) struct ResourceDef {
     pub(crate) name_rule: NameRule,
     /// Absent for custom types.
     pub(crate) builtin: Option<&'static Builtin>,
-    /// The CRD is being deleted: objects can go but not come.
+    /// The CRD is being deleted, so objects cannot be created.
     pub(crate) terminating: bool,
 }
 

@@ -1,4 +1,4 @@
-//! From schema documents to compiled schemas.
+//! Compiles schema documents.
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};

@@ -4,16 +4,16 @@ use serde_json::Value;
 
 use super::structural::{Additional, Schema};
 
-/// What to do about nulls where null is not allowed and nothing is the default.
+/// How to handle a null in a non-nullable field without a default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Nulls {
     /// They count as absent.
     Drop,
-    /// They stay, for validation to refuse. So it is with objects that are applied.
+    /// They are kept for validation to reject, as in an apply.
     Keep,
 }
 
-/// Most values that defaults add to one object. Each of a million empty items of a list can have a
+/// Maximum number of values that defaults add to one object. Each of a million empty items of a list can have a
 /// default of any size.
 const MAX_ADDED: usize = 1_000_000;
 /// Characters of a text that count as one value.
@@ -22,23 +22,23 @@ const TEXT_UNIT: usize = 32;
 /// Defaults would make an object too large.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("defaults would add more than {MAX_ADDED} values")]
-pub(crate) struct TooMuch;
+pub(crate) struct DefaultsTooLarge;
 
 /// Sets absent fields to their defaults, at any depth, inside defaults too.
 ///
 /// # Errors
 ///
-/// Fails when defaults add too much; the object is then of no use.
+/// Fails if defaults add too much. The object must then be discarded.
 pub(crate) fn apply_defaults(
     schema: &Schema,
     value: &mut Value,
     nulls: Nulls,
-) -> Result<(), TooMuch> {
+) -> Result<(), DefaultsTooLarge> {
     fill(schema, value, nulls, &mut { MAX_ADDED })
 }
 
-/// A copy of a default, paid for.
-fn added(default: &Value, left: &mut usize) -> Result<Value, TooMuch> {
+/// Clones a default and charges for it.
+fn added(default: &Value, left: &mut usize) -> Result<Value, DefaultsTooLarge> {
     fn weight(value: &Value) -> usize {
         1 + match value {
             Value::Array(items) => items.iter().map(weight).sum(),
@@ -47,11 +47,16 @@ fn added(default: &Value, left: &mut usize) -> Result<Value, TooMuch> {
             _ => 0,
         }
     }
-    *left = left.checked_sub(weight(default)).ok_or(TooMuch)?;
+    *left = left.checked_sub(weight(default)).ok_or(DefaultsTooLarge)?;
     Ok(default.clone())
 }
 
-fn fill(schema: &Schema, value: &mut Value, nulls: Nulls, left: &mut usize) -> Result<(), TooMuch> {
+fn fill(
+    schema: &Schema,
+    value: &mut Value,
+    nulls: Nulls,
+    left: &mut usize,
+) -> Result<(), DefaultsTooLarge> {
     match value {
         Value::Object(fields) => {
             for (name, property) in &schema.properties {
@@ -135,7 +140,7 @@ mod tests {
         );
     }
 
-    /// One item is a request, a million of them with a default each are not.
+    /// Defaults multiply with the number of items.
     #[test]
     fn what_defaults_add_is_bounded() {
         let long = "x".repeat(TEXT_UNIT * 1000);
@@ -147,6 +152,6 @@ mod tests {
             apply_defaults(&schema, &mut value, Nulls::Drop)
         };
         assert_eq!(fill(900), Ok(()));
-        assert_eq!(fill(1100), Err(TooMuch));
+        assert_eq!(fill(1100), Err(DefaultsTooLarge));
     }
 }

@@ -6,7 +6,7 @@ use base64::Engine;
 use muster_apimachinery::go_duration;
 use muster_apimachinery::validation::is_dns_subdomain;
 
-/// True when the text has the format, or when the format is not checked.
+/// Returns whether the text has the format, or when the format is not checked.
 pub(super) fn matches(format: &str, text: &str) -> bool {
     match format {
         "date-time" | "datetime" => {

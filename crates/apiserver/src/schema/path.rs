@@ -1,8 +1,8 @@
-//! Where in an object something is.
+//! Field paths for error messages.
 
 use std::fmt;
 
-/// Most characters of one name that are shown: names of maps come from clients, and one can be as
+/// Maximum number of characters of one name that are shown: names of maps come from clients, and one can be as
 /// long as a request.
 const SHOWN_CHARACTERS: usize = 256;
 

@@ -1,4 +1,4 @@
-//! Regular expressions of a schema: each is compiled once, and all together have a size.
+//! Compiles the regular expressions of a schema within a shared size limit.
 
 use std::collections::HashMap;
 
@@ -6,10 +6,9 @@ use regex::{Error, Regex, RegexBuilder};
 
 /// Sizes that a compiled pattern can have, in bytes; it counts as the first one that is enough.
 const SIZES: [usize; 4] = [4 << 10, 32 << 10, 256 << 10, 2 << 20];
-/// What all patterns of a schema may take together: memory for as long as the type is there, and
-/// time whenever it changes.
+/// Maximum total size of a schema's compiled patterns, which bounds memory and compile time.
 const MAX_BYTES: usize = 16 << 20;
-/// What searching with a pattern may take beside it.
+/// Maximum scratch memory of a search.
 const SEARCH_BYTES: usize = 256 << 10;
 /// Each byte of text costs one validation step per this many bytes of compiled pattern.
 const PATTERN_BYTES_PER_STEP: usize = 2 << 10;
@@ -23,7 +22,7 @@ pub(crate) struct Pattern {
 }
 
 impl Pattern {
-    /// The cost of a search, which at worst visits every state for every byte of the text.
+    /// The cost of a search, which at worst visits every state forevery byte of the text.
     pub(super) fn steps(&self, text: &str) -> usize {
         (text.len() + 1).saturating_mul(self.size / PATTERN_BYTES_PER_STEP)
     }
@@ -53,7 +52,7 @@ impl Patterns {
     ///
     /// # Errors
     ///
-    /// Says what is wrong with it.
+    /// Fails if the pattern is invalid or too large.
     pub(super) fn get(&mut self, text: &str) -> Result<Pattern, String> {
         if let Some(known) = self.known.get(text) {
             return Ok(known.clone());

@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::Path;
 use super::structural::{Additional, Schema};
 
-/// Most unknown fields that are named, as in the real server.
+/// Maximum number of unknown fields that are named, as in the real server.
 const MAX_UNKNOWN: usize = 100;
 
 /// Fields that every object has, at the root and in embedded resources.
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_fields_go_and_are_named() {
+    fn unknown_fields_are_pruned_and_named() {
         let schema = compile(&json!({"type": "object", "properties": {
             "spec": {"type": "object", "properties": {
                 "a": {"type": "string"},

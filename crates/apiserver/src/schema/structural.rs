@@ -22,7 +22,7 @@ pub(crate) enum Type {
     IntOrString,
 }
 
-/// How the items of a list are told apart.
+/// How the items of a list are identified.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) enum ListType {
     #[default]
@@ -45,13 +45,13 @@ pub(crate) enum MapType {
 /// How a strategic merge patch changes a list, where the type says more than "replace".
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum PatchMerge {
-    /// Item by item, told apart by this field.
+    /// Item by item, keyed by this field.
     Key(String),
     /// As a set of plain values.
     Set,
 }
 
-/// What an object may hold beside its properties.
+/// The additional properties that an object allows.
 #[derive(Clone, Debug, Default)]
 pub(crate) enum Additional {
     #[default]
@@ -66,7 +66,7 @@ pub(crate) enum Additional {
 pub(crate) struct Child(pub(super) Arc<OnceLock<Schema>>);
 
 impl std::fmt::Debug for Child {
-    /// Says no more, since schemas can be recursive.
+    /// Omits the content, because schemas can be recursive.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Child")
     }

@@ -10,18 +10,18 @@ use crate::model::field_error::{FieldError, MAX_ERRORS};
 /// Fields of an object that are checked elsewhere.
 const OBJECT_FIELDS: [&str; 3] = ["apiVersion", "kind", "metadata"];
 
-/// Most values and alternatives that are looked at for one object. An object and a schema that fit
+/// Maximum number of values and alternatives that are looked at for one object. An object and a schema that fit
 /// into requests can have a million values and as many alternatives for each of them.
 const MAX_STEPS: usize = 20_000_000;
 /// Characters of a text that count as one step.
 const STEP_BYTES: usize = 64;
 
-/// What has been found so far, and what may still be looked at.
+/// The errors so far, and the remaining budget.
 struct Errors {
     found: Vec<FieldError>,
     most: usize,
     steps: usize,
-    /// Where the steps came to an end.
+    /// The path at which the budget ran out.
     ran_out: Option<String>,
 }
 
@@ -38,7 +38,7 @@ impl Errors {
         self.found.len() >= self.most || self.ran_out.is_some()
     }
 
-    /// Counts something that takes time; false once there is no use in going on.
+    /// Charges for some work. Returns false once validation should stop.
     fn step(&mut self, steps: usize, path: Path<'_>) -> bool {
         if self.is_done() {
             return false;

@@ -11,7 +11,7 @@ use http_body::{Body, Frame, SizeHint};
 /// A stream of lines, each sent as one frame.
 pub(crate) type Lines = Pin<Box<dyn Stream<Item = Bytes> + Send>>;
 
-/// The body of an answer.
+/// The body of a response.
 pub(crate) enum ApiBody {
     Whole(Option<Bytes>),
     Lines(Lines),

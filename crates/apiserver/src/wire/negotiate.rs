@@ -1,11 +1,11 @@
-//! Which form of an answer a request accepts.
+//! Which form of a response a request accepts.
 
 use http::HeaderMap;
 use http::header::{ACCEPT, CONTENT_TYPE};
 
 use crate::model::api_error::{ApiError, ApiResult};
 
-/// The form of objects in an answer.
+/// The form of objects in a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Form {
     /// Objects as they are.
@@ -53,12 +53,12 @@ pub(crate) fn accepted(headers: &HeaderMap) -> ApiResult<Form> {
     Err(ApiError::not_acceptable())
 }
 
-/// What the real server calls `OpenAPI` version 2 in protobuf when it gives it.
+/// The response media type of `OpenAPI` version 2 in protobuf.
 pub(crate) const OPENAPI_PROTOBUF: &str =
     "application/com.github.proto-openapi.spec.v2.v1.0+protobuf";
 
-/// Whether `OpenAPI` version 2 is wanted in protobuf, as kubectl wants it; it asks by another name
-/// than it is answered.
+/// Returns whether the client accepts `OpenAPI` version 2 in protobuf. kubectl requests it under a
+/// different media type than the response has.
 pub(crate) fn wants_openapi_protobuf(headers: &HeaderMap) -> bool {
     let accept = headers.get(ACCEPT).and_then(|v| v.to_str().ok());
     accept.is_some_and(|accept| accept.contains("application/com.github.proto-openapi.spec.v2"))

@@ -1,9 +1,9 @@
-//! What a request path names.
+//! Parses request paths.
 
 /// The thing that a path names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Target {
-    /// `/version`, `/healthz` and other paths that are no resources.
+    /// Non-resource paths such as `/version` and `/healthz`.
     Plain(String),
     /// `/api`
     CoreVersions,

@@ -38,7 +38,7 @@ fn decode_form(text: &str) -> String {
     decode_percent(&text.replace('+', " "))
 }
 
-/// Decodes `%41`; what is no escape stays as it is.
+/// Decodes percent escapes, and leaves invalid ones unchanged.
 pub(crate) fn decode_percent(text: &str) -> String {
     let bytes = text.as_bytes();
     let mut out = Vec::with_capacity(bytes.len());

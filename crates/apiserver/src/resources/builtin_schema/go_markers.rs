@@ -1,5 +1,5 @@
-//! What the Rust types do not tell about the built-in types: how their lists and maps merge,
-//! and which fields Go writes even when they are empty.
+//! Properties of built-in types that the Rust types lack: merge strategies, and the fields that Go
+//! always writes.
 //!
 //! `go_markers.txt` has it for each definition, one field a line; `typing/generate` makes it from
 //! the Kubernetes release that the tests run against.
@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 
 use crate::schema::{MAP_TYPE, ZEROS};
 
-/// Facts of a definition: a field (`.` for the definition itself) with what is known of it.
+/// The markers of a definition, by field. `.` is the definition itself.
 type Facts = Vec<(&'static str, Vec<(&'static str, &'static str)>)>;
 
 static FACTS: LazyLock<HashMap<&'static str, Facts>> =
@@ -33,7 +33,7 @@ fn parse(text: &'static str) -> HashMap<&'static str, Facts> {
     all
 }
 
-/// Calls `change` with every definition of a document that there are facts of.
+/// Calls `change` forevery definition in a document that has markers.
 fn for_each(document: &mut Value, mut change: impl FnMut(&mut Map<String, Value>, &Facts)) {
     // The root carries its name as its title.
     let root = document["title"].as_str().and_then(|t| FACTS.get(t));
@@ -50,7 +50,7 @@ fn for_each(document: &mut Value, mut change: impl FnMut(&mut Map<String, Value>
     }
 }
 
-/// Adds how lists and maps merge, as the real server's documents tell it.
+/// Adds the merge strategies of lists and maps.
 pub(super) fn add_types(document: &mut Value) {
     for_each(document, |definition, facts| {
         for (field, facts) in facts {
@@ -72,7 +72,7 @@ pub(super) fn add_types(document: &mut Value) {
     });
 }
 
-/// A fact as members of a schema document.
+/// Converts a marker into schema extensions.
 fn extensions(fact: &str, value: &str) -> Vec<(&'static str, Value)> {
     const LIST_TYPE: &str = "x-kubernetes-list-type";
     match (fact, value) {

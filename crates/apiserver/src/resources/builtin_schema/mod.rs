@@ -73,7 +73,7 @@ fn derived(builtin: &Builtin) -> Option<Value> {
     })
 }
 
-/// What the API documentation says about a field of `metadata`.
+/// Returns the API documentation of a `metadata` field.
 pub(crate) fn metadata_description(field: &str) -> String {
     static METADATA: LazyLock<Value> = LazyLock::new(document::<ObjectMeta>);
     METADATA["properties"][field]["description"]

@@ -1,4 +1,4 @@
-//! What changed between two states of an object, as sets of paths.
+//! Compares two states of an object.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 
 use super::shape::{Form, ListForm, MapForm, Place};
 
-/// The paths that came, changed and went.
+/// The added, modified and removed paths.
 #[derive(Debug, Default)]
 pub(super) struct Comparison {
     pub(super) added: FieldSet,
@@ -50,7 +50,7 @@ impl Comparison {
         let leaf = if old_form.is_like(&new_form) {
             self.walk(new_form, old, new, at)
         } else {
-            // A value of another form: everything of the one goes, everything of the other comes.
+            // The form has changed, so all old paths are removed and all new ones added.
             self.walk(old_form, old, new, at);
             self.walk(new_form, old, new, at)
         };
@@ -182,7 +182,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn changes_are_told_by_path() {
+    fn changes_are_reported_by_path() {
         let schema = samples::schema();
         let place = Place::object(Some(&schema));
         let none = json!({});
@@ -226,7 +226,7 @@ mod tests {
                 json!({"f:parts": {"k:{\"kind\":\"plain\",\"name\":\"a\"}": {"f:count": {}}}}),
                 none.clone(),
             ),
-            // Order is nobody's.
+            // Order has no owner.
             (
                 json!({"names": ["a", "b"]}),
                 json!({"names": ["b", "a"]}),

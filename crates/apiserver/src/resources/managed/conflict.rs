@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::entries::Manager;
 
-/// One field that somebody else owns with another value.
+/// One field that someone else owns with another value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Conflict {
     pub(super) manager: Manager,
@@ -23,7 +23,7 @@ pub(super) fn of<'a>(sets: impl Iterator<Item = (&'a Manager, &'a FieldSet)>) ->
     .collect()
 }
 
-/// What the answer says about the conflicts.
+/// Returns the error message for the conflicts.
 pub(super) fn message(conflicts: &[Conflict]) -> String {
     if let [only] = conflicts {
         return format!(
@@ -48,7 +48,7 @@ pub(super) fn message(conflicts: &[Conflict]) -> String {
     )
 }
 
-/// The conflicts as the causes of the answer.
+/// The conflicts as the causes of the response.
 pub(super) fn causes(conflicts: &[Conflict]) -> Vec<Value> {
     conflicts
         .iter()

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 /// the real server.
 const MAX_UPDATE_MANAGERS: usize = 10;
 
-/// Whom the oldest updates are ascribed to once there are too many managers.
+/// The manager that the oldest updates are merged into.
 const ANCIENT_CHANGES: &str = "ancient-changes";
 
 /// How a manager came to own its fields.
@@ -28,7 +28,7 @@ impl Operation {
     }
 }
 
-/// Who owns fields. Managers that apply have one entry for all versions, others one a version.
+/// Identifies a manager. An applier has one entry for all versions, and an updater one per version.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Manager {
     pub(super) name: String,
@@ -71,7 +71,7 @@ impl Manager {
     }
 }
 
-/// What a manager owns.
+/// The fields that a manager owns.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Owned {
     pub(super) fields: FieldSet,
@@ -81,7 +81,7 @@ pub(super) struct Owned {
     pub(super) time: Option<String>,
 }
 
-/// Everybody who owns fields of an object.
+/// All managers of an object.
 pub(super) type Managers = BTreeMap<Manager, Owned>;
 
 /// Reads `metadata.managedFields`.
@@ -135,7 +135,7 @@ pub(super) fn read(list: &Value) -> Result<Managers, String> {
     Ok(managers)
 }
 
-/// True when a client asks for all entries to be forgotten: `[]`, or `[{}]`.
+/// Returns whether a client asks for all entries to be forgotten: `[]`, or `[{}]`.
 pub(super) fn is_reset(list: &Value) -> bool {
     match list.as_array().map(Vec::as_slice) {
         Some([]) => true,

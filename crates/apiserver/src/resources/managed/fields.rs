@@ -48,7 +48,7 @@ fn below(place: Place<'_>, value: &Value, set: &mut FieldSet) -> bool {
     false
 }
 
-/// What keeps an object from being applied, in the real server's words.
+/// Returns the reasons why an object cannot be applied, worded as in the real server.
 pub(super) fn problems(place: Place<'_>, object: &Value) -> Vec<String> {
     let mut problems = Vec::new();
     check(place, object, &mut Vec::new(), &mut problems);

@@ -7,14 +7,15 @@ use super::conflict::Conflict;
 use super::fields::fields_of;
 use super::shape::Place;
 
-/// The manager that kubectl applies as; only for it there is a bridge.
+/// kubectl's field manager, the only one that is migrated.
 pub(super) const KUBECTL: &str = "kubectl";
 
 /// Where client-side apply keeps what it has applied last.
 const LAST_APPLIED: &str =
     "/metadata/annotations/kubectl.kubernetes.io~1last-applied-configuration";
 
-/// The conflicts with fields that the last client-side apply did not set to what they are.
+/// Returns the conflicts on fields whose current values did not come from the last client-side
+/// apply.
 pub(super) fn not_its_own(
     place: Place<'_>,
     live: &Value,

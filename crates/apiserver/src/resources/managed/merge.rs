@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 
 use super::shape::{Form, ListForm, Place};
 
-/// The live object with everything that `applied` mentions set as it says. Nothing goes.
+/// Merges `applied` into the live object without removing anything.
 pub(super) fn merge(place: Place<'_>, live: &Value, applied: &Value) -> Value {
     merged(place, Some(live), Some(applied)).unwrap_or(Value::Null)
 }
@@ -65,7 +65,7 @@ fn merged_items(list: &ListForm<'_>, live: &[Value], applied: &[Value]) -> Vec<V
     let wanted: BTreeMap<&Element, &Value> = applied.iter().map(|(s, v)| (s, v)).collect();
     let mut existing: BTreeMap<&Element, &Value> = BTreeMap::new();
     for (step, item) in &live {
-        // Of duplicates none is the one to merge with.
+        // A duplicate key has no single item to merge with.
         existing
             .entry(step)
             .and_modify(|found| *found = &Value::Null)
@@ -110,7 +110,7 @@ fn merged_items(list: &ListForm<'_>, live: &[Value], applied: &[Value]) -> Vec<V
     out
 }
 
-/// The value without the fields and items of a set. What is left without any content is null.
+/// Removes the paths in a set from a value. A container that becomes empty turns into null.
 pub(super) fn remove(place: Place<'_>, value: &Value, gone: &FieldSet) -> Value {
     match (place.form(Some(value)), value) {
         (Form::Map(map), Value::Object(fields)) if !fields.is_empty() => {
@@ -222,7 +222,7 @@ mod tests {
                 json!({"tags": {"b": "3", "c": "4"}}),
                 json!({"tags": {"a": "1", "b": "3", "c": "4"}}),
             ),
-            // Nothing goes by merging.
+            // Merging removes nothing.
             (
                 json!({"tags": {"a": "1"}}),
                 json!({"tags": {}}),
@@ -309,7 +309,7 @@ mod tests {
         }});
         let cases = [
             (json!({"f:size": {}}), "size", None),
-            // What loses all its content is null.
+            // An emptied container becomes null.
             (json!({"f:tags": {"f:a": {}}}), "tags", Some(Value::Null)),
             (
                 json!({"f:names": {"v:\"a\"": {}}}),

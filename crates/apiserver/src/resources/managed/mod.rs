@@ -1,9 +1,9 @@
 //! Field management: who owns which field of an object (`metadata.managedFields`), and
 //! server-side apply, which merges objects by it.
 //!
-//! Pure: a write's tracker takes the old state and the new one, and gives the new one with its
-//! `managedFields`. What merges by key, as a set or as a whole is told by the type's schema
-//! (`shape`). Rules and texts are those of Kubernetes 1.36.
+//! A tracker takes the old and new state of a write and returns the new one with its
+//! `managedFields`. The type's schema (`shape`) determines how values merge. Rules and messages
+//! follow Kubernetes 1.36.
 
 mod compare;
 mod conflict;
@@ -29,7 +29,7 @@ use entries::{Manager, Managers, Operation};
 use ownership::{Typing, Write};
 use shape::Place;
 
-/// Who writes what kind of change, as far as field management goes.
+/// Tracks field ownership for one write.
 #[derive(Debug)]
 pub(crate) struct Tracker<'a> {
     pub(crate) def: &'a ResourceDef,
@@ -57,7 +57,7 @@ pub(crate) enum ApplyError {
 pub(crate) struct Conflicts(Vec<Conflict>);
 
 impl ApplyError {
-    /// What the answer's details say about conflicts.
+    /// Returns the conflicts as status causes.
     pub(crate) fn causes(&self) -> Vec<Value> {
         match self {
             Self::Conflict(conflicts) => conflict::causes(&conflicts.0),
@@ -124,7 +124,7 @@ impl Tracker<'_> {
         let sent = take(new);
         let mut live = old.cloned().unwrap_or_else(|| self.nothing());
         let mut managers = self.managers_for(&take(&mut live), &sent);
-        // Nobody is tracked again after a reset, until the object is applied.
+        // After a reset, tracking resumes only with the next apply.
         if !managers.is_empty() || old.is_none() {
             let write = WriteOf::new(self);
             let manager = self.manager(Operation::Update);
@@ -244,7 +244,7 @@ impl Tracker<'_> {
     }
 }
 
-/// What a write borrows from.
+/// The data that a write borrows.
 struct WriteOf<'a> {
     tracker: &'a Tracker<'a>,
     ignored: FieldSet,

@@ -35,7 +35,7 @@ pub(super) struct Write<'a> {
     pub(super) now: &'a str,
 }
 
-/// Fields that are nobody's: they make the object what it is.
+/// Identity fields, which no manager owns.
 static IDENTITY: LazyLock<FieldSet> = LazyLock::new(|| {
     FieldSet::of_fields(&[
         &["apiVersion"],
@@ -54,7 +54,7 @@ static IDENTITY: LazyLock<FieldSet> = LazyLock::new(|| {
 });
 
 impl Write<'_> {
-    /// Lets `manager` own everything that it has changed, and nobody else own that.
+    /// Transfers the changed fields to `manager`.
     pub(super) fn update(
         &self,
         old: &Value,
@@ -95,12 +95,12 @@ impl Write<'_> {
         );
     }
 
-    /// Merges `applied` into the live object, takes out what `manager` applied before and
-    /// nobody owns any more, and gives the result; `None` when nothing has changed.
+    /// Merges `applied` into the live object and removes the fields that `manager` dropped and no
+    /// one else owns. Returns `None` if nothing changed.
     ///
     /// # Errors
     ///
-    /// Fails with what others own with other values, unless `force` takes it from them.
+    /// Fails on conflicts with other managers, unless `force` is set.
     pub(super) fn apply(
         &self,
         live: &Value,
@@ -153,8 +153,8 @@ impl Write<'_> {
         Comparison::of(place, &old, &new).without(self.ignored)
     }
 
-    /// Takes from everybody but the applier what has changed or gone. Gives the conflicts, and
-    /// changes nothing, when an applier does not force.
+    /// Removes changed and deleted fields from all other managers. Without force, an applier gets
+    /// the conflicts instead.
     fn give_up(
         &self,
         old: &Value,
@@ -198,8 +198,7 @@ impl Write<'_> {
         Vec::new()
     }
 
-    /// Takes out of the merged object what the applier owned last time and does not any more,
-    /// except for what others own.
+    /// Removes the fields that the applier dropped, unless others own them.
     fn pruned(&self, merged: Value, managers: &Managers, last: &Owned) -> Value {
         if last.fields.is_empty() {
             return merged;
@@ -227,7 +226,7 @@ impl Write<'_> {
             let gone = named(&fields_of(place, &merged)).difference(&keep);
             pruned = remove(place, &merged, &gone);
         }
-        // What nobody owns is not the applier's to take out either.
+        // Unowned fields are not removed.
         let gone = named(&fields_of(place, &merged))
             .difference(&named(&fields_of(place, &pruned)))
             .intersection(&last_fields);

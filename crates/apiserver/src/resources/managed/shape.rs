@@ -11,7 +11,7 @@ use serde_json::{Map, Value};
 use crate::resources::builtin_schema;
 use crate::schema::{Additional, ListType, MapType, Schema, Type};
 
-/// What is known about the values at a place of an object.
+/// The type information for a position in an object.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Place<'a> {
     Typed {
@@ -53,7 +53,7 @@ impl Form<'_> {
     }
 }
 
-/// What a value of a type may be.
+/// The JSON types that a schema allows.
 #[derive(Clone, Copy)]
 struct Atoms {
     map: bool,
@@ -176,7 +176,7 @@ impl<'a> Place<'a> {
         }
     }
 
-    /// The place of what a step leads to.
+    /// Returns the position that a step leads to.
     pub(super) fn step(self, step: &Element) -> Option<Self> {
         match step {
             Element::Field(name) => self.field(name).map(|(place, _)| place),
@@ -188,7 +188,7 @@ impl<'a> Place<'a> {
         }
     }
 
-    /// True when nothing here can be owned in parts.
+    /// Returns whether nothing here can be owned in parts.
     pub(super) fn is_whole(self) -> bool {
         match self {
             Self::Typed { schema, .. } => {
@@ -204,7 +204,7 @@ impl<'a> Place<'a> {
         }
     }
 
-    /// What is wrong with a scalar, a list or a map here, as the real server words it.
+    /// Describes a type mismatch, worded as in the real server.
     pub(super) fn problem(self, value: &Value) -> Option<String> {
         let Self::Typed { schema, .. } = self else {
             return None;
@@ -324,7 +324,7 @@ impl ListForm<'_> {
     ///
     /// # Errors
     ///
-    /// Fails on items that cannot be told apart, in the real server's words.
+    /// Fails if the item has no valid key.
     pub(super) fn step(&self, item: &Value) -> Result<Element, String> {
         let ListType::Map(names) = &self.schema.list_type else {
             return match item {

@@ -1,4 +1,4 @@
-//! Writes as trackers see them. Expected values were read off kube-apiserver 1.36.
+//! Writes as trackers see them. Expected values were recorded from kube-apiserver 1.36.
 
 use serde_json::{Value, json};
 
@@ -140,7 +140,7 @@ fn clients_that_do_not_send_managers_keep_them_and_an_empty_list_forgets_them() 
         forgetting["metadata"]["managedFields"] = reset;
         tracker(&def, "two").update(Some(&first), &mut forgetting);
         check_owners(&forgetting, &[]);
-        // From then on nobody is tracked, until somebody applies.
+        // Tracking stops until the next apply.
         let mut later = config_map(&json!({"a": "3"}));
         tracker(&def, "two").update(Some(&forgetting), &mut later);
         check_owners(&later, &[]);
@@ -179,7 +179,7 @@ fn subresources_have_entries_of_their_own_and_cannot_touch_others() {
 }
 
 #[test]
-fn what_a_manager_applies_no_more_goes_unless_others_own_it() {
+fn omitted_fields_are_removed_unless_others_own_them() {
     let def = def("configmaps");
     let live = applied(
         &def,
@@ -203,7 +203,7 @@ fn what_a_manager_applies_no_more_goes_unless_others_own_it() {
         .apply(Some(&live), &config_map(&json!({"c": "3"})), false)
         .unwrap();
     assert_eq!(live["data"], json!({"a": "1", "c": "3"}));
-    // What was changed by hand since belongs to the hand and stays.
+    // A manual edit has its own manager and is kept.
     let mut edited = live.clone();
     edited["data"]["c"] = json!("by hand");
     tracker(&def, "hand").update(Some(&live), &mut edited);

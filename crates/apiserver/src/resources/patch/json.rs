@@ -1,4 +1,4 @@
-//! JSON patches (RFC 6902) within bounds on what they make.
+//! JSON patches (RFC 6902), with limits on their cost and result.
 //!
 //! A few operations can grow an object beyond all memory: `copy` of a field into itself doubles it
 //! each time, and nests it as well.
@@ -9,12 +9,12 @@ use serde_json::Value;
 use crate::model::api_error::{ApiError, ApiResult};
 use crate::model::object::{MAX_DEPTH, depth, size, size_within};
 
-/// Most operations in one patch, as in the real server.
+/// Maximum number of operations in one patch, as in the real server.
 const MAX_OPERATIONS: usize = 10_000;
-/// Most bytes that the copies of one patch may add, as in the real server.
+/// Maximum number of bytes that the copies of one patch may add, as in the real server.
 const MAX_COPIED_BYTES: usize = 3 << 20;
-/// Most values that the operations of one patch may move or look at: an item that comes or goes
-/// at the front of a list moves all others.
+/// Maximum number of values that a patch may move or visit. Inserting at the front of a list moves
+/// all its items.
 const MAX_STEPS: usize = 50_000_000;
 
 /// Why a patch is refused while it is applied.
@@ -27,7 +27,7 @@ enum Refused {
     #[error("the object would nest more than {MAX_DEPTH} levels deep")]
     TooDeep,
     #[error("the operations move more than {MAX_STEPS} values")]
-    TooMuch,
+    DefaultsTooLarge,
     #[error("the request was cancelled")]
     Cancelled,
 }
@@ -62,11 +62,11 @@ pub(super) fn apply(patch: &Patch, target: &mut Value) -> ApiResult<()> {
     Ok(())
 }
 
-/// What is left of the bounds.
+/// The remaining budget.
 struct Bounds {
     copied: usize,
     steps: usize,
-    /// At most this deep is the object.
+    /// An upper bound on the object's depth.
     depth: usize,
 }
 
@@ -106,7 +106,10 @@ impl Bounds {
     }
 
     fn step(&mut self, steps: usize) -> Result<(), Refused> {
-        self.steps = self.steps.checked_sub(steps).ok_or(Refused::TooMuch)?;
+        self.steps = self
+            .steps
+            .checked_sub(steps)
+            .ok_or(Refused::DefaultsTooLarge)?;
         Ok(())
     }
 
@@ -125,11 +128,11 @@ impl Bounds {
         }
     }
 
-    /// A value that is so deep comes to this path.
+    /// Accounts for placing a value of this depth at a path.
     fn place(&mut self, target: &Value, path: &str, below: usize) -> Result<(), Refused> {
         let levels = levels(path);
         if levels + below > MAX_DEPTH {
-            // What is known may be too much, since values have left meanwhile.
+            // The bound may be too high after removals, so measure again.
             self.step(size(target))?;
             self.depth = depth(target);
             if levels + below.min(self.depth) > MAX_DEPTH {
@@ -185,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_nest_too_deep_is_refused_however_it_comes_about() {
+    fn excessive_nesting_is_rejected_forevery_operation() {
         let nested = |levels: usize| {
             let mut value = json!({});
             for _ in 0..levels {
@@ -209,7 +212,7 @@ mod tests {
         }
     }
 
-    /// The bound that is kept is not taken for the depth.
+    /// The upper bound is not mistaken for the real depth.
     #[test]
     fn moves_there_and_back_are_fine() {
         let target = json!({"x": {"a": {"b": {}}}, "y": {}});

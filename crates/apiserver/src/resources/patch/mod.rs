@@ -17,8 +17,8 @@ pub(crate) enum PatchKind {
 }
 
 impl PatchKind {
-    /// Custom types have no merge keys, so they take no strategic merge patch. Server-side
-    /// apply is no patch in this sense and has its own verb.
+    /// Custom types have no merge keys and do not support strategic merge patches. Server-side
+    /// apply is handled separately.
     pub(crate) fn of(content_type: &str, builtin: bool) -> ApiResult<Self> {
         match content_type {
             "application/json-patch+json" => Ok(Self::Json),
@@ -51,7 +51,7 @@ impl Patch {
         }
     }
 
-    /// True when the patch names the revision that it is meant for.
+    /// Returns whether the patch names the revision that it is meant for.
     pub(crate) fn sets_revision(&self) -> bool {
         match self {
             Self::Json(patch) => patch

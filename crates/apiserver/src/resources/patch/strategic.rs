@@ -150,7 +150,7 @@ fn merge_list<'a>(
                 let id = id.to_string();
                 let delete = patch.get("$patch").is_some_and(|d| d == "delete");
                 match places.get(&id).copied() {
-                    // Goes at the end, so that the places of others stay.
+                    // Remove it later, so that other indexes stay valid.
                     Some(found) if delete => {
                         list[found] = Value::Null;
                         places.remove(&id);

@@ -1,5 +1,4 @@
-//! What the server itself puts into new objects of built-in types: first statuses, addresses,
-//! selectors.
+//! Server-set fields of new built-in objects: initial status, addresses and selectors.
 
 use serde_json::{Value, json};
 

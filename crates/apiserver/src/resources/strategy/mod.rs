@@ -1,4 +1,4 @@
-//! What happens to an object between decoding and storage, by type.
+//! Per-type processing of an object between decoding and storage.
 
 mod builtin_validation;
 mod defaults;
@@ -41,7 +41,7 @@ pub(crate) fn prepare_create(def: &ResourceDef, version: &VersionDef, object: &m
     }
 }
 
-/// Takes over from the stored object what this kind of write may not change.
+/// Restores the fields that this kind of write may not change.
 pub(crate) fn prepare_update(
     def: &ResourceDef,
     version: &VersionDef,
@@ -78,8 +78,8 @@ pub(crate) fn prepare_update(
     }
 }
 
-/// Takes the metadata that was sent with a status of a built-in type, which counts, except for
-/// what the type keeps.
+/// Keeps the metadata sent with a built-in type's status, except for the parts that the type
+/// protects.
 fn keep_metadata(def: &ResourceDef, old: &Value, new: &mut Value, sent: Value) {
     set_field(new, "metadata", Some(sent));
     let kept = match def.kind.as_str() {
@@ -103,7 +103,7 @@ fn set_field(object: &mut Value, field: &str, value: Option<Value>) {
     };
 }
 
-/// True when a change counts for `metadata.generation`: for built-in types the spec, for
+/// Returns whether a change counts for `metadata.generation`: for built-in types the spec, for
 /// custom types everything outside metadata and, where it is a subresource, status.
 fn spec_changed(def: &ResourceDef, old: &Value, new: &Value) -> bool {
     if def.builtin.is_some() {
@@ -148,7 +148,7 @@ pub(crate) fn shape(
     };
     let mut unknown = metadata::prune_metadata(object);
     if def.builtin.is_some() {
-        // What a revision holds is kept as it came.
+        // The data of a ControllerRevision is stored unchanged.
         let held = (def.kind == "ControllerRevision")
             .then(|| object::as_object_mut(object).remove("data"))
             .flatten();

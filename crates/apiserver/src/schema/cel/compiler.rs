@@ -6,9 +6,9 @@ use serde_json::{Value as Json, json};
 use super::sizes::{Sizes, sizes_of};
 use crate::model::field_error::{FieldError, MAX_ERRORS};
 
-/// What one rule may cost by its estimate, in units of CEL.
+/// Maximum estimated cost of one rule, in CEL units.
 const MAX_RULE_ESTIMATE: u64 = 10_000_000;
-/// What all rules of a schema may cost together by their estimates.
+/// Maximum estimated cost of all rules of a schema.
 const MAX_SCHEMA_ESTIMATE: u64 = 100_000_000;
 /// How many of the most expensive rules are named when the sum is too high.
 const NAMED_EXPENSIVE_RULES: usize = 4;
@@ -18,7 +18,7 @@ pub(super) const MAX_RULE_CHARACTERS: usize = 100_000;
 const MAX_RULES_BYTES: usize = 512 << 10;
 const RULES: &str = "x-kubernetes-validations";
 
-/// What rules and their messages can refer to.
+/// The variables of rules and message expressions.
 const ENVIRONMENT: Environment = Environment {
     variables: &["self", "oldSelf"],
     functions: &["sets.contains", "sets.equivalent", "sets.intersects"],
@@ -66,8 +66,8 @@ impl Level {
 }
 
 pub(super) struct Rule {
-    /// Why there is none, if it does not compile. Schemas that were stored by another release can
-    /// have such.
+    /// The program, or its compile error. A schema stored by another release may have invalid
+    /// rules.
     pub(super) program: Result<Program, Failure>,
     pub(super) text: String,
     pub(super) message: Option<String>,
@@ -89,7 +89,7 @@ impl Rule {
     }
 }
 
-/// What is wrong with the rules of a schema document, at `path`; empty if nothing is.
+/// Validates the rules of the schema document at `path`.
 pub(crate) fn rule_problems(document: &Json, path: &str) -> Vec<FieldError> {
     let mut compiler = Compiler::new(true);
     compiler.level(document, path, true, Some(1));
@@ -128,7 +128,7 @@ fn too_expensive(what: &str, cost: u64, limit: u64) -> String {
     )
 }
 
-/// Compiles the rules of a document, and estimates them if there is somebody to tell.
+/// Compiles the rules of a document and, at admission, estimates their cost.
 struct Compiler {
     estimates_wanted: bool,
     errors: Vec<FieldError>,
@@ -200,7 +200,7 @@ impl Compiler {
         (level, sizes)
     }
 
-    /// Rules in parts of a schema that only say what a value must not look like.
+    /// Rejects rules inside `not` and the other logical keywords.
     fn forbid(&mut self, document: &Json, path: &str) {
         if document.get(RULES).is_some() {
             let path = format!("{path}.{RULES}");

@@ -10,12 +10,12 @@ use crate::model::field_error::{FieldError, MAX_ERRORS, go_value};
 use crate::schema::Path;
 use crate::schema::structural::{Additional, ListType, Schema};
 
-/// What one evaluation may cost.
+/// The cost limit of one evaluation.
 pub(super) const CALL_BUDGET: u64 = 1_000_000;
-/// What all evaluations for one object may cost together.
+/// The cost limit of all evaluations for one object.
 pub(super) const OBJECT_BUDGET: u64 = 10_000_000;
-/// Least that an evaluation counts for, so that rules which cost nothing come to an end as well.
-const LEAST_COST: u64 = 5;
+/// The minimum cost of an evaluation, which bounds the number of free ones.
+const MIN_COST: u64 = 5;
 /// Longest message that an expression gives, in bytes.
 const MAX_MESSAGE_BYTES: usize = 5120;
 
@@ -52,7 +52,7 @@ pub(super) fn validate_within(
     };
     let old = old.zip(old_value.as_ref());
     let old = old.map(|(json, value)| Seen { json, value });
-    // Whoever gave up has reported why.
+    // The reason for stopping has already been reported.
     let _ = check.level(&rules.root, schema, seen, old, Path::ROOT);
     budget - check.left
 }
@@ -79,12 +79,12 @@ impl<'a> Seen<'a> {
     }
 }
 
-/// No rules are evaluated any more, for a reason that has been reported.
-struct GaveUp;
+/// Evaluation has stopped, and the reason has been reported.
+struct Aborted;
 
 struct Check<'a> {
     errors: &'a mut Vec<FieldError>,
-    /// What is left of the budget.
+    /// The remaining budget.
     left: u64,
     /// Shared by all evaluations, so that a rule on list items compiles its pattern once.
     patterns: Patterns,
@@ -100,7 +100,7 @@ impl Check<'_> {
         let mut evaluation = Evaluation::new(variables, self.left.min(CALL_BUDGET))
             .with_patterns(std::mem::take(&mut self.patterns));
         let outcome = run(&mut evaluation);
-        let spent = evaluation.used().max(LEAST_COST);
+        let spent = evaluation.used().max(MIN_COST);
         self.patterns = evaluation.into_patterns();
         (outcome, spent)
     }
@@ -113,7 +113,7 @@ impl Check<'_> {
         seen: Seen<'_>,
         old: Option<Seen<'_>>,
         path: Path<'_>,
-    ) -> Result<(), GaveUp> {
+    ) -> Result<(), Aborted> {
         if seen.json.is_null() {
             return Ok(());
         }
@@ -156,7 +156,7 @@ impl Check<'_> {
         seen: Seen<'_>,
         old: Option<Seen<'_>>,
         path: Path<'_>,
-    ) -> Result<(), GaveUp> {
+    ) -> Result<(), Aborted> {
         let program = match &rule.program {
             Ok(program) => program,
             Err(failure) => {
@@ -187,7 +187,7 @@ impl Check<'_> {
                     "'{failure}': no further validation rules will be run due to call cost exceeds limit for rule: {name}"
                 );
                 self.fail(path, seen, &why)?;
-                Err(GaveUp)
+                Err(Aborted)
             }
             Err(Failure::Error(why)) if why.starts_with("no such overload") => {
                 let name = rule.name();
@@ -211,7 +211,7 @@ impl Check<'_> {
         variables: &[Value],
         seen: Seen<'_>,
         path: Path<'_>,
-    ) -> Result<(), GaveUp> {
+    ) -> Result<(), Aborted> {
         let mut message = None;
         if let Some(program) = &rule.message_program {
             let (text, spent) = self.evaluate(variables, |e| e.text(program));
@@ -253,15 +253,15 @@ impl Check<'_> {
         })
     }
 
-    fn run_out(&mut self, path: Path<'_>, seen: Seen<'_>) -> Result<(), GaveUp> {
+    fn run_out(&mut self, path: Path<'_>, seen: Seen<'_>) -> Result<(), Aborted> {
         self.left = 0;
         let why = "validation failed due to running out of cost budget, no further validation rules will be run";
         self.fail(path, seen, why)?;
-        Err(GaveUp)
+        Err(Aborted)
     }
 
     /// Reports a rule that gave no answer, with the type of the value.
-    fn fail(&mut self, path: Path<'_>, seen: Seen<'_>, why: &str) -> Result<(), GaveUp> {
+    fn fail(&mut self, path: Path<'_>, seen: Seen<'_>, why: &str) -> Result<(), Aborted> {
         let kind = match seen.json {
             Json::Object(_) => "object",
             Json::Array(_) => "array",
@@ -278,12 +278,12 @@ impl Check<'_> {
         ))
     }
 
-    fn push(&mut self, error: FieldError) -> Result<(), GaveUp> {
+    fn push(&mut self, error: FieldError) -> Result<(), Aborted> {
         self.errors.push(error);
         if self.errors.len() < MAX_ERRORS {
             Ok(())
         } else {
-            Err(GaveUp)
+            Err(Aborted)
         }
     }
 }
@@ -298,7 +298,7 @@ impl<'a> Correlated<'a> {
     fn new(list_type: &'a ListType, old: Option<Seen<'a>>) -> Self {
         let keys: &[String] = match list_type {
             ListType::Map(keys) => keys,
-            // Items that cannot be told apart have no past.
+            // Items without keys cannot be matched with old ones.
             ListType::Atomic | ListType::Set => &[],
         };
         let old = old.filter(|_| !keys.is_empty());

@@ -3,8 +3,8 @@
 //! Their texts are compiled with the schema. A rule whose estimated cost is too high is refused with
 //! the schema, and what an evaluation really costs is counted, as kube-apiserver does both.
 //!
-//! Differs from upstream: the names and types in rules are not checked with the schema, only when
-//! a rule is evaluated; all rules of a schema together have a longest text.
+//! Differs from upstream: names and types are checked when a rule is evaluated, not at admission,
+//! and the total length of a schema's rules is limited.
 
 mod compiler;
 mod evaluate;

@@ -1,4 +1,4 @@
-//! What a schema says about the sizes of values, for estimates of what its rules can cost.
+//! Derives value sizes from a schema, for cost estimates.
 
 use std::sync::Arc;
 
@@ -22,12 +22,12 @@ impl Sizes {
         }
     }
 
-    /// kube-apiserver counts no size for what is declared as a number or a truth value.
+    /// kube-apiserver counts no size for what is declared as a number or a boolean.
     fn scalar(min_bytes: u64) -> Self {
         Self::new(Kind::Scalar, 0, min_bytes)
     }
 
-    /// Most values of this kind in one request.
+    /// Maximum number of values of this kind in one request.
     pub(super) fn max_count(&self) -> u64 {
         MAX_REQUEST_BYTES / (self.min_bytes + 1)
     }
@@ -104,7 +104,7 @@ pub(super) fn sizes_of(
                 let value = child("additionalProperties", values);
                 let most = (MAX_REQUEST_BYTES - 2) / (value.min_bytes + 6);
                 let max = number(document, "maxProperties").unwrap_or(most);
-                // kube-apiserver takes keys for texts without any length.
+                // kube-apiserver treats keys as strings of length zero.
                 return Sizes::new(Kind::Map(0, value.declared), max, 2);
             }
             object(document, is_resource, child)

@@ -31,7 +31,7 @@ fn rules_refuse_by_field_with_their_message() {
 /// As kube-apiserver has it: a value with fields or items is left out, also where the rule names
 /// one of them.
 #[test]
-fn a_plain_value_that_is_refused_is_told() {
+fn a_plain_value_that_is_refused_is_reported() {
     let of = |rule: &str| json!([{"rule": rule, "message": "no"}]);
     let schema = json!({"type": "object", "properties": {
         "list": {"type": "array", "items":
@@ -103,7 +103,7 @@ fn outcome(document: &Json, object: &Json, old: Option<&Json>) -> (Vec<String>, 
     (errors.iter().map(ToString::to_string).collect(), cost)
 }
 
-/// All read off kube-apiserver 1.36: by how much the estimate exceeds the limit, if it does.
+/// All recorded from kube-apiserver 1.36: by how much the estimate exceeds the limit, if it does.
 #[test]
 #[allow(clippy::too_many_lines, reason = "a table")]
 fn estimates_are_those_of_the_reference() {
@@ -321,7 +321,7 @@ fn errors_about_one_object_are_counted() {
     assert_eq!(outcome(&document, &object, None).0.len(), MAX_ERRORS);
 }
 
-/// Read off kube-apiserver 1.36.
+/// Recorded from kube-apiserver 1.36.
 #[test]
 fn values_have_the_types_of_their_schema() {
     let of = |rule: &str| json!([{"rule": rule, "message": "no"}]);
@@ -359,9 +359,9 @@ fn values_have_the_types_of_their_schema() {
     assert_eq!(errors, expected);
 }
 
-/// Read off kube-apiserver 1.36.
+/// Recorded from kube-apiserver 1.36.
 #[test]
-fn failures_and_messages_are_told_in_the_words_of_the_reference() {
+fn failures_and_messages_are_reported_in_the_words_of_the_reference() {
     let document = json!({"type": "object", "properties": {"me": {"type": "integer",
     "x-kubernetes-validations": [
         {"rule": "self < 3", "messageExpression": "'is %d'.format([self])"},
@@ -376,7 +376,7 @@ fn failures_and_messages_are_told_in_the_words_of_the_reference() {
     assert_eq!(outcome(&document, &json!({"me": 4}), None).0, expected);
 }
 
-/// Items of a list with keys are found in another place, those of other lists have no past.
+/// Keyed items are matched even after a move. Other items have no old value.
 #[test]
 fn transitions_are_followed_by_key() {
     let items = json!({"type": "object",

@@ -1,4 +1,4 @@
-//! From the JSON of an object to the values that rules see.
+//! Converts JSON into CEL values.
 
 use std::borrow::Cow;
 
@@ -44,7 +44,7 @@ fn field_of<'a>(schema: &Schema, name: &'a str, json: &Json) -> (Cow<'a, str>, V
     }
 }
 
-/// A text, or what its format makes of it.
+/// Converts a string according to its format.
 fn text_of(schema: &Schema, text: &str) -> Value {
     let converted = match schema.format.as_deref() {
         Some("date-time") => muster_cel::as_timestamp(text),

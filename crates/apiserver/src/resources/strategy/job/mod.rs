@@ -1,8 +1,7 @@
-//! Jobs: the selector and labels that the server makes, what a valid Job is, and what of it may
-//! change.
+//! Generated selectors and labels, validation and immutable fields of Jobs.
 //!
-//! The rules are those that a kube-apiserver 1.36 answers with. It validates the new object twice
-//! when one is changed, once as an object and once as a change, and tells the causes twice.
+//! The rules follow kube-apiserver 1.36. It validates an update both as an object and as a change,
+//! and so reports some causes twice.
 
 use muster_apimachinery::labels::{Selector, selector_text};
 use serde_json::{Map, Value, json};
@@ -13,7 +12,7 @@ use crate::model::validation::immutable;
 
 const UID_LABEL: &str = "batch.kubernetes.io/controller-uid";
 
-/// The most Pods at a time of a Job with indexes.
+/// Maximum parallelism of an indexed Job.
 const MAX_INDEXED_PARALLELISM: i64 = 100_000;
 
 /// Fields that count something, in the order in which they are checked.
@@ -42,8 +41,8 @@ fn selects_by_hand(job: &Value) -> bool {
     job.pointer("/spec/manualSelector") == Some(&json!(true))
 }
 
-/// Makes a new Job select its own Pods, unless it does so by hand; what the user wrote stays, and
-/// is refused later if it does not fit.
+/// Generates the selector and labels of a new Job, unless it has a manual selector. User values are
+/// kept and validated later.
 pub(super) fn complete(job: &mut Value) {
     if selects_by_hand(job) || job.get("spec").is_none() {
         return;
@@ -77,7 +76,7 @@ pub(super) fn default_labels(job: &mut Value) {
 /// Checks that the selector is the Job's own, where the server makes it.
 pub(super) fn own_selector(job: &Value, errors: &mut Vec<FieldError>) {
     let Some(selector) = job.pointer("/spec/selector") else {
-        return; // told as a missing field
+        return; // reported as a missing field
     };
     if selects_by_hand(job) {
         return;
@@ -194,7 +193,7 @@ fn selects(selector: &Value, labels: Option<&Value>) -> bool {
     Selector::parse(&selector_text(selector)).is_ok_and(|selector| selector.matches(&labels))
 }
 
-/// Checks that the Pods end some time.
+/// Checks that the restart policy lets Pods terminate.
 pub(super) fn restart_policy(job: &Value, errors: &mut Vec<FieldError>) {
     let field = "spec.template.spec.restartPolicy";
     let policy = &job["spec"]["template"]["spec"]["restartPolicy"];
@@ -222,9 +221,9 @@ pub(super) fn restart_policy(job: &Value, errors: &mut Vec<FieldError>) {
     }
 }
 
-/// Checks what of an existing Job is changed. Free are `parallelism`, `suspend`, the limits in
-/// time and failures, `completions` together with `parallelism` of a Job with indexes, and of a
-/// suspended Job without Pods what decides where they will run.
+/// Validates an update. Mutable fields are `parallelism`, `suspend`, the time and failure limits,
+/// `completions` together with `parallelism` in an indexed Job, and the scheduling fields of a
+/// suspended Job without Pods.
 pub(super) fn changes(job: &Value, old: &Value, errors: &mut Vec<FieldError>) {
     completions(job, old, errors);
     immutable(job, old, "/spec/selector", "spec.selector", errors);
@@ -276,7 +275,7 @@ fn is_at_rest(job: &Value) -> bool {
         && (status["startTime"].is_null() || suspended.next().is_some())
 }
 
-/// The spec of a Pod without what decides where it may run and what it asks of a node.
+/// Returns a Pod spec without its scheduling and resource fields.
 fn without_placing(pod: &Value) -> Value {
     let mut pod = pod.clone();
     let Some(spec) = pod.as_object_mut() else {

@@ -25,7 +25,7 @@ fn problems(job: &Value, old: Option<&Value>) -> Vec<String> {
     errors.iter().map(ToString::to_string).collect()
 }
 
-/// What the server says to a change of one field, by JSON pointer.
+/// Returns the errors for changing one field, given by a JSON pointer.
 fn change(old: &Value, pointer: &str, value: Value) -> Vec<String> {
     let mut job = old.clone();
     let (parent, name) = pointer.rsplit_once('/').unwrap();
