@@ -1,8 +1,8 @@
 //! An embedded Kubernetes API server.
 //!
-//! The server speaks the Kubernetes API well enough that controllers, `kube` and kubectl do not
-//! notice a difference for what it serves; it runs in process behind a [`kube::Client`], without
-//! a socket, and over HTTPS when asked. It runs no controllers; `muster-simulator` provides some.
+//! Controllers, `kube` and kubectl work against it unchanged. It runs in process behind a
+//! [`kube::Client`], and optionally over HTTPS. It runs no controllers; `muster-simulator` provides
+//! some.
 //!
 //! # Layers
 //!

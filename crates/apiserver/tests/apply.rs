@@ -1,4 +1,4 @@
-//! Server-side apply through a client: what is created, kept, watched and refused.
+//! Tests of server-side apply through a client.
 
 #![allow(
     clippy::unwrap_used,
@@ -27,7 +27,7 @@ fn applied(data: Value) -> Value {
     json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}, "data": data})
 }
 
-/// The managers of an object with what they did.
+/// Returns each manager of an object with its operation.
 fn managers(object: &impl ResourceExt) -> Vec<String> {
     object
         .managed_fields()
@@ -39,7 +39,7 @@ fn managers(object: &impl ResourceExt) -> Vec<String> {
         .collect()
 }
 
-/// Sends a body as it is.
+/// Sends a raw body.
 async fn send(client: &Client, method: Method, path: &str, body: &str) -> kube::Result<Value> {
     let content_type = match method {
         Method::PATCH => "application/apply-patch+yaml",
@@ -104,7 +104,7 @@ async fn yaml_is_applied_like_json() {
 }
 
 #[tokio::test]
-async fn conflicts_are_told_and_forced() {
+async fn conflicts_are_reported_and_can_be_forced() {
     let server = server().await;
     let maps = maps(&server);
     maps.create(&PostParams::default(), &config_map("a", "1"))

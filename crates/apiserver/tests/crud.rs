@@ -1,4 +1,4 @@
-//! Objects through a `kube::Client` in process.
+//! Tests of create, read, update and delete through an in-process client.
 
 #![allow(
     clippy::unwrap_used,
@@ -170,7 +170,7 @@ async fn finalizers_hold_a_deletion_until_the_last_one_goes() {
 }
 
 #[tokio::test]
-async fn status_and_spec_change_through_their_own_doors() {
+async fn status_and_spec_have_separate_endpoints() {
     let deployments: Api<Deployment> = Api::namespaced(server().await.client(), "default");
     let deployment: Deployment = serde_json::from_value(json!({
         "metadata": {"name": "web"},
@@ -389,7 +389,7 @@ impl muster_apiserver::Admission for NoBadNames {
 }
 
 #[tokio::test]
-async fn a_refusal_of_admission_is_told_as_a_webhook_would() {
+async fn an_admission_denial_looks_like_that_of_a_webhook() {
     let builder = muster_apiserver::ApiServer::builder();
     let server = builder
         .admission(std::sync::Arc::new(NoBadNames))

@@ -1,4 +1,4 @@
-//! Custom types at run time.
+//! Tests of CRDs and custom resources.
 
 #![allow(
     clippy::unwrap_used,
@@ -421,7 +421,7 @@ async fn rules_that_can_cost_too_much_are_refused_with_their_type() {
     }
 }
 
-/// The estimate of this one is fine, what it costs with a large object is not.
+/// This rule passes the cost estimate but exceeds the runtime budget on a large object.
 #[tokio::test]
 async fn other_requests_are_answered_while_rules_use_up_their_budget() {
     let server = support::server().await;
@@ -444,7 +444,7 @@ async fn other_requests_are_answered_while_rules_use_up_their_budget() {
         let spec = json!({"spec": {"l": numbers}});
         DynamicObject::new(&format!("g{at}"), &resource).data(spec)
     };
-    // This runtime has one thread: it is free while eight writes compute, or the reads would wait.
+    // The runtime has one thread, so the reads would stall if the eight writes ran on it.
     let writes = (0..8).map(|at| {
         let (gadgets, gadget) = (gadgets.clone(), gadget(at));
         tokio::spawn(async move { gadgets.create(&PostParams::default(), &gadget).await })

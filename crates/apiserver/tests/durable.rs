@@ -1,4 +1,4 @@
-//! State across restarts.
+//! Tests of persistence across restarts.
 
 #![allow(
     clippy::unwrap_used,

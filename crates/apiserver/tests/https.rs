@@ -1,4 +1,4 @@
-//! The server on a socket.
+//! Tests of the HTTPS listener.
 
 #![allow(
     clippy::unwrap_used,
@@ -117,7 +117,7 @@ async fn a_taken_address_is_named() {
     assert!(error.contains(&serving.addr().to_string()), "{error}");
 }
 
-/// A server with few places and short times, and its address.
+/// Starts a server with a low connection limit and short timeouts.
 async fn narrow(limits: ConnectionLimits) -> (ApiServer, Serving) {
     let server = server().await;
     let options = ServeOptions {
@@ -139,7 +139,7 @@ async fn until(what: &str, mut holds: impl FnMut() -> bool) {
 }
 
 #[tokio::test]
-async fn connections_that_say_nothing_keep_nobody_out() {
+async fn idle_connections_do_not_lock_out_clients() {
     let limits = ConnectionLimits {
         total: 20,
         ..ConnectionLimits::default()
@@ -157,7 +157,7 @@ async fn connections_that_say_nothing_keep_nobody_out() {
     maps.create(&PostParams::default(), &config_map("a", "1"))
         .await
         .unwrap();
-    // The one with the watch is none of those that gave way.
+    // The connection with the watch was not evicted.
     next(&mut events).await.unwrap();
     let counts = serving.connections().counts();
     assert!(counts.open <= 20, "{counts:?}");
@@ -165,9 +165,9 @@ async fn connections_that_say_nothing_keep_nobody_out() {
     serving.stop().await;
 }
 
-/// Nothing at all, half a handshake, half a head: each is closed, and counted.
+/// Idle connections, partial handshakes and partial headers are each closed and counted.
 #[tokio::test]
-async fn handshakes_and_heads_have_a_time() {
+async fn handshakes_and_headers_time_out() {
     let limits = ConnectionLimits {
         handshake: Duration::from_millis(200),
         first_request: Duration::from_millis(200),

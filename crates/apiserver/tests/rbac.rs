@@ -33,7 +33,7 @@ async fn server() -> ApiServer {
     builder.build().await.unwrap()
 }
 
-/// Sends JSON and gives the answer, a Status as an error.
+/// Sends JSON and returns the response. A Status becomes an error.
 async fn send(client: &Client, method: &str, path: &str, body: Value) -> kube::Result<Value> {
     send_with(client, method, path, body, &[]).await
 }
@@ -127,7 +127,7 @@ async fn users_do_what_their_roles_allow() {
         .create(&PostParams::default(), &config_map("a", "1"))
         .await;
     assert_eq!(message(created), (403, refusal("create", "")));
-    // A request for what is not there is refused in the same way, so that nothing leaks.
+    // A missing object yields the same error, so that its absence does not leak.
     let nothing: kube::Result<Value> = send(
         &client,
         "GET",
@@ -136,7 +136,7 @@ async fn users_do_what_their_roles_allow() {
     )
     .await;
     assert_eq!(refused(nothing).code, 403);
-    // Rights end with the binding.
+    // Deleting the binding revokes the permissions.
     let admin = server.client();
     let bound = format!("{}/reader", path("rolebindings"));
     send(&admin, "DELETE", &bound, json!({})).await.unwrap();
@@ -147,7 +147,7 @@ async fn users_do_what_their_roles_allow() {
 }
 
 #[tokio::test]
-async fn without_rbac_everybody_may_do_everything() {
+async fn without_rbac_every_request_is_allowed() {
     let server = support::server().await;
     let client = server.client_as(UserInfo::new("u"));
     maps(client.clone())
@@ -384,7 +384,7 @@ async fn impersonation_can_depend_on_the_request() {
     }
 }
 
-/// A server where `u` may write everything of RBAC and read config maps, no more.
+/// Starts a server where `u` may only write RBAC objects and read ConfigMaps.
 async fn with_editor() -> (ApiServer, Client) {
     let server = server().await;
     let admin = server.client();
@@ -414,7 +414,7 @@ async fn with_editor() -> (ApiServer, Client) {
 }
 
 #[tokio::test]
-async fn nobody_grants_more_than_they_hold() {
+async fn users_cannot_grant_more_than_they_hold() {
     let (_server, u) = with_editor().await;
     let get = role("get", &[rule("configmaps", &["get"])]);
     let all = role("all", &[rule("*", &["*"])]);
@@ -529,7 +529,7 @@ async fn the_role_of_a_binding_cannot_change() {
 }
 
 #[tokio::test]
-async fn the_first_roles_are_made_once_and_gather_rules() {
+async fn default_roles_are_created_once_and_aggregate_rules() {
     let server = server().await;
     let admin = server.client();
     let v = binding("edit", "ClusterRole", "edit", "v");
@@ -540,7 +540,7 @@ async fn the_first_roles_are_made_once_and_gather_rules() {
     v.create(&PostParams::default(), &config_map("a", "1"))
         .await
         .unwrap();
-    // `view` is gathered by `edit`.
+    // `view` is aggregated into `edit`.
     v.list(&ListParams::default()).await.unwrap();
     let patch = Patch::Merge(json!({"data": {"k": "2"}}));
     v.patch("a", &PatchParams::default(), &patch).await.unwrap();

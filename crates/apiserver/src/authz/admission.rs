@@ -1,4 +1,4 @@
-//! The seam for a validating webhook's decisions, called in process.
+//! An in-process equivalent of a validating webhook.
 
 use std::fmt;
 
@@ -7,21 +7,21 @@ use serde_json::Value;
 use super::UserInfo;
 use super::authorizer::Authorize;
 
-/// What a request wants to do.
+/// The operation that a request performs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
-    /// A new object.
+    /// Creates an object.
     Create,
-    /// A changed object, by update, patch or server-side apply.
+    /// Changes an object by update, patch or server-side apply.
     Update,
-    /// A deletion.
+    /// Deletes an object.
     Delete,
 }
 
 /// One request as a validating webhook sees it.
 #[derive(Clone, Copy, Debug)]
 pub struct AdmissionRequest<'a> {
-    /// What is asked for.
+    /// The requested operation.
     pub operation: Operation,
     /// API group, empty for core.
     pub group: &'a str,
@@ -39,18 +39,19 @@ pub struct AdmissionRequest<'a> {
     pub object: &'a Value,
     /// The stored object, for updates and deletions.
     pub old: Option<&'a Value>,
-    /// Who asks, after impersonation.
+    /// The requesting user, after impersonation.
     pub user: &'a UserInfo,
-    /// Tells what users may do.
+    /// Answers access reviews for the hook.
     pub authorizer: &'a dyn Authorize,
 }
 
-/// Decides on writes after validation. Must be pure and quick: it runs on the request's task.
+/// Admits or denies writes after validation. It runs on the request's task, so it must be fast and
+/// must not block.
 pub trait Admission: Send + Sync {
-    /// Name of the webhook in the texts of refusals.
+    /// Returns the webhook name that appears in denial messages.
     fn name(&self) -> &str;
 
-    /// Admits the request, or refuses it with a text for the person who made it.
+    /// Admits the request, or denies it with a message for the client.
     fn admit(&self, request: &AdmissionRequest<'_>) -> Result<(), String>;
 }
 

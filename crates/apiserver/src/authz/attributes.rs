@@ -1,4 +1,4 @@
-//! What a request asks for, in the terms of rules, and the refusal of it.
+//! The attributes of a request that RBAC rules are matched against.
 
 use http::Method;
 use k8s_openapi::api::authorization::v1::{NonResourceAttributes, ResourceAttributes};
@@ -9,16 +9,16 @@ use crate::model::selector::FieldSelector;
 use crate::wire::path::Target;
 use crate::wire::query::Query;
 
-/// Something that a user wants to do.
+/// An action to authorize.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Attributes {
-    /// With objects.
+    /// A request for objects.
     Resource(ResourceAccess),
-    /// With a path that leads to no objects, such as `/version`.
+    /// A request for a non-resource URL, such as `/version`.
     Path { verb: String, path: String },
 }
 
-/// A verb on objects; empty strings where a part is not named.
+/// A verb on a resource. Unspecified parts are empty strings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ResourceAccess {
     pub(crate) verb: String,
@@ -30,7 +30,7 @@ pub(crate) struct ResourceAccess {
 }
 
 impl Attributes {
-    /// What an HTTP request asks for.
+    /// Extracts the attributes of an HTTP request.
     pub(crate) fn of(method: &Method, path: &str, target: &Target, query: &Query) -> Self {
         let Target::Resource(target) = target else {
             return Self::Path {
@@ -60,7 +60,7 @@ impl Attributes {
             "list" | "watch" => selected().unwrap_or_default(),
             _ => name,
         };
-        // A namespace is an object of its own namespace here.
+        // For authorization, a Namespace object is inside itself.
         let namespace = match &target.namespace {
             Some(namespace) => namespace.clone(),
             None if target.group.is_empty() && target.plural == "namespaces" => {
@@ -85,7 +85,7 @@ impl Attributes {
         }
     }
 
-    /// The same with another verb, made from the present one.
+    /// Returns a copy whose verb is derived from the current one.
     pub(crate) fn with_verb(&self, verb: impl FnOnce(&str) -> String) -> Self {
         let mut other = self.clone();
         match &mut other {
@@ -95,7 +95,7 @@ impl Attributes {
         other
     }
 
-    /// The refusal of it, with the authorizer's reason if there is one.
+    /// Builds the 403 error, including the authorizer's reason if there is one.
     pub(crate) fn forbidden(&self, user: &UserInfo, reason: &str) -> ApiError {
         let because = if reason.is_empty() {
             String::new()
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_name_what_was_asked_for() {
+    fn forbidden_errors_name_the_action() {
         let maps = "/api/v1/namespaces/ns1/configmaps";
         let scale = "/apis/apps/v1/namespaces/ns1/deployments/d/scale";
         let cases = [

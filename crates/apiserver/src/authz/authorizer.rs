@@ -11,7 +11,7 @@ use super::user::UserInfo;
 use crate::model::api_error::ApiResult;
 use crate::store::{Scope, Store};
 
-/// Whether requests need rights.
+/// The authorization mode.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Authorization {
     /// Every authenticated user may do everything.
@@ -22,18 +22,18 @@ pub enum Authorization {
     Rbac,
 }
 
-/// What an authorizer says.
+/// The result of an authorization check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Decision {
-    /// It may be done.
+    /// Whether the action is allowed.
     pub allowed: bool,
-    /// Why; may be empty.
+    /// The reason for the decision. May be empty.
     pub reason: String,
 }
 
-/// Answers access reviews, for admission that has to know what somebody may do.
+/// Answers access reviews on behalf of an admission hook.
 pub trait Authorize: Send + Sync {
-    /// Decides on the review's request. One that names neither a resource nor a path is denied.
+    /// Evaluates a review. A review with neither a resource nor a path is denied.
     fn review(&self, spec: &SubjectAccessReviewSpec) -> Decision;
 }
 
@@ -47,7 +47,7 @@ impl fmt::Debug for dyn Authorize + '_ {
 pub(crate) struct Authorizer {
     pub(crate) mode: Authorization,
     store: Arc<Store>,
-    /// What was read last, and the state of the store that it was read from.
+    /// The cached policy and the store's change counters when it was built.
     read: Mutex<Option<([u64; 4], Arc<Policy>)>>,
 }
 
@@ -60,9 +60,10 @@ impl Authorizer {
         }
     }
 
-    /// Roles and bindings as they are now; read anew only after one of them has changed.
+    /// Returns the current policy, rebuilding it only after a role or binding has changed.
     pub(crate) fn policy(&self) -> Arc<Policy> {
-        // Taken before the objects: a change in between is read twice, not missed.
+        // Read the counters first: a concurrent change then causes another rebuild instead of being
+        // missed.
         let changes = self
             .store
             .changes([CLUSTER_ROLES, ROLES, CLUSTER_BINDINGS, BINDINGS]);
@@ -83,7 +84,7 @@ impl Authorizer {
         policy
     }
 
-    /// Decides whether the user may do it.
+    /// Decides whether the user may perform the action.
     pub(crate) fn decide(&self, user: &UserInfo, asked: &Attributes) -> Decision {
         let (allowed, reason) = match self.mode {
             Authorization::AlwaysAllow => (true, String::new()),

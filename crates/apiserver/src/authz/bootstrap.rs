@@ -1,7 +1,7 @@
-//! Roles and bindings that every cluster with RBAC has from the start.
+//! The default roles and bindings.
 //!
-//! Differs from the real server: the roles of its own components are left out, and the roles for
-//! people name the types that this server serves.
+//! Unlike kube-apiserver, this omits the roles of control plane components, and the user-facing
+//! roles list only the types served here.
 
 use serde_json::{Value, json};
 
@@ -23,7 +23,7 @@ const ALL: [&str; 8] = [
     "watch",
 ];
 
-/// The objects with the type that each is of.
+/// Returns the default objects with their resources.
 pub(crate) fn objects() -> Vec<(&'static str, Value)> {
     let roles = [
         role(
@@ -75,9 +75,9 @@ pub(crate) fn objects() -> Vec<(&'static str, Value)> {
                 &["get"]
             )]),
         ),
-        gathering("admin", &[]),
-        gathering("edit", &["admin"]),
-        gathering("view", &["edit"]),
+        aggregating_role("admin", &[]),
+        aggregating_role("edit", &["admin"]),
+        aggregating_role("view", &["edit"]),
         role("system:aggregate-to-admin", &["admin"], &admin_rules()),
         role("system:aggregate-to-edit", &["edit"], &edit_rules()),
         role("system:aggregate-to-view", &["view"], &view_rules()),
@@ -104,9 +104,9 @@ fn urls(urls: &[&str], verbs: &[&str]) -> Value {
     json!({"nonResourceURLs": urls, "verbs": verbs})
 }
 
-fn metadata(name: &str, gathered_by: &[&str]) -> Value {
+fn metadata(name: &str, aggregate_to: &[&str]) -> Value {
     let mut labels = json!({"kubernetes.io/bootstrapping": "rbac-defaults"});
-    for role in gathered_by {
+    for role in aggregate_to {
         labels[gathering_label(role)] = json!("true");
     }
     json!({
@@ -119,21 +119,21 @@ fn gathering_label(role: &str) -> String {
     format!("{RBAC}/aggregate-to-{role}")
 }
 
-/// A role with rules; `gathered_by` are the roles that take them over.
-fn role(name: &str, gathered_by: &[&str], rules: &Value) -> Value {
-    json!({"metadata": metadata(name, gathered_by), "rules": rules})
+/// Builds a role whose rules are aggregated into the roles in `aggregate_to`.
+fn role(name: &str, aggregate_to: &[&str], rules: &Value) -> Value {
+    json!({"metadata": metadata(name, aggregate_to), "rules": rules})
 }
 
-/// A role that takes over the rules of those that are labelled for it.
-fn gathering(name: &str, gathered_by: &[&str]) -> Value {
+/// Builds a role that aggregates the rules of the roles labelled for it.
+fn aggregating_role(name: &str, aggregate_to: &[&str]) -> Value {
     let label = gathering_label(name);
     json!({
-        "metadata": metadata(name, gathered_by),
+        "metadata": metadata(name, aggregate_to),
         "aggregationRule": {"clusterRoleSelectors": [{"matchLabels": {label: "true"}}]},
     })
 }
 
-/// The binding of a role to groups, under the role's name.
+/// Builds a binding of a role to groups, named after the role.
 fn binding(role: &str, groups: &[&str]) -> Value {
     let subjects: Vec<Value> = groups
         .iter()

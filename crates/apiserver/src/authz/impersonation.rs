@@ -1,8 +1,8 @@
-//! Acting as somebody else, by the `Impersonate-*` headers.
+//! Impersonation through the `Impersonate-*` headers.
 //!
-//! Since Kubernetes 1.36 there are two ways to be allowed to: the old verb `impersonate` on each
-//! part of the other identity, and one that depends on the request too. For that the user needs
-//! `impersonate-on:MODE:VERB` on what the request asks for, and `impersonate:MODE` on each part.
+//! Kubernetes 1.36 has two modes. Legacy impersonation needs the verb `impersonate` on each part of
+//! the identity. Constrained impersonation needs `impersonate-on:MODE:VERB` on the request's target
+//! and `impersonate:MODE` on each part.
 
 use http::HeaderMap;
 use muster_apimachinery::validation::is_dns_subdomain;
@@ -18,7 +18,7 @@ const AUTHENTICATION: &str = "authentication.k8s.io";
 const NODES: &str = "system:nodes";
 const NODE_PREFIX: &str = "system:node:";
 
-/// Whom the headers name, as they name it.
+/// Parses the requested identity from the headers.
 pub(crate) fn wanted(headers: &HeaderMap) -> ApiResult<Option<UserInfo>> {
     let texts = |name: &str| -> Vec<String> {
         headers
@@ -51,12 +51,12 @@ pub(crate) fn wanted(headers: &HeaderMap) -> ApiResult<Option<UserInfo>> {
     }
     Err(ApiError::bad_request(format!(
         "requested {} without impersonating a user name",
-        as_go_prints(&wanted)
+        go_syntax(&wanted)
     )))
 }
 
-/// The user as Go's `%#v` prints it.
-fn as_go_prints(user: &UserInfo) -> String {
+/// Formats the user like Go's `%#v`.
+fn go_syntax(user: &UserInfo) -> String {
     let strings = |values: &[String]| {
         let values: Vec<String> = values.iter().map(|v| format!("{v:?}")).collect();
         format!("[]string{{{}}}", values.join(", "))
@@ -81,12 +81,12 @@ fn as_go_prints(user: &UserInfo) -> String {
     )
 }
 
-/// A way to be allowed to act as somebody else.
+/// An impersonation mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mode {
-    /// Depends on the request.
+    /// The permission depends on the request.
     Constrained(&'static str),
-    /// The verb `impersonate` alone.
+    /// Only the verb `impersonate` is needed.
     Legacy,
 }
 
@@ -98,7 +98,7 @@ impl Mode {
         }
     }
 
-    /// The group that users and groups are resources of.
+    /// Returns the API group of the `users` and `groups` resources in this mode.
     fn group(self) -> &'static str {
         match self {
             Self::Constrained(_) => AUTHENTICATION,
@@ -107,10 +107,10 @@ impl Mode {
     }
 }
 
-/// The identity asked for, complete, provided that `requestor` may take it.
+/// Returns the complete requested identity if `requestor` may impersonate it.
 ///
-/// Differs from the real server: that one tries first what it allowed this user last time, so
-/// its refusal may be about the other of the two ways.
+/// kube-apiserver first tries the mode that last succeeded for this user, so its error may name the
+/// other mode.
 pub(crate) fn impersonate(
     authorizer: &Authorizer,
     requestor: &UserInfo,
@@ -123,7 +123,7 @@ pub(crate) fn impersonate(
     })
 }
 
-/// Tries the way that depends on the request; no error when there is none to this identity.
+/// Tries constrained impersonation. Yields no error if no such mode applies to the identity.
 fn constrained(
     authorizer: &Authorizer,
     requestor: &UserInfo,

@@ -1,4 +1,4 @@
-//! Who may do what: users, impersonation, RBAC and the admission hook.
+//! Users, impersonation, RBAC and the admission hook.
 
 pub(crate) mod admission;
 pub(crate) mod attributes;

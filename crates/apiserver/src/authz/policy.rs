@@ -1,4 +1,4 @@
-//! Roles and bindings of one moment, and what they allow a user.
+//! Evaluates RBAC against a snapshot of roles and bindings.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt;
@@ -21,10 +21,10 @@ pub(crate) const CLUSTER_ROLES: &str = "clusterroles.rbac.authorization.k8s.io";
 pub(crate) const BINDINGS: &str = "rolebindings.rbac.authorization.k8s.io";
 pub(crate) const CLUSTER_BINDINGS: &str = "clusterrolebindings.rbac.authorization.k8s.io";
 
-/// Roles and bindings of one moment.
+/// A snapshot of all roles and bindings.
 #[derive(Debug, Default)]
 pub(crate) struct Policy {
-    /// With the rules of aggregating roles gathered.
+    /// Rules by role name, after aggregation.
     cluster_roles: HashMap<String, Vec<PolicyRule>>,
     /// By namespace and name.
     roles: HashMap<(String, String), Vec<PolicyRule>>,
@@ -36,20 +36,20 @@ pub(crate) struct Policy {
 #[derive(Debug)]
 struct Binding {
     name: String,
-    /// Empty for cluster-wide ones.
+    /// Empty for a `ClusterRoleBinding`.
     namespace: String,
     subjects: Vec<Subject>,
     role: RoleRef,
 }
 
-/// Rules that a user has, and from where.
+/// The rules that one binding grants.
 pub(crate) struct Grant<'a> {
     binding: &'a Binding,
     subject: &'a Subject,
     pub(crate) rules: &'a [PolicyRule],
 }
 
-/// A role that a binding names is not there.
+/// A binding's role reference could not be resolved.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum RoleError {
     /// No such role.
@@ -61,14 +61,14 @@ pub(crate) enum RoleError {
 }
 
 fn read<T: DeserializeOwned>(stored: &[Arc<Stored>]) -> impl Iterator<Item = T> {
-    // What does not read grants nothing; the server itself has checked what it stored.
+    // Objects were validated when stored. One that still fails to decode grants nothing.
     stored
         .iter()
         .filter_map(|stored| serde_json::from_slice(stored.bytes()).ok())
 }
 
 impl Policy {
-    /// Reads the four types' objects.
+    /// Builds a policy from the objects of the four RBAC types.
     pub(crate) fn new(
         cluster_roles: &[Arc<Stored>],
         roles: &[Arc<Stored>],
@@ -107,7 +107,7 @@ impl Policy {
         policy
     }
 
-    /// The rules of the role that a binding in `namespace` (empty: cluster-wide) names.
+    /// Resolves the role reference of a binding in `namespace` (empty: cluster-wide).
     pub(crate) fn rules_of(
         &self,
         role: &RoleRef,
@@ -128,7 +128,7 @@ impl Policy {
         })
     }
 
-    /// What the user has in `namespace` (empty: cluster-wide only).
+    /// Returns the user's grants in `namespace` (empty: cluster-wide only).
     pub(crate) fn grants<'a>(
         &'a self,
         user: &'a UserInfo,
@@ -151,7 +151,7 @@ impl Policy {
             })
     }
 
-    /// All rules that the user has, and what went wrong with finding them.
+    /// Returns all of the user's rules, and any errors in resolving them.
     pub(crate) fn rules_for<'a>(
         &'a self,
         user: &'a UserInfo,
@@ -167,7 +167,7 @@ impl Policy {
         (rules, errors)
     }
 
-    /// Decides by the rules alone.
+    /// Evaluates the RBAC rules only.
     pub(crate) fn decide(&self, user: &UserInfo, asked: &Attributes) -> (bool, String) {
         let mut errors = Vec::new();
         for grant in self.grants(user, asked.namespace()) {
@@ -187,7 +187,7 @@ impl Policy {
     }
 }
 
-/// Errors as Go's aggregate prints them.
+/// Formats errors like Kubernetes' `Aggregate`.
 pub(crate) fn joined(errors: &[RoleError]) -> String {
     let mut texts: Vec<String> = Vec::new();
     for error in errors {
@@ -202,7 +202,7 @@ pub(crate) fn joined(errors: &[RoleError]) -> String {
     }
 }
 
-/// True when the user is the subject of a binding.
+/// Returns whether the user is the subject of a binding.
 fn is(user: &UserInfo, subject: &Subject, binding: &Binding) -> bool {
     match subject.kind.as_str() {
         "User" => user.username == subject.name,
@@ -214,7 +214,7 @@ fn is(user: &UserInfo, subject: &Subject, binding: &Binding) -> bool {
     }
 }
 
-/// A role binding's account without namespace is one of the binding's own.
+/// A service account subject without a namespace defaults to that of the binding.
 fn account_namespace<'a>(subject: &'a Subject, binding: &'a Binding) -> &'a str {
     match subject.namespace.as_deref() {
         None | Some("") => &binding.namespace,
@@ -250,10 +250,10 @@ impl fmt::Display for Grant<'_> {
     }
 }
 
-/// Rules by role name, those of aggregating roles gathered from the roles that they select.
+/// Returns the rules of each cluster role, after aggregation.
 ///
-/// Differs from the real server: there a controller writes the gathered rules into the role;
-/// here they are in force at once, and the role as it is read keeps the rules it was given.
+/// In Kubernetes a controller writes the aggregated rules into the role. Here they take effect
+/// immediately and the stored role is unchanged.
 fn aggregated(roles: &[ClusterRole]) -> HashMap<String, Vec<PolicyRule>> {
     roles
         .iter()
@@ -444,11 +444,11 @@ mod tests {
     }
 
     #[test]
-    fn aggregating_roles_have_the_rules_of_the_selected_even_in_a_circle() {
+    fn aggregation_handles_cycles() {
         let root = UserInfo::new("root");
         assert!(decide(&root, "get", "a").0);
         assert!(decide(&root, "update", "a").0);
-        // The rules that such a role was given itself are overwritten by the gathered ones.
+        // Aggregated rules replace the role's own rules.
         assert!(!decide(&root, "delete", "a").0);
     }
 

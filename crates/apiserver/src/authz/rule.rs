@@ -1,4 +1,4 @@
-//! What one rule of a role allows, and whether rules hold everything that others do.
+//! Matches RBAC rules against requests and against other rules.
 
 use k8s_openapi::api::rbac::v1::PolicyRule;
 
@@ -12,7 +12,7 @@ fn has(values: &[String], wanted: &str) -> bool {
     values.iter().any(|v| v == "*" || v == wanted)
 }
 
-/// True when the rule allows what is asked for.
+/// Returns true if the rule allows the action.
 pub(crate) fn allows(rule: &PolicyRule, asked: &Attributes) -> bool {
     match asked {
         Attributes::Resource(access) => {
@@ -43,7 +43,7 @@ fn names_resource(rule: &PolicyRule, access: &ResourceAccess) -> bool {
         .any(|named| resource_matches(named, &full))
 }
 
-/// `*` names everything, `*/scale` that subresource of everything.
+/// `*` matches every resource, and `*/scale` matches that subresource of every resource.
 fn resource_matches(named: &str, resource: &str) -> bool {
     named == "*"
         || named == resource
@@ -53,12 +53,13 @@ fn resource_matches(named: &str, resource: &str) -> bool {
             .is_some_and(|(named, (_, subresource))| named == subresource)
 }
 
-/// A `*` at the end stands for any rest.
+/// A trailing `*` matches any suffix.
 fn url_matches(named: &str, path: &str) -> bool {
     named == path || named.ends_with('*') && path.starts_with(named.trim_end_matches('*'))
 }
 
-/// Everything in `wanted` that no rule of `held` holds, one verb on one thing a rule.
+/// Returns the permissions in `wanted` that `held` does not cover, as single-verb, single-resource
+/// rules.
 pub(crate) fn missing(held: &[&PolicyRule], wanted: &[PolicyRule]) -> Vec<PolicyRule> {
     let mut missing = Vec::new();
     for part in wanted.iter().flat_map(parts) {
@@ -69,7 +70,7 @@ pub(crate) fn missing(held: &[&PolicyRule], wanted: &[PolicyRule]) -> Vec<Policy
     missing
 }
 
-/// The rule as one rule for each verb on each thing.
+/// Splits a rule into one rule per verb and resource.
 fn parts(rule: &PolicyRule) -> Vec<PolicyRule> {
     let mut parts = Vec::new();
     let names: Vec<Option<Vec<String>>> = match list(rule.resource_names.as_ref()) {
@@ -103,7 +104,7 @@ fn parts(rule: &PolicyRule) -> Vec<PolicyRule> {
     parts
 }
 
-/// True when the rule holds all of a part.
+/// Returns true if the rule covers the whole part.
 fn covers(rule: &PolicyRule, part: &PolicyRule) -> bool {
     let names = list(rule.resource_names.as_ref());
     let wanted_names = list(part.resource_names.as_ref());
@@ -127,7 +128,7 @@ fn covers(rule: &PolicyRule, part: &PolicyRule) -> bool {
         })
 }
 
-/// What is missing as the real server's refusals list it: a line a thing, sorted.
+/// Formats missing permissions like kube-apiserver: one sorted line per resource.
 pub(crate) fn describe(missing: &[PolicyRule]) -> String {
     let mut joined: Vec<PolicyRule> = Vec::new();
     for part in missing {
@@ -164,7 +165,7 @@ fn line(rule: &PolicyRule) -> String {
     format!("{{{}}}", fields.join(", "))
 }
 
-/// A list of texts as Go's `%q` prints it.
+/// Formats a list of strings like Go's `%q`.
 pub(crate) fn quoted(values: &[String]) -> String {
     let values: Vec<String> = values.iter().map(|v| format!("{v:?}")).collect();
     format!("[{}]", values.join(" "))
@@ -297,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_held_is_named_by_thing() {
+    fn missing_permissions_are_listed_by_resource() {
         let held = [
             rule(
                 json!({"apiGroups": [""], "resources": ["configmaps"], "verbs": ["get", "update"], "resourceNames": ["cm1", "cm2"]}),

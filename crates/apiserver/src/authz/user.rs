@@ -1,11 +1,11 @@
-//! Who makes a request.
+//! User identities.
 
 use std::collections::BTreeMap;
 
 use muster_apimachinery::validation::{is_dns_label, is_dns_subdomain};
 use serde::Serialize;
 
-/// Members may do everything; no rule is looked at for them.
+/// Members of this group bypass authorization.
 pub(crate) const MASTERS: &str = "system:masters";
 const AUTHENTICATED: &str = "system:authenticated";
 const UNAUTHENTICATED: &str = "system:unauthenticated";
@@ -13,25 +13,24 @@ const ANONYMOUS: &str = "system:anonymous";
 const SERVICE_ACCOUNTS: &str = "system:serviceaccounts";
 const SERVICE_ACCOUNT_PREFIX: &str = "system:serviceaccount:";
 
-/// A user as authentication or impersonation gives it. Serialised as
-/// `authentication.k8s.io/v1` `UserInfo`.
+/// An authenticated or impersonated user. Serialised as `authentication.k8s.io/v1` `UserInfo`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct UserInfo {
-    /// Name that rules and messages know the user by.
+    /// The name used in bindings and messages.
     pub username: String,
-    /// Tells users of the same name apart over time; may be empty.
+    /// Distinguishes users that have had the same name. May be empty.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub uid: String,
-    /// Groups that the user is in.
+    /// The user's groups.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<String>,
-    /// What else the authenticator knows, by lower-case key.
+    /// Additional attributes from the authenticator, by lowercase key.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub extra: BTreeMap<String, Vec<String>>,
 }
 
 impl UserInfo {
-    /// A user without groups.
+    /// Creates a user without groups.
     pub fn new(username: impl Into<String>) -> Self {
         Self {
             username: username.into(),
@@ -39,36 +38,36 @@ impl UserInfo {
         }
     }
 
-    /// The user in one more group.
+    /// Adds the user to a group.
     #[must_use]
     pub fn group(mut self, group: impl Into<String>) -> Self {
         self.groups.push(group.into());
         self
     }
 
-    /// A service account with the groups that all service accounts have.
+    /// Creates a service account user with its standard groups.
     pub fn service_account(namespace: &str, name: &str) -> Self {
         let mut user = Self::new(format!("{SERVICE_ACCOUNT_PREFIX}{namespace}:{name}"));
         user.groups = service_account_groups(namespace);
         user.authenticated()
     }
 
-    /// The administrator, who may do everything.
+    /// Returns the administrator, who may do everything.
     pub(crate) fn admin() -> Self {
         Self::new("system:admin").group(MASTERS).authenticated()
     }
 
-    /// The server itself.
+    /// Returns the server's own identity.
     pub(crate) fn server() -> Self {
         Self::new("system:apiserver").group(MASTERS).authenticated()
     }
 
-    /// Whoever sends no credentials.
+    /// Returns the anonymous user.
     pub(crate) fn anonymous() -> Self {
         Self::new(ANONYMOUS).authenticated()
     }
 
-    /// The user with the group that tells whether it has authenticated, which every user has.
+    /// Ensures that the user is in `system:authenticated` or `system:unauthenticated`.
     pub(crate) fn authenticated(self) -> Self {
         let group = if self.username == ANONYMOUS {
             UNAUTHENTICATED
@@ -88,18 +87,18 @@ impl UserInfo {
         self.groups.iter().any(|g| g == group)
     }
 
-    /// True for those who may do everything.
+    /// Returns true for members of `system:masters`.
     pub(crate) fn is_master(&self) -> bool {
         self.is_in(MASTERS)
     }
 
-    /// True when this is the named service account.
+    /// Returns whether this is the named service account.
     pub(crate) fn is_service_account(&self, namespace: &str, name: &str) -> bool {
         split_service_account(&self.username) == Some((namespace, name))
     }
 }
 
-/// Groups of every service account of a namespace.
+/// Returns the standard groups of a namespace's service accounts.
 pub(crate) fn service_account_groups(namespace: &str) -> Vec<String> {
     vec![
         SERVICE_ACCOUNTS.to_owned(),
@@ -107,7 +106,7 @@ pub(crate) fn service_account_groups(namespace: &str) -> Vec<String> {
     ]
 }
 
-/// Namespace and name, if the user name is that of a service account.
+/// Splits a service account's user name into namespace and name.
 pub(crate) fn split_service_account(username: &str) -> Option<(&str, &str)> {
     let (namespace, name) = username
         .strip_prefix(SERVICE_ACCOUNT_PREFIX)?
@@ -121,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_user_has_authenticated_or_not() {
+    fn every_user_gets_an_authentication_group() {
         assert_eq!(
             UserInfo::new("u").group("g").authenticated().groups,
             ["g", "system:authenticated"]

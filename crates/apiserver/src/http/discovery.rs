@@ -1,4 +1,4 @@
-//! What the server serves: legacy and aggregated discovery, version.
+//! The discovery (legacy and aggregated) and version endpoints.
 
 use serde_json::{Value, json};
 
@@ -15,7 +15,7 @@ const VERBS: [&str; 8] = [
     "watch",
 ];
 
-/// The same in the order in which the real server lists them for custom types.
+/// kube-apiserver lists the verbs of custom types in this order.
 const CUSTOM_VERBS: [&str; 8] = [
     "delete",
     "deletecollection",
@@ -94,7 +94,7 @@ fn verbs(def: &ResourceDef) -> Vec<&'static str> {
     }
 }
 
-/// Subresources with the kind that they speak.
+/// Returns each subresource with its kind.
 fn subresources(def: &ResourceDef, version: &VersionDef) -> Vec<(&'static str, Value)> {
     let own = |kind: &str| json!({"group": def.group, "version": version.name, "kind": kind});
     let mut found = Vec::new();
@@ -158,7 +158,7 @@ pub(crate) fn resources(types: &Types, group: &str, version: &str) -> Option<Val
     })
 }
 
-/// `/api` and `/apis` in one answer with all resources; `core` says which of the two.
+/// Returns aggregated discovery for `/api` if `core` is set, otherwise for `/apis`.
 pub(crate) fn aggregated(types: &Types, core: bool) -> Value {
     let groups = if core {
         vec![(String::new(), vec!["v1".to_owned()])]

@@ -39,7 +39,7 @@ pub(super) fn get(
         Target::Plain(path) => match path.trim_end_matches('/') {
             "/version" => Some(discovery::version()),
             "/openapi/v2" if negotiate::wants_openapi_protobuf(headers) => {
-                // In this form, a document that has nothing has no bytes.
+                // An empty protobuf message has no bytes.
                 let mut response = json_response(StatusCode::OK, Bytes::new());
                 response.headers_mut().insert(
                     CONTENT_TYPE,

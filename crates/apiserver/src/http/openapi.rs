@@ -8,7 +8,7 @@ use crate::resources::registry::{ResourceDef, Types, api_version};
 use crate::store::{ObjectKey, Store};
 use crate::verbs::state::ServerState;
 
-/// `/openapi/v3`: where the document of each group version is.
+/// `/openapi/v3`: the URL of each group version's document.
 pub(crate) fn index(types: &Types) -> Value {
     let mut paths = Map::new();
     let mut add = |path: String| {
@@ -59,7 +59,7 @@ pub(crate) fn document(server: &ServerState, path: &str) -> Option<Value> {
     }))
 }
 
-/// `/openapi/v2` knows no types: kubectl takes version 3 where it is served.
+/// `/openapi/v2` lists no types, because kubectl prefers version 3.
 pub(crate) fn version_2() -> Value {
     json!({
         "swagger": "2.0", "info": {"title": "Kubernetes", "version": "v1.36.0"},
@@ -133,7 +133,7 @@ fn custom_schema(store: &Store, def: &ResourceDef, version: &str) -> Option<Valu
     found.pointer("/schema/openAPIV3Schema").cloned()
 }
 
-/// Turns `#/$defs/x` into `#/components/schemas/x`, and gives the definitions.
+/// Rewrites `#/$defs/x` to `#/components/schemas/x` and returns the definitions.
 fn inline_names(mut document: Value) -> (Value, Map<String, Value>) {
     rename_references(&mut document);
     let named = match document.get_mut("$defs").map(Value::take) {
@@ -169,7 +169,7 @@ fn rename_references(value: &mut Value) {
     }
 }
 
-/// The paths of a type. kubectl looks for `fieldValidation` at a type's patch operation.
+/// Adds the paths of a type. kubectl looks for `fieldValidation` on the patch operation.
 fn add_paths(def: &ResourceDef, version: &str, schema: &str, paths: &mut Map<String, Value>) {
     let root = if def.group.is_empty() {
         "/api"

@@ -42,7 +42,7 @@ pub(super) fn lines_response(outcome: Outcome) -> Response<ApiBody> {
     response
 }
 
-/// An error as the client gets it.
+/// Encodes an error as a `Status` response.
 pub(crate) fn error_response(error: &ApiError) -> Response<ApiBody> {
     if error.reason == NO_SUCH_PAGE {
         let mut response = text_response("404 page not found\n");

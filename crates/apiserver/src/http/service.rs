@@ -25,10 +25,10 @@ use crate::wire::negotiate;
 use crate::wire::path::{self, Target};
 use crate::wire::query::Query;
 
-/// Largest request body, as in the real server.
+/// The maximum request body size, as in kube-apiserver.
 const MAX_BODY_BYTES: usize = 3 * 1024 * 1024;
 
-/// Longest time for a request's body, as long as the real server gives a request.
+/// The time allowed for reading a body. It equals kube-apiserver's request timeout.
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The server behind [`kube::Client`]s and connections.
@@ -37,7 +37,7 @@ pub(crate) struct ApiService {
     pub(crate) server: Arc<ServerState>,
     /// Requests appear in the statistics.
     pub(crate) counted: bool,
-    /// Whom requests come from.
+    /// The authenticated user.
     pub(crate) user: Arc<UserInfo>,
 }
 
@@ -119,7 +119,7 @@ impl ApiService {
     }
 }
 
-/// Groups of CRDs and unknown groups answer in plain text, as the real server does.
+/// Like kube-apiserver, responds in plain text for CRD groups and unknown groups.
 fn no_such_resource(types: &Types, group: &str) -> ApiError {
     if types
         .all
@@ -162,7 +162,7 @@ mod tests {
 
     use super::*;
 
-    /// A body that never comes.
+    /// A body that never arrives.
     struct Silent;
 
     impl Body for Silent {
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_body_that_does_not_come_is_given_up() {
+    async fn a_stalled_body_times_out() {
         let began = tokio::time::Instant::now();
         let refused = collect(Silent).await.unwrap_err();
         assert_eq!(refused.code, StatusCode::GATEWAY_TIMEOUT);

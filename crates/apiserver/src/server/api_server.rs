@@ -24,51 +24,51 @@ use crate::verbs::state::ServerState;
 use crate::verbs::stats::Stats;
 
 /// Namespaces that every cluster has.
-const FIRST_NAMESPACES: [&str; 4] = ["default", "kube-node-lease", "kube-public", "kube-system"];
+const DEFAULT_NAMESPACES: [&str; 4] = ["default", "kube-node-lease", "kube-public", "kube-system"];
 
-/// Past events kept per resource. The real watch cache grows to 102,400; 4,096 covers a client
-/// that was away for 40 s at 100 changes a second.
+/// Past events kept per resource. Kubernetes' watch cache grows to 102,400; 4,096 covers a client
+/// that was disconnected for 40 s at 100 changes a second.
 const HISTORY_EVENTS: usize = 4096;
 
 /// Events queued per watch. The real server allows 100 to 1,000 depending on the resource; in
 /// one process a burst of 1,000 changes must not close a watch that is polled right after it.
 const WATCHER_QUEUE_EVENTS: usize = 4096;
 
-/// Where objects live.
+/// The storage backend.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Storage {
     /// In memory only.
     #[default]
     Memory,
-    /// In memory, mirrored to this database file. A write is acknowledged after its commit.
+    /// In memory, persisted to this database file. A write is acknowledged after its commit.
     Redb(PathBuf),
 }
 
-/// Why a server did not start.
+/// The server failed to start.
 #[derive(Debug, thiserror::Error)]
 pub enum BuildError {
-    /// The database file cannot be used; it is left as it is.
+    /// The database file is unusable. It was not modified.
     #[error(transparent)]
     Storage(#[from] OpenError),
-    /// A type given to the builder is not valid.
+    /// A CRD passed to the builder is invalid.
     #[error("failed to install custom resource definition {name}: {why}")]
     Crd {
         /// The definition's name.
         name: String,
-        /// What the server says about it.
+        /// The validation error.
         why: String,
     },
-    /// The first objects could not be written.
+    /// The default objects could not be written.
     #[error("failed to write {what}: {why}")]
     Write {
         /// The object.
         what: String,
-        /// What the storage says.
+        /// The storage error.
         why: String,
     },
 }
 
-/// Settings of a server that is about to start.
+/// Configures and starts an [`ApiServer`].
 #[derive(Debug)]
 #[must_use]
 pub struct ApiServerBuilder {
@@ -80,25 +80,25 @@ pub struct ApiServerBuilder {
 }
 
 impl ApiServerBuilder {
-    /// Sets where objects live; in memory if not called.
+    /// Sets the storage backend. The default is [`Storage::Memory`].
     pub fn storage(mut self, storage: Storage) -> Self {
         self.storage = storage;
         self
     }
 
-    /// Sets who decides on writes beside the server itself.
+    /// Sets the admission hook.
     pub fn admission(mut self, admission: Arc<dyn Admission>) -> Self {
         self.admission = Some(admission);
         self
     }
 
-    /// Sets whether requests need rights; they need none if not called.
+    /// Sets the authorization mode. The default is [`Authorization::AlwaysAllow`].
     pub fn authorization(mut self, authorization: Authorization) -> Self {
         self.authorization = authorization;
         self
     }
 
-    /// Installs a custom type before the server is handed out; an existing one is replaced.
+    /// Installs a CRD at startup, replacing a stored one of the same name.
     pub fn crd(mut self, crd: CustomResourceDefinition) -> Self {
         self.crds.push(crd);
         self
@@ -120,7 +120,8 @@ impl ApiServerBuilder {
     ///
     /// # Errors
     ///
-    /// Fails when the storage is damaged, foreign or not reachable, and when a CRD is invalid.
+    /// Fails if the database file is corrupt, inaccessible or written by another program, or if a
+    /// CRD is invalid.
     pub async fn build(self) -> Result<ApiServer, BuildError> {
         let registry = Registry::new();
         let store = match &self.storage {
@@ -145,7 +146,7 @@ impl ApiServerBuilder {
                 what: "custom resource definitions".to_owned(),
                 why: e.message,
             })?;
-        create_first_objects(&inner).await?;
+        create_default_objects(&inner).await?;
         let server = ApiServer { inner };
         for crd in self.crds {
             install(&server, crd).await?;
@@ -154,7 +155,7 @@ impl ApiServerBuilder {
     }
 }
 
-/// Creates a CRD, or replaces the one of its name.
+/// Creates or replaces a CRD.
 async fn install(server: &ApiServer, mut crd: CustomResourceDefinition) -> Result<(), BuildError> {
     let name = crd.metadata.name.clone().unwrap_or_default();
     let api: Api<CustomResourceDefinition> = Api::all(server.client());
@@ -181,7 +182,7 @@ async fn install(server: &ApiServer, mut crd: CustomResourceDefinition) -> Resul
     }
 }
 
-/// A running server; clones are handles to the same one.
+/// A handle to a running server. Clones refer to the same server.
 #[derive(Clone)]
 pub struct ApiServer {
     pub(crate) inner: Arc<ServerState>,
@@ -196,7 +197,7 @@ impl fmt::Debug for ApiServer {
 }
 
 impl ApiServer {
-    /// Starts the description of a server.
+    /// Returns a builder with the default settings.
     pub fn builder() -> ApiServerBuilder {
         ApiServerBuilder {
             storage: Storage::Memory,
@@ -210,7 +211,7 @@ impl ApiServer {
         }
     }
 
-    /// Gives a client that calls the server in process, without socket, TLS or token.
+    /// Returns an administrator's client that calls the server in process, without a socket.
     ///
     /// The client's worker task lives on the tokio runtime of the caller.
     ///
@@ -221,8 +222,7 @@ impl ApiServer {
         self.client_of(UserInfo::admin(), true)
     }
 
-    /// As [`ApiServer::client`], for a client that acts as this user, who counts as
-    /// authenticated. [`ApiServer::client`] itself acts as an administrator.
+    /// Like [`ApiServer::client`], but authenticated as `user`.
     ///
     /// # Panics
     ///
@@ -231,8 +231,8 @@ impl ApiServer {
         self.client_of(user.authenticated(), true)
     }
 
-    /// Gives a client whose requests and watches do not appear in [`ApiServer::stats`]: for
-    /// the simulator and other helpers, so that tests count only what they test.
+    /// Returns a client whose requests and watches do not appear in [`ApiServer::stats`], so that
+    /// the simulator does not disturb the counts in tests.
     ///
     /// # Panics
     ///
@@ -252,17 +252,17 @@ impl ApiServer {
         )
     }
 
-    /// Mirrors objects of this type, which has to be served.
+    /// Returns a [`Mirror`] for a type.
     ///
     /// # Errors
     ///
-    /// [`MirrorError::Unknown`].
+    /// Returns [`MirrorError::Unknown`] if the type is not served.
     pub fn mirror<K: Resource<DynamicType = ()>>(&self) -> Result<Mirror, MirrorError> {
         let resource = resource_key(&K::group(&()), &K::plural(&()));
         Mirror::new(self.inner.clone(), resource)
     }
 
-    /// Counts requests and watches.
+    /// Returns the request and watch counters.
     pub fn stats(&self) -> Stats {
         self.inner.meter.snapshot()
     }
@@ -280,9 +280,9 @@ impl ApiServer {
     }
 }
 
-/// Creates what every cluster has, unless it is there.
-async fn create_first_objects(server: &ServerState) -> Result<(), BuildError> {
-    for name in FIRST_NAMESPACES {
+/// Creates the default objects that do not exist yet.
+async fn create_default_objects(server: &ServerState) -> Result<(), BuildError> {
+    for name in DEFAULT_NAMESPACES {
         let namespace = json!({
             "metadata": {"name": name, "labels": {"kubernetes.io/metadata.name": name}},
             "spec": {"finalizers": ["kubernetes"]},

@@ -1,4 +1,4 @@
-//! The server on a socket: HTTPS with a bearer token, never without.
+//! Serves the API over HTTPS with bearer token authentication.
 
 use std::collections::{BTreeMap, HashMap};
 use std::convert::Infallible;
@@ -32,37 +32,36 @@ use crate::http::service::ApiService;
 use crate::model::api_error::ApiError;
 use crate::wire::body::ApiBody;
 
-/// Where and as whom to serve.
+/// Configuration of the HTTPS listener.
 #[derive(Clone, Debug)]
 pub struct ServeOptions {
-    /// Address to listen on; port 0 takes a free one.
+    /// The address to listen on. Port 0 selects a free port.
     pub listen: SocketAddr,
-    /// Keeps CA and token across restarts; without it they are new each time.
+    /// The directory that stores the CA and token. Without it, they are generated at each start.
     pub dir: Option<PathBuf>,
-    /// Bearer tokens beside the administrator's, each with its user, as kube-apiserver's
-    /// `--token-auth-file` lists them.
+    /// Additional bearer tokens and their users, like kube-apiserver's `--token-auth-file`.
     pub tokens: BTreeMap<String, UserInfo>,
     /// Limits on connections.
     pub limits: ConnectionLimits,
 }
 
-/// Why the socket is not served.
+/// The HTTPS listener failed to start.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
-    /// CA or token could not be made or read.
+    /// The CA or token could not be created or loaded.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// The address could not be taken.
+    /// The address could not be bound.
     #[error("failed to listen on {listen}: {source}")]
     Listen {
         /// The address.
         listen: SocketAddr,
-        /// What the system says.
+        /// The I/O error.
         source: std::io::Error,
     },
 }
 
-/// A served socket. It is closed by [`Serving::stop`] and when the server shuts down.
+/// A running HTTPS listener. It stops on [`Serving::stop`] or when the server shuts down.
 #[derive(Debug)]
 pub struct Serving {
     addr: SocketAddr,
@@ -74,26 +73,26 @@ pub struct Serving {
 }
 
 impl Serving {
-    /// The connections of the socket.
+    /// Returns the listener's connections.
     pub fn connections(&self) -> &Connections {
         &self.connections
     }
 
-    /// The address that is listened on.
+    /// Returns the bound address.
     pub fn addr(&self) -> SocketAddr {
         self.addr
     }
 
-    /// The bearer token that requests need.
+    /// Returns the administrator's bearer token.
     pub fn token(&self) -> &str {
         &self.token
     }
 
-    /// A kubeconfig with address, CA and token.
+    /// Returns a kubeconfig with the address, CA and token.
     ///
     /// # Panics
     ///
-    /// Never: the fields are those of the type.
+    /// Only if the built-in template does not match the `Kubeconfig` type, which is a bug.
     pub fn kubeconfig(&self) -> Kubeconfig {
         let mut address = self.addr;
         if address.ip().is_unspecified() {
@@ -113,10 +112,10 @@ impl Serving {
         serde_json::from_value(config).expect("the kubeconfig has the fields of its type")
     }
 
-    /// Closes the socket and its connections; the server itself goes on.
+    /// Closes the listener and its connections. The server keeps running.
     pub async fn stop(self) {
         self.stop.cancel();
-        // It ends by itself; a panic in there is no reason for another one here.
+        // Do not propagate a panic of the listener task.
         let _ = self.task.await;
     }
 }
@@ -126,7 +125,7 @@ impl ApiServer {
     ///
     /// # Errors
     ///
-    /// Fails when the address is taken and when the identity's files are damaged.
+    /// Fails if the address is in use or the identity files are invalid.
     pub async fn serve(&self, options: ServeOptions) -> Result<Serving, ServeError> {
         let identity = Identity::load(options.dir.as_deref())?;
         let config = identity.server_config(options.listen.ip())?;
@@ -140,21 +139,21 @@ impl ApiServer {
         let addr = listener.local_addr().map_err(listen_error)?;
         let stop = self.inner.stopping.child_token();
         let users = Users::new(&identity.token, options.tokens, self.inner.authorizer.mode);
-        let door = Arc::new(Door {
+        let shared = Arc::new(Shared {
             server: self.clone(),
             users,
-            intruders: Intruders::default(),
+            auth_failures: AuthFailures::default(),
         });
         let connections = Connections::new(options.limits);
         let tls = Arc::new(config);
-        let entrance = move |peer, visitor| Entrance {
-            door: door.clone(),
+        let service = move |peer, visitor| ConnectionService {
+            shared: shared.clone(),
             peer,
             visitor,
         };
         let serving = connections
             .clone()
-            .serve(listener, Some(tls), stop.clone(), entrance);
+            .serve(listener, Some(tls), stop.clone(), service);
         let task = tokio::spawn(serving);
         Ok(Serving {
             addr,
@@ -167,29 +166,29 @@ impl ApiServer {
     }
 }
 
-/// Most addresses whose wrong tokens are counted for the log.
-const NOTED_PEERS: usize = 1024;
-/// How often the log names an address with wrong tokens.
-const NOTE_INTERVAL: Duration = Duration::from_secs(60);
+/// The maximum number of addresses whose authentication failures are tracked.
+const MAX_TRACKED_PEERS: usize = 1024;
+/// The minimum interval between log lines about one address.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Counts wrong tokens per IPv4 address or IPv6 /64, so that each is logged once a minute.
 #[derive(Debug, Default)]
-struct Intruders(Mutex<HashMap<IpAddr, (Instant, u64)>>);
+struct AuthFailures(Mutex<HashMap<IpAddr, (Instant, u64)>>);
 
-impl Intruders {
-    /// Notes one, and says how many there were since the last line if there is to be one now.
-    fn note(&self, peer: IpAddr) -> Option<u64> {
+impl AuthFailures {
+    /// Records a failure. If a log line is due, returns the count since the previous line.
+    fn record(&self, peer: IpAddr) -> Option<u64> {
         let peer = network(peer);
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let now = Instant::now();
-        if known.len() >= NOTED_PEERS && !known.contains_key(&peer) {
-            known.retain(|_, (since, _)| now.duration_since(*since) < NOTE_INTERVAL);
+        if known.len() >= MAX_TRACKED_PEERS && !known.contains_key(&peer) {
+            known.retain(|_, (since, _)| now.duration_since(*since) < LOG_INTERVAL);
         }
-        if known.len() >= NOTED_PEERS && !known.contains_key(&peer) {
+        if known.len() >= MAX_TRACKED_PEERS && !known.contains_key(&peer) {
             return None;
         }
         match known.get_mut(&peer) {
-            Some((since, count)) if now.duration_since(*since) < NOTE_INTERVAL => {
+            Some((since, count)) if now.duration_since(*since) < LOG_INTERVAL => {
                 *count += 1;
                 None
             }
@@ -205,22 +204,22 @@ impl Intruders {
     }
 }
 
-/// What all connections share.
-struct Door {
+/// State shared by all connections.
+struct Shared {
     server: ApiServer,
     users: Users,
-    intruders: Intruders,
+    auth_failures: AuthFailures,
 }
 
 /// The service of one connection.
 #[derive(Clone)]
-struct Entrance {
-    door: Arc<Door>,
+struct ConnectionService {
+    shared: Arc<Shared>,
     peer: SocketAddr,
     visitor: Visitor,
 }
 
-impl Service<Request<Incoming>> for Entrance {
+impl Service<Request<Incoming>> for ConnectionService {
     type Response = Response<ApiBody>;
     type Error = Infallible;
     type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Infallible>> + Send>>;
@@ -230,9 +229,9 @@ impl Service<Request<Incoming>> for Entrance {
     }
 
     fn call(&mut self, request: Request<Incoming>) -> Self::Future {
-        let Some(user) = self.door.users.of(request.headers()) else {
+        let Some(user) = self.shared.users.of(request.headers()) else {
             self.visitor.count_unauthorized();
-            if let Some(count) = self.door.intruders.note(self.peer.ip()) {
+            if let Some(count) = self.shared.auth_failures.record(self.peer.ip()) {
                 let peer = self.peer;
                 tracing::warn!(%peer, count, "refused requests without a valid token");
             }
@@ -243,7 +242,7 @@ impl Service<Request<Incoming>> for Entrance {
             self.visitor.mark_authenticated();
         }
         let mut service = ApiService {
-            server: self.door.server.inner.clone(),
+            server: self.shared.server.inner.clone(),
             counted: true,
             user,
         };
@@ -251,11 +250,11 @@ impl Service<Request<Incoming>> for Entrance {
     }
 }
 
-/// Who holds which token.
+/// Maps tokens to users.
 struct Users {
     tokens: Vec<(String, Arc<UserInfo>)>,
-    /// Whoever brings no token, where such requests are not refused outright.
-    nobody: Option<Arc<UserInfo>>,
+    /// The user for requests without a token, if those are accepted.
+    anonymous: Option<Arc<UserInfo>>,
 }
 
 impl Users {
@@ -264,15 +263,15 @@ impl Users {
             .into_iter()
             .map(|(token, user)| (token, Arc::new(user.authenticated())));
         let admin = (admin.to_owned(), Arc::new(UserInfo::admin()));
-        // Where everybody may do everything, as with the real server, nobody is anonymous.
-        let nobody = (mode == Authorization::Rbac).then(|| Arc::new(UserInfo::anonymous()));
+        // As in kube-apiserver, `AlwaysAllow` disables anonymous access.
+        let anonymous = (mode == Authorization::Rbac).then(|| Arc::new(UserInfo::anonymous()));
         Self {
             tokens: std::iter::once(admin).chain(listed).collect(),
-            nobody,
+            anonymous,
         }
     }
 
-    /// The sender of a request; none if the token is unknown, or missing where one is needed.
+    /// Authenticates a request. Returns `None` if the token is unknown, or required and missing.
     fn of(&self, headers: &HeaderMap) -> Option<Arc<UserInfo>> {
         let token = headers
             .get(AUTHORIZATION)
@@ -281,7 +280,7 @@ impl Users {
             .map(str::trim)
             .filter(|token| !token.is_empty());
         let Some(token) = token else {
-            return self.nobody.clone();
+            return self.anonymous.clone();
         };
         self.tokens
             .iter()
@@ -290,7 +289,7 @@ impl Users {
     }
 }
 
-/// Compares in a time that does not tell where the texts differ.
+/// Compares in constant time.
 fn same(a: &[u8], b: &[u8]) -> bool {
     a.len() == b.len() && a.iter().zip(b).fold(0, |all, (x, y)| all | (x ^ y)) == 0
 }
@@ -301,19 +300,19 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn wrong_tokens_are_logged_once_a_minute_with_their_number() {
-        let intruders = Intruders::default();
+        let auth_failures = AuthFailures::default();
         let peer = |host: u8| IpAddr::from([192, 0, 2, host]);
-        assert_eq!(intruders.note(peer(1)), Some(1));
+        assert_eq!(auth_failures.record(peer(1)), Some(1));
         for _ in 0..1000 {
-            assert_eq!(intruders.note(peer(1)), None);
+            assert_eq!(auth_failures.record(peer(1)), None);
         }
-        assert_eq!(intruders.note(peer(2)), Some(1));
-        tokio::time::advance(NOTE_INTERVAL).await;
-        assert_eq!(intruders.note(peer(1)), Some(1001));
+        assert_eq!(auth_failures.record(peer(2)), Some(1));
+        tokio::time::advance(LOG_INTERVAL).await;
+        assert_eq!(auth_failures.record(peer(1)), Some(1001));
         for at in 0..100_000_u32 {
-            intruders.note(IpAddr::from(at.to_be_bytes()));
+            auth_failures.record(IpAddr::from(at.to_be_bytes()));
         }
-        assert!(intruders.0.lock().unwrap().len() <= NOTED_PEERS);
+        assert!(auth_failures.0.lock().unwrap().len() <= MAX_TRACKED_PEERS);
     }
 
     #[test]
@@ -326,12 +325,12 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn wrong_tokens_from_one_ipv6_network_are_counted_together() {
-        let intruders = Intruders::default();
-        let note = |address: &str| intruders.note(address.parse().unwrap());
-        assert_eq!(note("2001:db8::1"), Some(1));
-        assert_eq!(note("2001:db8::2"), None);
-        assert_eq!(note("2001:db8:0:1::1"), Some(1));
-        tokio::time::advance(NOTE_INTERVAL).await;
-        assert_eq!(note("2001:db8::3"), Some(2));
+        let auth_failures = AuthFailures::default();
+        let record = |address: &str| auth_failures.record(address.parse().unwrap());
+        assert_eq!(record("2001:db8::1"), Some(1));
+        assert_eq!(record("2001:db8::2"), None);
+        assert_eq!(record("2001:db8:0:1::1"), Some(1));
+        tokio::time::advance(LOG_INTERVAL).await;
+        assert_eq!(record("2001:db8::3"), Some(2));
     }
 }

@@ -1,8 +1,8 @@
-//! Objects that another server has, kept here with the identity they have there.
+//! Stores copies of another server's objects, preserving their identity.
 //!
-//! A [`Mirror`] writes past what a client may: uid, generation and deletion time stay as they are
-//! given. Whoever reads, watches or patches such an object sees nothing of that: removing the last
-//! finalizer of one that is being deleted removes it, as always.
+//! Unlike a client, a [`Mirror`] can set the UID, generation and deletion timestamp. Mirrored
+//! objects otherwise behave normally: removing the last finalizer of a terminating object deletes
+//! it.
 
 use std::fmt;
 use std::sync::Arc;
@@ -18,28 +18,28 @@ use crate::verbs::state::ServerState;
 /// Why an object could not be mirrored.
 #[derive(Debug, thiserror::Error)]
 pub enum MirrorError {
-    /// The type is not, or no more, served here.
+    /// The type is not served.
     #[error("{0} is not served")]
     Unknown(String),
-    /// The object's name or namespace is not that of its place.
+    /// The object's name or namespace differs from the key being updated.
     #[error("the object is {found}, expected {expected}")]
     Misplaced {
-        /// What it says.
+        /// The object's own key.
         found: String,
-        /// Where it was to go.
+        /// The key being updated.
         expected: String,
     },
-    /// The storage did not take it.
+    /// The storage rejected the write.
     #[error("failed to write {what}: {why}")]
     Write {
         /// The object.
         what: String,
-        /// What the storage says.
+        /// The storage error.
         why: String,
     },
 }
 
-/// Writes objects of one type as another server has them.
+/// Writes exact copies of another server's objects of one type.
 #[derive(Clone)]
 pub struct Mirror {
     server: Arc<ServerState>,
@@ -69,13 +69,13 @@ impl Mirror {
         self.server.store.get(&self.resource, key)
     }
 
-    /// An object, decoded; `None` if it is not there or is something else.
+    /// Returns an object, or `None` if it is missing or fails to decode.
     pub fn get<K: DeserializeOwned>(&self, namespace: &str, name: &str) -> Option<K> {
         let stored = self.stored(&ObjectKey::new(namespace, name))?;
         serde_json::from_slice(stored.bytes()).ok()
     }
 
-    /// All objects of a namespace, decoded, save for those that are something else.
+    /// Lists the objects in a namespace, skipping those that fail to decode.
     pub fn list<K: DeserializeOwned>(&self, namespace: &str) -> Vec<K> {
         let scope = Scope::Namespace(namespace.to_owned());
         let (objects, _) = self.server.store.list(&self.resource, &scope);
@@ -85,12 +85,12 @@ impl Mirror {
             .collect()
     }
 
-    /// Changes an object from what it is to what it is to be, as one step; `None` stands for none.
-    /// `change` is asked again when the object has changed meanwhile. Gives what came out.
+    /// Atomically replaces an object with the result of `change`, and returns the new state. `None`
+    /// means that the object is absent. `change` is called again after a concurrent write.
     ///
     /// # Errors
     ///
-    /// The type is not served, the object says that it is another, or the storage fails.
+    /// Fails if the type is not served, the object has another name, or the storage fails.
     pub async fn update(
         &self,
         namespace: &str,
@@ -135,7 +135,7 @@ impl Mirror {
     }
 }
 
-/// Whether an object is to stay as it is; its revision is not its own to choose.
+/// Returns true if the object is unchanged, ignoring its resource version.
 fn same(old: Option<&Value>, new: &Value) -> bool {
     let mut new = new.clone();
     if let Some(old) = old {
@@ -202,7 +202,7 @@ mod tests {
             .await
             .unwrap()
             .boxed();
-        // The same again is no change.
+        // Repeating the write is a no-op.
         put("a").await.unwrap();
         put("b").await.unwrap();
         let Some(Ok(WatchEvent::Modified(changed))) = events.next().await else {
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_being_deleted_goes_with_its_last_finalizer() {
+    async fn removing_the_last_finalizer_deletes_a_mirrored_object() {
         let (_server, mirror, api) = started().await;
         let mut going = map("a");
         going["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_change_meanwhile_is_seen() {
+    async fn an_update_retries_after_a_concurrent_write() {
         let (_server, mirror, _api) = started().await;
         let count = |object: Option<Value>| {
             let mut object = object.unwrap_or_else(|| map("0"));
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_cannot_be_mirrored_is_named() {
+    async fn mirror_errors_name_the_object() {
         let (server, mirror, _api) = started().await;
         let error = mirror.update("far", "two", |_| Some(map("a"))).await;
         let error = error.unwrap_err().to_string();

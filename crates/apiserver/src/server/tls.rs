@@ -1,4 +1,4 @@
-//! The identity of a server on a socket: a CA of its own, a server certificate, a token.
+//! The listener's credentials: a private CA, a server certificate and a token.
 
 use std::io::Write;
 use std::net::IpAddr;
@@ -18,15 +18,15 @@ const CA_CERTIFICATE: &str = "ca.crt";
 const CA_KEY: &str = "ca.key";
 const TOKEN: &str = "token";
 
-/// Why an identity could not be made or read.
+/// The identity could not be created or loaded.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
-    /// A file is there but cannot be used. It is left as it is.
+    /// A file exists but is unusable. It was not modified.
     #[error("failed to read {}: {why}", path.display())]
     Read {
         /// The file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The cause.
         why: String,
     },
     /// A file could not be written.
@@ -34,15 +34,15 @@ pub enum IdentityError {
     Write {
         /// The file.
         path: PathBuf,
-        /// What the system says.
+        /// The I/O error.
         why: String,
     },
-    /// Certificates could not be made.
-    #[error("failed to make certificates: {0}")]
+    /// Certificate generation failed.
+    #[error("failed to generate certificates: {0}")]
     Certificate(String),
 }
 
-/// A CA and a token, kept in a directory if there is one.
+/// A CA and a token, optionally persisted in a directory.
 pub(crate) struct Identity {
     pub(crate) ca_pem: String,
     pub(crate) token: String,
@@ -54,7 +54,7 @@ fn made(error: impl std::fmt::Display) -> IdentityError {
 }
 
 impl Identity {
-    /// Reads the identity of a directory, or makes one and keeps it there.
+    /// Loads the identity from a directory, creating it if needed.
     pub(crate) fn load(dir: Option<&Path>) -> Result<Self, IdentityError> {
         let Some(dir) = dir else {
             return Self::generate();
@@ -67,7 +67,7 @@ impl Identity {
         }
         let [certificate, key, token] = found;
         for secret in [dir, &key, &token] {
-            // One that is missing is told below.
+            // A missing file is reported below.
             if secret.exists() {
                 muster_privatefiles::narrow(secret).map_err(|e| IdentityError::Read {
                     path: secret.to_owned(),
@@ -122,7 +122,7 @@ impl Identity {
         write(&dir.join(CA_CERTIFICATE), &self.ca_pem)
     }
 
-    /// TLS for connections to the given address, with a fresh server certificate.
+    /// Builds a TLS configuration with a new server certificate for the address.
     pub(crate) fn server_config(&self, listen: IpAddr) -> Result<ServerConfig, IdentityError> {
         let issuer = Issuer::new(ca_params()?, &self.ca_key);
         let names = [
@@ -158,7 +158,7 @@ impl Identity {
     }
 }
 
-/// The CA's fixed properties: certificates that it signs name it by these.
+/// These must stay fixed, because signed certificates identify their issuer by them.
 fn ca_params() -> Result<CertificateParams, IdentityError> {
     let mut params = CertificateParams::new(Vec::new()).map_err(made)?;
     params
@@ -236,7 +236,7 @@ mod tests {
         };
         Identity::load(Some(&dir)).unwrap();
         assert_eq!(modes(), [0o700, 0o600, 0o600]);
-        // As an earlier version, or a copy, may have left them.
+        // An older release or a file copy may have left these modes.
         for (path, mode) in [
             (&dir, 0o755),
             (&dir.join(CA_KEY), 0o644),

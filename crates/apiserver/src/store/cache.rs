@@ -23,7 +23,7 @@ pub(crate) struct Limits {
     pub(crate) watcher_queue_events: usize,
 }
 
-/// Which objects of a resource.
+/// The subset of a resource's objects to read.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Scope {
     All,
@@ -42,7 +42,7 @@ impl Scope {
 }
 
 pub(super) struct Watcher {
-    /// Events up to this revision are not for this watcher.
+    /// Events up to this revision are skipped.
     pub(super) after: u64,
     pub(super) events: mpsc::Sender<QueuedEvent>,
     /// One permit for each byte that still fits into the queue.
@@ -66,17 +66,17 @@ pub(super) struct Collection {
     pub(super) history_bytes: usize,
     /// Events up to this revision are no longer in the history.
     pub(super) floor: u64,
-    /// Counts changes of `objects`, those taken back too.
+    /// Counts changes to `objects`, including rollbacks.
     pub(super) changes: u64,
     pub(super) watchers: HashMap<Scope, Vec<Watcher>>,
 }
 
 pub(super) struct State {
-    /// Of the last write.
+    /// The revision of the last write.
     pub(super) revision: u64,
-    /// Of the last write that watches have seen; behind `revision` while a commit is under way.
+    /// The last revision published to watches. It lags `revision` during a commit.
     pub(super) published: u64,
-    /// Of the start; there is no history before it.
+    /// The revision at startup. There is no history before it.
     pub(super) base: u64,
     pub(super) collections: HashMap<Arc<str>, Collection>,
 }
@@ -135,7 +135,7 @@ impl State {
         };
     }
 
-    /// Adds the change to the history and hands it to the watches that it concerns.
+    /// Adds the change to the history and sends it to the matching watches.
     pub(super) fn publish(&mut self, change: Change, limits: Limits) {
         let kind = match (&change.previous, change.removed) {
             (_, true) => EventKind::Deleted,
@@ -164,8 +164,7 @@ impl State {
             let Some(watchers) = collection.watchers.get_mut(&scope) else {
                 continue;
             };
-            // A full queue means a reader that cannot keep up: as the real server does, its
-            // stream ends and it starts again from a list.
+            // Like kube-apiserver, close a watch whose queue is full. Its client then relists.
             watchers.retain(|watcher| event.revision() <= watcher.after || watcher.offer(&event));
             if watchers.is_empty() {
                 collection.watchers.remove(&scope);
@@ -174,7 +173,7 @@ impl State {
     }
 }
 
-/// What the mirror's writer does to the state after a commit or a failure.
+/// Lets the writer thread publish or roll back changes.
 #[derive(Clone)]
 pub(crate) struct Publisher {
     pub(super) state: Arc<Mutex<State>>,
@@ -190,8 +189,8 @@ impl Publisher {
         }
     }
 
-    /// Takes back changes that could not be committed, and those queued behind them, which
-    /// were made on top. `queued` runs while no further change can be queued.
+    /// Rolls back the failed changes and those queued after them. `queued` runs while no further
+    /// change can be queued.
     pub(crate) fn failed(
         &self,
         mut batch: Vec<Record>,
@@ -202,7 +201,7 @@ impl Publisher {
         let revision = state.revision;
         for record in batch.iter().rev() {
             state.undo(&record.change);
-            // Lists may have shown what is taken back: their clients have to list again.
+            // Lists may have shown the rolled-back changes, so force clients to relist.
             if let Some(collection) = state.collections.get_mut(&record.change.resource) {
                 collection.watchers.clear();
                 collection.history.clear();

@@ -1,4 +1,4 @@
-//! A write on its way through the store, and how it can fail.
+//! Pending writes and write errors.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ pub(crate) enum WriteError {
     Failed(String),
 }
 
-/// One write, as memory and mirror carry it out.
+/// One write, as applied to memory and disk.
 #[derive(Clone)]
 pub(crate) struct Change {
     pub(crate) resource: Arc<str>,
@@ -31,14 +31,14 @@ pub(crate) struct Change {
 }
 
 impl Change {
-    /// The key of the object in the table of objects.
+    /// Returns the object's database key.
     pub(super) fn row(&self) -> (&str, &str, &str) {
         let key = &self.object.key;
         (&self.resource, &key.namespace, &key.name)
     }
 }
 
-/// One write on its way to the disk.
+/// A write that is waiting for its commit.
 pub(crate) struct Record {
     pub(crate) change: Change,
     pub(super) done: Option<oneshot::Sender<Result<(), String>>>,

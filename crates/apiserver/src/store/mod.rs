@@ -1,10 +1,10 @@
 //! Objects, their revisions and the history that watches resume from.
 //!
-//! One counter gives every write a revision, as etcd does. Objects stay serialised: a list or a
-//! watch hands out the stored bytes, and only what selectors need is kept parsed.
+//! As in etcd, one counter assigns every write a revision. Objects stay serialised: lists and
+//! watches return the stored bytes, and only the fields that selectors need are kept parsed.
 //!
-//! With a durable mirror a write becomes visible to watches, and is acknowledged, after the
-//! mirror has committed it; if the mirror fails, the write is taken back.
+//! With durable storage, a write is published and acknowledged after its commit. If the commit
+//! fails, the write is rolled back.
 
 mod cache;
 mod change;
@@ -24,7 +24,7 @@ pub(crate) use cache::{Limits, QueuedEvent, Scope};
 pub(crate) use change::WriteError;
 pub(crate) use stored::{Event, EventKind, ObjectKey, Stored, watch_line};
 
-/// What a write expects to find.
+/// The precondition of a write.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Expect {
     /// No object of that name.
@@ -33,17 +33,17 @@ pub(crate) enum Expect {
     Revision(u64),
 }
 
-/// The start of a watch.
+/// A newly started watch.
 pub(crate) struct Subscription {
     /// Events between the requested revision and now, oldest first.
     pub(crate) backlog: Vec<Arc<Event>>,
-    /// Events from now on. It ends when the watcher is too slow or its resource goes away.
+    /// Live events. The channel closes if the watcher is too slow or its resource is removed.
     pub(crate) events: mpsc::Receiver<QueuedEvent>,
-    /// The revision of the state at the start.
+    /// The store's revision when the watch started.
     pub(crate) revision: u64,
 }
 
-/// The history does not reach back to the revision asked for.
+/// The requested revision is older than the history.
 #[derive(Debug)]
 pub(crate) struct TooOld {
     pub(crate) oldest: u64,
@@ -57,7 +57,7 @@ pub(crate) struct Store {
 }
 
 impl Store {
-    /// A store that lives in memory only.
+    /// Creates an in-memory store.
     pub(crate) fn in_memory(limits: Limits) -> Self {
         let state = State {
             revision: 1,
@@ -72,8 +72,8 @@ impl Store {
         }
     }
 
-    /// A store mirrored to a database file, with the file's state loaded.
-    /// `selectable` names the fields of a resource that selectors may ask about.
+    /// Opens a store backed by a database file. `selectable` returns a resource's selectable
+    /// fields.
     pub(crate) fn durable(
         limits: Limits,
         path: &std::path::Path,
@@ -110,7 +110,8 @@ impl Store {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Follows why the disk takes no writes. `None` for a store in memory.
+    /// Watches the error for which writes are being rejected. Returns `None` for an in-memory
+    /// store.
     pub(crate) fn failure(&self) -> Option<watch::Receiver<Option<String>>> {
         self.durable.as_ref().map(|durable| durable.failure.clone())
     }
@@ -120,7 +121,7 @@ impl Store {
         self.lock().revision
     }
 
-    /// The revision up to which watches have been told.
+    /// Returns the last revision published to watches.
     pub(crate) fn published(&self) -> u64 {
         self.lock().published
     }
@@ -134,19 +135,19 @@ impl Store {
             .cloned()
     }
 
-    /// How often each resource's objects have changed; equal counts mean equal objects.
+    /// Returns each resource's change counter. Equal counters mean unchanged objects.
     pub(crate) fn changes<const N: usize>(&self, resources: [&str; N]) -> [u64; N] {
         let state = self.lock();
         resources.map(|resource| state.collections.get(resource).map_or(0, |c| c.changes))
     }
 
-    /// The objects in scope, ordered by namespace and name, and the state's revision.
+    /// Returns the objects in scope, ordered by namespace and name, and the current revision.
     pub(crate) fn list(&self, resource: &str, scope: &Scope) -> (Vec<Arc<Stored>>, u64) {
         let state = self.lock();
         (state.select(resource, scope), state.revision)
     }
 
-    /// The objects in scope as they were at an earlier revision, if the history reaches back.
+    /// Returns the objects in scope at an earlier revision, if the history covers it.
     pub(crate) fn list_at(
         &self,
         resource: &str,
@@ -239,7 +240,7 @@ impl Store {
         })
     }
 
-    /// Stores an object; `build` gets the write's revision and gives the object's bytes.
+    /// Stores an object. `build` receives the new revision and returns the object.
     pub(crate) async fn put(
         &self,
         resource: &Arc<str>,
@@ -250,7 +251,7 @@ impl Store {
         self.write(resource, key, expect, build, false).await
     }
 
-    /// Removes an object; `build` gives its last state, which the deletion event carries.
+    /// Removes an object. `build` returns its final state for the deletion event.
     pub(crate) async fn remove(
         &self,
         resource: &Arc<str>,
@@ -310,7 +311,7 @@ impl Store {
         Ok(stored)
     }
 
-    /// Reads the selectable fields of a resource's objects anew, after its type has changed.
+    /// Recomputes the selectable fields of a resource's objects after its type has changed.
     pub(crate) fn reindex(&self, resource: &str, selectable: &[Arc<str>]) {
         let mut state = self.lock();
         let Some(collection) = state.collections.get_mut(resource) else {
@@ -324,7 +325,7 @@ impl Store {
         }
     }
 
-    /// Ends every watch of a resource and forgets its history; its objects must be gone.
+    /// Closes a resource's watches and drops its history. Its objects must already be deleted.
     pub(crate) fn close_resource(&self, resource: &str) {
         let mut state = self.lock();
         let revision = state.revision;
@@ -336,7 +337,7 @@ impl Store {
         }
     }
 
-    /// Ends every watch and, with a mirror, waits until all accepted writes are on disk.
+    /// Closes every watch and waits until all accepted writes are on disk.
     pub(crate) async fn close(&self) {
         for collection in self.lock().collections.values_mut() {
             collection.watchers.clear();

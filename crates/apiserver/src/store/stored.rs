@@ -1,4 +1,4 @@
-//! Stored objects and events: bytes to hand out, and the little that selection needs.
+//! Serialised objects and events, with the fields that selectors need.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -35,11 +35,11 @@ pub(crate) struct Stored {
     pub(crate) fields: Vec<(Arc<str>, String)>,
     /// The whole object as JSON, `kind` and `apiVersion` first.
     bytes: Bytes,
-    /// Where the JSON goes on after `kind` and `apiVersion`.
+    /// The offset of the members after `kind` and `apiVersion`.
     rest_at: usize,
 }
 
-/// What every object has, read without building a tree.
+/// The fields common to all objects, parsed without building a tree.
 #[derive(Deserialize)]
 struct Head {
     #[serde(default)]
@@ -67,7 +67,7 @@ struct RawMeta<'a> {
 }
 
 impl Stored {
-    /// Serialises an object that has its metadata, resource version included.
+    /// Serialises an object. Its metadata must be complete, including the resource version.
     pub(crate) fn new(mut object: Value, selectable: &[Arc<str>]) -> Self {
         let fields = selectable
             .iter()
@@ -108,7 +108,7 @@ impl Stored {
         }
     }
 
-    /// Reads back what [`Self::bytes`] gave.
+    /// Parses the output of [`Self::bytes`].
     pub(crate) fn from_bytes(bytes: Bytes, selectable: &[Arc<str>]) -> Result<Self, String> {
         let Head { metadata } =
             serde_json::from_slice(&bytes).map_err(|e| format!("stored object is damaged: {e}"))?;
@@ -135,7 +135,7 @@ impl Stored {
         Ok(stored)
     }
 
-    /// Reads the type's selectable fields anew, for types that became known after loading.
+    /// Recomputes the selectable fields, for types registered after loading.
     pub(crate) fn index(&mut self, selectable: &[Arc<str>]) {
         if !selectable.is_empty() {
             let value = self.value();
@@ -207,7 +207,7 @@ fn head(kind: &str, api_version: &str) -> BytesMut {
     bytes
 }
 
-/// Where the members after `kind` and `apiVersion` start.
+/// Returns the offset of the members after `kind` and `apiVersion`.
 fn rest_start(bytes: &[u8]) -> Option<usize> {
     let text = std::str::from_utf8(bytes).ok()?;
     let after_kind = text
@@ -218,7 +218,7 @@ fn rest_start(bytes: &[u8]) -> Option<usize> {
     Some(text.len() - rest.len())
 }
 
-/// A selectable field's text; `spec.nodeName` style paths, booleans and numbers as JSON.
+/// Returns the value at a path such as `spec.nodeName`. Booleans and numbers are formatted as JSON.
 fn field_text(object: &Value, path: &str) -> String {
     let mut value = object;
     for part in path.split('.') {
@@ -243,7 +243,7 @@ fn default_field_text(path: &str) -> String {
     }
 }
 
-/// What happened to an object.
+/// The type of a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum EventKind {
     Added,
@@ -291,8 +291,8 @@ impl Event {
         self.object.bytes.len() + self.previous.as_ref().map_or(0, |old| old.bytes.len())
     }
 
-    /// The line that a watch sends for this event when it appears as `kind` to it. All watches
-    /// that take the object unchanged share the same bytes.
+    /// Returns the watch line for this event with the given `kind`. Watches that need no conversion
+    /// share the bytes.
     pub(crate) fn line(&self, kind: EventKind, metadata_only: bool) -> Bytes {
         self.lines[usize::from(metadata_only)][kind as usize]
             .get_or_init(|| {

@@ -1,4 +1,4 @@
-//! Access reviews: answered at once, never stored.
+//! Access reviews, which are evaluated but never stored.
 
 use http::StatusCode;
 use k8s_openapi::api::authorization::v1::{SelfSubjectRulesReviewSpec, SubjectAccessReviewSpec};
@@ -14,7 +14,7 @@ use crate::model::api_error::{ApiError, ApiResult, Subject};
 use crate::model::field_error::FieldError;
 use crate::model::object;
 
-/// The review with its verdict.
+/// Returns the review with its status filled in.
 pub(crate) fn answer(call: &Call, mut review: Value) -> ApiResult<Answer> {
     object::metadata_mut(&mut review);
     object::drop_nulls(&mut review["metadata"]);
@@ -25,7 +25,7 @@ pub(crate) fn answer(call: &Call, mut review: Value) -> ApiResult<Answer> {
         }
         "SelfSubjectRulesReview" => {
             review["status"] = rules(call, &spec(call, &review)?)?;
-            // As the real server answers: it does not repeat the question.
+            // kube-apiserver does not echo the spec.
             review["spec"] = json!({});
         }
         kind => {
@@ -141,7 +141,7 @@ fn validate(
     ))
 }
 
-/// What a client has put into the metadata of a review, which is nothing to store.
+/// Returns the metadata that the client set on a review.
 fn given_metadata(review: &Value, local: bool) -> Value {
     let mut given = review.get("metadata").cloned().unwrap_or_default();
     if let Some(fields) = given.as_object_mut() {
@@ -153,7 +153,7 @@ fn given_metadata(review: &Value, local: bool) -> Value {
     given
 }
 
-/// Everything that the user may do in a namespace.
+/// Lists the user's permissions in a namespace.
 fn rules(call: &Call, asked: &SelfSubjectRulesReviewSpec) -> ApiResult<Value> {
     let namespace = asked.namespace.as_deref().unwrap_or_default();
     if namespace.is_empty() {

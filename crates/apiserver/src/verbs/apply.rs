@@ -11,7 +11,7 @@ use crate::model::object;
 use crate::resources::managed::ApplyError;
 use crate::resources::strategy::Part;
 
-/// How often an object is applied anew when the live one changes under it.
+/// The maximum number of attempts when the object changes concurrently.
 const ATTEMPTS: usize = 5;
 
 pub(crate) async fn apply(call: &Call, part: Part) -> ApiResult<Outcome> {
@@ -30,7 +30,7 @@ pub(crate) async fn apply(call: &Call, part: Part) -> ApiResult<Outcome> {
     write::finish(call, written, code, warnings).await
 }
 
-/// Applies an object of the request's type; gives 201 with what was created, else 200.
+/// Applies an object. Responds with 201 if it was created, otherwise 200.
 pub(super) async fn apply_object(
     call: &Call,
     part: Part,
@@ -90,7 +90,7 @@ async fn create(call: &Call, merged: Value) -> ApiResult<Written> {
     write::create_object(call, decoded.object).await
 }
 
-/// True when another write came between our read and our write.
+/// Returns whether another write came between our read and our write.
 fn is_race(error: &ApiError, names_revision: bool) -> bool {
     match error.reason {
         "AlreadyExists" => true,
@@ -106,17 +106,17 @@ fn refused(error: &ApplyError) -> ApiError {
     }
 }
 
-/// Deepest nesting of a body that is parsed; what is deeper than an object may be is refused
-/// later, by name. The library bounds aliases and the number of nodes.
+/// The parser's nesting limit. The stricter limit for objects is checked later, where the error can
+/// name the field. The library bounds aliases and nodes.
 const MAX_YAML_DEPTH: usize = 120;
 
-/// Stack for parsing, of which only what is used takes memory.
+/// The parser's stack size. Only touched pages use memory.
 const PARSER_STACK_BYTES: usize = 32 << 20;
 
-/// The applied object, and what is wrong with its form if it has a key twice (the last wins).
+/// Parses the body, and reports any duplicate key. The last value of a key wins.
 ///
-/// On a thread of its own: the parser recurses, and where nothing is optimized takes more of the
-/// stack for an object of the largest depth than a thread usually has.
+/// This uses a dedicated thread, because in debug builds the recursive parser can overflow a
+/// default stack.
 pub(super) fn parse(body: &[u8]) -> ApiResult<(Value, Option<String>)> {
     std::thread::scope(|threads| {
         let parser = std::thread::Builder::new()
@@ -138,7 +138,7 @@ fn parse_here(body: &[u8]) -> ApiResult<(Value, Option<String>)> {
     if text.trim().is_empty() {
         return Ok((Value::Null, None));
     }
-    // YAML, of which JSON is a part, is read twice only where a key may be twice.
+    // JSON is valid YAML. The body is parsed a second time only if it may have duplicate keys.
     let options = serde_saphyr::options! {
         budget: serde_saphyr::budget! { max_depth: MAX_YAML_DEPTH },
     };
@@ -177,8 +177,7 @@ fn duplicate_key(error: &serde_saphyr::Error) -> String {
     }
 }
 
-/// The object has to be of the type and version that the path names, and cannot say who owns
-/// its fields.
+/// Checks that the object matches the path's type and version and has no `managedFields`.
 pub(super) fn check_type(applied: &Value, api_version: &str, kind: &str) -> ApiResult<()> {
     let text = |field: &str| {
         applied
@@ -236,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_key_twice_the_last_wins_and_it_is_told() {
+    fn the_last_duplicate_key_wins_and_is_reported() {
         for body in [
             "data:\n  a: \"1\"\n  a: \"2\"\n",
             r#"{"data":{"a":"1","a":"2"}}"#,
@@ -248,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn bodies_that_are_no_objects_are_refused() {
+    fn non_object_bodies_are_rejected() {
         for (body, want) in [
             (
                 &b"[]"[..],

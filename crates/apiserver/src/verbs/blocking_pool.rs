@@ -1,8 +1,7 @@
-//! Writes that can compute for a while: on threads where they hold up nothing else.
+//! Runs expensive writes off the async workers.
 //!
-//! Every step of a write has a bound, but those of a request that is as large as it may be, or of
-//! a type with rules, add up to a good part of a second. On a worker thread of the runtime this
-//! would be time in which nothing else is answered.
+//! Each step of a write is bounded, but a large request or a type with CEL rules can still take
+//! most of a second. That would stall every other request on the worker.
 
 use std::sync::Arc;
 
@@ -11,10 +10,10 @@ use tokio::sync::Semaphore;
 
 use crate::model::api_error::{ApiError, ApiResult};
 
-/// What counts as one share of the memory that such requests may take at one time. Parsed and
-/// copied, an object takes up to a hundred times its size.
+/// The request bytes per share of the memory budget. Parsing and copying can expand an object a
+/// hundredfold.
 const SHARE_BYTES: usize = 128 << 10;
-/// Shares of all of them: about one request of the largest size, or this many small ones.
+/// The total budget: about one request of the maximum size, or this many small ones.
 const SHARES: usize = 32;
 
 /// Runs expensive writes on blocking threads, within a shared memory budget.

@@ -1,4 +1,4 @@
-//! One request for objects, with everything that its verb needs, and its answer.
+//! The input and output of a verb.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use crate::wire::negotiate::Form;
 use crate::wire::path::ResourcePath;
 use crate::wire::query::Query;
 
-/// One request for objects.
+/// A parsed and authorized resource request.
 pub(crate) struct Call {
     pub(crate) server: Arc<ServerState>,
     pub(crate) def: Arc<ResourceDef>,
@@ -28,27 +28,27 @@ pub(crate) struct Call {
     pub(crate) form: Form,
     pub(crate) content_type: String,
     pub(crate) body: Bytes,
-    /// Who writes, as far as field management goes.
+    /// The field manager.
     pub(crate) manager: String,
-    /// Who asks, after impersonation.
+    /// The requesting user, after impersonation.
     pub(crate) user: Arc<UserInfo>,
     /// The request appears in the statistics.
     pub(crate) counted: bool,
 }
 
-/// What a verb gives.
+/// The response body of a verb.
 pub(crate) enum Answer {
-    /// A stored object, in the form that was asked for.
+    /// A stored object, to be encoded in the requested form.
     Object(StatusCode, Arc<Stored>),
     /// An object that is not stored as such (dry runs, Scale, Status).
     Value(StatusCode, Value),
-    /// Ready JSON.
+    /// Encoded JSON.
     Json(Bytes),
-    /// A watch.
+    /// A watch stream.
     Lines(Lines),
 }
 
-/// A successful verb's answer with the warnings for the client.
+/// A successful response and its warnings.
 pub(crate) struct Outcome {
     pub(crate) answer: Answer,
     pub(crate) warnings: Vec<String>,
@@ -86,7 +86,7 @@ impl Call {
             .expect("the service routes served versions only")
     }
 
-    /// The group and version that the client speaks.
+    /// Returns the request's group and version.
     pub(crate) fn api_version(&self) -> String {
         api_version(&self.path.group, &self.path.version)
     }
@@ -96,7 +96,7 @@ impl Call {
         self.content_type == "application/apply-patch+yaml"
     }
 
-    /// Whose change this is, for field management.
+    /// Returns the managed fields tracker for this write.
     pub(crate) fn tracker(&self) -> Tracker<'_> {
         Tracker {
             def: &self.def,
@@ -125,12 +125,12 @@ impl Call {
         }
     }
 
-    /// The object as errors about it name it.
+    /// Identifies the object in errors, by resource.
     pub(crate) fn subject(&self, name: &str) -> Subject {
         Subject::new(&self.def.group, &self.def.plural, name)
     }
 
-    /// The object as validation errors name it: by kind.
+    /// Identifies the object in validation errors, by kind.
     pub(crate) fn kind_subject(&self, name: &str) -> Subject {
         Subject::new(&self.def.group, &self.def.kind, name)
     }
@@ -149,7 +149,7 @@ impl Call {
             .ok_or_else(|| ApiError::not_found(&self.subject(self.name())))
     }
 
-    /// Asks admission about a write.
+    /// Calls the admission hook.
     pub(crate) fn admit(
         &self,
         operation: Operation,
@@ -181,7 +181,7 @@ impl Call {
         })
     }
 
-    /// The storage's refusal as an answer.
+    /// Converts a storage error to an API error.
     pub(crate) fn write_error(&self, name: &str, error: WriteError) -> ApiError {
         let subject = self.subject(name);
         match error {

@@ -13,7 +13,7 @@ use crate::resources::crd;
 use crate::resources::registry::ResourceDef;
 use crate::store::{Expect, ObjectKey, Scope, Stored, WriteError};
 
-/// Does what a write brings with it for types that the server acts on itself.
+/// Runs the side effects of a write on the set of served types.
 pub(crate) async fn after_write(
     server: &Arc<ServerState>,
     def: &ResourceDef,
@@ -35,10 +35,10 @@ pub(crate) async fn after_write(
     Ok(())
 }
 
-/// Registers the types of the CRDs that the storage has.
+/// Registers the types of the stored CRDs.
 pub(crate) async fn load_crds(server: &Arc<ServerState>) -> ApiResult<()> {
     for stored in server.store.list(CRDS, &Scope::All).0 {
-        // One that another release has stored must not keep the server from starting.
+        // A CRD stored by another release must not prevent startup.
         if let Err(e) = crd_changed(server, &stored.key).await {
             let name = &stored.key.name;
             tracing::error!(
@@ -66,7 +66,7 @@ async fn crd_changed(server: &Arc<ServerState>, key: &ObjectKey) -> ApiResult<()
             .put(def, key, Expect::Revision(stored.revision), crd.clone())
             .await
         {
-            // Somebody else changed it and comes through here as well.
+            // The concurrent writer runs this code too.
             Err(WriteError::Modified | WriteError::Missing) => return Ok(()),
             Err(e) => return Err(ApiError::internal(e)),
             Ok(_) => {}
@@ -92,7 +92,7 @@ async fn crd_changed(server: &Arc<ServerState>, key: &ObjectKey) -> ApiResult<()
     Ok(())
 }
 
-/// Deletes what is left of a type whose CRD is going.
+/// Deletes the remaining objects of a terminating CRD.
 async fn delete_objects_of(server: &Arc<ServerState>, key: &ObjectKey) -> ApiResult<()> {
     let def = server.registry.types().by_key(&key.name).cloned();
     if let Some(def) = def {

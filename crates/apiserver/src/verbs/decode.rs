@@ -1,4 +1,4 @@
-//! From a request's body to an object of the request's type.
+//! Decodes request bodies.
 
 use serde_json::Value;
 
@@ -36,7 +36,7 @@ impl FieldValidation {
     }
 }
 
-/// An object and what its sender should be told about it.
+/// A decoded object and the warnings for the client.
 pub(crate) struct Decoded {
     pub(crate) object: Value,
     pub(crate) warnings: Vec<String>,
@@ -52,7 +52,7 @@ pub(crate) fn body(call: &Call) -> ApiResult<Value> {
                 call.def.kind
             ))
         }),
-        // Named as the real server does, although only JSON is read here.
+        // The message matches kube-apiserver's, although only JSON is accepted here.
         _ if call.def.builtin.is_some() => Err(ApiError::unsupported_media_type(
             "application/json, application/yaml, application/vnd.kubernetes.protobuf",
         )),
@@ -60,8 +60,7 @@ pub(crate) fn body(call: &Call) -> ApiResult<Value> {
     }
 }
 
-/// Checks that a value is an object of the request's type, and brings it into the type's shape:
-/// unknown fields go, defaults come.
+/// Checks that a value has the request's type, prunes unknown fields and applies defaults.
 pub(crate) fn object(call: &Call, mut value: Value, mode: FieldValidation) -> ApiResult<Decoded> {
     let kind = call.def.kind.as_str();
     let api_version = call.api_version();
@@ -86,7 +85,7 @@ pub(crate) fn object(call: &Call, mut value: Value, mode: FieldValidation) -> Ap
         return Err(cannot_be_handled(call, &why));
     }
     let (given_kind, given_version) = (text(&value, "kind"), text(&value, "apiVersion"));
-    // Custom types are decoded without a default for what is missing.
+    // Custom types have no fallback for a missing value.
     if call.def.builtin.is_none() && given_kind.is_empty() {
         return Err(ApiError::bad_request(format!(
             "the object provided is unrecognized (must be of type {kind}): Object 'Kind' is missing in '{}'",

@@ -1,4 +1,4 @@
-//! delete and deletecollection.
+//! The delete and deletecollection verbs.
 
 use std::sync::Arc;
 
@@ -39,7 +39,7 @@ pub(crate) async fn delete_collection(call: &Call) -> ApiResult<Outcome> {
         let before = stored.value();
         match delete_one(call, stored, &options).await {
             Ok(_) => items.push(before),
-            // Somebody else was quicker, which is what was wanted.
+            // The object was deleted concurrently.
             Err(error) if error.reason == "NotFound" => {}
             Err(error) => return Err(error),
         }

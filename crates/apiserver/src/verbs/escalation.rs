@@ -1,4 +1,4 @@
-//! Nobody grants what they do not have: the check of writes to roles and bindings.
+//! Prevents privilege escalation through roles and bindings.
 
 use k8s_openapi::api::rbac::v1::{PolicyRule, RoleRef};
 use serde::de::DeserializeOwned;
@@ -20,7 +20,7 @@ const GROUP: &str = "rbac.authorization.k8s.io";
 pub(crate) fn check(call: &Call, object: &Value, old: Option<&Value>) -> ApiResult<()> {
     let server = &call.server;
     let free = server.authorizer.mode == Authorization::AlwaysAllow || call.user.is_master();
-    if free || old.is_some_and(|old| only_metadata_of_deletion(old, object)) {
+    if free || old.is_some_and(|old| only_changes_gc_fields(old, object)) {
         return Ok(());
     }
     match &*call.def.key {
@@ -30,9 +30,9 @@ pub(crate) fn check(call: &Call, object: &Value, old: Option<&Value>) -> ApiResu
     }
 }
 
-/// True when a write changes no more than owners and finalizers, so that a deletion that was
-/// allowed can come to its end.
-fn only_metadata_of_deletion(old: &Value, new: &Value) -> bool {
+/// Returns true if a write changes only owners and finalizers. Garbage collection needs such
+/// writes.
+fn only_changes_gc_fields(old: &Value, new: &Value) -> bool {
     let rest = |object: &Value| {
         let mut object = object.clone();
         for field in [
@@ -49,7 +49,7 @@ fn only_metadata_of_deletion(old: &Value, new: &Value) -> bool {
 }
 
 fn parsed<T: DeserializeOwned + Default>(object: &Value, field: &str) -> T {
-    // The object's shape was checked when it was decoded; validation names what is missing.
+    // Decoding has checked the shape, and validation reports missing fields.
     object
         .get(field)
         .and_then(|value| serde_json::from_value(value.clone()).ok())
@@ -69,7 +69,7 @@ fn may(call: &Call, verb: &str, resource: &str, name: &str) -> bool {
 }
 
 fn role(call: &Call, object: &Value, old: Option<&Value>) -> ApiResult<()> {
-    // A new role has no name in its path, so a right to escalate one by name does not cover it.
+    // A create request has no name in its path, so `escalate` on a named role does not cover it.
     if may(call, "escalate", &call.def.plural, call.name()) {
         return Ok(());
     }
@@ -85,7 +85,7 @@ fn role(call: &Call, object: &Value, old: Option<&Value>) -> ApiResult<()> {
             .is_some_and(|selectors| !selectors.is_empty())
     };
     if aggregates(object) || old.is_some_and(aggregates) {
-        // It can gather anything.
+        // An aggregation rule can select any permission.
         held(&everything()).map_err(|_| {
             ApiError::forbidden(
                 &subject,
@@ -127,7 +127,7 @@ fn binding(call: &Call, object: &Value) -> ApiResult<()> {
     let rules = policy
         .rules_of(&bound, call.namespace())
         .map_err(|error| match error {
-            // Named as the real server does: the role's name with the binding's resource.
+            // kube-apiserver reports the role's name with the binding's resource.
             RoleError::NotFound { name, .. } => ApiError::not_found(&call.subject(&name)),
             RoleError::Kind { .. } => ApiError::unexpected(error.to_string()),
         })?;
@@ -135,7 +135,7 @@ fn binding(call: &Call, object: &Value) -> ApiResult<()> {
         .map_err(|why| ApiError::forbidden(&call.subject(object::meta_str(object, "name")), &why))
 }
 
-/// Checks that the user holds all of the rules, or tells what is missing.
+/// Checks that the user holds all of the rules. The error lists the missing ones.
 fn held(
     policy: &Policy,
     user: &UserInfo,
@@ -172,16 +172,16 @@ mod tests {
         new["metadata"]["finalizers"] = json!(["a"]);
         new["metadata"]["ownerReferences"] = json!([{"name": "o"}]);
         new["metadata"]["resourceVersion"] = json!("2");
-        assert!(only_metadata_of_deletion(&old, &new));
+        assert!(only_changes_gc_fields(&old, &new));
         new["metadata"]["labels"] = json!({"a": "b"});
-        assert!(!only_metadata_of_deletion(&old, &new));
+        assert!(!only_changes_gc_fields(&old, &new));
         new = old.clone();
         new["rules"] = json!([]);
-        assert!(!only_metadata_of_deletion(&old, &new));
+        assert!(!only_changes_gc_fields(&old, &new));
     }
 
     #[test]
-    fn refusals_list_what_is_missing_and_what_could_not_be_read() {
+    fn denials_list_missing_permissions_and_resolution_errors() {
         let user = UserInfo::new("u").group("g1").group("g2");
         let all = everything();
         assert_eq!(

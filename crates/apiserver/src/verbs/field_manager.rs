@@ -1,4 +1,4 @@
-//! Who writes: the request's field manager.
+//! Determines and validates the field manager of a request.
 
 use http::HeaderMap;
 use http::header::USER_AGENT;
@@ -8,10 +8,10 @@ use crate::model::api_error::{ApiError, ApiResult, Subject};
 use crate::model::field_error::FieldError;
 use crate::wire::query::Query;
 
-/// Longest name of a manager, as in the real server.
+/// The maximum length of a manager name, as in kube-apiserver.
 const MAX_BYTES: usize = 128;
 
-/// The request's `fieldManager`, or what its user agent has before the first slash.
+/// Returns `fieldManager`, or else the user agent up to its first slash.
 pub(crate) fn of(headers: &HeaderMap, query: &Query) -> String {
     if let Some(given) = query.get("fieldManager") {
         return given.to_owned();
@@ -31,8 +31,7 @@ pub(crate) fn of(headers: &HeaderMap, query: &Query) -> String {
     manager
 }
 
-/// Refuses options about field management that make no sense; `options` is the kind that
-/// errors name.
+/// Validates the field management options. `options` is the kind named in errors.
 pub(crate) fn check_options(call: &Call, options: &str) -> ApiResult<()> {
     let given = call.query.get("fieldManager");
     let error = match given {
@@ -69,7 +68,7 @@ fn problem(name: &str) -> Option<FieldError> {
     ))
 }
 
-/// A text as Go quotes it.
+/// Quotes a string like Go.
 fn go_quoted(text: &str) -> String {
     let quoted: String = text
         .chars()
@@ -109,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_cannot_be_shown_are_refused() {
+    fn unprintable_names_are_rejected() {
         let message = problem("m\u{1}b").unwrap().to_string();
         assert_eq!(
             message,

@@ -21,10 +21,10 @@ use crate::wire::negotiate::Form;
 use crate::wire::path::ResourcePath;
 use crate::wire::query::Query;
 
-/// Seconds that a running pod gets to end when nothing else is said.
+/// The default grace period of a running pod.
 const DEFAULT_POD_GRACE_SECONDS: i64 = 30;
 
-/// How often a deletion starts anew when the object changes under it.
+/// The maximum number of attempts when the object changes concurrently.
 const DELETE_ATTEMPTS: usize = 5;
 
 /// The body of a deletion, `meta.k8s.io/v1` `DeleteOptions`.
@@ -89,15 +89,15 @@ impl DeleteOptions {
     }
 }
 
-/// What became of one object.
+/// The result of deleting one object.
 pub(super) enum Deleted {
-    /// It is gone; this was its last state.
+    /// The object was removed. This is its final state.
     Gone(Arc<Stored>),
-    /// It waits for finalizers or for its grace period.
+    /// The object is waiting for finalizers or its grace period.
     Waiting(Arc<Stored>),
     /// An earlier deletion has marked it, so nothing was written.
     AlreadyWaiting(Arc<Stored>),
-    /// Nothing was done; this is what would be left.
+    /// A dry run. This is the state that would result.
     DryRun(Value),
 }
 
@@ -114,7 +114,7 @@ pub(super) fn success(call: &Call, stored: &Stored) -> Value {
     })
 }
 
-/// Deletes an object in the server's own name.
+/// Deletes an object as the server's own user.
 pub(crate) async fn delete_as_server(
     server: &Arc<ServerState>,
     def: &Arc<ResourceDef>,
@@ -177,7 +177,7 @@ pub(super) async fn delete_object(
         }
         let server = &call.server;
         let result = if finished {
-            // The last state is what was stored; only the revision tells of the deletion.
+            // The final state is the stored one with a new revision.
             server
                 .remove(&call.def, &current.key, current.revision, old)
                 .await
@@ -214,7 +214,7 @@ fn check_preconditions(call: &Call, current: &Stored, options: &DeleteOptions) -
     let Some(preconditions) = &options.preconditions else {
         return Ok(());
     };
-    // Differs from other conflicts as in the real server: the kind is named here.
+    // As in kube-apiserver, this conflict names the kind rather than the resource.
     let subject = call.kind_subject(&current.key.name);
     if let Some(uid) = preconditions
         .uid
@@ -245,7 +245,7 @@ fn check_preconditions(call: &Call, current: &Stored, options: &DeleteOptions) -
     Ok(())
 }
 
-/// The object with its deletion asked for.
+/// Returns the object marked for deletion.
 fn marked(call: &Call, old: &Value, options: &DeleteOptions) -> Value {
     let mut new = old.clone();
     if let Some(finalizer) = options.finalizer()
@@ -282,7 +282,7 @@ fn marked(call: &Call, old: &Value, options: &DeleteOptions) -> Value {
     new
 }
 
-/// Pods that run on a node end gracefully; everything else at once.
+/// Only pods running on a node have a grace period.
 fn grace_seconds(call: &Call, old: &Value, options: &DeleteOptions) -> i64 {
     if &*call.def.key != "pods" {
         return 0;
@@ -306,7 +306,7 @@ fn grace_seconds(call: &Call, old: &Value, options: &DeleteOptions) -> i64 {
         .max(0)
 }
 
-/// True when a deletion has nothing left to wait for.
+/// Returns whether a deletion has nothing left to wait for.
 pub(crate) fn is_finished(resource: &str, object: &Value) -> bool {
     let grace = object
         .pointer("/metadata/deletionGracePeriodSeconds")

@@ -1,8 +1,8 @@
-//! Lists in pages: every page shows the state of the first one.
+//! Paginated lists. All pages come from the same snapshot.
 //!
-//! The real server reads later pages at the first one's revision from etcd. Here the rest of
-//! the list is kept (the objects are shared, so that costs a pointer each) until newer paged
-//! lists push it out; its token then answers 410 like a compacted revision.
+//! kube-apiserver reads later pages from etcd at the first page's revision. Here the rest of the
+//! list is cached, at one pointer per object, until newer lists evict it. Its token then yields
+//! 410, like a compacted revision.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -13,10 +13,10 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use crate::model::api_error::{ApiError, ApiResult};
 use crate::store::Stored;
 
-/// Paged lists that can be in progress at one time.
+/// The maximum number of paginated lists in progress.
 const OPEN_LISTS: usize = 64;
 
-/// A list from which pages are cut.
+/// The snapshot behind a paginated list.
 #[derive(Debug)]
 pub(crate) struct Snapshot {
     id: u64,
@@ -29,7 +29,7 @@ pub(crate) struct Snapshot {
 pub(crate) struct Pages(Mutex<VecDeque<Arc<Snapshot>>>);
 
 impl Pages {
-    /// Keeps a list and gives it an identity.
+    /// Caches a list and assigns it an ID.
     pub(crate) fn keep(&self, revision: u64, objects: Vec<Arc<Stored>>) -> Arc<Snapshot> {
         let snapshot = Arc::new(Snapshot {
             id: rand::random(),
@@ -49,7 +49,7 @@ impl Pages {
         URL_SAFE_NO_PAD.encode(format!("{}:{offset}", snapshot.id))
     }
 
-    /// The list and offset that a token names.
+    /// Resolves a continue token to its list and offset.
     pub(crate) fn resume(&self, token: &str) -> ApiResult<(Arc<Snapshot>, usize)> {
         let invalid = || {
             ApiError::bad_request(

@@ -11,7 +11,7 @@ use crate::model::api_error::ApiResult;
 use crate::resources::patch::{Patch, PatchKind};
 use crate::resources::strategy::Part;
 
-/// How often a patch is applied anew when the object changes under it.
+/// The maximum number of attempts when the object changes concurrently.
 const PATCH_ATTEMPTS: usize = 5;
 
 pub(crate) async fn patch(call: &Call, part: Part) -> ApiResult<Outcome> {

@@ -1,4 +1,4 @@
-//! get and list.
+//! The get and list verbs.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ pub(crate) struct Selection {
 }
 
 impl Selection {
-    /// Reads and checks both selectors of a request.
+    /// Parses and validates the label and field selectors.
     pub(crate) fn of(call: &Call) -> ApiResult<Self> {
         let labels = Selector::parse(call.query.get("labelSelector").unwrap_or_default())
             .map_err(|error| ApiError::bad_request(error.to_string()))?;
@@ -84,7 +84,7 @@ fn check_field(def: &ResourceDef, field: &str) -> ApiResult<()> {
     }))
 }
 
-/// A `resourceVersion` parameter: absent, or a number.
+/// Parses the optional `resourceVersion` parameter.
 pub(crate) fn revision_parameter(call: &Call) -> ApiResult<Option<u64>> {
     let Some(text) = call.query.get("resourceVersion") else {
         return Ok(None);
@@ -166,7 +166,7 @@ fn page(call: &Call, selection: &Selection) -> ApiResult<Page> {
     })
 }
 
-/// The state that the request's `resourceVersion` and `resourceVersionMatch` ask for.
+/// Returns the state selected by `resourceVersion` and `resourceVersionMatch`.
 fn state_at(call: &Call, selection: &Selection) -> ApiResult<(Vec<Arc<Stored>>, u64)> {
     let store = &call.server.store;
     let scope = selection.narrow(call.scope(), call.def.namespaced);

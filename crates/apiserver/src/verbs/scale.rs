@@ -22,7 +22,7 @@ pub(crate) fn get(call: &Call) -> ApiResult<Outcome> {
     Ok(Answer::Value(StatusCode::OK, view(paths(call)?, &stored.value())).into())
 }
 
-/// Update (with a Scale as body) and patch (of the Scale).
+/// Updates or patches the Scale.
 pub(crate) async fn change(call: &Call, is_patch: bool) -> ApiResult<Outcome> {
     let paths = paths(call)?;
     let current = call.stored()?;
@@ -40,7 +40,7 @@ pub(crate) async fn change(call: &Call, is_patch: bool) -> ApiResult<Outcome> {
     finish(call, paths, &written).await
 }
 
-/// Applies a Scale as an object of the request's type that has nothing but its replicas.
+/// Applies a Scale as a partial object that sets only the replicas.
 async fn apply_scale(call: &Call, paths: &Scale) -> ApiResult<Outcome> {
     let (scale, _) = apply::parse(&call.body)?;
     apply::check_type(&scale, "autoscaling/v1", "Scale")?;
@@ -94,7 +94,7 @@ async fn set_replicas(
     update_object(call, Part::Main, current, new).await
 }
 
-/// The replicas that a Scale asks for.
+/// Returns the desired replicas of a Scale.
 fn replicas(scale: &Value) -> ApiResult<i64> {
     let replicas = match scale.pointer("/spec/replicas") {
         None => 0,

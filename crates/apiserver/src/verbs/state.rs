@@ -77,7 +77,7 @@ impl ServerState {
     }
 }
 
-/// The object with its revision, as it is stored.
+/// Sets the object's revision and serialises it for storage.
 fn sealed(def: &ResourceDef, mut object: Value, revision: u64) -> Stored {
     object["kind"] = json!(def.kind);
     object["apiVersion"] = json!(def.storage_api_version());

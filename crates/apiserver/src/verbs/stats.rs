@@ -1,4 +1,4 @@
-//! Counters of what the server was asked for.
+//! Request and watch counters.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -13,7 +13,7 @@ pub struct Stats {
     pub watches: BTreeMap<String, u64>,
     /// Watches open now.
     pub open_watches: u64,
-    /// Most watches that were open at one time.
+    /// The highest number of concurrent watches.
     pub peak_watches: u64,
 }
 

@@ -1,4 +1,4 @@
-//! watch: a backlog, then live events, with bookmarks and a time limit.
+//! The watch verb: a backlog, then live events, with bookmarks and a timeout.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -20,10 +20,10 @@ use crate::model::object;
 use crate::store::{Event, EventKind, QueuedEvent, Stored};
 use crate::wire::negotiate::Form;
 
-/// How often a quiet watch tells its client how far it has seen, as the real server does.
+/// The interval between bookmarks, as in kube-apiserver.
 const BOOKMARK_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Shortest default length of a watch; the longest is twice that (`--min-request-timeout`).
+/// The minimum default watch timeout (`--min-request-timeout`). The maximum is twice this.
 const MIN_WATCH: Duration = Duration::from_secs(30 * 60);
 
 /// The annotation of the bookmark that ends the initial events of a streaming list.
@@ -33,7 +33,7 @@ struct Watch {
     call: Call,
     selection: Selection,
     backlog: VecDeque<Arc<Event>>,
-    /// Sent when the backlog is through.
+    /// Sent after the backlog.
     after_backlog: Option<Bytes>,
     events: mpsc::Receiver<QueuedEvent>,
     bookmarks: Option<Interval>,
@@ -102,7 +102,7 @@ pub(crate) fn watch(call: Call) -> ApiResult<Outcome> {
     Ok(Answer::Lines(Box::pin(stream::unfold(watch, next))).into())
 }
 
-/// `sendInitialEvents`, checked against the parameters that it goes with.
+/// Parses `sendInitialEvents` and validates the related parameters.
 fn initial_events(call: &Call) -> ApiResult<Option<bool>> {
     let Some(text) = call.query.get("sendInitialEvents") else {
         if call.query.get("resourceVersionMatch").is_some() {
@@ -141,7 +141,8 @@ async fn next(mut watch: Watch) -> Option<(Bytes, Watch)> {
             queued = watch.events.recv() => queued?.0,
             () = tokio::time::sleep_until(watch.deadline) => return None,
             () = tick(&mut watch.bookmarks) => {
-                // Read before the queue is looked at: what was published by then is in it.
+                // Read this before checking the queue, so that every event up to it is already
+                // queued.
                 let revision = server.store.published();
                 if watch.events.is_empty() && revision > watch.seen {
                     watch.seen = revision;
@@ -168,7 +169,7 @@ async fn tick(interval: &mut Option<Interval>) {
 }
 
 impl Watch {
-    /// How the event looks to this watch, if it concerns it.
+    /// Encodes the event for this watch, or returns `None` if it does not match.
     fn line(&mut self, event: &Event) -> Option<Bytes> {
         let before = event
             .previous
@@ -181,7 +182,7 @@ impl Watch {
             (true, true) => EventKind::Modified,
             (true, false) => EventKind::Deleted,
         };
-        // Leaving the selection looks like a deletion of the object as it was.
+        // An object that stops matching is reported as deleted, with its previous state.
         let left = kind == EventKind::Deleted && event.kind != EventKind::Deleted;
         if left && let Some(previous) = &event.previous {
             let mut value = previous.value();

@@ -25,12 +25,12 @@ const GENERATE_NAME_ATTEMPTS: usize = 8;
 /// 4 MiB, a status as large as a request, and metadata.
 const MAX_OBJECT_BYTES: usize = 8 << 20;
 
-/// An object and what a write of it came to.
+/// The result of a write.
 pub(crate) enum Written {
     Stored(Arc<Stored>),
     DryRun(Value),
-    /// The change was the last thing that a deletion waited for: what was stored last, and the
-    /// object as the client has changed it.
+    /// The write completed a pending deletion. Holds the last stored state and the client's
+    /// version.
     Gone(Arc<Stored>, Value),
 }
 
@@ -86,7 +86,7 @@ pub(super) fn set_namespace(call: &Call, object: &mut Value) -> ApiResult<()> {
     Ok(())
 }
 
-/// An object cannot be of another namespace than the request.
+/// Checks that the object's namespace matches the request's.
 pub(super) fn check_namespace_of(call: &Call, object: &Value) -> ApiResult<()> {
     let given = object::meta_str(object, "namespace");
     if call.def.namespaced && !given.is_empty() && given != call.namespace() {
@@ -97,7 +97,7 @@ pub(super) fn check_namespace_of(call: &Call, object: &Value) -> ApiResult<()> {
     Ok(())
 }
 
-/// Stores a new object, which has its managers, unless there is one of its name.
+/// Stores a new object unless the name is taken. Its managed fields must already be set.
 pub(super) async fn create_object(call: &Call, mut object: Value) -> ApiResult<Written> {
     if object::meta_str(&object, "name").is_empty() {
         let prefix = object::meta_str(&object, "generateName");
@@ -148,7 +148,7 @@ pub(super) async fn create_object(call: &Call, mut object: Value) -> ApiResult<W
         .map_err(|e| call.write_error(&name, e))
 }
 
-/// Objects come into existing namespaces only, and not into terminating ones.
+/// Checks that the namespace exists and is not terminating.
 fn check_namespace(call: &Call, name: &str) -> ApiResult<()> {
     let Some(namespace) = &call.path.namespace else {
         return Ok(());
@@ -208,7 +208,7 @@ pub(super) fn check_name(call: &Call, object: &Value) -> ApiResult<()> {
     Ok(())
 }
 
-/// A patch cannot give an object another identity.
+/// Rejects a change of the UID.
 pub(super) fn check_uid(call: &Call, current: &Stored, target: &Value) -> ApiResult<()> {
     let uid = object::meta_str(target, "uid");
     if uid.is_empty() || uid == current.uid {
@@ -218,7 +218,7 @@ pub(super) fn check_uid(call: &Call, current: &Stored, target: &Value) -> ApiRes
     Err(ApiError::invalid(&call.kind_subject(call.name()), &[error]))
 }
 
-/// Lets the server act on a write, and gives the answer.
+/// Runs the side effects of a write and builds the response.
 pub(super) async fn finish(
     call: &Call,
     written: Written,
@@ -242,7 +242,7 @@ pub(super) async fn finish(
     })
 }
 
-/// Records who has changed what, and stores `new` over `current`.
+/// Updates the managed fields and replaces `current` with `new`.
 pub(super) async fn update_object(
     call: &Call,
     part: Part,
@@ -255,8 +255,7 @@ pub(super) async fn update_object(
     change_object(call, part, current, new).await
 }
 
-/// Brings `new`, which has its managers, through the rules of its type and stores it over
-/// `current`.
+/// Validates `new` and replaces `current` with it. Its managed fields must already be set.
 pub(super) async fn change_object(
     call: &Call,
     part: Part,
@@ -303,7 +302,7 @@ pub(super) async fn change_object(
     }
     let server = &call.server;
     let written = if gone {
-        // The last state is what was stored before this change.
+        // The final state is the one stored before this change.
         let removed = server
             .remove(&call.def, &current.key, current.revision, old)
             .await;
@@ -396,7 +395,8 @@ fn registry_path(call: &Call) -> String {
     format!("/registry/{}", parts.join("/"))
 }
 
-/// Requires the right to create from whoever creates by applying, which was allowed as a patch.
+/// Asserts the `create` permission for an apply that creates. The request was only authorized as a
+/// patch.
 fn require_create(call: &Call) -> ApiResult<()> {
     if call.name().is_empty() {
         return Ok(());

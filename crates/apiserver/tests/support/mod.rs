@@ -1,4 +1,4 @@
-//! What the tests share.
+//! Shared test helpers.
 
 #![allow(dead_code, reason = "each test binary uses its own part")]
 
@@ -10,7 +10,7 @@ use kube::Api;
 use kube::api::{ObjectMeta, PostParams};
 use muster_apiserver::ApiServer;
 
-/// Longest wait for something that should happen at once.
+/// The timeout for something that should happen immediately.
 pub(crate) const SOON: Duration = Duration::from_secs(10);
 
 /// A server in memory.
@@ -54,7 +54,7 @@ pub(crate) fn refused<T: std::fmt::Debug>(result: kube::Result<T>) -> kube::core
     }
 }
 
-/// The next item of a stream that should have one.
+/// Returns the next item of a stream, or panics.
 pub(crate) async fn next<S: Stream + Unpin>(stream: &mut S) -> S::Item {
     tokio::time::timeout(SOON, stream.next())
         .await

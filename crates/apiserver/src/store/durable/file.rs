@@ -9,38 +9,38 @@ use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
 
 use crate::store::Stored;
 
-/// Resource, namespace, name to JSON.
+/// Maps resource, namespace and name to JSON.
 pub(super) const OBJECTS: TableDefinition<'_, (&str, &str, &str), &[u8]> =
     TableDefinition::new("objects");
 /// `format` and `revision`.
 pub(super) const META: TableDefinition<'_, &str, u64> = TableDefinition::new("muster-apiserver");
 const FORMAT: u64 = 1;
 
-/// Why a database file was not opened. The file is left as it is.
+/// The database file could not be opened. It was not modified.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// The file exists and is not a database, or a damaged one.
+    /// The file is corrupt or not a database.
     #[error("failed to open storage {}: the file is damaged or not a database: {why}", path.display())]
     Damaged {
         /// The file.
         path: PathBuf,
-        /// What the database says.
+        /// The database error.
         why: String,
     },
-    /// The file is a database of another program or of a newer format.
+    /// The file belongs to another program or has a newer format.
     #[error("failed to open storage {}: {why}", path.display())]
     Foreign {
         /// The file.
         path: PathBuf,
-        /// What was found.
+        /// The mismatch.
         why: String,
     },
-    /// The file cannot be reached.
+    /// The file is inaccessible.
     #[error("failed to open storage {}: {why}", path.display())]
     Io {
         /// The file.
         path: PathBuf,
-        /// What the system says.
+        /// The I/O error.
         why: String,
     },
 }
@@ -84,7 +84,7 @@ pub(crate) fn open(path: &Path) -> Result<Opened, OpenError> {
         }
         Err(e) => return Err(damaged(e.to_string())),
     };
-    // Bits that rotted inside a value would otherwise go unseen until somebody reads it.
+    // Otherwise a corrupt value would go unnoticed until it is read.
     database
         .check_integrity()
         .map_err(|e| damaged(e.to_string()))?;
@@ -96,7 +96,7 @@ pub(crate) fn open(path: &Path) -> Result<Opened, OpenError> {
     })
 }
 
-/// Creates the file beside its place and moves it there, so that a crash leaves no half file.
+/// Creates a temporary file and renames it, so that a crash leaves no partial file.
 fn create(path: &Path) -> Result<(), OpenError> {
     let io = |why: String| OpenError::Io {
         path: path.to_owned(),

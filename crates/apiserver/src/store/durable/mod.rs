@@ -1,4 +1,4 @@
-//! The mirror of the state in a redb file: one writer thread, group commit.
+//! Persists the store in a redb file, with one writer thread and group commit.
 
 mod file;
 mod recovery;
@@ -18,17 +18,17 @@ use recovery::Recovery;
 pub use file::OpenError;
 pub(super) use file::open;
 
-/// Writes that may wait for a commit. At 130 rows a commit of 0.4 ms the queue drains in 13 ms;
-/// a fuller one would only add latency.
+/// The maximum number of writes waiting for a commit. At 130 rows per 0.4 ms commit the queue
+/// drains in 13 ms; a longer queue would only add latency.
 const QUEUE_WRITES: usize = 4096;
 /// Writes that share one commit.
 const BATCH_WRITES: usize = 1024;
 
-/// The way to the writer thread.
+/// A handle to the writer thread.
 pub(super) struct DurableHandle {
     queue: Mutex<Option<Sender<Record>>>,
     stopped: watch::Receiver<bool>,
-    /// Why the disk takes no writes; `None` while it does.
+    /// The error for which writes are being rejected, if any.
     pub(super) failure: watch::Receiver<Option<String>>,
 }
 
@@ -63,7 +63,7 @@ impl DurableHandle {
             .unwrap_or_else(PoisonError::into_inner)
             .take();
         let mut stopped = self.stopped.clone();
-        // An error means that the thread is gone, which is what is waited for.
+        // An error also means that the thread has exited.
         let _ = stopped.wait_for(|stopped| *stopped).await;
     }
 }
@@ -162,7 +162,7 @@ impl Writer {
 
 fn answer(records: Vec<Record>, result: &Result<(), String>) {
     for done in records.into_iter().filter_map(|r| r.done) {
-        // The caller may have gone away; its write stands all the same.
+        // The write is committed even if the caller has stopped waiting.
         let _ = done.send(result.clone());
     }
 }

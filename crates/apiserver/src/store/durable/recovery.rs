@@ -61,7 +61,7 @@ impl Recovery {
         Ok(database)
     }
 
-    /// Removes the rejected writes: a commit whose sync failed may be in the file all the same.
+    /// Removes the rejected writes: a commit whose sync failed may be in the file anyway.
     fn roll_back(&self, database: &Database) -> Result<(), redb::Error> {
         let write = database.begin_write()?;
         {

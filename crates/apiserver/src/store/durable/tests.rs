@@ -1,4 +1,4 @@
-//! What happens when the disk does not take a write.
+//! Tests of disk failures.
 
 use std::collections::HashMap;
 use std::io;
@@ -16,11 +16,11 @@ use crate::store::cache::State;
 use crate::store::change::Change;
 use crate::store::{Expect, Limits, ObjectKey, Scope, Store, Stored};
 
-/// A disk that can be broken.
+/// A disk with fault injection.
 #[derive(Debug, Clone, Default)]
 struct Disk {
     inner: Arc<InMemoryBackend>,
-    /// Writes arrive even while it is broken; only the sync fails.
+    /// If set, writes succeed during a fault and only the sync fails.
     keeps_writes: bool,
     broken: Arc<AtomicBool>,
 }
@@ -96,7 +96,7 @@ fn object(name: &str, revision: u64) -> Stored {
 }
 
 #[tokio::test]
-async fn a_write_that_the_disk_refuses_is_taken_back_and_reads_go_on() {
+async fn a_failed_write_is_rolled_back_and_reads_continue() {
     let broken = Arc::new(AtomicBool::new(false));
     let store = store_on(Disk {
         broken: broken.clone(),

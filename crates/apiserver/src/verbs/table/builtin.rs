@@ -1,5 +1,4 @@
-//! Columns of common built-in types, as `k8s.io/kubernetes/pkg/printers/internalversion` has
-//! them.
+//! Columns of common built-in types, matching `k8s.io/kubernetes/pkg/printers/internalversion`.
 
 use jiff::Timestamp;
 use muster_apimachinery::labels::selector_text;
@@ -8,7 +7,7 @@ use serde_json::{Value, json};
 use super::age;
 use crate::resources::registry::ResourceDef;
 
-/// Columns beside the name, with their priority, and the cells under them.
+/// The columns after the name, with their priorities and cells.
 pub(super) struct Printer {
     pub(super) columns: &'static [(&'static str, i64)],
     pub(super) cells: fn(&Value, Timestamp) -> Vec<Value>,

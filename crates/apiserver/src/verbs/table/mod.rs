@@ -25,7 +25,7 @@ fn name_column() -> Value {
     })
 }
 
-/// The table of some objects; a watch sends the columns only once.
+/// Renders objects as a table. A watch sends the column definitions only once.
 pub(crate) fn render(
     call: &Call,
     metadata: &Value,
