@@ -3,133 +3,65 @@
 
 #![allow(
     clippy::unwrap_used,
-    clippy::panic,
     clippy::needless_pass_by_value,
     reason = "test helpers fail by panicking and take JSON literals by value"
 )]
 
-use std::fmt::Debug;
-use std::future::Future;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use actix::Addr;
-use http::{Method, Request, Response};
+use http::Method;
 use jiff::{SignedDuration, Timestamp};
 use kube::api::{DeleteParams, Patch, PatchParams, PostParams};
-use kube::client::Body;
-use kube::{Api, Client, ResourceExt};
+use kube::{Api, ResourceExt};
 use muster_api::work::ManifestWork;
-use muster_apiserver::{ApiServer, Storage};
 use muster_hub::{FinishedWorks, HubDeps, HubSettings, ListPendingDeletions, register_cluster};
-use muster_runtime::supervision::{Health, Io, Registry, stop};
+use muster_runtime::supervision::stop;
+use muster_testing::{Fault, LoggedRequest, World, eventually};
 use serde_json::{Value, json};
-use tokio::sync::Notify;
 use tokio::time::Instant;
-
-/// A fault injected into one delete request.
-enum Fault {
-    /// Rejects it with this status code and `retryAfterSeconds`.
-    Rejected(u16, u32),
-    /// Holds it until the test releases it.
-    Held,
-}
-
-/// A proxy to the API server that records deletions and injects faults into the first ones.
-#[derive(Clone)]
-struct Proxy {
-    client: Client,
-    faults: Arc<Mutex<Vec<Fault>>>,
-    /// The send time and response code of each deletion.
-    deletions: Arc<Mutex<Vec<(Instant, u16)>>>,
-    held: Arc<Notify>,
-    release: Arc<Notify>,
-}
-
-impl Proxy {
-    fn new(client: Client, faults: Vec<Fault>) -> Self {
-        Self {
-            client,
-            faults: Arc::new(Mutex::new(faults)),
-            deletions: Arc::default(),
-            held: Arc::default(),
-            release: Arc::default(),
-        }
-    }
-
-    fn client(&self) -> Client {
-        let proxy = self.clone();
-        let service = tower::service_fn(move |request| {
-            let proxy = proxy.clone();
-            async move { proxy.forward(request).await }
-        });
-        Client::new(service, "default")
-    }
-
-    async fn forward(&self, request: Request<Body>) -> Result<Response<Body>, tower::BoxError> {
-        if request.method() != Method::DELETE {
-            return Ok(self.client.send(request).await?);
-        }
-        let sent = Instant::now();
-        let fault = {
-            let mut faults = self.faults.lock().unwrap();
-            (!faults.is_empty()).then(|| faults.remove(0))
-        };
-        let response = match fault {
-            Some(Fault::Rejected(code, seconds)) => {
-                let status = json!({"kind": "Status", "apiVersion": "v1", "status": "Failure",
-                    "code": code, "reason": "Test", "message": "refused by test",
-                    "details": {"retryAfterSeconds": seconds}});
-                let body = Body::from(serde_json::to_vec(&status)?);
-                Response::builder().status(code).body(body)?
-            }
-            Some(Fault::Held) => {
-                self.held.notify_one();
-                self.release.notified().await;
-                self.client.send(request).await?
-            }
-            None => self.client.send(request).await?,
-        };
-        let code = response.status().as_u16();
-        self.deletions.lock().unwrap().push((sent, code));
-        Ok(response)
-    }
-
-    fn codes(&self) -> Vec<u16> {
-        let deletions = self.deletions.lock().unwrap();
-        deletions.iter().map(|(_, code)| *code).collect()
-    }
-}
 
 /// A hub with its API server; the actor runs between [`Hub::run`] and [`Hub::pause`].
 struct Hub {
-    api: ApiServer,
-    proxy: Proxy,
-    registry: Registry,
-    health: Health,
+    world: World,
     finished: Option<Addr<FinishedWorks>>,
 }
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Hub {
-    /// Creates a hub without starting its actor.
+    /// Creates a hub without starting its actor. Its first deletions get these faults.
     async fn prepare(faults: Vec<Fault>) -> Self {
-        let mut builder = ApiServer::builder().storage(Storage::Memory);
-        for crd in muster_api::crds::hub() {
-            builder = builder.crd(crd);
-        }
-        let api = builder.build().await.unwrap();
-        register_cluster(&api.client(), "c1", &[].into())
+        let world = World::start(muster_api::crds::hub()).await;
+        register_cluster(&world.server.client(), "c1", &[].into())
             .await
             .unwrap();
+        let mut faults = faults.into_iter();
+        world.gate.fail(move |method, _| {
+            if method == Method::DELETE {
+                faults.next()
+            } else {
+                None
+            }
+        });
         Self {
-            proxy: Proxy::new(api.client(), faults),
-            api,
-            registry: Registry::new(),
-            health: Health::new(),
+            world,
             finished: None,
         }
+    }
+
+    fn deletions(&self) -> Vec<LoggedRequest> {
+        let mut log = self.world.gate.log();
+        log.retain(|request| request.method == Method::DELETE);
+        log
+    }
+
+    /// Returns the status codes of the completed deletions.
+    fn deletion_codes(&self) -> Vec<u16> {
+        self.deletions()
+            .iter()
+            .filter_map(|request| request.code)
+            .collect()
     }
 
     async fn start_with(faults: Vec<Fault>) -> Self {
@@ -144,16 +76,16 @@ impl Hub {
 
     async fn run(&mut self) {
         self.finished = Some(FinishedWorks::start(HubDeps {
-            client: self.proxy.client(),
-            io: Io::current(),
-            registry: self.registry.clone(),
-            health: self.health.clone(),
+            client: self.world.gated_client(),
+            io: self.world.io.clone(),
+            registry: self.world.registry.clone(),
+            health: self.world.health.clone(),
             agents: None,
             events: None,
             settings: HubSettings::default(),
         }));
         eventually("the watch is alive", || async {
-            let reasons = self.health.not_ready();
+            let reasons = self.world.health.not_ready();
             if reasons.is_empty() {
                 Ok(())
             } else {
@@ -167,18 +99,17 @@ impl Hub {
     async fn pause(&mut self) {
         let finished = self.finished.take().unwrap();
         assert!(stop(&finished, TIMEOUT).await);
-        let ended = self.registry.ended(TIMEOUT).await;
-        assert_eq!((ended, self.registry.panics()), (Ok(()), 0));
-        assert!(self.health.not_ready().is_empty());
+        self.world.assert_quiet(TIMEOUT).await;
+        assert!(self.world.health.not_ready().is_empty());
     }
 
     async fn stop(mut self) {
         self.pause().await;
-        self.api.shutdown().await;
+        self.world.server.shutdown().await;
     }
 
     fn works(&self) -> Api<ManifestWork> {
-        Api::namespaced(self.api.client(), "c1")
+        Api::namespaced(self.world.server.client(), "c1")
     }
 
     async fn create(&self, name: &str, metadata: Value, ttl: Option<i64>) -> ManifestWork {
@@ -240,26 +171,8 @@ impl Hub {
 
     /// Returns the actor's snapshot.
     async fn state(&self) -> Value {
-        let report = serde_json::to_value(self.registry.report(TIMEOUT).await).unwrap();
+        let report = serde_json::to_value(self.world.registry.report(TIMEOUT).await).unwrap();
         report[0]["state"].clone()
-    }
-}
-
-/// Polls until `probe` returns `Ok`. Panics with the last `Err` on timeout.
-async fn eventually<T, E, F>(what: &str, mut probe: impl FnMut() -> F) -> T
-where
-    E: Debug,
-    F: Future<Output = Result<T, E>>,
-{
-    let deadline = Instant::now() + Duration::from_secs(20);
-    loop {
-        match probe().await {
-            Ok(value) => return value,
-            Err(seen) if Instant::now() >= deadline => {
-                panic!("{what}: last seen {seen:?}")
-            }
-            Err(_) => tokio::time::sleep(Duration::from_millis(5)).await,
-        }
     }
 }
 
@@ -293,7 +206,7 @@ async fn only_finished_standalone_works_are_deleted_after_their_ttl() {
     for name in ["no-ttl", "no-status", "owned", "not-complete"] {
         hub.assert_kept(name).await;
     }
-    assert_eq!(hub.proxy.codes(), [200, 200], "expiring and the fence");
+    assert_eq!(hub.deletion_codes(), [200, 200], "expiring and the fence");
     let state = hub.state().await;
     assert_eq!(
         (&state["waiting"], &state["next"]),
@@ -394,7 +307,7 @@ async fn a_work_that_no_longer_expires_is_kept() {
     for name in ["reopened", "kept", "extended", "adopted"] {
         hub.assert_kept(name).await;
     }
-    assert_eq!(hub.proxy.codes(), [200], "the fence");
+    assert_eq!(hub.deletion_codes(), [200], "the fence");
     hub.stop().await;
 }
 
@@ -416,7 +329,7 @@ async fn a_work_with_a_finalizer_is_deleted_once() {
     // The agent keeps reporting while it cleans up.
     hub.report("held", "True", 1).await;
     hub.catch_up().await;
-    assert_eq!(hub.proxy.codes(), [200, 200], "held and the fence");
+    assert_eq!(hub.deletion_codes(), [200, 200], "held and the fence");
     hub.merge("held", json!({"metadata": {"finalizers": null}}))
         .await;
     hub.wait_for_deletion("held").await;
@@ -454,12 +367,15 @@ async fn a_pending_deletion_is_reported_after_a_restart_until_the_work_is_gone()
 
 #[actix::test]
 async fn a_rejected_deletion_is_retried_and_respects_retry_after() {
-    let faults = vec![Fault::Rejected(500, 0), Fault::Rejected(429, 3)];
+    let faults = vec![
+        Fault::Refused(500, "InternalError", "injected failure"),
+        Fault::Throttled(3),
+    ];
     let hub = Hub::start_with(faults).await;
     hub.create("work", json!({}), Some(0)).await;
     hub.report("work", "True", 0).await;
     eventually("the first deletion is rejected", || async {
-        let codes = hub.proxy.codes();
+        let codes = hub.deletion_codes();
         if codes == [500] { Ok(()) } else { Err(codes) }
     })
     .await;
@@ -467,11 +383,8 @@ async fn a_rejected_deletion_is_retried_and_respects_retry_after() {
     hub.merge("work", json!({"metadata": {"annotations": {"a": "b"}}}))
         .await;
     hub.wait_for_deletion("work").await;
-    assert_eq!(hub.proxy.codes(), [500, 429, 200]);
-    let sent: Vec<Instant> = {
-        let deletions = hub.proxy.deletions.lock().unwrap();
-        deletions.iter().map(|(at, _)| *at).collect()
-    };
+    assert_eq!(hub.deletion_codes(), [500, 429, 200]);
+    let sent: Vec<Instant> = hub.deletions().iter().map(|request| request.sent).collect();
     assert!(sent[1] - sent[0] >= Duration::from_millis(600), "{sent:?}");
     assert!(sent[2] - sent[1] >= Duration::from_secs(3), "{sent:?}");
     hub.stop().await;
@@ -482,13 +395,13 @@ async fn a_recreated_work_is_not_deleted() {
     let hub = Hub::start_with(vec![Fault::Held]).await;
     hub.create("work", json!({}), Some(0)).await;
     hub.report("work", "True", 0).await;
-    hub.proxy.held.notified().await;
+    hub.world.gate.wait_for_held().await;
     let delete = DeleteParams::default();
     hub.works().delete("work", &delete).await.unwrap();
     let second = hub.create("work", json!({}), Some(0)).await;
-    hub.proxy.release.notify_one();
+    hub.world.gate.release();
     eventually("the deletion is rejected", || async {
-        let codes = hub.proxy.codes();
+        let codes = hub.deletion_codes();
         if codes == [409] { Ok(()) } else { Err(codes) }
     })
     .await;
@@ -508,11 +421,11 @@ async fn a_reopened_work_is_not_deleted() {
     let hub = Hub::start_with(vec![Fault::Held]).await;
     hub.create("work", json!({}), Some(0)).await;
     hub.report("work", "True", 0).await;
-    hub.proxy.held.notified().await;
+    hub.world.gate.wait_for_held().await;
     hub.report("work", "False", 0).await;
-    hub.proxy.release.notify_one();
+    hub.world.gate.release();
     eventually("the deletion is rejected", || async {
-        let codes = hub.proxy.codes();
+        let codes = hub.deletion_codes();
         if codes == [409] { Ok(()) } else { Err(codes) }
     })
     .await;
@@ -526,12 +439,12 @@ async fn an_unrelated_change_only_delays_the_deletion() {
     let hub = Hub::start_with(vec![Fault::Held]).await;
     hub.create("work", json!({}), Some(0)).await;
     hub.report("work", "True", 0).await;
-    hub.proxy.held.notified().await;
+    hub.world.gate.wait_for_held().await;
     hub.merge("work", json!({"metadata": {"annotations": {"a": "b"}}}))
         .await;
-    hub.proxy.release.notify_one();
+    hub.world.gate.release();
     hub.wait_for_deletion("work").await;
-    assert_eq!(hub.proxy.codes(), [409, 200]);
+    assert_eq!(hub.deletion_codes(), [409, 200]);
     hub.stop().await;
 }
 
@@ -547,6 +460,6 @@ async fn works_that_expire_together_are_each_deleted_once() {
     for name in &names {
         hub.wait_for_deletion(name).await;
     }
-    assert_eq!(hub.proxy.codes(), vec![200; 40]);
+    assert_eq!(hub.deletion_codes(), vec![200; 40]);
     hub.stop().await;
 }

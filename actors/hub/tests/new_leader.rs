@@ -3,33 +3,23 @@
 //! Between the two hubs, the template changes, one cluster leaves and one joins. One of the second
 //! hub's lists is blocked for longer than any retry delay.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::panic,
-    reason = "test helpers fail by panicking"
-)]
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 use std::collections::BTreeMap;
-use std::fmt::Debug;
-use std::future::Future;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use actix::Addr;
-use http::{Method, Request, Response};
+use http::Method;
 use kube::api::{ListParams, Patch, PatchParams, PostParams};
-use kube::client::Body;
 use kube::{Api, Client, ResourceExt};
 use muster_api::constants as names;
 use muster_api::placement::Placement;
 use muster_api::replicaset::ManifestWorkReplicaSet;
 use muster_api::work::ManifestWork;
-use muster_apiserver::{ApiServer, Storage};
 use muster_hub::{HubDeps, HubSettings, PlacementResolver, ReplicaSets, register_cluster};
-use muster_runtime::supervision::{Health, Io, Registry, stop};
+use muster_runtime::supervision::stop;
+use muster_testing::{Fault, Gate, World, eventually};
 use serde_json::{Value, json};
-use tokio::sync::watch;
 
 /// Long enough on the paused clock for the hub to become idle.
 const SETTLE_TIME: Duration = Duration::from_secs(600);
@@ -44,80 +34,46 @@ enum Part {
     Rest,
 }
 
-/// A proxy to the API server that records writes and blocks one list until `open` is set.
-#[derive(Clone)]
-struct Proxy {
-    client: Client,
-    held: Option<(&'static str, Part)>,
-    open: watch::Receiver<bool>,
-    /// Number of blocked requests.
-    blocked: Arc<AtomicUsize>,
-    /// Method and path of every write.
-    writes: Arc<Mutex<Vec<(Method, String)>>>,
+/// Holds the list requests of a resource.
+fn hold_list(gate: &Gate, resource: &str, part: Part) {
+    let suffix = format!("/{resource}");
+    gate.fail_by_uri(move |method, uri| {
+        let continued = uri.query().unwrap_or_default().contains("continue=");
+        let lists = method == Method::GET && uri.path().ends_with(&suffix);
+        (lists && (part == Part::All || continued)).then_some(Fault::Held)
+    });
 }
 
-impl Proxy {
-    fn client(&self) -> Client {
-        let proxy = self.clone();
-        let service = tower::service_fn(move |request| {
-            let proxy = proxy.clone();
-            async move { proxy.forward(request).await }
-        });
-        Client::new(service, "default")
-    }
-
-    async fn forward(&self, request: Request<Body>) -> Result<Response<Body>, tower::BoxError> {
-        let (method, path) = (request.method().clone(), request.uri().path().to_owned());
-        if method != Method::GET {
-            self.writes.lock().unwrap().push((method, path));
-        } else if self.holds(&path, request.uri().query().unwrap_or_default()) {
-            self.blocked.fetch_add(1, Ordering::Relaxed);
-            self.open.clone().wait_for(|open| *open).await?;
-        }
-        Ok(self.client.send(request).await?)
-    }
-
-    fn holds(&self, path: &str, query: &str) -> bool {
-        self.held.is_some_and(|(resource, part)| {
-            path.ends_with(&format!("/{resource}"))
-                && !query.contains("watch=")
-                && (part == Part::All || query.contains("continue="))
-        })
-    }
-
-    /// Returns the writes to a resource or its status, as method and namespace: `POST c4`.
-    fn writes(&self, resource: &str) -> Vec<String> {
-        let writes = self.writes.lock().unwrap();
-        let matching = writes.iter().filter_map(|(method, path)| {
-            let parts: Vec<_> = path.split('/').collect();
-            let at = parts.iter().position(|part| *part == resource)?;
-            Some(format!("{method} {}", parts[at - 1]))
-        });
-        matching.collect()
-    }
+/// Returns the writes to a resource or its status, as method and namespace: `POST c4`.
+fn writes_to(gate: &Gate, resource: &str) -> Vec<String> {
+    let matching = gate.writes().into_iter().filter_map(|(method, path)| {
+        let parts: Vec<_> = path.split('/').collect();
+        let at = parts.iter().position(|part| *part == resource)?;
+        Some(format!("{method} {}", parts[at - 1]))
+    });
+    matching.collect()
 }
 
 /// The hub actors that write works and decisions.
 struct Hub {
-    registry: Registry,
+    world: World,
     sets: Addr<ReplicaSets>,
     resolver: Addr<PlacementResolver>,
 }
 
 impl Hub {
-    fn start(client: Client) -> Self {
-        let registry = Registry::new();
+    fn start(world: World) -> Self {
         let deps = HubDeps {
-            client,
-            io: Io::current(),
-            registry: registry.clone(),
-            health: Health::new(),
+            client: world.gated_client(),
+            io: world.io.clone(),
+            registry: world.registry.clone(),
+            health: world.health.clone(),
             agents: None,
             events: None,
             settings: HubSettings::default(),
         };
         Self {
-            registry,
+            world,
             resolver: PlacementResolver::start(deps.clone()),
             sets: ReplicaSets::start(deps),
         }
@@ -127,8 +83,7 @@ impl Hub {
         let limit = Duration::from_secs(10);
         assert!(stop(&self.sets, limit).await);
         assert!(stop(&self.resolver, limit).await);
-        assert_eq!(self.registry.ended(limit).await, Ok(()));
-        assert_eq!(self.registry.panics(), 0);
+        self.world.assert_quiet(limit).await;
     }
 }
 
@@ -149,13 +104,9 @@ async fn label(client: &Client, cluster: &str, env: &str) {
 }
 
 /// Starts an API server with clusters c1 to c4 and a set that selects c1 to c3.
-async fn server() -> ApiServer {
-    let mut builder = ApiServer::builder().storage(Storage::Memory);
-    for crd in muster_api::crds::hub() {
-        builder = builder.crd(crd);
-    }
-    let api = builder.build().await.unwrap();
-    let client = api.client();
+async fn start_world() -> World {
+    let world = World::start(muster_api::crds::hub()).await;
+    let client = world.server.client();
     for (cluster, env) in [
         ("c1", "prod"),
         ("c2", "prod"),
@@ -181,7 +132,7 @@ async fn server() -> ApiServer {
     .unwrap();
     let sets: Api<ManifestWorkReplicaSet> = Api::namespaced(client, "default");
     sets.create(&params, &set).await.unwrap();
-    api
+    world
 }
 
 /// Fills the first page of the work list with works of another set.
@@ -196,24 +147,6 @@ async fn fill_first_page(client: &Client) {
             "spec": template("other")}))
         .unwrap();
         works.create(&PostParams::default(), &work).await.unwrap();
-    }
-}
-
-/// Polls until `probe` returns `Ok`. Panics with the last `Err` on timeout.
-async fn eventually<T, E, F>(what: &str, mut probe: impl FnMut() -> F) -> T
-where
-    E: Debug,
-    F: Future<Output = Result<T, E>>,
-{
-    let deadline = tokio::time::Instant::now() + Duration::from_secs(20);
-    loop {
-        match probe().await {
-            Ok(value) => return value,
-            Err(seen) if tokio::time::Instant::now() >= deadline => {
-                panic!("{what}: last seen {seen:?}")
-            }
-            Err(_) => tokio::time::sleep(Duration::from_millis(5)).await,
-        }
     }
 }
 
@@ -245,9 +178,10 @@ async fn wait_for_works(client: &Client, expected: [(&str, &str); 3]) -> BTreeMa
 /// Takes over while the list of `held` is blocked, and checks that the resources in `unwritten` get
 /// no writes in that time.
 async fn take_over(held: &'static str, part: Part, unwritten: &[&str]) {
-    let api = server().await;
+    let world = start_world().await;
+    let api = world.server.clone();
     let client = api.client();
-    let first = Hub::start(client.clone());
+    let first = Hub::start(world);
     let before = wait_for_works(&client, [("c1", "old"), ("c2", "old"), ("c3", "old")]).await;
     first.stop().await;
 
@@ -262,26 +196,19 @@ async fn take_over(held: &'static str, part: Part, unwritten: &[&str]) {
         fill_first_page(&client).await;
     }
 
-    let (opened, open) = watch::channel(false);
-    let proxy = Proxy {
-        client: client.clone(),
-        held: Some((held, part)),
-        open,
-        blocked: Arc::default(),
-        writes: Arc::default(),
-    };
-    let second = Hub::start(proxy.client());
+    let world = World::attach(api.clone());
+    let gate = world.gate.clone();
+    hold_list(&gate, held, part);
+    let second = Hub::start(world);
     tokio::time::sleep(SETTLE_TIME).await;
-    assert!(
-        proxy.blocked.load(Ordering::Relaxed) > 0,
-        "{held} never listed"
-    );
+    assert!(gate.held() > 0, "{held} never listed");
     for resource in unwritten {
-        let writes = proxy.writes(resource);
+        let writes = writes_to(&gate, resource);
         assert!(writes.is_empty(), "{resource} without {held}: {writes:?}");
     }
 
-    opened.send_replace(true);
+    gate.allow();
+    gate.release();
     let after = wait_for_works(&client, [("c1", "new"), ("c2", "new"), ("c4", "new")]).await;
     for cluster in ["c1", "c2"] {
         assert_eq!(
@@ -290,7 +217,7 @@ async fn take_over(held: &'static str, part: Part, unwritten: &[&str]) {
         );
     }
     // A hub that mistook an unlisted work for a missing one would try to create it.
-    let writes = proxy.writes("manifestworks");
+    let writes = writes_to(&gate, "manifestworks");
     let with_method = |method: &str| {
         let matching = writes.iter().filter(|write| write.starts_with(method));
         matching.map(String::as_str).collect::<Vec<_>>()

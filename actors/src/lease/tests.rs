@@ -1,14 +1,10 @@
 //! Holders against an embedded API server, on a paused clock.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-
-use http::{Request, Response};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use kube::api::{Patch, PatchParams};
-use kube::client::Body;
 use muster_apiserver::{ApiServer, Storage};
+use muster_testing::{Fault, Gate};
 use serde_json::json;
 
 use super::*;
@@ -20,20 +16,19 @@ const TICK: Duration = Duration::from_millis(2);
 const STOP_LIMIT: Duration = Duration::from_secs(10);
 
 /// States of a holder's connection.
-const OPEN: usize = 0;
-const BROKEN: usize = 1;
-const SILENT: usize = 2;
+const OPEN: Option<Fault> = None;
+const BROKEN: Option<Fault> = Some(Fault::Broken);
+const SILENT: Option<Fault> = Some(Fault::Silent);
 
 struct Holder {
     addr: Addr<LeaseHolder>,
     standing: watch::Receiver<Leadership>,
-    connection: Arc<AtomicUsize>,
-    requests: Arc<AtomicUsize>,
+    gate: Gate,
     health: Health,
     registry: Registry,
 }
 
-/// Starts an API server and pauses the clock.
+/// Starts an API server.
 async fn server() -> ApiServer {
     let server = ApiServer::builder().storage(Storage::Memory).build();
     server.await.unwrap()
@@ -59,24 +54,10 @@ fn settings(identity: &str) -> LeaseSettings {
 }
 
 fn holder(server: &ApiServer, identity: &str) -> Holder {
-    let connection = Arc::new(AtomicUsize::new(OPEN));
-    let (client, state) = (server.client(), Arc::clone(&connection));
-    let requests = Arc::new(AtomicUsize::new(0));
-    let counter = Arc::clone(&requests);
-    let service = tower::service_fn(move |request: Request<Body>| {
-        counter.fetch_add(1, Ordering::Relaxed);
-        let (client, state) = (client.clone(), Arc::clone(&state));
-        async move {
-            match state.load(Ordering::Relaxed) {
-                OPEN => Ok::<Response<Body>, tower::BoxError>(client.send(request).await?),
-                BROKEN => Err("connection reset by test".into()),
-                _ => std::future::pending().await,
-            }
-        }
-    });
+    let gate = Gate::default();
     let (health, registry) = (Health::new(), Registry::new());
     let (addr, standing) = start(LeaseDeps {
-        client: kube::Client::new(service, "default"),
+        client: gate.client(server.client()),
         settings: settings(identity),
         io: Io::current(),
         registry: registry.clone(),
@@ -85,8 +66,7 @@ fn holder(server: &ApiServer, identity: &str) -> Holder {
     Holder {
         addr,
         standing,
-        connection,
-        requests,
+        gate,
         health,
         registry,
     }
@@ -119,14 +99,14 @@ impl Holder {
         self.standing.borrow().clone()
     }
 
-    fn connection(&self, state: usize) {
-        self.connection.store(state, Ordering::Relaxed);
+    fn connection(&self, fault: Option<Fault>) {
+        self.gate.fail(move |_, _| fault.clone());
     }
 
     async fn requests_in_a_minute(&self) -> usize {
-        self.requests.store(0, Ordering::Relaxed);
+        self.gate.clear();
         tokio::time::sleep(60 * SECOND).await;
-        self.requests.load(Ordering::Relaxed)
+        self.gate.requests().len()
     }
 
     async fn end(self) {
@@ -200,10 +180,10 @@ async fn an_outage_shorter_than_the_deadline_costs_nothing() {
     for outage in [BROKEN, SILENT] {
         let mut holder = holder(&server, "one");
         holder.leading().await;
-        holder.connection(outage);
+        holder.connection(outage.clone());
         // A hung attempt times out after 5 s and is retried.
         tokio::time::sleep(Duration::from_millis(5500)).await;
-        if outage == BROKEN {
+        if matches!(outage, Some(Fault::Broken)) {
             assert!(holder.health.not_ready()[0].starts_with("lease: "));
         }
         holder.connection(OPEN);

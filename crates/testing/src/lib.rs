@@ -8,7 +8,11 @@
 )]
 
 mod gate;
+mod wait;
 mod warnings;
+mod world;
 
-pub use gate::{Fault, Gate, WatchFault};
+pub use gate::{Fault, Gate, LoggedRequest, WatchFault};
+pub use wait::{Wait, eventually};
 pub use warnings::Warnings;
+pub use world::World;

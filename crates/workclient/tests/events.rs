@@ -23,6 +23,7 @@ use muster_cloudevents::bus::{
 use muster_cloudevents::client::{ClientOptions, ConnectionState};
 use muster_cloudevents::work::{Form, WorkCodec, is_single_manifest};
 use muster_cloudevents::{Action, Dialect, Outgoing, Source, Topics};
+use muster_testing::Wait;
 use muster_workclient::events::{
     AgentEvents, AgentWorks, EventLink, HubWorks, SourceEvents, SourceSession,
 };
@@ -247,24 +248,18 @@ async fn until(
     what: &str,
     holds: impl Fn(&BTreeMap<String, ManifestWork>) -> bool,
 ) -> BTreeMap<String, ManifestWork> {
-    let wait = async {
-        loop {
-            let works = api.list(&ListParams::default()).await.unwrap();
-            let works = works
-                .into_iter()
-                .map(|work| (work.name_any(), work))
-                .collect();
-            if holds(&works) {
-                return works;
-            }
-            // The clock is paused, so this only yields until other tasks are idle.
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+    let probe = || async {
+        let works = api.list(&ListParams::default()).await.unwrap();
+        let works: BTreeMap<_, _> = works
+            .into_iter()
+            .map(|work| (work.name_any(), work))
+            .collect();
+        if holds(&works) { Ok(works) } else { Err(works) }
     };
-    if let Ok(works) = tokio::time::timeout(DEADLINE, wait).await {
-        return works;
-    }
-    panic!("{what}: {:#?}", api.list(&ListParams::default()).await)
+    // The clock is paused, so the interval only yields until other tasks are idle.
+    Wait::new(DEADLINE, Duration::from_millis(20))
+        .eventually(what, probe)
+        .await
 }
 
 fn on_hub(hub: &ApiServer, cluster: &str) -> Api<ManifestWork> {

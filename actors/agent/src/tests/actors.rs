@@ -11,7 +11,7 @@ use crate::Work;
 use muster_runtime::supervision::{Snapshot, Stop};
 use muster_runtime::watching::WatchEvent;
 
-async fn snapshot(world: &World) -> Value {
+async fn snapshot(world: &AgentFixture) -> Value {
     world.agent.send(Snapshot).await.unwrap()
 }
 
@@ -61,7 +61,7 @@ impl Feed {
     }
 }
 
-async fn observed(world: &World, name: &str) -> Work {
+async fn observed(world: &AgentFixture, name: &str) -> Work {
     let api: Api<RawManifestWork> = Api::namespaced(world.hub.clone(), CLUSTER);
     Work::from(api.get(name).await.unwrap())
 }
@@ -78,7 +78,7 @@ impl Handler<Feed> for ClusterAgent {
 
 #[actix::test]
 async fn a_work_that_comes_back_while_its_actor_stops_gets_a_new_one() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     world
         .create_work("w", workload([config_map("cm1", json!({}))]))
         .await;
@@ -95,7 +95,7 @@ async fn a_work_that_comes_back_while_its_actor_stops_gets_a_new_one() {
 
 #[actix::test]
 async fn a_panic_of_one_works_actor_leaves_the_others_alone() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     for name in ["a", "b"] {
         world
             .create_work(name, workload([config_map(name, json!({"n": "1"}))]))
@@ -103,6 +103,7 @@ async fn a_panic_of_one_works_actor_leaves_the_others_alone() {
         world.settled(name).await;
     }
     let a = world.agent.send(ActorOf("a")).await.unwrap().unwrap();
+    world.spoke_world.expect_panic();
     assert!(a.send(Panic).await.is_err());
     for name in ["a", "b"] {
         world
@@ -123,7 +124,7 @@ async fn a_panic_of_one_works_actor_leaves_the_others_alone() {
 
 #[actix::test]
 async fn a_panic_of_the_agent_keeps_the_actors_and_lists_anew() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     for name in ["a", "b"] {
         world
             .create_work(name, workload([config_map(name, json!({}))]))
@@ -131,6 +132,7 @@ async fn a_panic_of_the_agent_keeps_the_actors_and_lists_anew() {
         world.settled(name).await;
     }
     let before = world.agent.send(ActorOf("a")).await.unwrap().unwrap();
+    world.spoke_world.expect_panic();
     assert!(world.agent.send(Panic).await.is_err());
     // Gone while nobody watches.
     world
@@ -153,7 +155,7 @@ async fn a_panic_of_the_agent_keeps_the_actors_and_lists_anew() {
 
 #[actix::test]
 async fn one_actor_a_work_and_none_without() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     eventually(|| snapshot(&world), |state| state["synced"] == true).await;
     let always = ["ClusterAgent/cluster1", "WatchSupervisor/cluster1"];
     assert_eq!(world.deps.registry.leftovers(), always);
@@ -181,7 +183,7 @@ async fn one_actor_a_work_and_none_without() {
 
 #[actix::test]
 async fn a_work_that_vanished_while_the_watch_was_down_loses_its_actor() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     world
         .create_work("w", workload([config_map("cm1", json!({}))]))
         .await;
@@ -193,7 +195,7 @@ async fn a_work_that_vanished_while_the_watch_was_down_loses_its_actor() {
         .await;
     world.delete_work("w").await;
     let agent = start(world.deps.clone());
-    let world = World { agent, ..world };
+    let world = AgentFixture { agent, ..world };
     eventually(|| snapshot(&world), |state| state["synced"] == true).await;
     assert_eq!(snapshot(&world).await["works"], 0);
     assert!(world.get(cm("cm1")).await.is_some(), "left to eviction");
@@ -202,7 +204,8 @@ async fn a_work_that_vanished_while_the_watch_was_down_loses_its_actor() {
 
 #[actix::test]
 async fn new_settings_take_effect_at_once() {
-    let world = World::with(|settings| settings.poll_interval = Duration::from_secs(3_600)).await;
+    let world =
+        AgentFixture::with(|settings| settings.poll_interval = Duration::from_secs(3_600)).await;
     world
         .create_work("w", workload([config_map("cm1", json!({"a": "b"}))]))
         .await;
@@ -229,18 +232,19 @@ async fn new_settings_take_effect_at_once() {
 
 #[actix::test]
 async fn changes_during_a_pass_lead_to_one_more() {
-    let world = World::with(|settings| settings.poll_interval = Duration::from_secs(3_600)).await;
+    let world =
+        AgentFixture::with(|settings| settings.poll_interval = Duration::from_secs(3_600)).await;
     world
         .create_work("w", workload([config_map("cm1", json!({"n": "0"}))]))
         .await;
     world.settled("w").await;
     // The cluster is slow: the first pass hangs until its limit while the spec changes.
     let mut hung = false;
-    world.spoke_tap.fail(move |_, path| {
+    world.spoke_gate.fail(move |_, path| {
         let hang = path.contains("configmaps") && !std::mem::replace(&mut hung, true);
-        hang.then_some(tap::Fault::Silent)
+        hang.then_some(Fault::Silent)
     });
-    world.spoke_tap.clear();
+    world.spoke_gate.clear();
     for n in 1..=10 {
         let n = n.to_string();
         world
@@ -254,7 +258,7 @@ async fn changes_during_a_pass_lead_to_one_more() {
         .await;
     assert_eq!(world.get(cm("cm1")).await.unwrap()["data"]["n"], "10");
     let puts = world
-        .spoke_tap
+        .spoke_gate
         .writes()
         .into_iter()
         .filter(|(method, _)| method == "PUT");
@@ -264,8 +268,8 @@ async fn changes_during_a_pass_lead_to_one_more() {
 
 #[actix::test]
 async fn a_stop_does_not_wait_for_a_silent_cluster() {
-    let world = World::start().await;
-    world.spoke_tap.fail(|_, _| Some(tap::Fault::Silent));
+    let world = AgentFixture::start().await;
+    world.spoke_gate.fail(|_, _| Some(Fault::Silent));
     world
         .create_work("w", workload([config_map("cm1", json!({}))]))
         .await;
@@ -281,9 +285,9 @@ async fn a_stop_does_not_wait_for_a_silent_cluster() {
 
 #[actix::test]
 async fn a_panicking_pass_leaves_other_works_alone_and_is_tried_again() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     let mut panics = 2;
-    world.spoke_tap.fail(move |_, path| {
+    world.spoke_gate.fail(move |_, path| {
         if path.ends_with("-bad") && panics > 0 {
             panics -= 1;
             panic!("asked to");
@@ -303,7 +307,7 @@ async fn a_panicking_pass_leaves_other_works_alone_and_is_tried_again() {
 
 #[actix::test]
 async fn a_panic_while_a_work_stops_does_not_strand_it() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     world
         .create_work("w", workload([config_map("cm1", json!({}))]))
         .await;
@@ -313,6 +317,7 @@ async fn a_panic_while_a_work_stops_does_not_strand_it() {
         steps: vec![WatchEvent::Gone(observed(&world, "w").await)],
         then_panic: true,
     };
+    world.spoke_world.expect_panic();
     assert!(world.agent.send(gone_then_panic).await.is_err());
     // The list finds the work, which needs a new actor.
     eventually(|| snapshot(&world), |state| state["works"] == 1).await;
@@ -330,7 +335,7 @@ async fn a_panic_while_a_work_stops_does_not_strand_it() {
 
 #[actix::test]
 async fn a_work_that_is_seen_while_the_agent_stops_gets_no_actor() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     world
         .create_work("w", workload([config_map("cm1", json!({}))]))
         .await;
@@ -347,15 +352,15 @@ async fn a_work_that_is_seen_while_the_agent_stops_gets_no_actor() {
 
 #[actix::test]
 async fn of_more_states_than_a_mailbox_holds_the_newest_arrives() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     world
         .create_work("w", workload([config_map("cm1", json!({}))]))
         .await;
     world.settled("w").await;
     let work = observed(&world, "w").await;
     // The hub does not know these states, so it must not hear of them and answer.
-    world.hub_tap.fail(|method, _| {
-        let refused = tap::Fault::Refused(403, "Forbidden", "not now");
+    world.hub_gate.fail(|method, _| {
+        let refused = Fault::Refused(403, "Forbidden", "not now");
         (method == "PATCH").then_some(refused)
     });
     let state = |n: i64| {

@@ -10,7 +10,7 @@ use super::*;
 
 #[actix::test]
 async fn a_work_is_applied_recorded_and_reported() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     world
         .create_work("w", workload([config_map("cm1", json!({"a": "b"}))]))
         .await;
@@ -27,7 +27,7 @@ async fn a_work_is_applied_recorded_and_reported() {
         object["metadata"]["ownerReferences"],
         json!([{
             "apiVersion": "work.open-cluster-management.io/v1", "kind": "AppliedManifestWork",
-            "name": World::record_name("w"), "uid": record.metadata.uid,
+            "name": AgentFixture::record_name("w"), "uid": record.metadata.uid,
         }])
     );
 
@@ -49,7 +49,7 @@ async fn a_work_is_applied_recorded_and_reported() {
 
 #[actix::test]
 async fn what_leaves_the_spec_leaves_the_cluster() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     world
         .create_work("w", workload([config_map("cm1", json!({"a": "b"}))]))
         .await;
@@ -70,7 +70,7 @@ async fn what_leaves_the_spec_leaves_the_cluster() {
 
 #[actix::test]
 async fn a_manifest_that_fails_leaves_the_others_alone() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     let mut lost = config_map("cm1", json!({}));
     lost["metadata"]["namespace"] = "non-existent-namespace".into();
     let (cm2, cm3) = (config_map("cm2", json!({})), config_map("cm3", json!({})));
@@ -155,7 +155,7 @@ pub(super) const CRD: Target<'static> = Target {
 
 #[actix::test]
 async fn a_crd_and_its_object_in_one_work_converge() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     let begin = tokio::time::Instant::now();
     world.create_work("w", crd_and_object()).await;
     let work = world.settled("w").await;
@@ -197,7 +197,7 @@ async fn a_crd_and_its_object_in_one_work_converge() {
 
 #[actix::test]
 async fn labels_annotations_and_finalizers_of_others_stay() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     world.create_work("w", crd_and_object()).await;
     world.settled("w").await;
     let theirs = json!({"metadata": {
@@ -234,7 +234,7 @@ async fn labels_annotations_and_finalizers_of_others_stay() {
 
 #[actix::test]
 async fn a_namespace_on_a_cluster_scoped_manifest_means_nothing() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     let mut spec = workload([json!({
         "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole",
         "metadata": {"name": "work-clusterrole", "namespace": "ns1"},
@@ -295,7 +295,7 @@ fn role(name: &str) -> Value {
 
 #[actix::test]
 async fn a_swapped_and_renamed_manifest_is_followed() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     let mut web = deployment("web");
     web["spec"]["template"]["spec"]["serviceAccountName"] = "sa".into();
     let objects = [
@@ -350,7 +350,7 @@ async fn a_swapped_and_renamed_manifest_is_followed() {
 
 #[actix::test]
 async fn conditions_follow_the_generation() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     world
         .create_work("w", workload([config_map("cm1", json!({"k": "value1"}))]))
         .await;
@@ -373,23 +373,23 @@ async fn conditions_follow_the_generation() {
 
 #[actix::test]
 async fn drift_is_repaired_by_the_next_poll_and_idle_works_write_nothing() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     world
         .create_work("w", workload([config_map("cm1", json!({"a": "b"}))]))
         .await;
     world.settled("w").await;
     world.polls(1).await;
 
-    world.hub_tap.clear();
-    world.spoke_tap.clear();
+    world.hub_gate.clear();
+    world.spoke_gate.clear();
     world.polls(3).await;
     assert_eq!(
-        world.hub_tap.requests(),
+        world.hub_gate.requests(),
         [],
         "the watch is all that goes to the hub"
     );
-    assert_eq!(world.spoke_tap.writes(), []);
-    assert_eq!(world.spoke_tap.reads().len(), 1, "the object");
+    assert_eq!(world.spoke_gate.writes(), []);
+    assert_eq!(world.spoke_gate.reads().len(), 1, "the object");
 
     world
         .merge(cm("cm1"), json!({"data": {"a": "changed"}}))
@@ -411,7 +411,7 @@ async fn drift_is_repaired_by_the_next_poll_and_idle_works_write_nothing() {
 
 #[actix::test]
 async fn an_immutable_field_fails_its_manifest_and_no_other() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     let spec = |first, second| workload([role_binding("rb1", first), role_binding("rb2", second)]);
     world.create_work("w", spec("a", "a")).await;
     world.settled("w").await;
@@ -431,7 +431,7 @@ async fn an_immutable_field_fails_its_manifest_and_no_other() {
 
 #[actix::test]
 async fn create_only_creates_and_never_changes() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     let spec = |replicas: i64| {
         let mut web = deployment("web");
         web["spec"]["replicas"] = replicas.into();
@@ -470,7 +470,7 @@ async fn create_only_creates_and_never_changes() {
 
 #[actix::test]
 async fn read_only_reads_and_never_writes() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     let existing = config_map("cm1", json!({"test": "testdata"}));
     let _: Value = world.spoke.create(cm("cm1"), &existing).await.unwrap();
     let mut spec = workload([config_map("cm1", json!({"test": "other"}))]);
@@ -504,7 +504,7 @@ async fn read_only_reads_and_never_writes() {
 
 #[actix::test]
 async fn what_the_server_owns_is_ignored_in_a_manifest() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     let exported = |data: Value| {
         let mut object = config_map("cm1", data);
         object["metadata"]["uid"] = "11111111-2222-3333-4444-555555555555".into();
@@ -521,22 +521,22 @@ async fn what_the_server_owns_is_ignored_in_a_manifest() {
 
 #[actix::test]
 async fn a_conflict_costs_one_more_look_at_the_object() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     world
         .create_work("w", workload([config_map("cm1", json!({"a": "1"}))]))
         .await;
     world.settled("w").await;
     let mut refusals = 3;
-    world.spoke_tap.fail(move |method, path| {
+    world.spoke_gate.fail(move |method, path| {
         let hit = method == Method::PUT && path.ends_with("/cm1") && refusals > 0;
         refusals -= i32::from(hit);
-        hit.then_some(tap::Fault::Refused(
+        hit.then_some(Fault::Refused(
             409,
             "Conflict",
             "the object has been modified",
         ))
     });
-    world.spoke_tap.clear();
+    world.spoke_gate.clear();
     let begin = tokio::time::Instant::now();
     world
         .edit_work("w", workload([config_map("cm1", json!({"a": "2"}))]))
@@ -549,7 +549,7 @@ async fn a_conflict_costs_one_more_look_at_the_object() {
     assert_eq!(world.get(cm("cm1")).await.unwrap()["data"]["a"], "2");
     assert_eq!(manifests(&work, WORK_APPLIED), ["True"]);
     let puts = world
-        .spoke_tap
+        .spoke_gate
         .writes()
         .into_iter()
         .filter(|(method, _)| method == Method::PUT);
@@ -559,20 +559,20 @@ async fn a_conflict_costs_one_more_look_at_the_object() {
 
 #[actix::test]
 async fn a_restarted_agent_writes_nothing_that_is_as_it_was() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     let objects = [deployment("web"), config_map("cm1", json!({"a": "b"}))];
     world.create_work("w", workload(objects)).await;
     world.settled("w").await;
     world.polls(1).await;
     assert!(stop(&world.agent, Duration::from_secs(10)).await);
-    world.spoke_tap.clear();
-    world.hub_tap.clear();
+    world.spoke_gate.clear();
+    world.hub_gate.clear();
     let agent = start(world.deps.clone());
-    let world = World { agent, ..world };
+    let world = AgentFixture { agent, ..world };
     world.polls(2).await;
-    assert!(!world.spoke_tap.requests().is_empty(), "the agent looked");
-    assert_eq!(world.spoke_tap.writes(), []);
-    assert_eq!(world.hub_tap.writes(), []);
+    assert!(!world.spoke_gate.requests().is_empty(), "the agent looked");
+    assert_eq!(world.spoke_gate.writes(), []);
+    assert_eq!(world.hub_gate.writes(), []);
 
     // What changed while it was away is repaired.
     assert!(stop(&world.agent, Duration::from_secs(10)).await);
@@ -585,5 +585,5 @@ async fn a_restarted_agent_writes_nothing_that_is_as_it_was() {
             object.unwrap()["spec"]["replicas"] == 1
         })
         .await;
-    World { agent, ..world }.end().await;
+    AgentFixture { agent, ..world }.end().await;
 }

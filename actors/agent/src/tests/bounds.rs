@@ -46,7 +46,7 @@ async fn apply_restart_and_delete(adopted: bool) {
         namespace: "",
         ..target("apiextensions.k8s.io", "customresourcedefinitions", name)
     };
-    let mut world = World::start().await;
+    let mut world = AgentFixture::start().await;
     if adopted {
         let _: Value = world.spoke.create(deep, &definition(40)).await.unwrap();
     }
@@ -73,7 +73,7 @@ async fn a_deep_definition_that_was_there_before_is_adopted() {
 
 #[actix::test]
 async fn an_object_that_nests_too_deep_costs_only_its_own_manifest() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     let odd = |name: &str| {
         json!({"apiVersion": "odd.example.io/v1", "kind": "Odd",
             "metadata": {"name": name, "namespace": "ns1"}})
@@ -87,9 +87,9 @@ async fn an_object_that_nests_too_deep_costs_only_its_own_manifest() {
     world.create_work("w", spec).await;
     world.settled("w").await;
     // As deep as the embedded server reads; the answer nests deeper than that.
-    world.spoke_tap.fail(|method, path| {
+    world.spoke_gate.fail(|method, path| {
         let read = *method == http::Method::GET && path.ends_with("/odds/deep");
-        read.then_some(tap::Fault::Body(deep_body()))
+        read.then_some(Fault::Body(deep_body()))
     });
     let failed = |work: &ManifestWork| manifests(work, MANIFEST_APPLIED)[2] == "False";
     let work = world.work("w", failed).await;
@@ -99,7 +99,7 @@ async fn an_object_that_nests_too_deep_costs_only_its_own_manifest() {
     );
     let text = message(&work, 2, MANIFEST_APPLIED);
     assert!(text.contains("recursion limit exceeded"), "{text}");
-    world.spoke_tap.heal();
+    world.spoke_gate.allow();
     world.settled("w").await;
     world.end().await;
 }

@@ -7,13 +7,13 @@ use super::apply::{CRD, crd_and_object};
 use super::*;
 use muster_testing::Warnings;
 
-async fn hold(world: &World, target: Target<'_>) {
+async fn hold(world: &AgentFixture, target: Target<'_>) {
     world
         .merge(target, json!({"metadata": {"finalizers": ["x.io/hold"]}}))
         .await;
 }
 
-async fn let_go(world: &World, target: Target<'_>) {
+async fn let_go(world: &AgentFixture, target: Target<'_>) {
     world
         .merge(target, json!({"metadata": {"finalizers": null}}))
         .await;
@@ -25,7 +25,7 @@ fn three() -> Value {
 
 #[actix::test]
 async fn a_deleted_work_takes_its_objects_along() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     world
         .create_work("w", workload([config_map("cm1", json!({}))]))
         .await;
@@ -39,7 +39,7 @@ async fn a_deleted_work_takes_its_objects_along() {
 
 #[actix::test]
 async fn a_work_that_never_applied_whole_is_deleted_whole() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     let mut lost = config_map("cm1", json!({}));
     lost["metadata"]["namespace"] = "non-existent-namespace".into();
     let cm2 = config_map("cm2", json!({}));
@@ -56,7 +56,7 @@ async fn a_work_that_never_applied_whole_is_deleted_whole() {
 
 #[actix::test]
 async fn a_crd_and_its_object_are_deleted_together() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     world.create_work("w", crd_and_object()).await;
     world.settled("w").await;
     world.delete_work("w").await;
@@ -68,7 +68,7 @@ async fn a_crd_and_its_object_are_deleted_together() {
 
 #[actix::test]
 async fn a_held_object_that_left_the_spec_goes_when_it_is_let_go() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     world.create_work("w", three()).await;
     world.settled("w").await;
     hold(&world, cm("cm1")).await;
@@ -95,7 +95,7 @@ async fn a_held_object_that_left_the_spec_goes_when_it_is_let_go() {
 
 #[actix::test]
 async fn a_deletion_that_waits_says_for_what() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     world.create_work("w", three()).await;
     world.settled("w").await;
     for name in ["cm1", "cm2"] {
@@ -131,7 +131,7 @@ async fn a_deletion_that_waits_says_for_what() {
 
 #[actix::test]
 async fn a_work_that_comes_back_under_its_name_is_applied_anew() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     world
         .create_work("w", workload([config_map("cm1", json!({"a": "1"}))]))
         .await;
@@ -151,7 +151,7 @@ async fn a_work_that_comes_back_under_its_name_is_applied_anew() {
 
 #[actix::test]
 async fn nothing_is_removed_before_the_first_apply() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     world.create_work("w", three()).await;
     world.settled("w").await;
     let uid = world.get(cm("cm1")).await.unwrap()["metadata"]["uid"].clone();
@@ -163,15 +163,15 @@ async fn nothing_is_removed_before_the_first_apply() {
         .await;
     let rest = ["cm2", "cm3"].map(|name| config_map(name, json!({})));
     world.edit_work("w", workload(rest)).await;
-    world.hub_tap.fail(|method, path| {
+    world.hub_gate.fail(|method, path| {
         let status = method == "PATCH" && path.ends_with("/status");
-        status.then_some(tap::Fault::Refused(403, "Forbidden", "not yet"))
+        status.then_some(Fault::Refused(403, "Forbidden", "not yet"))
     });
-    world.spoke_tap.clear();
+    world.spoke_gate.clear();
     let agent = start(world.deps.clone());
     world.polls(3).await;
     let deletes = world
-        .spoke_tap
+        .spoke_gate
         .writes()
         .into_iter()
         .filter(|(method, _)| method == "DELETE");
@@ -184,14 +184,14 @@ async fn nothing_is_removed_before_the_first_apply() {
     );
 
     // Once the hub says that this spec was applied, it counts.
-    world.hub_tap.heal();
+    world.hub_gate.allow();
     world.object(cm("cm1"), |object| object.is_none()).await;
-    World { agent, ..world }.end().await;
+    AgentFixture { agent, ..world }.end().await;
 }
 
 #[actix::test]
 async fn an_object_that_somebody_else_made_anew_stays() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     world
         .create_work(
             "w",
@@ -200,9 +200,9 @@ async fn an_object_that_somebody_else_made_anew_stays() {
         .await;
     world.settled("w").await;
     // Between two polls: deleted, and made by somebody else.
-    world.spoke_tap.fail(|method, path| {
+    world.spoke_gate.fail(|method, path| {
         let applies = method == "POST" && path.ends_with("/configmaps");
-        applies.then_some(tap::Fault::Refused(403, "Forbidden", "not now"))
+        applies.then_some(Fault::Refused(403, "Forbidden", "not now"))
     });
     let uid = world.get(cm("cm1")).await.unwrap()["metadata"]["uid"].clone();
     world
@@ -222,7 +222,7 @@ async fn an_object_that_somebody_else_made_anew_stays() {
 
 #[actix::test]
 async fn an_object_of_two_works_goes_with_the_last() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     for name in ["w1", "w2"] {
         world
             .create_work(name, workload([config_map("cm1", json!({"a": "b"}))]))
@@ -236,7 +236,10 @@ async fn an_object_of_two_works_goes_with_the_last() {
             .map(|reference| reference["name"].as_str().unwrap());
         names.map(str::to_owned).collect::<Vec<_>>()
     };
-    let both = [World::record_name("w1"), World::record_name("w2")];
+    let both = [
+        AgentFixture::record_name("w1"),
+        AgentFixture::record_name("w2"),
+    ];
     assert_eq!(owners(&world.get(cm("cm1")).await.unwrap()), both);
     world.delete_work("w1").await;
     world.work_gone("w1").await;
@@ -249,7 +252,7 @@ async fn an_object_of_two_works_goes_with_the_last() {
 
 #[actix::test]
 async fn orphaned_objects_stay() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     let spec = |names: &[&str]| {
         let objects: Vec<_> = names
             .iter()
@@ -283,7 +286,7 @@ async fn orphaned_objects_stay() {
 
 #[actix::test]
 async fn a_deleted_record_of_a_wanted_work_comes_back() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     world
         .create_work("w", workload([config_map("cm1", json!({}))]))
         .await;
@@ -308,7 +311,7 @@ async fn a_deleted_record_of_a_wanted_work_comes_back() {
 
 #[actix::test]
 async fn nothing_is_removed_while_a_manifest_cannot_be_resolved() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     world.create_work("w", three()).await;
     world.settled("w").await;
     let [widget, crd] = [0, 1].map(|at| crd_and_object()["workload"]["manifests"][at].clone());
@@ -335,12 +338,12 @@ async fn nothing_is_removed_while_a_manifest_cannot_be_resolved() {
 
 #[actix::test]
 async fn a_deletion_asks_a_silent_cluster_once_a_pass() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     world.create_work("w", three()).await;
     world.settled("w").await;
     world
-        .spoke_tap
-        .fail(|_, path| path.contains("/configmaps/").then_some(tap::Fault::Silent));
+        .spoke_gate
+        .fail(|_, path| path.contains("/configmaps/").then_some(Fault::Silent));
     let begin = tokio::time::Instant::now();
     world.delete_work("w").await;
     let deleting = |work: &ManifestWork| current(work, WORK_DELETING, "True");
@@ -353,14 +356,14 @@ async fn a_deletion_asks_a_silent_cluster_once_a_pass() {
         "{:?}",
         begin.elapsed()
     );
-    world.spoke_tap.heal();
+    world.spoke_gate.allow();
     world.work_gone_within(Duration::from_secs(90), "w").await;
     world.end().await;
 }
 
 #[actix::test]
 async fn a_work_replaced_at_once_is_applied_by_a_new_actor() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     for round in 0..5 {
         let n = round.to_string();
         let work = world
@@ -404,14 +407,14 @@ fn gears(alpha_is_served: bool, v1_is_served: bool) -> Value {
     })
 }
 
-async fn serve(world: &World, alpha: bool, v1: bool) {
+async fn serve(world: &AgentFixture, alpha: bool, v1: bool) {
     let spec = gears(alpha, v1)["spec"].clone();
     world.merge(GEARS, json!({ "spec": spec })).await;
 }
 
 /// With a work that has applied a gear in `v1alpha1`.
-async fn with_a_gear() -> World {
-    let world = World::start().await;
+async fn with_a_gear() -> AgentFixture {
+    let world = AgentFixture::start().await;
     let _: Value = world.spoke.create(GEARS, &gears(true, true)).await.unwrap();
     let gear = json!({"apiVersion": "example.org/v1alpha1", "kind": "Gear",
         "metadata": {"namespace": "ns1", "name": "g"}});
@@ -480,8 +483,8 @@ async fn an_unserved_object_with_a_forbidden_crd_is_given_up_with_a_warning() {
     let warnings = Warnings::listen();
     let world = with_a_gear().await;
     serve(&world, false, false).await;
-    world.spoke_tap.fail(|_, path| {
-        let forbidden = tap::Fault::Refused(403, "Forbidden", "no");
+    world.spoke_gate.fail(|_, path| {
+        let forbidden = Fault::Refused(403, "Forbidden", "no");
         path.contains("/customresourcedefinitions/")
             .then_some(forbidden)
     });

@@ -3,7 +3,6 @@
 use jiff::{SignedDuration, Timestamp};
 use muster_api::work::AppliedManifestWorkSpec;
 
-use super::tap::Fault;
 use super::*;
 
 const GRACE: Duration = Duration::from_secs(600);
@@ -42,7 +41,7 @@ fn start_of(record: Option<&Value>) -> Option<&str> {
 }
 
 /// Makes a record with one object that it owns.
-async fn leave_behind(world: &World, record: &AppliedManifestWork, object: &str) {
+async fn leave_behind(world: &AgentFixture, record: &AppliedManifestWork, object: &str) {
     let created: AppliedManifestWork = world
         .spoke
         .create(record_target(name(record)), record)
@@ -70,14 +69,14 @@ async fn leave_behind(world: &World, record: &AppliedManifestWork, object: &str)
 }
 
 /// Moves the start of an eviction into the past.
-async fn age(world: &World, record: &AppliedManifestWork, by: Duration) {
+async fn age(world: &AgentFixture, record: &AppliedManifestWork, by: Duration) {
     let start = Timestamp::now() - SignedDuration::try_from(by).unwrap();
     let status = json!({"evictionStartTime": start.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()});
     world.set_status(record_target(name(record)), status).await;
 }
 
-async fn world() -> World {
-    World::with(|settings| settings.eviction_grace = GRACE).await
+async fn world() -> AgentFixture {
+    AgentFixture::with(|settings| settings.eviction_grace = GRACE).await
 }
 
 #[actix::test]
@@ -113,7 +112,7 @@ async fn without_a_source_nothing_is_evicted() {
         state,
         source_active,
     };
-    let world = World::linked(|settings| settings.eviction_grace = GRACE, hub_link).await;
+    let world = AgentFixture::linked(|settings| settings.eviction_grace = GRACE, hub_link).await;
     let record = record_of(HUB_ID, &hub_hash(HUB_ID), "fakework");
     leave_behind(&world, &record, "cm1").await;
     let target = record_target(name(&record));
@@ -207,7 +206,8 @@ async fn a_work_that_is_back_in_time_keeps_its_record() {
 
 #[actix::test]
 async fn a_century_of_grace_evicts_nothing() {
-    let world = World::with(|settings| settings.eviction_grace = AgentSettings::EVICTION_OFF).await;
+    let world =
+        AgentFixture::with(|settings| settings.eviction_grace = AgentSettings::EVICTION_OFF).await;
     let record = record_of(HUB_ID, &hub_hash(HUB_ID), "fakework");
     leave_behind(&world, &record, "cm1").await;
     age(&world, &record, GRACE * 100).await;
@@ -247,7 +247,7 @@ async fn the_record_of_another_hub_goes_and_its_objects_stay() {
     assert_eq!(owners(&left), 1);
     assert_eq!(
         left["metadata"]["ownerReferences"][0]["name"],
-        World::record_name("w")
+        AgentFixture::record_name("w")
     );
     world.end().await;
 }
@@ -298,20 +298,20 @@ async fn an_idle_work_does_not_read_its_record() {
         .await;
     world.settled("w").await;
     world.polls(2).await;
-    world.spoke_tap.clear();
+    world.spoke_gate.clear();
     world.polls(3).await;
-    let reads = world.spoke_tap.reads();
+    let reads = world.spoke_gate.reads();
     assert!(
         reads.keys().all(|path| path.ends_with("/configmaps/cm1")),
         "{reads:?}"
     );
     assert!(!reads.is_empty());
-    assert_eq!(world.spoke_tap.writes(), []);
+    assert_eq!(world.spoke_gate.writes(), []);
     world.end().await;
 }
 
 /// Waits until the eviction has begun, and lets its grace period be over for long.
-async fn overdue(world: &World, record: &AppliedManifestWork) {
+async fn overdue(world: &AgentFixture, record: &AppliedManifestWork) {
     let target = record_target(name(record));
     world
         .object(target, |record| start_of(record).is_some())
@@ -327,7 +327,7 @@ async fn a_record_stays_until_the_new_owner_is_on_its_objects() {
     let old = record_of("https://other-hub:6443", &hub_hash(HUB_ID), "w");
     leave_behind(&world, &old, "cm1").await;
     let before = world.get(cm("cm1")).await.unwrap();
-    world.spoke_tap.fail(|method, path| {
+    world.spoke_gate.fail(|method, path| {
         let refused = Fault::Refused(500, "InternalError", "no");
         let writes = *method != http::Method::GET && path.contains("configmaps");
         writes.then_some(refused)
@@ -340,7 +340,7 @@ async fn a_record_stays_until_the_new_owner_is_on_its_objects() {
     let live = world.get(cm("cm1")).await.unwrap();
     assert_eq!(live["metadata"]["uid"], before["metadata"]["uid"]);
 
-    world.spoke_tap.heal();
+    world.spoke_gate.allow();
     world.settled("w").await;
     let gone = |object: Option<&Value>| object.is_none();
     world
@@ -350,7 +350,7 @@ async fn a_record_stays_until_the_new_owner_is_on_its_objects() {
     assert_eq!(live["metadata"]["uid"], before["metadata"]["uid"]);
     let owners = live["metadata"]["ownerReferences"].as_array().unwrap();
     assert_eq!(owners.len(), 1);
-    assert_eq!(owners[0]["name"], World::record_name("w"));
+    assert_eq!(owners[0]["name"], AgentFixture::record_name("w"));
     world.end().await;
 }
 
@@ -360,7 +360,7 @@ async fn a_record_stays_while_a_work_could_not_be_looked_at() {
     let world = world().await;
     let old = record_of("https://other-hub:6443", &hub_hash(HUB_ID), "w");
     leave_behind(&world, &old, "cm1").await;
-    world.hub_tap.fail(|method, _| {
+    world.hub_gate.fail(|method, _| {
         let refused = Fault::Refused(500, "InternalError", "no");
         (*method == http::Method::PATCH).then_some(refused)
     });
@@ -369,7 +369,7 @@ async fn a_record_stays_while_a_work_could_not_be_looked_at() {
         .await;
     overdue(&world, &old).await;
     assert!(world.get(cm("cm1")).await.is_some());
-    world.hub_tap.heal();
+    world.hub_gate.allow();
     let gone = |object: Option<&Value>| object.is_none();
     world
         .object_within(Duration::from_secs(120), cm("cm1"), gone)
@@ -379,7 +379,7 @@ async fn a_record_stays_while_a_work_could_not_be_looked_at() {
 
 #[actix::test]
 async fn a_record_stays_while_a_spec_is_unreadable() {
-    let world = World::lenient().await;
+    let world = AgentFixture::lenient().await;
     world
         .create_work("w", workload([config_map("other", json!({}))]))
         .await;

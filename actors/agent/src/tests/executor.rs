@@ -5,7 +5,7 @@ use super::*;
 /// A manifest that is refused for another reason must not be a way around the check.
 #[actix::test]
 async fn values_that_the_executor_may_not_read_are_withheld_whatever_else_is_wrong() {
-    let world = World::lenient().await;
+    let world = AgentFixture::lenient().await;
     let existing = config_map("cm1", json!({"a": "hush"}));
     let _: Value = world.spoke.create(cm("cm1"), &existing).await.unwrap();
     for strategy in ["ReadOnly", "Update", "Nonsense"] {
@@ -36,7 +36,7 @@ async fn values_that_the_executor_may_not_read_are_withheld_whatever_else_is_wro
     }
     assert_eq!(world.get(cm("cm1")).await.unwrap()["data"]["a"], "hush");
     // Nor does a watch show it.
-    assert_eq!(world.spoke_tap.watches("configmaps"), 0);
+    assert_eq!(world.spoke_gate.watches("configmaps"), 0);
     world
         .merge(cm("cm1"), json!({"data": {"a": "secret"}}))
         .await;

@@ -43,7 +43,7 @@ fn replicas(count: i64) -> Value {
 
 #[actix::test]
 async fn a_deployment_reports_its_replicas() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     let configs = [config("apps", "deployments", "web", well_known())];
     world
         .create_work("w", with_configs([deployment("web")], configs))
@@ -68,7 +68,7 @@ async fn a_deployment_reports_its_replicas() {
 
 #[actix::test]
 async fn a_path_to_a_list_costs_only_its_own_value() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     let rules = paths(&[
         (
             "Available",
@@ -105,7 +105,7 @@ async fn a_path_to_a_list_costs_only_its_own_value() {
 /// leads to, whatever the agent does with lists and objects elsewhere.
 #[actix::test]
 async fn a_work_that_came_as_one_manifest_reports_the_status_of_its_object() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     let rules = paths(&[("status", ".status")]);
     let configs = [config("apps", "deployments", "web", rules)];
     world
@@ -142,7 +142,7 @@ async fn a_work_that_came_as_one_manifest_reports_the_status_of_its_object() {
 /// A `manifest` event does not name the resource, and an irregular plural cannot be guessed.
 #[actix::test]
 async fn options_of_a_single_manifest_work_apply_without_a_resource_name() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     world.create_work("w", workload([deployment("web")])).await;
     world.settled("w").await;
     let form = "io.open-cluster-management.works.v1alpha1.manifest";
@@ -162,7 +162,7 @@ async fn options_of_a_single_manifest_work_apply_without_a_resource_name() {
 
 #[actix::test]
 async fn a_kind_without_well_known_status_says_so() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     let account = json!({
         "apiVersion": "v1", "kind": "ServiceAccount",
         "metadata": {"namespace": "ns1", "name": "sa"},
@@ -187,7 +187,7 @@ async fn a_kind_without_well_known_status_says_so() {
 /// The agent may report longer values than the definition of works on the hub admits.
 #[actix::test]
 async fn a_value_that_the_hub_refuses_hides_no_other() {
-    let world = World::with(|settings| {
+    let world = AgentFixture::with(|settings| {
         settings.feedback.raw_json = true;
         settings.feedback.max_json_raw_bytes = 4096;
     })
@@ -225,10 +225,10 @@ async fn a_value_that_the_hub_refuses_hides_no_other() {
     assert!(current(&work, WORK_APPLIED, "True"));
     // Later polls know that, and write nothing.
     let version = world.settled("w").await.metadata.resource_version;
-    let tried = world.hub_tap.writes().len();
+    let tried = world.hub_gate.writes().len();
     tokio::time::sleep(POLL * 5).await;
     assert_eq!(world.settled("w").await.metadata.resource_version, version);
-    assert_eq!(world.hub_tap.writes().len(), tried);
+    assert_eq!(world.hub_gate.writes().len(), tried);
     // A value that fits by now is reported.
     let short = json!({"k0": "0"});
     world
@@ -251,7 +251,7 @@ async fn a_value_that_the_hub_refuses_hides_no_other() {
 
 #[actix::test]
 async fn lists_are_reported_as_json_when_allowed() {
-    let world = World::with(|settings| settings.feedback.raw_json = true).await;
+    let world = AgentFixture::with(|settings| settings.feedback.raw_json = true).await;
     let rules = paths(&[("conditions", ".status.conditions")]);
     let configs = [config("apps", "deployments", "web", rules)];
     world
@@ -277,7 +277,7 @@ async fn lists_are_reported_as_json_when_allowed() {
 
 #[actix::test]
 async fn a_daemon_set_reports_its_numbers() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     let mut daemons = deployment("ds1");
     daemons["kind"] = "DaemonSet".into();
     daemons["spec"].as_object_mut().unwrap().remove("replicas");
@@ -305,7 +305,7 @@ async fn a_daemon_set_reports_its_numbers() {
 
 #[actix::test]
 async fn wildcards_give_rules_to_several_objects() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     let mut rules = well_known();
     let path = paths(&[("name", ".metadata.name")]);
     rules.as_array_mut().unwrap().push(path[0].clone());
@@ -337,7 +337,7 @@ async fn wildcards_give_rules_to_several_objects() {
 
 #[actix::test]
 async fn the_first_matching_rules_win() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     let configs = [
         config(
             "apps",
@@ -364,7 +364,7 @@ async fn the_first_matching_rules_win() {
 
 #[actix::test]
 async fn a_cluster_scoped_object_reports_too() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     let namespace = json!({
         "apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "ns2"},
     });
@@ -389,7 +389,7 @@ async fn a_cluster_scoped_object_reports_too() {
 
 #[actix::test]
 async fn values_go_when_their_rules_go_and_a_bad_path_is_told() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     let bad = paths(&[("bad", ".spec["), ("name", ".metadata.name")]);
     let configs = [config("", "configmaps", "cm1", bad)];
     let manifest = || config_map("cm1", json!({}));
@@ -413,7 +413,7 @@ async fn values_go_when_their_rules_go_and_a_bad_path_is_told() {
 
 #[actix::test]
 async fn secret_data_stays_on_the_cluster() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     let secret = json!({
         "apiVersion": "v1", "kind": "Secret",
         "metadata": {"namespace": "ns1", "name": "s"}, "stringData": {"token": "hunter2"},
@@ -434,20 +434,16 @@ async fn secret_data_stays_on_the_cluster() {
     world.end().await;
 }
 
-fn refuse_the_next_status_as_too_large(world: &World) {
-    let mut fault = Some(tap::Fault::Refused(
-        413,
-        "RequestEntityTooLarge",
-        "too large",
-    ));
+fn refuse_the_next_status_as_too_large(world: &AgentFixture) {
+    let mut fault = Some(Fault::Refused(413, "RequestEntityTooLarge", "too large"));
     world
-        .hub_tap
+        .hub_gate
         .fail(move |_, path| fault.take_if(|_| path.ends_with("/status")));
 }
 
 #[actix::test]
 async fn an_oversized_status_is_sent_again_without_its_large_values() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     refuse_the_next_status_as_too_large(&world);
     let object = config_map("cm", json!({"large": "x".repeat(500), "small": "x"}));
     let rules = paths(&[("large", ".data.large"), ("small", ".data.small")]);
@@ -464,7 +460,7 @@ async fn an_oversized_status_is_sent_again_without_its_large_values() {
 
 #[actix::test]
 async fn an_oversized_status_without_large_values_is_truncated() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     refuse_the_next_status_as_too_large(&world);
     let objects = ["a", "b", "c", "d", "e"].map(|name| config_map(name, json!({"k": "v"})));
     world.create_work("w", workload(objects.clone())).await;
@@ -472,9 +468,9 @@ async fn an_oversized_status_without_large_values_is_truncated() {
     assert_eq!(manifests(&work, WORK_APPLIED), ["True"; 2]);
     assert!(is_truncated(status(&work)));
     world.polls(1).await;
-    world.hub_tap.clear();
+    world.hub_gate.clear();
     world.polls(3).await;
-    assert_eq!(world.hub_tap.writes(), []);
+    assert_eq!(world.hub_gate.writes(), []);
 
     let observed = crate::pass::work_status::observe(status(&work), &[], 1, jiff::Timestamp::MAX);
     assert_eq!(&observed, status(&work), "a watch event changes nothing");

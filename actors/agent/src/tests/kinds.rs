@@ -21,7 +21,7 @@ fn uid(object: &Value) -> &str {
 
 #[actix::test]
 async fn a_secret_that_cannot_be_changed_is_made_anew() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     world
         .create_work("w", workload([secret("Opaque", "MQ==")]))
         .await;
@@ -45,15 +45,15 @@ async fn a_secret_that_cannot_be_changed_is_made_anew() {
         assert_eq!(owners, &last["metadata"]["ownerReferences"]);
         last = live;
     }
-    world.spoke_tap.clear();
+    world.spoke_gate.clear();
     world.polls(2).await;
-    assert_eq!(world.spoke_tap.writes(), []);
+    assert_eq!(world.spoke_gate.writes(), []);
     world.end().await;
 }
 
 #[actix::test]
 async fn a_held_secret_is_made_anew_once_it_is_let_go() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     world
         .create_work("w", workload([secret("Opaque", "MQ==")]))
         .await;
@@ -101,7 +101,7 @@ async fn a_refused_change_is_told_with_its_field() {
         map["immutable"] = true.into();
         map
     };
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     world
         .create_work("w", workload([binding("a"), fixed("1")]))
         .await;
@@ -133,7 +133,7 @@ async fn a_job_is_written_once() {
         }}},
     });
     let pi = target("batch", "jobs", "pi");
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     let with = |value: &str| workload([job.clone(), config_map("cm1", json!({"k": value}))]);
     world.create_work("w", with("1")).await;
     world.settled("w").await;
@@ -141,9 +141,9 @@ async fn a_job_is_written_once() {
     assert!(created["spec"]["selector"].is_object(), "{created}");
 
     world.set_status(pi, json!({"active": 1})).await;
-    world.spoke_tap.clear();
+    world.spoke_gate.clear();
     world.polls(3).await;
-    assert_eq!(world.spoke_tap.writes(), []);
+    assert_eq!(world.spoke_gate.writes(), []);
     // A new generation of the work is no reason either.
     world.edit_work("w", with("2")).await;
     world.settled("w").await;

@@ -65,7 +65,6 @@ mod feedback;
 mod kinds;
 mod rules;
 mod server_side;
-mod tap;
 mod trouble;
 mod waiting;
 mod watching;
@@ -83,17 +82,17 @@ use muster_api::work::{
     AppliedManifestResourceMeta, AppliedManifestWork, FeedbackValue, ManifestWork,
     ManifestWorkStatus,
 };
-use muster_apiserver::{ApiServer, Authorization, Storage};
+use muster_apiserver::{ApiServer, Authorization};
 use muster_core::applied_work::{applied_work_name, hub_hash};
+use muster_runtime::supervision::{Health, stop};
+use muster_testing::{Fault, Gate, Wait, World};
 use muster_workclient::events::{ConnectionState, HubLink};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
-use self::tap::Tap;
 use super::{AgentDeps, AgentSettings, ClusterAgent, start};
 use crate::client::spoke::{Spoke, Target};
-use muster_runtime::supervision::{Health, Io, Registry, stop};
 
 const CLUSTER: &str = "cluster1";
 const HUB_ID: &str = "https://hub:6443";
@@ -105,19 +104,21 @@ const EVENTUALLY: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_secs(3);
 
 /// A hub, a cluster, and the agent between them.
-struct World {
+struct AgentFixture {
+    /// The spoke, where the agent runs.
+    spoke_world: World,
     hub: kube::Client,
     /// Requests of the agent to the hub.
-    hub_tap: Tap,
+    hub_gate: Gate,
     /// Requests of the agent to the cluster.
-    spoke_tap: Tap,
+    spoke_gate: Gate,
     /// The test's own hands on the cluster.
     spoke: Spoke,
     deps: AgentDeps,
     agent: Addr<ClusterAgent>,
 }
 
-impl World {
+impl AgentFixture {
     async fn start() -> Self {
         Self::with(|_| {}).await
     }
@@ -150,9 +151,8 @@ impl World {
         hub_link: Option<HubLink>,
     ) -> Self {
         tokio::time::pause();
-        let hub = server(hub_crds).await;
-        let spoke = server(muster_api::crds::spoke()).await;
-        let (hub_tap, spoke_tap) = (Tap::new(hub.client()), Tap::new(spoke.client()));
+        let hub = start_cluster(hub_crds).await;
+        let spoke = start_cluster(muster_api::crds::spoke()).await;
         let mut settings = AgentSettings {
             poll_interval: POLL,
             ..AgentSettings::default()
@@ -160,26 +160,25 @@ impl World {
         adjust(&mut settings);
         let deps = AgentDeps {
             cluster: CLUSTER.to_owned(),
-            hub: hub_tap.client(),
+            hub: hub.gated_client(),
             hub_link,
             hub_id: HUB_ID.to_owned(),
             agent_id: None,
             rules: None,
-            spoke: spoke_tap.client(),
+            spoke: spoke.gated_client(),
             settings,
-            io: Io::current(),
-            registry: Registry::new(),
-            health: Health::new(),
+            io: spoke.io.clone(),
+            registry: spoke.registry.clone(),
+            health: spoke.health.clone(),
         };
-        let hands = Spoke::new("hands", hub.client(), Health::new());
-        make_namespace(&hands, CLUSTER).await;
-        let hands = Spoke::new("hands", spoke.client(), Health::new());
-        make_namespace(&hands, "ns1").await;
+        hub.create_namespaces(&[CLUSTER]).await;
+        spoke.create_namespaces(&["ns1"]).await;
         Self {
-            hub: hub.client(),
-            hub_tap,
-            spoke_tap,
-            spoke: hands,
+            hub: hub.server.client(),
+            hub_gate: hub.gate,
+            spoke_gate: spoke.gate.clone(),
+            spoke: Spoke::new("test", spoke.server.client(), Health::new()),
+            spoke_world: spoke,
             agent: start(deps.clone()),
             deps,
         }
@@ -188,9 +187,7 @@ impl World {
     /// Stops the agent; nothing of it may be left.
     async fn end(self) {
         assert!(stop(&self.agent, Duration::from_secs(10)).await);
-        let ended = self.deps.registry.ended(Duration::from_secs(1)).await;
-        assert_eq!(ended, Ok(()));
-        assert_eq!(self.deps.registry.leftovers(), Vec::<String>::new());
+        self.spoke_world.assert_quiet(Duration::from_secs(1)).await;
     }
 
     /// Has another agent take the place of this one.
@@ -367,28 +364,12 @@ impl World {
     }
 }
 
-async fn server(crds: Vec<CustomResourceDefinition>) -> ApiServer {
-    let mut builder = ApiServer::builder()
-        .storage(Storage::Memory)
-        .authorization(Authorization::Rbac);
-    for crd in crds {
-        builder = builder.crd(crd);
-    }
-    builder.build().await.unwrap()
-}
-
-async fn make_namespace(hands: &Spoke, name: &str) {
-    let target = Target {
-        group: "",
-        version: "v1",
-        resource: "namespaces",
-        namespace: "",
-        name,
-    };
-    let namespace = json!({
-        "apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name},
-    });
-    let _: Value = hands.create(target, &namespace).await.unwrap();
+async fn start_cluster(crds: Vec<CustomResourceDefinition>) -> World {
+    let builder = ApiServer::builder().authorization(Authorization::Rbac);
+    let world = World::start_with(builder, crds).await;
+    // Lets other tasks run during each request, as on a real connection.
+    world.gate.set_latency(Duration::ZERO);
+    world
 }
 
 /// Asks until the answer is as wanted; prints the last one if it never is.
@@ -402,25 +383,16 @@ where
 
 async fn eventually_within<T, F>(
     limit: Duration,
-    mut ask: impl FnMut() -> F,
+    ask: impl FnMut() -> F,
     wanted: impl Fn(&T) -> bool,
 ) -> T
 where
     T: std::fmt::Debug,
     F: Future<Output = T>,
 {
-    let deadline = tokio::time::Instant::now() + limit;
-    loop {
-        let answer = ask().await;
-        if wanted(&answer) {
-            return answer;
-        }
-        assert!(
-            tokio::time::Instant::now() < deadline,
-            "not within {limit:?}; last seen: {answer:#?}"
-        );
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    Wait::new(limit, Duration::from_millis(20))
+        .until(ask, wanted)
+        .await
 }
 
 /// Whether a work's condition has this status for the newest generation.

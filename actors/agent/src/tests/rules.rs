@@ -52,7 +52,7 @@ fn job() -> Value {
 
 #[actix::test]
 async fn a_rule_says_when_a_work_is_complete() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     let spec = completing();
     world.create_work("w", spec.clone()).await;
     let work = world.settled("w").await;
@@ -92,15 +92,15 @@ async fn a_rule_says_when_a_work_is_complete() {
 /// The very moment counts: it becomes complete while a repair of something else is on its way.
 #[actix::test]
 async fn an_object_that_becomes_complete_during_a_repair_stays_so() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     let spec = completing();
     world.create_work("w", spec).await;
     world.settled("w").await;
     let (on_its_way, mut repair) = tokio::sync::mpsc::unbounded_channel();
-    world.spoke_tap.fail(move |method, _| {
+    world.spoke_gate.fail(move |method, _| {
         (method == http::Method::PUT).then(|| {
             on_its_way.send(()).unwrap();
-            super::tap::Fault::Slow(Duration::from_secs(1))
+            Fault::Slow(Duration::from_secs(1))
         })
     });
     world
@@ -120,7 +120,7 @@ async fn an_object_that_becomes_complete_during_a_repair_stays_so() {
 
 #[actix::test]
 async fn a_complete_job_that_its_cluster_removes_is_not_made_anew() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     let rule = json!({"type": "WellKnownConditions", "condition": "Complete"});
     let spec = with_rule(workload([job()]), ("batch", "jobs", "once"), rule);
     world.create_work("w", spec.clone()).await;
@@ -158,7 +158,7 @@ async fn a_complete_job_that_its_cluster_removes_is_not_made_anew() {
 
 #[actix::test]
 async fn nothing_is_claimed_about_an_object_that_is_gone() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     let _: Value = world
         .spoke
         .create(cm("cm1"), &config_map("cm1", json!({"a": "b"})))
@@ -195,8 +195,8 @@ async fn nothing_is_claimed_about_an_object_that_is_gone() {
         message(&work, 0, "StatusFeedbackSynced"),
         "Sync status feedback failed with error the object does not exist"
     );
-    world.hub_tap.clear();
+    world.hub_gate.clear();
     world.polls(2).await;
-    assert_eq!(world.hub_tap.writes(), [], "said once");
+    assert_eq!(world.hub_gate.writes(), [], "said once");
     world.end().await;
 }

@@ -23,8 +23,8 @@ fn with_replicas(replicas: i64) -> Value {
 }
 
 /// Requests to write the Deployment.
-fn writes(world: &World) -> usize {
-    let writes = world.spoke_tap.writes();
+fn writes(world: &AgentFixture) -> usize {
+    let writes = world.spoke_gate.writes();
     let of_deployment = |path: &String| path.contains("/deployments/web");
     writes
         .iter()
@@ -34,8 +34,8 @@ fn writes(world: &World) -> usize {
 
 /// How often the Deployment was looked at: once a pass for the apply, and once more where that
 /// failed.
-fn reads(world: &World) -> usize {
-    let reads = world.spoke_tap.reads().into_iter();
+fn reads(world: &AgentFixture) -> usize {
+    let reads = world.spoke_gate.reads().into_iter();
     reads
         .filter(|(path, _)| path.contains("/deployments/web"))
         .map(|(_, count)| count)
@@ -44,7 +44,7 @@ fn reads(world: &World) -> usize {
 
 #[actix::test]
 async fn a_conflict_costs_one_apply_a_pass_and_stops_nothing_else() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     world
         .create_work("w", server_side(with_replicas(1), json!({})))
         .await;
@@ -69,7 +69,7 @@ async fn a_conflict_costs_one_apply_a_pass_and_stops_nothing_else() {
         "{text}"
     );
 
-    world.spoke_tap.clear();
+    world.spoke_gate.clear();
     world.polls(4).await;
     let (writes, reads) = (writes(&world), reads(&world));
     assert!((2..=10).contains(&writes), "{writes} applies in four polls");
@@ -81,7 +81,7 @@ async fn a_conflict_costs_one_apply_a_pass_and_stops_nothing_else() {
 
 #[actix::test]
 async fn an_idle_agent_applies_nothing_and_repairs_what_is_its_own() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     let settings = json!({"force": true, "ignoreFields": [
         {"condition": "OnSpokePresent", "jqPathExpressions": [".spec.replicas"]},
     ]});
@@ -89,9 +89,9 @@ async fn an_idle_agent_applies_nothing_and_repairs_what_is_its_own() {
         .create_work("w", server_side(with_replicas(1), settings))
         .await;
     world.settled("w").await;
-    world.spoke_tap.clear();
+    world.spoke_gate.clear();
     world.polls(2).await;
-    assert_eq!(world.spoke_tap.writes(), []);
+    assert_eq!(world.spoke_gate.writes(), []);
 
     // Neither another's field nor an ignored one is the agent's business.
     let theirs = |spec: Value| {
@@ -104,7 +104,7 @@ async fn an_idle_agent_applies_nothing_and_repairs_what_is_its_own() {
     let applied = world.spoke.apply(deploy("web"), &replicas, "other", true);
     applied.await.unwrap();
     world.polls(2).await;
-    assert_eq!(world.spoke_tap.writes(), []);
+    assert_eq!(world.spoke_gate.writes(), []);
 
     let containers = json!([{"name": "c", "image": "example/drifted:1"}]);
     let image = json!({"replicas": 7, "template": {"spec": {"containers": containers}}});
@@ -125,7 +125,7 @@ async fn an_idle_agent_applies_nothing_and_repairs_what_is_its_own() {
 
 #[actix::test]
 async fn settings_that_cannot_be_used_are_told_and_nothing_is_sent() {
-    let world = World::lenient().await;
+    let world = AgentFixture::lenient().await;
     let settings = json!({"fieldManager": "somebody"});
     world
         .create_work("w", server_side(with_replicas(1), settings))
@@ -170,7 +170,7 @@ fn by(strategy: &str, data: Value) -> Value {
 
 /// Applies each in turn; after each the data has to be as it says, and nobody else's is touched.
 async fn follow(steps: &[(&str, Value)]) {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     for (step, (strategy, data)) in steps.iter().enumerate() {
         let spec = by(strategy, data.clone());
         if step == 0 {
@@ -184,9 +184,9 @@ async fn follow(steps: &[(&str, Value)]) {
         let owners = live["metadata"]["ownerReferences"].as_array();
         assert_eq!(owners.map(Vec::len), Some(1), "step {step}: {live:#}");
     }
-    world.spoke_tap.clear();
+    world.spoke_gate.clear();
     world.polls(3).await;
-    assert_eq!(world.spoke_tap.writes(), []);
+    assert_eq!(world.spoke_gate.writes(), []);
     world.end().await;
 }
 

@@ -3,7 +3,6 @@
 use muster_api::constants::{MANIFEST_APPLIED, WORK_APPLIED, WORK_AVAILABLE, WORK_DELETING};
 use serde_json::{Value, json};
 
-use super::tap::Fault;
 use super::*;
 
 fn good() -> Value {
@@ -12,7 +11,7 @@ fn good() -> Value {
 
 #[actix::test]
 async fn bad_manifests_are_named_and_the_rest_is_applied() {
-    let world = World::lenient().await;
+    let world = AgentFixture::lenient().await;
     let metadata = json!({"namespace": "ns1", "name": "x"});
     let cases = [
         (
@@ -80,7 +79,7 @@ async fn bad_manifests_are_named_and_the_rest_is_applied() {
 /// A hub without admission lets such works through.
 #[actix::test]
 async fn one_object_under_two_names_is_applied_once() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     let role = |namespace: &str| {
         json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole",
             "metadata": {"name": "a", "namespace": namespace}, "rules": []})
@@ -117,7 +116,7 @@ async fn one_object_under_two_names_is_applied_once() {
 #[actix::test]
 async fn what_this_version_cannot_do_is_said_and_not_done() {
     // The CRD of this version would refuse it; the one of a later hub does not.
-    let world = World::lenient().await;
+    let world = AgentFixture::lenient().await;
     let mut spec = workload([good()]);
     spec["manifestConfigs"] = json!([{
         "resourceIdentifier": {"resource": "configmaps", "namespace": "ns1", "name": "good"},
@@ -139,7 +138,8 @@ async fn what_this_version_cannot_do_is_said_and_not_done() {
 
 #[actix::test]
 async fn an_unknown_kind_is_applied_soon_after_its_type_appears() {
-    let world = World::with(|settings| settings.poll_interval = Duration::from_secs(3_600)).await;
+    let world =
+        AgentFixture::with(|settings| settings.poll_interval = Duration::from_secs(3_600)).await;
     let [object, crd] =
         [0, 1].map(|at| super::apply::crd_and_object()["workload"]["manifests"][at].clone());
     world.create_work("w", workload([object])).await;
@@ -149,10 +149,10 @@ async fn an_unknown_kind_is_applied_soon_after_its_type_appears() {
     assert_eq!(manifests(&work, WORK_AVAILABLE), ["Unknown"]);
     // Long enough for every back-off to be at its end.
     tokio::time::sleep(Duration::from_secs(600)).await;
-    world.spoke_tap.clear();
+    world.spoke_gate.clear();
     tokio::time::sleep(Duration::from_secs(60)).await;
     let asked: usize = world
-        .spoke_tap
+        .spoke_gate
         .reads()
         .get("/apis/my.domain/v1")
         .copied()
@@ -175,7 +175,8 @@ async fn an_unknown_kind_is_applied_soon_after_its_type_appears() {
 
 #[actix::test]
 async fn works_that_wait_for_one_type_ask_as_often_as_one() {
-    let world = World::with(|settings| settings.poll_interval = Duration::from_secs(3_600)).await;
+    let world =
+        AgentFixture::with(|settings| settings.poll_interval = Duration::from_secs(3_600)).await;
     let object = super::apply::crd_and_object()["workload"]["manifests"][0].clone();
     for index in 0..20 {
         world
@@ -186,10 +187,10 @@ async fn works_that_wait_for_one_type_ask_as_often_as_one() {
         let failed = |work: &_| current(work, WORK_APPLIED, "False");
         world.work(&format!("w{index}"), failed).await;
     }
-    world.spoke_tap.clear();
+    world.spoke_gate.clear();
     tokio::time::sleep(Duration::from_secs(60)).await;
     let asked: usize = world
-        .spoke_tap
+        .spoke_gate
         .reads()
         .get("/apis/my.domain/v1")
         .copied()
@@ -203,8 +204,8 @@ async fn works_that_wait_for_one_type_ask_as_often_as_one() {
 
 #[actix::test]
 async fn a_broken_api_group_costs_its_own_kinds_only() {
-    let world = World::start().await;
-    world.spoke_tap.fail(|_, path| {
+    let world = AgentFixture::start().await;
+    world.spoke_gate.fail(|_, path| {
         let broken = path == "/apis/broken.io/v1";
         broken.then_some(Fault::Refused(
             503,
@@ -234,10 +235,10 @@ async fn a_broken_api_group_costs_its_own_kinds_only() {
 
 #[actix::test]
 async fn an_unreachable_cluster_is_told_and_left_and_found_again() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     world.create_work("w", workload([good()])).await;
     world.settled("w").await;
-    world.spoke_tap.fail(|_, _| Some(Fault::Broken));
+    world.spoke_gate.fail(|_, _| Some(Fault::Broken));
     let work = world
         .work("w", |work| current(work, WORK_AVAILABLE, "Unknown"))
         .await;
@@ -263,7 +264,7 @@ async fn an_unreachable_cluster_is_told_and_left_and_found_again() {
         "{text:?}"
     );
 
-    world.spoke_tap.heal();
+    world.spoke_gate.allow();
     world.work_gone_within(Duration::from_secs(90), "w").await;
     assert!(world.deps.health.not_ready().is_empty());
     assert!(world.get(cm("good")).await.is_none());
@@ -272,7 +273,7 @@ async fn an_unreachable_cluster_is_told_and_left_and_found_again() {
 
 #[actix::test]
 async fn a_silent_cluster_costs_one_request_a_pass() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     let objects: Vec<_> = (0..5)
         .map(|n| config_map(&format!("cm{n}"), json!({})))
         .collect();
@@ -280,7 +281,7 @@ async fn a_silent_cluster_costs_one_request_a_pass() {
     world.settled("w").await;
     // It falls silent in the middle of a pass.
     world
-        .spoke_tap
+        .spoke_gate
         .fail(|_, path| path.contains("/configmaps/").then_some(Fault::Silent));
     let begin = tokio::time::Instant::now();
     let silent = |work: &ManifestWork| current(work, WORK_AVAILABLE, "Unknown");
@@ -300,8 +301,9 @@ async fn a_silent_cluster_costs_one_request_a_pass() {
 
 #[actix::test]
 async fn a_refused_manifest_is_tried_at_a_growing_pace() {
-    let world = World::with(|settings| settings.poll_interval = Duration::from_secs(3_600)).await;
-    world.spoke_tap.fail(|method, path| {
+    let world =
+        AgentFixture::with(|settings| settings.poll_interval = Duration::from_secs(3_600)).await;
+    world.spoke_gate.fail(|method, path| {
         let forbidden = method == "POST" && path.ends_with("/configmaps");
         forbidden.then_some(Fault::Refused(403, "Forbidden", "configmaps is forbidden"))
     });
@@ -313,16 +315,17 @@ async fn a_refused_manifest_is_tried_at_a_growing_pace() {
         message(&work, 0, WORK_APPLIED),
         "Failed to apply manifest: configmaps is forbidden"
     );
-    world.spoke_tap.clear();
+    world.spoke_gate.clear();
     tokio::time::sleep(Duration::from_secs(600)).await;
-    let tries = world.spoke_tap.writes().len();
+    let tries = world.spoke_gate.writes().len();
     assert!((15..=40).contains(&tries), "{tries} tries in ten minutes");
     world.end().await;
 }
 
 #[actix::test]
 async fn a_corrected_spec_does_not_wait_for_the_back_off() {
-    let world = World::with(|settings| settings.poll_interval = Duration::from_secs(3_600)).await;
+    let world =
+        AgentFixture::with(|settings| settings.poll_interval = Duration::from_secs(3_600)).await;
     let mut lost = good();
     lost["metadata"]["namespace"] = "non-existent-namespace".into();
     world.create_work("w", workload([lost])).await;
@@ -340,9 +343,9 @@ async fn a_corrected_spec_does_not_wait_for_the_back_off() {
 
 #[actix::test]
 async fn a_status_conflict_is_composed_anew() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     let mut refusals = 2;
-    world.hub_tap.fail(move |method, path| {
+    world.hub_gate.fail(move |method, path| {
         let hit = method == "PATCH" && path.ends_with("/status") && refusals > 0;
         refusals -= i32::from(hit);
         hit.then_some(Fault::Refused(
@@ -363,15 +366,16 @@ async fn a_status_conflict_is_composed_anew() {
 
 #[actix::test]
 async fn a_hub_that_takes_no_status_is_tried_again() {
-    let world = World::with(|settings| settings.poll_interval = Duration::from_secs(3_600)).await;
-    world.hub_tap.fail(|method, path| {
+    let world =
+        AgentFixture::with(|settings| settings.poll_interval = Duration::from_secs(3_600)).await;
+    world.hub_gate.fail(|method, path| {
         let status = method == "PATCH" && path.ends_with("/status");
         status.then_some(Fault::Refused(403, "Forbidden", "not yet"))
     });
     world.create_work("w", workload([good()])).await;
     world.object(cm("good"), |object| object.is_some()).await;
     tokio::time::sleep(Duration::from_secs(60)).await;
-    world.hub_tap.heal();
+    world.hub_gate.allow();
     world.settled("w").await;
     world.end().await;
 }
@@ -380,7 +384,7 @@ async fn a_hub_that_takes_no_status_is_tried_again() {
 async fn an_oversized_work_from_a_source_is_rejected_and_keeps_its_objects() {
     use muster_cloudevents::work::{MOST_MANIFEST_BYTES, SOURCE_LABEL};
 
-    let world = World::lenient().await;
+    let world = AgentFixture::lenient().await;
     world.create_work("w", workload([good()])).await;
     world.settled("w").await;
     let large = config_map("large", json!({"a": "x".repeat(MOST_MANIFEST_BYTES)}));
@@ -398,7 +402,7 @@ async fn an_oversized_work_from_a_source_is_rejected_and_keeps_its_objects() {
 
 #[actix::test]
 async fn a_spec_that_cannot_be_read_is_told_and_others_go_on() {
-    let world = World::lenient().await;
+    let world = AgentFixture::lenient().await;
     world.create_work("w", workload([good()])).await;
     world.settled("w").await;
     world
@@ -428,7 +432,7 @@ async fn a_spec_that_cannot_be_read_is_told_and_others_go_on() {
 
 #[actix::test]
 async fn a_type_that_goes_and_comes_back_is_followed() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     let [object, crd] =
         [0, 1].map(|at| super::apply::crd_and_object()["workload"]["manifests"][at].clone());
     let created: Value = world.spoke.create(super::apply::CRD, &crd).await.unwrap();
@@ -453,7 +457,7 @@ async fn a_type_that_goes_and_comes_back_is_followed() {
 
 #[actix::test]
 async fn a_manifest_removed_right_after_creation_leaves_nothing_behind() {
-    let world = World::start().await;
+    let world = AgentFixture::start().await;
     for round in 0..20 {
         let name = format!("w{round}");
         let (a, b) = (format!("a{round}"), format!("b{round}"));
@@ -473,12 +477,12 @@ async fn a_manifest_removed_right_after_creation_leaves_nothing_behind() {
 
 #[actix::test]
 async fn many_works_at_once_meet_no_conflicts_and_stay_within_the_workers() {
-    let world = World::with(|settings| settings.workers = 3).await;
+    let world = AgentFixture::with(|settings| settings.workers = 3).await;
     // The list that the watch of records begins with is nobody's work.
     world.polls(1).await;
-    world.spoke_tap.clear();
+    world.spoke_gate.clear();
     world
-        .spoke_tap
+        .spoke_gate
         .fail(|_, _| Some(Fault::Slow(Duration::from_millis(5))));
     for n in 0..100 {
         let name = format!("w{n}");
@@ -489,9 +493,9 @@ async fn many_works_at_once_meet_no_conflicts_and_stay_within_the_workers() {
     for n in 0..100 {
         world.settled(&format!("w{n}")).await;
     }
-    let conflicts = world.hub_tap.answers(409);
+    let conflicts = world.hub_gate.responses(409);
     assert!(conflicts <= 1, "{conflicts} conflicts in 100 works");
-    let most = world.spoke_tap.most_at_once();
+    let most = world.spoke_gate.max_in_flight();
     assert_eq!(most, 3);
     world.end().await;
 }

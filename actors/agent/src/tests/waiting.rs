@@ -4,35 +4,34 @@
 use muster_api::constants::{WORK_APPLIED, WORK_DELETING};
 use serde_json::json;
 
-use super::tap::Fault;
 use super::*;
 const MINUTE: Duration = Duration::from_secs(60);
 
 /// Polls would hide what waiting costs.
-async fn world() -> World {
-    World::with(|settings| settings.poll_interval = 60 * MINUTE).await
+async fn world() -> AgentFixture {
+    AgentFixture::with(|settings| settings.poll_interval = 60 * MINUTE).await
 }
 
-async fn hold(world: &World, name: &str) {
+async fn hold(world: &AgentFixture, name: &str) {
     let patch = json!({"metadata": {"finalizers": ["x.io/hold"]}});
     world.merge(cm(name), patch).await;
 }
 
 /// Passes and requests a minute, rounded up, in ten minutes that begin when the tries have had time
 /// to slow down.
-async fn per_minute(world: &World) -> (u64, usize) {
+async fn per_minute(world: &AgentFixture) -> (u64, usize) {
     tokio::time::sleep(5 * MINUTE).await;
-    world.hub_tap.clear();
-    world.spoke_tap.clear();
+    world.hub_gate.clear();
+    world.spoke_gate.clear();
     let before = passes(world).await;
     tokio::time::sleep(10 * MINUTE).await;
-    let requests = world.hub_tap.requests().len() + world.spoke_tap.requests().len();
+    let requests = world.hub_gate.requests().len() + world.spoke_gate.requests().len();
     let passes = passes(world).await - before;
     (passes.div_ceil(10), requests.div_ceil(10))
 }
 
 /// Passes of the only work so far.
-async fn passes(world: &World) -> u64 {
+async fn passes(world: &AgentFixture) -> u64 {
     let actors = world.deps.registry.report(Duration::from_secs(1)).await;
     let work = actors.iter().find(|actor| actor.role == "ManifestWork");
     work.and_then(|actor| actor.state["passes"].as_u64())
@@ -60,7 +59,7 @@ async fn a_deletion_that_waits_slows_down_and_goes_on_when_it_may() {
     world
         .merge(cm("cm1"), json!({"metadata": {"finalizers": null}}))
         .await;
-    let record = World::record_name("w");
+    let record = AgentFixture::record_name("w");
     let record = Target {
         version: "v1",
         namespace: "",
@@ -135,7 +134,7 @@ async fn a_missing_type_is_asked_for_at_its_own_pace() {
 /// With an answer to all requests for ConfigMaps, or to writes only.
 async fn refused(code: u16, reason: &'static str, only_writes: bool) {
     let world = world().await;
-    world.spoke_tap.fail(move |method, path| {
+    world.spoke_gate.fail(move |method, path| {
         let meant = path.contains("configmaps") && (!only_writes || method != http::Method::GET);
         meant.then_some(Fault::Refused(code, reason, "no"))
     });
@@ -172,11 +171,11 @@ async fn a_record_that_others_changed_and_that_cannot_be_read_slows_down() {
     let world = world().await;
     world.create_work("w", one()).await;
     world.settled("w").await;
-    world.spoke_tap.fail(|_, path| {
+    world.spoke_gate.fail(|_, path| {
         let refused = Fault::Refused(403, "Forbidden", "no");
         path.contains("/appliedmanifestworks/").then_some(refused)
     });
-    let name = World::record_name("w");
+    let name = AgentFixture::record_name("w");
     let record = Target {
         version: "v1",
         namespace: "",
@@ -202,7 +201,7 @@ async fn a_cluster_that_is_away_is_asked_seldom() {
     let world = world().await;
     world.create_work("w", one()).await;
     world.settled("w").await;
-    world.spoke_tap.fail(|_, _| Some(Fault::Broken));
+    world.spoke_gate.fail(|_, _| Some(Fault::Broken));
     world
         .edit_work("w", workload([config_map("cm2", json!({}))]))
         .await;
@@ -221,13 +220,13 @@ async fn a_hub_that_is_away_is_asked_seldom() {
     world.settled("w").await;
     // The change still comes, and its status cannot be written.
     world
-        .hub_tap
+        .hub_gate
         .fail(|method, _| (method == http::Method::PATCH).then_some(Fault::Broken));
     world
         .edit_work("w", workload([config_map("cm2", json!({}))]))
         .await;
     world.object(cm("cm2"), |object| object.is_some()).await;
-    world.hub_tap.fail(|_, _| Some(Fault::Broken));
+    world.hub_gate.fail(|_, _| Some(Fault::Broken));
     let (passes, requests) = per_minute(&world).await;
     assert!(
         passes <= 3 && requests <= 14,
@@ -239,7 +238,7 @@ async fn a_hub_that_is_away_is_asked_seldom() {
 #[actix::test]
 async fn a_finalizer_that_the_hub_refuses_slows_down() {
     let world = world().await;
-    world.hub_tap.fail(|method, _| {
+    world.hub_gate.fail(|method, _| {
         let refused = Fault::Refused(403, "Forbidden", "no");
         (method == http::Method::PATCH).then_some(refused)
     });
@@ -261,7 +260,7 @@ async fn a_deletion_whose_status_or_finalizer_the_hub_refuses_slows_down() {
     let world = world().await;
     world.create_work("w", one()).await;
     world.settled("w").await;
-    world.hub_tap.fail(|method, _| {
+    world.hub_gate.fail(|method, _| {
         let refused = Fault::Refused(403, "Forbidden", "no");
         (method == http::Method::PATCH).then_some(refused)
     });
@@ -271,7 +270,7 @@ async fn a_deletion_whose_status_or_finalizer_the_hub_refuses_slows_down() {
         passes <= 3 && requests <= 9,
         "{passes} passes, {requests} requests a minute"
     );
-    world.hub_tap.heal();
+    world.hub_gate.allow();
     world.work_gone_within(MINUTE, "w").await;
     let deleting = |work: &ManifestWork| current(work, WORK_DELETING, "True");
     let left = world.works().get_opt("w").await.unwrap();

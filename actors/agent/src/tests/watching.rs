@@ -6,7 +6,6 @@ use muster_runtime::supervision::Snapshot;
 use serde_json::{Value, json};
 
 use super::actors::{ActorOf, Panic};
-use super::tap::Fault;
 use super::*;
 
 const NO_POLL: Duration = Duration::from_secs(3_600);
@@ -14,8 +13,8 @@ const NO_POLL: Duration = Duration::from_secs(3_600);
 /// Long enough for all that a change leads to, far less than a poll.
 const SOON: Duration = Duration::from_secs(5);
 
-async fn world(adjust: impl FnOnce(&mut AgentSettings)) -> World {
-    World::with(|settings| {
+async fn world(adjust: impl FnOnce(&mut AgentSettings)) -> AgentFixture {
+    AgentFixture::with(|settings| {
         settings.poll_interval = NO_POLL;
         adjust(settings);
     })
@@ -66,15 +65,15 @@ fn ready(work: &ManifestWork) -> Option<i64> {
 }
 
 /// Waits until the first pass and the first list of the watches are through.
-async fn at_rest(world: &World, work: &str) {
+async fn at_rest(world: &AgentFixture, work: &str) {
     world.settled(work).await;
     tokio::time::sleep(SOON).await;
-    world.hub_tap.clear();
-    world.spoke_tap.clear();
+    world.hub_gate.clear();
+    world.spoke_gate.clear();
 }
 
 /// A world at rest with an object of others that is watched for its phase.
-async fn with_a_chatty_object() -> World {
+async fn with_a_chatty_object() -> AgentFixture {
     let world = world(|_| {}).await;
     let object = config_map("chatty", json!({"phase": "a"}));
     let mut config = watch("", "configmaps", "chatty", data("phase"));
@@ -96,8 +95,8 @@ async fn a_change_is_reported_at_once_and_without_a_look_at_the_cluster() {
             .work_within(SOON, "w", |work| ready(work) == Some(count))
             .await;
     }
-    assert_eq!(world.spoke_tap.requests(), []);
-    assert_eq!(world.hub_tap.requests().len(), 3, "one patch a change");
+    assert_eq!(world.spoke_gate.requests(), []);
+    assert_eq!(world.hub_gate.requests().len(), 3, "one patch a change");
     world.end().await;
 }
 
@@ -110,8 +109,8 @@ async fn what_nobody_reports_writes_nothing_and_a_restless_value_writes_little()
         world.merge(cm("chatty"), status(beat)).await;
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    assert_eq!(world.hub_tap.writes(), []);
-    assert_eq!(world.spoke_tap.requests(), []);
+    assert_eq!(world.hub_gate.writes(), []);
+    assert_eq!(world.spoke_gate.requests(), []);
 
     let began = tokio::time::Instant::now();
     for flip in 0..500 {
@@ -131,7 +130,7 @@ async fn what_nobody_reports_writes_nothing_and_a_restless_value_writes_little()
     // The clock also runs on while a server works, so the time that it took counts: two writes a second,
     // and what may come at once.
     let took = began.elapsed();
-    let writes = world.hub_tap.writes().len();
+    let writes = world.hub_gate.writes().len();
     let most = took.as_millis() / 500 + 15;
     assert!(
         writes >= 10 && writes as u128 <= most,
@@ -167,7 +166,7 @@ async fn the_end_does_not_wait_long_for_a_silent_hub() {
     world.create_work("w", deployed("web")).await;
     at_rest(&world, "w").await;
     world
-        .hub_tap
+        .hub_gate
         .fail(|method, _| (method == "PATCH").then_some(Fault::Silent));
     world.set_status(deploy("web"), replicas(2)).await;
     tokio::time::sleep(Duration::from_millis(200)).await;
@@ -237,14 +236,14 @@ async fn drift_is_repaired_at_once_and_a_fight_is_no_hot_loop() {
         .await;
     world.object_within(SOON, cm("cm1"), wanted).await;
 
-    world.spoke_tap.clear();
+    world.spoke_gate.clear();
     for _ in 0..1_000 {
         world
             .merge(cm("cm1"), json!({"data": {"a": "other"}}))
             .await;
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    let writes = world.spoke_tap.writes().len();
+    let writes = world.spoke_gate.writes().len();
     assert!((5..=15).contains(&writes), "{writes} repairs in 20 s");
     world
         .object_within(Duration::from_secs(120), cm("cm1"), wanted)
@@ -274,8 +273,8 @@ async fn an_object_that_comes_later_is_reported_when_it_comes() {
     world.end().await;
 }
 
-fn open(world: &World) -> usize {
-    world.spoke_tap.watches("configmaps") + world.spoke_tap.watches("deployments")
+fn open(world: &AgentFixture) -> usize {
+    world.spoke_gate.watches("configmaps") + world.spoke_gate.watches("deployments")
 }
 
 /// C050.
@@ -443,7 +442,7 @@ async fn a_watch_that_shows_nothing_any_more_is_found_out_and_replaced() {
     world
         .work_within(SOON, "w", |work| ready(work) == Some(1))
         .await;
-    world.spoke_tap.mute_watches();
+    world.spoke_gate.mute_watches();
     world.set_status(deploy("web"), replicas(2)).await;
     // The poll has it in any case.
     world
@@ -466,11 +465,11 @@ async fn a_report_that_fails_is_made_up_for() {
     world.create_work("w", deployed("web")).await;
     at_rest(&world, "w").await;
     world
-        .hub_tap
-        .fail(|method, _| (method == http::Method::PATCH).then_some(super::tap::Fault::Broken));
+        .hub_gate
+        .fail(|method, _| (method == http::Method::PATCH).then_some(Fault::Broken));
     world.set_status(deploy("web"), replicas(3)).await;
     tokio::time::sleep(SOON).await;
-    world.hub_tap.heal();
+    world.hub_gate.allow();
     world
         .work_within(Duration::from_secs(60), "w", |work| ready(work) == Some(3))
         .await;
@@ -498,7 +497,7 @@ async fn many_objects_of_one_work_share_a_watch() {
     world
         .work_within(SOON, "w", |work| (0..40).all(|at| values(work, at) == one))
         .await;
-    let patches = world.hub_tap.writes().len();
+    let patches = world.hub_gate.writes().len();
     assert!(
         patches < 20,
         "{patches}: changes that come together are told together"
@@ -539,7 +538,7 @@ async fn replacing_an_informer_causes_no_pass_and_no_status_write() {
     tokio::time::sleep(SOON).await;
     let work = world.agent.send(ActorOf("w")).await.unwrap().unwrap();
     let before = work.send(Snapshot).await.unwrap();
-    world.spoke_tap.mute_watches();
+    world.spoke_gate.mute_watches();
     let mut settings = world.deps.settings.clone();
     settings.watch.widen_after += 1;
     world
@@ -549,7 +548,7 @@ async fn replacing_an_informer_causes_no_pass_and_no_status_write() {
         .unwrap();
     tokio::time::sleep(SOON).await;
     assert_eq!(work.send(Snapshot).await.unwrap(), before);
-    assert_eq!(world.hub_tap.writes(), []);
+    assert_eq!(world.hub_gate.writes(), []);
     world.set_status(deploy("web"), replicas(2)).await;
     world
         .work_within(SOON, "w", |work| ready(work) == Some(2))
@@ -564,9 +563,10 @@ async fn a_panic_or_a_cancelled_pass_leaks_no_subscription() {
     at_rest(&world, "w").await;
     // The pass after the restart subscribes, and then hangs while reading.
     world
-        .spoke_tap
+        .spoke_gate
         .fail(|_, path| path.contains("deployments/web").then_some(Fault::Silent));
     let work = world.agent.send(ActorOf("w")).await.unwrap().unwrap();
+    world.spoke_world.expect_panic();
     assert!(work.send(Panic).await.is_err());
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert_eq!(work.send(Snapshot).await.unwrap()["running"], true);

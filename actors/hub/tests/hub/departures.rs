@@ -33,7 +33,7 @@ async fn deleting_condition(hub: &Hub, cluster: &str) -> (String, String) {
 
 /// Starts a hub with a terminating work in c1 that has the agent's finalizer.
 async fn with_terminating_work() -> (Hub, Addr<Departures>) {
-    let hub = Hub::start_with(1, Clone::clone, settings()).await;
+    let hub = Hub::start_with(1, Gate::default(), settings()).await;
     let departures = start_departures(&hub, hub.deps.clone());
     hub.create_placement("all", json!({})).await;
     let foreground = json!({"cascadeDeletionPolicy": "Foreground"});
@@ -240,7 +240,7 @@ async fn a_work_is_not_released_if_its_agent_returns() {
 
 #[actix::test]
 async fn events_are_recorded_for_sets_and_works() {
-    let hub = Hub::start_with(1, Clone::clone, settings()).await;
+    let hub = Hub::start_with(1, Gate::default(), settings()).await;
     // Replace the router with one that records Events.
     let reporter = Reporter {
         component: "muster-hub",
@@ -296,6 +296,9 @@ async fn events_are_recorded_for_sets_and_works() {
     wait_for_events("ManifestWork", &name, &["Normal Deleted"]).await;
     assert!(stop(&sets, Duration::from_secs(10)).await);
     assert!(stop(&hub.resolver, Duration::from_secs(10)).await);
-    assert_eq!(hub.registry.ended(Duration::from_secs(10)).await, Ok(()));
-    hub.api.shutdown().await;
+    assert_eq!(
+        hub.world.registry.ended(Duration::from_secs(10)).await,
+        Ok(())
+    );
+    hub.world.server.shutdown().await;
 }

@@ -1,35 +1,14 @@
 //! Write responses that arrive after newer watch events.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-
-use futures::FutureExt;
-use http::{Method, Request};
-use kube::client::Body;
+use http::Method;
 
 use super::*;
 
-/// Returns a client that delays the response to a work's creation until the work has a status and
-/// the hub has counted the work.
-fn delaying_client(client: &Client, responded: &Arc<AtomicBool>) -> Client {
-    let (client, responded) = (client.clone(), Arc::clone(responded));
-    let service = tower::service_fn(move |request: Request<Body>| {
-        let (client, responded) = (client.clone(), Arc::clone(&responded));
-        async move {
-            let creates = request.method() == Method::POST
-                && request.uri().path().ends_with("/c1/manifestworks");
-            let response = client.send(request).await?;
-            if creates {
-                report(&client).await;
-                responded.store(true, Ordering::SeqCst);
-            }
-            Ok::<_, kube::Error>(response)
-        }
-        .boxed()
-    });
-    Client::new(service, "default")
+fn creates_work(method: &Method, path: &str) -> bool {
+    method == Method::POST && path.ends_with("/c1/manifestworks")
 }
 
+/// Reports a status for the only work, and waits until the hub has counted it.
 async fn report(client: &Client) {
     let works: Api<ManifestWork> = Api::namespaced(client.clone(), "c1");
     let work = works
@@ -71,21 +50,19 @@ async fn report(client: &Client) {
 
 #[actix::test]
 async fn a_late_response_does_not_overwrite_a_newer_watch_event() {
-    let responded = Arc::new(AtomicBool::new(false));
-    let hub = Hub::start_with(
-        1,
-        |client| delaying_client(client, &responded),
-        HubSettings::default(),
-    )
-    .await;
+    let hub = Hub::start(1).await;
+    let gate = &hub.world.gate;
+    gate.fail(|method, path| creates_work(method, path).then_some(Fault::HeldResponse));
     hub.create_placement("all", json!({})).await;
     hub.create_set("web", &["all"], json!({})).await;
+    gate.wait_for_held().await;
+    report(&hub.client).await;
+    gate.allow();
+    gate.release();
     eventually("the response arrives", || async {
-        if responded.load(Ordering::SeqCst) {
-            Ok(())
-        } else {
-            Err(())
-        }
+        let mut log = gate.log().into_iter();
+        let creation = log.find(|request| creates_work(&request.method, &request.path));
+        creation.unwrap().code.ok_or("no response")
     })
     .await;
     // After two more sets, the hub has handled the response and written any resulting status.

@@ -5,7 +5,6 @@
 
 #![allow(
     clippy::unwrap_used,
-    clippy::panic,
     clippy::needless_pass_by_value,
     reason = "test helpers fail by panicking and take JSON literals by value"
 )]
@@ -17,8 +16,6 @@ mod rollouts;
 mod sweep;
 
 use std::collections::BTreeMap;
-use std::fmt::Debug;
-use std::future::Future;
 use std::time::Duration;
 
 use actix::Addr;
@@ -31,17 +28,15 @@ use muster_api::replicaset::{
 };
 use muster_api::work::ManifestWork;
 use muster_api::{conditions, constants as names};
-use muster_apiserver::{ApiServer, Storage};
 use muster_hub::{HubDeps, HubSettings, PlacementResolver, ReplicaSets, register_cluster};
-use muster_runtime::supervision::{Health, Io, Registry, stop};
+use muster_runtime::supervision::stop;
+use muster_testing::{Fault, Gate, World, eventually};
 use serde_json::{Value, json};
 
 /// The hub's controllers and their API server.
 struct Hub {
-    api: ApiServer,
+    world: World,
     client: Client,
-    registry: Registry,
-    health: Health,
     deps: HubDeps,
     sets: Addr<ReplicaSets>,
     resolver: Addr<PlacementResolver>,
@@ -50,34 +45,25 @@ struct Hub {
 impl Hub {
     /// Starts a hub with clusters `c1`, `c2`, … labelled `env=prod`.
     async fn start(clusters: usize) -> Self {
-        Self::start_with(clusters, Clone::clone, HubSettings::default()).await
+        Self::start_with(clusters, Gate::default(), HubSettings::default()).await
     }
 
-    /// Starts a hub whose controllers use the client that `wrap_client` returns.
-    async fn start_with(
-        clusters: usize,
-        wrap_client: impl FnOnce(&Client) -> Client,
-        settings: HubSettings,
-    ) -> Self {
-        let mut builder = ApiServer::builder().storage(Storage::Memory);
-        for crd in muster_api::crds::hub() {
-            builder = builder.crd(crd);
-        }
-        let api = builder.build().await.unwrap();
-        let client = api.client();
+    /// Starts a hub whose controllers send their requests through `gate`.
+    async fn start_with(clusters: usize, gate: Gate, settings: HubSettings) -> Self {
+        let mut world = World::start(muster_api::crds::hub()).await;
+        world.gate = gate;
+        let client = world.server.client();
         for n in 1..=clusters {
             let labels = [("env".to_owned(), "prod".to_owned())].into();
             register_cluster(&client, &format!("c{n}"), &labels)
                 .await
                 .unwrap();
         }
-        let registry = Registry::new();
-        let health = Health::new();
         let deps = HubDeps {
-            client: wrap_client(&client),
-            io: Io::current(),
-            registry: registry.clone(),
-            health: health.clone(),
+            client: world.gated_client(),
+            io: world.io.clone(),
+            registry: world.registry.clone(),
+            health: world.health.clone(),
             agents: None,
             events: None,
             settings,
@@ -85,10 +71,8 @@ impl Hub {
         let resolver = PlacementResolver::start(deps.clone());
         let sets = ReplicaSets::start(deps.clone());
         Self {
-            api,
+            world,
             client,
-            registry,
-            health,
             deps,
             sets,
             resolver,
@@ -100,14 +84,12 @@ impl Hub {
         let limit = Duration::from_secs(10);
         assert!(stop(&self.sets, limit).await);
         assert!(stop(&self.resolver, limit).await);
-        let ended = self.registry.ended(limit).await;
-        let report = self.registry.report(limit).await;
-        assert_eq!((ended, self.registry.panics()), (Ok(()), 0), "{report:?}");
+        self.world.assert_quiet(limit).await;
         assert!(
-            self.health.not_ready().is_empty(),
+            self.world.health.not_ready().is_empty(),
             "streams must end with their actors"
         );
-        self.api.shutdown().await;
+        self.world.server.shutdown().await;
     }
 
     fn sets(&self) -> Api<ManifestWorkReplicaSet> {
@@ -223,24 +205,6 @@ fn template(value: &str) -> Value {
     json!({"workload": {"manifests": [{
         "apiVersion": "v1", "kind": "ConfigMap",
         "metadata": {"namespace": "default", "name": "cm"}, "data": {"key": value}}]}})
-}
-
-/// Polls until `probe` returns `Ok`. Panics with the last `Err` on timeout.
-async fn eventually<T, E, F>(what: &str, mut probe: impl FnMut() -> F) -> T
-where
-    E: Debug,
-    F: Future<Output = Result<T, E>>,
-{
-    let deadline = tokio::time::Instant::now() + Duration::from_secs(20);
-    loop {
-        match probe().await {
-            Ok(value) => return value,
-            Err(seen) if tokio::time::Instant::now() >= deadline => {
-                panic!("{what}: last seen {seen:?}")
-            }
-            Err(_) => tokio::time::sleep(Duration::from_millis(5)).await,
-        }
-    }
 }
 
 fn condition(status: &ManifestWorkReplicaSetStatus, kind: &str) -> String {
@@ -544,29 +508,20 @@ async fn an_unavailable_cluster_counts_as_unknown() {
     hub.stop().await;
 }
 
-/// Returns a client that gets 403 for every request for ManagedClusters.
-fn without_clusters(client: &Client) -> Client {
-    let client = client.clone();
-    let service = tower::service_fn(move |request: http::Request<kube::client::Body>| {
-        let client = client.clone();
-        async move {
-            if request.uri().path().contains("/managedclusters") {
-                let refused = json!({"kind": "Status", "apiVersion": "v1", "status": "Failure",
-                    "reason": "Forbidden", "message": "access denied", "code": 403});
-                let body = kube::client::Body::from(refused.to_string().into_bytes());
-                let response = http::Response::builder().status(403).body(body);
-                return Ok::<_, tower::BoxError>(response?);
-            }
-            Ok(client.send(request).await?)
-        }
+/// Returns a gate that responds with 403 to every request for ManagedClusters.
+fn without_clusters() -> Gate {
+    let gate = Gate::default();
+    gate.fail(|_, path| {
+        let forbidden = Fault::Refused(403, "Forbidden", "access denied");
+        path.contains("/managedclusters").then_some(forbidden)
     });
-    Client::new(service, "default")
+    gate
 }
 
 #[actix::test]
 async fn rollouts_work_without_permission_to_read_clusters() {
     // The resolver cannot read clusters either, so the test writes the decisions.
-    let hub = Hub::start_with(1, without_clusters, HubSettings::default()).await;
+    let hub = Hub::start_with(1, without_clusters(), HubSettings::default()).await;
     hub.create_placement("all", json!({})).await;
     let labels = json!({"cluster.open-cluster-management.io/placement": "all",
         "cluster.open-cluster-management.io/decision-group-index": "0"});
@@ -616,7 +571,7 @@ async fn an_idle_hub_writes_nothing() {
     })
     .await;
     let writes = || {
-        let stats = hub.api.stats();
+        let stats = hub.world.server.stats();
         ["create", "update", "patch", "delete"].map(|verb| stats.count_verb(verb))
     };
     let before = writes();

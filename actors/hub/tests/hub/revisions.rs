@@ -1,11 +1,6 @@
 //! Revisions of a set's template, as ControllerRevisions in its namespace.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-
-use http::{Request, Response, StatusCode};
 use k8s_openapi::api::apps::v1::ControllerRevision;
-use kube::client::Body;
 
 use super::*;
 
@@ -66,15 +61,11 @@ impl Hub {
     }
 
     async fn with_set(clusters: usize) -> Self {
-        Self::with_set_and_client(clusters, Clone::clone, HubSettings::default()).await
+        Self::with_set_and_gate(clusters, Gate::default(), HubSettings::default()).await
     }
 
-    async fn with_set_and_client(
-        clusters: usize,
-        wrap_client: impl FnOnce(&Client) -> Client,
-        settings: HubSettings,
-    ) -> Self {
-        let hub = Self::start_with(clusters, wrap_client, settings).await;
+    async fn with_set_and_gate(clusters: usize, gate: Gate, settings: HubSettings) -> Self {
+        let hub = Self::start_with(clusters, gate, settings).await;
         hub.create_placement("all", json!({})).await;
         hub.create_set("web", &["all"], json!({})).await;
         hub
@@ -96,30 +87,15 @@ fn summarize(revision: &ControllerRevision) -> (i64, String, Option<String>) {
     )
 }
 
-/// Returns a client that gets 403 for `methods` on revisions while `forbidden` is set.
-fn forbidding_client(
-    client: &Client,
-    forbidden: &Arc<AtomicBool>,
-    methods: &'static [&str],
-) -> Client {
-    let (client, forbidden) = (client.clone(), Arc::clone(forbidden));
-    let service = tower::service_fn(move |request: Request<Body>| {
-        let (client, forbidden) = (client.clone(), Arc::clone(&forbidden));
-        async move {
-            let affected = request.uri().path().contains("controllerrevisions")
-                && methods.contains(&request.method().as_str());
-            if affected && forbidden.load(Ordering::SeqCst) {
-                let status = json!({"kind": "Status", "apiVersion": "v1", "status": "Failure",
-                    "reason": "Forbidden", "code": 403,
-                    "message": "controllerrevisions.apps is forbidden: access denied"});
-                let body = Body::from(status.to_string().into_bytes());
-                let response = Response::builder().status(StatusCode::FORBIDDEN);
-                return Ok::<_, kube::Error>(response.body(body).unwrap());
-            }
-            client.send(request).await
-        }
+/// Returns a gate that responds with 403 to one method on revisions.
+fn forbidding_gate(forbidden: &'static str) -> Gate {
+    let gate = Gate::default();
+    gate.fail(move |method, path| {
+        let message = "controllerrevisions.apps is forbidden: access denied";
+        let affected = path.contains("controllerrevisions") && method.as_str() == forbidden;
+        affected.then_some(Fault::Refused(403, "Forbidden", message))
     });
-    Client::new(service, "default")
+    gate
 }
 
 #[actix::test]
@@ -260,9 +236,8 @@ async fn templates_replaced_during_a_pause_get_no_revision() {
 
 #[actix::test]
 async fn forbidden_revision_writes_are_reported_and_retried_without_blocking_the_rollout() {
-    let forbidden = Arc::new(AtomicBool::new(true));
-    let wrap_client = |client: &Client| forbidding_client(client, &forbidden, &["POST"]);
-    let hub = Hub::with_set_and_client(2, wrap_client, HubSettings::default()).await;
+    let gate = forbidding_gate("POST");
+    let hub = Hub::with_set_and_gate(2, gate, HubSettings::default()).await;
     for work in hub.wait_for_works(&["c1", "c2"]).await {
         hub.report(&work, &[("Applied", "True"), ("Available", "True")], 1)
             .await;
@@ -282,7 +257,7 @@ async fn forbidden_revision_writes_are_reported_and_retried_without_blocking_the
         Some(ReplicaSetPhase::Ready),
         "the rollout itself is done"
     );
-    forbidden.store(false, Ordering::SeqCst);
+    hub.world.gate.allow();
     hub.wait_for_history(&[(1, "one")]).await;
     hub.wait_for_message(|message| message == "ManifestWorks available in 2/2 clusters")
         .await;
@@ -312,15 +287,15 @@ async fn a_restarted_hub_does_not_rewrite_existing_objects() {
     assert!(stop(&hub.sets, Duration::from_secs(10)).await);
     let before = hub.revisions().list(&ListParams::default()).await.unwrap();
     let writes = || {
-        let stats = hub.api.stats();
+        let stats = hub.world.server.stats();
         ["create", "update", "patch", "delete"].map(|verb| stats.count_verb(verb))
     };
     let counted = writes();
     let sets = ReplicaSets::start(HubDeps {
         client: hub.client.clone(),
-        io: Io::current(),
-        registry: hub.registry.clone(),
-        health: hub.health.clone(),
+        io: hub.world.io.clone(),
+        registry: hub.world.registry.clone(),
+        health: hub.world.health.clone(),
         agents: None,
         events: None,
         settings: HubSettings::default(),
@@ -362,7 +337,7 @@ async fn a_deleted_revision_is_recreated() {
         self_check: Duration::from_millis(100),
         ..HubSettings::default()
     };
-    let hub = Hub::with_set_and_client(1, Clone::clone, settings).await;
+    let hub = Hub::with_set_and_gate(1, Gate::default(), settings).await;
     hub.wait_for_history(&[(1, "one")]).await;
     let name = hub
         .revisions()
@@ -381,9 +356,8 @@ async fn a_deleted_revision_is_recreated() {
 
 #[actix::test]
 async fn an_unowned_revision_with_the_same_name_is_kept_and_reported() {
-    let forbidden = Arc::new(AtomicBool::new(true));
-    let wrap_client = |client: &Client| forbidding_client(client, &forbidden, &["POST"]);
-    let hub = Hub::with_set_and_client(1, wrap_client, HubSettings::default()).await;
+    let gate = forbidding_gate("POST");
+    let hub = Hub::with_set_and_gate(1, gate, HubSettings::default()).await;
     let set = hub.sets().get("web").await.unwrap();
     let hash = muster_core::apply::spec_hash(&set.spec.manifest_work_template).unwrap();
     let uid = set.metadata.uid.unwrap();
@@ -396,7 +370,7 @@ async fn an_unowned_revision_with_the_same_name_is_kept_and_reported() {
         .create(&PostParams::default(), &foreign)
         .await
         .unwrap();
-    forbidden.store(false, Ordering::SeqCst);
+    hub.world.gate.allow();
     let expected = format!(
         "revisions are not kept: ControllerRevision default/{name} exists and does not belong to \
          this replica set"
@@ -459,9 +433,8 @@ async fn revisions_are_deleted_before_their_set() {
 
 #[actix::test]
 async fn a_set_can_be_deleted_without_permission_to_delete_revisions() {
-    let forbidden = Arc::new(AtomicBool::new(true));
-    let wrap_client = |client: &Client| forbidding_client(client, &forbidden, &["DELETE"]);
-    let hub = Hub::with_set_and_client(1, wrap_client, HubSettings::default()).await;
+    let gate = forbidding_gate("DELETE");
+    let hub = Hub::with_set_and_gate(1, gate, HubSettings::default()).await;
     hub.wait_for_history(&[(1, "one")]).await;
     hub.sets()
         .delete("web", &DeleteParams::default())
@@ -474,7 +447,7 @@ async fn a_set_can_be_deleted_without_permission_to_delete_revisions() {
         "left for garbage collection"
     );
     // A new set of the same name starts its own history.
-    forbidden.store(false, Ordering::SeqCst);
+    hub.world.gate.allow();
     hub.create_set("web", &["all"], json!({})).await;
     hub.wait_for_history(&[(1, "one"), (1, "one")]).await;
     hub.set_template("two").await;

@@ -1,13 +1,5 @@
 //! Recovery from lost watch events.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-
-use futures::{StreamExt, TryStreamExt};
-use http::{Request, Response};
-use http_body_util::{BodyExt, StreamBody};
-use kube::client::Body;
-
 use super::*;
 
 impl Hub {
@@ -26,78 +18,34 @@ impl Hub {
     }
 }
 
-/// Returns a client whose work watches drop all events while `dropping` is set.
-fn lossy_client(client: &Client, dropping: &Arc<AtomicBool>) -> Client {
-    let (client, dropping) = (client.clone(), Arc::clone(dropping));
-    let service = tower::service_fn(move |request: Request<Body>| {
-        let (client, dropping) = (client.clone(), Arc::clone(&dropping));
-        async move {
-            let uri = request.uri().to_string();
-            let response = client.send(request).await?;
-            let (parts, body) = response.into_parts();
-            if !(uri.contains("manifestworks?") && uri.contains("watch=true")) {
-                return Ok::<_, kube::Error>(Response::from_parts(parts, body.boxed_unsync()));
-            }
-            let delivered = body.into_data_stream().filter(move |_| {
-                let delivered = !dropping.load(Ordering::SeqCst);
-                async move { delivered }
-            });
-            let frames = delivered.map_ok(http_body::Frame::data);
-            let body = StreamBody::new(frames).boxed_unsync();
-            Ok(Response::from_parts(parts, body))
+/// Lowers the resource version of a work, or of all works in a list.
+fn lower_resource_versions(body: &mut Value) {
+    if let Some(items) = body.get_mut("items").and_then(Value::as_array_mut) {
+        for work in items {
+            lower_resource_versions(work);
         }
-    });
-    Client::new(service, "default")
-}
-
-/// Returns a client that reads works with lower resource versions once `restored` is set, as after
-/// a restore from backup.
-fn restored_client(client: &Client, restored: &Arc<AtomicBool>) -> Client {
-    let (client, restored) = (client.clone(), Arc::clone(restored));
-    let service = tower::service_fn(move |request: Request<Body>| {
-        let (client, restored) = (client.clone(), Arc::clone(&restored));
-        async move {
-            let uri = request.uri().to_string();
-            let read = request.method() == http::Method::GET
-                && uri.contains("manifestworks")
-                && !uri.contains("watch=true");
-            let response = client.send(request).await?;
-            let (parts, body) = response.into_parts();
-            if !(read && restored.load(Ordering::SeqCst)) {
-                return Ok::<_, kube::Error>(Response::from_parts(parts, body.boxed_unsync()));
-            }
-            let bytes = body.collect().await?.to_bytes();
-            let mut read: Value = serde_json::from_slice(&bytes).unwrap_or_default();
-            for work in match read.get_mut("items").and_then(Value::as_array_mut) {
-                Some(items) => items.iter_mut().collect(),
-                None => vec![&mut read],
-            } {
-                work["metadata"]["resourceVersion"] = json!("1");
-            }
-            let body = http_body_util::Full::from(read.to_string());
-            let body = body.map_err(|never| match never {}).boxed_unsync();
-            Ok(Response::from_parts(parts, body))
-        }
-    });
-    Client::new(service, "default")
+    } else {
+        body["metadata"]["resourceVersion"] = json!("1");
+    }
 }
 
 /// After a restore from backup, the current state has a lower resource version than the cache.
 #[actix::test]
 async fn the_sweep_accepts_a_lower_resource_version() {
-    let restored = Arc::new(AtomicBool::new(false));
     let settings = HubSettings {
         self_check: Duration::from_millis(200),
         ..HubSettings::default()
     };
-    let wrap_client =
-        |client: &Client| restored_client(&lossy_client(client, &restored), &restored);
-    let hub = Hub::start_with(1, wrap_client, settings).await;
+    let hub = Hub::start_with(1, Gate::default(), settings).await;
     hub.create_placement("all", json!({})).await;
     hub.create_set("web", &["all"], json!({})).await;
     let works = hub.wait_for_works(&["c1"]).await;
     hub.wait_for_summary("web", 0, 1).await;
-    restored.store(true, Ordering::SeqCst);
+    hub.world.gate.mute_resource("manifestworks");
+    hub.world.gate.fail(|method, path| {
+        let reads = method == http::Method::GET && path.contains("manifestworks");
+        reads.then_some(Fault::Rewritten(lower_resource_versions))
+    });
     hub.report(&works[0], &[("Applied", "True"), ("Available", "True")], 1)
         .await;
     hub.wait_for_summary("web", 1, 1).await;
@@ -106,17 +54,16 @@ async fn the_sweep_accepts_a_lower_resource_version() {
 
 #[actix::test]
 async fn the_sweep_recovers_from_lost_watch_events() {
-    let dropping = Arc::new(AtomicBool::new(false));
     let settings = HubSettings {
         self_check: Duration::from_millis(200),
         ..HubSettings::default()
     };
-    let hub = Hub::start_with(3, |client| lossy_client(client, &dropping), settings).await;
+    let hub = Hub::start_with(3, Gate::default(), settings).await;
     hub.create_placement("all", json!({})).await;
     hub.create_set("web", &["all"], json!({})).await;
     let works = hub.wait_for_works(&["c1", "c2", "c3"]).await;
     hub.wait_for_summary("web", 0, 3).await;
-    dropping.store(true, Ordering::SeqCst);
+    hub.world.gate.mute_resource("manifestworks");
     // Delete one work, report a status for the second and change the spec of the third.
     let names: Vec<String> = works.iter().map(ResourceExt::name_any).collect();
     hub.works("c1")

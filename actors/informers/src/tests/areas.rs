@@ -81,7 +81,7 @@ pub(super) struct AreaSubscriber {
     supervisor: Addr<WatchSupervisor>,
 }
 
-impl World {
+impl WatchFixture {
     pub(super) fn area(&self, namespace: Option<&str>) -> AreaSubscriber {
         let subscriber = AreaSubscriber {
             area: Area {
@@ -144,7 +144,7 @@ impl AreaSubscriber {
 /// C129: neither events nor requests reach beyond the namespace.
 #[actix::test]
 async fn an_area_receives_only_its_own_objects() {
-    let world = World::start(5).await;
+    let world = WatchFixture::start(5).await;
     world.write("a", "old", "1").await;
     world.write("b", "old", "1").await;
     let area = world.area(Some("a"));
@@ -165,7 +165,7 @@ async fn an_area_receives_only_its_own_objects() {
 /// The area gets a list, and existing subscribers lose nothing.
 #[actix::test]
 async fn an_area_joins_an_open_watch() {
-    let world = World::start(1).await;
+    let world = WatchFixture::start(1).await;
     world.write("a", "x", "1").await;
     world.write("a", "y", "1").await;
     let (x, y) = (
@@ -190,7 +190,7 @@ async fn an_area_joins_an_open_watch() {
 
 #[actix::test]
 async fn nested_areas_share_one_watch() {
-    let world = World::start(5).await;
+    let world = WatchFixture::start(5).await;
     world.write("a", "x", "1").await;
     world.write("b", "x", "1").await;
     let (all, one) = (world.area(None), world.area(Some("a")));
@@ -217,7 +217,7 @@ async fn nested_areas_share_one_watch() {
 /// With a free slot, the new watch lists before the old one is closed.
 #[actix::test]
 async fn a_restart_of_areas_loses_nothing_and_leaves_the_others_alone() {
-    let world = World::start(5).await;
+    let world = WatchFixture::start(5).await;
     world.write("a", "x", "1").await;
     let area = world.area(Some("a"));
     let other = world.config_map("b", "x").await;
@@ -252,7 +252,7 @@ async fn a_restart_of_areas_loses_nothing_and_leaves_the_others_alone() {
 
 #[actix::test]
 async fn an_unwatched_area_receives_the_reason() {
-    let world = World::start(1).await;
+    let world = WatchFixture::start(1).await;
     // Use another type, so that no watch could serve both.
     let x = world
         .subscribe(&Resource::new("", "v1", "secrets"), "b", "x")
@@ -283,7 +283,7 @@ async fn an_unwatched_area_receives_the_reason() {
 
 #[actix::test]
 async fn a_new_epoch_causes_a_list_and_a_new_filter_does_not() {
-    let world = World::start(5).await;
+    let world = WatchFixture::start(5).await;
     world.write("a", "old", "1").await;
     let mut area = world.area(Some("a"));
     area.watched().await;

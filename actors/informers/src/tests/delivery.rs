@@ -6,7 +6,7 @@ use crate::supervisor::tests::{DELTA_LIMIT, Informers};
 
 #[actix::test]
 async fn a_full_mailbox_gets_the_newest_state_and_delays_nobody_else() {
-    let world = World::start(5).await;
+    let world = WatchFixture::start(5).await;
     let slow = world.config_map("a", "x").await;
     let fast = world.config_map("a", "x").await;
     slow.watched().await;
@@ -48,7 +48,7 @@ impl AreaFilter for Stuck {
 
 #[actix::test]
 async fn a_stuck_informer_delays_no_subscription_and_is_replaced() {
-    let world = World::start(5).await;
+    let world = WatchFixture::start(5).await;
     let area = world.area(Some("a"));
     area.watched().await;
     area.set(Arc::new(Stuck), 0);
@@ -73,7 +73,7 @@ async fn a_stuck_informer_delays_no_subscription_and_is_replaced() {
 
 #[actix::test]
 async fn a_cancelled_subscribe_leaves_nothing_behind() {
-    let world = World::start(5).await;
+    let world = WatchFixture::start(5).await;
     let x = world.config_map("a", "x").await;
     let client = SubscriptionClient::new(world.supervisor.clone(), x.addr.clone());
     let path = ObjectPath {
@@ -97,10 +97,11 @@ impl actix::Handler<Panic> for WatchedResource {
 
 #[actix::test]
 async fn a_restarted_informer_serves_old_and_new_subscriptions() {
-    let world = World::start(5).await;
+    let world = WatchFixture::start(5).await;
     let old = world.config_map("a", "x").await;
     old.watched().await;
     let informers = world.supervisor.send(Informers).await.unwrap();
+    world.expect_panic();
     assert!(informers[0].send(Panic).await.is_err());
     let new = world.config_map("a", "x").await;
     eventually(|| world.gate.opened(), |opened| *opened == 2).await;
@@ -112,7 +113,7 @@ async fn a_restarted_informer_serves_old_and_new_subscriptions() {
 
 #[actix::test]
 async fn a_panic_in_a_filter_causes_a_relist() {
-    let world = World::start(5).await;
+    let world = WatchFixture::start(5).await;
     let x = world.config_map("a", "x").await;
     x.watched().await;
     world.write("a", "x", "poison").await;

@@ -11,18 +11,17 @@ use std::time::Duration;
 
 use actix::Addr;
 use futures::future::BoxFuture;
-use k8s_openapi::api::core::v1::{ConfigMap, Namespace};
-use kube::api::{Api, DeleteParams, Patch, PatchParams, PostParams};
-use muster_apiserver::{ApiServer, Storage};
+use k8s_openapi::api::core::v1::ConfigMap;
+use kube::api::{Api, DeleteParams, Patch, PatchParams};
 use muster_core::watch_plan::{Resource, WatchLimits};
-use muster_testing::{Gate, WatchFault};
+use muster_testing::{Wait, WatchFault, World};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use self::recorder::{AnyChange, Recorder};
 use super::*;
 use crate::supervisor::tests::CountObjects;
-use muster_runtime::supervision::{Health, Io, Registry, Snapshot, stop};
+use muster_runtime::supervision::{Snapshot, stop};
 
 const EVENTUALLY: Duration = Duration::from_secs(60);
 
@@ -30,13 +29,11 @@ const RESTART_ALL: RestartInformers = RestartInformers {
     scope: RestartScope::All,
 };
 
-struct World {
-    server: ApiServer,
-    gate: Gate,
+/// A watch supervisor on a cluster with the namespaces `a`, `b` and `c`.
+struct WatchFixture {
+    world: World,
     areas: areas::Areas,
     supervisor: Addr<WatchSupervisor>,
-    registry: Registry,
-    health: Health,
 }
 
 /// A subscriber to one object.
@@ -46,45 +43,37 @@ struct Subscriber {
     guard: SubscriptionGuard,
 }
 
-impl World {
+impl std::ops::Deref for WatchFixture {
+    type Target = World;
+
+    fn deref(&self) -> &World {
+        &self.world
+    }
+}
+
+impl WatchFixture {
     async fn start(max_watches: usize) -> Self {
         tokio::time::pause();
-        let server = ApiServer::builder()
-            .storage(Storage::Memory)
-            .build()
-            .await
-            .unwrap();
-        let gate = Gate::default();
-        let (registry, health) = (Registry::new(), Health::new());
+        let world = World::start(Vec::new()).await;
         let limits = WatchLimits {
             max_watches,
             ..WatchLimits::default()
         };
         let supervisor = WatchSupervisor::new(
             "c1",
-            gate.client(server.client()),
+            world.gated_client(),
             limits,
-            Io::current(),
-            registry.clone(),
-            health.clone(),
+            world.io.clone(),
+            world.registry.clone(),
+            world.health.clone(),
         );
-        let world = Self {
-            supervisor: registry.start("WatchSupervisor", "c1", supervisor),
-            server,
-            gate,
+        let supervisor = world.registry.start("WatchSupervisor", "c1", supervisor);
+        world.create_namespaces(&["a", "b", "c"]).await;
+        Self {
+            world,
             areas: areas::Areas::default(),
-            registry,
-            health,
-        };
-        for name in ["a", "b", "c"] {
-            let namespace = json!({"metadata": {"name": name}});
-            let namespace: Namespace = serde_json::from_str(&namespace.to_string()).unwrap();
-            let api = Api::all(world.server.client());
-            api.create(&PostParams::default(), &namespace)
-                .await
-                .unwrap();
+            supervisor,
         }
-        world
     }
 
     async fn subscribe(&self, resource: &Resource, namespace: &str, name: &str) -> Subscriber {
@@ -137,8 +126,7 @@ impl World {
 
     async fn end(self) {
         assert!(stop(&self.supervisor, Duration::from_secs(10)).await);
-        let ended = self.registry.ended(Duration::from_secs(1)).await;
-        assert_eq!(ended, Ok(()));
+        self.assert_quiet(Duration::from_secs(1)).await;
         self.open(&[]).await;
     }
 }
@@ -167,15 +155,8 @@ impl Subscriber {
 }
 
 async fn eventually<T: std::fmt::Debug>(ask: impl Fn() -> T, wanted: impl Fn(&T) -> bool) -> T {
-    let deadline = Instant::now() + EVENTUALLY;
-    loop {
-        let answer = ask();
-        if wanted(&answer) {
-            return answer;
-        }
-        assert!(Instant::now() < deadline, "last seen: {answer:#?}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    let wait = Wait::new(EVENTUALLY, Duration::from_millis(10));
+    wait.until(|| std::future::ready(ask()), wanted).await
 }
 
 const MAPS_OF_A: &str = "/api/v1/namespaces/a/configmaps";
@@ -188,7 +169,7 @@ fn of_object(collection: &str, name: &str) -> String {
 /// C146: an object that is missing at the start is reported as absent at once.
 #[actix::test]
 async fn creation_changes_and_deletion_are_delivered() {
-    let world = World::start(5).await;
+    let world = WatchFixture::start(5).await;
     let x = world.config_map("a", "x").await;
     world.open(&[&of_object(MAPS_OF_A, "x")]).await;
     x.watched().await;
@@ -209,7 +190,7 @@ async fn creation_changes_and_deletion_are_delivered() {
 /// C049: one watch serves all subscribers as they come and go.
 #[actix::test]
 async fn objects_of_a_namespace_share_a_watch_until_the_last_unsubscribes() {
-    let world = World::start(5).await;
+    let world = WatchFixture::start(5).await;
     let (x, y) = (
         world.config_map("a", "x").await,
         world.config_map("a", "y").await,
@@ -232,7 +213,7 @@ async fn objects_of_a_namespace_share_a_watch_until_the_last_unsubscribes() {
 /// C048: a subscription over the limit is polled until a slot is free.
 #[actix::test]
 async fn the_limit_holds_and_a_free_slot_goes_to_the_longest_waiting() {
-    let world = World::start(2).await;
+    let world = WatchFixture::start(2).await;
     let maps = world.config_map("a", "x").await;
     maps.watched().await;
     let secrets = world
@@ -266,7 +247,7 @@ async fn the_limit_holds_and_a_free_slot_goes_to_the_longest_waiting() {
 
 #[actix::test]
 async fn a_wide_watch_takes_over_without_a_gap() {
-    let world = World::start(3).await;
+    let world = WatchFixture::start(3).await;
     let subscribers = [
         world.config_map("a", "x").await,
         world.config_map("b", "x").await,
@@ -296,7 +277,7 @@ async fn a_wide_watch_takes_over_without_a_gap() {
 
 #[actix::test]
 async fn a_new_limit_takes_effect_at_once() {
-    let world = World::start(2).await;
+    let world = WatchFixture::start(2).await;
     let maps = world.config_map("a", "x").await;
     maps.watched().await;
     let secrets = world
@@ -325,7 +306,7 @@ async fn a_new_limit_takes_effect_at_once() {
 
 #[actix::test]
 async fn changing_widen_after_replaces_all_informers() {
-    let world = World::start(8).await;
+    let world = WatchFixture::start(8).await;
     let (x, y) = (
         world.config_map("a", "x").await,
         world.config_map("a", "y").await,
@@ -355,7 +336,7 @@ async fn changing_widen_after_replaces_all_informers() {
 
 #[actix::test]
 async fn a_refused_wide_watch_falls_back_and_is_retried() {
-    let world = World::start(5).await;
+    let world = WatchFixture::start(5).await;
     world.gate.refuse(MAPS_OF_A, 403);
     let (x, y) = (
         world.config_map("a", "x").await,
@@ -382,7 +363,7 @@ async fn a_refused_wide_watch_falls_back_and_is_retried() {
 
 #[actix::test]
 async fn a_forbidden_object_is_polled_with_a_reason() {
-    let world = World::start(5).await;
+    let world = WatchFixture::start(5).await;
     let of_x = of_object(MAPS_OF_A, "x");
     world.gate.refuse(&of_x, 403);
     let x = world.config_map("a", "x").await;
@@ -405,7 +386,7 @@ async fn a_forbidden_object_is_polled_with_a_reason() {
 
 #[actix::test]
 async fn a_granted_permission_is_used_within_seconds() {
-    let world = World::start(5).await;
+    let world = WatchFixture::start(5).await;
     let of_x = of_object(MAPS_OF_A, "x");
     world.gate.refuse(&of_x, 403);
     let x = world.config_map("a", "x").await;
@@ -424,7 +405,7 @@ async fn a_granted_permission_is_used_within_seconds() {
 }
 
 /// Subscribes to a forbidden object in each of 100 namespaces, and waits until all are polled.
-async fn forbid_many(world: &World, plural: &str) -> Vec<Subscriber> {
+async fn forbid_many(world: &WatchFixture, plural: &str) -> Vec<Subscriber> {
     world.gate.refuse(&of_object(plural, "x"), 403);
     let resource = Resource::new("", "v1", plural);
     let mut subscribers = Vec::new();
@@ -440,7 +421,7 @@ async fn forbid_many(world: &World, plural: &str) -> Vec<Subscriber> {
 
 #[actix::test]
 async fn granting_a_type_opens_all_its_watches_within_seconds() {
-    let world = World::start(500).await;
+    let world = WatchFixture::start(500).await;
     let _secrets = forbid_many(&world, "secrets").await;
     let maps = forbid_many(&world, "configmaps").await;
     world.gate.allow();
@@ -457,7 +438,7 @@ async fn granting_a_type_opens_all_its_watches_within_seconds() {
 
 #[actix::test]
 async fn many_refused_watches_share_a_retry_budget() {
-    let world = World::start(500).await;
+    let world = WatchFixture::start(500).await;
     let names: Vec<String> = (0..200).map(|n| format!("x{n}")).collect();
     let mut subscribers = Vec::new();
     for name in &names {
@@ -480,7 +461,7 @@ async fn many_refused_watches_share_a_retry_budget() {
 
 #[actix::test]
 async fn retrying_a_refused_watch_displaces_no_other() {
-    let world = World::start(2).await;
+    let world = WatchFixture::start(2).await;
     world.gate.refuse(MAPS_OF_A, 403);
     let (x, y) = (
         world.config_map("a", "x").await,
@@ -499,7 +480,7 @@ async fn retrying_a_refused_watch_displaces_no_other() {
 /// Subscribers are notified once, even if the error changes. A brief interruption is not reported.
 #[actix::test]
 async fn a_watch_that_keeps_failing_falls_back_to_polling() {
-    let world = World::start(5).await;
+    let world = WatchFixture::start(5).await;
     let of_x = of_object(MAPS_OF_A, "x");
     let x = world.config_map("a", "x").await;
     x.watched().await;
@@ -538,7 +519,7 @@ async fn a_watch_that_keeps_failing_falls_back_to_polling() {
 
 #[actix::test]
 async fn resubscribing_retries_a_missing_type_at_once() {
-    let world = World::start(5).await;
+    let world = WatchFixture::start(5).await;
     let of_x = of_object(MAPS_OF_A, "x");
     world.gate.refuse(&of_x, 404);
     let x = world.config_map("a", "x").await;
@@ -557,20 +538,20 @@ async fn resubscribing_retries_a_missing_type_at_once() {
 
 #[actix::test]
 async fn a_restart_overlaps_when_slots_are_free() {
-    let world = World::start(8).await;
+    let world = WatchFixture::start(8).await;
     assert_eq!(restart_under_load(&world).await, 6);
     world.end().await;
 }
 
 #[actix::test]
 async fn a_restart_at_the_limit_replaces_one_at_a_time() {
-    let world = World::start(3).await;
+    let world = WatchFixture::start(3).await;
     assert_eq!(restart_under_load(&world).await, 3);
     world.end().await;
 }
 
 /// Replaces three watches while an object changes. Returns the peak number of open watches.
-async fn restart_under_load(world: &World) -> usize {
+async fn restart_under_load(world: &WatchFixture) -> usize {
     let subscribers = [
         world.config_map("a", "x").await,
         world
@@ -609,7 +590,7 @@ async fn restart_under_load(world: &World) -> usize {
 /// Once the churn ends, every remaining subscription is watched.
 #[actix::test]
 async fn the_limit_holds_under_random_churn() {
-    let world = World::start(4).await;
+    let world = WatchFixture::start(4).await;
     let types = [
         "configmaps",
         "secrets",
@@ -659,9 +640,10 @@ async fn the_limit_holds_under_random_churn() {
 
 #[actix::test]
 async fn watches_survive_a_supervisor_panic() {
-    let world = World::start(2).await;
+    let world = WatchFixture::start(2).await;
     let x = world.config_map("a", "x").await;
     x.watched().await;
+    world.expect_panic();
     assert!(world.supervisor.send(Panic).await.is_err());
     let y = world.config_map("b", "y").await;
     y.watched().await;
@@ -685,7 +667,7 @@ impl actix::Handler<Panic> for WatchSupervisor {
 
 #[actix::test]
 async fn a_failing_server_affects_readiness_until_it_recovers() {
-    let world = World::start(2).await;
+    let world = WatchFixture::start(2).await;
     let x = world.config_map("a", "x").await;
     x.watched().await;
     world.write("a", "x", "1").await;
@@ -709,7 +691,7 @@ async fn a_failing_server_affects_readiness_until_it_recovers() {
 
 #[actix::test]
 async fn a_forbidden_watch_stays_refused_when_listing_is_allowed() {
-    let world = World::start(5).await;
+    let world = WatchFixture::start(5).await;
     world.gate.allow_lists();
     world.gate.refuse(&of_object(MAPS_OF_A, "x"), 403);
     let x = world.config_map("a", "x").await;
@@ -728,7 +710,7 @@ async fn a_forbidden_watch_stays_refused_when_listing_is_allowed() {
 
 #[actix::test]
 async fn a_watch_whose_requests_fail_slowly_is_not_open() {
-    let world = World::start(5).await;
+    let world = WatchFixture::start(5).await;
     let of_x = of_object(MAPS_OF_A, "x");
     let x = world.config_map("a", "x").await;
     x.watched().await;
@@ -751,7 +733,7 @@ async fn a_watch_whose_requests_fail_slowly_is_not_open() {
 
 #[actix::test]
 async fn a_watch_and_its_replacement_have_separate_health() {
-    let world = World::start(5).await;
+    let world = WatchFixture::start(5).await;
     let of_x = of_object(MAPS_OF_A, "x");
     let x = world.config_map("a", "x").await;
     x.watched().await;

@@ -286,12 +286,12 @@ mod tests {
         String::from_utf8(output.stdout).unwrap()
     }
 
-    struct World {
+    struct GitFixture {
         folder: tempfile::TempDir,
         encrypt: Option<Vec<String>>,
     }
 
-    impl World {
+    impl GitFixture {
         fn new() -> Self {
             let folder = tempfile::tempdir().unwrap();
             git(folder.path(), &["init", "-q", "--bare", "repository"]);
@@ -366,7 +366,7 @@ mod tests {
 
     #[tokio::test]
     async fn each_object_is_a_file_and_each_batch_a_commit() {
-        let world = World::new();
+        let world = GitFixture::new();
         let create = event(Operation::Create, MAPS, "a", MAP);
         let web = event(
             Operation::Create,
@@ -420,7 +420,7 @@ mod tests {
             r#"{"data":{"password":"aHVudGVyMg=="}}"#,
         );
         let map = event(Operation::Create, MAPS, "a", MAP);
-        let mut world = World::new();
+        let mut world = GitFixture::new();
         world.deliver(&[secret.clone(), map]).await.unwrap();
         assert_eq!(world.files(), ["fleet/c1/v1/configmaps/ns1/a.yaml"]);
         let refused = world.sinks(&world.url()).refuses().len();
@@ -454,7 +454,7 @@ mod tests {
 
     #[tokio::test]
     async fn what_is_wrong_with_the_repository_is_failure() {
-        let world = World::new();
+        let world = GitFixture::new();
         let map = event(Operation::Create, MAPS, "a", MAP);
         let missing = world.folder.path().join("none").display().to_string();
         let error = world
@@ -494,7 +494,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_folder_outside_the_repository_is_refused() {
-        let world = World::new();
+        let world = GitFixture::new();
         let config = Config::new(
             world.repository().display().to_string(),
             "main",

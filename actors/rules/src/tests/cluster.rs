@@ -5,24 +5,23 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use k8s_openapi::api::core::v1::{ConfigMap, Namespace};
+use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
-use kube::Client;
 use kube::api::{Api, DeleteParams, Patch, PatchParams, PostParams};
 use muster_api::rules::{ClusterWatchRule, WatchRule, WatchRuleStatus};
-use muster_apiserver::{ApiServer, Storage};
+use muster_apiserver::ApiServer;
 use muster_core::rule_events::QueueCapacity;
 use muster_core::watch_plan::WatchLimits;
 use muster_core::watch_rules::Exclusions;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::{FakeSink, eventually};
+use super::{FakeSink, eventually, status_wait};
 use crate::sinks::Sink;
 use crate::{ClusterDeps, RuleActors, RuleSettings, RulesDeps, SinkFactory};
 use muster_informers::{RestartInformers, RestartScope, WatchSupervisor};
-use muster_runtime::supervision::{Health, Io, Registry, Snapshot, stop};
-use muster_testing::Gate;
+use muster_runtime::supervision::{Snapshot, stop};
+use muster_testing::{Gate, Wait, World};
 
 impl std::fmt::Debug for FakeSink {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -36,13 +35,12 @@ impl SinkFactory for FakeSink {
     }
 }
 
-pub(super) struct ClusterWorld {
-    pub(super) server: ApiServer,
-    pub(super) gate: Gate,
+/// The rule actors of one cluster, with fake sinks.
+pub(super) struct RulesFixture {
+    world: World,
     pub(super) fake_sinks: BTreeMap<&'static str, FakeSink>,
     pub(super) rules: RuleActors,
     pub(super) watches: actix::Addr<WatchSupervisor>,
-    pub(super) registry: Registry,
 }
 
 /// The length of the server's watch history per type.
@@ -89,27 +87,23 @@ impl Options {
     }
 }
 
-/// Creates a server with the namespaces `a` and `b`.
-async fn new_server() -> ApiServer {
-    let mut server = ApiServer::builder()
-        .storage(Storage::Memory)
-        .watch_history(HISTORY);
-    for crd in muster_api::crds::rules() {
-        server = server.crd(crd);
-    }
-    let server = server.build().await.unwrap();
-    for name in ["a", "b"] {
-        let namespace = json!({"metadata": {"name": name}});
-        let namespace: Namespace = serde_json::from_value(namespace).unwrap();
-        let api = Api::all(server.client());
-        api.create(&PostParams::default(), &namespace)
-            .await
-            .unwrap();
-    }
-    server
+/// Creates a world with the namespaces `a` and `b`.
+async fn new_world() -> World {
+    let builder = ApiServer::builder().watch_history(HISTORY);
+    let world = World::start_with(builder, muster_api::crds::rules()).await;
+    world.create_namespaces(&["a", "b"]).await;
+    world
 }
 
-impl ClusterWorld {
+impl std::ops::Deref for RulesFixture {
+    type Target = World;
+
+    fn deref(&self) -> &World {
+        &self.world
+    }
+}
+
+impl RulesFixture {
     pub(super) async fn start() -> Self {
         Self::start_as(Options::default()).await
     }
@@ -142,12 +136,13 @@ impl ClusterWorld {
             heartbeat,
         } = start;
         tokio::time::pause();
-        let server = match server {
-            Some(server) => server,
-            None => new_server().await,
+        let mut world = match server {
+            Some(server) => World::attach(server),
+            None => new_world().await,
         };
-        let client: Client = gate.client(server.client());
-        let (registry, health) = (Registry::new(), Health::new());
+        world.gate = gate;
+        let client = world.gated_client();
+        let (registry, health) = (world.registry.clone(), world.health.clone());
         let limits = WatchLimits {
             max_watches,
             ..WatchLimits::default()
@@ -156,7 +151,7 @@ impl ClusterWorld {
             "c1",
             client.clone(),
             limits,
-            Io::current(),
+            world.io.clone(),
             registry.clone(),
             health.clone(),
         );
@@ -164,8 +159,8 @@ impl ClusterWorld {
         let of = ClusterDeps {
             cluster: "c1".to_owned(),
             client,
-            io: Io::current(),
-            registry: registry.clone(),
+            io: world.io.clone(),
+            registry,
             health,
             supervisor: supervisor.clone(),
         };
@@ -191,27 +186,22 @@ impl ClusterWorld {
             },
         );
         let world = Self {
-            server,
-            gate,
+            world,
             fake_sinks,
             rules,
             watches: supervisor,
-            registry,
         };
         // Wait for the initial lists and the first plan.
-        let ready = async {
-            loop {
-                let store = world.rules.store.send(Snapshot).await.unwrap();
-                let supervisor = world.supervisor().await;
-                if store["ready"] == true && supervisor["revision"] != 0 {
-                    break;
-                }
-                sleep(Duration::from_millis(10)).await;
-            }
+        let snapshots = || async {
+            let store = world.rules.store.send(Snapshot).await.unwrap();
+            (store, world.supervisor().await)
         };
-        tokio::time::timeout(Duration::from_secs(60), ready)
-            .await
-            .unwrap();
+        let ready = |(store, supervisor): &(Value, Value)| {
+            store["ready"] == true && supervisor["revision"] != 0
+        };
+        Wait::new(Duration::from_secs(60), Duration::from_millis(10))
+            .until(snapshots, ready)
+            .await;
         // Let the debounce of the initial rules expire.
         sleep(Duration::from_secs(4)).await;
         world
@@ -301,7 +291,7 @@ impl ClusterWorld {
     pub(super) async fn end(self) {
         self.rules.clone().stop().await;
         assert!(stop(&self.watches, Duration::from_secs(10)).await);
-        assert_eq!(self.registry.ended(Duration::from_secs(5)).await, Ok(()));
+        self.assert_quiet(Duration::from_secs(5)).await;
         self.expect_watches(&[]).await;
         assert!(self.gate.open().is_empty());
         tokio::time::resume();
@@ -318,23 +308,24 @@ async fn reason_is<K>(
 where
     K: Clone + std::fmt::Debug + serde::de::DeserializeOwned,
 {
-    let deadline = Instant::now() + Duration::from_secs(300);
-    loop {
+    let probe = || async {
         let status = status(api.get(name).await.unwrap()).unwrap_or_default();
         let ready = status.conditions.into_iter().next();
-        let events = ready.map(|ready| (ready.reason, ready.message));
-        let (reason, message) = events.unwrap_or_default();
+        let (reason, message) = ready
+            .map(|ready| (ready.reason, ready.message))
+            .unwrap_or_default();
         if reason == expected {
-            return message;
+            Ok(message)
+        } else {
+            Err((reason, message))
         }
-        assert!(Instant::now() < deadline, "{name}: {reason} {message}");
-        sleep(Duration::from_millis(100)).await;
-    }
+    };
+    status_wait(300).eventually(name, probe).await
 }
 
 #[actix::test]
 async fn watches_open_and_close_after_the_debounce() {
-    let world = ClusterWorld::start().await;
+    let world = RulesFixture::start().await;
     world.expect_watches(&[]).await;
     let before = Instant::now();
     world
@@ -354,7 +345,7 @@ async fn watches_open_and_close_after_the_debounce() {
 
 #[actix::test]
 async fn a_recreated_rule_gets_existing_objects_again() {
-    let world = ClusterWorld::start().await;
+    let world = RulesFixture::start().await;
     world.write("a", "x", "1", json!({})).await;
     for round in 1..5 {
         world
@@ -372,7 +363,7 @@ async fn a_recreated_rule_gets_existing_objects_again() {
 /// Continuous changes are not starved, and a reverted change causes no update.
 #[actix::test]
 async fn a_burst_of_changes_causes_one_update() {
-    let world = ClusterWorld::start().await;
+    let world = RulesFixture::start().await;
     let before = world.updates().await;
     for n in 0..10 {
         world
@@ -405,7 +396,7 @@ async fn a_burst_of_changes_causes_one_update() {
 
 #[actix::test]
 async fn a_heartbeat_does_not_bypass_the_debounce() {
-    let world = ClusterWorld::start().await;
+    let world = RulesFixture::start().await;
     // Heartbeats are 30 s apart, so some fall into a quiet period.
     for round in 0..6 {
         sleep(Duration::from_millis(11_300)).await;
@@ -417,9 +408,9 @@ async fn a_heartbeat_does_not_bypass_the_debounce() {
             sleep(Duration::from_millis(250)).await;
         }
         let last = Instant::now();
-        while world.updates().await == before {
-            sleep(Duration::from_millis(50)).await;
-        }
+        Wait::new(Duration::from_secs(60), Duration::from_millis(50))
+            .until(|| world.updates(), |updates| *updates != before)
+            .await;
         // The maximum delay, counted from the first change, may end the debounce.
         let took = last.elapsed().as_secs_f64();
         assert!((1.5..2.5).contains(&took), "{took}");
@@ -431,7 +422,7 @@ async fn a_heartbeat_does_not_bypass_the_debounce() {
 
 #[actix::test]
 async fn an_equivalent_rule_changes_nothing() {
-    let world = ClusterWorld::start().await;
+    let world = RulesFixture::start().await;
     world.write("a", "x", "1", json!({})).await;
     world
         .put("maps", "one", json!([item(&["configmaps"])]))
@@ -451,7 +442,7 @@ async fn an_equivalent_rule_changes_nothing() {
 #[actix::test]
 async fn informers_restart_according_to_the_settings() {
     for (wholesale, more) in [(true, 2), (false, 1)] {
-        let world = ClusterWorld::start_with(wholesale, 20).await;
+        let world = RulesFixture::start_with(wholesale, 20).await;
         world.write("a", "x", "1", json!({})).await;
         world
             .put("maps", "one", json!([item(&["configmaps"])]))
@@ -475,7 +466,7 @@ async fn informers_restart_according_to_the_settings() {
 
 #[actix::test]
 async fn informers_restart_even_if_another_trigger_plans_first() {
-    let world = ClusterWorld::start().await;
+    let world = RulesFixture::start().await;
     world.write("a", "x", "1", json!({})).await;
     world
         .put("maps", "one", json!([item(&["configmaps"])]))
@@ -504,7 +495,7 @@ async fn informers_restart_even_if_another_trigger_plans_first() {
 
 #[actix::test]
 async fn informer_restarts_neither_lose_nor_repeat_events() {
-    let world = ClusterWorld::start().await;
+    let world = RulesFixture::start().await;
     world
         .put("maps", "one", json!([item(&["configmaps"])]))
         .await;
@@ -537,7 +528,7 @@ async fn informer_restarts_neither_lose_nor_repeat_events() {
 /// Changes of operations, labels or the sink keep the watch open.
 #[actix::test]
 async fn a_changed_rule_reevaluates_existing_objects() {
-    let world = ClusterWorld::start().await;
+    let world = RulesFixture::start().await;
     world.write("a", "x", "1", json!({"tier": "web"})).await;
     world.write("a", "y", "1", json!({})).await;
     let web = json!([{"resources": ["configmaps"],
@@ -579,7 +570,7 @@ async fn a_changed_rule_reevaluates_existing_objects() {
 /// This holds even if other rules still select the area.
 #[actix::test]
 async fn a_sink_keeps_the_objects_of_a_removed_rule() {
-    let world = ClusterWorld::start().await;
+    let world = RulesFixture::start().await;
     let of = |label: &str, operations: &[&str]| {
         json!([{"resources": ["configmaps"], "operations": operations,
             "labelSelector": {"matchLabels": {"a": label}}}])
@@ -610,7 +601,7 @@ async fn a_sink_keeps_the_objects_of_a_removed_rule() {
 
 #[actix::test]
 async fn overlapping_rules_deliver_an_object_once() {
-    let world = ClusterWorld::start().await;
+    let world = RulesFixture::start().await;
     world.write("a", "x", "1", json!({})).await;
     world.write("b", "y", "1", json!({})).await;
     world
@@ -651,7 +642,7 @@ async fn overlapping_rules_deliver_an_object_once() {
 /// Each change is delivered once, as the cluster-wide permission comes and goes.
 #[actix::test]
 async fn a_forbidden_cluster_rule_does_not_block_namespaced_rules() {
-    let world = ClusterWorld::start().await;
+    let world = RulesFixture::start().await;
     world.write("a", "x", "1", json!({})).await;
     world.write("b", "y", "1", json!({})).await;
     world.gate.refuse(MAPS, 403);
@@ -726,7 +717,7 @@ async fn a_forbidden_cluster_rule_does_not_block_namespaced_rules() {
 
 #[actix::test]
 async fn watches_stay_open_while_discovery_fails() {
-    let world = ClusterWorld::start().await;
+    let world = RulesFixture::start().await;
     world
         .put("maps", "one", json!([item(&["configmaps"])]))
         .await;
@@ -758,7 +749,7 @@ async fn watches_stay_open_while_discovery_fails() {
 /// Other types are not affected.
 #[actix::test]
 async fn a_forbidden_type_is_reported_and_retried() {
-    let world = ClusterWorld::start().await;
+    let world = RulesFixture::start().await;
     world.gate.refuse("/namespaces/a/secrets", 403);
     world
         .put("both", "one", json!([item(&["configmaps", "secrets"])]))
@@ -784,7 +775,7 @@ async fn a_forbidden_type_is_reported_and_retried() {
 
 #[actix::test]
 async fn a_rule_reports_that_it_waits_for_a_watch() {
-    let world = ClusterWorld::start_with(true, 1).await;
+    let world = RulesFixture::start_with(true, 1).await;
     world
         .put("first", "one", json!([item(&["configmaps"])]))
         .await;
@@ -802,7 +793,7 @@ async fn a_rule_reports_that_it_waits_for_a_watch() {
 /// Types that wait do not count as watched.
 #[actix::test]
 async fn a_rule_names_each_type_that_waits_for_a_watch() {
-    let world = ClusterWorld::start_with(true, 1).await;
+    let world = RulesFixture::start_with(true, 1).await;
     world
         .put("first", "one", json!([item(&["configmaps"])]))
         .await;
@@ -829,21 +820,15 @@ async fn a_rule_names_each_type_that_waits_for_a_watch() {
     world.end().await;
 }
 
-async fn eventually_status(world: &ClusterWorld, expected: impl Fn(&WatchRuleStatus) -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(300);
-    loop {
-        let status = world.status("second").await;
-        if expected(&status) {
-            return;
-        }
-        assert!(Instant::now() < deadline, "{status:#?}");
-        sleep(Duration::from_millis(100)).await;
-    }
+async fn eventually_status(world: &RulesFixture, expected: impl Fn(&WatchRuleStatus) -> bool) {
+    status_wait(300)
+        .until(|| world.status("second"), expected)
+        .await;
 }
 
 #[actix::test]
 async fn changing_operations_keeps_the_watches() {
-    let world = ClusterWorld::start().await;
+    let world = RulesFixture::start().await;
     world
         .put("maps", "one", json!([item(&["configmaps"])]))
         .await;
@@ -865,7 +850,7 @@ async fn changing_operations_keeps_the_watches() {
 /// Only its own rules report the failure.
 #[actix::test]
 async fn a_failing_sink_does_not_block_others() {
-    let world = ClusterWorld::start().await;
+    let world = RulesFixture::start().await;
     world.fake_sinks["one"].fail_next("disk full", 3);
     world
         .put("one", "one", json!([item(&["configmaps"])]))

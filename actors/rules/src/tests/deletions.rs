@@ -10,7 +10,7 @@ use muster_core::watch_plan::Resource;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::cluster::{ClusterWorld, MAPS_OF_A, item};
+use super::cluster::{MAPS_OF_A, RulesFixture, item};
 use super::{list_finished, route_in};
 use crate::metrics::SinkMetrics;
 use crate::observation::Observation;
@@ -20,7 +20,7 @@ use muster_informers::Area;
 /// Later changes, relists and the removal of its finalizers produce no events.
 #[actix::test]
 async fn a_terminating_object_counts_as_deleted() {
-    let world = ClusterWorld::with_maps().await;
+    let world = RulesFixture::with_maps().await;
     let api: Api<ConfigMap> = Api::namespaced(world.server.client(), "a");
     let merge = async |name: &str, metadata: Value| {
         let patch = Patch::Merge(json!({ "metadata": metadata }));
@@ -56,7 +56,7 @@ async fn a_terminating_object_counts_as_deleted() {
 
 #[actix::test]
 async fn deleting_a_collection_delivers_one_deletion_per_object() {
-    let world = ClusterWorld::with_maps().await;
+    let world = RulesFixture::with_maps().await;
     for name in ["x", "y", "z"] {
         world.write("a", name, "1", json!({"tier": "web"})).await;
     }
@@ -80,7 +80,7 @@ async fn deleting_a_collection_delivers_one_deletion_per_object() {
 #[actix::test]
 async fn shutdown_does_not_wait_for_the_api_server() {
     for (part, late) in [(MAPS_OF_A, false), (MAPS_OF_A, true), ("/apis", true)] {
-        let world = ClusterWorld::start().await;
+        let world = RulesFixture::start().await;
         if late {
             world
                 .put("maps", "one", json!([item(&["configmaps"])]))
@@ -88,11 +88,14 @@ async fn shutdown_does_not_wait_for_the_api_server() {
             world.reason_is("maps", "Watching").await;
         }
         world.gate.slow_down(part, Duration::from_secs(3_600));
-        let asked = world.gate.requests(part);
+        let asked = world.gate.request_count(part);
         let deletions = json!([{"resources": ["configmaps"], "operations": ["DELETE"]}]);
         world.put("maps", "one", deletions).await;
         sleep(Duration::from_secs(5)).await;
-        assert!(world.gate.requests(part) > asked, "{part} is asked for");
+        assert!(
+            world.gate.request_count(part) > asked,
+            "{part} is asked for"
+        );
         let before = Instant::now();
         world.end().await;
         assert!(before.elapsed() < Duration::from_secs(6), "{part}");

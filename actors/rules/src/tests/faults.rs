@@ -2,18 +2,21 @@
 
 use std::time::Duration;
 
+use muster_api::rules::WatchRuleStatus;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::cluster::{ClusterWorld, HISTORY, MAPS_OF_A, Options, item};
-use super::eventually;
+use super::cluster::{HISTORY, MAPS_OF_A, Options, RulesFixture, item};
+use super::{eventually, status_wait};
 use muster_informers::{RestartInformers, RestartScope};
 use muster_testing::Warnings;
 use muster_testing::{Fault, Gate, WatchFault};
 
+const SERVER_ERROR: Fault = Fault::Refused(500, "InternalError", "injected failure");
+
 #[actix::test]
 async fn a_silent_connection_is_replaced_within_90_seconds() {
-    let world = ClusterWorld::with_maps().await;
+    let world = RulesFixture::with_maps().await;
     let lists = world.gate.asked(MAPS_OF_A, false).len();
     world.gate.break_watches(WatchFault::Silent);
     let before = Instant::now();
@@ -28,7 +31,7 @@ async fn a_silent_connection_is_replaced_within_90_seconds() {
 #[actix::test]
 async fn changes_during_a_disconnect_are_delivered_once() {
     for too_old in [false, true] {
-        let world = ClusterWorld::with_maps().await;
+        let world = RulesFixture::with_maps().await;
         for name in ["a", "b", "c"] {
             world.write("a", name, "1", json!({})).await;
         }
@@ -60,7 +63,7 @@ async fn changes_during_a_disconnect_are_delivered_once() {
 }
 
 /// Overflows the server's watch history with changes in another namespace.
-async fn overflow_history(world: &ClusterWorld) {
+async fn overflow_history(world: &RulesFixture) {
     for value in 0..=HISTORY {
         world
             .write("b", "busy", &value.to_string(), json!({}))
@@ -71,7 +74,7 @@ async fn overflow_history(world: &ClusterWorld) {
 /// Bookmarks keep the watch resumable after the server has dropped its last change.
 #[actix::test]
 async fn a_quiet_type_is_listed_once() {
-    let world = ClusterWorld::with_maps().await;
+    let world = RulesFixture::with_maps().await;
     world.write("a", "x", "1", json!({})).await;
     world.expect_events("one", &["CREATE x"]).await;
     let lists = world.gate.asked(MAPS_OF_A, false).len();
@@ -97,7 +100,7 @@ async fn a_quiet_type_is_listed_once() {
 
 #[actix::test]
 async fn a_list_that_fails_half_way_deletes_nothing() {
-    let world = ClusterWorld::start().await;
+    let world = RulesFixture::start().await;
     let names: Vec<String> = (0..600).map(|n| format!("n{n:03}")).collect();
     for name in &names {
         world.write("a", name, "1", json!({})).await;
@@ -105,12 +108,12 @@ async fn a_list_that_fails_half_way_deletes_nothing() {
     let events = || world.fake_sinks["one"].events();
     let all_delivered = || eventually(|| events().len(), |events| *events == 600);
     // Covers an initial list, the list after a restart and the relist for a new rule.
-    world.gate.fail_next("continue=", Fault::Broken);
+    world.gate.fail_next("continue=", SERVER_ERROR);
     world
         .put("maps", "one", json!([item(&["configmaps"])]))
         .await;
     all_delivered().await;
-    world.gate.fail_next("continue=", Fault::Broken);
+    world.gate.fail_next("continue=", SERVER_ERROR);
     world
         .watches
         .send(RestartInformers {
@@ -119,7 +122,7 @@ async fn a_list_that_fails_half_way_deletes_nothing() {
         .await
         .unwrap();
     sleep(Duration::from_secs(30)).await;
-    world.gate.fail_next("continue=", Fault::Broken);
+    world.gate.fail_next("continue=", SERVER_ERROR);
     world
         .put("more", "one", json!([item(&["configmaps"])]))
         .await;
@@ -134,9 +137,9 @@ async fn a_list_that_fails_half_way_deletes_nothing() {
 
 #[actix::test]
 async fn a_status_write_that_times_out_is_retried() {
-    let world = ClusterWorld::start().await;
+    let world = RulesFixture::start().await;
     let before = Instant::now();
-    world.gate.fail_next("/wrong/status", Fault::Unanswered);
+    world.gate.fail_next("/wrong/status", Fault::Silent);
     world.put("wrong", "one", invalid_items("Near")).await;
     world.reason_is("wrong", "InvalidRule").await;
     assert!(!world.gate.has_faults());
@@ -153,7 +156,7 @@ fn invalid_items(operator: &str) -> Value {
 /// This includes edits that do not affect the plan.
 #[actix::test]
 async fn a_status_follows_each_edit() {
-    let world = ClusterWorld::start().await;
+    let world = RulesFixture::start().await;
     world.put("wrong", "one", invalid_items("Near")).await;
     world.reason_is("wrong", "InvalidRule").await;
     let edits = [
@@ -162,18 +165,15 @@ async fn a_status_follows_each_edit() {
         (json!([item(&["ConfigMaps"])]), "1 watch"),
     ];
     for (generation, (edit, message)) in (2..).zip(edits) {
-        let before = Instant::now();
         world.put("wrong", "one", edit).await;
-        loop {
-            let status = world.status("wrong").await;
-            let ready = status.conditions.first().unwrap();
-            if status.observed_generation == Some(generation) && ready.message.contains(message) {
-                assert_eq!(ready.observed_generation, Some(generation));
-                break;
-            }
-            assert!(before.elapsed() < Duration::from_secs(5), "{status:?}");
-            sleep(Duration::from_millis(100)).await;
-        }
+        let updated = |status: &WatchRuleStatus| {
+            status.observed_generation == Some(generation)
+                && status.conditions[0].message.contains(message)
+        };
+        let status = status_wait(5)
+            .until(|| world.status("wrong"), updated)
+            .await;
+        assert_eq!(status.conditions[0].observed_generation, Some(generation));
     }
     world.end().await;
 }
@@ -181,7 +181,7 @@ async fn a_status_follows_each_edit() {
 /// Other types are not affected.
 #[actix::test]
 async fn each_watch_error_has_its_own_reason() {
-    let world = ClusterWorld::start().await;
+    let world = RulesFixture::start().await;
     for (code, reason) in [
         (403, "Forbidden"),
         (404, "TypeUnknown"),
@@ -215,7 +215,7 @@ async fn each_watch_error_has_its_own_reason() {
 /// A watch that resumes after one disconnect stays ready.
 #[actix::test]
 async fn a_persistent_watch_failure_is_reported() {
-    let world = ClusterWorld::with_maps().await;
+    let world = RulesFixture::with_maps().await;
     world.gate.break_watches(WatchFault::Cut);
     for _ in 0..20 {
         sleep(Duration::from_secs(1)).await;
@@ -232,7 +232,7 @@ async fn a_persistent_watch_failure_is_reported() {
 
 #[actix::test]
 async fn a_missing_permission_is_logged_once_and_used_once_granted() {
-    let world = ClusterWorld::start().await;
+    let world = RulesFixture::start().await;
     let warnings = Warnings::listen();
     world.gate.refuse(MAPS_OF_A, 403);
     world
@@ -254,7 +254,7 @@ async fn a_missing_permission_is_logged_once_and_used_once_granted() {
 #[actix::test]
 async fn a_missing_permission_for_crds_is_logged_once() {
     let warnings = Warnings::listen();
-    let world = ClusterWorld::start_as(Options {
+    let world = RulesFixture::start_as(Options {
         gate: {
             let gate = Gate::default();
             gate.refuse("/customresourcedefinitions", 403);

@@ -5,7 +5,7 @@ use metrics_exporter_prometheus::PrometheusBuilder;
 use muster_informers::{AreaEvent, AreaFilter, RestartInformers, SetAreas, WatchSupervisor};
 use tokio::time::sleep;
 
-use super::cluster::{ClusterWorld, MAPS_OF_A, item};
+use super::cluster::{MAPS_OF_A, RulesFixture, item};
 use super::*;
 use crate::area_router::{Observed, Superseded};
 use crate::informer_commands::InformerCommands;
@@ -127,7 +127,7 @@ async fn a_refused_restart_is_counted_and_retried() {
 
 #[actix::test]
 async fn the_supervisor_retries_refused_commands_before_the_next_heartbeat() {
-    let world = ClusterWorld::start().await;
+    let world = RulesFixture::start().await;
     let start = Instant::now();
     world.watches.send(Stall(10 * SECOND)).await.unwrap();
     for resource in ["secrets", "services", "configmaps"] {
@@ -141,7 +141,7 @@ async fn the_supervisor_retries_refused_commands_before_the_next_heartbeat() {
 
 #[actix::test]
 async fn refused_routes_are_retried_with_a_relist() {
-    let world = World::start(QueueCapacity::default(), FakeSink::new()).await;
+    let world = QueueFixture::start(QueueCapacity::default(), FakeSink::new()).await;
     let other = FakeSink::new();
     let mut sinks = Sinks::new([("other".to_owned(), Arc::new(other.clone()) as _)].into());
     sinks.start(
@@ -192,7 +192,7 @@ async fn the_mailbox_is_bounded_in_batches_and_bytes() {
 
 #[actix::test]
 async fn a_batch_from_a_replaced_router_follows_the_new_routes() {
-    let world = World::start(QueueCapacity::default(), FakeSink::new()).await;
+    let world = QueueFixture::start(QueueCapacity::default(), FakeSink::new()).await;
     let added = Counter::default();
     let mailbox = QueueMailbox::new(added.clone().start().recipient(), Arc::default());
     let old = router(route(), 1, &[("log", &world.mailbox)]);
@@ -219,7 +219,7 @@ async fn a_batch_from_a_replaced_router_follows_the_new_routes() {
 async fn a_restarted_queue_resends_its_batch_and_relists() {
     let sink = FakeSink::new();
     let permits = sink.permits.forget_permits(Semaphore::MAX_PERMITS);
-    let world = World::start(QueueCapacity::default(), sink).await;
+    let world = QueueFixture::start(QueueCapacity::default(), sink).await;
     world.observe("a", 1, 1).await;
     world.cluster.set_objects(&[("a", 1), ("lost", 1)]);
     world.queue.send(Panic).await.unwrap_err();
@@ -231,7 +231,7 @@ async fn a_restarted_queue_resends_its_batch_and_relists() {
 
 #[actix::test]
 async fn a_sink_that_panics_gets_the_batch_again() {
-    let world = World::start(QueueCapacity::default(), FakeSink::new()).await;
+    let world = QueueFixture::start(QueueCapacity::default(), FakeSink::new()).await;
     world.sink.fail_next(PANIC, 1);
     world.observe("a", 1, 1).await;
     let error = eventually(|| world.failing(), Option::is_some).await;
@@ -242,12 +242,13 @@ async fn a_sink_that_panics_gets_the_batch_again() {
 
 #[actix::test]
 async fn a_restarted_supervisor_applies_the_rules_it_was_debouncing() {
-    let world = ClusterWorld::start().await;
+    let world = RulesFixture::start().await;
     let start = Instant::now();
     world
         .put("maps", "one", json!([item(&["configmaps"])]))
         .await;
     sleep(SECOND).await;
+    world.expect_panic();
     world.rules.supervisor.send(Panic).await.unwrap_err();
     world.expect_watches(&[MAPS_OF_A]).await;
     assert!(start.elapsed() < 5 * SECOND);
@@ -256,7 +257,7 @@ async fn a_restarted_supervisor_applies_the_rules_it_was_debouncing() {
 
 #[actix::test]
 async fn a_stalled_queue_releases_its_informer_and_catches_up() {
-    let world = World::start(QueueCapacity::default(), FakeSink::new()).await;
+    let world = QueueFixture::start(QueueCapacity::default(), FakeSink::new()).await;
     sleep(SECOND).await;
     world.queue.send(Stall(30 * SECOND)).await.unwrap();
     world.cluster.set_objects(&[("a", 1), ("b", 1), ("c", 1)]);

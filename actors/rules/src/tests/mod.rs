@@ -24,6 +24,7 @@ use muster_core::watch_rules::{
     Catalog, DiscoveredVersion, Exclusions, FoundResource, GroupVersion, Interest, Operation,
     Operations, RuleSnapshot, Scan, compile_watch_rule, plan_rules,
 };
+use muster_testing::Wait;
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -38,6 +39,8 @@ use crate::sinks::{Sink, SinkError};
 use crate::state_file::{Delivered, StateFile};
 use muster_informers::{Area, Listed};
 use muster_runtime::supervision::{Health, Io, Registry, Snapshot, stop};
+
+const WAIT: Wait = Wait::new(Duration::from_secs(300), Duration::from_millis(10));
 
 /// A scripted failure with this text makes the sink panic.
 const PANIC: &str = "panic";
@@ -297,7 +300,7 @@ impl Handler<SinkStatusChanged> for FakeSupervisor {
 }
 
 /// One event queue between a fake cluster and a fake sink, on a paused clock.
-struct World {
+struct QueueFixture {
     sink: FakeSink,
     cluster: Arc<FakeCluster>,
     supervisor: FakeSupervisor,
@@ -307,7 +310,7 @@ struct World {
     deps: QueueDeps,
 }
 
-impl World {
+impl QueueFixture {
     async fn start(room: QueueCapacity, sink: FakeSink) -> Self {
         Self::start_with(room, sink, None).await
     }
@@ -406,13 +409,10 @@ impl World {
 }
 
 async fn eventually<T: std::fmt::Debug>(probe: impl Fn() -> T, expected: impl Fn(&T) -> bool) -> T {
-    let deadline = Instant::now() + Duration::from_secs(300);
-    loop {
-        let answer = probe();
-        if expected(&answer) {
-            return answer;
-        }
-        assert!(Instant::now() < deadline, "last seen: {answer:#?}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    WAIT.until(|| std::future::ready(probe()), expected).await
+}
+
+/// Returns a wait for the status of a rule, which takes a request per probe.
+fn status_wait(seconds: u64) -> Wait {
+    Wait::new(Duration::from_secs(seconds), Duration::from_millis(100))
 }

@@ -4,7 +4,7 @@ use super::*;
 
 #[actix::test]
 async fn changes_are_delivered_once_and_in_order() {
-    let world = World::start(QueueCapacity::default(), FakeSink::new()).await;
+    let world = QueueFixture::start(QueueCapacity::default(), FakeSink::new()).await;
     world.observe("a", 1, 1).await;
     world.observe("b", 2, 1).await;
     world.observe("a", 3, 1).await;
@@ -24,7 +24,7 @@ async fn changes_are_delivered_once_and_in_order() {
 
 #[actix::test]
 async fn unselected_operations_are_tracked_but_not_delivered() {
-    let world = World::start(QueueCapacity::default(), FakeSink::new()).await;
+    let world = QueueFixture::start(QueueCapacity::default(), FakeSink::new()).await;
     let mut operations = Operations::NONE;
     operations.insert(Operation::Delete);
     let only_deletions = interest_of("ns/rule", operations);
@@ -38,7 +38,7 @@ async fn unselected_operations_are_tracked_but_not_delivered() {
 /// A rule that never matched the object, or was removed since, gets no deletion.
 #[actix::test]
 async fn a_deletion_goes_to_the_rules_that_matched_the_object() {
-    let world = World::start(QueueCapacity::default(), FakeSink::new()).await;
+    let world = QueueFixture::start(QueueCapacity::default(), FakeSink::new()).await;
     let mut changes = Operations::NONE;
     for operation in [Operation::Create, Operation::Update] {
         changes.insert(operation);
@@ -76,16 +76,11 @@ async fn a_deletion_goes_to_the_rules_that_matched_the_object() {
 async fn a_failed_delivery_is_reported_and_retried() {
     let sink = FakeSink::new();
     sink.fail_next("disk full", 2);
-    let world = World::start(QueueCapacity::default(), sink).await;
+    let world = QueueFixture::start(QueueCapacity::default(), sink).await;
     world.observe("a", 1, 1).await;
-    let failing = || world.state();
-    let state = loop {
-        let state = failing().await;
-        if !state["failing"].is_null() {
-            break state;
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    };
+    let state = WAIT
+        .until(|| world.state(), |state| !state["failing"].is_null())
+        .await;
     assert_eq!(state["failing"][0], "disk full");
     assert_eq!(state["waiting"], 1);
     world.observe("b", 2, 1).await;
@@ -96,7 +91,7 @@ async fn a_failed_delivery_is_reported_and_retried() {
 
 #[actix::test]
 async fn a_successful_delivery_resets_the_backoff() {
-    let world = World::start(QueueCapacity::default(), FakeSink::new()).await;
+    let world = QueueFixture::start(QueueCapacity::default(), FakeSink::new()).await;
     for n in 1..=5 {
         world.sink.fail_next("disk full", 1);
         let before = Instant::now();
@@ -113,7 +108,7 @@ async fn a_successful_delivery_resets_the_backoff() {
 async fn events_within_the_window_share_a_batch() {
     let mut sink = FakeSink::new();
     sink.window = Duration::from_secs(5);
-    let world = World::start(QueueCapacity::default(), sink).await;
+    let world = QueueFixture::start(QueueCapacity::default(), sink).await;
     let batches = || std::mem::take(&mut *world.sink.batches.lock().unwrap());
     let before = Instant::now();
     for name in ["a", "b", "c", "d"] {
@@ -158,7 +153,7 @@ async fn a_relist_recovers_from_an_overflow() {
         events: 4,
         bytes: 1_000,
     };
-    let world = World::start(room, sink).await;
+    let world = QueueFixture::start(room, sink).await;
     let names = ["a", "b", "c", "d", "e", "f", "g", "h"];
     for (version, name) in (1..).zip(names) {
         world.observe(name, version, 1).await;
@@ -181,7 +176,7 @@ async fn a_relist_recovers_from_an_overflow() {
 
 #[actix::test]
 async fn a_failing_relist_is_retried_and_does_not_block_others() {
-    let world = World::start(QueueCapacity::default(), FakeSink::new()).await;
+    let world = QueueFixture::start(QueueCapacity::default(), FakeSink::new()).await;
     let first = Area {
         resource: Resource::new("", "v1", "bindings"),
         namespace: None,
@@ -206,7 +201,7 @@ async fn a_failing_relist_is_retried_and_does_not_block_others() {
 
 #[actix::test]
 async fn uncertain_objects_are_read_directly() {
-    let world = World::start(QueueCapacity::default(), FakeSink::new()).await;
+    let world = QueueFixture::start(QueueCapacity::default(), FakeSink::new()).await;
     world.send(route(), [Observation::ListStarted]).await;
     world.observe("there", 9, 1).await;
     world.observe("gone", 10, 1).await;
@@ -220,7 +215,7 @@ async fn uncertain_objects_are_read_directly() {
 
 #[actix::test]
 async fn a_removed_area_is_forgotten_without_deletions() {
-    let world = World::start(QueueCapacity::default(), FakeSink::new()).await;
+    let world = QueueFixture::start(QueueCapacity::default(), FakeSink::new()).await;
     world.observe("a", 1, 1).await;
     world.expect_events(&["CREATE a"]).await;
     world.subscribe(&[], false).await;
@@ -235,7 +230,7 @@ async fn a_removed_area_is_forgotten_without_deletions() {
 
 #[actix::test]
 async fn buffered_events_are_flushed_at_shutdown() {
-    let world = World::start(QueueCapacity::default(), FakeSink::new()).await;
+    let world = QueueFixture::start(QueueCapacity::default(), FakeSink::new()).await;
     let batch = (0..1_000).map(|n| matched(&format!("n{n}"), n + 1, 1));
     world.send(route(), batch).await;
     let sink = world.sink.clone();
@@ -247,7 +242,7 @@ async fn buffered_events_are_flushed_at_shutdown() {
 async fn a_stuck_sink_does_not_block_shutdown() {
     let sink = FakeSink::new();
     sink.permits.forget_permits(Semaphore::MAX_PERMITS);
-    let world = World::start(QueueCapacity::default(), sink).await;
+    let world = QueueFixture::start(QueueCapacity::default(), sink).await;
     world.observe("a", 1, 1).await;
     tokio::time::sleep(Duration::from_millis(50)).await;
     assert_eq!(world.state().await["waiting"], 1);
@@ -265,7 +260,7 @@ async fn the_queue_age_is_refreshed_while_a_sink_hangs() {
         permits: Arc::new(Semaphore::new(0)),
         ..FakeSink::new()
     };
-    let world = World::start(QueueCapacity::default(), sink).await;
+    let world = QueueFixture::start(QueueCapacity::default(), sink).await;
     world.observe("a", 1, 1).await;
     tokio::time::sleep(Duration::from_secs(1)).await;
     // Ages follow the wall clock, which cannot be advanced: check that a marker is overwritten.

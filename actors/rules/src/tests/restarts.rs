@@ -23,9 +23,9 @@ impl Runs {
     }
 
     /// Starts the next run with an empty event log.
-    async fn start(&self) -> World {
+    async fn start(&self) -> QueueFixture {
         self.sink.received.lock().unwrap().clear();
-        World::start_with(
+        QueueFixture::start_with(
             QueueCapacity::default(),
             self.sink.clone(),
             Some(self.open("sink.redb")),
@@ -53,7 +53,7 @@ async fn only_changes_are_delivered_after_a_restart() {
     let runs = Runs::new();
     let sink = FakeSink::new();
     let state = || Some(runs.open("sink.redb"));
-    let world = World::start_with(QueueCapacity::default(), sink.clone(), state()).await;
+    let world = QueueFixture::start_with(QueueCapacity::default(), sink.clone(), state()).await;
     for (version, name) in (1..).zip(["same", "changed", "gone"]) {
         world.observe(name, version, 1).await;
     }
@@ -63,7 +63,7 @@ async fn only_changes_are_delivered_after_a_restart() {
     world.end().await;
     sink.received.lock().unwrap().clear();
 
-    let world = World::start_with(QueueCapacity::default(), sink.clone(), state()).await;
+    let world = QueueFixture::start_with(QueueCapacity::default(), sink.clone(), state()).await;
     world.send(route(), [Observation::ListStarted]).await;
     world.observe("same", 1, 1).await;
     world.observe("changed", 7, 2).await;
@@ -78,7 +78,7 @@ async fn only_changes_are_delivered_after_a_restart() {
     sink.received.lock().unwrap().clear();
 
     // The objects of a removed area are new when it returns.
-    let world = World::start_with(QueueCapacity::default(), sink.clone(), state()).await;
+    let world = QueueFixture::start_with(QueueCapacity::default(), sink.clone(), state()).await;
     world.observe("same", 1, 1).await;
     world.expect_events(&["CREATE same"]).await;
     world.end().await;
@@ -87,7 +87,7 @@ async fn only_changes_are_delivered_after_a_restart() {
     // A rule that was removed while the agent was down gets no deletions, now or in a later run.
     let other = interest_of("ns/other", Operations::ALL);
     for _ in 0..2 {
-        let world = World::start_with(QueueCapacity::default(), sink.clone(), state()).await;
+        let world = QueueFixture::start_with(QueueCapacity::default(), sink.clone(), state()).await;
         world.send(route(), [Observation::ListStarted]).await;
         world.observe_for("others", 1, 1, &other).await;
         let route = route_of(area(), &[("other", &["*"])]);
@@ -171,10 +171,10 @@ async fn a_sink_that_lost_its_state_gets_all_objects_again() {
 }
 
 /// A queue that has delivered "a" and failed to record it. The file is writable again.
-async fn after_a_failed_write(runs: &Runs) -> World {
+async fn after_a_failed_write(runs: &Runs) -> QueueFixture {
     let (mut file, restored) = runs.open("sink.redb");
     let _blocked = file.block_writes();
-    let world = World::start_with(
+    let world = QueueFixture::start_with(
         QueueCapacity::default(),
         FakeSink::new(),
         Some((file, restored)),

@@ -8,15 +8,15 @@ use muster_core::rule_events::QueueCapacity;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::cluster::{ClusterWorld, MAPS_OF_A, Options, item};
+use super::cluster::{MAPS_OF_A, Options, RulesFixture, item};
 use super::types::watchable;
-use super::{FakeSink, World, eventually, matched, route};
+use super::{FakeSink, QueueFixture, eventually, matched, route, status_wait};
 
 /// Creates 200 rules and deletes most of them while discovery is slow. No write waits, and the
 /// final watches match the remaining rules.
 #[actix::test]
 async fn many_rules_that_change_together_are_one_update() {
-    let world = ClusterWorld::start_as(Options {
+    let world = RulesFixture::start_as(Options {
         max_watches: 100,
         ..Options::default()
     })
@@ -54,7 +54,7 @@ async fn many_rules_that_change_together_are_one_update() {
 }
 
 /// Returns the open watches and the actors' snapshots, without cumulative counters.
-async fn held(world: &ClusterWorld) -> (BTreeSet<String>, Vec<Value>) {
+async fn held(world: &RulesFixture) -> (BTreeSet<String>, Vec<Value>) {
     let actors = world.registry.report(Duration::from_secs(1)).await;
     let states = actors.into_iter().map(|actor| {
         let mut state = actor.state;
@@ -72,7 +72,7 @@ async fn held(world: &ClusterWorld) -> (BTreeSet<String>, Vec<Value>) {
 
 #[actix::test]
 async fn rules_that_come_and_go_leave_nothing_behind() {
-    let world = ClusterWorld::start().await;
+    let world = RulesFixture::start().await;
     world.write("a", "x", "1", json!({})).await;
     let before = held(&world).await;
     for round in 0..200 {
@@ -102,11 +102,7 @@ async fn rules_that_come_and_go_leave_nothing_behind() {
             .unwrap_or_default()
             .events
     };
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while events().await == 0 {
-        assert!(Instant::now() < deadline);
-        sleep(Duration::from_millis(100)).await;
-    }
+    status_wait(60).until(&events, |count| *count != 0).await;
     assert_eq!(events().await, 1);
     world.end().await;
 }
@@ -119,7 +115,7 @@ async fn concurrent_senders_keep_the_order_per_object() {
         events: 4 * THREADS * 100,
         ..QueueCapacity::default()
     };
-    let world = World::start(room, FakeSink::new()).await;
+    let world = QueueFixture::start(room, FakeSink::new()).await;
     let threads = (0..THREADS).map(|thread| {
         let mailbox = world.mailbox.clone();
         tokio::task::spawn_blocking(move || {

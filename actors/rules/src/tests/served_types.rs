@@ -10,7 +10,7 @@ use muster_apiserver::ApiServer;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use super::cluster::{ClusterWorld, Options};
+use super::cluster::{Options, RulesFixture};
 
 /// Returns the Widget CRD with these versions. The last is the storage version.
 fn crd_of(versions: &[&str]) -> Value {
@@ -69,7 +69,7 @@ pub(super) fn of_widgets() -> Value {
 #[actix::test]
 async fn a_group_that_fails_at_startup_keeps_its_sink_state() {
     let folder = tempfile::tempdir().unwrap();
-    let world = ClusterWorld::start_as(Options::persistent(&folder, None)).await;
+    let world = RulesFixture::start_as(Options::persistent(&folder, None)).await;
     let server = world.server.clone();
     create(&crds(&server), crd()).await;
     for name in ["w1", "w2"] {
@@ -85,7 +85,7 @@ async fn a_group_that_fails_at_startup_keeps_its_sink_state() {
 
     let start = Options::persistent(&folder, Some(&server));
     start.gate.make_stale("example.io");
-    let world = ClusterWorld::start_as(start).await;
+    let world = RulesFixture::start_as(start).await;
     world.reason_is("widgets", "DiscoveryFailed").await;
     // The state is kept for the whole outage.
     sleep(Duration::from_secs(300)).await;
@@ -99,7 +99,7 @@ async fn a_group_that_fails_at_startup_keeps_its_sink_state() {
 #[actix::test]
 async fn a_slow_rule_list_is_not_treated_as_empty() {
     let folder = tempfile::tempdir().unwrap();
-    let world = ClusterWorld::start_as(Options::persistent(&folder, None)).await;
+    let world = RulesFixture::start_as(Options::persistent(&folder, None)).await;
     let server = world.server.clone();
     for name in ["x", "y"] {
         world.write("a", name, "1", json!({})).await;
@@ -114,7 +114,7 @@ async fn a_slow_rule_list_is_not_treated_as_empty() {
     for kind in ["/watchrules", "/clusterwatchrules"] {
         let start = Options::persistent(&folder, Some(&server));
         start.gate.slow_down(kind, Duration::from_secs(5));
-        let world = ClusterWorld::start_as(start).await;
+        let world = RulesFixture::start_as(start).await;
         world.reason_is("r49", "Watching").await;
         let value = kind.len().to_string();
         world.write("a", "x", &value, json!({})).await;
@@ -126,7 +126,7 @@ async fn a_slow_rule_list_is_not_treated_as_empty() {
 #[actix::test]
 async fn unclaimed_restored_objects_are_forgotten() {
     let folder = tempfile::tempdir().unwrap();
-    let world = ClusterWorld::start_as(Options::persistent(&folder, None)).await;
+    let world = RulesFixture::start_as(Options::persistent(&folder, None)).await;
     let server = world.server.clone();
     world.write("a", "x", "1", json!({})).await;
     world
@@ -140,7 +140,7 @@ async fn unclaimed_restored_objects_are_forgotten() {
         .await
         .unwrap();
 
-    let world = ClusterWorld::start_as(Options::persistent(&folder, Some(&server))).await;
+    let world = RulesFixture::start_as(Options::persistent(&folder, Some(&server))).await;
     sleep(Duration::from_secs(120)).await;
     world.expect_events("one", &[]).await;
     world
@@ -153,7 +153,7 @@ async fn unclaimed_restored_objects_are_forgotten() {
 /// Each object is deleted in the old version and created in the new one.
 #[actix::test]
 async fn objects_follow_the_preferred_version() {
-    let world = ClusterWorld::start().await;
+    let world = RulesFixture::start().await;
     let server = world.server.clone();
     create(&crds(&server), crd_of(&["v1beta1"])).await;
     for name in ["w1", "w2"] {
@@ -196,7 +196,7 @@ async fn objects_follow_the_preferred_version() {
 #[actix::test]
 async fn objects_follow_the_preferred_version_across_a_restart() {
     let folder = tempfile::tempdir().unwrap();
-    let world = ClusterWorld::start_as(Options::persistent(&folder, None)).await;
+    let world = RulesFixture::start_as(Options::persistent(&folder, None)).await;
     let server = world.server.clone();
     create(&crds(&server), crd_of(&["v1beta1"])).await;
     let mut old = widget("w1");
@@ -211,7 +211,7 @@ async fn objects_follow_the_preferred_version_across_a_restart() {
         .patch("widgets.example.io", &params, &patch)
         .await
         .unwrap();
-    let world = ClusterWorld::start_as(Options::persistent(&folder, Some(&server))).await;
+    let world = RulesFixture::start_as(Options::persistent(&folder, Some(&server))).await;
     world
         .expect_events("one", &["CREATE w1", "DELETE w1"])
         .await;

@@ -10,28 +10,17 @@ use muster_apiserver::ApiServer;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::cluster::{ClusterWorld, MAPS_OF_A, Options, item};
+use super::cluster::{MAPS_OF_A, Options, RulesFixture, item};
 use super::served_types::{crd, crds, create, of_widgets, widget, widgets};
-use super::{FakeSink, eventually};
+use super::{FakeSink, WAIT, eventually, status_wait};
 use crate::discovery;
 
 const SECRETS_OF_A: &str = "/api/v1/namespaces/a/secrets";
 const WIDGETS_OF_A: &str = "/apis/example.io/v1/namespaces/a/widgets";
 
-async fn eventually_async<T, F: Future<Output = T>>(
-    probe: impl Fn() -> F,
-    expected: impl Fn(&T) -> bool,
-) {
-    let deadline = Instant::now() + Duration::from_secs(300);
-    while !expected(&probe().await) {
-        assert!(Instant::now() < deadline);
-        sleep(Duration::from_millis(10)).await;
-    }
-}
-
 /// Starts with rules for ConfigMaps and Widgets, and waits for the Widget rule's reason.
-async fn start(start: Options, widgets: &str) -> ClusterWorld {
-    let world = ClusterWorld::start_as(start).await;
+async fn start(start: Options, widgets: &str) -> RulesFixture {
+    let world = RulesFixture::start_as(start).await;
     world
         .put("maps", "one", json!([item(&["configmaps"])]))
         .await;
@@ -72,7 +61,7 @@ async fn a_deleted_crd_is_dropped_after_the_grace_period() {
     create(&widgets(&server), widget("w1")).await;
     world.expect_events("two", &["CREATE w1"]).await;
     world.reason_is("widgets", "Watching").await;
-    let asked = world.gate.requests(WIDGETS_OF_A);
+    let asked = world.gate.request_count(WIDGETS_OF_A);
     let before = Instant::now();
     crds(&server)
         .delete("widgets.example.io", &DeleteParams::default())
@@ -89,11 +78,11 @@ async fn a_deleted_crd_is_dropped_after_the_grace_period() {
     sleep(Duration::from_secs(95)).await;
     assert!(world.supervisor().await["unresolved"]["a/widgets"].is_string());
     world.expect_watches(&[MAPS_OF_A]).await;
-    let asked = world.gate.requests(WIDGETS_OF_A) - asked;
+    let asked = world.gate.request_count(WIDGETS_OF_A) - asked;
     assert!(asked <= 12, "{asked} requests");
-    let asked = world.gate.requests(WIDGETS_OF_A);
+    let asked = world.gate.request_count(WIDGETS_OF_A);
     sleep(Duration::from_secs(300)).await;
-    assert_eq!(world.gate.requests(WIDGETS_OF_A), asked);
+    assert_eq!(world.gate.request_count(WIDGETS_OF_A), asked);
     world.end().await;
 }
 
@@ -144,7 +133,7 @@ async fn objects_of_a_type_removed_during_downtime_are_deleted() {
 
     let again = Options::persistent(&folder, Some(&server));
     again.gate.hide("example.io");
-    let world = ClusterWorld::start_as(again).await;
+    let world = RulesFixture::start_as(again).await;
     world.expect_events("two", &["DELETE w1"]).await;
     sleep(Duration::from_secs(120)).await;
     world.expect_events("two", &["DELETE w1"]).await;
@@ -164,7 +153,7 @@ async fn a_broken_group_does_not_delay_the_removal_of_other_types() {
     let again = Options::persistent(&folder, Some(&server));
     again.gate.hide("example.io");
     again.gate.make_stale("apps");
-    let world = ClusterWorld::start_as(again).await;
+    let world = RulesFixture::start_as(again).await;
     sleep(Duration::from_secs(120)).await;
     world.expect_events("two", &["DELETE w1"]).await;
     world.end().await;
@@ -181,7 +170,7 @@ async fn failed_discovery_is_retried_before_the_next_heartbeat() {
     world.gate.refuse("/apis", 503);
     create(&crds(&server), crd()).await;
     create(&widgets(&server), widget("w1")).await;
-    eventually_async(
+    WAIT.until(
         || world.supervisor(),
         |state| state["discovery"].is_string(),
     )
@@ -204,16 +193,16 @@ async fn discovery_retries_back_off() {
     world.gate.refuse("/apis", 503);
     create(&crds(&world.server), crd()).await;
     sleep(Duration::from_secs(30)).await;
-    let first = world.gate.requests("/apis");
+    let first = world.gate.request_count("/apis");
     sleep(Duration::from_secs(300)).await;
-    let more = world.gate.requests("/apis") - first;
+    let more = world.gate.request_count("/apis") - first;
     assert!((10..=16).contains(&more), "{more}");
     world.end().await;
 }
 
 #[actix::test]
 async fn a_failing_group_keeps_its_watches_and_does_not_block_others() {
-    let world = ClusterWorld::start().await;
+    let world = RulesFixture::start().await;
     create(&crds(&world.server), crd()).await;
     world.put("widgets", "two", of_widgets()).await;
     world
@@ -242,7 +231,7 @@ async fn a_failing_group_keeps_its_watches_and_does_not_block_others() {
 #[actix::test]
 async fn the_watch_of_an_unselected_type_is_closed() {
     for wholesale in [true, false] {
-        let world = ClusterWorld::start_as(Options {
+        let world = RulesFixture::start_as(Options {
             wholesale,
             ..Options::default()
         })
@@ -271,7 +260,7 @@ async fn the_watch_of_an_unselected_type_is_closed() {
 #[actix::test]
 async fn a_rule_created_during_an_update_is_watched_soon_after() {
     for (after, updates) in [(2_500, 1), (4_000, 2)] {
-        let world = ClusterWorld::start().await;
+        let world = RulesFixture::start().await;
         let before = world.updates().await;
         world.gate.slow_down("/apis", Duration::from_secs(3));
         let began = Instant::now();
@@ -294,7 +283,7 @@ async fn a_rule_created_during_an_update_is_watched_soon_after() {
 
 #[actix::test]
 async fn an_invalid_rule_is_not_watched_until_it_is_fixed() {
-    let world = ClusterWorld::start().await;
+    let world = RulesFixture::start().await;
     let with_operator = |operator: &str| {
         json!([{"resources": ["configmaps"], "labelSelector": {"matchExpressions":
             [{"key": "a", "operator": operator, "values": ["b"]}]}}])
@@ -369,7 +358,7 @@ fn everything(scope: &str) -> Value {
 /// This includes the rules themselves, whose status updates produce no events.
 #[actix::test]
 async fn a_wildcard_watches_all_types_that_are_not_excluded() {
-    let world = ClusterWorld::start_as(Options {
+    let world = RulesFixture::start_as(Options {
         max_watches: 100,
         ..Options::default()
     })
@@ -439,7 +428,7 @@ async fn a_wildcard_watches_all_types_that_are_not_excluded() {
 /// The types within the limit are still delivered.
 #[actix::test]
 async fn a_wildcard_reports_the_watch_limit() {
-    let world = ClusterWorld::start_as(Options {
+    let world = RulesFixture::start_as(Options {
         max_watches: 3,
         ..Options::default()
     })
@@ -453,16 +442,13 @@ async fn a_wildcard_reports_the_watch_limit() {
         .put_cluster("all", "one", everything("Namespaced"))
         .await;
     let server = world.server.clone();
-    let deadline = Instant::now() + Duration::from_secs(60);
-    let status = loop {
-        let status = status_of(&server, "all").await;
+    let waiting = |status: &WatchRuleStatus| {
         let ready = status.conditions.first();
-        if ready.is_some_and(|ready| ready.reason == "WaitingForWatch") {
-            break status;
-        }
-        assert!(Instant::now() < deadline, "{status:?}");
-        sleep(Duration::from_millis(100)).await;
+        ready.is_some_and(|ready| ready.reason == "WaitingForWatch")
     };
+    let status = status_wait(60)
+        .until(|| status_of(&server, "all"), waiting)
+        .await;
     assert!(status.conditions[0].message.contains("watch.max_watches"));
     sleep(Duration::from_secs(60)).await;
     let status = status_of(&server, "all").await;
