@@ -1,4 +1,4 @@
-//! The actors themselves: start, stop, restart, settings.
+//! Actor lifecycle: start, stop, restart and settings changes.
 
 use actix::{Handler, StreamHandler};
 use muster_api::constants::WORK_APPLIED;
@@ -23,41 +23,41 @@ pub(super) struct Panic;
 /// Asks the agent for the actor of a work.
 #[derive(Debug, actix::Message)]
 #[rtype(result = "Option<Addr<crate::ManifestWork>>")]
-pub(super) struct ActorOf(pub(super) &'static str);
+pub(super) struct GetWorkActor(pub(super) &'static str);
 
 impl Handler<Panic> for crate::ManifestWork {
     type Result = ();
     fn handle(&mut self, _: Panic, _: &mut Self::Context) {
-        panic!("asked to");
+        panic!("injected panic");
     }
 }
 
 impl Handler<Panic> for ClusterAgent {
     type Result = ();
     fn handle(&mut self, _: Panic, _: &mut Self::Context) {
-        panic!("asked to");
+        panic!("injected panic");
     }
 }
 
-impl Handler<ActorOf> for ClusterAgent {
+impl Handler<GetWorkActor> for ClusterAgent {
     type Result = Option<Addr<crate::ManifestWork>>;
-    fn handle(&mut self, ActorOf(name): ActorOf, _: &mut Self::Context) -> Self::Result {
+    fn handle(&mut self, GetWorkActor(name): GetWorkActor, _: &mut Self::Context) -> Self::Result {
         self.child(&name.into()).cloned()
     }
 }
 
-/// Steps of the watch, all in one breath.
+/// Delivers several watch events in one handler call.
 #[derive(Debug, actix::Message)]
 #[rtype(result = "()")]
-struct Feed {
-    steps: Vec<WatchEvent<Work>>,
+struct InjectEvents {
+    events: Vec<WatchEvent<Work>>,
     then_panic: bool,
 }
 
-impl Feed {
-    fn of(steps: Vec<WatchEvent<Work>>) -> Self {
+impl InjectEvents {
+    fn new(events: Vec<WatchEvent<Work>>) -> Self {
         let then_panic = false;
-        Self { steps, then_panic }
+        Self { events, then_panic }
     }
 }
 
@@ -66,35 +66,35 @@ async fn observed(world: &AgentFixture, name: &str) -> Work {
     Work::from(api.get(name).await.unwrap())
 }
 
-impl Handler<Feed> for ClusterAgent {
+impl Handler<InjectEvents> for ClusterAgent {
     type Result = ();
-    fn handle(&mut self, feed: Feed, ctx: &mut Self::Context) {
-        for step in feed.steps {
-            StreamHandler::handle(self, step, ctx);
+    fn handle(&mut self, injected: InjectEvents, ctx: &mut Self::Context) {
+        for event in injected.events {
+            StreamHandler::handle(self, event, ctx);
         }
-        assert!(!feed.then_panic, "asked to");
+        assert!(!injected.then_panic, "injected panic");
     }
 }
 
 #[actix::test]
-async fn a_work_that_comes_back_while_its_actor_stops_gets_a_new_one() {
+async fn a_work_recreated_while_its_actor_stops_gets_a_new_actor() {
     let world = AgentFixture::start().await;
     world
         .create_work("w", workload([config_map("cm1", json!({}))]))
         .await;
     world.settled("w").await;
     let work = observed(&world, "w").await;
-    let old = world.agent.send(ActorOf("w")).await.unwrap().unwrap();
-    let steps = vec![WatchEvent::Gone(work.clone()), WatchEvent::Changed(work)];
-    world.agent.send(Feed::of(steps)).await.unwrap();
+    let old = world.agent.send(GetWorkActor("w")).await.unwrap().unwrap();
+    let events = vec![WatchEvent::Gone(work.clone()), WatchEvent::Changed(work)];
+    world.agent.send(InjectEvents::new(events)).await.unwrap();
     eventually(|| snapshot(&world), |state| state["works"] == 1).await;
-    let new = world.agent.send(ActorOf("w")).await.unwrap().unwrap();
+    let new = world.agent.send(GetWorkActor("w")).await.unwrap().unwrap();
     assert!(!old.connected() && new.connected());
     world.end().await;
 }
 
 #[actix::test]
-async fn a_panic_of_one_works_actor_leaves_the_others_alone() {
+async fn a_panic_in_one_work_actor_does_not_affect_the_others() {
     let world = AgentFixture::start().await;
     for name in ["a", "b"] {
         world
@@ -102,7 +102,7 @@ async fn a_panic_of_one_works_actor_leaves_the_others_alone() {
             .await;
         world.settled(name).await;
     }
-    let a = world.agent.send(ActorOf("a")).await.unwrap().unwrap();
+    let a = world.agent.send(GetWorkActor("a")).await.unwrap().unwrap();
     world.spoke_world.expect_panic();
     assert!(a.send(Panic).await.is_err());
     for name in ["a", "b"] {
@@ -123,7 +123,7 @@ async fn a_panic_of_one_works_actor_leaves_the_others_alone() {
 }
 
 #[actix::test]
-async fn a_panic_of_the_agent_keeps_the_actors_and_lists_anew() {
+async fn the_agent_keeps_its_work_actors_and_relists_after_a_panic() {
     let world = AgentFixture::start().await;
     for name in ["a", "b"] {
         world
@@ -131,10 +131,10 @@ async fn a_panic_of_the_agent_keeps_the_actors_and_lists_anew() {
             .await;
         world.settled(name).await;
     }
-    let before = world.agent.send(ActorOf("a")).await.unwrap().unwrap();
+    let before = world.agent.send(GetWorkActor("a")).await.unwrap().unwrap();
     world.spoke_world.expect_panic();
     assert!(world.agent.send(Panic).await.is_err());
-    // Gone while nobody watches.
+    // Delete the work while the watch is down.
     world
         .patch_work("b", json!({"metadata": {"finalizers": null}}))
         .await;
@@ -144,7 +144,7 @@ async fn a_panic_of_the_agent_keeps_the_actors_and_lists_anew() {
         |state| state["synced"] == true && state["works"] == 1,
     )
     .await;
-    let after = world.agent.send(ActorOf("a")).await.unwrap().unwrap();
+    let after = world.agent.send(GetWorkActor("a")).await.unwrap().unwrap();
     assert!(before == after, "the same actor");
     world
         .edit_work("a", workload([config_map("a2", json!({}))]))
@@ -154,11 +154,11 @@ async fn a_panic_of_the_agent_keeps_the_actors_and_lists_anew() {
 }
 
 #[actix::test]
-async fn one_actor_a_work_and_none_without() {
+async fn each_work_has_exactly_one_actor() {
     let world = AgentFixture::start().await;
     eventually(|| snapshot(&world), |state| state["synced"] == true).await;
-    let always = ["ClusterAgent/cluster1", "WatchSupervisor/cluster1"];
-    assert_eq!(world.deps.registry.leftovers(), always);
+    let permanent = ["ClusterAgent/cluster1", "WatchSupervisor/cluster1"];
+    assert_eq!(world.deps.registry.leftovers(), permanent);
     for name in ["a", "b"] {
         world
             .create_work(name, workload([config_map(name, json!({}))]))
@@ -188,7 +188,7 @@ async fn a_work_that_vanished_while_the_watch_was_down_loses_its_actor() {
         .create_work("w", workload([config_map("cm1", json!({}))]))
         .await;
     world.settled("w").await;
-    // A restart of the agent's actor lists anew; the actors of works live on.
+    // Delete the work while the agent is stopped. The next agent starts with a new list.
     assert!(stop(&world.agent, Duration::from_secs(10)).await);
     world
         .patch_work("w", json!({"metadata": {"finalizers": null}}))
@@ -218,27 +218,27 @@ async fn new_settings_take_effect_at_once() {
         ..world.deps.settings.clone()
     };
     world.agent.send(ChangeSettings(settings)).await.unwrap();
-    let begin = tokio::time::Instant::now();
+    let started = tokio::time::Instant::now();
     world
         .object(cm("cm1"), |object| object.unwrap()["data"]["a"] == "b")
         .await;
     assert!(
-        begin.elapsed() < Duration::from_secs(2),
+        started.elapsed() < Duration::from_secs(2),
         "{:?}",
-        begin.elapsed()
+        started.elapsed()
     );
     world.end().await;
 }
 
 #[actix::test]
-async fn changes_during_a_pass_lead_to_one_more() {
+async fn changes_during_a_pass_coalesce_into_one_more_pass() {
     let world =
         AgentFixture::with(|settings| settings.poll_interval = Duration::from_secs(3_600)).await;
     world
         .create_work("w", workload([config_map("cm1", json!({"n": "0"}))]))
         .await;
     world.settled("w").await;
-    // The cluster is slow: the first pass hangs until its limit while the spec changes.
+    // The spec changes while the first pass hangs until its timeout.
     let mut hung = false;
     world.spoke_gate.fail(move |_, path| {
         let hang = path.contains("configmaps") && !std::mem::replace(&mut hung, true);
@@ -253,7 +253,7 @@ async fn changes_during_a_pass_lead_to_one_more() {
     }
     world
         .work_within(Duration::from_secs(60), "w", |work| {
-            current(work, WORK_APPLIED, "True")
+            has_condition(work, WORK_APPLIED, "True")
         })
         .await;
     assert_eq!(world.get(cm("cm1")).await.unwrap()["data"]["n"], "10");
@@ -267,30 +267,30 @@ async fn changes_during_a_pass_lead_to_one_more() {
 }
 
 #[actix::test]
-async fn a_stop_does_not_wait_for_a_silent_cluster() {
+async fn shutdown_does_not_wait_for_an_unresponsive_cluster() {
     let world = AgentFixture::start().await;
     world.spoke_gate.fail(|_, _| Some(Fault::Silent));
     world
         .create_work("w", workload([config_map("cm1", json!({}))]))
         .await;
     eventually(|| snapshot(&world), |state| state["works"] == 1).await;
-    let begin = tokio::time::Instant::now();
+    let started = tokio::time::Instant::now();
     world.end().await;
     assert!(
-        begin.elapsed() < Duration::from_secs(1),
+        started.elapsed() < Duration::from_secs(1),
         "{:?}",
-        begin.elapsed()
+        started.elapsed()
     );
 }
 
 #[actix::test]
-async fn a_panicking_pass_leaves_other_works_alone_and_is_tried_again() {
+async fn a_panicking_pass_is_retried_and_does_not_affect_other_works() {
     let world = AgentFixture::start().await;
     let mut panics = 2;
     world.spoke_gate.fail(move |_, path| {
         if path.ends_with("-bad") && panics > 0 {
             panics -= 1;
-            panic!("asked to");
+            panic!("injected panic");
         }
         None
     });
@@ -312,16 +312,16 @@ async fn a_panic_while_a_work_stops_does_not_strand_it() {
         .create_work("w", workload([config_map("cm1", json!({}))]))
         .await;
     world.settled("w").await;
-    let old = world.agent.send(ActorOf("w")).await.unwrap().unwrap();
-    let gone_then_panic = Feed {
-        steps: vec![WatchEvent::Gone(observed(&world, "w").await)],
+    let old = world.agent.send(GetWorkActor("w")).await.unwrap().unwrap();
+    let gone_then_panic = InjectEvents {
+        events: vec![WatchEvent::Gone(observed(&world, "w").await)],
         then_panic: true,
     };
     world.spoke_world.expect_panic();
     assert!(world.agent.send(gone_then_panic).await.is_err());
     // The list finds the work, which needs a new actor.
     eventually(|| snapshot(&world), |state| state["works"] == 1).await;
-    let new = world.agent.send(ActorOf("w")).await.unwrap().unwrap();
+    let new = world.agent.send(GetWorkActor("w")).await.unwrap().unwrap();
     assert!(new != old, "not the one that was stopping");
     let names = [
         "ClusterAgent/cluster1",
@@ -342,8 +342,8 @@ async fn a_work_that_is_seen_while_the_agent_stops_gets_no_actor() {
     world.settled("w").await;
     let mut late = observed(&world, "w").await;
     late.name = "late".into();
-    // What a watch had ready when it was cancelled comes after the order to stop.
-    let seen = Feed::of(vec![WatchEvent::Changed(late)]);
+    // An event that was pending when the watch was cancelled arrives after `Stop`.
+    let seen = InjectEvents::new(vec![WatchEvent::Changed(late)]);
     let (stopped, _) = tokio::join!(world.agent.send(Stop), world.agent.send(seen));
     assert!(stopped.is_ok());
     assert_eq!(world.deps.registry.ended(POLL).await, Ok(()));
@@ -351,14 +351,14 @@ async fn a_work_that_is_seen_while_the_agent_stops_gets_no_actor() {
 }
 
 #[actix::test]
-async fn of_more_states_than_a_mailbox_holds_the_newest_arrives() {
+async fn the_newest_state_arrives_when_the_mailbox_overflows() {
     let world = AgentFixture::start().await;
     world
         .create_work("w", workload([config_map("cm1", json!({}))]))
         .await;
     world.settled("w").await;
     let work = observed(&world, "w").await;
-    // The hub does not know these states, so it must not hear of them and answer.
+    // These states are made up. Reject patches, so that the hub cannot respond with the real one.
     world.hub_gate.fail(|method, _| {
         let refused = Fault::Refused(403, "Forbidden", "not now");
         (method == "PATCH").then_some(refused)
@@ -369,9 +369,9 @@ async fn of_more_states_than_a_mailbox_holds_the_newest_arrives() {
         state.resource_version = (1_000_000 + n).to_string().into();
         WatchEvent::Changed(state)
     };
-    let steps = (1..=200).map(state).collect();
-    world.agent.send(Feed::of(steps)).await.unwrap();
-    let actor = world.agent.send(ActorOf("w")).await.unwrap().unwrap();
+    let events = (1..=200).map(state).collect();
+    world.agent.send(InjectEvents::new(events)).await.unwrap();
+    let actor = world.agent.send(GetWorkActor("w")).await.unwrap().unwrap();
     let generation = || async { actor.send(Snapshot).await.unwrap()["generation"].clone() };
     let newest = json!(work.generation + 200);
     eventually(generation, |generation| *generation == newest).await;

@@ -1,4 +1,4 @@
-//! Works that are applied.
+//! Applying works.
 
 use http::Method;
 use muster_api::constants::{
@@ -31,8 +31,8 @@ async fn a_work_is_applied_recorded_and_reported() {
         }])
     );
 
-    assert_eq!(manifests(&work, WORK_APPLIED), ["True"]);
-    assert_eq!(manifests(&work, WORK_AVAILABLE), ["True"]);
+    assert_eq!(manifest_statuses(&work, WORK_APPLIED), ["True"]);
+    assert_eq!(manifest_statuses(&work, WORK_AVAILABLE), ["True"]);
     let finalizers = work.metadata.finalizers.unwrap();
     assert_eq!(finalizers, [MANIFEST_WORK_FINALIZER]);
     assert_eq!(record.metadata.labels, work.metadata.labels);
@@ -48,7 +48,7 @@ async fn a_work_is_applied_recorded_and_reported() {
 }
 
 #[actix::test]
-async fn what_leaves_the_spec_leaves_the_cluster() {
+async fn an_object_removed_from_the_spec_is_deleted() {
     let world = AgentFixture::start().await;
     world
         .create_work("w", workload([config_map("cm1", json!({"a": "b"}))]))
@@ -69,18 +69,26 @@ async fn what_leaves_the_spec_leaves_the_cluster() {
 }
 
 #[actix::test]
-async fn a_manifest_that_fails_leaves_the_others_alone() {
+async fn a_failing_manifest_does_not_affect_the_others() {
     let world = AgentFixture::start().await;
-    let mut lost = config_map("cm1", json!({}));
-    lost["metadata"]["namespace"] = "non-existent-namespace".into();
+    let mut misplaced = config_map("cm1", json!({}));
+    misplaced["metadata"]["namespace"] = "non-existent-namespace".into();
     let (cm2, cm3) = (config_map("cm2", json!({})), config_map("cm3", json!({})));
-    world.create_work("w", workload([lost, cm2, cm3])).await;
-    let work = world
-        .work("w", |work| current(work, WORK_APPLIED, "False"))
+    world
+        .create_work("w", workload([misplaced, cm2, cm3]))
         .await;
-    assert_eq!(manifests(&work, WORK_APPLIED), ["False", "True", "True"]);
-    assert_eq!(manifests(&work, WORK_AVAILABLE), ["False", "True", "True"]);
-    assert!(current(&work, WORK_AVAILABLE, "False"));
+    let work = world
+        .work("w", |work| has_condition(work, WORK_APPLIED, "False"))
+        .await;
+    assert_eq!(
+        manifest_statuses(&work, WORK_APPLIED),
+        ["False", "True", "True"]
+    );
+    assert_eq!(
+        manifest_statuses(&work, WORK_AVAILABLE),
+        ["False", "True", "True"]
+    );
+    assert!(has_condition(&work, WORK_AVAILABLE, "False"));
     let text = message(&work, 0, WORK_APPLIED);
     assert!(
         text.starts_with("Failed to apply manifest: namespaces \"non-existent-namespace\""),
@@ -92,7 +100,7 @@ async fn a_manifest_that_fails_leaves_the_others_alone() {
     let cm2 = config_map("cm2", json!({"x": "y"}));
     world.edit_work("w", workload([cm1, cm2, cm4])).await;
     let work = world.settled("w").await;
-    assert_eq!(manifests(&work, WORK_APPLIED), ["True"; 3]);
+    assert_eq!(manifest_statuses(&work, WORK_APPLIED), ["True"; 3]);
     let names = ["configmaps/cm1", "configmaps/cm2", "configmaps/cm4"];
     eventually(|| world.recorded("w"), |recorded| recorded == &names).await;
     assert!(world.get(cm("cm3")).await.is_none());
@@ -140,7 +148,7 @@ const GUESTBOOK: Target<'static> = Target {
     name: "guestbook1",
 };
 
-/// The object before its type: the order of the spec does not matter.
+/// Returns a spec that lists an object before its CRD. The order must not matter.
 pub(super) fn crd_and_object() -> Value {
     workload([guestbook(json!({})), guestbook_crd()])
 }
@@ -156,15 +164,15 @@ pub(super) const CRD: Target<'static> = Target {
 #[actix::test]
 async fn a_crd_and_its_object_in_one_work_converge() {
     let world = AgentFixture::start().await;
-    let begin = tokio::time::Instant::now();
+    let started = tokio::time::Instant::now();
     world.create_work("w", crd_and_object()).await;
     let work = world.settled("w").await;
     assert!(
-        begin.elapsed() < Duration::from_secs(3),
+        started.elapsed() < Duration::from_secs(3),
         "{:?}",
-        begin.elapsed()
+        started.elapsed()
     );
-    assert_eq!(manifests(&work, WORK_APPLIED), ["True", "True"]);
+    assert_eq!(manifest_statuses(&work, WORK_APPLIED), ["True", "True"]);
     let metas: Vec<_> = status(&work)
         .resource_status
         .manifests
@@ -196,14 +204,14 @@ async fn a_crd_and_its_object_in_one_work_converge() {
 }
 
 #[actix::test]
-async fn labels_annotations_and_finalizers_of_others_stay() {
+async fn foreign_labels_annotations_and_finalizers_are_kept() {
     let world = AgentFixture::start().await;
     world.create_work("w", crd_and_object()).await;
     world.settled("w").await;
-    let theirs = json!({"metadata": {
+    let foreign = json!({"metadata": {
         "annotations": {"foo": "bar"}, "labels": {"team": "blue"}, "finalizers": ["x.io/foo"],
     }});
-    let before = world.merge(GUESTBOOK, theirs).await;
+    let before = world.merge(GUESTBOOK, foreign).await;
     world.polls(3).await;
     let after = world.get(GUESTBOOK).await.unwrap();
     assert_eq!(
@@ -233,7 +241,7 @@ async fn labels_annotations_and_finalizers_of_others_stay() {
 }
 
 #[actix::test]
-async fn a_namespace_on_a_cluster_scoped_manifest_means_nothing() {
+async fn the_namespace_of_a_cluster_scoped_manifest_is_ignored() {
     let world = AgentFixture::start().await;
     let mut spec = workload([json!({
         "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole",
@@ -294,7 +302,7 @@ fn role(name: &str) -> Value {
 }
 
 #[actix::test]
-async fn a_swapped_and_renamed_manifest_is_followed() {
+async fn reordered_and_renamed_manifests_are_reconciled() {
     let world = AgentFixture::start().await;
     let mut web = deployment("web");
     web["spec"]["template"]["spec"]["serviceAccountName"] = "sa".into();
@@ -306,7 +314,7 @@ async fn a_swapped_and_renamed_manifest_is_followed() {
     ];
     world.create_work("w", workload(objects)).await;
     let work = world.settled("w").await;
-    assert_eq!(manifests(&work, WORK_APPLIED), ["True"; 4]);
+    assert_eq!(manifest_statuses(&work, WORK_APPLIED), ["True"; 4]);
     assert_eq!(world.recorded("w").await.len(), 4);
 
     web["spec"]["template"]["spec"]["serviceAccountName"] = "admin".into();
@@ -383,11 +391,7 @@ async fn drift_is_repaired_by_the_next_poll_and_idle_works_write_nothing() {
     world.hub_gate.clear();
     world.spoke_gate.clear();
     world.polls(3).await;
-    assert_eq!(
-        world.hub_gate.requests(),
-        [],
-        "the watch is all that goes to the hub"
-    );
+    assert_eq!(world.hub_gate.requests(), [], "only the watch uses the hub");
     assert_eq!(world.spoke_gate.writes(), []);
     assert_eq!(world.spoke_gate.reads().len(), 1, "the object");
 
@@ -405,12 +409,12 @@ async fn drift_is_repaired_by_the_next_poll_and_idle_works_write_nothing() {
         .unwrap();
     world.object(cm("cm1"), |object| object.is_some()).await;
     let work = world.settled("w").await;
-    assert_eq!(manifests(&work, WORK_APPLIED), ["True"]);
+    assert_eq!(manifest_statuses(&work, WORK_APPLIED), ["True"]);
     world.end().await;
 }
 
 #[actix::test]
-async fn an_immutable_field_fails_its_manifest_and_no_other() {
+async fn changing_an_immutable_field_fails_only_its_manifest() {
     let world = AgentFixture::start().await;
     let spec = |first, second| workload([role_binding("rb1", first), role_binding("rb2", second)]);
     world.create_work("w", spec("a", "a")).await;
@@ -421,10 +425,10 @@ async fn an_immutable_field_fails_its_manifest_and_no_other() {
     ] {
         world.edit_work("w", edited).await;
         let work = world
-            .work("w", |work| current(work, WORK_APPLIED, "False"))
+            .work("w", |work| has_condition(work, WORK_APPLIED, "False"))
             .await;
-        assert_eq!(manifests(&work, WORK_APPLIED), expected);
-        assert!(current(&work, WORK_AVAILABLE, "True"));
+        assert_eq!(manifest_statuses(&work, WORK_APPLIED), expected);
+        assert!(has_condition(&work, WORK_AVAILABLE, "True"));
     }
     world.end().await;
 }
@@ -503,7 +507,7 @@ async fn read_only_reads_and_never_writes() {
 }
 
 #[actix::test]
-async fn what_the_server_owns_is_ignored_in_a_manifest() {
+async fn server_owned_fields_in_a_manifest_are_ignored() {
     let world = AgentFixture::start().await;
     let exported = |data: Value| {
         let mut object = config_map("cm1", data);
@@ -520,7 +524,7 @@ async fn what_the_server_owns_is_ignored_in_a_manifest() {
 }
 
 #[actix::test]
-async fn a_conflict_costs_one_more_look_at_the_object() {
+async fn an_update_conflict_is_retried_without_backoff() {
     let world = AgentFixture::start().await;
     world
         .create_work("w", workload([config_map("cm1", json!({"a": "1"}))]))
@@ -537,17 +541,17 @@ async fn a_conflict_costs_one_more_look_at_the_object() {
         ))
     });
     world.spoke_gate.clear();
-    let begin = tokio::time::Instant::now();
+    let started = tokio::time::Instant::now();
     world
         .edit_work("w", workload([config_map("cm1", json!({"a": "2"}))]))
         .await;
     let work = world.settled("w").await;
     assert!(
-        begin.elapsed() < Duration::from_millis(500),
-        "no back-off was needed"
+        started.elapsed() < Duration::from_millis(500),
+        "no backoff was needed"
     );
     assert_eq!(world.get(cm("cm1")).await.unwrap()["data"]["a"], "2");
-    assert_eq!(manifests(&work, WORK_APPLIED), ["True"]);
+    assert_eq!(manifest_statuses(&work, WORK_APPLIED), ["True"]);
     let puts = world
         .spoke_gate
         .writes()
@@ -558,7 +562,7 @@ async fn a_conflict_costs_one_more_look_at_the_object() {
 }
 
 #[actix::test]
-async fn a_restarted_agent_writes_nothing_that_is_as_it_was() {
+async fn a_restarted_agent_does_not_rewrite_unchanged_objects() {
     let world = AgentFixture::start().await;
     let objects = [deployment("web"), config_map("cm1", json!({"a": "b"}))];
     world.create_work("w", workload(objects)).await;
@@ -570,11 +574,11 @@ async fn a_restarted_agent_writes_nothing_that_is_as_it_was() {
     let agent = start(world.deps.clone());
     let world = AgentFixture { agent, ..world };
     world.polls(2).await;
-    assert!(!world.spoke_gate.requests().is_empty(), "the agent looked");
+    assert!(!world.spoke_gate.requests().is_empty(), "the agent polled");
     assert_eq!(world.spoke_gate.writes(), []);
     assert_eq!(world.hub_gate.writes(), []);
 
-    // What changed while it was away is repaired.
+    // Drift that occurs while the agent is stopped is repaired.
     assert!(stop(&world.agent, Duration::from_secs(10)).await);
     world
         .merge(deploy("web"), json!({"spec": {"replicas": 7}}))

@@ -1,4 +1,4 @@
-//! Works and objects that go.
+//! Deletion of works and their objects.
 
 use muster_api::constants::{WORK_APPLIED, WORK_DELETING};
 use serde_json::{Value, json};
@@ -7,24 +7,24 @@ use super::apply::{CRD, crd_and_object};
 use super::*;
 use muster_testing::Warnings;
 
-async fn hold(world: &AgentFixture, target: Target<'_>) {
+async fn add_finalizer(world: &AgentFixture, target: Target<'_>) {
     world
         .merge(target, json!({"metadata": {"finalizers": ["x.io/hold"]}}))
         .await;
 }
 
-async fn let_go(world: &AgentFixture, target: Target<'_>) {
+async fn remove_finalizers(world: &AgentFixture, target: Target<'_>) {
     world
         .merge(target, json!({"metadata": {"finalizers": null}}))
         .await;
 }
 
-fn three() -> Value {
+fn three_config_maps() -> Value {
     workload(["cm1", "cm2", "cm3"].map(|name| config_map(name, json!({}))))
 }
 
 #[actix::test]
-async fn a_deleted_work_takes_its_objects_along() {
+async fn deleting_a_work_deletes_its_objects() {
     let world = AgentFixture::start().await;
     world
         .create_work("w", workload([config_map("cm1", json!({}))]))
@@ -38,14 +38,14 @@ async fn a_deleted_work_takes_its_objects_along() {
 }
 
 #[actix::test]
-async fn a_work_that_never_applied_whole_is_deleted_whole() {
+async fn a_partially_applied_work_is_fully_deleted() {
     let world = AgentFixture::start().await;
-    let mut lost = config_map("cm1", json!({}));
-    lost["metadata"]["namespace"] = "non-existent-namespace".into();
+    let mut misplaced = config_map("cm1", json!({}));
+    misplaced["metadata"]["namespace"] = "non-existent-namespace".into();
     let cm2 = config_map("cm2", json!({}));
-    world.create_work("w", workload([lost, cm2])).await;
+    world.create_work("w", workload([misplaced, cm2])).await;
     world
-        .work("w", |work| current(work, WORK_APPLIED, "False"))
+        .work("w", |work| has_condition(work, WORK_APPLIED, "False"))
         .await;
     world.delete_work("w").await;
     world.work_gone("w").await;
@@ -67,11 +67,11 @@ async fn a_crd_and_its_object_are_deleted_together() {
 }
 
 #[actix::test]
-async fn a_held_object_that_left_the_spec_goes_when_it_is_let_go() {
+async fn a_pruned_object_stays_recorded_until_its_finalizer_is_removed() {
     let world = AgentFixture::start().await;
-    world.create_work("w", three()).await;
+    world.create_work("w", three_config_maps()).await;
     world.settled("w").await;
-    hold(&world, cm("cm1")).await;
+    add_finalizer(&world, cm("cm1")).await;
     let rest = ["cm2", "cm3"].map(|name| config_map(name, json!({})));
     world.edit_work("w", workload(rest)).await;
     world.settled("w").await;
@@ -80,26 +80,26 @@ async fn a_held_object_that_left_the_spec_goes_when_it_is_let_go() {
     };
     world.object(cm("cm1"), deleting).await;
     let all = ["configmaps/cm1", "configmaps/cm2", "configmaps/cm3"];
-    assert_eq!(world.recorded("w").await, all, "on record until it is gone");
+    assert_eq!(world.recorded("w").await, all, "recorded until it is gone");
 
-    // Long enough for the back-off to have grown.
+    // Let the backoff grow.
     tokio::time::sleep(Duration::from_secs(600)).await;
     assert_eq!(world.recorded("w").await, all);
-    let_go(&world, cm("cm1")).await;
-    let begin = tokio::time::Instant::now();
+    remove_finalizers(&world, cm("cm1")).await;
+    let started = tokio::time::Instant::now();
     eventually(|| world.recorded("w"), |names| names == &all[1..]).await;
-    assert!(begin.elapsed() <= Duration::from_secs(60));
+    assert!(started.elapsed() <= Duration::from_secs(60));
     assert!(world.get(cm("cm1")).await.is_none());
     world.end().await;
 }
 
 #[actix::test]
-async fn a_deletion_that_waits_says_for_what() {
+async fn a_blocked_deletion_reports_its_blocker() {
     let world = AgentFixture::start().await;
-    world.create_work("w", three()).await;
+    world.create_work("w", three_config_maps()).await;
     world.settled("w").await;
     for name in ["cm1", "cm2"] {
-        hold(&world, cm(name)).await;
+        add_finalizer(&world, cm(name)).await;
     }
     world.delete_work("w").await;
     let text = |work: &ManifestWork| {
@@ -108,7 +108,7 @@ async fn a_deletion_that_waits_says_for_what() {
             .unwrap_or_default()
     };
     let work = world
-        .work("w", |work| current(work, WORK_DELETING, "True"))
+        .work("w", |work| has_condition(work, WORK_DELETING, "True"))
         .await;
     assert_eq!(
         text(&work),
@@ -116,21 +116,21 @@ async fn a_deletion_that_waits_says_for_what() {
     );
     assert!(
         world.get(cm("cm3")).await.is_none(),
-        "what is not held is gone"
+        "objects without a finalizer are deleted"
     );
     assert!(world.record("w").await.is_some());
 
-    let_go(&world, cm("cm1")).await;
+    remove_finalizers(&world, cm("cm1")).await;
     world.work("w", |work| text(work).contains("cm2")).await;
     assert_eq!(world.recorded("w").await, ["configmaps/cm2"]);
-    let_go(&world, cm("cm2")).await;
+    remove_finalizers(&world, cm("cm2")).await;
     world.work_gone("w").await;
     assert!(world.record("w").await.is_none());
     world.end().await;
 }
 
 #[actix::test]
-async fn a_work_that_comes_back_under_its_name_is_applied_anew() {
+async fn a_recreated_work_is_applied_again() {
     let world = AgentFixture::start().await;
     world
         .create_work("w", workload([config_map("cm1", json!({"a": "1"}))]))
@@ -152,12 +152,12 @@ async fn a_work_that_comes_back_under_its_name_is_applied_anew() {
 #[actix::test]
 async fn nothing_is_removed_before_the_first_apply() {
     let world = AgentFixture::start().await;
-    world.create_work("w", three()).await;
+    world.create_work("w", three_config_maps()).await;
     world.settled("w").await;
     let uid = world.get(cm("cm1")).await.unwrap()["metadata"]["uid"].clone();
     assert!(stop(&world.agent, Duration::from_secs(10)).await);
 
-    // The hub is restored from a backup: an older work is there, and no status.
+    // Simulate a hub restored from backup: an older spec and no status.
     world
         .patch_work_status("w", json!({"conditions": null, "resourceStatus": null}))
         .await;
@@ -180,17 +180,17 @@ async fn nothing_is_removed_before_the_first_apply() {
     assert_eq!(
         world.recorded("w").await.len(),
         3,
-        "what is not removed is not forgotten"
+        "remaining objects stay recorded"
     );
 
-    // Once the hub says that this spec was applied, it counts.
+    // Pruning starts once the hub's status shows this spec as applied.
     world.hub_gate.allow();
     world.object(cm("cm1"), |object| object.is_none()).await;
     AgentFixture { agent, ..world }.end().await;
 }
 
 #[actix::test]
-async fn an_object_that_somebody_else_made_anew_stays() {
+async fn an_object_recreated_by_another_client_is_kept() {
     let world = AgentFixture::start().await;
     world
         .create_work(
@@ -199,7 +199,7 @@ async fn an_object_that_somebody_else_made_anew_stays() {
         )
         .await;
     world.settled("w").await;
-    // Between two polls: deleted, and made by somebody else.
+    // Another client deletes and recreates the object between two polls.
     world.spoke_gate.fail(|method, path| {
         let applies = method == "POST" && path.ends_with("/configmaps");
         applies.then_some(Fault::Refused(403, "Forbidden", "not now"))
@@ -210,18 +210,18 @@ async fn an_object_that_somebody_else_made_anew_stays() {
         .delete(cm("cm1"), uid.as_str().unwrap())
         .await
         .unwrap();
-    let theirs = config_map("cm1", json!({"owner": "somebody else"}));
-    let _: Value = world.spoke.create(cm("cm1"), &theirs).await.unwrap();
+    let foreign = config_map("cm1", json!({"owner": "another client"}));
+    let _: Value = world.spoke.create(cm("cm1"), &foreign).await.unwrap();
     world.delete_work("w").await;
     world.work_gone("w").await;
     let live = world.get(cm("cm1")).await.unwrap();
-    assert_eq!(live["data"]["owner"], "somebody else");
+    assert_eq!(live["data"]["owner"], "another client");
     assert!(world.get(cm("cm2")).await.is_none());
     world.end().await;
 }
 
 #[actix::test]
-async fn an_object_of_two_works_goes_with_the_last() {
+async fn a_shared_object_is_deleted_with_its_last_work() {
     let world = AgentFixture::start().await;
     for name in ["w1", "w2"] {
         world
@@ -251,7 +251,7 @@ async fn an_object_of_two_works_goes_with_the_last() {
 }
 
 #[actix::test]
-async fn orphaned_objects_stay() {
+async fn orphaned_objects_are_kept() {
     let world = AgentFixture::start().await;
     let spec = |names: &[&str]| {
         let objects: Vec<_> = names
@@ -285,7 +285,7 @@ async fn orphaned_objects_stay() {
 }
 
 #[actix::test]
-async fn a_deleted_record_of_a_wanted_work_comes_back() {
+async fn a_deleted_record_is_recreated_and_owns_its_objects() {
     let world = AgentFixture::start().await;
     world
         .create_work("w", workload([config_map("cm1", json!({}))]))
@@ -312,14 +312,15 @@ async fn a_deleted_record_of_a_wanted_work_comes_back() {
 #[actix::test]
 async fn nothing_is_removed_while_a_manifest_cannot_be_resolved() {
     let world = AgentFixture::start().await;
-    world.create_work("w", three()).await;
+    world.create_work("w", three_config_maps()).await;
     world.settled("w").await;
-    let [widget, crd] = [0, 1].map(|at| crd_and_object()["workload"]["manifests"][at].clone());
+    let [widget, crd] =
+        [0, 1].map(|index| crd_and_object()["workload"]["manifests"][index].clone());
     world
         .edit_work("w", workload([config_map("cm1", json!({})), widget]))
         .await;
     world
-        .work("w", |work| current(work, WORK_APPLIED, "False"))
+        .work("w", |work| has_condition(work, WORK_APPLIED, "False"))
         .await;
     world.polls(3).await;
     assert!(
@@ -337,24 +338,24 @@ async fn nothing_is_removed_while_a_manifest_cannot_be_resolved() {
 }
 
 #[actix::test]
-async fn a_deletion_asks_a_silent_cluster_once_a_pass() {
+async fn a_deletion_sends_one_request_per_pass_to_an_unresponsive_cluster() {
     let world = AgentFixture::start().await;
-    world.create_work("w", three()).await;
+    world.create_work("w", three_config_maps()).await;
     world.settled("w").await;
     world
         .spoke_gate
         .fail(|_, path| path.contains("/configmaps/").then_some(Fault::Silent));
-    let begin = tokio::time::Instant::now();
+    let started = tokio::time::Instant::now();
     world.delete_work("w").await;
-    let deleting = |work: &ManifestWork| current(work, WORK_DELETING, "True");
-    // A pass of the polls may be on its way: its limit, and that of one request of the deletion.
+    let deleting = |work: &ManifestWork| has_condition(work, WORK_DELETING, "True");
+    // Allow for two timeouts: a poll that may be in flight, and one request of the deletion.
     world
         .work_within(Duration::from_secs(80), "w", deleting)
         .await;
     assert!(
-        begin.elapsed() < Duration::from_secs(70),
+        started.elapsed() < Duration::from_secs(70),
         "{:?}",
-        begin.elapsed()
+        started.elapsed()
     );
     world.spoke_gate.allow();
     world.work_gone_within(Duration::from_secs(90), "w").await;
@@ -372,7 +373,7 @@ async fn a_work_replaced_at_once_is_applied_by_a_new_actor() {
         let settled = world.settled("w").await;
         assert_eq!(settled.metadata.uid, work.metadata.uid);
         assert_eq!(world.get(cm("cm1")).await.unwrap()["data"]["n"], n.as_str());
-        // Forced away, so that it goes and comes back in one breath.
+        // Force the deletion, so that the work can be recreated immediately.
         world
             .patch_work("w", json!({"metadata": {"finalizers": null}}))
             .await;
@@ -412,7 +413,7 @@ async fn serve(world: &AgentFixture, alpha: bool, v1: bool) {
     world.merge(GEARS, json!({ "spec": spec })).await;
 }
 
-/// With a work that has applied a gear in `v1alpha1`.
+/// Starts with a work that has applied a `v1alpha1` Gear.
 async fn with_a_gear() -> AgentFixture {
     let world = AgentFixture::start().await;
     let _: Value = world.spoke.create(GEARS, &gears(true, true)).await.unwrap();
@@ -428,12 +429,12 @@ fn gear() -> Target<'static> {
 }
 
 #[actix::test]
-async fn an_object_goes_through_another_version_if_its_own_is_not_served() {
+async fn an_object_is_deleted_through_another_version_if_its_own_is_not_served() {
     let world = with_a_gear().await;
     serve(&world, false, true).await;
-    // The manifest cannot be applied any more; that is no reason to remove its object.
+    // The manifest can no longer be applied, but its object must be kept.
     world
-        .work("w", |work| current(work, WORK_APPLIED, "False"))
+        .work("w", |work| has_condition(work, WORK_APPLIED, "False"))
         .await;
     world.polls(3).await;
     assert!(world.get(gear()).await.is_some());
@@ -446,7 +447,7 @@ async fn an_object_goes_through_another_version_if_its_own_is_not_served() {
 }
 
 #[actix::test]
-async fn an_object_of_which_no_version_is_served_is_waited_for() {
+async fn deletion_waits_while_no_version_is_served() {
     let world = with_a_gear().await;
     serve(&world, false, false).await;
     world.delete_work("w").await;
@@ -466,7 +467,7 @@ async fn an_object_of_which_no_version_is_served_is_waited_for() {
 }
 
 #[actix::test]
-async fn an_object_whose_definition_is_gone_is_gone() {
+async fn an_object_counts_as_deleted_once_its_crd_is_deleted() {
     let world = with_a_gear().await;
     let definition = world.get(GEARS).await.unwrap();
     let uid = definition["metadata"]["uid"].as_str().unwrap();
@@ -479,7 +480,7 @@ async fn an_object_whose_definition_is_gone_is_gone() {
 }
 
 #[actix::test]
-async fn an_unserved_object_with_a_forbidden_crd_is_given_up_with_a_warning() {
+async fn an_unserved_object_with_a_forbidden_crd_is_skipped_with_a_warning() {
     let warnings = Warnings::listen();
     let world = with_a_gear().await;
     serve(&world, false, false).await;

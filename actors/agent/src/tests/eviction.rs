@@ -1,4 +1,4 @@
-//! Records that no work on the hub stands for.
+//! Eviction of records whose work is missing from the hub.
 
 use jiff::{SignedDuration, Timestamp};
 use muster_api::work::AppliedManifestWorkSpec;
@@ -17,7 +17,7 @@ fn record_target(name: &str) -> Target<'_> {
     }
 }
 
-fn record_of(hub_id: &str, agent_id: &str, work: &str) -> AppliedManifestWork {
+fn new_record(hub_id: &str, agent_id: &str, work: &str) -> AppliedManifestWork {
     let hash = hub_hash(hub_id);
     let name = applied_work_name(&hash, work);
     let spec = AppliedManifestWorkSpec {
@@ -36,12 +36,12 @@ fn name(record: &AppliedManifestWork) -> &str {
     record.metadata.name.as_deref().unwrap()
 }
 
-fn start_of(record: Option<&Value>) -> Option<&str> {
+fn eviction_start(record: Option<&Value>) -> Option<&str> {
     record?["status"]["evictionStartTime"].as_str()
 }
 
-/// Makes a record with one object that it owns.
-async fn leave_behind(world: &AgentFixture, record: &AppliedManifestWork, object: &str) {
+/// Creates a record that owns one ConfigMap.
+async fn create_record(world: &AgentFixture, record: &AppliedManifestWork, object: &str) {
     let created: AppliedManifestWork = world
         .spoke
         .create(record_target(name(record)), record)
@@ -69,41 +69,41 @@ async fn leave_behind(world: &AgentFixture, record: &AppliedManifestWork, object
 }
 
 /// Moves the start of an eviction into the past.
-async fn age(world: &AgentFixture, record: &AppliedManifestWork, by: Duration) {
+async fn backdate_eviction(world: &AgentFixture, record: &AppliedManifestWork, by: Duration) {
     let start = Timestamp::now() - SignedDuration::try_from(by).unwrap();
     let status = json!({"evictionStartTime": start.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()});
     world.set_status(record_target(name(record)), status).await;
 }
 
-async fn world() -> AgentFixture {
+async fn start_agent() -> AgentFixture {
     AgentFixture::with(|settings| settings.eviction_grace = GRACE).await
 }
 
 #[actix::test]
-async fn a_record_without_a_work_goes_after_the_grace_period() {
-    let world = world().await;
-    let record = record_of(HUB_ID, &hub_hash(HUB_ID), "fakework");
-    leave_behind(&world, &record, "cm1").await;
+async fn a_record_without_a_work_is_evicted_after_the_grace_period() {
+    let world = start_agent().await;
+    let record = new_record(HUB_ID, &hub_hash(HUB_ID), "fakework");
+    create_record(&world, &record, "cm1").await;
     let target = record_target(name(&record));
     world
-        .object(target, |record| start_of(record).is_some())
+        .object(target, |record| eviction_start(record).is_some())
         .await;
     assert!(world.get(cm("cm1")).await.is_some());
-    // Others that change the record do not put the end off, nor bring it on.
+    // Unrelated changes to the record do not move the deadline.
     world
         .merge(target, json!({"metadata": {"labels": {"a": "b"}}}))
         .await;
-    age(&world, &record, GRACE / 2).await;
+    backdate_eviction(&world, &record, GRACE / 2).await;
     world.polls(1).await;
     assert!(world.get(target).await.is_some());
-    age(&world, &record, GRACE + Duration::from_secs(2)).await;
+    backdate_eviction(&world, &record, GRACE + Duration::from_secs(2)).await;
     world.object(target, |record| record.is_none()).await;
     assert!(world.get(cm("cm1")).await.is_none());
     world.end().await;
 }
 
-/// An agent that hears nothing of works does not take them for gone, however long that lasts; nor at
-/// once when it hears again: what its sources have is still to come.
+/// Without a source, the agent never treats works as deleted. Nor does it right after a source
+/// connects, because the source has yet to send its works.
 #[actix::test]
 async fn without_a_source_nothing_is_evicted() {
     let (link, state) = watch::channel(ConnectionState::Connecting);
@@ -113,10 +113,10 @@ async fn without_a_source_nothing_is_evicted() {
         source_active,
     };
     let world = AgentFixture::linked(|settings| settings.eviction_grace = GRACE, hub_link).await;
-    let record = record_of(HUB_ID, &hub_hash(HUB_ID), "fakework");
-    leave_behind(&world, &record, "cm1").await;
+    let record = new_record(HUB_ID, &hub_hash(HUB_ID), "fakework");
+    create_record(&world, &record, "cm1").await;
     let target = record_target(name(&record));
-    age(&world, &record, GRACE * 10).await;
+    backdate_eviction(&world, &record, GRACE * 10).await;
     world.polls(2).await;
     assert!(world.get(target).await.is_some());
     let not_ready = world.deps.health.not_ready();
@@ -141,8 +141,11 @@ async fn without_a_source_nothing_is_evicted() {
     assert_eq!(world.deps.health.not_ready(), [""; 0]);
     source.send_replace(Some(Timestamp::now()));
     world.polls(2).await;
-    assert!(world.get(target).await.is_some(), "its time begins now");
-    // One that has been there for long has had the time to send it.
+    assert!(
+        world.get(target).await.is_some(),
+        "the grace period starts now"
+    );
+    // A source that connected long ago has had time to send the work.
     source.send_replace(Some(Timestamp::UNIX_EPOCH));
     world.object(target, |record| record.is_none()).await;
     assert!(world.get(cm("cm1")).await.is_none());
@@ -150,10 +153,10 @@ async fn without_a_source_nothing_is_evicted() {
 }
 
 #[actix::test]
-async fn an_eviction_waits_for_objects_that_are_held() {
-    let world = world().await;
-    let record = record_of(HUB_ID, &hub_hash(HUB_ID), "fakework");
-    leave_behind(&world, &record, "cm1").await;
+async fn eviction_waits_for_objects_with_finalizers() {
+    let world = start_agent().await;
+    let record = new_record(HUB_ID, &hub_hash(HUB_ID), "fakework");
+    create_record(&world, &record, "cm1").await;
     world
         .merge(
             cm("cm1"),
@@ -162,9 +165,9 @@ async fn an_eviction_waits_for_objects_that_are_held() {
         .await;
     let target = record_target(name(&record));
     world
-        .object(target, |record| start_of(record).is_some())
+        .object(target, |record| eviction_start(record).is_some())
         .await;
-    age(&world, &record, GRACE * 2).await;
+    backdate_eviction(&world, &record, GRACE * 2).await;
     world
         .object(target, |record| {
             record.is_some_and(|record| record["metadata"]["deletionTimestamp"].is_string())
@@ -182,20 +185,20 @@ async fn an_eviction_waits_for_objects_that_are_held() {
 }
 
 #[actix::test]
-async fn a_work_that_is_back_in_time_keeps_its_record() {
-    let world = world().await;
-    let record = record_of(HUB_ID, &hub_hash(HUB_ID), "w");
-    leave_behind(&world, &record, "cm1").await;
+async fn a_work_that_returns_in_time_keeps_its_record() {
+    let world = start_agent().await;
+    let record = new_record(HUB_ID, &hub_hash(HUB_ID), "w");
+    create_record(&world, &record, "cm1").await;
     let target = record_target(name(&record));
     let before = world
-        .object(target, |record| start_of(record).is_some())
+        .object(target, |record| eviction_start(record).is_some())
         .await;
     world
         .create_work("w", workload([config_map("cm1", json!({}))]))
         .await;
     world.settled("w").await;
     let after = world
-        .object(target, |record| start_of(record).is_none())
+        .object(target, |record| eviction_start(record).is_none())
         .await;
     let uid = |record: &Option<Value>| record.as_ref().unwrap()["metadata"]["uid"].clone();
     assert_eq!(uid(&before), uid(&after));
@@ -205,15 +208,15 @@ async fn a_work_that_is_back_in_time_keeps_its_record() {
 }
 
 #[actix::test]
-async fn a_century_of_grace_evicts_nothing() {
+async fn nothing_is_evicted_when_eviction_is_off() {
     let world =
         AgentFixture::with(|settings| settings.eviction_grace = AgentSettings::EVICTION_OFF).await;
-    let record = record_of(HUB_ID, &hub_hash(HUB_ID), "fakework");
-    leave_behind(&world, &record, "cm1").await;
-    age(&world, &record, GRACE * 100).await;
+    let record = new_record(HUB_ID, &hub_hash(HUB_ID), "fakework");
+    create_record(&world, &record, "cm1").await;
+    backdate_eviction(&world, &record, GRACE * 100).await;
     let target = record_target(name(&record));
     world
-        .object(target, |record| start_of(record).is_none())
+        .object(target, |record| eviction_start(record).is_none())
         .await;
     world.polls(2).await;
     assert!(world.get(target).await.is_some());
@@ -221,11 +224,11 @@ async fn a_century_of_grace_evicts_nothing() {
 }
 
 #[actix::test]
-async fn the_record_of_another_hub_goes_and_its_objects_stay() {
-    let world = world().await;
-    // What this agent left when it had another hub: the identity is its own, the hash is not.
-    let old = record_of("https://old-hub:6443", &hub_hash(HUB_ID), "w");
-    leave_behind(&world, &old, "cm1").await;
+async fn evicting_a_previous_hubs_record_keeps_shared_objects() {
+    let world = start_agent().await;
+    // A record from this agent's previous hub: same agent ID, different hub hash.
+    let old = new_record("https://old-hub:6443", &hub_hash(HUB_ID), "w");
+    create_record(&world, &old, "cm1").await;
     world
         .create_work("w", workload([config_map("cm1", json!({}))]))
         .await;
@@ -238,15 +241,15 @@ async fn the_record_of_another_hub_goes_and_its_objects_stay() {
     };
     let shared = world.get(cm("cm1")).await.unwrap();
     assert_eq!(owners(&shared), 2);
-    age(&world, &old, GRACE * 2).await;
+    backdate_eviction(&world, &old, GRACE * 2).await;
     world
         .object(record_target(name(&old)), |record| record.is_none())
         .await;
-    let left = world.get(cm("cm1")).await.unwrap();
-    assert_eq!(left["metadata"]["uid"], shared["metadata"]["uid"]);
-    assert_eq!(owners(&left), 1);
+    let remaining = world.get(cm("cm1")).await.unwrap();
+    assert_eq!(remaining["metadata"]["uid"], shared["metadata"]["uid"]);
+    assert_eq!(owners(&remaining), 1);
     assert_eq!(
-        left["metadata"]["ownerReferences"][0]["name"],
+        remaining["metadata"]["ownerReferences"][0]["name"],
         AgentFixture::record_name("w")
     );
     world.end().await;
@@ -254,36 +257,40 @@ async fn the_record_of_another_hub_goes_and_its_objects_stay() {
 
 #[actix::test]
 async fn the_records_of_another_agent_are_left_alone() {
-    let world = world().await;
-    let record = record_of(HUB_ID, "another-agent", "fakework");
-    leave_behind(&world, &record, "cm1").await;
-    age(&world, &record, GRACE * 2).await;
+    let world = start_agent().await;
+    let record = new_record(HUB_ID, "another-agent", "fakework");
+    create_record(&world, &record, "cm1").await;
+    backdate_eviction(&world, &record, GRACE * 2).await;
     world.polls(2).await;
     assert!(world.get(record_target(name(&record))).await.is_some());
     world.end().await;
 }
 
 #[actix::test]
-async fn a_record_that_somebody_deletes_is_made_anew_at_once() {
-    let world = world().await;
+async fn a_deleted_record_is_recreated_before_the_next_poll() {
+    let world = start_agent().await;
     world
         .create_work("w", workload([config_map("cm1", json!({}))]))
         .await;
     world.settled("w").await;
     world.polls(1).await;
     let before = world.record("w").await.unwrap();
-    let hands = &world.spoke;
+    let client = &world.spoke;
     let uid = before.metadata.uid.as_deref().unwrap();
-    hands
+    client
         .delete(record_target(name(&before)), uid)
         .await
         .unwrap();
-    // Well within a poll.
-    let wanted = |record: Option<&Value>| {
+    // The limit is shorter than the poll interval.
+    let recreated = |record: Option<&Value>| {
         record.is_some_and(|record| record["metadata"]["uid"].as_str() != Some(uid))
     };
     world
-        .object_within(Duration::from_secs(2), record_target(name(&before)), wanted)
+        .object_within(
+            Duration::from_secs(2),
+            record_target(name(&before)),
+            recreated,
+        )
         .await;
     world.object(cm("cm1"), |object| object.is_some()).await;
     world.settled("w").await;
@@ -292,7 +299,7 @@ async fn a_record_that_somebody_deletes_is_made_anew_at_once() {
 
 #[actix::test]
 async fn an_idle_work_does_not_read_its_record() {
-    let world = world().await;
+    let world = start_agent().await;
     world
         .create_work("w", workload([config_map("cm1", json!({}))]))
         .await;
@@ -310,22 +317,22 @@ async fn an_idle_work_does_not_read_its_record() {
     world.end().await;
 }
 
-/// Waits until the eviction has begun, and lets its grace period be over for long.
-async fn overdue(world: &AgentFixture, record: &AppliedManifestWork) {
+/// Waits for the eviction to start, then backdates it well beyond the grace period.
+async fn expire_grace_period(world: &AgentFixture, record: &AppliedManifestWork) {
     let target = record_target(name(record));
     world
-        .object(target, |record| start_of(record).is_some())
+        .object(target, |record| eviction_start(record).is_some())
         .await;
-    age(world, record, GRACE * 2).await;
+    backdate_eviction(world, record, GRACE * 2).await;
     world.polls(5).await;
 }
 
-/// The agent has another hub, whose work has the same object and cannot write it for a while.
+/// The agent moved to a new hub. Its work has the same object, but writes to it fail for a while.
 #[actix::test]
-async fn a_record_stays_until_the_new_owner_is_on_its_objects() {
-    let world = world().await;
-    let old = record_of("https://other-hub:6443", &hub_hash(HUB_ID), "w");
-    leave_behind(&world, &old, "cm1").await;
+async fn eviction_waits_until_the_new_work_owns_the_objects() {
+    let world = start_agent().await;
+    let old = new_record("https://other-hub:6443", &hub_hash(HUB_ID), "w");
+    create_record(&world, &old, "cm1").await;
     let before = world.get(cm("cm1")).await.unwrap();
     world.spoke_gate.fail(|method, path| {
         let refused = Fault::Refused(500, "InternalError", "no");
@@ -335,7 +342,7 @@ async fn a_record_stays_until_the_new_owner_is_on_its_objects() {
     world
         .create_work("w", workload([config_map("cm1", json!({"a": "b"}))]))
         .await;
-    overdue(&world, &old).await;
+    expire_grace_period(&world, &old).await;
     assert!(world.get(record_target(name(&old))).await.is_some());
     let live = world.get(cm("cm1")).await.unwrap();
     assert_eq!(live["metadata"]["uid"], before["metadata"]["uid"]);
@@ -354,12 +361,12 @@ async fn a_record_stays_until_the_new_owner_is_on_its_objects() {
     world.end().await;
 }
 
-/// Nor is anything evicted while a work is not known whole: the hub refuses its finalizer.
+/// The hub rejects the work's finalizer, so the agent does not know the work's objects yet.
 #[actix::test]
-async fn a_record_stays_while_a_work_could_not_be_looked_at() {
-    let world = world().await;
-    let old = record_of("https://other-hub:6443", &hub_hash(HUB_ID), "w");
-    leave_behind(&world, &old, "cm1").await;
+async fn eviction_waits_while_a_work_is_unprocessed() {
+    let world = start_agent().await;
+    let old = new_record("https://other-hub:6443", &hub_hash(HUB_ID), "w");
+    create_record(&world, &old, "cm1").await;
     world.hub_gate.fail(|method, _| {
         let refused = Fault::Refused(500, "InternalError", "no");
         (*method == http::Method::PATCH).then_some(refused)
@@ -367,7 +374,7 @@ async fn a_record_stays_while_a_work_could_not_be_looked_at() {
     world
         .create_work("w", workload([config_map("other", json!({}))]))
         .await;
-    overdue(&world, &old).await;
+    expire_grace_period(&world, &old).await;
     assert!(world.get(cm("cm1")).await.is_some());
     world.hub_gate.allow();
     let gone = |object: Option<&Value>| object.is_none();
@@ -378,7 +385,7 @@ async fn a_record_stays_while_a_work_could_not_be_looked_at() {
 }
 
 #[actix::test]
-async fn a_record_stays_while_a_spec_is_unreadable() {
+async fn eviction_waits_while_a_spec_is_unreadable() {
     let world = AgentFixture::lenient().await;
     world
         .create_work("w", workload([config_map("other", json!({}))]))
@@ -386,13 +393,13 @@ async fn a_record_stays_while_a_spec_is_unreadable() {
     world.settled("w").await;
     let unreadable = json!({"spec": {"workload": {"manifests": 7}}});
     world.patch_raw_work("w", unreadable).await;
-    let old = record_of("https://other-hub:6443", &hub_hash(HUB_ID), "w");
-    leave_behind(&world, &old, "cm1").await;
+    let old = new_record("https://other-hub:6443", &hub_hash(HUB_ID), "w");
+    create_record(&world, &old, "cm1").await;
     let target = record_target(name(&old));
     world
-        .object(target, |record| start_of(record).is_some())
+        .object(target, |record| eviction_start(record).is_some())
         .await;
-    age(&world, &old, world.deps.settings.eviction_grace * 2).await;
+    backdate_eviction(&world, &old, world.deps.settings.eviction_grace * 2).await;
     world.polls(5).await;
     assert!(world.get(cm("cm1")).await.is_some());
 

@@ -1,10 +1,10 @@
-//! Works that are applied for a service account. Upstream's rows (X) are told in `tests/stories`.
+//! Works with an executor. Upstream's executor tests are mirrored in `tests/stories`.
 
 use super::*;
 
-/// A manifest that is refused for another reason must not be a way around the check.
+/// A manifest that is rejected for another reason must not bypass the permission check.
 #[actix::test]
-async fn values_that_the_executor_may_not_read_are_withheld_whatever_else_is_wrong() {
+async fn values_the_executor_cannot_read_are_withheld_despite_other_errors() {
     let world = AgentFixture::lenient().await;
     let existing = config_map("cm1", json!({"a": "hush"}));
     let _: Value = world.spoke.create(cm("cm1"), &existing).await.unwrap();
@@ -24,7 +24,7 @@ async fn values_that_the_executor_may_not_read_are_withheld_whatever_else_is_wro
         }]);
         world.create_work(&name, spec).await;
         let work = world
-            .work(&name, |work| current(work, WORK_APPLIED, "False"))
+            .work(&name, |work| has_condition(work, WORK_APPLIED, "False"))
             .await;
         assert_eq!(values(&work, 0), [], "{strategy}");
         assert_eq!(
@@ -35,7 +35,7 @@ async fn values_that_the_executor_may_not_read_are_withheld_whatever_else_is_wro
         );
     }
     assert_eq!(world.get(cm("cm1")).await.unwrap()["data"]["a"], "hush");
-    // Nor does a watch show it.
+    // A watch does not leak the value either.
     assert_eq!(world.spoke_gate.watches("configmaps"), 0);
     world
         .merge(cm("cm1"), json!({"data": {"a": "secret"}}))

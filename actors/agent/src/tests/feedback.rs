@@ -1,4 +1,4 @@
-//! Values that come back.
+//! Status feedback.
 
 use muster_api::constants::{STATUS_FEEDBACK_SYNCED, WORK_APPLIED, WORK_AVAILABLE};
 use muster_core::feedback::is_truncated;
@@ -59,7 +59,7 @@ async fn a_deployment_reports_its_replicas() {
         ("AvailableReplicas", json!(2)),
     ];
     let work = world.work("w", |work| values(work, 0) == expected).await;
-    assert_eq!(manifests(&work, STATUS_FEEDBACK_SYNCED), ["True"]);
+    assert_eq!(manifest_statuses(&work, STATUS_FEEDBACK_SYNCED), ["True"]);
     world.set_status(deploy("web"), replicas(3)).await;
     let expected = expected.map(|(name, _)| (name, json!(3)));
     world.work("w", |work| values(work, 0) == expected).await;
@@ -67,7 +67,7 @@ async fn a_deployment_reports_its_replicas() {
 }
 
 #[actix::test]
-async fn a_path_to_a_list_costs_only_its_own_value() {
+async fn a_path_to_a_list_fails_only_its_own_value() {
     let world = AgentFixture::start().await;
     let rules = paths(&[
         (
@@ -89,7 +89,7 @@ async fn a_path_to_a_list_costs_only_its_own_value() {
             values(work, 0) == [("Available", json!("True"))]
         })
         .await;
-    assert_eq!(manifests(&work, STATUS_FEEDBACK_SYNCED), ["False"]);
+    assert_eq!(manifest_statuses(&work, STATUS_FEEDBACK_SYNCED), ["False"]);
     let text = message(&work, 0, STATUS_FEEDBACK_SYNCED);
     assert_eq!(
         text,
@@ -97,14 +97,16 @@ async fn a_path_to_a_list_costs_only_its_own_value() {
          the value for wrong is a list, but only a string, a boolean or a 64-bit integer can \
          be reported without the feature gate RawFeedbackJsonString"
     );
-    assert!(current(&work, WORK_APPLIED, "True") && current(&work, WORK_AVAILABLE, "True"));
+    assert!(
+        has_condition(&work, WORK_APPLIED, "True") && has_condition(&work, WORK_AVAILABLE, "True")
+    );
     world.end().await;
 }
 
-/// As the design text has it for events with one manifest: `contentStatus` is what its rule `status`
-/// leads to, whatever the agent does with lists and objects elsewhere.
+/// In the design for single-manifest events, `contentStatus` is the result of the rule named
+/// `status`. It is reported even if raw JSON feedback is off.
 #[actix::test]
-async fn a_work_that_came_as_one_manifest_reports_the_status_of_its_object() {
+async fn a_single_manifest_work_reports_the_status_of_its_object() {
     let world = AgentFixture::start().await;
     let rules = paths(&[("status", ".status")]);
     let configs = [config("apps", "deployments", "web", rules)];
@@ -112,11 +114,11 @@ async fn a_work_that_came_as_one_manifest_reports_the_status_of_its_object() {
         .create_work("w", with_configs([deployment("web")], configs))
         .await;
     world.settled("w").await;
-    let form = "io.open-cluster-management.works.v1alpha1.manifest";
-    let came = json!({"cloudevents.open-cluster-management.io/datatype": form});
-    let patch = json!({"metadata": {"annotations": came}});
+    let data_type = "io.open-cluster-management.works.v1alpha1.manifest";
+    let annotations = json!({"cloudevents.open-cluster-management.io/datatype": data_type});
+    let patch = json!({"metadata": {"annotations": annotations}});
     world.patch_work("w", patch).await;
-    // Times that are not set are null, as kube-apiserver writes them.
+    // kube-apiserver serializes unset timestamps as null.
     let condition = json!({
         "lastTransitionTime": null, "lastUpdateTime": null, "status": "True", "type": "Progressing",
     });
@@ -129,13 +131,13 @@ async fn a_work_that_came_as_one_manifest_reports_the_status_of_its_object() {
                 .any(|(name, value)| *name == "status" && value["replicas"] == 3)
         })
         .await;
-    // Times that are not set are null, as kube-apiserver writes them.
+    // kube-apiserver serializes unset timestamps as null.
     let mut reported = status;
     for time in ["lastTransitionTime", "lastUpdateTime"] {
         reported["conditions"][0][time] = Value::Null;
     }
     assert_eq!(values(&work, 0), [("status", reported)]);
-    assert_eq!(manifests(&work, STATUS_FEEDBACK_SYNCED), ["True"]);
+    assert_eq!(manifest_statuses(&work, STATUS_FEEDBACK_SYNCED), ["True"]);
     world.end().await;
 }
 
@@ -145,13 +147,13 @@ async fn options_of_a_single_manifest_work_apply_without_a_resource_name() {
     let world = AgentFixture::start().await;
     world.create_work("w", workload([deployment("web")])).await;
     world.settled("w").await;
-    let form = "io.open-cluster-management.works.v1alpha1.manifest";
+    let data_type = "io.open-cluster-management.works.v1alpha1.manifest";
     let option = json!({
         "resourceIdentifier": {"resource": "", "name": ""},
         "feedbackRules": paths(&[("name", ".metadata.name")]),
     });
     let patch = json!({
-        "metadata": {"annotations": {"cloudevents.open-cluster-management.io/datatype": form}},
+        "metadata": {"annotations": {"cloudevents.open-cluster-management.io/datatype": data_type}},
         "spec": {"manifestConfigs": [option]},
     });
     world.patch_work("w", patch).await;
@@ -161,7 +163,7 @@ async fn options_of_a_single_manifest_work_apply_without_a_resource_name() {
 }
 
 #[actix::test]
-async fn a_kind_without_well_known_status_says_so() {
+async fn a_kind_without_well_known_status_is_reported() {
     let world = AgentFixture::start().await;
     let account = json!({
         "apiVersion": "v1", "kind": "ServiceAccount",
@@ -175,7 +177,10 @@ async fn a_kind_without_well_known_status_says_so() {
         .create_work("w", with_configs([deployment("web"), account], configs))
         .await;
     let work = world.settled("w").await;
-    assert_eq!(manifests(&work, STATUS_FEEDBACK_SYNCED), ["True", "True"]);
+    assert_eq!(
+        manifest_statuses(&work, STATUS_FEEDBACK_SYNCED),
+        ["True", "True"]
+    );
     assert_eq!(values(&work, 1), []);
     assert_eq!(
         message(&work, 1, STATUS_FEEDBACK_SYNCED),
@@ -184,9 +189,9 @@ async fn a_kind_without_well_known_status_says_so() {
     world.end().await;
 }
 
-/// The agent may report longer values than the definition of works on the hub admits.
+/// The agent's limit for values can be higher than that of the hub's ManifestWork CRD.
 #[actix::test]
-async fn a_value_that_the_hub_refuses_hides_no_other() {
+async fn a_value_rejected_by_the_hub_does_not_hide_the_others() {
     let world = AgentFixture::with(|settings| {
         settings.feedback.raw_json = true;
         settings.feedback.max_json_raw_bytes = 4096;
@@ -200,21 +205,21 @@ async fn a_value_that_the_hub_refuses_hides_no_other() {
         .iter()
         .map(|n| (format!("v{n}"), format!(".data.k{n}")))
         .collect();
-    let mut wanted: Vec<(&str, &str)> = names
+    let mut json_paths: Vec<(&str, &str)> = names
         .iter()
         .map(|(name, path)| (&**name, &**path))
         .collect();
-    wanted.insert(4, ("all", ".data"));
-    let configs = [config("", "configmaps", "cm", paths(&wanted))];
+    json_paths.insert(4, ("all", ".data"));
+    let configs = [config("", "configmaps", "cm", paths(&json_paths))];
     world
         .create_work("w", with_configs([config_map("cm", data.into())], configs))
         .await;
     let work = world
         .work("w", |work| {
-            current(work, WORK_APPLIED, "True") && values(work, 0).len() == 9
+            has_condition(work, WORK_APPLIED, "True") && values(work, 0).len() == 9
         })
         .await;
-    assert_eq!(manifests(&work, STATUS_FEEDBACK_SYNCED), ["False"]);
+    assert_eq!(manifest_statuses(&work, STATUS_FEEDBACK_SYNCED), ["False"]);
     let text = message(&work, 0, STATUS_FEEDBACK_SYNCED);
     assert!(
         text.starts_with(
@@ -222,21 +227,21 @@ async fn a_value_that_the_hub_refuses_hides_no_other() {
         ),
         "{text}"
     );
-    assert!(current(&work, WORK_APPLIED, "True"));
-    // Later polls know that, and write nothing.
+    assert!(has_condition(&work, WORK_APPLIED, "True"));
+    // Later polls remember the rejection and write nothing.
     let version = world.settled("w").await.metadata.resource_version;
-    let tried = world.hub_gate.writes().len();
+    let writes = world.hub_gate.writes().len();
     tokio::time::sleep(POLL * 5).await;
     assert_eq!(world.settled("w").await.metadata.resource_version, version);
-    assert_eq!(world.hub_gate.writes().len(), tried);
-    // A value that fits by now is reported.
+    assert_eq!(world.hub_gate.writes().len(), writes);
+    // The value is reported once it fits.
     let short = json!({"k0": "0"});
     world
         .edit_work(
             "w",
             with_configs(
                 [config_map("cm", short)],
-                [config("", "configmaps", "cm", paths(&wanted))],
+                [config("", "configmaps", "cm", paths(&json_paths))],
             ),
         )
         .await;
@@ -245,7 +250,7 @@ async fn a_value_that_the_hub_refuses_hides_no_other() {
             values(work, 0).iter().any(|(name, _)| *name == "all")
         })
         .await;
-    assert_eq!(manifests(&work, STATUS_FEEDBACK_SYNCED), ["True"]);
+    assert_eq!(manifest_statuses(&work, STATUS_FEEDBACK_SYNCED), ["True"]);
     world.end().await;
 }
 
@@ -262,7 +267,7 @@ async fn lists_are_reported_as_json_when_allowed() {
     world
         .set_status(deploy("web"), json!({ "conditions": conditions }))
         .await;
-    // Times that are not set are null, as kube-apiserver writes them.
+    // kube-apiserver serializes unset timestamps as null.
     let reported = json!([{
         "lastTransitionTime": null, "lastUpdateTime": null, "status": "True", "type": "Available",
     }]);
@@ -271,12 +276,12 @@ async fn lists_are_reported_as_json_when_allowed() {
             values(work, 0) == [("conditions", reported.clone())]
         })
         .await;
-    assert_eq!(manifests(&work, STATUS_FEEDBACK_SYNCED), ["True"]);
+    assert_eq!(manifest_statuses(&work, STATUS_FEEDBACK_SYNCED), ["True"]);
     world.end().await;
 }
 
 #[actix::test]
-async fn a_daemon_set_reports_its_numbers() {
+async fn a_daemon_set_reports_its_pod_counts() {
     let world = AgentFixture::start().await;
     let mut daemons = deployment("ds1");
     daemons["kind"] = "DaemonSet".into();
@@ -304,16 +309,16 @@ async fn a_daemon_set_reports_its_numbers() {
 }
 
 #[actix::test]
-async fn wildcards_give_rules_to_several_objects() {
+async fn wildcard_rules_apply_to_several_objects() {
     let world = AgentFixture::start().await;
     let mut rules = well_known();
     let path = paths(&[("name", ".metadata.name")]);
     rules.as_array_mut().unwrap().push(path[0].clone());
     let mut config = config("apps", "deployments", "deploy*", rules);
     config["resourceIdentifier"]["namespace"] = "*".into();
-    let manifests_ = [deployment("deploy1"), deployment("deploy2")];
+    let objects = [deployment("deploy1"), deployment("deploy2")];
     world
-        .create_work("w", with_configs(manifests_, [config]))
+        .create_work("w", with_configs(objects, [config]))
         .await;
     world.settled("w").await;
     world.set_status(deploy("deploy1"), replicas(3)).await;
@@ -331,7 +336,10 @@ async fn wildcards_give_rules_to_several_objects() {
             values(work, 0) == expected(3, "deploy1") && values(work, 1) == expected(4, "deploy2")
         })
         .await;
-    assert_eq!(manifests(&work, STATUS_FEEDBACK_SYNCED), ["True", "True"]);
+    assert_eq!(
+        manifest_statuses(&work, STATUS_FEEDBACK_SYNCED),
+        ["True", "True"]
+    );
     world.end().await;
 }
 
@@ -352,10 +360,8 @@ async fn the_first_matching_rules_win() {
             paths(&[("second", ".metadata.name")]),
         ),
     ];
-    let manifests_ = [deployment("deploy1"), deployment("deploy2")];
-    world
-        .create_work("w", with_configs(manifests_, configs))
-        .await;
+    let objects = [deployment("deploy1"), deployment("deploy2")];
+    world.create_work("w", with_configs(objects, configs)).await;
     let work = world.settled("w").await;
     assert_eq!(values(&work, 0), [("first", json!("deploy1"))]);
     assert_eq!(values(&work, 1), [("second", json!("deploy2"))]);
@@ -363,7 +369,7 @@ async fn the_first_matching_rules_win() {
 }
 
 #[actix::test]
-async fn a_cluster_scoped_object_reports_too() {
+async fn a_cluster_scoped_object_reports_feedback() {
     let world = AgentFixture::start().await;
     let namespace = json!({
         "apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "ns2"},
@@ -388,7 +394,7 @@ async fn a_cluster_scoped_object_reports_too() {
 }
 
 #[actix::test]
-async fn values_go_when_their_rules_go_and_a_bad_path_is_told() {
+async fn an_invalid_path_is_reported_and_values_are_removed_with_their_rules() {
     let world = AgentFixture::start().await;
     let bad = paths(&[("bad", ".spec["), ("name", ".metadata.name")]);
     let configs = [config("", "configmaps", "cm1", bad)];
@@ -407,7 +413,7 @@ async fn values_go_when_their_rules_go_and_a_bad_path_is_told() {
     world.edit_work("w", workload([manifest()])).await;
     let work = world.settled("w").await;
     assert_eq!(values(&work, 0), []);
-    assert_eq!(manifests(&work, STATUS_FEEDBACK_SYNCED), ["True"]);
+    assert_eq!(manifest_statuses(&work, STATUS_FEEDBACK_SYNCED), ["True"]);
     world.end().await;
 }
 
@@ -425,7 +431,7 @@ async fn secret_data_stays_on_the_cluster() {
         .await;
     let work = world.settled("w").await;
     assert_eq!(values(&work, 0), [("name", json!("s"))]);
-    assert_eq!(manifests(&work, STATUS_FEEDBACK_SYNCED), ["False"]);
+    assert_eq!(manifest_statuses(&work, STATUS_FEEDBACK_SYNCED), ["False"]);
     let text = serde_json::to_string(status(&work)).unwrap();
     assert!(
         !text.contains("hunter2") && !text.contains("aHVudGVyMg"),
@@ -453,7 +459,7 @@ async fn an_oversized_status_is_sent_again_without_its_large_values() {
         .await;
     let work = world.settled("w").await;
     assert_eq!(values(&work, 0), [("small", json!("x"))]);
-    assert_eq!(manifests(&work, STATUS_FEEDBACK_SYNCED), ["False"]);
+    assert_eq!(manifest_statuses(&work, STATUS_FEEDBACK_SYNCED), ["False"]);
     assert!(!is_truncated(status(&work)));
     world.end().await;
 }
@@ -465,7 +471,7 @@ async fn an_oversized_status_without_large_values_is_truncated() {
     let objects = ["a", "b", "c", "d", "e"].map(|name| config_map(name, json!({"k": "v"})));
     world.create_work("w", workload(objects.clone())).await;
     let work = world.settled("w").await;
-    assert_eq!(manifests(&work, WORK_APPLIED), ["True"; 2]);
+    assert_eq!(manifest_statuses(&work, WORK_APPLIED), ["True"; 2]);
     assert!(is_truncated(status(&work)));
     world.polls(1).await;
     world.hub_gate.clear();
@@ -477,7 +483,7 @@ async fn an_oversized_status_without_large_values_is_truncated() {
 
     world.edit_work("w", workload(&objects[..4])).await;
     let work = world.settled("w").await;
-    assert_eq!(manifests(&work, WORK_APPLIED), ["True"; 4]);
+    assert_eq!(manifest_statuses(&work, WORK_APPLIED), ["True"; 4]);
     assert!(!is_truncated(status(&work)));
     world.end().await;
 }

@@ -1,72 +1,25 @@
 //! The agent against an embedded hub and an embedded cluster, on a paused clock.
 //!
-//! Rows of OCM's own integration tests (W: life cycle, F: feedback, S: strategies) and cases (C)
-//! that are told here:
+//! Many of these tests mirror OCM's integration tests for the work lifecycle, status feedback,
+//! update strategies and eviction.
 //!
-//! | Row | Test |
-//! |---|---|
-//! | W01, W02, W03, W04, W05, W36 | `apply::a_work_is_applied_recorded_and_reported` |
-//! | W06, W07, C080 | `apply::what_leaves_the_spec_leaves_the_cluster` |
-//! | W08 | `deletion::a_deleted_work_takes_its_objects_along` |
-//! | W09, W10, W11, W12 | `apply::a_manifest_that_fails_leaves_the_others_alone` |
-//! | W13 | `deletion::a_work_that_never_applied_whole_is_deleted_whole` |
-//! | W14, W15, C001 | `apply::a_crd_and_its_object_in_one_work_converge` |
-//! | W16, W17, C009 | `apply::labels_annotations_and_finalizers_of_others_stay` |
-//! | W18 | `deletion::a_crd_and_its_object_are_deleted_together` |
-//! | W19, C018 | `apply::a_namespace_on_a_cluster_scoped_manifest_means_nothing` |
-//! | W20, W21, W22, W24 | `apply::a_swapped_and_renamed_manifest_is_followed` |
-//! | W25, W26 | `apply::conditions_follow_the_generation` |
-//! | W27, C148 | `apply::drift_is_repaired_by_the_next_poll_and_idle_works_write_nothing` |
-//! | W28, F01, F02 | `feedback::a_deployment_reports_its_replicas` |
-//! | W30, W31, C090 | `deletion::a_held_object_that_left_the_spec_goes_when_it_is_let_go` |
-//! | W32, W33, C091 | `deletion::a_deletion_that_waits_says_for_what` |
-//! | W37, W38, W39 | `apply::an_immutable_field_fails_its_manifest_and_no_other` |
-//! | F03, F05 | `feedback::a_path_to_a_list_costs_only_its_own_value` |
-//! | F04 | `feedback::a_kind_without_well_known_status_says_so` |
-//! | F06 | `feedback::lists_are_reported_as_json_when_allowed` |
-//! | F07, F08 | `feedback::a_daemon_set_reports_its_numbers` |
-//! | F09, F10 | `feedback::wildcards_give_rules_to_several_objects` |
-//! | F11 | `feedback::the_first_matching_rules_win` |
-//! | F13 (by poll) | `feedback::a_cluster_scoped_object_reports_too` |
-//! | S01 | `apply::create_only_creates_and_never_changes` |
-//! | S02, S03 | `apply::read_only_reads_and_never_writes` |
-//! | S05, S06, C011 | `server_side::a_conflict_costs_one_apply_a_pass_and_stops_nothing_else` |
-//! | C003, C005 | `trouble::bad_manifests_are_named_and_the_rest_is_applied` |
-//! | C007 | `apply::what_the_server_owns_is_ignored_in_a_manifest` |
-//! | C015 (idle) | `kinds::a_job_is_written_once` |
-//! | C019, C160 | `trouble::a_corrected_spec_does_not_wait_for_the_back_off` |
-//! | C084 | `deletion::nothing_is_removed_before_the_first_apply` |
-//! | C086 | `deletion::an_object_that_somebody_else_made_anew_stays` |
-//! | C087 | `deletion::an_object_of_two_works_goes_with_the_last` |
-//! | C093 | `deletion::orphaned_objects_stay` |
-//! | W35 | `rules::a_rule_says_when_a_work_is_complete` |
-//! | C016 | `rules::a_complete_job_that_its_cluster_removes_is_not_made_anew` |
-//! | C151 | `trouble::a_status_conflict_is_composed_anew` |
-//! | F12, C045 | `watching::a_change_is_reported_at_once_and_without_a_look_at_the_cluster`, `watching::a_deleted_object_is_told_and_made_anew_at_once` |
-//! | C048, C050, C053 | `watching::*` |
-//! | C154 | `feedback::secret_data_stays_on_the_cluster` |
-//!
-//! | W34, U03 | `eviction::a_record_without_a_work_goes_after_the_grace_period` |
-//! | U01, U02 | `eviction::the_record_of_another_hub_goes_and_its_objects_stay` |
-//! | U04 | `eviction::a_work_that_is_back_in_time_keeps_its_record` |
-//! | U05 | `eviction::a_century_of_grace_evicts_nothing` |
-//!
-//! W23 and W29 compare times to the second, which a paused clock does not have; the rule behind
-//! them is tested in `muster-core` (`conditions`, `feedback`). The rows that need an API server's own
-//! rules (executors, server-side apply) are told in `tests/stories`, as are these.
+//! Two upstream tests compare wall-clock timestamps to the second, which a paused clock does not
+//! advance. `muster-core` tests that logic (`conditions`, `feedback`). `tests/stories` repeats the
+//! upstream scenarios, and adds those that depend on an API server's own rules (executors,
+//! server-side apply).
 
 mod actors;
 mod apply;
-mod bounds;
+mod backoff;
+mod condition_rules;
+mod deep_nesting;
 mod deletion;
 mod eviction;
 mod executor;
+mod failures;
 mod feedback;
-mod kinds;
-mod rules;
+mod immutable;
 mod server_side;
-mod trouble;
-mod waiting;
 mod watching;
 
 use std::future::Future;
@@ -97,10 +50,10 @@ use crate::client::spoke::{Spoke, Target};
 const CLUSTER: &str = "cluster1";
 const HUB_ID: &str = "https://hub:6443";
 
-/// Upstream's tests wait 30 s for everything; so do these, on a clock that costs nothing.
-const EVENTUALLY: Duration = Duration::from_secs(30);
+/// The timeout that upstream's tests use.
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Interval of upstream's tests.
+/// The poll interval that upstream's tests use.
 const POLL: Duration = Duration::from_secs(3);
 
 /// A hub, a cluster, and the agent between them.
@@ -108,11 +61,11 @@ struct AgentFixture {
     /// The spoke, where the agent runs.
     spoke_world: World,
     hub: kube::Client,
-    /// Requests of the agent to the hub.
+    /// The proxy between the agent and the hub.
     hub_gate: Gate,
-    /// Requests of the agent to the cluster.
+    /// The proxy between the agent and the cluster.
     spoke_gate: Gate,
-    /// The test's own hands on the cluster.
+    /// The test's own cluster client, which bypasses the gate.
     spoke: Spoke,
     deps: AgentDeps,
     agent: Addr<ClusterAgent>,
@@ -127,12 +80,12 @@ impl AgentFixture {
         Self::build(adjust, muster_api::crds::hub(), None).await
     }
 
-    /// With works that come over a bus, as far as the agent can tell.
+    /// Starts an agent that behaves as if its works arrived over a bus.
     async fn linked(adjust: impl FnOnce(&mut AgentSettings), link: HubLink) -> Self {
         Self::build(adjust, muster_api::crds::hub(), Some(link)).await
     }
 
-    /// With a hub that stores any work: what a broken transport, or an older CRD, lets through.
+    /// Starts with a hub that accepts any work, as a broken transport or an older CRD would.
     async fn lenient() -> Self {
         let mut crds = muster_api::crds::hub();
         for version in crds.iter_mut().flat_map(|crd| &mut crd.spec.versions) {
@@ -184,13 +137,13 @@ impl AgentFixture {
         }
     }
 
-    /// Stops the agent; nothing of it may be left.
+    /// Stops the agent, and checks for leaked actors and unexpected panics.
     async fn end(self) {
         assert!(stop(&self.agent, Duration::from_secs(10)).await);
         self.spoke_world.assert_quiet(Duration::from_secs(1)).await;
     }
 
-    /// Has another agent take the place of this one.
+    /// Replaces the agent with a new one.
     async fn restart(&mut self) {
         assert!(stop(&self.agent, Duration::from_secs(10)).await);
         self.agent = start(self.deps.clone());
@@ -218,7 +171,7 @@ impl AgentFixture {
 
     /// Replaces the whole spec.
     async fn edit_work(&self, name: &str, spec: Value) -> ManifestWork {
-        // A merge patch keeps what it does not name.
+        // A merge patch keeps the fields that it omits.
         let mut patch = json!({"spec": {"deleteOption": null, "manifestConfigs": null}});
         for (key, value) in spec.as_object().unwrap() {
             patch["spec"][key] = value.clone();
@@ -243,15 +196,15 @@ impl AgentFixture {
             .unwrap();
     }
 
-    /// A work that need not look like one.
+    /// Returns a work as JSON, even if it is malformed.
     async fn raw_work(&self, name: &str) -> Value {
-        let hands = Spoke::new("hub", self.hub.clone(), Health::new());
-        hands.get(work_target(name)).await.unwrap().unwrap()
+        let client = Spoke::new("hub", self.hub.clone(), Health::new());
+        client.get(work_target(name)).await.unwrap().unwrap()
     }
 
     async fn patch_raw_work(&self, name: &str, patch: Value) {
-        let hands = Spoke::new("hub", self.hub.clone(), Health::new());
-        let _: Value = hands.merge(work_target(name), &patch).await.unwrap();
+        let client = Spoke::new("hub", self.hub.clone(), Health::new());
+        let _: Value = client.merge(work_target(name), &patch).await.unwrap();
     }
 
     async fn delete_work(&self, name: &str) {
@@ -261,21 +214,21 @@ impl AgentFixture {
             .unwrap();
     }
 
-    /// Waits until the work is as `wanted`; returns its state then.
-    async fn work(&self, name: &str, wanted: impl Fn(&ManifestWork) -> bool) -> ManifestWork {
-        self.work_within(EVENTUALLY, name, wanted).await
+    /// Waits until the work satisfies `accept`, and returns it.
+    async fn work(&self, name: &str, accept: impl Fn(&ManifestWork) -> bool) -> ManifestWork {
+        self.work_within(TIMEOUT, name, accept).await
     }
 
     async fn work_within(
         &self,
         limit: Duration,
         name: &str,
-        wanted: impl Fn(&ManifestWork) -> bool,
+        accept: impl Fn(&ManifestWork) -> bool,
     ) -> ManifestWork {
         eventually_within(
             limit,
             || async { self.works().get_opt(name).await.unwrap() },
-            |work| work.as_ref().is_some_and(&wanted),
+            |work| work.as_ref().is_some_and(&accept),
         )
         .await
         .unwrap()
@@ -284,13 +237,13 @@ impl AgentFixture {
     /// Waits until every manifest of the newest generation is applied and available.
     async fn settled(&self, name: &str) -> ManifestWork {
         self.work(name, |work| {
-            current(work, WORK_APPLIED, "True") && current(work, WORK_AVAILABLE, "True")
+            has_condition(work, WORK_APPLIED, "True") && has_condition(work, WORK_AVAILABLE, "True")
         })
         .await
     }
 
     async fn work_gone(&self, name: &str) {
-        self.work_gone_within(EVENTUALLY, name).await;
+        self.work_gone_within(TIMEOUT, name).await;
     }
 
     async fn work_gone_within(&self, limit: Duration, name: &str) {
@@ -306,7 +259,7 @@ impl AgentFixture {
         applied_work_name(&hub_hash(HUB_ID), name)
     }
 
-    /// The record of a work.
+    /// Returns the record of a work.
     async fn record(&self, name: &str) -> Option<AppliedManifestWork> {
         let name = Self::record_name(name);
         crate::client::applied_work::get(&self.spoke, &name)
@@ -314,7 +267,7 @@ impl AgentFixture {
             .unwrap()
     }
 
-    /// Names of the recorded objects as `resource/name`, in order.
+    /// Returns the recorded objects as `resource/name`, in order.
     async fn recorded(&self, name: &str) -> Vec<String> {
         let record = self.record(name).await;
         let resources: Vec<AppliedManifestResourceMeta> = record
@@ -331,22 +284,22 @@ impl AgentFixture {
         self.spoke.get(target).await.unwrap()
     }
 
-    /// Waits until an object on the cluster is as `wanted`.
+    /// Waits until an object on the cluster satisfies `accept`.
     async fn object(
         &self,
         target: Target<'_>,
-        wanted: impl Fn(Option<&Value>) -> bool,
+        accept: impl Fn(Option<&Value>) -> bool,
     ) -> Option<Value> {
-        eventually(|| self.get(target), |object| wanted(object.as_ref())).await
+        eventually(|| self.get(target), |object| accept(object.as_ref())).await
     }
 
     async fn object_within(
         &self,
         limit: Duration,
         target: Target<'_>,
-        wanted: impl Fn(Option<&Value>) -> bool,
+        accept: impl Fn(Option<&Value>) -> bool,
     ) -> Option<Value> {
-        eventually_within(limit, || self.get(target), |object| wanted(object.as_ref())).await
+        eventually_within(limit, || self.get(target), |object| accept(object.as_ref())).await
     }
 
     async fn merge(&self, target: Target<'_>, patch: Value) -> Value {
@@ -358,7 +311,7 @@ impl AgentFixture {
         let _: Value = self.spoke.merge_status(target, &patch).await.unwrap();
     }
 
-    /// Lets polls go by.
+    /// Sleeps long enough for at least `count` polls.
     async fn polls(&self, count: u32) {
         tokio::time::sleep(POLL * 2 * count).await;
     }
@@ -372,31 +325,31 @@ async fn start_cluster(crds: Vec<CustomResourceDefinition>) -> World {
     world
 }
 
-/// Asks until the answer is as wanted; prints the last one if it never is.
-async fn eventually<T, F>(ask: impl FnMut() -> F, wanted: impl Fn(&T) -> bool) -> T
+/// Polls until `probe` returns an accepted state. Panics with the last state on timeout.
+async fn eventually<T, F>(probe: impl FnMut() -> F, accept: impl Fn(&T) -> bool) -> T
 where
     T: std::fmt::Debug,
     F: Future<Output = T>,
 {
-    eventually_within(EVENTUALLY, ask, wanted).await
+    eventually_within(TIMEOUT, probe, accept).await
 }
 
 async fn eventually_within<T, F>(
     limit: Duration,
-    ask: impl FnMut() -> F,
-    wanted: impl Fn(&T) -> bool,
+    probe: impl FnMut() -> F,
+    accept: impl Fn(&T) -> bool,
 ) -> T
 where
     T: std::fmt::Debug,
     F: Future<Output = T>,
 {
     Wait::new(limit, Duration::from_millis(20))
-        .until(ask, wanted)
+        .until(probe, accept)
         .await
 }
 
-/// Whether a work's condition has this status for the newest generation.
-fn current(work: &ManifestWork, type_: &str, status: &str) -> bool {
+/// Returns whether a work's condition has this status for the newest generation.
+fn has_condition(work: &ManifestWork, type_: &str, status: &str) -> bool {
     let Some(conditions) = work.status.as_ref().map(|status| &status.conditions) else {
         return false;
     };
@@ -409,8 +362,8 @@ fn status(work: &ManifestWork) -> &ManifestWorkStatus {
     work.status.as_ref().unwrap()
 }
 
-/// The status of a condition of each manifest, in spec order.
-fn manifests<'a>(work: &'a ManifestWork, type_: &str) -> Vec<&'a str> {
+/// Returns the status of a condition of each manifest, in spec order.
+fn manifest_statuses<'a>(work: &'a ManifestWork, type_: &str) -> Vec<&'a str> {
     let manifests = work
         .status
         .as_ref()
@@ -422,7 +375,7 @@ fn manifests<'a>(work: &'a ManifestWork, type_: &str) -> Vec<&'a str> {
         .collect()
 }
 
-/// The message of a manifest's condition.
+/// Returns the message of a manifest's condition.
 fn message<'a>(work: &'a ManifestWork, ordinal: usize, type_: &str) -> &'a str {
     let manifest = &status(work).resource_status.manifests[ordinal];
     muster_api::conditions::find(&manifest.conditions, type_)
@@ -430,7 +383,7 @@ fn message<'a>(work: &'a ManifestWork, ordinal: usize, type_: &str) -> &'a str {
         .unwrap_or_default()
 }
 
-/// The feedback values of a manifest.
+/// Returns the feedback values of a manifest.
 fn values(work: &ManifestWork, ordinal: usize) -> Vec<(&str, Value)> {
     let value = |value: &FeedbackValue| {
         let field = &value.value;

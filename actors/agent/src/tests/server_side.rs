@@ -1,11 +1,10 @@
-//! Server-side apply: how often the agent asks the server. What comes of it is told by the
-//! stories.
+//! Server-side apply, mainly the number of requests. The stories cover its semantics.
 
 use serde_json::{Value, json};
 
 use super::*;
 
-#[allow(clippy::needless_pass_by_value, reason = "literals read better")]
+#[allow(clippy::needless_pass_by_value, reason = "callers pass JSON literals")]
 fn server_side(manifest: Value, settings: Value) -> Value {
     let mut spec = workload([manifest, config_map("second", json!({"a": "b"}))]);
     spec["manifestConfigs"] = json!([{
@@ -22,18 +21,17 @@ fn with_replicas(replicas: i64) -> Value {
     object
 }
 
-/// Requests to write the Deployment.
+/// Returns the number of writes to the Deployment.
 fn writes(world: &AgentFixture) -> usize {
     let writes = world.spoke_gate.writes();
-    let of_deployment = |path: &String| path.contains("/deployments/web");
+    let is_deployment = |path: &String| path.contains("/deployments/web");
     writes
         .iter()
-        .filter(|(_, path)| of_deployment(path))
+        .filter(|(_, path)| is_deployment(path))
         .count()
 }
 
-/// How often the Deployment was looked at: once a pass for the apply, and once more where that
-/// failed.
+/// Returns the number of reads of the Deployment: one per pass, and another if the apply fails.
 fn reads(world: &AgentFixture) -> usize {
     let reads = world.spoke_gate.reads().into_iter();
     reads
@@ -43,7 +41,7 @@ fn reads(world: &AgentFixture) -> usize {
 }
 
 #[actix::test]
-async fn a_conflict_costs_one_apply_a_pass_and_stops_nothing_else() {
+async fn a_conflict_is_retried_once_per_pass_and_blocks_no_other_manifest() {
     let world = AgentFixture::start().await;
     world
         .create_work("w", server_side(with_replicas(1), json!({})))
@@ -60,9 +58,9 @@ async fn a_conflict_costs_one_apply_a_pass_and_stops_nothing_else() {
         .edit_work("w", server_side(with_replicas(3), json!({})))
         .await;
     let work = world
-        .work("w", |work| current(work, WORK_APPLIED, "False"))
+        .work("w", |work| has_condition(work, WORK_APPLIED, "False"))
         .await;
-    assert_eq!(manifests(&work, WORK_APPLIED), ["False", "True"]);
+    assert_eq!(manifest_statuses(&work, WORK_APPLIED), ["False", "True"]);
     let text = message(&work, 0, WORK_APPLIED);
     assert!(
         text.contains("\"other\"") && text.contains(".spec.replicas"),
@@ -80,7 +78,7 @@ async fn a_conflict_costs_one_apply_a_pass_and_stops_nothing_else() {
 }
 
 #[actix::test]
-async fn an_idle_agent_applies_nothing_and_repairs_what_is_its_own() {
+async fn an_idle_agent_applies_nothing_and_repairs_only_its_own_fields() {
     let world = AgentFixture::start().await;
     let settings = json!({"force": true, "ignoreFields": [
         {"condition": "OnSpokePresent", "jqPathExpressions": [".spec.replicas"]},
@@ -93,14 +91,14 @@ async fn an_idle_agent_applies_nothing_and_repairs_what_is_its_own() {
     world.polls(2).await;
     assert_eq!(world.spoke_gate.writes(), []);
 
-    // Neither another's field nor an ignored one is the agent's business.
-    let theirs = |spec: Value| {
+    // Changes to ignored fields and to other managers' fields cause no apply.
+    let foreign = |spec: Value| {
         json!({
             "apiVersion": "apps/v1", "kind": "Deployment", "spec": spec,
             "metadata": {"namespace": "ns1", "name": "web", "labels": {"theirs": "1"}},
         })
     };
-    let replicas = theirs(json!({"replicas": 7}));
+    let replicas = foreign(json!({"replicas": 7}));
     let applied = world.spoke.apply(deploy("web"), &replicas, "other", true);
     applied.await.unwrap();
     world.polls(2).await;
@@ -108,7 +106,7 @@ async fn an_idle_agent_applies_nothing_and_repairs_what_is_its_own() {
 
     let containers = json!([{"name": "c", "image": "example/drifted:1"}]);
     let image = json!({"replicas": 7, "template": {"spec": {"containers": containers}}});
-    let applied = theirs(image);
+    let applied = foreign(image);
     let applied = world.spoke.apply(deploy("web"), &applied, "other", true);
     applied.await.unwrap();
     let image = "/spec/template/spec/containers/0/image";
@@ -124,19 +122,19 @@ async fn an_idle_agent_applies_nothing_and_repairs_what_is_its_own() {
 }
 
 #[actix::test]
-async fn settings_that_cannot_be_used_are_told_and_nothing_is_sent() {
+async fn invalid_settings_are_reported_and_nothing_is_applied() {
     let world = AgentFixture::lenient().await;
-    let settings = json!({"fieldManager": "somebody"});
+    let settings = json!({"fieldManager": "other-manager"});
     world
         .create_work("w", server_side(with_replicas(1), settings))
         .await;
     let work = world
-        .work("w", |work| current(work, WORK_APPLIED, "False"))
+        .work("w", |work| has_condition(work, WORK_APPLIED, "False"))
         .await;
     assert_eq!(
         message(&work, 0, WORK_APPLIED),
         "Failed to apply manifest: updateStrategy.serverSideApply.fieldManager: Invalid value: \
-         \"somebody\": must start with work-agent"
+         \"other-manager\": must start with work-agent"
     );
     let expression = ".spec | nope(";
     let settings = json!({"ignoreFields": [
@@ -147,7 +145,7 @@ async fn settings_that_cannot_be_used_are_told_and_nothing_is_sent() {
         .await;
     let work = world
         .work("w", |work| {
-            current(work, WORK_APPLIED, "False")
+            has_condition(work, WORK_APPLIED, "False")
                 && message(work, 0, WORK_APPLIED).contains("ignoreFields")
         })
         .await;
@@ -158,8 +156,8 @@ async fn settings_that_cannot_be_used_are_told_and_nothing_is_sent() {
     world.end().await;
 }
 
-/// A ConfigMap by a strategy.
-fn by(strategy: &str, data: Value) -> Value {
+/// Returns a spec with one ConfigMap and its update strategy.
+fn with_strategy(strategy: &str, data: Value) -> Value {
     let mut spec = workload([config_map("cm1", data)]);
     spec["manifestConfigs"] = json!([{
         "resourceIdentifier": {"resource": "configmaps", "namespace": "ns1", "name": "cm1"},
@@ -168,11 +166,11 @@ fn by(strategy: &str, data: Value) -> Value {
     spec
 }
 
-/// Applies each in turn; after each the data has to be as it says, and nobody else's is touched.
-async fn follow(steps: &[(&str, Value)]) {
+/// Applies each step, and checks that the object has exactly that data and a single owner.
+async fn apply_steps(steps: &[(&str, Value)]) {
     let world = AgentFixture::start().await;
     for (step, (strategy, data)) in steps.iter().enumerate() {
-        let spec = by(strategy, data.clone());
+        let spec = with_strategy(strategy, data.clone());
         if step == 0 {
             world.create_work("w", spec).await;
         } else {
@@ -191,26 +189,26 @@ async fn follow(steps: &[(&str, Value)]) {
 }
 
 #[actix::test]
-async fn what_an_update_wrote_goes_when_a_server_side_apply_drops_it() {
+async fn server_side_apply_removes_keys_written_by_an_update() {
     let steps = [
         ("Update", json!({"k": "1", "old": "1"})),
         ("ServerSideApply", json!({"k": "2"})),
     ];
-    follow(&steps).await;
+    apply_steps(&steps).await;
 }
 
 #[actix::test]
-async fn what_an_update_wrote_goes_when_it_is_dropped_a_step_after_the_switch() {
+async fn a_later_server_side_apply_removes_keys_written_by_an_update() {
     let steps = [
         ("Update", json!({"k": "1", "old": "1"})),
         ("ServerSideApply", json!({"k": "1", "old": "1"})),
         ("ServerSideApply", json!({"k": "2"})),
     ];
-    follow(&steps).await;
+    apply_steps(&steps).await;
 }
 
 #[actix::test]
-async fn what_a_server_side_apply_wrote_goes_when_an_update_drops_it() {
+async fn an_update_removes_keys_written_by_server_side_apply() {
     let steps = [
         ("ServerSideApply", json!({"k": "1", "old": "1"})),
         ("Update", json!({"k": "2", "other": "1"})),
@@ -218,7 +216,7 @@ async fn what_a_server_side_apply_wrote_goes_when_an_update_drops_it() {
         ("ServerSideApply", json!({"k": "3", "back": "1"})),
         ("ServerSideApply", json!({"k": "3"})),
     ];
-    follow(&steps).await;
+    apply_steps(&steps).await;
 }
 
 #[actix::test]
@@ -228,5 +226,5 @@ async fn returning_to_an_applied_manifest_removes_keys_added_by_an_update() {
         ("Update", json!({"k": "1", "new": "1"})),
         ("ServerSideApply", json!({"k": "1"})),
     ];
-    follow(&steps).await;
+    apply_steps(&steps).await;
 }

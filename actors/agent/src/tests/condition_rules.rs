@@ -12,10 +12,7 @@ const JOB: Target<'static> = Target {
     name: "once",
 };
 
-#[allow(
-    clippy::needless_pass_by_value,
-    reason = "a literal is written in its place"
-)]
+#[allow(clippy::needless_pass_by_value, reason = "callers pass JSON literals")]
 fn with_rule(mut spec: Value, resource: (&str, &str, &str), rule: Value) -> Value {
     let (group, resource, name) = resource;
     spec["manifestConfigs"] = json!([{
@@ -34,8 +31,8 @@ fn complete_by_data() -> Value {
     })
 }
 
-/// A config map that is complete when its data says so.
-fn completing() -> Value {
+/// Returns a spec that is complete once its ConfigMap has `complete: "true"`.
+fn completable_spec() -> Value {
     let objects = workload([config_map("cm1", json!({"a": "b"}))]);
     with_rule(objects, ("", "configmaps", "cm1"), complete_by_data())
 }
@@ -51,33 +48,33 @@ fn job() -> Value {
 }
 
 #[actix::test]
-async fn a_rule_says_when_a_work_is_complete() {
+async fn a_rule_marks_a_work_complete() {
     let world = AgentFixture::start().await;
-    let spec = completing();
+    let spec = completable_spec();
     world.create_work("w", spec.clone()).await;
     let work = world.settled("w").await;
-    assert_eq!(manifests(&work, WORK_COMPLETE), ["False"]);
-    // Somebody on the cluster says so. That this is drift, too, does not undo it.
+    assert_eq!(manifest_statuses(&work, WORK_COMPLETE), ["False"]);
+    // Another client marks the object complete. This is also drift, but must not be reverted.
     world
         .merge(cm("cm1"), json!({"data": {"complete": "true"}}))
         .await;
     world
-        .work("w", |work| current(work, WORK_COMPLETE, "True"))
+        .work("w", |work| has_condition(work, WORK_COMPLETE, "True"))
         .await;
     let mut spec_complete = spec;
-    // What is complete is not written any more, neither after drift nor after an edit.
+    // A complete object is no longer written, even after drift or a spec change.
     world
         .merge(cm("cm1"), json!({"data": {"a": "drift"}}))
         .await;
     spec_complete["workload"]["manifests"][0]["data"]["a"] = "edited".into();
     world.edit_work("w", spec_complete.clone()).await;
     world
-        .work("w", |work| current(work, WORK_COMPLETE, "True"))
+        .work("w", |work| has_condition(work, WORK_COMPLETE, "True"))
         .await;
     world.polls(2).await;
     let live = world.get(cm("cm1")).await.unwrap();
     assert_eq!(live["data"]["a"], "drift");
-    // Without the rule the work is one like any other again.
+    // Without the rule, the work is reconciled again.
     spec_complete["manifestConfigs"] = json!([]);
     world.edit_work("w", spec_complete).await;
     world
@@ -89,17 +86,17 @@ async fn a_rule_says_when_a_work_is_complete() {
     world.end().await;
 }
 
-/// The very moment counts: it becomes complete while a repair of something else is on its way.
+/// The object becomes complete while a repair of another field is in flight.
 #[actix::test]
-async fn an_object_that_becomes_complete_during_a_repair_stays_so() {
+async fn an_object_that_completes_during_a_repair_stays_complete() {
     let world = AgentFixture::start().await;
-    let spec = completing();
+    let spec = completable_spec();
     world.create_work("w", spec).await;
     world.settled("w").await;
-    let (on_its_way, mut repair) = tokio::sync::mpsc::unbounded_channel();
+    let (in_flight, mut repair) = tokio::sync::mpsc::unbounded_channel();
     world.spoke_gate.fail(move |method, _| {
         (method == http::Method::PUT).then(|| {
-            on_its_way.send(()).unwrap();
+            in_flight.send(()).unwrap();
             Fault::Slow(Duration::from_secs(1))
         })
     });
@@ -111,7 +108,7 @@ async fn an_object_that_becomes_complete_during_a_repair_stays_so() {
         .merge(cm("cm1"), json!({"data": {"complete": "true"}}))
         .await;
     world
-        .work("w", |work| current(work, WORK_COMPLETE, "True"))
+        .work("w", |work| has_condition(work, WORK_COMPLETE, "True"))
         .await;
     let live = world.get(cm("cm1")).await.unwrap();
     assert_eq!(live["data"], json!({"a": "drift", "complete": "true"}));
@@ -119,7 +116,7 @@ async fn an_object_that_becomes_complete_during_a_repair_stays_so() {
 }
 
 #[actix::test]
-async fn a_complete_job_that_its_cluster_removes_is_not_made_anew() {
+async fn a_completed_job_is_not_recreated_after_deletion() {
     let world = AgentFixture::start().await;
     let rule = json!({"type": "WellKnownConditions", "condition": "Complete"});
     let spec = with_rule(workload([job()]), ("batch", "jobs", "once"), rule);
@@ -130,7 +127,7 @@ async fn a_complete_job_that_its_cluster_removes_is_not_made_anew() {
     ]});
     world.set_status(JOB, done).await;
     world
-        .work("w", |work| current(work, WORK_COMPLETE, "True"))
+        .work("w", |work| has_condition(work, WORK_COMPLETE, "True"))
         .await;
     let uid = world.get(JOB).await.unwrap()["metadata"]["uid"].clone();
     world
@@ -142,22 +139,22 @@ async fn a_complete_job_that_its_cluster_removes_is_not_made_anew() {
     world.polls(3).await;
     assert!(world.get(JOB).await.is_none());
     // Not even a new generation runs it again.
-    let mut labelled = spec;
-    labelled["deleteOption"] = json!({"propagationPolicy": "Orphan"});
-    world.edit_work("w", labelled).await;
+    let mut edited = spec;
+    edited["deleteOption"] = json!({"propagationPolicy": "Orphan"});
+    world.edit_work("w", edited).await;
     let work = world
         .work("w", |work| {
-            current(work, WORK_COMPLETE, "True") && current(work, WORK_APPLIED, "True")
+            has_condition(work, WORK_COMPLETE, "True") && has_condition(work, WORK_APPLIED, "True")
         })
         .await;
-    assert_eq!(manifests(&work, WORK_COMPLETE), ["True"]);
+    assert_eq!(manifest_statuses(&work, WORK_COMPLETE), ["True"]);
     world.polls(2).await;
     assert!(world.get(JOB).await.is_none());
     world.end().await;
 }
 
 #[actix::test]
-async fn nothing_is_claimed_about_an_object_that_is_gone() {
+async fn a_deleted_object_has_unknown_conditions_and_no_feedback() {
     let world = AgentFixture::start().await;
     let _: Value = world
         .spoke
@@ -178,7 +175,7 @@ async fn nothing_is_claimed_about_an_object_that_is_gone() {
     }]);
     world.create_work("w", spec).await;
     let work = world.settled("w").await;
-    assert_eq!(manifests(&work, "Fine"), ["True"]);
+    assert_eq!(manifest_statuses(&work, "Fine"), ["True"]);
     assert_eq!(values(&work, 0), [("a", json!("b"))]);
     let uid = world.get(cm("cm1")).await.unwrap()["metadata"]["uid"].clone();
     world
@@ -187,7 +184,7 @@ async fn nothing_is_claimed_about_an_object_that_is_gone() {
         .await
         .unwrap();
     let work = world
-        .work("w", |work| current(work, "Fine", "Unknown"))
+        .work("w", |work| has_condition(work, "Fine", "Unknown"))
         .await;
     assert_eq!(message(&work, 0, "Fine"), "the object does not exist");
     assert_eq!(values(&work, 0), []);
@@ -197,6 +194,6 @@ async fn nothing_is_claimed_about_an_object_that_is_gone() {
     );
     world.hub_gate.clear();
     world.polls(2).await;
-    assert_eq!(world.hub_gate.writes(), [], "said once");
+    assert_eq!(world.hub_gate.writes(), [], "reported only once");
     world.end().await;
 }

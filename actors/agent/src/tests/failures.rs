@@ -1,4 +1,4 @@
-//! Input and clusters that are not as they should be.
+//! Invalid input and failing clusters.
 
 use muster_api::constants::{MANIFEST_APPLIED, WORK_APPLIED, WORK_AVAILABLE, WORK_DELETING};
 use serde_json::{Value, json};
@@ -10,7 +10,7 @@ fn good() -> Value {
 }
 
 #[actix::test]
-async fn bad_manifests_are_named_and_the_rest_is_applied() {
+async fn invalid_manifests_are_reported_and_the_rest_are_applied() {
     let world = AgentFixture::lenient().await;
     let metadata = json!({"namespace": "ns1", "name": "x"});
     let cases = [
@@ -59,9 +59,9 @@ async fn bad_manifests_are_named_and_the_rest_is_applied() {
     objects.extend(cases.iter().map(|(manifest, _)| manifest.clone()));
     world.create_work("w", workload(objects)).await;
     let work = world
-        .work("w", |work| current(work, WORK_APPLIED, "False"))
+        .work("w", |work| has_condition(work, WORK_APPLIED, "False"))
         .await;
-    let applied = manifests(&work, WORK_APPLIED);
+    let applied = manifest_statuses(&work, WORK_APPLIED);
     assert_eq!(applied[0], "True");
     assert_eq!(applied[1..], vec!["False"; count]);
     for (ordinal, (_, text)) in cases.iter().enumerate() {
@@ -76,9 +76,9 @@ async fn bad_manifests_are_named_and_the_rest_is_applied() {
     world.end().await;
 }
 
-/// A hub without admission lets such works through.
+/// A hub without admission checks accepts such works.
 #[actix::test]
-async fn one_object_under_two_names_is_applied_once() {
+async fn duplicate_manifests_for_one_object_are_applied_once() {
     let world = AgentFixture::start().await;
     let role = |namespace: &str| {
         json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole",
@@ -91,7 +91,7 @@ async fn one_object_under_two_names_is_applied_once() {
     let all = [role("ns1"), role(""), good(), odd("v1"), odd("v2")];
     world.create_work("w", workload(all)).await;
     let failed = |work: &ManifestWork| {
-        manifests(work, MANIFEST_APPLIED) == ["True", "False", "True", "False", "False"]
+        manifest_statuses(work, MANIFEST_APPLIED) == ["True", "False", "True", "False", "False"]
     };
     let work = world.work("w", failed).await;
     for (ordinal, text) in [
@@ -107,15 +107,15 @@ async fn one_object_under_two_names_is_applied_once() {
              manifests 3 and 4 are for the same object",
         ),
     ] {
-        let told = message(&work, ordinal, MANIFEST_APPLIED);
-        assert!(told.contains(text), "{told}");
+        let reported = message(&work, ordinal, MANIFEST_APPLIED);
+        assert!(reported.contains(text), "{reported}");
     }
     world.end().await;
 }
 
 #[actix::test]
-async fn what_this_version_cannot_do_is_said_and_not_done() {
-    // The CRD of this version would refuse it; the one of a later hub does not.
+async fn an_unsupported_strategy_is_reported_and_not_applied() {
+    // The current CRD rejects this strategy, but a newer hub might accept it.
     let world = AgentFixture::lenient().await;
     let mut spec = workload([good()]);
     spec["manifestConfigs"] = json!([{
@@ -124,7 +124,7 @@ async fn what_this_version_cannot_do_is_said_and_not_done() {
     }]);
     world.create_work("w", spec).await;
     let work = world
-        .work("w", |work| current(work, WORK_APPLIED, "False"))
+        .work("w", |work| has_condition(work, WORK_APPLIED, "False"))
         .await;
     assert_eq!(
         message(&work, 0, WORK_APPLIED),
@@ -141,40 +141,40 @@ async fn an_unknown_kind_is_applied_soon_after_its_type_appears() {
     let world =
         AgentFixture::with(|settings| settings.poll_interval = Duration::from_secs(3_600)).await;
     let [object, crd] =
-        [0, 1].map(|at| super::apply::crd_and_object()["workload"]["manifests"][at].clone());
+        [0, 1].map(|index| super::apply::crd_and_object()["workload"]["manifests"][index].clone());
     world.create_work("w", workload([object])).await;
     let work = world
-        .work("w", |work| current(work, WORK_APPLIED, "False"))
+        .work("w", |work| has_condition(work, WORK_APPLIED, "False"))
         .await;
-    assert_eq!(manifests(&work, WORK_AVAILABLE), ["Unknown"]);
-    // Long enough for every back-off to be at its end.
+    assert_eq!(manifest_statuses(&work, WORK_AVAILABLE), ["Unknown"]);
+    // Let every backoff reach its maximum.
     tokio::time::sleep(Duration::from_secs(600)).await;
     world.spoke_gate.clear();
     tokio::time::sleep(Duration::from_secs(60)).await;
-    let asked: usize = world
+    let lookups: usize = world
         .spoke_gate
         .reads()
         .get("/apis/my.domain/v1")
         .copied()
         .unwrap_or(0);
     assert!(
-        (10..=20).contains(&asked),
-        "asked {asked} times in a minute"
+        (10..=20).contains(&lookups),
+        "{lookups} discovery requests in a minute"
     );
 
     let _: Value = world.spoke.create(super::apply::CRD, &crd).await.unwrap();
-    let begin = tokio::time::Instant::now();
+    let started = tokio::time::Instant::now();
     world.settled("w").await;
     assert!(
-        begin.elapsed() < Duration::from_secs(6),
+        started.elapsed() < Duration::from_secs(6),
         "{:?}",
-        begin.elapsed()
+        started.elapsed()
     );
     world.end().await;
 }
 
 #[actix::test]
-async fn works_that_wait_for_one_type_ask_as_often_as_one() {
+async fn works_waiting_for_the_same_type_share_discovery_requests() {
     let world =
         AgentFixture::with(|settings| settings.poll_interval = Duration::from_secs(3_600)).await;
     let object = super::apply::crd_and_object()["workload"]["manifests"][0].clone();
@@ -184,26 +184,26 @@ async fn works_that_wait_for_one_type_ask_as_often_as_one() {
             .await;
     }
     for index in 0..20 {
-        let failed = |work: &_| current(work, WORK_APPLIED, "False");
+        let failed = |work: &_| has_condition(work, WORK_APPLIED, "False");
         world.work(&format!("w{index}"), failed).await;
     }
     world.spoke_gate.clear();
     tokio::time::sleep(Duration::from_secs(60)).await;
-    let asked: usize = world
+    let lookups: usize = world
         .spoke_gate
         .reads()
         .get("/apis/my.domain/v1")
         .copied()
         .unwrap_or(0);
     assert!(
-        (10..=61).contains(&asked),
-        "asked {asked} times in a minute"
+        (10..=61).contains(&lookups),
+        "{lookups} discovery requests in a minute"
     );
     world.end().await;
 }
 
 #[actix::test]
-async fn a_broken_api_group_costs_its_own_kinds_only() {
+async fn a_broken_api_group_fails_only_its_own_kinds() {
     let world = AgentFixture::start().await;
     world.spoke_gate.fail(|_, path| {
         let broken = path == "/apis/broken.io/v1";
@@ -218,9 +218,9 @@ async fn a_broken_api_group_costs_its_own_kinds_only() {
     });
     world.create_work("w", workload([broken, good()])).await;
     let work = world
-        .work("w", |work| current(work, WORK_APPLIED, "False"))
+        .work("w", |work| has_condition(work, WORK_APPLIED, "False"))
         .await;
-    assert_eq!(manifests(&work, WORK_APPLIED), ["False", "True"]);
+    assert_eq!(manifest_statuses(&work, WORK_APPLIED), ["False", "True"]);
     let text = message(&work, 0, WORK_APPLIED);
     assert!(
         text.contains("failed to discover broken.io/v1: no endpoints available"),
@@ -228,35 +228,35 @@ async fn a_broken_api_group_costs_its_own_kinds_only() {
     );
     assert!(
         world.deps.health.not_ready().is_empty(),
-        "the cluster answers"
+        "the cluster is reachable"
     );
     world.end().await;
 }
 
 #[actix::test]
-async fn an_unreachable_cluster_is_told_and_left_and_found_again() {
+async fn an_unreachable_cluster_is_reported_until_it_recovers() {
     let world = AgentFixture::start().await;
     world.create_work("w", workload([good()])).await;
     world.settled("w").await;
     world.spoke_gate.fail(|_, _| Some(Fault::Broken));
     let work = world
-        .work("w", |work| current(work, WORK_AVAILABLE, "Unknown"))
+        .work("w", |work| has_condition(work, WORK_AVAILABLE, "Unknown"))
         .await;
-    assert_eq!(manifests(&work, WORK_APPLIED), ["False"]);
+    assert_eq!(manifest_statuses(&work, WORK_APPLIED), ["False"]);
     let text = message(&work, 0, WORK_APPLIED);
     assert!(
         text.contains("the API server cannot be reached: connection reset by test"),
         "{text}"
     );
     let meta = &status(&work).resource_status.manifests[0].resource_meta;
-    assert_eq!(meta.resource, "configmaps", "what was known stays known");
+    assert_eq!(meta.resource, "configmaps", "the resolved resource is kept");
     let reasons = world.deps.health.not_ready();
     assert!(reasons[0].starts_with("cluster1 spoke: "), "{reasons:?}");
 
-    // A deletion says so, too.
+    // A deletion also reports the outage.
     world.delete_work("w").await;
     let deleting = world
-        .work("w", |work| current(work, WORK_DELETING, "True"))
+        .work("w", |work| has_condition(work, WORK_DELETING, "True"))
         .await;
     let text = muster_api::conditions::find(&status(&deleting).conditions, WORK_DELETING);
     assert!(
@@ -272,19 +272,19 @@ async fn an_unreachable_cluster_is_told_and_left_and_found_again() {
 }
 
 #[actix::test]
-async fn a_silent_cluster_costs_one_request_a_pass() {
+async fn an_unresponsive_cluster_gets_one_request_per_pass() {
     let world = AgentFixture::start().await;
     let objects: Vec<_> = (0..5)
         .map(|n| config_map(&format!("cm{n}"), json!({})))
         .collect();
     world.create_work("w", workload(objects)).await;
     world.settled("w").await;
-    // It falls silent in the middle of a pass.
+    // The cluster stops responding in the middle of a pass.
     world
         .spoke_gate
         .fail(|_, path| path.contains("/configmaps/").then_some(Fault::Silent));
-    let begin = tokio::time::Instant::now();
-    let silent = |work: &ManifestWork| current(work, WORK_AVAILABLE, "Unknown");
+    let started = tokio::time::Instant::now();
+    let silent = |work: &ManifestWork| has_condition(work, WORK_AVAILABLE, "Unknown");
     eventually_within(
         Duration::from_secs(60),
         || async { world.works().get_opt("w").await.unwrap() },
@@ -292,15 +292,15 @@ async fn a_silent_cluster_costs_one_request_a_pass() {
     )
     .await;
     assert!(
-        begin.elapsed() < Duration::from_secs(40),
+        started.elapsed() < Duration::from_secs(40),
         "{:?}",
-        begin.elapsed()
+        started.elapsed()
     );
     world.end().await;
 }
 
 #[actix::test]
-async fn a_refused_manifest_is_tried_at_a_growing_pace() {
+async fn a_rejected_manifest_is_retried_with_backoff() {
     let world =
         AgentFixture::with(|settings| settings.poll_interval = Duration::from_secs(3_600)).await;
     world.spoke_gate.fail(|method, path| {
@@ -309,7 +309,7 @@ async fn a_refused_manifest_is_tried_at_a_growing_pace() {
     });
     world.create_work("w", workload([good()])).await;
     let work = world
-        .work("w", |work| current(work, WORK_APPLIED, "False"))
+        .work("w", |work| has_condition(work, WORK_APPLIED, "False"))
         .await;
     assert_eq!(
         message(&work, 0, WORK_APPLIED),
@@ -323,26 +323,26 @@ async fn a_refused_manifest_is_tried_at_a_growing_pace() {
 }
 
 #[actix::test]
-async fn a_corrected_spec_does_not_wait_for_the_back_off() {
+async fn a_corrected_spec_does_not_wait_for_the_backoff() {
     let world =
         AgentFixture::with(|settings| settings.poll_interval = Duration::from_secs(3_600)).await;
-    let mut lost = good();
-    lost["metadata"]["namespace"] = "non-existent-namespace".into();
-    world.create_work("w", workload([lost])).await;
+    let mut misplaced = good();
+    misplaced["metadata"]["namespace"] = "non-existent-namespace".into();
+    world.create_work("w", workload([misplaced])).await;
     tokio::time::sleep(Duration::from_secs(600)).await;
     world.edit_work("w", workload([good()])).await;
-    let begin = tokio::time::Instant::now();
+    let started = tokio::time::Instant::now();
     world.settled("w").await;
     assert!(
-        begin.elapsed() < Duration::from_secs(1),
+        started.elapsed() < Duration::from_secs(1),
         "{:?}",
-        begin.elapsed()
+        started.elapsed()
     );
     world.end().await;
 }
 
 #[actix::test]
-async fn a_status_conflict_is_composed_anew() {
+async fn a_status_conflict_is_retried_without_backoff() {
     let world = AgentFixture::start().await;
     let mut refusals = 2;
     world.hub_gate.fail(move |method, path| {
@@ -355,17 +355,17 @@ async fn a_status_conflict_is_composed_anew() {
         ))
     });
     world.create_work("w", workload([good()])).await;
-    let begin = tokio::time::Instant::now();
+    let started = tokio::time::Instant::now();
     world.settled("w").await;
     assert!(
-        begin.elapsed() < Duration::from_millis(500),
-        "no back-off was needed"
+        started.elapsed() < Duration::from_millis(500),
+        "no backoff was needed"
     );
     world.end().await;
 }
 
 #[actix::test]
-async fn a_hub_that_takes_no_status_is_tried_again() {
+async fn a_rejected_status_write_is_retried() {
     let world =
         AgentFixture::with(|settings| settings.poll_interval = Duration::from_secs(3_600)).await;
     world.hub_gate.fail(|method, path| {
@@ -391,7 +391,7 @@ async fn an_oversized_work_from_a_source_is_rejected_and_keeps_its_objects() {
     let patch = json!({"metadata": {"labels": {SOURCE_LABEL: "hub"}}, "spec": workload([large])});
     world.patch_raw_work("w", patch).await;
     let work = world
-        .work("w", |work| current(work, "Applied", "False"))
+        .work("w", |work| has_condition(work, "Applied", "False"))
         .await;
     let message = &work.status.unwrap().conditions[0].message;
     assert!(message.ends_with("exceeds the 512000 limit"), "{message}");
@@ -401,7 +401,7 @@ async fn an_oversized_work_from_a_source_is_rejected_and_keeps_its_objects() {
 }
 
 #[actix::test]
-async fn a_spec_that_cannot_be_read_is_told_and_others_go_on() {
+async fn an_unreadable_spec_is_reported_and_does_not_affect_other_works() {
     let world = AgentFixture::lenient().await;
     world.create_work("w", workload([good()])).await;
     world.settled("w").await;
@@ -425,16 +425,16 @@ async fn a_spec_that_cannot_be_read_is_told_and_others_go_on() {
     world.settled("w2").await;
     assert!(
         world.get(cm("good")).await.is_some(),
-        "nothing is removed for it"
+        "its objects are kept"
     );
     world.end().await;
 }
 
 #[actix::test]
-async fn a_type_that_goes_and_comes_back_is_followed() {
+async fn a_work_recovers_when_its_crd_is_recreated() {
     let world = AgentFixture::start().await;
     let [object, crd] =
-        [0, 1].map(|at| super::apply::crd_and_object()["workload"]["manifests"][at].clone());
+        [0, 1].map(|index| super::apply::crd_and_object()["workload"]["manifests"][index].clone());
     let created: Value = world.spoke.create(super::apply::CRD, &crd).await.unwrap();
     world.create_work("w", workload([object])).await;
     world.settled("w").await;
@@ -442,13 +442,13 @@ async fn a_type_that_goes_and_comes_back_is_followed() {
     let uid = created["metadata"]["uid"].as_str().unwrap();
     world.spoke.delete(super::apply::CRD, uid).await.unwrap();
     let work = world
-        .work("w", |work| current(work, WORK_APPLIED, "False"))
+        .work("w", |work| has_condition(work, WORK_APPLIED, "False"))
         .await;
     let text = "Failed to apply manifest: the server doesn't have a resource type \"Guestbook\"";
     world
         .work("w", |work| message(work, 0, WORK_APPLIED) == text)
         .await;
-    assert_ne!(manifests(&work, WORK_AVAILABLE), ["True"]);
+    assert_ne!(manifest_statuses(&work, WORK_AVAILABLE), ["True"]);
 
     let _: Value = world.spoke.create(super::apply::CRD, &crd).await.unwrap();
     world.settled("w").await;
@@ -476,9 +476,9 @@ async fn a_manifest_removed_right_after_creation_leaves_nothing_behind() {
 }
 
 #[actix::test]
-async fn many_works_at_once_meet_no_conflicts_and_stay_within_the_workers() {
+async fn concurrent_works_avoid_conflicts_and_respect_the_worker_limit() {
     let world = AgentFixture::with(|settings| settings.workers = 3).await;
-    // The list that the watch of records begins with is nobody's work.
+    // Exclude the initial list of records, which belongs to no work.
     world.polls(1).await;
     world.spoke_gate.clear();
     world

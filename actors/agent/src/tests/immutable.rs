@@ -1,4 +1,4 @@
-//! Kinds whose objects cannot be changed in every way.
+//! Kinds with immutable fields.
 
 use serde_json::{Value, json};
 
@@ -20,7 +20,7 @@ fn uid(object: &Value) -> &str {
 }
 
 #[actix::test]
-async fn a_secret_that_cannot_be_changed_is_made_anew() {
+async fn an_immutable_secret_is_recreated() {
     let world = AgentFixture::start().await;
     world
         .create_work("w", workload([secret("Opaque", "MQ==")]))
@@ -52,34 +52,36 @@ async fn a_secret_that_cannot_be_changed_is_made_anew() {
 }
 
 #[actix::test]
-async fn a_held_secret_is_made_anew_once_it_is_let_go() {
+async fn an_immutable_secret_is_recreated_once_its_finalizer_is_removed() {
     let world = AgentFixture::start().await;
     world
         .create_work("w", workload([secret("Opaque", "MQ==")]))
         .await;
     world.settled("w").await;
-    let hold = |finalizers: Value| json!({"metadata": {"finalizers": finalizers}});
+    let finalizer_patch = |finalizers: Value| json!({"metadata": {"finalizers": finalizers}});
     let held = world
-        .merge(secret_target(), hold(json!(["example.io/hold"])))
+        .merge(secret_target(), finalizer_patch(json!(["example.io/hold"])))
         .await;
     world
         .edit_work("w", workload([secret("Opaque", "Mg==")]))
         .await;
     let work = world
-        .work("w", |work| current(work, WORK_APPLIED, "False"))
+        .work("w", |work| has_condition(work, WORK_APPLIED, "False"))
         .await;
     let text = message(&work, 0, WORK_APPLIED);
     assert!(text.contains("already exists"), "{text}");
     let live = world.get(secret_target()).await.unwrap();
     assert_eq!(uid(&live), uid(&held));
 
-    world.merge(secret_target(), hold(Value::Null)).await;
+    world
+        .merge(secret_target(), finalizer_patch(Value::Null))
+        .await;
     let work = world
-        .work_within(EVENTUALLY * 4, "w", |work| {
-            current(work, WORK_APPLIED, "True")
+        .work_within(TIMEOUT * 4, "w", |work| {
+            has_condition(work, WORK_APPLIED, "True")
         })
         .await;
-    assert_eq!(manifests(&work, WORK_APPLIED), ["True"]);
+    assert_eq!(manifest_statuses(&work, WORK_APPLIED), ["True"]);
     let live = world.get(secret_target()).await.unwrap();
     assert_ne!(uid(&live), uid(&held));
     assert_eq!(live["data"]["k"], "Mg==");
@@ -88,7 +90,7 @@ async fn a_held_secret_is_made_anew_once_it_is_let_go() {
 }
 
 #[actix::test]
-async fn a_refused_change_is_told_with_its_field() {
+async fn a_rejected_change_is_reported_with_its_field() {
     let binding = |role: &str| {
         json!({
             "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "RoleBinding",
@@ -110,16 +112,16 @@ async fn a_refused_change_is_told_with_its_field() {
         .edit_work("w", workload([binding("b"), fixed("2")]))
         .await;
     let work = world
-        .work("w", |work| current(work, WORK_APPLIED, "False"))
+        .work("w", |work| has_condition(work, WORK_APPLIED, "False"))
         .await;
-    assert_eq!(manifests(&work, WORK_APPLIED), ["False", "False"]);
-    for (ordinal, field, why) in [
+    assert_eq!(manifest_statuses(&work, WORK_APPLIED), ["False", "False"]);
+    for (ordinal, field, reason) in [
         (0, "roleRef: Invalid value: ", "cannot change roleRef"),
         (1, "data: Forbidden: ", "field is immutable"),
     ] {
         let text = message(&work, ordinal, WORK_APPLIED);
         assert!(text.starts_with("Failed to apply manifest: "), "{text}");
-        assert!(text.contains(field) && text.contains(why), "{text}");
+        assert!(text.contains(field) && text.contains(reason), "{text}");
     }
     world.end().await;
 }
@@ -134,8 +136,8 @@ async fn a_job_is_written_once() {
     });
     let pi = target("batch", "jobs", "pi");
     let world = AgentFixture::start().await;
-    let with = |value: &str| workload([job.clone(), config_map("cm1", json!({"k": value}))]);
-    world.create_work("w", with("1")).await;
+    let spec_with = |value: &str| workload([job.clone(), config_map("cm1", json!({"k": value}))]);
+    world.create_work("w", spec_with("1")).await;
     world.settled("w").await;
     let created = world.get(pi).await.unwrap();
     assert!(created["spec"]["selector"].is_object(), "{created}");
@@ -144,8 +146,8 @@ async fn a_job_is_written_once() {
     world.spoke_gate.clear();
     world.polls(3).await;
     assert_eq!(world.spoke_gate.writes(), []);
-    // A new generation of the work is no reason either.
-    world.edit_work("w", with("2")).await;
+    // A new generation of the work does not rewrite the Job either.
+    world.edit_work("w", spec_with("2")).await;
     world.settled("w").await;
     let live = world.get(pi).await.unwrap();
     assert_eq!(uid(&live), uid(&created));

@@ -1,4 +1,4 @@
-//! Inputs at their bounds.
+//! Deeply nested objects and schemas.
 
 use muster_api::constants::MANIFEST_APPLIED;
 use serde_json::json;
@@ -9,8 +9,8 @@ fn nested(depth: usize) -> Value {
     (0..depth).fold(json!(1), |below, _| json!({"properties": {"p": below}}))
 }
 
-/// A kind whose objects may hold anything.
-fn anything() -> Value {
+/// Returns a CRD that accepts any fields.
+fn schemaless_crd() -> Value {
     let schema = json!({"openAPIV3Schema": {
         "type": "object", "x-kubernetes-preserve-unknown-fields": true,
     }});
@@ -25,13 +25,13 @@ fn anything() -> Value {
     })
 }
 
-/// A definition whose schema is nested so deep.
-fn definition(depth: usize) -> Value {
+/// Returns a CRD whose schema is nested `depth` levels deep.
+fn deep_crd(depth: usize) -> Value {
     let mut schema = json!({"type": "integer"});
     for _ in 0..depth {
         schema = json!({"type": "object", "properties": {"p": schema}});
     }
-    let mut definition = anything();
+    let mut definition = schemaless_crd();
     definition["metadata"]["name"] = "deeps.odd.example.io".into();
     definition["spec"]["names"] =
         json!({"kind": "Deep", "plural": "deeps", "singular": "deep", "listKind": "DeepList"});
@@ -39,7 +39,8 @@ fn definition(depth: usize) -> Value {
     definition
 }
 
-/// Comparing the two has to end, whoever made the definition.
+/// Checks that comparing a deep CRD with its manifest terminates, whether the agent created or
+/// adopted it.
 async fn apply_restart_and_delete(adopted: bool) {
     let name = "deeps.odd.example.io";
     let deep = Target {
@@ -48,9 +49,9 @@ async fn apply_restart_and_delete(adopted: bool) {
     };
     let mut world = AgentFixture::start().await;
     if adopted {
-        let _: Value = world.spoke.create(deep, &definition(40)).await.unwrap();
+        let _: Value = world.spoke.create(deep, &deep_crd(40)).await.unwrap();
     }
-    world.create_work("w", workload([definition(40)])).await;
+    world.create_work("w", workload([deep_crd(40)])).await;
     world.settled("w").await;
     world.restart().await;
     world.polls(2).await;
@@ -62,39 +63,39 @@ async fn apply_restart_and_delete(adopted: bool) {
 }
 
 #[actix::test]
-async fn a_deep_definition_outlives_its_agent() {
+async fn a_deep_crd_survives_an_agent_restart() {
     apply_restart_and_delete(false).await;
 }
 
 #[actix::test]
-async fn a_deep_definition_that_was_there_before_is_adopted() {
+async fn an_existing_deep_crd_is_adopted() {
     apply_restart_and_delete(true).await;
 }
 
 #[actix::test]
-async fn an_object_that_nests_too_deep_costs_only_its_own_manifest() {
+async fn an_object_nested_too_deeply_fails_only_its_manifest() {
     let world = AgentFixture::start().await;
     let odd = |name: &str| {
         json!({"apiVersion": "odd.example.io/v1", "kind": "Odd",
             "metadata": {"name": name, "namespace": "ns1"}})
     };
     let spec = workload([
-        anything(),
+        schemaless_crd(),
         odd("flat"),
         odd("deep"),
         config_map("cm1", json!({})),
     ]);
     world.create_work("w", spec).await;
     world.settled("w").await;
-    // As deep as the embedded server reads; the answer nests deeper than that.
+    // The embedded server cannot parse an object this deep, so fake the response.
     world.spoke_gate.fail(|method, path| {
         let read = *method == http::Method::GET && path.ends_with("/odds/deep");
         read.then_some(Fault::Body(deep_body()))
     });
-    let failed = |work: &ManifestWork| manifests(work, MANIFEST_APPLIED)[2] == "False";
+    let failed = |work: &ManifestWork| manifest_statuses(work, MANIFEST_APPLIED)[2] == "False";
     let work = world.work("w", failed).await;
     assert_eq!(
-        manifests(&work, MANIFEST_APPLIED),
+        manifest_statuses(&work, MANIFEST_APPLIED),
         ["True", "True", "False", "True"]
     );
     let text = message(&work, 2, MANIFEST_APPLIED);
