@@ -17,7 +17,7 @@ use muster_api::work::ManifestWork;
 use muster_cloudevents::bus::Bus;
 use muster_cloudevents::client::{
     AgentClient, AgentStore, ClientOptions, ConnectionState, Held, Known, ReadError, SourceClient,
-    SourceStore, Subscription, Taken, TakenStatus,
+    SourceStore, Subscription, Taken, TakenStatus, WriteError,
 };
 use muster_cloudevents::protocol::StatusMark;
 use muster_cloudevents::resync::{Resource, StatusHashes};
@@ -95,7 +95,7 @@ impl SourceStore for Works {
         StatusHashes::default()
     }
 
-    async fn take_status(&self, _: ManifestWork, _: StatusMark) -> Result<TakenStatus, String> {
+    async fn take_status(&self, _: ManifestWork, _: StatusMark) -> Result<TakenStatus, WriteError> {
         Ok(TakenStatus::Kept)
     }
 }
@@ -143,7 +143,7 @@ impl AgentStore for Versions {
         self.lock().get(uid).map(|version| held(uid, *version))
     }
 
-    async fn get(&self, _: &str) -> Result<Option<Arc<ManifestWork>>, String> {
+    async fn get(&self, _: &str) -> Result<Option<Arc<ManifestWork>>, ReadError> {
         Ok(None)
     }
 
@@ -151,7 +151,7 @@ impl AgentStore for Versions {
         String::new()
     }
 
-    async fn take(&self, work: ManifestWork) -> Result<Taken, String> {
+    async fn take(&self, work: ManifestWork) -> Result<Taken, WriteError> {
         let version = work.version();
         let before = self.lock().insert(work.uid().to_owned(), version);
         let is_news = before != Some(version);

@@ -6,7 +6,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use jiff::Timestamp;
 use tokio::sync::watch;
 
-use crate::client::{AgentStore, Held, Known, ReadError, SourceStore, Taken, TakenStatus};
+use crate::client::{
+    AgentStore, Held, Known, ReadError, SourceStore, Taken, TakenStatus, WriteError,
+};
 use crate::document::{Data, Document, DocumentCodec};
 use crate::presence::Presence;
 use crate::protocol::{Codec, StatusMark};
@@ -205,7 +207,7 @@ impl<S: Data, T: Data> SourceStore for MemoryStore<S, T> {
         &self,
         heard: Document<S, T>,
         mark: StatusMark,
-    ) -> Result<TakenStatus, String> {
+    ) -> Result<TakenStatus, WriteError> {
         if heard.gone {
             let is_wanted = |held: Arc<Document<S, T>>| held.deleting.is_none();
             if self.document(&heard.uid).is_some_and(is_wanted) {
@@ -244,7 +246,7 @@ impl<S: Data, T: Data> AgentStore for MemoryStore<S, T> {
         Some(Self::held_of(&document))
     }
 
-    async fn get(&self, uid: &str) -> Result<Option<Arc<Document<S, T>>>, String> {
+    async fn get(&self, uid: &str) -> Result<Option<Arc<Document<S, T>>>, ReadError> {
         Ok(self.document(uid))
     }
 
@@ -253,7 +255,7 @@ impl<S: Data, T: Data> AgentStore for MemoryStore<S, T> {
         document.map_or_else(String::new, |document| self.codec.status_hash(&document))
     }
 
-    async fn take(&self, mut document: Document<S, T>) -> Result<Taken, String> {
+    async fn take(&self, mut document: Document<S, T>) -> Result<Taken, WriteError> {
         let held = self.document(&document.uid);
         let is_new = held.as_ref().is_none_or(|held| {
             held.version != document.version || held.is_deleting() != document.is_deleting()

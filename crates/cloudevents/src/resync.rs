@@ -9,6 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
+use crate::event::ExtensionError;
+use crate::event::extension::RESYNC_PART;
+
 /// What of a resource decides about resync.
 pub trait Resource {
     /// Its uid.
@@ -57,6 +60,19 @@ pub struct StatusHashes {
     pub hashes: Vec<StatusHash>,
 }
 
+/// A defect in the payload of a resync request.
+#[derive(Debug, thiserror::Error)]
+enum ParseError {
+    #[error("it is no object")]
+    ExpectedObject,
+    #[error("{0} is no list")]
+    ExpectedList(&'static str),
+    #[error("{0} is missing or no text")]
+    MissingString(&'static str),
+    #[error("resourceVersion is missing or no whole number")]
+    MissingVersion,
+}
+
 // Go reads a key in any letter case, takes null and a missing key for an empty list, and ignores
 // the rest; and the design text shows versions as text.
 
@@ -68,26 +84,26 @@ fn field<'a>(value: &'a Value, name: &str) -> Option<&'a Value> {
         .map(|(_, value)| value)
 }
 
-fn items<'a>(value: &'a Value, name: &str) -> Result<&'a [Value], String> {
+fn items<'a>(value: &'a Value, name: &'static str) -> Result<&'a [Value], ParseError> {
     if !value.is_object() && !value.is_null() {
-        return Err("it is no object".to_owned());
+        return Err(ParseError::ExpectedObject);
     }
     match field(value, name) {
         None | Some(Value::Null) => Ok(&[]),
         Some(Value::Array(items)) => Ok(items),
-        Some(_) => Err(format!("{name} is no list")),
+        Some(_) => Err(ParseError::ExpectedList(name)),
     }
 }
 
-fn text(item: &Value, name: &str) -> Result<String, String> {
+fn text(item: &Value, name: &'static str) -> Result<String, ParseError> {
     let text = field(item, name).and_then(Value::as_str);
     text.map(ToOwned::to_owned)
-        .ok_or_else(|| format!("{name} is missing or no text"))
+        .ok_or(ParseError::MissingString(name))
 }
 
 impl<'de> Deserialize<'de> for ResourceVersions {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let read = |value: &Value| -> Result<Self, String> {
+        let read = |value: &Value| -> Result<Self, ParseError> {
             let one = |item: &Value| {
                 let version = field(item, "resourceVersion");
                 let version = version.and_then(|version| match version {
@@ -96,11 +112,11 @@ impl<'de> Deserialize<'de> for ResourceVersions {
                 });
                 Ok(ResourceVersion {
                     id: text(item, "resourceID")?,
-                    version: version.ok_or("resourceVersion is missing or no whole number")?,
+                    version: version.ok_or(ParseError::MissingVersion)?,
                 })
             };
             let items = items(value, "resourceVersions")?;
-            let versions = items.iter().map(one).collect::<Result<_, String>>()?;
+            let versions = items.iter().map(one).collect::<Result<_, ParseError>>()?;
             Ok(Self { versions })
         };
         read(&Value::deserialize(deserializer)?).map_err(serde::de::Error::custom)
@@ -109,7 +125,7 @@ impl<'de> Deserialize<'de> for ResourceVersions {
 
 impl<'de> Deserialize<'de> for StatusHashes {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let read = |value: &Value| -> Result<Self, String> {
+        let read = |value: &Value| -> Result<Self, ParseError> {
             let one = |item: &Value| {
                 Ok(StatusHash {
                     id: text(item, "resourceID")?,
@@ -117,7 +133,7 @@ impl<'de> Deserialize<'de> for StatusHashes {
                 })
             };
             let items = items(value, "statusHashes")?;
-            let hashes = items.iter().map(one).collect::<Result<_, String>>()?;
+            let hashes = items.iter().map(one).collect::<Result<_, ParseError>>()?;
             Ok(Self { hashes })
         };
         read(&Value::deserialize(deserializer)?).map_err(serde::de::Error::custom)
@@ -260,15 +276,19 @@ impl Parts {
         id: &str,
         part: &str,
         versions: ResourceVersions,
-    ) -> Result<Option<ResourceVersions>, &'static str> {
+    ) -> Result<Option<ResourceVersions>, ExtensionError> {
         let numbers = part.split_once('/');
         let numbers = numbers.and_then(|(at, of)| {
             let (at, of) = (at.parse::<usize>().ok()?, of.parse::<usize>().ok()?);
             (1..=of).contains(&at).then_some((at, of))
         });
-        let (at, of) = numbers
-            .filter(|(_, of)| *of <= MOST_PARTS)
-            .ok_or("a part such as 1/3")?;
+        let (at, of) = numbers.filter(|(_, of)| *of <= MOST_PARTS).ok_or_else(|| {
+            ExtensionError::Malformed {
+                name: RESYNC_PART,
+                value: part.to_owned(),
+                expected: "a part such as 1/3",
+            }
+        })?;
         let fresh = || Collected {
             id: id.to_owned(),
             parts: vec![None; of],
@@ -319,7 +339,7 @@ mod tests {
         for wrong in ["", "1", "0/3", "4/3", "1/x", "1/100000000"] {
             let none = ResourceVersions::default();
             let error = collected.add("a", "x", wrong, none).unwrap_err();
-            assert_eq!(error, "a part such as 1/3");
+            assert!(error.to_string().ends_with("a part such as 1/3"), "{error}");
         }
         let none = ResourceVersions::default();
         assert_eq!(split_versions(&none, 10), [none]);

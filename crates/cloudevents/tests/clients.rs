@@ -14,8 +14,8 @@ use muster_cloudevents::bus::{
     Bus, BusEvent, Connection, Loopback, Publish, PublishError, Publisher, Session,
 };
 use muster_cloudevents::client::{
-    AgentClient, AgentStore, ClientOptions, ConnectionState, Held, SourceClient, Subscription,
-    Taken,
+    AgentClient, AgentStore, ClientOptions, ConnectionState, Held, ReadError, SourceClient,
+    Subscription, Taken, WriteError,
 };
 use muster_cloudevents::resync::{ResourceVersion, ResourceVersions, StatusHashes};
 use muster_cloudevents::{Action, Agent, Dialect, Outgoing, Source, ToAgent, ToSource, Topics};
@@ -440,7 +440,7 @@ impl AgentStore for Full {
         AgentStore::find(&*self.store, uid)
     }
 
-    async fn get(&self, uid: &str) -> Result<Option<Arc<Thing>>, String> {
+    async fn get(&self, uid: &str) -> Result<Option<Arc<Thing>>, ReadError> {
         AgentStore::get(&*self.store, uid).await
     }
 
@@ -448,10 +448,10 @@ impl AgentStore for Full {
         self.store.status_hash(uid)
     }
 
-    async fn take(&self, thing: Thing) -> Result<Taken, String> {
+    async fn take(&self, thing: Thing) -> Result<Taken, WriteError> {
         if self.no_room.load(Ordering::SeqCst) {
             self.refused.fetch_add(1, Ordering::SeqCst);
-            return Err("no space left on device".to_owned());
+            return Err(WriteError::new("no space left on device"));
         }
         self.store.take(thing).await
     }

@@ -180,7 +180,7 @@ async fn a_message_that_ends_its_connection_is_refused_and_not_sent_again() {
         panic!("{refused}");
     };
     assert!((20_000..20_100).contains(&bytes), "{bytes}");
-    assert!(refused.is_final());
+    assert_eq!(refused.retry(), muster_workqueue::Retry::Never);
     for small in small {
         timeout(SOON, small).await.unwrap().unwrap();
     }

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use muster_cloudevents::bus::{Bus, BusEvent, Connection, Mqtt, MqttOptions, Session};
 use muster_cloudevents::client::{
-    AgentClient, AgentStore, ClientOptions, ConnectionState, Held, SourceClient, Subscription,
-    Taken,
+    AgentClient, AgentStore, ClientOptions, ConnectionState, Held, ReadError, SourceClient,
+    Subscription, Taken, WriteError,
 };
 use muster_cloudevents::{Agent, Dialect, Source};
 use tokio::sync::{mpsc, watch};
@@ -280,7 +280,7 @@ impl AgentStore for Slow {
         AgentStore::find(&*self.store, uid)
     }
 
-    async fn get(&self, uid: &str) -> Result<Option<Arc<Thing>>, String> {
+    async fn get(&self, uid: &str) -> Result<Option<Arc<Thing>>, ReadError> {
         AgentStore::get(&*self.store, uid).await
     }
 
@@ -288,7 +288,7 @@ impl AgentStore for Slow {
         self.store.status_hash(uid)
     }
 
-    async fn take(&self, thing: Thing) -> Result<Taken, String> {
+    async fn take(&self, thing: Thing) -> Result<Taken, WriteError> {
         tokio::time::sleep(self.pause).await;
         let uid = thing.uid.clone();
         self.store.take(thing).await?;

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use muster_workqueue::Retry;
 use tokio::sync::mpsc;
 
 pub use loopback::Loopback;
@@ -149,11 +150,13 @@ pub enum PublishError {
 
 impl PublishError {
     /// Whether the same message would fail again on another connection.
-    pub const fn is_final(&self) -> bool {
-        matches!(
-            self,
-            Self::TooLarge { .. } | Self::Malformed { .. } | Self::Refused { for_good: true, .. }
-        )
+    pub const fn retry(&self) -> Retry {
+        match self {
+            Self::TooLarge { .. }
+            | Self::Malformed { .. }
+            | Self::Refused { for_good: true, .. } => Retry::Never,
+            _ => Retry::Backoff,
+        }
     }
 
     /// Whether the message failed with its connection, which says that itself.

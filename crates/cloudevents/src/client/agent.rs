@@ -10,16 +10,16 @@ use tokio::sync::watch;
 use tracing::debug;
 
 use super::connection::{Core, Subscription};
+use super::drop_log::Warned;
 use super::metrics::Meter;
 use super::outbox::{Outbox, OutboxEntry};
 use super::side::{Encoded, Side};
-use super::warned::Warned;
-use super::{ClientError, ClientOptions, ConnectionState};
+use super::{ClientError, ClientOptions, ConnectionState, ReadError, WriteError};
 use crate::bus::{Bus, Delivery, Session};
 use crate::presence::SourcePresence;
 use crate::protocol::{Codec, accepts_spec};
 use crate::resync::{Resource, ResourceVersion, ResourceVersions, answer_statuses};
-use crate::{Action, Agent, Outgoing, ToAgent};
+use crate::{Action, Agent, Outgoing, ToAgent, TopicError};
 
 /// What an agent knows of one of its resources without looking it up.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -70,13 +70,16 @@ pub trait AgentStore: Send + Sync + 'static {
     fn get(
         &self,
         uid: &str,
-    ) -> impl Future<Output = Result<Option<Arc<Self::Resource>>, String>> + Send;
+    ) -> impl Future<Output = Result<Option<Arc<Self::Resource>>, ReadError>> + Send;
     /// The hash of the status that one of them has now.
     fn status_hash(&self, uid: &str) -> String;
     /// A resource that is news, or that is to go, maybe again. One that is to go and is not held has
     /// to be told as gone: its source waits for that. An error if it cannot be kept: it is asked for
     /// again.
-    fn take(&self, resource: Self::Resource) -> impl Future<Output = Result<Taken, String>> + Send;
+    fn take(
+        &self,
+        resource: Self::Resource,
+    ) -> impl Future<Output = Result<Taken, WriteError>> + Send;
     /// The broker has the status of this.
     fn sent(&self, _resource: &Self::Resource) -> impl Future<Output = ()> + Send {
         async {}
@@ -194,7 +197,7 @@ pub(super) struct AgentSide<C, S> {
 }
 
 impl<C: Codec, S: AgentStore<Resource = C::Resource>> AgentSide<C, S> {
-    fn request(&self) -> Result<Vec<Outgoing>, crate::TopicError> {
+    fn request(&self) -> Result<Vec<Outgoing>, TopicError> {
         let mut held = self.store.held();
         // Where all sources but one are out of reach, what came from another is none of its business:
         // it would have that deleted.
@@ -225,7 +228,7 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> AgentSide<C, S> {
         &self,
         resource: C::Resource,
         outbox: &Outbox,
-    ) -> Result<&'static str, String> {
+    ) -> Result<&'static str, WriteError> {
         let codec = self.agent.codec();
         let uid = resource.uid();
         let Some(source) = codec.source_of(&resource) else {
@@ -284,11 +287,15 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> Side for AgentSide<C, S> {
         self.agent.presence(true)
     }
 
-    async fn requests(&self, _of: Option<&BTreeSet<String>>) -> Result<Vec<Outgoing>, String> {
-        self.request().map_err(|error| error.to_string())
+    async fn requests(&self, _of: Option<&BTreeSet<String>>) -> Result<Vec<Outgoing>, TopicError> {
+        self.request()
     }
 
-    async fn take(&self, delivery: &mut Delivery, outbox: &Outbox) -> Result<&'static str, String> {
+    async fn take(
+        &self,
+        delivery: &mut Delivery,
+        outbox: &Outbox,
+    ) -> Result<&'static str, WriteError> {
         let message = delivery.take();
         let received = self.agent.receive(&delivery.topic, message);
         if let Ok(received) = &received {
@@ -341,7 +348,7 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> Side for AgentSide<C, S> {
         let mut resource = match self.store.get(uid).await {
             Ok(Some(resource)) => resource,
             Ok(None) => return Encoded::Nothing,
-            Err(error) => return Encoded::NotNow(error),
+            Err(error) => return error.into(),
         };
         if let Some(why) = refusal {
             let Some(reduced) = self.agent.codec().reduce_status(&resource, why) else {

@@ -8,6 +8,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use jiff::Timestamp;
 use muster_watchdog::{Task, working_on};
+use muster_workqueue::Retry;
 use rand::Rng;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
@@ -15,6 +16,7 @@ use tokio::time::Instant;
 use tracing::{debug, warn};
 
 use super::burst::Burst;
+use super::error::ResyncError;
 use super::metrics::{Meter, event_name};
 use super::outbox::{Outbox, OutboxEntry};
 use super::retries::{FIRST_PAUSE, LONGEST_PAUSE, Parked, Refused, pauses};
@@ -162,10 +164,7 @@ impl<S: Side> Core<S> {
                     self.meter.received(event, word);
                     if let Err(error) = result {
                         let topic = &delivery.topic;
-                        warn!(
-                            topic,
-                            error, "failed to store an event, requesting a resync"
-                        );
+                        warn!(topic, %error, "failed to store an event, requesting a resync");
                         self.not_taken.send_modify(|times| *times += 1);
                     }
                 }
@@ -262,9 +261,9 @@ impl<S: Side> Core<S> {
                 }
                 Err(error) => {
                     let pause = pauses.failed_without_jitter();
-                    warn!(error, ?pause, "resync request failed, retrying");
+                    warn!(%error, ?pause, "resync request failed, retrying");
                     due = Some(after(pause));
-                    self.refused(Some(error));
+                    self.refused(Some(error.to_string()));
                 }
             }
         }
@@ -286,7 +285,7 @@ impl<S: Side> Core<S> {
         });
     }
 
-    async fn ask_now(&self, greet: bool) -> Result<(), String> {
+    async fn ask_now(&self, greet: bool) -> Result<(), ResyncError> {
         let Some(publisher) = self.publisher() else {
             return Ok(());
         };
@@ -306,7 +305,7 @@ impl<S: Side> Core<S> {
                 // The next subscription asks.
                 Err(error) if error.is_of_connection() => return Ok(()),
                 // One cluster that cannot be asked is no reason not to ask the others.
-                Err(error) => result = Err(error.to_string()),
+                Err(error) => result = Err(ResyncError::Publish(error)),
             }
         }
         if result.is_ok() {
@@ -333,7 +332,7 @@ impl<S: Side> Core<S> {
             let requests = match self.side.requests(Some(&names)).await {
                 Ok(requests) => requests,
                 Err(error) => {
-                    warn!(error, "failed to build resync requests");
+                    warn!(%error, "failed to build resync requests");
                     continue;
                 }
             };
@@ -447,7 +446,7 @@ impl<S: Side> Core<S> {
             }
             Err(error) => {
                 self.meter.sent(event, error.reason());
-                if error.is_final() {
+                if error.retry() == Retry::Never {
                     warn!(uid, %error, "failed to send resource, not retrying until it changes");
                     if refusal.is_some() {
                         // Even the reduced message was refused. The resource stays parked.

@@ -3,9 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use muster_workqueue::Retry;
+
+use super::error::{ReadError, WriteError};
 use super::outbox::{Outbox, OutboxEntry};
-use crate::Outgoing;
 use crate::bus::{Delivery, Session};
+use crate::{Outgoing, TopicError};
 
 /// What a resource becomes when its turn has come.
 pub(super) enum Encoded<T> {
@@ -17,6 +20,15 @@ pub(super) enum Encoded<T> {
     Never(String),
     /// It cannot be read now.
     NotNow(String),
+}
+
+impl<T> From<ReadError> for Encoded<T> {
+    fn from(error: ReadError) -> Self {
+        match error.retry() {
+            Retry::Never => Self::Never(error.to_string()),
+            _ => Self::NotNow(error.to_string()),
+        }
+    }
 }
 
 /// What makes a source or an agent of a client.
@@ -32,13 +44,13 @@ pub(super) trait Side: Send + Sync + 'static {
     fn requests(
         &self,
         of: Option<&BTreeSet<String>>,
-    ) -> impl Future<Output = Result<Vec<Outgoing>, String>> + Send;
+    ) -> impl Future<Output = Result<Vec<Outgoing>, TopicError>> + Send;
     /// Takes a message, and gives a word for what became of it. After an error it is asked for again.
     fn take(
         &self,
         delivery: &mut Delivery,
         outbox: &Outbox,
-    ) -> impl Future<Output = Result<&'static str, String>> + Send;
+    ) -> impl Future<Output = Result<&'static str, WriteError>> + Send;
     /// Encodes a resource. `refusal` is why the broker refused the full message: if it is set, only
     /// a reduced message may be sent.
     fn encode(

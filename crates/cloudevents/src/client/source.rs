@@ -9,17 +9,17 @@ use tokio::sync::watch;
 use tracing::{debug, warn};
 
 use super::connection::{Core, Subscription};
+use super::drop_log::Warned;
 use super::metrics::Meter;
 use super::outbox::{Outbox, OutboxEntry};
 use super::side::{Encoded, Side};
-use super::warned::Warned;
-use super::{ClientError, ClientOptions, ConnectionState, ReadError};
+use super::{ClientError, ClientOptions, ConnectionState, ReadError, WriteError};
 use crate::bus::{Bus, Delivery, Session};
 use crate::presence::Presence;
 use crate::protocol::{Codec, StatusMark, accepts_status};
 use crate::resync::{Resource, ResourceVersion, SpecAnswer, StatusHashes, answer_specs};
 use crate::sequence::is_newer;
-use crate::{Action, Outgoing, Source, ToSource};
+use crate::{Action, Outgoing, Source, ToSource, TopicError};
 
 /// What a source knows of one of its resources without looking it up.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -96,7 +96,7 @@ pub trait SourceStore: Send + Sync + 'static {
         &self,
         resource: Self::Resource,
         mark: StatusMark,
-    ) -> impl Future<Output = Result<TakenStatus, String>> + Send;
+    ) -> impl Future<Output = Result<TakenStatus, WriteError>> + Send;
     /// The broker has this. Return `true` to request a status resync from its cluster.
     fn sent(&self, _resource: &Self::Resource) -> impl Future<Output = bool> + Send {
         async { false }
@@ -283,7 +283,7 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceSide<C, S> {
         resource: C::Resource,
         mark: StatusMark,
         outbox: &Outbox,
-    ) -> Result<&'static str, String> {
+    ) -> Result<&'static str, WriteError> {
         let uid = resource.uid().to_owned();
         let codec = self.source.codec();
         let cluster = codec.cluster_of(&resource).to_owned();
@@ -347,8 +347,7 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceSide<C, S> {
         let resource = match retained {
             Ok(Some(resource)) => resource,
             Ok(None) => return Encoded::Nothing,
-            Err(ReadError::Unavailable(error)) => return Encoded::NotNow(error.to_string()),
-            Err(ReadError::Invalid(error)) => return Encoded::Never(error.to_string()),
+            Err(error) => return error.into(),
         };
         let action = match action {
             Action::CreateRequest | Action::UpdateRequest if resource.is_deleting() => {
@@ -384,7 +383,7 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> Side for SourceSide<C, S>
         self.source.presence(true)
     }
 
-    async fn requests(&self, of: Option<&BTreeSet<String>>) -> Result<Vec<Outgoing>, String> {
+    async fn requests(&self, of: Option<&BTreeSet<String>>) -> Result<Vec<Outgoing>, TopicError> {
         let clusters = of.map_or_else(|| self.store.clusters(), Clone::clone);
         if clusters.is_empty() {
             // A source that has lost all it had hears of it; without a topic for it, there is nobody
@@ -409,7 +408,11 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> Side for SourceSide<C, S>
         Ok(requests)
     }
 
-    async fn take(&self, delivery: &mut Delivery, outbox: &Outbox) -> Result<&'static str, String> {
+    async fn take(
+        &self,
+        delivery: &mut Delivery,
+        outbox: &Outbox,
+    ) -> Result<&'static str, WriteError> {
         let message = delivery.take();
         match self.source.receive(&delivery.topic, message) {
             Ok(ToSource::Status { resource, mark }) => {

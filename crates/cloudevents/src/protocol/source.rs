@@ -8,9 +8,7 @@ use crate::event::extension::{
 };
 use crate::presence::{Presence, SourcePresence};
 use crate::resync::{Parts, ResourceVersion, ResourceVersions, StatusHashes, split_hashes};
-use crate::{
-    Action, Dialect, Event, EventType, ExtensionError, Message, Stamp, SubResource, TopicError,
-};
+use crate::{Action, Dialect, Event, EventType, Message, Stamp, SubResource, TopicError};
 
 /// Most bytes of data in a request for statuses: what the strictest of the usual brokers takes in a
 /// message, less what surrounds the data.
@@ -259,11 +257,7 @@ impl<C: Codec> Source<C> {
         match parts.add(&cluster, id, part, reported) {
             Ok(Some(reported)) => Ok(ToSource::Asked { cluster, reported }),
             Ok(None) => Ok(ToSource::Part),
-            Err(expected) => Err(Dropped::Extension(ExtensionError::Malformed {
-                name: RESYNC_PART,
-                value: part.to_owned(),
-                expected,
-            })),
+            Err(error) => Err(Dropped::Extension(error)),
         }
     }
 }

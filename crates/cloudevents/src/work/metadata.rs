@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference, Time};
 use serde::Serialize;
 
-use super::CodecError;
+use super::codec_error::{CodecError, MOST_METADATA_BYTES};
 use crate::event::extension::METADATA;
 
 #[derive(Serialize)]
@@ -45,9 +45,6 @@ struct Ordered<'a> {
 pub(super) fn time(time: Timestamp) -> Time {
     Time(Timestamp::from_second(time.as_second()).unwrap_or(time))
 }
-
-/// Longest metadata in an event: over MQTT they are one string, and that is the longest there is.
-pub const MOST_METADATA_BYTES: usize = 65_535;
 
 /// Longest metadata of what is to go, or is gone. Where they are longer only names travel, so that
 /// it can be said whatever somebody has put into labels and annotations.

@@ -3,10 +3,12 @@
 //! A source encodes specs and decodes statuses, an agent the other way round. What the two forms of
 //! the design text lack (metadata, sequence ids, hashes) is left out there, and not asked for.
 
-mod check;
+mod codec_error;
+mod form;
 mod hash;
 mod metadata;
 mod payload;
+mod validation;
 
 use std::collections::BTreeMap;
 
@@ -17,17 +19,19 @@ use muster_api::constants::{
 };
 use muster_api::work::{ManifestWork, ManifestWorkSpec, ManifestWorkStatus};
 
-pub use check::{MOST_MANIFEST_BYTES, check_manifests, check_size};
+pub use codec_error::{CodecError, MOST_METADATA_BYTES};
+pub use form::Form;
 pub use hash::status_hash;
-pub use metadata::MOST_METADATA_BYTES;
+pub use validation::{MOST_MANIFEST_BYTES, ManifestsError, check_manifests, check_size};
 
+use self::form::FORMS;
 use crate::event::extension::{
     CLUSTER_NAME, DELETION_TIMESTAMP, LOG_TRACING, METADATA, ORIGINAL_SOURCE, RESOURCE_ID,
     RESOURCE_VERSION, SEQUENCE_ID, STATUS_HASH, TRACE_PARENT, TRACE_STATE,
 };
 use crate::protocol::Codec;
 use crate::resync::{Resource, ResourceVersion};
-use crate::{Action, DataType, Event, EventType, ExtensionError, Stamp, SubResource, TypeError};
+use crate::{Action, DataType, Event, EventType, ExtensionError, Stamp, SubResource};
 
 /// Annotations of a work with the trace that it is part of, and the extensions that carry them in
 /// its events, both ways.
@@ -41,9 +45,6 @@ const MOST_TRACE_BYTES: usize = 512;
 
 /// Maximum length of a condition message in a reduced status.
 const MAX_REDUCED_MESSAGE_CHARS: usize = 512;
-
-const GROUP: &str = "io.open-cluster-management.works";
-const VERSION: &str = "v1alpha1";
 
 /// Label with the source of a work, on an agent.
 pub const SOURCE_LABEL: &str = "cloudevents.open-cluster-management.io/originalsource";
@@ -63,98 +64,6 @@ pub fn is_single_manifest(annotations: Option<&BTreeMap<String, String>>) -> boo
 pub const SEQUENCE_ANNOTATION: &str = "cloudevents.open-cluster-management.io/sequenceid";
 /// Annotations with this prefix travel along, to tie log lines together.
 pub const LOG_PREFIX: &str = "logging.open-cluster-management.io/";
-
-/// How a work is put into data.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Form {
-    /// sdk-go's `manifestbundles`.
-    Bundles,
-    /// The design text's `manifestbundle`.
-    Bundle,
-    /// The design text's `manifest`, for works with one manifest.
-    Manifest,
-}
-
-const FORMS: [(Form, &str); 3] = [
-    (Form::Bundles, "manifestbundles"),
-    (Form::Bundle, "manifestbundle"),
-    (Form::Manifest, "manifest"),
-];
-
-impl Form {
-    /// The data type of its events.
-    pub fn data_type(self) -> DataType {
-        let resource = match self {
-            Self::Bundles => FORMS[0].1,
-            Self::Bundle => FORMS[1].1,
-            Self::Manifest => FORMS[2].1,
-        };
-        DataType::new(GROUP, VERSION, resource)
-    }
-
-    fn of(data_type: &DataType) -> Result<Self, CodecError> {
-        let mut forms = FORMS.into_iter();
-        let known = forms.find(|(_, resource)| data_type.resource == *resource);
-        match known {
-            Some((form, _)) if data_type.group == GROUP && data_type.version == VERSION => Ok(form),
-            _ => Err(CodecError::DataType(data_type.clone())),
-        }
-    }
-}
-
-/// An event is not, or cannot be made, what it should be.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum CodecError {
-    /// It does not say what it is.
-    #[error(transparent)]
-    Type(#[from] TypeError),
-    /// It is of something else than works.
-    #[error("unsupported cloudevents data type {0}")]
-    DataType(DataType),
-    /// It is of the other half.
-    #[error("unsupported subresource {0}")]
-    SubResource(SubResource),
-    /// An extension is not as it has to be.
-    #[error(transparent)]
-    Extension(#[from] ExtensionError),
-    /// A part of it cannot be read.
-    #[error("failed to read {part} of the event: {error}")]
-    Malformed {
-        /// Which part.
-        part: &'static str,
-        /// What is wrong.
-        error: String,
-    },
-    /// Its metadata are too long for an event.
-    #[error("the metadata have {bytes} bytes, and an event takes {MOST_METADATA_BYTES}{longest}")]
-    Metadata {
-        /// Their size as JSON.
-        bytes: usize,
-        /// What of them is longest.
-        longest: String,
-    },
-    /// The manifests cannot be applied by anybody. The text is sdk-go's.
-    #[error("{0}")]
-    Manifests(String),
-    /// A work on an agent that came from nowhere.
-    #[error("failed to find originalsource from the work {0}")]
-    NoSource(String),
-    /// The form of the design text for one manifest cannot carry another number.
-    #[error("the work {uid} has {count} manifests, and a manifest event carries one")]
-    NotOne {
-        /// The work.
-        uid: String,
-        /// Its manifests.
-        count: usize,
-    },
-}
-
-impl CodecError {
-    fn malformed(part: &'static str, error: impl std::fmt::Display) -> Self {
-        let error = error.to_string();
-        Self::Malformed { part, error }
-    }
-}
 
 impl Resource for ManifestWork {
     fn uid(&self) -> &str {
@@ -430,7 +339,7 @@ pub fn decode_spec(event: &Event) -> Result<ManifestWork, CodecError> {
         ManifestWorkSpec::default()
     } else {
         let spec = payload::decode_spec(form, &event.data)?;
-        check::check_received(&spec.workload.manifests).map_err(CodecError::Manifests)?;
+        validation::check_received(&spec.workload.manifests).map_err(CodecError::Manifests)?;
         spec
     };
     Ok(ManifestWork {

@@ -70,8 +70,7 @@ impl std::fmt::Debug for Secret {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-#[allow(clippy::struct_field_names, reason = "keys of the file")]
-struct File {
+struct RawConfig {
     broker_host: String,
     username: String,
     password: String,
@@ -90,7 +89,7 @@ struct File {
     topics: Option<Topics>,
 }
 
-impl Default for File {
+impl Default for RawConfig {
     fn default() -> Self {
         Self {
             broker_host: String::new(),
@@ -156,7 +155,7 @@ impl DriverConfig {
     ///
     /// The first thing that is wrong, in sdk-go's words where it has some.
     pub fn read(yaml: &str) -> Result<Self, ConfigError> {
-        let file: File = serde_saphyr::from_str(yaml)
+        let file: RawConfig = serde_saphyr::from_str(yaml)
             .map_err(|error| ConfigError::Malformed(error.to_string()))?;
         if file.broker_host.is_empty() {
             return Err(ConfigError::NoBroker);
@@ -231,8 +230,8 @@ topics:
   agentEvents: sources/hub1/clusters/+/agentevents
 ";
 
-    fn read(yaml: &str) -> Result<DriverConfig, String> {
-        DriverConfig::read(&format!("{yaml}{TOPICS}")).map_err(|error| error.to_string())
+    fn read(yaml: &str) -> Result<DriverConfig, ConfigError> {
+        DriverConfig::read(&format!("{yaml}{TOPICS}"))
     }
 
     #[test]
@@ -306,11 +305,16 @@ clientKeyFile: /ignored",
                 "caData \"(data)\" is no base64",
             ),
         ] {
-            assert_eq!(read(yaml).unwrap_err(), error);
+            assert_eq!(read(yaml).unwrap_err().to_string(), error);
         }
         let error = DriverConfig::read("brokerHost: b:1").unwrap_err();
         assert_eq!(error.to_string(), "the topics must be set");
-        assert!(read("brokerHost: [b]").unwrap_err().contains("line 1"));
+        assert!(
+            read("brokerHost: [b]")
+                .unwrap_err()
+                .to_string()
+                .contains("line 1")
+        );
     }
 
     #[test]

@@ -5,17 +5,17 @@
 //! acknowledged it, and is acknowledged to the broker when it has been handled.
 
 mod config;
+mod link;
 mod options;
 mod session;
+mod session_end;
 mod size_limit;
 mod tls;
 mod wire;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-use futures::FutureExt;
-use futures::future::BoxFuture;
 use muster_watchdog::Task;
 use muster_workqueue::{Backoff, BackoffPolicy};
 use rand::Rng;
@@ -27,11 +27,11 @@ pub use config::{ConfigError, DriverConfig};
 pub use options::{MqttOptions, Pem, Tls};
 pub use tls::TlsError;
 
-use self::session::{Ended, Link};
+use self::link::Door;
+use self::session_end::Ended;
 use self::size_limit::InferredSizeLimit;
 use self::tls::TlsSource;
-use super::{AHEAD, Bus, BusEvent, Connection, Publish, PublishError, Publisher, Session};
-use crate::Outgoing;
+use super::{AHEAD, Bus, BusEvent, Connection, Publisher, Session};
 
 /// Least pause after another client has taken the session: more often would be a duel.
 const AFTER_TAKEOVER: Duration = Duration::from_secs(5);
@@ -56,33 +56,6 @@ impl Mqtt {
         Ok(Self {
             options: Arc::new(options),
         })
-    }
-}
-
-/// What publishers reach a connection by, while there is one.
-#[derive(Clone, Default)]
-struct Door(Arc<Mutex<Option<Link>>>);
-
-impl Door {
-    fn set(&self, link: Option<Link>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = link;
-    }
-
-    fn get(&self) -> Option<Link> {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
-    }
-}
-
-impl Publish for Door {
-    fn publish(&self, outgoing: Outgoing, retain: bool) -> BoxFuture<'_, Result<(), PublishError>> {
-        async move {
-            let link = self.get().ok_or(PublishError::NotConnected)?;
-            link.publish(outgoing, retain).await
-        }
-        .boxed()
     }
 }
 

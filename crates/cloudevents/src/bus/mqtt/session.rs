@@ -1,10 +1,10 @@
 //! One connection to a broker, from its beginning to its end.
 
+use std::collections::VecDeque;
 use std::collections::hash_map::Entry;
-use std::collections::{HashMap, VecDeque};
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -16,16 +16,17 @@ use mqtt5_protocol::packet::suback::{SubAckPacket, SubAckReasonCode};
 use mqtt5_protocol::{QoS, ReasonCode};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadHalf, WriteHalf};
 use tokio::net::TcpStream;
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::TlsConnector;
 use tracing::info;
 
+use super::link::{Command, Door, InFlight, Link, Nack, Sent, Waiting, lock};
+use super::options::MqttOptions;
+use super::session_end::Ended;
 use super::size_limit::InferredSizeLimit;
-use super::tls::{TlsError, TlsSource};
-use super::wire::{self, WireError};
-use super::{Door, MqttOptions};
-use crate::Outgoing;
+use super::tls::TlsSource;
+use super::wire;
 use crate::bus::{BusEvent, Delivery, PublishError, Session};
 
 /// Messages that may be unacknowledged at a time, however many the broker would take: it is a
@@ -43,187 +44,8 @@ const MOST_BACKLOG_BYTES: usize = 64 * 1024 * 1024;
 /// Time for the last bytes of a connection.
 const GOODBYE: Duration = Duration::from_secs(2);
 
-/// Why a connection ended.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum Ended {
-    /// Nobody wants it any more.
-    #[error("closed")]
-    Closed,
-    #[error("failed to connect to {broker}: {error}")]
-    Dial {
-        broker: String,
-        error: std::io::Error,
-    },
-    #[error("no answer from {broker} within {within:?}")]
-    DialTimeout { broker: String, within: Duration },
-    #[error("{0} is no address of a broker")]
-    Address(String),
-    #[error(transparent)]
-    Tls(#[from] TlsError),
-    #[error("the broker refused the connection: {0}")]
-    Refused(String),
-    #[error("the broker retains nothing, and will not be asked to")]
-    RetainsNothing,
-    #[error("the broker refused the subscription to {filter}: {reason}")]
-    Subscription { filter: String, reason: String },
-    #[error("the broker did not acknowledge the subscription within {0:?}")]
-    SubscriptionTimeout(Duration),
-    #[error("the broker ended the connection: {}", takeover_or(*.0, .1))]
-    Disconnected(ReasonCode, String),
-    #[error(
-        "the broker closed the connection without a word: it is gone, or another client has the \
-         same client id"
-    )]
-    Hung,
-    #[error("the broker keeps closing the connection on a message of {0} bytes")]
-    Oversized(usize),
-    #[error("the connection to the broker failed: {0}")]
-    Io(#[from] std::io::Error),
-    #[error(transparent)]
-    Wire(#[from] WireError),
-    #[error("the broker sent nothing for {0:?}")]
-    Silent(Duration),
-    #[error("the broker did not acknowledge a message within {0:?}")]
-    Unacknowledged(Duration),
-    #[error("the broker took nothing for {0:?}")]
-    Stalled(Duration),
-    #[error("the certificates were replaced")]
-    Certificates,
-    #[error("the broker sent a {0}, which has no place here")]
-    Unexpected(&'static str),
-}
-
-fn takeover_or(code: ReasonCode, text: &str) -> String {
-    if code == ReasonCode::SessionTakenOver {
-        return "the session was taken over: another client has the same client id".to_owned();
-    }
-    text.to_owned()
-}
-
-impl Ended {
-    pub(super) const fn is_takeover(&self) -> bool {
-        matches!(self, Self::Disconnected(ReasonCode::SessionTakenOver, _))
-    }
-
-    /// Whether the broker ended the connection for the size of a message.
-    pub(super) const fn is_size(&self) -> bool {
-        matches!(
-            self,
-            Self::Disconnected(ReasonCode::PacketTooLarge, _) | Self::Oversized(_)
-        )
-    }
-}
-
-impl From<mqtt5_protocol::error::MqttError> for Ended {
-    fn from(error: mqtt5_protocol::error::MqttError) -> Self {
-        Self::Wire(error.into())
-    }
-}
-
 trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
-
-enum Command {
-    Publish {
-        outgoing: Outgoing,
-        retain: bool,
-        sent: oneshot::Sender<Sent>,
-        permit: OwnedSemaphorePermit,
-    },
-    Acknowledge(u16),
-}
-
-/// A message has been written.
-enum Sent {
-    /// It will not be acknowledged.
-    Unacknowledged,
-    Waiting(oneshot::Receiver<Result<(), Nack>>),
-    Failed(PublishError),
-}
-
-/// The broker does not take a message.
-enum Nack {
-    Refused { reason: String, for_good: bool },
-    TooLarge { bytes: usize },
-}
-
-/// A message that waits for its acknowledgement.
-struct Waiting {
-    done: oneshot::Sender<Result<(), Nack>>,
-    bytes: usize,
-    /// One of those that may be on their way.
-    _permit: OwnedSemaphorePermit,
-}
-
-type InFlight = Arc<Mutex<HashMap<u16, Waiting>>>;
-
-fn lock(in_flight: &InFlight) -> MutexGuard<'_, HashMap<u16, Waiting>> {
-    in_flight.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// What publishers need of a connection.
-#[derive(Clone)]
-pub(super) struct Link {
-    commands: mpsc::UnboundedSender<Command>,
-    /// Bounds what is in `commands`, and what the broker has not acknowledged.
-    window: Arc<Semaphore>,
-    stuck: Arc<Notify>,
-    ack_timeout: Duration,
-}
-
-impl Link {
-    pub(super) async fn publish(
-        &self,
-        outgoing: Outgoing,
-        retain: bool,
-    ) -> Result<(), PublishError> {
-        let topic = outgoing.topic.clone();
-        let permit = self.window.clone().acquire_owned().await;
-        let permit = permit.map_err(|_| PublishError::Lost)?;
-        let (sent, written) = oneshot::channel();
-        let command = Command::Publish {
-            outgoing,
-            retain,
-            sent,
-            permit,
-        };
-        self.commands
-            .send(command)
-            .map_err(|_| PublishError::Lost)?;
-        let written = tokio::select! {
-            biased;
-            written = written => written.ok(),
-            // A command that came as the connection ended may stay in the channel, which lives as
-            // long as this does: nobody else would tell.
-            () = self.commands.closed() => None,
-        };
-        let acknowledged = match written {
-            Some(Sent::Unacknowledged) => return Ok(()),
-            Some(Sent::Waiting(acknowledged)) => acknowledged,
-            Some(Sent::Failed(error)) => return Err(error),
-            None => return Err(PublishError::Lost),
-        };
-        match timeout(self.ack_timeout, acknowledged).await {
-            Ok(Ok(Ok(()))) => Ok(()),
-            Ok(Ok(Err(Nack::Refused { reason, for_good }))) => Err(PublishError::Refused {
-                topic,
-                reason,
-                for_good,
-            }),
-            Ok(Ok(Err(Nack::TooLarge { bytes }))) => Err(PublishError::TooLarge {
-                topic,
-                bytes,
-                most: bytes - 1,
-            }),
-            Ok(Err(_)) => Err(PublishError::Lost),
-            Err(_) => {
-                // Such a broker would never get better: begin anew.
-                self.stuck.notify_one();
-                Err(PublishError::TimedOut(self.ack_timeout))
-            }
-        }
-    }
-}
 
 /// Connects, subscribes and carries messages until that ends.
 pub(super) async fn run(
@@ -714,11 +536,7 @@ impl Writer {
             None => Sent::Unacknowledged,
             Some(id) => {
                 let (done, acknowledged) = oneshot::channel();
-                let waiting = Waiting {
-                    done,
-                    bytes: packet.len(),
-                    _permit: permit,
-                };
+                let waiting = Waiting::new(done, packet.len(), permit);
                 lock(&self.in_flight).insert(id, waiting);
                 Sent::Waiting(acknowledged)
             }
@@ -759,35 +577,8 @@ impl Writer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Message;
     use crate::bus::mqtt::size_limit::LEARNED_FOR;
-
-    /// A command that nobody takes out any more, as where a thread was held up while it sent it and
-    /// the connection ended meanwhile.
-    #[tokio::test]
-    async fn who_publishes_as_a_connection_ends_is_told() {
-        let (commands, mut queue) = mpsc::unbounded_channel();
-        let link = Link {
-            commands,
-            window: Arc::new(Semaphore::new(1)),
-            stuck: Arc::new(Notify::new()),
-            ack_timeout: Duration::from_secs(30),
-        };
-        let publishing = tokio::spawn(async move {
-            let outgoing = Outgoing {
-                topic: "t".to_owned(),
-                message: Message::default(),
-            };
-            link.publish(outgoing, false).await
-        });
-        while queue.is_empty() {
-            tokio::task::yield_now().await;
-        }
-        queue.close();
-        let published = timeout(Duration::from_secs(10), publishing).await;
-        assert_eq!(published.unwrap().unwrap(), Err(PublishError::Lost));
-        assert_eq!(queue.len(), 1, "it is still there");
-    }
+    use crate::{Message, Outgoing};
 
     #[test]
     fn messages_without_a_payload_count_towards_the_backlog() {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::session::Ended;
+use super::session_end::Ended;
 
 /// How long a size is too large that a broker has refused: its limits may have been raised. It is
 /// less than the time after which what was refused is tried again.

@@ -10,7 +10,7 @@ use kube::api::ListParams;
 use kube::runtime::{WatchStreamExt, watcher};
 use muster_api::work::{ManifestWork, ManifestWorkSpec, ManifestWorkStatus, RawManifestWork};
 use muster_apiserver::{Mirror, MirrorError};
-use muster_cloudevents::client::{AgentStore, Held, Taken};
+use muster_cloudevents::client::{AgentStore, Held, ReadError, Taken, WriteError};
 use muster_cloudevents::protocol::Codec;
 use muster_cloudevents::resync::Resource;
 use muster_cloudevents::work::WorkCodec;
@@ -194,7 +194,7 @@ impl AgentStore for LocalWorks {
         self.index.borrow().get(uid).map(|entry| entry.held(uid))
     }
 
-    async fn get(&self, uid: &str) -> Result<Option<Arc<ManifestWork>>, String> {
+    async fn get(&self, uid: &str) -> Result<Option<Arc<ManifestWork>>, ReadError> {
         Ok(self.work(uid))
     }
 
@@ -227,10 +227,8 @@ impl AgentStore for LocalWorks {
         self.barrier().await;
     }
 
-    async fn take(&self, work: ManifestWork) -> Result<Taken, String> {
-        self.receive(Arc::new(work))
-            .await
-            .map_err(|error| error.to_string())
+    async fn take(&self, work: ManifestWork) -> Result<Taken, WriteError> {
+        self.receive(Arc::new(work)).await.map_err(WriteError::new)
     }
 
     async fn sent(&self, work: &ManifestWork) {

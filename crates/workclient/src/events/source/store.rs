@@ -8,7 +8,7 @@ use std::time::Duration;
 use kube::runtime::watcher::Event;
 use kube::{Api, Client};
 use muster_api::work::{ManifestWork, ManifestWorkSpec, RawManifestWork};
-use muster_cloudevents::client::{Known, ReadError, SourceStore, TakenStatus};
+use muster_cloudevents::client::{Known, ReadError, SourceStore, TakenStatus, WriteError};
 use muster_cloudevents::presence::Presence;
 use muster_cloudevents::protocol::{Codec, StatusMark};
 use muster_cloudevents::resync::{Resource, StatusHashes};
@@ -194,7 +194,7 @@ impl SourceStore for HubWorks {
         &self,
         work: ManifestWork,
         mark: StatusMark,
-    ) -> Result<TakenStatus, String> {
+    ) -> Result<TakenStatus, WriteError> {
         let uid = work.uid().to_owned();
         let message = |reply| {
             if self.codec.says_gone(&work) {
@@ -210,10 +210,7 @@ impl SourceStore for HubWorks {
                 reply,
             }
         };
-        self.session
-            .request(message)
-            .await
-            .map_err(|error| error.to_string())
+        self.session.request(message).await.map_err(WriteError::new)
     }
 
     async fn sent(&self, work: &ManifestWork) -> bool {

@@ -6,6 +6,40 @@ use serde::Deserialize;
 /// Most bytes that the manifests of a work may have together.
 pub const MOST_MANIFEST_BYTES: usize = 500 * 1024;
 
+/// A defect in the manifests of a work. Messages match sdk-go's where it has one.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum ManifestsError {
+    /// The work has no manifests.
+    #[error("Workload manifests should not be empty")]
+    Empty,
+    /// The manifests exceed [`MOST_MANIFEST_BYTES`].
+    #[error("the size of manifests is {bytes} bytes which exceeds the {MOST_MANIFEST_BYTES} limit")]
+    TooLarge {
+        /// Total size of the manifests.
+        bytes: usize,
+    },
+    /// A manifest cannot be parsed as a Kubernetes object.
+    #[error("manifest {ordinal} is no Kubernetes object: {error}")]
+    NotAnObject {
+        /// Index of the manifest.
+        ordinal: usize,
+        /// The parser's message.
+        error: String,
+    },
+    /// A manifest lacks `kind` or `apiVersion`.
+    #[error("manifest {ordinal} is no Kubernetes object: it has no kind or apiVersion")]
+    MissingType {
+        /// Index of the manifest.
+        ordinal: usize,
+    },
+    /// A manifest has no name.
+    #[error("name must be set in manifest")]
+    MissingName,
+    /// A manifest uses `generateName`.
+    #[error("generateName must not be set in manifest")]
+    GenerateName,
+}
+
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Head {
@@ -31,9 +65,9 @@ struct HeadMeta {
 /// # Errors
 ///
 /// There are no manifests, in sdk-go's words.
-pub(super) fn check_received(manifests: &[Manifest]) -> Result<(), String> {
+pub(super) fn check_received(manifests: &[Manifest]) -> Result<(), ManifestsError> {
     if manifests.is_empty() {
-        return Err("Workload manifests should not be empty".to_owned());
+        return Err(ManifestsError::Empty);
     }
     Ok(())
 }
@@ -46,15 +80,13 @@ pub(super) fn check_received(manifests: &[Manifest]) -> Result<(), String> {
 /// # Errors
 ///
 /// They exceed [`MOST_MANIFEST_BYTES`], in sdk-go's words.
-pub fn check_size(manifests: &[Manifest]) -> Result<(), String> {
+pub fn check_size(manifests: &[Manifest]) -> Result<(), ManifestsError> {
     let bytes: usize = manifests
         .iter()
         .map(|manifest| manifest.as_json().len())
         .sum();
     if bytes > MOST_MANIFEST_BYTES {
-        return Err(format!(
-            "the size of manifests is {bytes} bytes which exceeds the {MOST_MANIFEST_BYTES} limit"
-        ));
+        return Err(ManifestsError::TooLarge { bytes });
     }
     Ok(())
 }
@@ -64,7 +96,7 @@ pub fn check_size(manifests: &[Manifest]) -> Result<(), String> {
 /// # Errors
 ///
 /// The first thing wrong, in sdk-go's words where it has some.
-pub fn check_manifests(manifests: &[Manifest]) -> Result<(), String> {
+pub fn check_manifests(manifests: &[Manifest]) -> Result<(), ManifestsError> {
     check_received(manifests)?;
     check_size(manifests)?;
     for (ordinal, manifest) in manifests.iter().enumerate() {
@@ -74,17 +106,18 @@ pub fn check_manifests(manifests: &[Manifest]) -> Result<(), String> {
             metadata,
         } = manifest
             .read()
-            .map_err(|error| format!("manifest {ordinal} is no Kubernetes object: {error}"))?;
+            .map_err(|error| ManifestsError::NotAnObject {
+                ordinal,
+                error: error.to_string(),
+            })?;
         if kind.is_empty() || api_version.is_empty() {
-            return Err(format!(
-                "manifest {ordinal} is no Kubernetes object: it has no kind or apiVersion"
-            ));
+            return Err(ManifestsError::MissingType { ordinal });
         }
         if metadata.name.is_empty() && metadata.generate_name.is_empty() {
-            return Err("name must be set in manifest".to_owned());
+            return Err(ManifestsError::MissingName);
         }
         if !metadata.generate_name.is_empty() {
-            return Err("generateName must not be set in manifest".to_owned());
+            return Err(ManifestsError::GenerateName);
         }
     }
     Ok(())
@@ -96,7 +129,7 @@ mod tests {
 
     use super::*;
 
-    fn check(manifests: &[Value]) -> Result<(), String> {
+    fn check(manifests: &[Value]) -> Result<(), ManifestsError> {
         let manifests: Vec<_> = manifests
             .iter()
             .map(|manifest| Manifest::from_value(manifest).unwrap())
@@ -111,7 +144,7 @@ mod tests {
     #[test]
     fn manifests_have_to_be_objects_with_names() {
         assert_eq!(check(&[object(&json!({"name": "a"}))]), Ok(()));
-        let error = |manifests: &[Value]| check(manifests).unwrap_err();
+        let error = |manifests: &[Value]| check(manifests).unwrap_err().to_string();
         assert_eq!(error(&[]), "Workload manifests should not be empty");
         assert_eq!(error(&[object(&json!({}))]), "name must be set in manifest");
         assert_eq!(

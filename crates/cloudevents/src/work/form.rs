@@ -1,0 +1,45 @@
+//! The payload formats of work events.
+
+use super::codec_error::CodecError;
+use crate::DataType;
+
+const GROUP: &str = "io.open-cluster-management.works";
+const VERSION: &str = "v1alpha1";
+
+/// How a work is put into data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Form {
+    /// sdk-go's `manifestbundles`.
+    Bundles,
+    /// The design text's `manifestbundle`.
+    Bundle,
+    /// The design text's `manifest`, for works with one manifest.
+    Manifest,
+}
+
+pub(super) const FORMS: [(Form, &str); 3] = [
+    (Form::Bundles, "manifestbundles"),
+    (Form::Bundle, "manifestbundle"),
+    (Form::Manifest, "manifest"),
+];
+
+impl Form {
+    /// The data type of its events.
+    pub fn data_type(self) -> DataType {
+        let resource = match self {
+            Self::Bundles => FORMS[0].1,
+            Self::Bundle => FORMS[1].1,
+            Self::Manifest => FORMS[2].1,
+        };
+        DataType::new(GROUP, VERSION, resource)
+    }
+
+    pub(super) fn of(data_type: &DataType) -> Result<Self, CodecError> {
+        let mut forms = FORMS.into_iter();
+        let known = forms.find(|(_, resource)| data_type.resource == *resource);
+        match known {
+            Some((form, _)) if data_type.group == GROUP && data_type.version == VERSION => Ok(form),
+            _ => Err(CodecError::DataType(data_type.clone())),
+        }
+    }
+}
