@@ -138,7 +138,7 @@ pub(crate) fn run() -> Result<()> {
             status: work.status.clone(),
             ..*there
         },
-        other @ (ToAgent::Asked { .. } | ToAgent::Presence(_)) => {
+        other @ (ToAgent::ResyncRequest { .. } | ToAgent::Presence(_)) => {
             anyhow::bail!("an agent reads {other:?}")
         }
     };

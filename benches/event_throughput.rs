@@ -16,10 +16,10 @@ use anyhow::{Context, Result, ensure};
 use muster_api::work::ManifestWork;
 use muster_cloudevents::bus::Bus;
 use muster_cloudevents::client::{
-    AgentClient, AgentStore, ClientOptions, ConnectionState, Held, Known, ReadError, SourceClient,
-    SourceStore, Subscription, Taken, TakenStatus, WriteError,
+    AgentClient, AgentEntry, AgentStore, ClientOptions, ConnectionState, ReadError, SourceClient,
+    SourceEntry, SourceStore, SpecOutcome, StatusOutcome, Subscription, WriteError,
 };
-use muster_cloudevents::protocol::StatusMark;
+use muster_cloudevents::protocol::StatusMeta;
 use muster_cloudevents::resync::{Resource, StatusHashes};
 use muster_cloudevents::work::WorkCodec;
 use muster_cloudevents::{Action, Agent, Message, Source};
@@ -59,8 +59,8 @@ impl Works {
     }
 }
 
-fn known(work: &ManifestWork) -> Known {
-    Known {
+fn known(work: &ManifestWork) -> SourceEntry {
+    SourceEntry {
         uid: work.uid().to_owned(),
         cluster: work.metadata.namespace.clone().unwrap_or_default(),
         version: work.version(),
@@ -72,13 +72,13 @@ fn known(work: &ManifestWork) -> Known {
 impl SourceStore for Works {
     type Resource = ManifestWork;
 
-    fn known(&self, cluster: &str) -> Vec<Known> {
+    fn cluster_entries(&self, cluster: &str) -> Vec<SourceEntry> {
         let works = self.lock();
         let known = works.values().map(|work| known(work));
         known.filter(|known| known.cluster == cluster).collect()
     }
 
-    fn find(&self, uid: &str) -> Option<Known> {
+    fn find(&self, uid: &str) -> Option<SourceEntry> {
         self.lock().get(uid).map(|work| known(work))
     }
 
@@ -95,8 +95,12 @@ impl SourceStore for Works {
         StatusHashes::default()
     }
 
-    async fn take_status(&self, _: ManifestWork, _: StatusMark) -> Result<TakenStatus, WriteError> {
-        Ok(TakenStatus::Kept)
+    async fn store_status(
+        &self,
+        _: ManifestWork,
+        _: StatusMeta,
+    ) -> Result<StatusOutcome, WriteError> {
+        Ok(StatusOutcome::Stored)
     }
 }
 
@@ -119,8 +123,8 @@ impl Versions {
     }
 }
 
-fn held(uid: &str, version: i64) -> Held {
-    Held {
+fn held(uid: &str, version: i64) -> AgentEntry {
+    AgentEntry {
         uid: uid.to_owned(),
         source: SOURCE.to_owned(),
         version,
@@ -131,7 +135,7 @@ fn held(uid: &str, version: i64) -> Held {
 impl AgentStore for Versions {
     type Resource = ManifestWork;
 
-    fn held(&self) -> Vec<Held> {
+    fn entries(&self) -> Vec<AgentEntry> {
         let taken = self.lock();
         taken
             .iter()
@@ -139,7 +143,7 @@ impl AgentStore for Versions {
             .collect()
     }
 
-    fn find(&self, uid: &str) -> Option<Held> {
+    fn find(&self, uid: &str) -> Option<AgentEntry> {
         self.lock().get(uid).map(|version| held(uid, *version))
     }
 
@@ -151,14 +155,14 @@ impl AgentStore for Versions {
         String::new()
     }
 
-    async fn take(&self, work: ManifestWork) -> Result<Taken, WriteError> {
+    async fn store_spec(&self, work: ManifestWork) -> Result<SpecOutcome, WriteError> {
         let version = work.version();
         let before = self.lock().insert(work.uid().to_owned(), version);
         let is_news = before != Some(version);
         if is_news && self.missing.count.fetch_sub(1, Ordering::SeqCst) == 1 {
             self.missing.none.notify_one();
         }
-        Ok(Taken::Kept)
+        Ok(SpecOutcome::Stored)
     }
 }
 

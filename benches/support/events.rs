@@ -57,9 +57,9 @@ pub async fn broker(port: u16) -> Result<Broker> {
 /// Creates a bus with a constant reconnect delay, because the bench restarts brokers repeatedly.
 pub fn mqtt(broker: &str, client_id: &str) -> Result<Mqtt> {
     let options = MqttOptions::new(broker, client_id);
-    let longest_pause = options.first_pause;
+    let max_backoff = options.initial_backoff;
     Ok(Mqtt::new(MqttOptions {
-        longest_pause,
+        max_backoff,
         ..options
     })?)
 }

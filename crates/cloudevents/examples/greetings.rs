@@ -1,7 +1,7 @@
-//! A source and an agent for a resource of their own.
+//! A source and an agent for a custom resource type.
 //!
-//! The source wants a cluster to be greeted; the agent greets, and answers how often it has. Here
-//! both are on a bus in memory: `Mqtt::new(MqttOptions::…)` in its place joins them by a broker.
+//! The source sends a greeting to a cluster, and the agent replies in the status. Both use an
+//! in-memory bus. Replace it with `Mqtt::new(MqttOptions::…)` to connect them through a broker.
 //!
 //! `cargo run -p muster-cloudevents --example greetings`
 
@@ -30,7 +30,7 @@ fn codec() -> DocumentCodec<Greeting, Greeted> {
     DocumentCodec::new(DataType::new("org.example", "v1", "greetings"))
 }
 
-/// Greets, and stops greeting, as the source wants; for ever.
+/// Answers greetings and confirms deletions, forever.
 async fn agent(bus: &dyn Bus, cluster: &str) -> Result<(), Box<dyn std::error::Error>> {
     let store = Arc::new(Store::new(codec()));
     let agent = Agent::new("greeter", cluster, Dialect::Enhancement, codec())?;
@@ -41,7 +41,7 @@ async fn agent(bus: &dyn Bus, cluster: &str) -> Result<(), Box<dyn std::error::E
         for greeting in store.list() {
             let uid = &greeting.uid;
             if greeting.deleting.is_some() && !greeting.gone {
-                println!("{cluster}: no greeting any more");
+                println!("{cluster}: greeting deleted");
                 store.set_gone(uid);
                 client.changed(uid);
             } else if let Some(Greeting { text }) = &greeting.spec {
@@ -58,7 +58,7 @@ async fn agent(bus: &dyn Bus, cluster: &str) -> Result<(), Box<dyn std::error::E
     }
 }
 
-/// Has a cluster greeted, says something else, and then no more.
+/// Creates a greeting, updates it and deletes it.
 async fn source(bus: &dyn Bus, cluster: &str) -> Result<(), Box<dyn std::error::Error>> {
     let store = Arc::new(Store::new(codec()));
     let source = Source::new("hub", Dialect::Enhancement, codec())?;
@@ -88,7 +88,7 @@ async fn source(bus: &dyn Bus, cluster: &str) -> Result<(), Box<dyn std::error::
     while store.document("first").is_some() {
         changes.changed().await?;
     }
-    println!("hub: {cluster} has forgotten it");
+    println!("hub: {cluster} confirmed the deletion");
     Ok(())
 }
 

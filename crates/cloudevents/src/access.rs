@@ -1,59 +1,68 @@
-//! Who may publish and subscribe to which topics of a broker.
+//! Topic permissions for the clients of a broker.
 //!
-//! | Who | Publishes (sdk-go) | Reads (sdk-go) |
+//! | Principal | Publishes (sdk-go) | Reads (sdk-go) |
 //! |---|---|---|
 //! | source S | `sources/S/clusters/+/sourceevents`, `sources/S/sourcebroadcast` | `sources/S/clusters/+/agentevents`, `clusters/+/agentbroadcast` |
 //! | agent of C | `sources/+/clusters/C/agentevents`, `clusters/C/agentbroadcast` | `sources/+/clusters/C/sourceevents`, `sources/+/sourcebroadcast` |
 //!
-//! | Who | Publishes (design text) | Reads (design text) |
+//! | Principal | Publishes (enhancement) | Reads (enhancement) |
 //! |---|---|---|
 //! | source S | `/sources/S/clusters/+/spec`, `/sources/S/clusters/statusresync` | `/sources/S/clusters/+/status`, `/sources/clusters/+/specresync` |
 //! | agent of C | `/sources/+/clusters/C/status`, `/sources/clusters/C/specresync` | `/sources/+/clusters/C/spec`, `/sources/+/clusters/statusresync` |
 //!
-//! Beside the topics of the design text, source S has `/sources/S/clusters/presence` and agent of C
-//! `/sources/clusters/C/presence` to say that it is there, and each reads those of the other side.
+//! In the enhancement dialect, source S also publishes its presence to
+//! `/sources/S/clusters/presence`, and the agent of C to `/sources/clusters/C/presence`. Each side
+//! reads the other's presence topics.
 //!
-//! The words of the first table come from the config ([`Topics`]). A name that is fixed there is
-//! fixed here, so a broker for several sources has `+` in their place. In the dialect of sdk-go the
-//! presence of an agent, a retained message or a last will, goes to one of these topics.
+//! The topics in the first table come from the configuration ([`Topics`]). A name that is fixed
+//! there is also fixed here, so a broker for several sources needs `+` as the source. In the sdk-go
+//! dialect, an agent's presence (a retained message or a will) uses one of these topics.
 
-use crate::topics::{is_name, unshared};
+use crate::topics::{is_name, strip_share_prefix};
 use crate::{Dialect, Topics};
 
-/// Whom a client of a broker acts for.
+/// The identity that a broker client acts as.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Principal {
-    /// The source of this id.
+    /// The source with this ID.
     Source(String),
-    /// The agent of the cluster of this name.
+    /// The agent of this cluster.
     Agent(String),
-    /// An operator: every topic, also those of the broker itself (`$SYS`).
+    /// An operator with access to every topic, including the broker's own (`$SYS`).
     Everything,
 }
 
-/// The rules of a broker whose clients speak this dialect.
+/// The topic rules for one dialect.
+///
+/// ```
+/// # use muster_cloudevents::{Access, Dialect, Principal};
+/// let access = Access { dialect: Dialect::Enhancement };
+/// let agent = Principal::Agent("edge".to_owned());
+/// assert!(access.may_publish(&agent, "/sources/hub/clusters/edge/status"));
+/// assert!(!access.may_publish(&agent, "/sources/hub/clusters/other/status"));
+/// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Access {
-    /// Who talks to whom how.
+    /// The dialect that clients use.
     pub dialect: Dialect,
 }
 
-/// What one principal may do.
+/// The permissions of one principal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Rights {
-    /// Everything.
+    /// Unrestricted access.
     Everything,
-    /// What these topics allow; a `+` in them stands for any one level.
+    /// Access to the listed topics. `+` matches any single level.
     Topics {
-        /// Where it may publish.
+        /// Topics that the principal may publish to.
         publish: Vec<String>,
-        /// What it may read.
+        /// Topics that the principal may subscribe to.
         subscribe: Vec<String>,
     },
 }
 
 impl Access {
-    /// What a principal may do: nothing, if its name cannot be part of a topic.
+    /// Returns the permissions of a principal. They are empty if its name is not valid in a topic.
     pub fn rights(&self, principal: &Principal) -> Rights {
         let (publish, subscribe) = match (principal, &self.dialect) {
             (Principal::Everything, _) => return Rights::Everything,
@@ -61,8 +70,8 @@ impl Access {
                 (Vec::new(), Vec::new())
             }
             (_, Dialect::SdkGo(topics)) if topics.check().is_err() => (Vec::new(), Vec::new()),
-            (Principal::Source(source), Dialect::SdkGo(topics)) => of_source(topics, source),
-            (Principal::Agent(cluster), Dialect::SdkGo(topics)) => of_agent(topics, cluster),
+            (Principal::Source(source), Dialect::SdkGo(topics)) => source_topics(topics, source),
+            (Principal::Agent(cluster), Dialect::SdkGo(topics)) => agent_topics(topics, cluster),
             (Principal::Source(source), Dialect::Enhancement) => (
                 vec![
                     format!("/sources/{source}/clusters/+/spec"),
@@ -91,91 +100,90 @@ impl Access {
         Rights::Topics { publish, subscribe }
     }
 
-    /// Whether a principal may publish to a topic, retained or not.
+    /// Returns whether a principal may publish to a topic, retained or not.
     pub fn may_publish(&self, principal: &Principal, topic: &str) -> bool {
         self.rights(principal).may_publish(topic)
     }
 
-    /// Whether a principal may read everything that a filter can match.
+    /// Returns whether a principal may read everything that a filter can match.
     pub fn may_subscribe(&self, principal: &Principal, filter: &str) -> bool {
         self.rights(principal).may_subscribe(filter)
     }
 }
 
 impl Rights {
-    /// Whether this topic may be published to, retained or not.
+    /// Returns whether this topic may be published to, retained or not.
     pub fn may_publish(&self, topic: &str) -> bool {
         match self {
             Self::Everything => true,
             Self::Topics { publish, .. } => {
-                !topic.contains(['+', '#']) && publish.iter().any(|own| covers(own, topic))
+                !topic.contains(['+', '#']) && publish.iter().any(|pattern| covers(pattern, topic))
             }
         }
     }
 
-    /// Whether everything may be read that this filter can match.
+    /// Returns whether every topic that the filter can match is readable.
     pub fn may_subscribe(&self, filter: &str) -> bool {
         match self {
             Self::Everything => true,
-            // A topic of ours covers the filter, or none does, also not several together: let each
-            // `+` of the filter stand for a word that no topic of ours has; what covers that has
-            // `+` there, too.
-            Self::Topics { subscribe, .. } => {
-                subscribe.iter().any(|own| covers(own, unshared(filter)))
-            }
+            // Checking each pattern alone is enough. Replace each `+` in the filter with a word
+            // that no pattern contains: a pattern that matches the result must also have `+` there.
+            Self::Topics { subscribe, .. } => subscribe
+                .iter()
+                .any(|pattern| covers(pattern, strip_share_prefix(filter))),
         }
     }
 }
 
-/// Whether a topic of ours, with `+` for any one level, has all that a filter can match. Ours have
-/// no end of their own choice, so that `#` always matches more.
-fn covers(own: &str, filter: &str) -> bool {
+/// Returns whether `pattern` matches every topic that `filter` can match. Patterns have a fixed
+/// number of levels, so they never cover `#`.
+fn covers(pattern: &str, filter: &str) -> bool {
     let mut levels = filter.split('/');
-    let each = own.split('/').all(|own| match levels.next() {
+    let all_covered = pattern.split('/').all(|pattern| match levels.next() {
         None => false,
-        Some("+") => own == "+",
+        Some("+") => pattern == "+",
         Some(level) if level.contains(['+', '#']) => false,
-        Some(level) => own == "+" || own == level,
+        Some(level) => pattern == "+" || pattern == level,
     });
-    each && levels.next().is_none()
+    all_covered && levels.next().is_none()
 }
 
-/// The level of the source in events, and of either side in its broadcasts.
-const FIRST: usize = 1;
-/// The level of the cluster in events.
-const SECOND: usize = 3;
+/// The level that names the source in event topics, and the sender in broadcast topics.
+const SENDER_LEVEL: usize = 1;
+/// The level that names the cluster in event topics.
+const CLUSTER_LEVEL: usize = 3;
 
-/// A topic with this name at this level, unless another name is fixed there.
-fn named(topic: &str, level: usize, name: &str) -> Option<String> {
-    let mut levels: Vec<_> = unshared(topic).split('/').collect();
-    let place = levels.get_mut(level)?;
-    if *place != "+" && *place != name {
+/// Returns the topic with `name` at `level`, or `None` if another name is fixed there.
+fn bind_level(topic: &str, level: usize, name: &str) -> Option<String> {
+    let mut levels: Vec<_> = strip_share_prefix(topic).split('/').collect();
+    let slot = levels.get_mut(level)?;
+    if *slot != "+" && *slot != name {
         return None;
     }
-    *place = name;
+    *slot = name;
     Some(levels.join("/"))
 }
 
-fn any(topic: &str) -> String {
-    unshared(topic).to_owned()
+fn unbound(topic: &str) -> String {
+    strip_share_prefix(topic).to_owned()
 }
 
-fn of_source(topics: &Topics, source: &str) -> (Vec<String>, Vec<String>) {
-    let own = |topic: &str| named(topic, FIRST, source);
-    let broadcast = topics.source_broadcast.as_deref().and_then(own);
-    let publish = own(&topics.source_events).into_iter().chain(broadcast);
-    let heard = topics.agent_broadcast.as_deref().map(any);
-    let subscribe = own(&topics.agent_events).into_iter().chain(heard);
+fn source_topics(topics: &Topics, source: &str) -> (Vec<String>, Vec<String>) {
+    let bind = |topic: &str| bind_level(topic, SENDER_LEVEL, source);
+    let broadcast = topics.source_broadcast.as_deref().and_then(bind);
+    let publish = bind(&topics.source_events).into_iter().chain(broadcast);
+    let broadcasts = topics.agent_broadcast.as_deref().map(unbound);
+    let subscribe = bind(&topics.agent_events).into_iter().chain(broadcasts);
     (publish.collect(), subscribe.collect())
 }
 
-fn of_agent(topics: &Topics, cluster: &str) -> (Vec<String>, Vec<String>) {
-    let own = |topic: &str| named(topic, SECOND, cluster);
+fn agent_topics(topics: &Topics, cluster: &str) -> (Vec<String>, Vec<String>) {
+    let bind = |topic: &str| bind_level(topic, CLUSTER_LEVEL, cluster);
     let broadcast = topics.agent_broadcast.as_deref();
-    let broadcast = broadcast.and_then(|topic| named(topic, FIRST, cluster));
-    let publish = own(&topics.agent_events).into_iter().chain(broadcast);
-    let heard = topics.source_broadcast.as_deref().map(any);
-    let subscribe = own(&topics.source_events).into_iter().chain(heard);
+    let broadcast = broadcast.and_then(|topic| bind_level(topic, SENDER_LEVEL, cluster));
+    let publish = bind(&topics.agent_events).into_iter().chain(broadcast);
+    let broadcasts = topics.source_broadcast.as_deref().map(unbound);
+    let subscribe = bind(&topics.source_events).into_iter().chain(broadcasts);
     (publish.collect(), subscribe.collect())
 }
 
@@ -217,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn each_publishes_its_own_topics_only() {
+    fn principals_publish_only_to_their_own_topics() {
         let rows = [
             ("sources/hub1/clusters/c1/sourceevents", "S"),
             ("sources/hub1/clusters/c10/sourceevents", "S"),
@@ -271,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn each_reads_what_is_for_it_and_broadcasts() {
+    fn principals_read_only_their_own_topics_and_broadcasts() {
         check_subscribe(
             &open(),
             &[
@@ -335,9 +343,8 @@ mod tests {
         }
     }
 
-    /// Both sides can do what they do by themselves.
     #[test]
-    fn what_a_side_listens_to_is_allowed() {
+    fn the_filters_of_both_sides_are_allowed() {
         for access in [
             sdk_go(["sources", "clusters"], "hub1", "+"),
             sdk_go(["hubs", "consumers"], "hub1", "c1"),
@@ -353,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn names_and_words_of_the_config_are_fixed() {
+    fn names_fixed_in_the_config_restrict_access() {
         let maestro = sdk_go(["hubs", "consumers"], "maestro", "+");
         assert_eq!(
             maestro.rights(&agent("c1")),
@@ -378,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn names_and_configs_that_are_none_allow_nothing() {
+    fn invalid_names_and_configs_allow_nothing() {
         let none = Rights::Topics {
             publish: Vec::new(),
             subscribe: Vec::new(),
@@ -393,7 +400,7 @@ mod tests {
         assert_eq!(wrong.rights(&agent("c1")), none);
     }
 
-    /// Matching as the MQTT specification has it (4.7), apart from the code under test.
+    /// Matches a topic as specified by MQTT (section 4.7), independently of the code under test.
     fn matches(filter: &[&str], topic: &[&str]) -> bool {
         match (filter, topic) {
             (["#"], _) | ([], []) => true,
@@ -424,19 +431,20 @@ mod tests {
         ])
     }
 
-    /// Filters near those that are allowed: some of their levels are others, or wildcards.
-    fn near(own: Vec<String>) -> impl Strategy<Value = (Vec<String>, Vec<String>)> {
-        let own = proptest::sample::select(own);
+    /// Generates variations of allowed filters, with some levels replaced by other words or
+    /// wildcards.
+    fn variations(pattern: Vec<String>) -> impl Strategy<Value = (Vec<String>, Vec<String>)> {
+        let pattern = proptest::sample::select(pattern);
         let changes = proptest::collection::vec((0..4u8, level(), level()), 7);
         let cut = proptest::option::weighted(0.2, 0..6usize);
-        (own, changes, cut).prop_map(|(own, changes, cut)| {
+        (pattern, changes, cut).prop_map(|(pattern, changes, cut)| {
             let mut filter = Vec::new();
             let mut topic = Vec::new();
-            for (own, (change, new, fill)) in own.split('/').zip(&changes) {
+            for (pattern, (change, new, fill)) in pattern.split('/').zip(&changes) {
                 let level = match change {
                     0 => "+",
                     1 => new,
-                    _ => own,
+                    _ => pattern,
                 };
                 filter.push(level.to_owned());
                 topic.push(if level == "+" { fill } else { level }.to_owned());
@@ -464,10 +472,10 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(4096))]
 
-        /// What an allowed filter matches is readable; a readable topic may be subscribed to.
+        /// Also checks that every readable topic may be subscribed to.
         #[test]
         fn an_allowed_filter_matches_readable_topics_only(
-            (filter, topic) in near(all_readable()),
+            (filter, topic) in variations(all_readable()),
             shared: bool,
         ) {
             let levels: Vec<_> = filter.iter().map(String::as_str).collect();
@@ -479,8 +487,8 @@ mod tests {
                     let Rights::Topics { subscribe, .. } = access.rights(&principal) else {
                         unreachable!("only operators have all rights");
                     };
-                    let readable = subscribe.iter().any(|own| {
-                        matches(&own.split('/').collect::<Vec<_>>(), &words)
+                    let readable = subscribe.iter().any(|pattern| {
+                        matches(&pattern.split('/').collect::<Vec<_>>(), &words)
                     });
                     if access.may_subscribe(&principal, &text) {
                         prop_assert!(matches(&levels, &words));

@@ -1,8 +1,8 @@
-//! How an event travels in an MQTT 5 message.
+//! The mapping between events and MQTT 5 messages.
 //!
-//! Binary mode is what is sent: attributes are user properties with the prefix `ce-`, save for the
-//! content type, which has a property of its own; the payload is the data. Structured mode (one
-//! JSON document) is read, too. The order of properties means nothing (Go writes its maps in any).
+//! Events are sent in binary mode. The payload is the data, and attributes are user properties with
+//! the prefix `ce-`, except for the content type, which has its own property. Structured mode (one
+//! JSON document) is also accepted. Property order is ignored, because Go's maps are unordered.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ const PREFIX: &str = "ce-";
 const VERSION: &str = "1.0";
 const STRUCTURED: &str = "application/cloudevents+json";
 
-/// A message, as far as events are concerned.
+/// The parts of an MQTT message that carry an event.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Message {
     /// The content type.
@@ -29,7 +29,7 @@ pub struct Message {
 }
 
 impl Message {
-    /// The type of the event in it, as far as the properties say.
+    /// Returns the event type, if the properties contain one.
     pub fn kind(&self) -> Option<&str> {
         let mut properties = self.properties.iter();
         let kind = properties.find(|(name, _)| name.strip_prefix(PREFIX) == Some("type"));
@@ -37,22 +37,20 @@ impl Message {
     }
 }
 
-/// A message is no event.
+/// A message is not a valid CloudEvent.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BindingError {
-    /// It says in no way that it is one.
-    #[error(
-        "the message is no CloudEvent: it has neither ce-specversion nor the content type of one"
-    )]
-    NoEvent,
-    /// An attribute is missing that each event has.
+    /// The message is in neither binary nor structured mode.
+    #[error("the message is not a CloudEvent: no ce-specversion or CloudEvents content type")]
+    NotAnEvent,
+    /// A required attribute is missing.
     #[error("the event has no {0}")]
     Missing(&'static str),
-    /// It has another version of the format.
+    /// The CloudEvents version is unsupported.
     #[error("the event has specversion {0:?}, expected 1.0")]
     Version(String),
-    /// Its document cannot be read.
-    #[error("the event is no JSON document: {0}")]
+    /// A structured event cannot be parsed.
+    #[error("the event is not valid JSON: {0}")]
     Document(String),
 }
 
@@ -76,7 +74,7 @@ impl From<&Event> for Message {
     }
 }
 
-/// The attributes by name, as they are taken out one after the other.
+/// The attributes that have not been consumed yet, by name.
 struct Attributes(BTreeMap<String, String>);
 
 impl Attributes {
@@ -121,21 +119,21 @@ impl TryFrom<Message> for Event {
             .content_type
             .is_some_and(|content_type| content_type.starts_with(STRUCTURED));
         if structured {
-            document(&message.payload)
+            parse_structured(&message.payload)
         } else {
-            Err(BindingError::NoEvent)
+            Err(BindingError::NotAnEvent)
         }
     }
 }
 
-/// The data of a document. Raw values do not go through a map of values, so the rest is read apart.
+/// The data of a structured event. Parsed separately, because a `Value` cannot hold raw JSON.
 #[derive(Deserialize)]
 struct Data {
     data: Option<Box<RawValue>>,
 }
 
 /// Reads a structured event.
-fn document(payload: &[u8]) -> Result<Event, BindingError> {
+fn parse_structured(payload: &[u8]) -> Result<Event, BindingError> {
     let bad = |error: serde_json::Error| BindingError::Document(error.to_string());
     let Data { data } = serde_json::from_slice(payload).map_err(bad)?;
     let mut values: BTreeMap<String, Value> = serde_json::from_slice(payload).map_err(bad)?;
@@ -170,7 +168,7 @@ mod tests {
         }
     }
 
-    const LEAST: [(&str, &str); 4] = [
+    const REQUIRED: [(&str, &str); 4] = [
         ("ce-id", "1"),
         ("ce-source", "s"),
         ("ce-specversion", "1.0"),
@@ -178,30 +176,30 @@ mod tests {
     ];
 
     #[test]
-    fn properties_of_others_are_ignored_and_the_order_means_nothing() {
-        let mut properties = LEAST.to_vec();
+    fn unknown_properties_and_property_order_are_ignored() {
+        let mut properties = REQUIRED.to_vec();
         properties.push(("x-mqtt-client-id", "c"));
         properties.push(("ce-clustername", ""));
-        let straight = Event::try_from(message(&properties)).unwrap();
+        let in_order = Event::try_from(message(&properties)).unwrap();
         properties.reverse();
-        assert_eq!(Event::try_from(message(&properties)).unwrap(), straight);
-        assert_eq!(straight.get("clustername"), Some(""));
-        assert_eq!(straight.extensions.len(), 1);
+        assert_eq!(Event::try_from(message(&properties)).unwrap(), in_order);
+        assert_eq!(in_order.get("clustername"), Some(""));
+        assert_eq!(in_order.extensions.len(), 1);
     }
 
     #[test]
-    fn what_is_no_event_is_told() {
+    fn invalid_events_are_rejected() {
         let error = |message: Message| Event::try_from(message).unwrap_err();
-        assert_eq!(error(message(&[])), BindingError::NoEvent);
+        assert_eq!(error(message(&[])), BindingError::NotAnEvent);
         let mut plain = message(&[]);
         plain.content_type = Some("application/json".to_owned());
-        assert_eq!(error(plain), BindingError::NoEvent);
+        assert_eq!(error(plain), BindingError::NotAnEvent);
         for (index, missing) in [(0, "id"), (1, "source"), (3, "type")] {
-            let mut properties = LEAST.to_vec();
+            let mut properties = REQUIRED.to_vec();
             properties.remove(index);
             assert_eq!(error(message(&properties)), BindingError::Missing(missing));
         }
-        let mut properties = LEAST;
+        let mut properties = REQUIRED;
         properties[2].1 = "0.3";
         let text = error(message(&properties)).to_string();
         assert_eq!(text, "the event has specversion \"0.3\", expected 1.0");
@@ -211,7 +209,7 @@ mod tests {
         assert!(
             error(broken)
                 .to_string()
-                .starts_with("the event is no JSON document")
+                .starts_with("the event is not valid JSON")
         );
     }
 }

@@ -1,19 +1,19 @@
-//! JSON as Go's encoder writes it from a map: compact, keys in the order of their bytes, HTML
-//! escaped. Hashes of status are made of this text, so it has to be the same to the letter.
+//! JSON as Go's encoder writes a map: compact, with keys in byte order and HTML escaped. Status
+//! hashes are computed from this text, so it must match byte for byte.
 
 use std::fmt::Write;
 
 use serde_json::{Map, Value};
 use sha2::{Digest, Sha256};
 
-/// The text of a value.
+/// Serializes a value as canonical JSON.
 pub fn canonical_json(value: &Value) -> String {
     let mut text = String::new();
     write_value(&mut text, value);
     text
 }
 
-/// The lower-case hex SHA-256 of the text of a value.
+/// Returns the SHA-256 of a value's canonical JSON, in lowercase hex.
 pub fn canonical_hash(value: &Value) -> String {
     let digest = Sha256::digest(canonical_json(value));
     digest.iter().fold(String::new(), |mut hex, byte| {
@@ -38,7 +38,7 @@ fn write_value(text: &mut String, value: &Value) {
         }
         Value::Object(fields) => write_object(text, fields),
         Value::Null | Value::Bool(_) | Value::Number(_) => {
-            // Statuses have whole numbers only, which both write alike.
+            // Statuses contain only integers, which Go and Rust format alike.
             let _ = write!(text, "{value}");
         }
     }
@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_are_in_the_order_of_their_bytes_and_html_is_escaped() {
+    fn keys_are_in_byte_order_and_html_is_escaped() {
         let value = json!({"b": [1, null, true], "a": "<&>\u{2029}é\u{1}", "B": {}});
         assert_eq!(
             canonical_json(&value),
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn the_hash_is_of_the_text() {
+    fn the_hash_covers_the_canonical_json() {
         assert_eq!(
             canonical_hash(&json!({"resourceStatus": {}})),
             "3a4ba43801251ccdf889a3154674d23a35ab996aacfc00de92e61dbb2f5cf189"

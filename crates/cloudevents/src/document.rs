@@ -1,7 +1,7 @@
-//! Resources that are plain data: a spec and a status, each any type that serde knows.
+//! Generic resources whose spec and status are any serde types.
 //!
-//! For what is no Kubernetes object and needs no codec of its own. The data of an event is the spec
-//! or the status as JSON; all else is in extensions, as for ManifestWorks.
+//! Use these for data that is not a Kubernetes object and needs no custom codec. The event data is
+//! the spec or status as JSON. Everything else is in extensions, as for ManifestWorks.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -19,7 +19,7 @@ use crate::protocol::Codec;
 use crate::resync::{Resource, ResourceVersion};
 use crate::{Action, DataType, Event, EventType, ExtensionError, Stamp, SubResource, TypeError};
 
-/// What a spec or a status has to be.
+/// The bounds on a spec or status type.
 pub trait Data: Serialize + DeserializeOwned + Clone + Send + Sync + 'static {}
 
 impl<T: Serialize + DeserializeOwned + Clone + Send + Sync + 'static> Data for T {}
@@ -27,28 +27,28 @@ impl<T: Serialize + DeserializeOwned + Clone + Send + Sync + 'static> Data for T
 /// A resource with a spec `S` and a status `T`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Document<S, T> {
-    /// Its uid, unique over all sources.
+    /// The UID, unique across all sources.
     pub uid: String,
-    /// The cluster that it is for.
+    /// The destination cluster.
     pub cluster: String,
-    /// The source that it came from; at that source, none.
+    /// The source that it came from. `None` on the source itself.
     pub source: Option<String>,
-    /// The version of its spec, greater with each change.
+    /// The spec version, which increases with each change.
     pub version: i64,
-    /// Since when it is to go.
+    /// The time at which deletion was requested.
     pub deleting: Option<Timestamp>,
-    /// Whether it has gone from its cluster.
+    /// Whether it has been deleted from its cluster.
     pub gone: bool,
-    /// What is wanted; none in a deletion and in a status.
+    /// The desired state. `None` in deletion and status events.
     pub spec: Option<S>,
-    /// What is, once that is known.
+    /// The observed state, if known.
     pub status: Option<T>,
-    /// The sequence id of the last status that its source has.
+    /// The sequence ID of the last status that its source has.
     pub last_sequence_id: Option<String>,
 }
 
 impl<S, T> Document<S, T> {
-    /// The first version of a resource.
+    /// Creates a document at version 1.
     pub fn new(uid: impl Into<String>, cluster: impl Into<String>, spec: S) -> Self {
         Self {
             uid: uid.into(),
@@ -78,14 +78,24 @@ impl<S, T> Resource for Document<S, T> {
     }
 }
 
-/// Puts [`Document`]s of one data type into events.
+/// A codec for [`Document`]s of one data type.
+///
+/// ```
+/// # use muster_cloudevents::document::{Document, DocumentCodec};
+/// # use muster_cloudevents::{Action, Codec, DataType, Stamp};
+/// let codec = DocumentCodec::<u32, u32>::new(DataType::new("org.example", "v1", "counters"));
+/// let document = Document::new("a", "edge", 7);
+/// let event = codec.encode_spec(Stamp::now(), "hub", Action::CreateRequest, &document)?;
+/// assert_eq!(codec.decode_spec(&event)?.spec, Some(7));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 pub struct DocumentCodec<S, T> {
     data_type: DataType,
     types: PhantomData<fn() -> (S, T)>,
 }
 
 impl<S, T> DocumentCodec<S, T> {
-    /// A codec for this data type.
+    /// Creates a codec for a data type.
     pub const fn new(data_type: DataType) -> Self {
         let types = PhantomData;
         Self { data_type, types }
@@ -106,35 +116,41 @@ impl<S, T> fmt::Debug for DocumentCodec<S, T> {
     }
 }
 
-/// An event does not hold a document.
+/// A document cannot be encoded or decoded.
 #[derive(Debug, thiserror::Error)]
 pub enum DocumentError {
-    /// It does not say what it is.
+    /// The event type is invalid.
     #[error(transparent)]
     Type(#[from] TypeError),
-    /// An extension is not as it has to be.
+    /// An extension is missing or malformed.
     #[error(transparent)]
     Extension(#[from] ExtensionError),
-    /// Its data is something else.
-    #[error("failed to read the {half} of {uid}: {error}")]
+    /// The data cannot be converted to or from JSON.
+    #[error("failed to read the {sub_resource} of {uid}: {error}")]
     Data {
         /// Spec or status.
-        half: SubResource,
-        /// The resource.
+        sub_resource: SubResource,
+        /// The resource UID.
         uid: String,
-        /// What is wrong with it.
+        /// The cause.
         error: serde_json::Error,
     },
 }
 
 impl<S: Data, T: Data> DocumentCodec<S, T> {
-    fn event(&self, stamp: Stamp, sender: &str, half: SubResource, action: Action) -> Event {
-        let event_type = EventType::new(self.data_type.clone(), half, action);
+    fn event(
+        &self,
+        stamp: Stamp,
+        sender: &str,
+        sub_resource: SubResource,
+        action: Action,
+    ) -> Event {
+        let event_type = EventType::new(self.data_type.clone(), sub_resource, action);
         Event::new(stamp, sender, &event_type)
     }
 
-    /// A document without data.
-    fn frame(event: &Event) -> Result<Document<S, T>, DocumentError> {
+    /// Decodes everything except the spec and status.
+    fn decode_envelope(event: &Event) -> Result<Document<S, T>, DocumentError> {
         Ok(Document {
             uid: event.require(RESOURCE_ID)?.to_owned(),
             cluster: event.require(CLUSTER_NAME)?.to_owned(),
@@ -149,9 +165,9 @@ impl<S: Data, T: Data> DocumentCodec<S, T> {
     }
 }
 
-fn data<D: DeserializeOwned>(event: &Event, half: SubResource) -> Result<D, DocumentError> {
+fn data<D: DeserializeOwned>(event: &Event, sub_resource: SubResource) -> Result<D, DocumentError> {
     serde_json::from_slice(&event.data).map_err(|error| DocumentError::Data {
-        half,
+        sub_resource,
         uid: event.get(RESOURCE_ID).unwrap_or_default().to_owned(),
         error,
     })
@@ -159,11 +175,11 @@ fn data<D: DeserializeOwned>(event: &Event, half: SubResource) -> Result<D, Docu
 
 fn encoded<D: Serialize>(
     value: &D,
-    half: SubResource,
+    sub_resource: SubResource,
     uid: &str,
 ) -> Result<Vec<u8>, DocumentError> {
     serde_json::to_vec(value).map_err(|error| DocumentError::Data {
-        half,
+        sub_resource,
         uid: uid.to_owned(),
         error,
     })
@@ -186,12 +202,12 @@ impl<S: Data, T: Data> Codec for DocumentCodec<S, T> {
     }
 
     fn status_hash(&self, document: &Document<S, T>) -> String {
-        // What does not encode is never sent, either.
+        // A status that fails to serialize is never sent, so its hash does not matter.
         let status = serde_json::to_value(&document.status).unwrap_or_default();
         canonical_hash(&status)
     }
 
-    fn says_gone(&self, document: &Document<S, T>) -> bool {
+    fn is_deleted(&self, document: &Document<S, T>) -> bool {
         document.gone
     }
 
@@ -239,7 +255,7 @@ impl<S: Data, T: Data> Codec for DocumentCodec<S, T> {
     }
 
     fn decode_spec(&self, event: &Event) -> Result<Document<S, T>, DocumentError> {
-        let mut document = Self::frame(event)?;
+        let mut document = Self::decode_envelope(event)?;
         document.source = Some(event.source.clone());
         if document.deleting.is_none() {
             document.spec = Some(data(event, SubResource::Spec)?);
@@ -275,7 +291,7 @@ impl<S: Data, T: Data> Codec for DocumentCodec<S, T> {
     }
 
     fn decode_status(&self, event: &Event) -> Result<Document<S, T>, DocumentError> {
-        let mut document = Self::frame(event)?;
+        let mut document = Self::decode_envelope(event)?;
         document.gone = document.deleting.is_some();
         document.status = data(event, SubResource::Status)?;
         Ok(document)
@@ -295,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn a_spec_and_its_status_come_out_as_they_went_in() {
+    fn specs_and_statuses_round_trip() {
         let codec = codec();
         let thing = Thing {
             last_sequence_id: Some("7".to_owned()),
@@ -316,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn an_end_has_no_spec_and_is_told() {
+    fn a_deletion_has_no_spec_and_is_confirmed() {
         let codec = codec();
         let mut thing = Thing::new("a", "edge", json!(1));
         thing.deleting = Some(Timestamp::UNIX_EPOCH);
@@ -326,7 +342,7 @@ mod tests {
         arrived.gone = true;
         let event = codec.encode_status(Stamp::now(), "me", Action::UpdateRequest, "8", &arrived);
         let back = codec.decode_status(&event.unwrap()).unwrap();
-        assert!(codec.says_gone(&back));
+        assert!(codec.is_deleted(&back));
         let orphan = ResourceVersion {
             id: "b".to_owned(),
             version: 3,
@@ -338,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_named() {
+    fn errors_name_the_invalid_field() {
         let codec = DocumentCodec::<u8, u8>::new(DataType::new("g", "v1", "things"));
         let thing = Document::<u8, u8>::new("a", "edge", 7);
         let event = codec.encode_spec(Stamp::now(), "hub", Action::CreateRequest, &thing);
@@ -349,9 +365,9 @@ mod tests {
             error.starts_with("failed to read the spec of a: "),
             "{error}"
         );
-        let mut nobody = event;
-        nobody.extensions.remove(RESOURCE_ID);
-        let error = codec.decode_spec(&nobody).unwrap_err().to_string();
+        let mut without_uid = event;
+        without_uid.extensions.remove(RESOURCE_ID);
+        let error = codec.decode_spec(&without_uid).unwrap_err().to_string();
         assert_eq!(error, "the event has no extension resourceid");
     }
 }

@@ -11,49 +11,49 @@ use crate::EventType;
 
 /// Names of the extensions.
 pub mod extension {
-    /// The cluster; on every event, empty where all are meant.
+    /// The cluster name. Set on every event, and empty when addressing all clusters.
     pub const CLUSTER_NAME: &str = "clustername";
-    /// The source that the resource came from; on every event, empty where it is the sender, or
-    /// where all are meant.
+    /// The source that owns the resource. Set on every event, and empty when that source is the
+    /// sender or when addressing all sources.
     pub const ORIGINAL_SOURCE: &str = "originalsource";
-    /// The uid of the resource.
+    /// The UID of the resource.
     pub const RESOURCE_ID: &str = "resourceid";
-    /// The version of its spec.
+    /// The spec version.
     pub const RESOURCE_VERSION: &str = "resourceversion";
-    /// Since when it is to be gone. Marks a deletion, whatever the action says.
+    /// The time at which deletion was requested. Marks a deletion regardless of the action.
     pub const DELETION_TIMESTAMP: &str = "deletiontimestamp";
-    /// Orders the states of a status.
+    /// The ID that orders status updates.
     pub const SEQUENCE_ID: &str = "sequenceid";
     /// The hash of a status.
     pub const STATUS_HASH: &str = "statushash";
     /// The metadata of the resource as JSON.
     pub const METADATA: &str = "metadata";
-    /// What ties log lines together, as JSON.
+    /// Log correlation annotations as JSON.
     pub const LOG_TRACING: &str = "logtracing";
-    /// Ties the parts of a request for specs together that is too long for a message.
+    /// The ID shared by the parts of a spec resync request that is too large for one message.
     pub const RESYNC_ID: &str = "resyncid";
-    /// Which part it is, of how many, as in `1/3`.
+    /// The part number and count, such as `1/3`.
     pub const RESYNC_PART: &str = "resyncpart";
-    /// The trace that the event is part of, in the form of W3C Trace Context.
+    /// The W3C Trace Context of the event.
     pub const TRACE_PARENT: &str = "traceparent";
-    /// What vendors add to that.
+    /// Vendor-specific trace data.
     pub const TRACE_STATE: &str = "tracestate";
 }
 
-/// The content type of data, where there is some.
+/// The content type of event data.
 pub const JSON: &str = "application/json";
 
-/// Who an event is, and of when: what no decision can give.
+/// The ID and time of an event. Passed in so that encoding is deterministic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Stamp {
-    /// Identity.
+    /// The event ID.
     pub id: String,
-    /// When it was made.
+    /// The creation time.
     pub time: Timestamp,
 }
 
 impl Stamp {
-    /// A new one, of now.
+    /// Creates a stamp with a random ID and the current time.
     pub fn now() -> Self {
         Self {
             id: uuid::Uuid::new_v4().to_string(),
@@ -62,26 +62,34 @@ impl Stamp {
     }
 }
 
-/// A CloudEvent. Values of extensions are kept as text, which is what travels.
+/// A CloudEvent. Extension values are strings, as on the wire.
+///
+/// ```
+/// # use muster_cloudevents::{Event, EventType, Message, Stamp};
+/// let event_type: EventType = "org.example.v1.counters.spec.create_request".parse()?;
+/// let event = Event::new(Stamp::now(), "hub", &event_type).with_json("7");
+/// assert_eq!(Event::try_from(Message::from(&event))?, event);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Clone, PartialEq, Eq)]
 pub struct Event {
-    /// Identity. Not unique over all senders: some use one for a resource's whole life.
+    /// The event ID. Not always unique: some senders use one ID for all events of a resource.
     pub id: String,
-    /// Who sent it: the id of a source or of an agent.
+    /// The ID of the sending source or agent.
     pub source: String,
-    /// What it is about, as text; [`Event::event_type`] reads it.
+    /// The unparsed event type. See [`Event::event_type`].
     pub kind: String,
-    /// When it was made, as text in RFC 3339.
+    /// The creation time in RFC 3339 format.
     pub time: Option<String>,
-    /// The type of the data.
+    /// The content type of the data.
     pub content_type: Option<String>,
-    /// By name, in lower case.
+    /// Extensions by lowercase name.
     pub extensions: BTreeMap<String, String>,
-    /// Empty where there is none.
+    /// The payload, which may be empty.
     pub data: Bytes,
 }
 
-/// Data may hold Secrets: only its length is shown, and of metadata nothing.
+/// Omits the metadata and shows only the length of the data, which may contain Secrets.
 impl fmt::Debug for Event {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let extensions: Vec<_> = self
@@ -99,26 +107,26 @@ impl fmt::Debug for Event {
     }
 }
 
-/// An extension is not what it has to be.
+/// An extension is missing or malformed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ExtensionError {
-    /// It is not there.
+    /// A required extension is missing.
     #[error("the event has no extension {0}")]
     Missing(&'static str),
-    /// It has another form.
+    /// The value cannot be parsed.
     #[error("the extension {name} is {value:?}, expected {expected}")]
     Malformed {
-        /// Its name.
+        /// The extension name.
         name: &'static str,
         /// Its value.
         value: String,
-        /// What was expected.
+        /// The expected format.
         expected: &'static str,
     },
 }
 
 impl Event {
-    /// An event without extensions and data.
+    /// Creates an event without extensions or data.
     pub fn new(stamp: Stamp, source: impl Into<String>, event_type: &EventType) -> Self {
         Self {
             id: stamp.id,
@@ -131,14 +139,14 @@ impl Event {
         }
     }
 
-    /// With an extension.
+    /// Sets an extension.
     #[must_use]
     pub fn with(mut self, name: &'static str, value: impl Into<String>) -> Self {
         self.extensions.insert(name.to_owned(), value.into());
         self
     }
 
-    /// With JSON data.
+    /// Sets JSON data.
     #[must_use]
     pub fn with_json(mut self, data: impl Into<Bytes>) -> Self {
         self.content_type = Some(JSON.to_owned());
@@ -146,43 +154,43 @@ impl Event {
         self
     }
 
-    /// What it is about.
+    /// Parses the event type.
     ///
     /// # Errors
     ///
-    /// The text is no type.
+    /// Fails if the type is malformed.
     pub fn event_type(&self) -> Result<EventType, crate::TypeError> {
         self.kind.parse()
     }
 
-    /// The text of an extension.
+    /// Returns the value of an extension.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.extensions.get(name).map(String::as_str)
     }
 
-    /// The text of an extension that has to be there; it may be empty.
+    /// Returns the value of a required extension, which may be empty.
     ///
     /// # Errors
     ///
-    /// It is missing.
+    /// Fails if the extension is missing.
     pub fn require(&self, name: &'static str) -> Result<&str, ExtensionError> {
         self.get(name).ok_or(ExtensionError::Missing(name))
     }
 
-    /// The number in an extension that has to be there.
+    /// Parses a required extension as an integer.
     ///
     /// # Errors
     ///
-    /// It is missing, or no number.
+    /// Fails if the extension is missing or not an integer.
     pub fn require_integer(&self, name: &'static str) -> Result<i64, ExtensionError> {
-        parsed(name, self.require(name)?, "a whole number")
+        parsed(name, self.require(name)?, "an integer")
     }
 
-    /// The time in an extension, if it is there.
+    /// Parses an optional extension as a timestamp.
     ///
     /// # Errors
     ///
-    /// It is no time in RFC 3339.
+    /// Fails if the value is not in RFC 3339 format.
     pub fn time_of(&self, name: &'static str) -> Result<Option<Timestamp>, ExtensionError> {
         let text = self.get(name);
         text.map(|text| parsed(name, text, "a time in RFC 3339"))
@@ -221,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn extensions_are_read_as_what_they_have_to_be() {
+    fn extensions_are_parsed_by_type() {
         let event = event()
             .with("resourceversion", "12")
             .with("clustername", "")
@@ -235,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_with_an_extension_is_told() {
+    fn errors_name_the_invalid_extension() {
         let event = event().with("resourceversion", "x").with("time", "noon");
         let error = |error: ExtensionError| error.to_string();
         assert_eq!(
@@ -244,13 +252,13 @@ mod tests {
         );
         assert_eq!(
             error(event.require_integer("resourceversion").unwrap_err()),
-            "the extension resourceversion is \"x\", expected a whole number"
+            "the extension resourceversion is \"x\", expected an integer"
         );
         assert!(error(event.time_of("time").unwrap_err()).contains("RFC 3339"));
     }
 
     #[test]
-    fn what_an_event_carries_stays_out_of_logs() {
+    fn debug_output_omits_data_and_metadata() {
         let event = event()
             .with("metadata", "hunter2")
             .with_json(&b"{\"password\":\"hunter2\"}"[..]);

@@ -1,13 +1,13 @@
-//! What an event is about: `<group>.<version>.<resource>.<subresource>.<action>`.
+//! Event types: `<group>.<version>.<resource>.<subresource>.<action>`.
 
 use std::fmt;
 use std::str::FromStr;
 
-/// The type of the resources in the data of events, as in
+/// The type of resource that an event carries, such as
 /// `io.open-cluster-management.works.v1alpha1.manifestbundles`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct DataType {
-    /// API group; has dots itself.
+    /// API group, which may contain dots.
     pub group: String,
     /// API version.
     pub version: String,
@@ -16,7 +16,7 @@ pub struct DataType {
 }
 
 impl DataType {
-    /// A type by its parts.
+    /// Creates a data type.
     pub fn new(
         group: impl Into<String>,
         version: impl Into<String>,
@@ -36,12 +36,12 @@ impl fmt::Display for DataType {
     }
 }
 
-/// Which half of a resource an event carries.
+/// The part of a resource that an event carries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum SubResource {
-    /// What is wanted: from a source to an agent, and asked for by agents.
+    /// The desired state. Sent by sources and requested by agents.
     Spec,
-    /// What is: from an agent to a source, and asked for by sources.
+    /// The observed state. Sent by agents and requested by sources.
     Status,
 }
 
@@ -54,20 +54,20 @@ impl fmt::Display for SubResource {
     }
 }
 
-/// What happened. Receivers tell requests for a resync from everything else, and nothing more.
+/// The action of an event. Decoding only distinguishes resync requests from everything else.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Action {
-    /// A resource is new.
+    /// A resource was created.
     CreateRequest,
     /// A resource, or its status, has changed.
     UpdateRequest,
-    /// A resource is to go.
+    /// A resource is being deleted.
     DeleteRequest,
-    /// Asks for what the sender may have missed.
+    /// A request for events that the sender may have missed.
     ResyncRequest,
-    /// Answers that.
+    /// A response to a resync request.
     ResyncResponse,
-    /// One that this version does not know.
+    /// An unknown action.
     Other(String),
 }
 
@@ -112,16 +112,16 @@ impl fmt::Display for Action {
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct EventType {
-    /// What the data is of.
+    /// The resource type.
     pub data_type: DataType,
-    /// Which half.
+    /// Spec or status.
     pub sub_resource: SubResource,
-    /// What happened.
+    /// The action.
     pub action: Action,
 }
 
 impl EventType {
-    /// A type by its parts.
+    /// Creates an event type.
     pub const fn new(data_type: DataType, sub_resource: SubResource, action: Action) -> Self {
         Self {
             data_type,
@@ -130,7 +130,7 @@ impl EventType {
         }
     }
 
-    /// Whether the event asks for what its sender may have missed.
+    /// Returns whether this is a resync request.
     pub fn is_resync_request(&self) -> bool {
         self.action == Action::ResyncRequest
     }
@@ -147,7 +147,7 @@ impl fmt::Display for EventType {
     }
 }
 
-/// A text is no type. The texts are sdk-go's.
+/// An event type or data type is malformed. Messages match sdk-go's.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TypeError {
     /// Fewer than five parts.
@@ -198,9 +198,8 @@ impl FromStr for EventType {
 mod tests {
     use super::*;
 
-    /// T01, T02.
     #[test]
-    fn a_type_is_its_five_parts() {
+    fn an_event_type_has_five_parts() {
         let text = "io.open-cluster-management.works.v1alpha1.manifests.spec.create_request";
         let parsed: EventType = text.parse().unwrap();
         let data_type = DataType::new("io.open-cluster-management.works", "v1alpha1", "manifests");
@@ -210,9 +209,8 @@ mod tests {
         assert!(!parsed.is_resync_request());
     }
 
-    /// T03, T04, T05.
     #[test]
-    fn what_is_no_type_is_named() {
+    fn malformed_types_are_rejected() {
         let error = |text: &str| text.parse::<EventType>().unwrap_err().to_string();
         assert_eq!(error("test"), "unsupported cloudevents type format: test");
         assert_eq!(

@@ -1,29 +1,29 @@
 //! Resources and their status as CloudEvents.
 //!
-//! A **source** owns what is wanted and sends it to **agents**, one for each cluster; they send back
-//! what is. [`SourceClient`](client::SourceClient) and [`AgentClient`](client::AgentClient) do that
-//! over a [`Bus`](bus::Bus), for any resource: see `examples/greetings.rs`. Below them are what such
-//! events are and say, without a connection.
+//! A **source** owns the desired state and sends it to **agents**, one per cluster, which report
+//! status. [`SourceClient`](client::SourceClient) and [`AgentClient`](client::AgentClient) do this
+//! over a [`Bus`](bus::Bus) for any resource type: see `examples/greetings.rs`. The protocol and
+//! encoding modules below them do no I/O.
 //!
-//! | Module | What |
+//! | Module | Contents |
 //! |---|---|
 //! | [`client`] | the clients of sources and agents |
-//! | [`document`], [`memory`] | resources that are plain data, and a store for them |
-//! | [`bus`] | what carries messages: MQTT 5, or memory |
+//! | [`document`], [`memory`] | generic resources and an in-memory store |
+//! | [`bus`] | transports: MQTT 5 and in-process |
 //! | [`event`] | an event, its attributes and extensions |
-//! | [`event_type`] | what an event is about |
-//! | [`binding`] | how an event travels in an MQTT 5 message |
-//! | [`topics`] | where it goes, in the two dialects |
-//! | [`access`] | who may publish and read what |
-//! | [`resync`] | what one side may have missed |
-//! | [`protocol`] | what a source and an agent say and hear |
-//! | [`presence`] | whether an agent is there |
-//! | [`sequence`] | which of two statuses is newer |
-//! | [`canonical`] | the text that a status is hashed by |
+//! | [`event_type`] | event types |
+//! | [`binding`] | the MQTT 5 protocol binding |
+//! | [`topics`] | topics of the two dialects |
+//! | [`access`] | topic permissions |
+//! | [`resync`] | recovery of missed events |
+//! | [`protocol`] | messages between sources and agents |
+//! | [`presence`] | online state of sources and agents |
+//! | [`sequence`] | ordering of status updates |
+//! | [`canonical`] | canonical JSON for status hashes |
 //! | [`work`] | ManifestWorks as events |
 //!
-//! The wire format is that of Open Cluster Management's `sdk-go`, checked against captures of it
-//! (`tests/wire`), and that of the design text from which it came.
+//! Two wire formats are supported: that of Open Cluster Management's `sdk-go`, checked against
+//! captures (`tests/wire`), and that of the OCM enhancement proposal on which it is based.
 
 pub mod access;
 pub mod binding;

@@ -1,4 +1,4 @@
-//! A store in memory, for either side.
+//! An in-memory store for sources and agents.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -7,15 +7,26 @@ use jiff::Timestamp;
 use tokio::sync::watch;
 
 use crate::client::{
-    AgentStore, Held, Known, ReadError, SourceStore, Taken, TakenStatus, WriteError,
+    AgentEntry, AgentStore, ReadError, SourceEntry, SourceStore, SpecOutcome, StatusOutcome,
+    WriteError,
 };
 use crate::document::{Data, Document, DocumentCodec};
 use crate::presence::Presence;
-use crate::protocol::{Codec, StatusMark};
+use crate::protocol::{Codec, StatusMeta};
 use crate::resync::{Resource, StatusHash, StatusHashes};
 
-/// [`Document`]s in memory. A source's store starts empty after a restart, so its owner has to fill
-/// it before the client subscribes: what is not in it goes from the clusters.
+/// An in-memory store of [`Document`]s. A source must fill it before subscribing, including after a
+/// restart, because missing documents are deleted from the clusters.
+///
+/// ```
+/// # use muster_cloudevents::document::{Document, DocumentCodec};
+/// # use muster_cloudevents::{DataType, memory::MemoryStore};
+/// let codec = DocumentCodec::<u32, u32>::new(DataType::new("org.example", "v1", "counters"));
+/// let store = MemoryStore::new(codec);
+/// store.put(Document::new("a", "edge", 7));
+/// store.set_spec("a", 8);
+/// assert_eq!(store.list()[0].version, 2);
+/// ```
 #[derive(Debug)]
 pub struct MemoryStore<S, T> {
     codec: DocumentCodec<S, T>,
@@ -32,12 +43,12 @@ struct State<S, T> {
 #[derive(Debug)]
 struct Entry<S, T> {
     document: Arc<Document<S, T>>,
-    /// The hash that the agent compares with.
+    /// The status hash reported by the agent.
     hash: Option<String>,
 }
 
 impl<S: Data, T: Data> MemoryStore<S, T> {
-    /// An empty store for what this codec is for.
+    /// Creates an empty store.
     pub fn new(codec: DocumentCodec<S, T>) -> Self {
         let state = State {
             documents: BTreeMap::new(),
@@ -58,31 +69,31 @@ impl<S: Data, T: Data> MemoryStore<S, T> {
         self.revision.send_modify(|revision| *revision += 1);
     }
 
-    /// Counts changes.
+    /// Watches a counter that increases with every change.
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.revision.subscribe()
     }
 
-    /// All there is, by uid.
+    /// Lists all documents in UID order.
     pub fn list(&self) -> Vec<Arc<Document<S, T>>> {
         let state = self.state();
         let documents = state.documents.values();
         documents.map(|entry| Arc::clone(&entry.document)).collect()
     }
 
-    /// One of them.
+    /// Returns the document with this UID.
     pub fn document(&self, uid: &str) -> Option<Arc<Document<S, T>>> {
         let state = self.state();
         let entry = state.documents.get(uid)?;
         Some(Arc::clone(&entry.document))
     }
 
-    /// Whether the agent of a cluster is connected, as far as that is known.
+    /// Returns whether the agent of a cluster is connected, if known.
     pub fn is_connected(&self, cluster: &str) -> Option<bool> {
         self.state().connected.get(cluster).copied()
     }
 
-    /// Puts one in, or in the place of another. Its client has to be told.
+    /// Inserts or replaces a document. The caller must notify the client.
     pub fn put(&self, document: Document<S, T>) {
         let entry = Entry {
             hash: None,
@@ -93,7 +104,7 @@ impl<S: Data, T: Data> MemoryStore<S, T> {
         self.bump();
     }
 
-    /// Changes one; whether it was there. Its client has to be told.
+    /// Modifies a document and returns whether it exists. The caller must notify the client.
     pub fn change(&self, uid: &str, change: impl FnOnce(&mut Document<S, T>)) -> bool {
         let mut state = self.state();
         let Some(entry) = state.documents.get_mut(uid) else {
@@ -105,7 +116,7 @@ impl<S: Data, T: Data> MemoryStore<S, T> {
         true
     }
 
-    /// A source wants another spec; whether the document was there and is not to go.
+    /// Updates the spec on a source. Returns `false` if the document is missing or being deleted.
     pub fn set_spec(&self, uid: &str, spec: S) -> bool {
         let mut changed = false;
         self.change(uid, |document| {
@@ -118,19 +129,19 @@ impl<S: Data, T: Data> MemoryStore<S, T> {
         changed
     }
 
-    /// A source wants it gone; whether it was there.
+    /// Requests deletion on a source. Returns whether the document exists.
     pub fn delete(&self, uid: &str) -> bool {
         self.change(uid, |document| {
             document.deleting.get_or_insert_with(Timestamp::now);
         })
     }
 
-    /// An agent has another status; whether the document was there.
+    /// Updates the status on an agent. Returns whether the document exists.
     pub fn set_status(&self, uid: &str, status: T) -> bool {
         self.change(uid, |document| document.status = Some(status))
     }
 
-    /// An agent has removed what was to go; whether the document was there.
+    /// Marks a deletion as complete on an agent. Returns whether the document exists.
     pub fn set_gone(&self, uid: &str) -> bool {
         self.change(uid, |document| document.gone = true)
     }
@@ -140,8 +151,8 @@ impl<S: Data, T: Data> MemoryStore<S, T> {
         self.bump();
     }
 
-    fn known_of(document: &Document<S, T>) -> Known {
-        Known {
+    fn source_entry(document: &Document<S, T>) -> SourceEntry {
+        SourceEntry {
             uid: document.uid.clone(),
             cluster: document.cluster.clone(),
             version: document.version,
@@ -150,8 +161,8 @@ impl<S: Data, T: Data> MemoryStore<S, T> {
         }
     }
 
-    fn held_of(document: &Document<S, T>) -> Held {
-        Held {
+    fn agent_entry(document: &Document<S, T>) -> AgentEntry {
+        AgentEntry {
             uid: document.uid.clone(),
             source: document.source.clone().unwrap_or_default(),
             version: document.version,
@@ -163,15 +174,17 @@ impl<S: Data, T: Data> MemoryStore<S, T> {
 impl<S: Data, T: Data> SourceStore for MemoryStore<S, T> {
     type Resource = Document<S, T>;
 
-    fn known(&self, cluster: &str) -> Vec<Known> {
+    fn cluster_entries(&self, cluster: &str) -> Vec<SourceEntry> {
         let documents = self.list().into_iter();
         let wanted = documents.filter(|document| document.cluster == cluster);
-        wanted.map(|document| Self::known_of(&document)).collect()
+        wanted
+            .map(|document| Self::source_entry(&document))
+            .collect()
     }
 
-    fn find(&self, uid: &str) -> Option<Known> {
+    fn find(&self, uid: &str) -> Option<SourceEntry> {
         let document = self.document(uid)?;
-        Some(Self::known_of(&document))
+        Some(Self::source_entry(&document))
     }
 
     async fn get(&self, uid: &str) -> Result<Option<Arc<Document<S, T>>>, ReadError> {
@@ -203,27 +216,27 @@ impl<S: Data, T: Data> SourceStore for MemoryStore<S, T> {
         }
     }
 
-    async fn take_status(
+    async fn store_status(
         &self,
-        heard: Document<S, T>,
-        mark: StatusMark,
-    ) -> Result<TakenStatus, WriteError> {
-        if heard.gone {
-            let is_wanted = |held: Arc<Document<S, T>>| held.deleting.is_none();
-            if self.document(&heard.uid).is_some_and(is_wanted) {
-                return Ok(TakenStatus::SendAgain);
+        received: Document<S, T>,
+        mark: StatusMeta,
+    ) -> Result<StatusOutcome, WriteError> {
+        if received.gone {
+            let is_wanted = |stored: Arc<Document<S, T>>| stored.deleting.is_none();
+            if self.document(&received.uid).is_some_and(is_wanted) {
+                return Ok(StatusOutcome::ResendSpec);
             }
-            self.remove(&heard.uid);
-            return Ok(TakenStatus::Kept);
+            self.remove(&received.uid);
+            return Ok(StatusOutcome::Stored);
         }
-        if let Some(entry) = self.state().documents.get_mut(&heard.uid) {
+        if let Some(entry) = self.state().documents.get_mut(&received.uid) {
             entry.hash = mark.hash;
             let document = Arc::make_mut(&mut entry.document);
-            document.status = heard.status;
+            document.status = received.status;
             document.last_sequence_id = mark.sequence_id;
         }
         self.bump();
-        Ok(TakenStatus::Kept)
+        Ok(StatusOutcome::Stored)
     }
 
     async fn presence(&self, presence: Presence) {
@@ -236,14 +249,16 @@ impl<S: Data, T: Data> SourceStore for MemoryStore<S, T> {
 impl<S: Data, T: Data> AgentStore for MemoryStore<S, T> {
     type Resource = Document<S, T>;
 
-    fn held(&self) -> Vec<Held> {
+    fn entries(&self) -> Vec<AgentEntry> {
         let documents = self.list().into_iter();
-        documents.map(|document| Self::held_of(&document)).collect()
+        documents
+            .map(|document| Self::agent_entry(&document))
+            .collect()
     }
 
-    fn find(&self, uid: &str) -> Option<Held> {
+    fn find(&self, uid: &str) -> Option<AgentEntry> {
         let document = self.document(uid)?;
-        Some(Self::held_of(&document))
+        Some(Self::agent_entry(&document))
     }
 
     async fn get(&self, uid: &str) -> Result<Option<Arc<Document<S, T>>>, ReadError> {
@@ -255,29 +270,29 @@ impl<S: Data, T: Data> AgentStore for MemoryStore<S, T> {
         document.map_or_else(String::new, |document| self.codec.status_hash(&document))
     }
 
-    async fn take(&self, mut document: Document<S, T>) -> Result<Taken, WriteError> {
-        let held = self.document(&document.uid);
-        let is_new = held.as_ref().is_none_or(|held| {
-            held.version != document.version || held.is_deleting() != document.is_deleting()
+    async fn store_spec(&self, mut document: Document<S, T>) -> Result<SpecOutcome, WriteError> {
+        let stored = self.document(&document.uid);
+        let is_new = stored.as_ref().is_none_or(|stored| {
+            stored.version != document.version || stored.is_deleting() != document.is_deleting()
         });
-        if let Some(held) = held {
-            document.status.clone_from(&held.status);
-            document.gone = held.gone;
+        if let Some(stored) = stored {
+            document.status.clone_from(&stored.status);
+            document.gone = stored.gone;
             if document.is_deleting() {
-                document.spec.clone_from(&held.spec);
+                document.spec.clone_from(&stored.spec);
             }
         } else if document.is_deleting() {
             document.gone = true;
         }
-        let taken = if document.gone {
-            Taken::Tell
+        let outcome = if document.gone {
+            SpecOutcome::SendStatus
         } else {
-            Taken::Kept
+            SpecOutcome::Stored
         };
         if is_new {
             self.put(document);
         }
-        Ok(taken)
+        Ok(outcome)
     }
 
     async fn sent(&self, document: &Document<S, T>) {

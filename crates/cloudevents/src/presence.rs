@@ -1,8 +1,8 @@
-//! Whether an agent, or a source, is there: what it says when it has subscribed, and, as its last
-//! will, what the broker says for it when it is gone.
+//! Presence of agents and sources. A client announces itself after subscribing, and its will
+//! reports when it goes offline.
 //!
-//! This is muster's own: others know no such type, and drop it. The message is retained, so that who
-//! starts knows, too.
+//! This is a muster extension, and other implementations drop these events. The message is
+//! retained, so that later subscribers also receive it.
 
 use crate::event::extension::{CLUSTER_NAME, ORIGINAL_SOURCE};
 use crate::{Action, DataType, Event, EventType, ExtensionError, Stamp, SubResource, TypeError};
@@ -12,7 +12,7 @@ use crate::{Action, DataType, Event, EventType, ExtensionError, Stamp, SubResour
 pub struct Presence {
     /// The cluster.
     pub cluster: String,
-    /// Whether its agent is there.
+    /// Whether its agent is online.
     pub connected: bool,
 }
 
@@ -26,16 +26,16 @@ fn data(connected: bool) -> Vec<u8> {
     serde_json::to_vec(&Data { connected }).unwrap_or_default()
 }
 
-/// What cannot be read says nothing but that somebody was there.
+/// Reads the `connected` flag. Malformed data still shows that the sender was online.
 fn is_connected(event: &Event) -> bool {
     let data: Option<Data> = serde_json::from_slice(&event.data).ok();
     data.is_none_or(|data| data.connected)
 }
 
-/// Whether a source is connected; its id is the event's source.
+/// Whether a source is connected; its ID is the event's source.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SourcePresence {
-    /// Whether it is there.
+    /// Whether the source is online.
     pub connected: bool,
 }
 
@@ -44,7 +44,7 @@ impl SourcePresence {
         DataType::new("dev.muster.sources", "v1alpha1", "presences")
     }
 
-    /// As an event of this source, for all agents.
+    /// Encodes the presence as an event for all agents.
     pub fn event(self, stamp: Stamp, source: &str) -> Event {
         let action = Action::UpdateRequest;
         let event_type = EventType::new(Self::data_type(), SubResource::Spec, action);
@@ -54,15 +54,15 @@ impl SourcePresence {
             .with_json(data(self.connected))
     }
 
-    /// Takes it out of an event, if it is one.
+    /// Decodes a source presence event. Returns `None` for other event types.
     ///
     /// # Errors
     ///
-    /// The event does not say what it is.
+    /// Fails if the event type is malformed.
     pub fn read(event: &Event) -> Result<Option<Self>, TypeError> {
-        let is_one = event.event_type()?.data_type == Self::data_type();
+        let is_presence = event.event_type()?.data_type == Self::data_type();
         let connected = is_connected(event);
-        Ok(is_one.then_some(Self { connected }))
+        Ok(is_presence.then_some(Self { connected }))
     }
 }
 
@@ -71,7 +71,7 @@ impl Presence {
         DataType::new("dev.muster.agents", "v1alpha1", "presences")
     }
 
-    /// As an event of this agent.
+    /// Encodes the presence as an event from `agent`.
     pub fn event(&self, stamp: Stamp, agent: &str) -> Event {
         let action = Action::UpdateRequest;
         let event_type = EventType::new(Self::data_type(), SubResource::Status, action);
@@ -81,11 +81,11 @@ impl Presence {
             .with_json(data(self.connected))
     }
 
-    /// Takes it out of an event, if it is one.
+    /// Decodes an agent presence event. Returns `None` for other event types.
     ///
     /// # Errors
     ///
-    /// The event does not say what it is, or for which cluster.
+    /// Fails if the event type is malformed or the cluster name is missing.
     pub fn read(event: &Event) -> Result<Option<Self>, ReadError> {
         if event.event_type()?.data_type != Self::data_type() {
             return Ok(None);
@@ -96,13 +96,13 @@ impl Presence {
     }
 }
 
-/// An event that does not say what it is.
+/// A presence event cannot be decoded.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    /// It has no type.
+    /// The event type is invalid.
     #[error(transparent)]
     Type(#[from] TypeError),
-    /// It names no cluster.
+    /// The cluster name is missing.
     #[error(transparent)]
     Extension(#[from] ExtensionError),
 }
@@ -112,34 +112,34 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_said_is_understood() {
+    fn agent_presence_round_trips() {
         for connected in [true, false] {
-            let said = Presence {
+            let sent = Presence {
                 cluster: "edge-a".to_owned(),
                 connected,
             };
-            let event = said.event(Stamp::now(), "edge-a-work-agent");
-            assert_eq!(Presence::read(&event).unwrap(), Some(said));
+            let event = sent.event(Stamp::now(), "edge-a-work-agent");
+            assert_eq!(Presence::read(&event).unwrap(), Some(sent));
         }
     }
 
     #[test]
-    fn sources_are_understood_and_are_no_agents() {
+    fn source_presence_round_trips_and_is_not_agent_presence() {
         for connected in [true, false] {
-            let said = SourcePresence { connected };
-            let event = said.event(Stamp::now(), "hub");
-            assert_eq!(SourcePresence::read(&event), Ok(Some(said)));
+            let sent = SourcePresence { connected };
+            let event = sent.event(Stamp::now(), "hub");
+            assert_eq!(SourcePresence::read(&event), Ok(Some(sent)));
             assert_eq!(Presence::read(&event).unwrap(), None);
-            let odd = Event {
+            let malformed = Event {
                 kind: "x".to_owned(),
                 ..event
             };
-            assert!(SourcePresence::read(&odd).is_err());
+            assert!(SourcePresence::read(&malformed).is_err());
         }
     }
 
     #[test]
-    fn of_other_events_it_says_nothing() {
+    fn other_events_are_not_decoded_as_presence() {
         let presence = Presence {
             cluster: "edge-a".to_owned(),
             connected: true,
@@ -150,13 +150,13 @@ mod tests {
             ..event.clone()
         };
         assert_eq!(Presence::read(&work).unwrap(), None);
-        let mut nowhere = event.clone();
-        nowhere.extensions.clear();
-        assert!(Presence::read(&nowhere).is_err());
-        let odd = Event {
+        let mut without_cluster = event.clone();
+        without_cluster.extensions.clear();
+        assert!(Presence::read(&without_cluster).is_err());
+        let malformed = Event {
             data: b"?".as_slice().into(),
             ..event
         };
-        assert_eq!(Presence::read(&odd).unwrap(), Some(presence));
+        assert_eq!(Presence::read(&malformed).unwrap(), Some(presence));
     }
 }

@@ -1,8 +1,7 @@
-//! Resync: what one side may have missed, and what the other sends it.
+//! Resync requests and responses, which recover missed events.
 //!
-//! An agent tells a source the versions that it has of that source's resources; a source tells
-//! agents the hashes of the statuses that it has. An empty list asks for everything. The answers
-//! are ordinary events.
+//! An agent sends its resource versions, and a source sends its status hashes. An empty list
+//! requests everything. The responses are ordinary events.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,20 +11,20 @@ use serde_json::Value;
 use crate::event::ExtensionError;
 use crate::event::extension::RESYNC_PART;
 
-/// What of a resource decides about resync.
+/// The properties of a resource that a resync compares.
 pub trait Resource {
-    /// Its uid.
+    /// Returns the UID.
     fn uid(&self) -> &str;
-    /// The version of its spec; 0 where versions are not kept, which then is always sent.
+    /// Returns the spec version. 0 means unversioned, and such a resource is always sent.
     fn version(&self) -> i64;
-    /// Whether it is to go.
+    /// Returns whether the resource is being deleted.
     fn is_deleting(&self) -> bool;
 }
 
-/// The version that an agent has of a resource.
+/// The version of a resource on an agent.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct ResourceVersion {
-    /// Its uid.
+    /// The resource UID.
     #[serde(rename = "resourceID")]
     pub id: String,
     /// The version.
@@ -33,10 +32,10 @@ pub struct ResourceVersion {
     pub version: i64,
 }
 
-/// The data of a request for specs.
+/// The payload of a spec resync request.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct ResourceVersions {
-    /// What the agent has.
+    /// The versions that the agent has.
     #[serde(rename = "resourceVersions")]
     pub versions: Vec<ResourceVersion>,
 }
@@ -44,7 +43,7 @@ pub struct ResourceVersions {
 /// The hash of a status that a source has.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct StatusHash {
-    /// The uid of the resource.
+    /// The UID of the resource.
     #[serde(rename = "resourceID")]
     pub id: String,
     /// The hash.
@@ -52,10 +51,10 @@ pub struct StatusHash {
     pub hash: String,
 }
 
-/// The data of a request for statuses.
+/// The payload of a status resync request.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct StatusHashes {
-    /// What the source has.
+    /// The hashes that the source has.
     #[serde(rename = "statusHashes")]
     pub hashes: Vec<StatusHash>,
 }
@@ -63,20 +62,20 @@ pub struct StatusHashes {
 /// A defect in the payload of a resync request.
 #[derive(Debug, thiserror::Error)]
 enum ParseError {
-    #[error("it is no object")]
+    #[error("expected an object")]
     ExpectedObject,
-    #[error("{0} is no list")]
+    #[error("{0} is not a list")]
     ExpectedList(&'static str),
-    #[error("{0} is missing or no text")]
+    #[error("{0} is missing or not a string")]
     MissingString(&'static str),
-    #[error("resourceVersion is missing or no whole number")]
+    #[error("resourceVersion is missing or not an integer")]
     MissingVersion,
 }
 
-// Go reads a key in any letter case, takes null and a missing key for an empty list, and ignores
-// the rest; and the design text shows versions as text.
+// Parsing is as lenient as Go's: keys are case-insensitive, a null or missing list is empty, and
+// unknown keys are ignored. Versions may be strings, as in the enhancement proposal.
 
-/// A field by its name in any letter case.
+/// Looks up a field, ignoring case.
 fn field<'a>(value: &'a Value, name: &str) -> Option<&'a Value> {
     let mut fields = value.as_object()?.iter();
     fields
@@ -104,7 +103,7 @@ fn text(item: &Value, name: &'static str) -> Result<String, ParseError> {
 impl<'de> Deserialize<'de> for ResourceVersions {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let read = |value: &Value| -> Result<Self, ParseError> {
-            let one = |item: &Value| {
+            let parse_item = |item: &Value| {
                 let version = field(item, "resourceVersion");
                 let version = version.and_then(|version| match version {
                     Value::String(text) => text.parse().ok(),
@@ -116,7 +115,10 @@ impl<'de> Deserialize<'de> for ResourceVersions {
                 })
             };
             let items = items(value, "resourceVersions")?;
-            let versions = items.iter().map(one).collect::<Result<_, ParseError>>()?;
+            let versions = items
+                .iter()
+                .map(parse_item)
+                .collect::<Result<_, ParseError>>()?;
             Ok(Self { versions })
         };
         read(&Value::deserialize(deserializer)?).map_err(serde::de::Error::custom)
@@ -126,34 +128,37 @@ impl<'de> Deserialize<'de> for ResourceVersions {
 impl<'de> Deserialize<'de> for StatusHashes {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let read = |value: &Value| -> Result<Self, ParseError> {
-            let one = |item: &Value| {
+            let parse_item = |item: &Value| {
                 Ok(StatusHash {
                     id: text(item, "resourceID")?,
                     hash: text(item, "statusHash")?,
                 })
             };
             let items = items(value, "statusHashes")?;
-            let hashes = items.iter().map(one).collect::<Result<_, ParseError>>()?;
+            let hashes = items
+                .iter()
+                .map(parse_item)
+                .collect::<Result<_, ParseError>>()?;
             Ok(Self { hashes })
         };
         read(&Value::deserialize(deserializer)?).map_err(serde::de::Error::custom)
     }
 }
 
-/// What a source sends to an agent that has asked for specs.
+/// One response to a spec resync request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SpecAnswer<'a, T> {
-    /// This resource, as it is.
+    /// The current state of a resource.
     Send(&'a T),
-    /// The deletion of a resource that the source does not have, in the version that the agent has.
+    /// The deletion of an orphan, at the agent's version.
     Forget(&'a ResourceVersion),
 }
 
-/// Answers an agent. `own` are the source's resources for its cluster; `complete` says that they
-/// are all of them: before, what is not among them may only not be there yet.
+/// Computes the responses to a spec resync request. `own` holds the source's resources for the
+/// cluster. Orphans are deleted only if that list is `complete`.
 ///
-/// Differs from sdk-go, which deletes nothing on an agent whose cluster has no resource at the
-/// source, since it cannot tell an empty store from one that is not filled yet.
+/// Differs from upstream: sdk-go deletes nothing if the source has no resources for the cluster,
+/// because it cannot distinguish an empty store from one that is still loading.
 pub fn answer_specs<'a, T: Resource>(
     own: &'a [T],
     reported: &'a ResourceVersions,
@@ -178,20 +183,20 @@ pub fn answer_specs<'a, T: Resource>(
     answers
 }
 
-/// Answers a source: the resources of its own whose status it is to hear of. Those that a list
-/// leaves out are not meant, unless it is empty.
+/// Returns the resources whose status differs from the request. Unlisted resources are skipped,
+/// unless the list is empty.
 pub fn answer_statuses<'a, T: Resource>(
     own: &'a [T],
-    asked: &StatusHashes,
+    request: &StatusHashes,
     hash: impl Fn(&T) -> String,
 ) -> Vec<&'a T> {
-    if asked.hashes.is_empty() {
+    if request.hashes.is_empty() {
         return own.iter().collect();
     }
-    let known: BTreeMap<_, _> = asked
+    let known: BTreeMap<_, _> = request
         .hashes
         .iter()
-        .map(|asked| (asked.id.as_str(), asked.hash.as_str()))
+        .map(|request| (request.id.as_str(), request.hash.as_str()))
         .collect();
     own.iter()
         .filter(|resource| {
@@ -201,23 +206,23 @@ pub fn answer_statuses<'a, T: Resource>(
         .collect()
 }
 
-/// Splits a request for statuses into parts whose data has at most so many bytes, a single entry
-/// apart. An agent answers each part by itself. An empty list stays one part: it asks for all.
-pub fn split_hashes(asked: StatusHashes, most_bytes: usize) -> Vec<StatusHashes> {
+/// Splits a status resync request into parts of at most `max_bytes`, unless a single entry is
+/// larger. An agent answers each part independently. An empty list yields one part.
+pub fn split_hashes(request: StatusHashes, max_bytes: usize) -> Vec<StatusHashes> {
     /// `{"resourceID":"","statusHash":""},`
-    const AROUND: usize = 34;
+    const ENTRY_OVERHEAD: usize = 34;
     /// `{"statusHashes":[]}`
     const ENVELOPE: usize = 19;
     let mut parts = vec![StatusHashes::default()];
     let mut bytes = ENVELOPE;
-    for entry in asked.hashes {
-        let more = AROUND + entry.id.len() + entry.hash.len();
-        let is_full = parts.last().is_some_and(|part| !part.hashes.is_empty());
-        if is_full && bytes + more > most_bytes {
+    for entry in request.hashes {
+        let entry_bytes = ENTRY_OVERHEAD + entry.id.len() + entry.hash.len();
+        let has_entries = parts.last().is_some_and(|part| !part.hashes.is_empty());
+        if has_entries && bytes + entry_bytes > max_bytes {
             parts.push(StatusHashes::default());
             bytes = ENVELOPE;
         }
-        bytes += more;
+        bytes += entry_bytes;
         if let Some(part) = parts.last_mut() {
             part.hashes.push(entry);
         }
@@ -225,25 +230,25 @@ pub fn split_hashes(asked: StatusHashes, most_bytes: usize) -> Vec<StatusHashes>
     parts
 }
 
-/// Splits a request for specs into parts whose data has at most so many bytes, a single entry apart.
-/// An empty list stays one part.
+/// Splits a spec resync request into parts of at most `max_bytes`, unless a single entry is larger.
+/// An empty list yields one part.
 ///
-/// Unlike those of [`split_hashes`], parts mean nothing by themselves: what a list leaves out counts
-/// as not there. They are put together by [`Parts`]; a source that does not know of parts answers
-/// each with all that the others list, which is much, and right.
-pub fn split_versions(own: &ResourceVersions, most_bytes: usize) -> Vec<ResourceVersions> {
+/// Unlike with [`split_hashes`], an unlisted resource counts as missing, so [`Parts`] reassembles
+/// the request. A source without that support answers each part with everything listed in the
+/// others, which is wasteful but correct.
+pub fn split_versions(own: &ResourceVersions, max_bytes: usize) -> Vec<ResourceVersions> {
     /// `{"resourceID":"","resourceVersion":},` and the digits of a version.
-    const AROUND: usize = 38 + 19;
+    const ENTRY_OVERHEAD: usize = 38 + 19;
     let mut parts = vec![ResourceVersions::default()];
     let mut bytes = 0;
     for entry in &own.versions {
-        let more = AROUND + entry.id.len();
-        let is_full = parts.last().is_some_and(|part| !part.versions.is_empty());
-        if is_full && bytes + more > most_bytes {
+        let entry_bytes = ENTRY_OVERHEAD + entry.id.len();
+        let has_entries = parts.last().is_some_and(|part| !part.versions.is_empty());
+        if has_entries && bytes + entry_bytes > max_bytes {
             parts.push(ResourceVersions::default());
             bytes = 0;
         }
-        bytes += more;
+        bytes += entry_bytes;
         if let Some(part) = parts.last_mut() {
             part.versions.push(entry.clone());
         }
@@ -251,7 +256,7 @@ pub fn split_versions(own: &ResourceVersions, most_bytes: usize) -> Vec<Resource
     parts
 }
 
-/// Parts of the requests of agents that have not all come yet; one request for each cluster.
+/// Incomplete spec resync requests, at most one per cluster.
 #[derive(Debug, Default)]
 pub struct Parts(BTreeMap<String, Collected>);
 
@@ -261,15 +266,15 @@ struct Collected {
     parts: Vec<Option<ResourceVersions>>,
 }
 
-/// More parts than any request has: what says so is no request of ours.
-const MOST_PARTS: usize = 1_000;
+/// Maximum number of parts. No legitimate request comes close.
+const MAX_PARTS: usize = 1_000;
 
 impl Parts {
-    /// A part has come, such as `1/3`. Gives the whole request when all have.
+    /// Adds a part, such as `1/3`. Returns the whole request once it is complete.
     ///
     /// # Errors
     ///
-    /// It is no part; the text says what was expected.
+    /// Fails if `part` is malformed or out of range.
     pub fn add(
         &mut self,
         cluster: &str,
@@ -278,27 +283,27 @@ impl Parts {
         versions: ResourceVersions,
     ) -> Result<Option<ResourceVersions>, ExtensionError> {
         let numbers = part.split_once('/');
-        let numbers = numbers.and_then(|(at, of)| {
-            let (at, of) = (at.parse::<usize>().ok()?, of.parse::<usize>().ok()?);
-            (1..=of).contains(&at).then_some((at, of))
+        let numbers = numbers.and_then(|(index, total)| {
+            let (index, total) = (index.parse::<usize>().ok()?, total.parse::<usize>().ok()?);
+            (1..=total).contains(&index).then_some((index, total))
         });
-        let (at, of) = numbers.filter(|(_, of)| *of <= MOST_PARTS).ok_or_else(|| {
-            ExtensionError::Malformed {
+        let (index, total) = numbers
+            .filter(|(_, total)| *total <= MAX_PARTS)
+            .ok_or_else(|| ExtensionError::Malformed {
                 name: RESYNC_PART,
                 value: part.to_owned(),
                 expected: "a part such as 1/3",
-            }
-        })?;
+            })?;
         let fresh = || Collected {
             id: id.to_owned(),
-            parts: vec![None; of],
+            parts: vec![None; total],
         };
         let collected = self.0.entry(cluster.to_owned()).or_insert_with(fresh);
-        // A newer request: what is left of another will never come.
-        if collected.id != id || collected.parts.len() != of {
+        // A new request replaces an incomplete one, whose remaining parts will never arrive.
+        if collected.id != id || collected.parts.len() != total {
             *collected = fresh();
         }
-        collected.parts[at - 1] = Some(versions);
+        collected.parts[index - 1] = Some(versions);
         if collected.parts.iter().any(Option::is_none) {
             return Ok(None);
         }
@@ -314,8 +319,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_long_request_is_put_together_from_its_parts() {
-        let ids: Vec<_> = (0..5_000).map(|at| format!("{at:036}")).collect();
+    fn a_long_request_is_reassembled_from_its_parts() {
+        let ids: Vec<_> = (0..5_000).map(|index| format!("{index:036}")).collect();
         let all: Vec<_> = ids.iter().map(|id| (id.as_str(), i64::MAX)).collect();
         let all = reported(&all);
         let parts = split_versions(&all, 120 * 1024);
@@ -324,14 +329,14 @@ mod tests {
             assert!(serde_json::to_vec(part).unwrap().len() < 121 * 1024);
         }
         let mut collected = Parts::default();
-        let mut add = |cluster: &str, id: &str, at: usize| {
-            let part = parts[at].clone();
-            collected.add(cluster, id, &format!("{}/4", at + 1), part)
+        let mut add = |cluster: &str, id: &str, index: usize| {
+            let part = parts[index].clone();
+            collected.add(cluster, id, &format!("{}/4", index + 1), part)
         };
-        // In any order, twice, with those of another cluster and of an older request between.
+        // Parts may be reordered, duplicated, or mixed with those of other clusters and requests.
         assert_eq!(add("a", "old", 3), Ok(None));
-        for (cluster, id, at) in [("a", "x", 2), ("b", "x", 3), ("a", "x", 0), ("a", "x", 0)] {
-            assert_eq!(add(cluster, id, at), Ok(None));
+        for (cluster, id, index) in [("a", "x", 2), ("b", "x", 3), ("a", "x", 0), ("a", "x", 0)] {
+            assert_eq!(add(cluster, id, index), Ok(None));
         }
         assert_eq!(add("a", "x", 3), Ok(None));
         assert_eq!(add("a", "x", 1), Ok(Some(all)));
@@ -384,7 +389,7 @@ mod tests {
         }
     }
 
-    fn asked(hashes: &[(&str, &str)]) -> StatusHashes {
+    fn request(hashes: &[(&str, &str)]) -> StatusHashes {
         let hashes = hashes.iter().map(|(id, hash)| StatusHash {
             id: (*id).to_owned(),
             hash: (*hash).to_owned(),
@@ -394,9 +399,9 @@ mod tests {
         }
     }
 
-    /// The table of sdk-go's source.
+    /// The cases come from sdk-go's source client.
     #[test]
-    fn an_agent_gets_what_it_lacks() {
+    fn an_agent_gets_missing_and_newer_specs() {
         for (reports, own, sent) in [
             (vec![], thing(2, false), true),
             (vec![("a", 1)], thing(2, false), true),
@@ -413,7 +418,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_source_does_not_have_is_forgotten_once_it_knows_all_it_has() {
+    fn orphans_are_deleted_once_the_store_is_complete() {
         let reports = reported(&[("a", 2), ("gone", 7)]);
         let gone = SpecAnswer::Forget(&reports.versions[1]);
         let own = [thing(2, false)];
@@ -428,10 +433,19 @@ mod tests {
     fn a_source_gets_statuses_that_differ() {
         let own = [thing(1, false)];
         let hash = |_: &Thing| "h".to_owned();
-        assert_eq!(answer_statuses(&own, &asked(&[]), hash).len(), 1);
-        assert_eq!(answer_statuses(&own, &asked(&[("a", "h")]), hash).len(), 0);
-        assert_eq!(answer_statuses(&own, &asked(&[("a", "x")]), hash).len(), 1);
-        assert_eq!(answer_statuses(&own, &asked(&[("b", "x")]), hash).len(), 0);
+        assert_eq!(answer_statuses(&own, &request(&[]), hash).len(), 1);
+        assert_eq!(
+            answer_statuses(&own, &request(&[("a", "h")]), hash).len(),
+            0
+        );
+        assert_eq!(
+            answer_statuses(&own, &request(&[("a", "x")]), hash).len(),
+            1
+        );
+        assert_eq!(
+            answer_statuses(&own, &request(&[("b", "x")]), hash).len(),
+            0
+        );
     }
 
     #[test]
@@ -447,7 +461,7 @@ mod tests {
         let odd = r#"{"RESOURCEVERSIONS": [{"resourceid": "a", "ResourceVersion": "3"}]}"#;
         assert_eq!(versions(odd).unwrap(), reported(&[("a", 3)]));
         let error = |json: &str| versions(json).unwrap_err().to_string();
-        assert!(error(r#"{"resourceVersions": 7}"#).contains("resourceVersions is no list"));
+        assert!(error(r#"{"resourceVersions": 7}"#).contains("resourceVersions is not a list"));
         let missing = r#"{"resourceVersions": [{"resourceID": "a"}]}"#;
         assert!(error(missing).contains("resourceVersion is missing"));
         let hashes = serde_json::from_str::<StatusHashes>(r#"{"statusHashes": [{}]}"#);
@@ -460,14 +474,14 @@ mod tests {
     }
 
     #[test]
-    fn a_long_list_is_split_below_what_a_broker_takes() {
-        let entries: Vec<_> = (0..5_000).map(|at| format!("{at:036}")).collect();
+    fn a_long_list_is_split_to_fit_the_size_limit() {
+        let entries: Vec<_> = (0..5_000).map(|index| format!("{index:036}")).collect();
         let hash = "0".repeat(64);
         let entries: Vec<_> = entries
             .iter()
             .map(|id| (id.as_str(), hash.as_str()))
             .collect();
-        let all = asked(&entries);
+        let all = request(&entries);
         let parts = split_hashes(all.clone(), 128 * 1024);
         for part in &parts {
             let bytes = serde_json::to_vec(part).unwrap().len();
@@ -476,7 +490,7 @@ mod tests {
         assert_eq!(parts.len(), 6);
         let joined: Vec<_> = parts.into_iter().flat_map(|part| part.hashes).collect();
         assert_eq!(joined, all.hashes);
-        assert_eq!(split_hashes(asked(&[]), 10), [asked(&[])]);
-        assert_eq!(split_hashes(asked(&[("a", "h"), ("b", "h")]), 1).len(), 2);
+        assert_eq!(split_hashes(request(&[]), 10), [request(&[])]);
+        assert_eq!(split_hashes(request(&[("a", "h"), ("b", "h")]), 1).len(), 2);
     }
 }

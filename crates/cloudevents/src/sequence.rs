@@ -1,28 +1,37 @@
-//! Sequence ids: which of two states of a status is the newer one.
+//! Sequence IDs, which order status updates.
 //!
-//! They are snowflakes: milliseconds since an epoch, a node, and a step within the millisecond, in
-//! 63 bits, as decimal text. The node is always 1: sdk-go takes ids of different nodes for an error
-//! and drops the status for good.
+//! They are 63-bit Snowflake IDs in decimal: milliseconds since an epoch, a node, and a step within
+//! the millisecond. The node is always 1, because sdk-go treats IDs from different nodes as an
+//! error and drops the status permanently.
 
 const EPOCH_MILLIS: i64 = 1_288_834_974_657;
 const NODE: i64 = 1;
 const NODE_SHIFT: u32 = 12;
 const TIME_SHIFT: u32 = 22;
-const MOST_STEPS: i64 = (1 << NODE_SHIFT) - 1;
+const MAX_STEPS: i64 = (1 << NODE_SHIFT) - 1;
 const NODE_MASK: i64 = ((1 << (TIME_SHIFT - NODE_SHIFT)) - 1) << NODE_SHIFT;
-/// The highest id to continue from. It leaves a year of ids before they overflow.
+/// The highest id to continue from. It leaves a year of IDs before they overflow.
 const MAX_START: i64 = i64::MAX - ((365 * 24 * 3_600_000) << TIME_SHIFT);
 
-/// Makes sequence ids, each greater than all before.
+/// A generator of strictly increasing sequence IDs.
+///
+/// ```
+/// # use muster_cloudevents::sequence::{Sequence, is_newer};
+/// let mut sequence = Sequence::new();
+/// let first = sequence.next(1_800_000_000_000);
+/// let after_clock_reset = sequence.next(1_700_000_000_000);
+/// assert!(is_newer(&first, &after_clock_reset)?);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Debug, Clone, Default)]
 pub struct Sequence {
     last: i64,
-    /// Up to which id is kept for the next life.
+    /// The highest ID reserved across restarts.
     reserved: i64,
 }
 
 impl Sequence {
-    /// Begins anew.
+    /// Creates a generator.
     pub const fn new() -> Self {
         Self {
             last: 0,
@@ -30,9 +39,9 @@ impl Sequence {
         }
     }
 
-    /// From now on nothing is given out that would look older than this id, which another life of
-    /// this sender has used: its clock may have been ahead. Ids that are malformed, from another
-    /// node or close to overflowing are ignored.
+    /// Ensures that new IDs are greater than `id`, which a previous run may have generated with a
+    /// clock that was ahead. Ignores IDs that are malformed, from another node or close to
+    /// overflowing.
     pub fn begin_after(&mut self, id: &str) {
         if let Ok(id) = id.parse::<i64>()
             && id <= MAX_START
@@ -42,7 +51,7 @@ impl Sequence {
         }
     }
 
-    /// An id that is so far ahead of the last, if what was reserved before is used up.
+    /// Reserves another `millis` of IDs if the reservation is used up, and returns the new bound.
     pub(crate) fn reserve(&mut self, millis: i64) -> Option<String> {
         if self.last <= self.reserved {
             return None;
@@ -51,14 +60,14 @@ impl Sequence {
         Some(self.reserved.to_string())
     }
 
-    /// The next id, at a time in milliseconds since 1970.
+    /// Returns the next ID, given the Unix time in milliseconds.
     pub fn next(&mut self, now_millis: i64) -> String {
         let now = (now_millis - EPOCH_MILLIS).max(0);
-        let (time, step) = (self.last >> TIME_SHIFT, self.last & MOST_STEPS);
-        // A clock that was set back, and a millisecond that is used up, borrow from the future.
+        let (time, step) = (self.last >> TIME_SHIFT, self.last & MAX_STEPS);
+        // Run ahead of the clock if it was set back or this millisecond has no steps left.
         let (time, step) = if now > time || self.last == 0 {
             (now, 0)
-        } else if step < MOST_STEPS {
+        } else if step < MAX_STEPS {
             (time, step + 1)
         } else {
             (time + 1, 0)
@@ -68,22 +77,22 @@ impl Sequence {
     }
 }
 
-/// Two sequence ids cannot be compared.
+/// Two sequence IDs cannot be compared.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SequenceError {
-    /// One is no number.
-    #[error("the sequence id {0:?} is no number")]
+    /// An ID is not a number.
+    #[error("the sequence id {0:?} is not a number")]
     Malformed(String),
-    /// They come from different generators.
+    /// The IDs come from different nodes.
     #[error("the sequence ids {0} and {1} are not from the same node")]
     Nodes(i64, i64),
 }
 
-/// Whether `incoming` is of a later state than `last`, which is empty before the first.
+/// Returns whether `incoming` is newer than `last`, which is empty before the first status.
 ///
 /// # Errors
 ///
-/// They do not compare: the state is neither newer nor older.
+/// Fails if an ID is malformed or the IDs come from different nodes.
 pub fn is_newer(last: &str, incoming: &str) -> Result<bool, SequenceError> {
     let number = |text: &str| {
         let malformed = || SequenceError::Malformed(text.to_owned());
@@ -96,7 +105,7 @@ pub fn is_newer(last: &str, incoming: &str) -> Result<bool, SequenceError> {
     if last & NODE_MASK != incoming & NODE_MASK {
         return Err(SequenceError::Nodes(last, incoming));
     }
-    // Time lies above node and step, and the nodes are equal.
+    // The time is in the high bits, and the nodes are equal.
     Ok(incoming > last)
 }
 
@@ -107,12 +116,12 @@ mod tests {
     const NOW: i64 = 1_795_814_117_259;
 
     #[test]
-    fn ids_are_those_of_the_go_library() {
+    fn ids_match_the_go_library() {
         assert_eq!(Sequence::new().next(NOW), "2126424645732143104");
     }
 
     #[test]
-    fn ids_grow_whatever_the_clock_does() {
+    fn ids_increase_regardless_of_the_clock() {
         let mut sequence = Sequence::new();
         let mut last = String::new();
         let times = [NOW, NOW, NOW - 60_000, NOW + 1, NOW + 1];
@@ -127,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_reserved_is_above_all_that_is_used() {
+    fn the_reservation_covers_all_used_ids() {
         let mut sequence = Sequence::new();
         let (mut reserved, mut times) = (String::new(), 0);
         for second in 0..600 {
@@ -139,15 +148,15 @@ mod tests {
             assert_ne!(is_newer(&reserved, &id), Ok(true), "{second}");
         }
         assert_eq!(times, 10);
-        let mut next_life = Sequence::new();
-        next_life.begin_after(&reserved);
+        let mut restarted = Sequence::new();
+        restarted.begin_after(&reserved);
         let last = sequence.next(NOW + 600_000);
-        let next = next_life.next(NOW - 600_000);
+        let next = restarted.next(NOW - 600_000);
         assert_eq!(is_newer(&last, &next), Ok(true));
     }
 
     #[test]
-    fn another_life_is_not_undercut() {
+    fn ids_continue_after_those_of_a_previous_run() {
         let used = Sequence::new().next(NOW + 5_000);
         let mut sequence = Sequence::new();
         sequence.begin_after("no id");

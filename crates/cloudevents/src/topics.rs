@@ -1,18 +1,18 @@
-//! Where events go: the topics of the two dialects.
+//! The topics of the two dialects.
 //!
-//! | | sdk-go, by its config | the enhancement's design text |
+//! | | sdk-go (configuration key) | the enhancement |
 //! |---|---|---|
 //! | specs to an agent | `sourceEvents` | `/sources/<source>/clusters/<cluster>/spec` |
 //! | statuses to a source | `agentEvents` | `/sources/<source>/clusters/<cluster>/status` |
-//! | an agent asks all sources | `agentBroadcast`, else `agentEvents` | `/sources/clusters/<cluster>/specresync` |
-//! | a source asks all agents | `sourceBroadcast` | `/sources/<source>/clusters/statusresync` |
+//! | spec resync with all sources | `agentBroadcast`, else `agentEvents` | `/sources/clusters/<cluster>/specresync` |
+//! | status resync with all agents | `sourceBroadcast` | `/sources/<source>/clusters/statusresync` |
 
 use serde::Deserialize;
 
 use crate::event::extension::{CLUSTER_NAME, ORIGINAL_SOURCE};
 use crate::{Event, ExtensionError, SubResource, TypeError};
 
-/// The topics in a config of sdk-go.
+/// The topics in an sdk-go configuration.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Topics {
@@ -26,25 +26,25 @@ pub struct Topics {
     pub agent_broadcast: Option<String>,
 }
 
-/// Who talks to whom how.
+/// A scheme for topics and event types.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Dialect {
-    /// As OCM and Maestro do today.
+    /// The scheme that OCM and Maestro use.
     SdkGo(Topics),
-    /// As the enhancement proposed it.
+    /// The scheme of OCM's enhancement proposal.
     Enhancement,
 }
 
-/// An event has no topic, or a topic is none.
+/// A topic is invalid or cannot be determined.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TopicError {
-    /// None are configured.
+    /// No topics are configured.
     #[error("the topics must be set")]
     NotSet,
-    /// These topics do not have the form that they must have; each with its name.
+    /// Some topics are malformed. Contains one message for each.
     #[error("{}", .0.join(", "))]
     Malformed(Vec<String>),
-    /// A source would hear what is for another.
+    /// The topics belong to another source.
     #[error("the topic source {topic:?} does not match the client sourceID {source_id:?}")]
     OtherSource {
         /// The source in the topic.
@@ -52,19 +52,19 @@ pub enum TopicError {
         /// The source that would subscribe.
         source_id: String,
     },
-    /// A source asks all agents, and there is no topic for that.
+    /// A request to all agents needs a source broadcast topic.
     #[error("the source broadcast topic not set")]
     NoSourceBroadcast,
-    /// The event does not say for whom it is.
+    /// The event has no recipient.
     #[error(transparent)]
     Extension(#[from] ExtensionError),
-    /// The event does not say what it is.
+    /// The event type is invalid.
     #[error(transparent)]
     Type(#[from] TypeError),
-    /// A name that no topic can have.
-    #[error("{what} {name:?} cannot be part of a topic: only a-z, 0-9 and - can")]
+    /// A name is not valid in a topic.
+    #[error("{what} {name:?} cannot be part of a topic: only a-z, 0-9 and - are allowed")]
     Name {
-        /// What it names.
+        /// The kind of name: source or cluster.
         what: &'static str,
         /// The name.
         name: String,
@@ -80,8 +80,8 @@ pub(crate) fn is_name(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(allowed)
 }
 
-/// A topic without the name of its shared subscription.
-pub(crate) fn unshared(topic: &str) -> &str {
+/// Strips the shared subscription prefix.
+pub(crate) fn strip_share_prefix(topic: &str) -> &str {
     let shared = topic.strip_prefix("$share/");
     let rest = shared.and_then(|rest| rest.split_once('/'));
     match rest {
@@ -90,9 +90,10 @@ pub(crate) fn unshared(topic: &str) -> &str {
     }
 }
 
-/// Whether a topic consists of pairs of a word and a name (or `+`), and ends in this.
+/// Returns whether a topic consists of `pairs` pairs of a word and a name (or `+`), followed by
+/// `end`.
 fn has_form(topic: &str, pairs: usize, end: &str) -> bool {
-    let words: Vec<_> = unshared(topic).split('/').collect();
+    let words: Vec<_> = strip_share_prefix(topic).split('/').collect();
     let Some((last, pair)) = words.split_last() else {
         return false;
     };
@@ -103,23 +104,23 @@ fn has_form(topic: &str, pairs: usize, end: &str) -> bool {
             .all(|pair| is_word(pair[0]) && (pair[1] == "+" || is_name(pair[1])))
 }
 
-fn last_plus(topic: &str, name: &str) -> String {
+fn fill_last_wildcard(topic: &str, name: &str) -> String {
     match topic.rsplit_once("/+/") {
         Some((before, after)) => format!("{before}/{name}/{after}"),
         None => topic.to_owned(),
     }
 }
 
-fn first_plus(topic: &str, name: &str) -> String {
+fn fill_first_wildcard(topic: &str, name: &str) -> String {
     topic.replacen("/+/", &format!("/{name}/"), 1)
 }
 
 impl Topics {
-    /// Checks the form of each.
+    /// Validates the topics.
     ///
     /// # Errors
     ///
-    /// Names all that are wrong.
+    /// Fails if they are unset or malformed. The error lists every malformed topic.
     pub fn check(&self) -> Result<(), TopicError> {
         if *self == Self::default() {
             return Err(TopicError::NotSet);
@@ -149,9 +150,9 @@ impl Topics {
         }
     }
 
-    /// The source that statuses are for; `+` where that is open.
+    /// Returns the source that receives statuses, or `+` for any.
     fn source(&self) -> &str {
-        unshared(&self.agent_events)
+        strip_share_prefix(&self.agent_events)
             .split('/')
             .nth(1)
             .unwrap_or_default()
@@ -167,11 +168,11 @@ fn checked<'a>(what: &'static str, name: &'a str) -> Result<&'a str, TopicError>
 }
 
 impl Dialect {
-    /// What a source listens to.
+    /// Returns the topic filters of a source.
     ///
     /// # Errors
     ///
-    /// The topics are for another source, or its id cannot be in a topic.
+    /// Fails if the ID is not valid in a topic, or the topics name another source.
     pub fn source_filters(&self, source: &str) -> Result<Vec<String>, TopicError> {
         checked("the source", source)?;
         match self {
@@ -194,17 +195,19 @@ impl Dialect {
         }
     }
 
-    /// What the agent of a cluster listens to.
+    /// Returns the topic filters of a cluster's agent.
     ///
     /// # Errors
     ///
-    /// The cluster's name cannot be in a topic.
+    /// Fails if the cluster name is not valid in a topic.
     pub fn agent_filters(&self, cluster: &str) -> Result<Vec<String>, TopicError> {
         checked("the cluster", cluster)?;
         Ok(match self {
-            Self::SdkGo(topics) => std::iter::once(last_plus(&topics.source_events, cluster))
-                .chain(topics.source_broadcast.iter().cloned())
-                .collect(),
+            Self::SdkGo(topics) => {
+                std::iter::once(fill_last_wildcard(&topics.source_events, cluster))
+                    .chain(topics.source_broadcast.iter().cloned())
+                    .collect()
+            }
             Self::Enhancement => vec![
                 format!("/sources/+/clusters/{cluster}/spec"),
                 "/sources/+/clusters/statusresync".to_owned(),
@@ -212,7 +215,7 @@ impl Dialect {
         })
     }
 
-    /// The source that agents have, where their topics leave them but one.
+    /// Returns the source, if the topics allow only one.
     pub fn only_source(&self) -> Option<&str> {
         match self {
             Self::SdkGo(topics) => Some(topics.source()).filter(|source| *source != "+"),
@@ -220,44 +223,44 @@ impl Dialect {
         }
     }
 
-    /// Where the agent of a cluster says that it is there: it may write to that topic, and sources
-    /// listen to it. There is none where its topics leave the source open and have no broadcast.
+    /// Returns an agent's presence topic, which it may publish to and sources subscribe to. Returns
+    /// `None` if the source is a wildcard and there is no broadcast topic.
     pub fn presence_topic(&self, cluster: &str) -> Option<String> {
         let topic = match self {
             Self::SdkGo(topics) => match topics.agent_broadcast.as_deref() {
-                Some(topic) => first_plus(unshared(topic), cluster),
-                None => last_plus(unshared(&topics.agent_events), cluster),
+                Some(topic) => fill_first_wildcard(strip_share_prefix(topic), cluster),
+                None => fill_last_wildcard(strip_share_prefix(&topics.agent_events), cluster),
             },
-            // A topic of muster's own: the design text has no other events on its topics.
+            // A muster-specific topic, because the proposal's topics carry no other event types.
             Self::Enhancement => format!("/sources/clusters/{cluster}/presence"),
         };
         Some(topic).filter(|topic| !topic.contains('+'))
     }
 
-    /// Where a source says that it is there; there is none without a broadcast of its own.
+    /// Returns a source's presence topic, or `None` if it has no broadcast topic.
     pub fn source_presence_topic(&self, source: &str) -> Option<String> {
         match self {
             Self::SdkGo(topics) => {
                 let topic = topics.source_broadcast.as_deref()?;
-                Some(first_plus(unshared(topic), source))
+                Some(fill_first_wildcard(strip_share_prefix(topic), source))
             }
             Self::Enhancement => Some(format!("/sources/{source}/clusters/presence")),
         }
     }
 
-    /// What a source listens to beside, to hear which agents are there.
+    /// Returns the additional filter that a source needs to receive agent presence.
     pub fn agent_presence_filter(&self) -> Option<String> {
         let own = matches!(self, Self::Enhancement);
         own.then(|| "/sources/clusters/+/presence".to_owned())
     }
 
-    /// What an agent listens to beside, to hear which sources are there.
+    /// Returns the additional filter that an agent needs to receive source presence.
     pub fn source_presence_filter(&self) -> Option<String> {
         let own = matches!(self, Self::Enhancement);
         own.then(|| "/sources/+/clusters/presence".to_owned())
     }
 
-    /// The source and the cluster that a topic names, as far as it does.
+    /// Extracts the source and the cluster from a topic, where present.
     pub fn names<'a>(&self, topic: &'a str) -> (Option<&'a str>, Option<&'a str>) {
         let words: Vec<_> = topic.split('/').collect();
         match (self, words.as_slice()) {
@@ -291,12 +294,12 @@ impl Dialect {
         }
     }
 
-    /// Where an event of a source goes.
+    /// Returns the topic for an event sent by a source.
     ///
     /// # Errors
     ///
-    /// The event does not say what it is or for whom, or the dialect has no topic for it.
-    pub fn topic_of_source(&self, source: &str, event: &Event) -> Result<String, TopicError> {
+    /// Fails if the event has no valid type or recipient, or the dialect has no topic for it.
+    pub fn source_topic(&self, source: &str, event: &Event) -> Result<String, TopicError> {
         let event_type = event.event_type()?;
         let cluster = event.require(CLUSTER_NAME)?;
         let to_all = event_type.is_resync_request() && cluster.is_empty();
@@ -304,13 +307,16 @@ impl Dialect {
             Self::SdkGo(topics) if to_all => {
                 let topic = topics.source_broadcast.as_deref();
                 let topic = topic.ok_or(TopicError::NoSourceBroadcast)?;
-                Ok(first_plus(unshared(topic), source))
+                Ok(fill_first_wildcard(strip_share_prefix(topic), source))
             }
             Self::SdkGo(topics) => {
                 let cluster = checked("the cluster", cluster)?;
-                Ok(first_plus(unshared(&topics.source_events), cluster))
+                Ok(fill_first_wildcard(
+                    strip_share_prefix(&topics.source_events),
+                    cluster,
+                ))
             }
-            // Agents hear all requests, and look whom they are for.
+            // Agents receive all requests and filter by cluster name.
             Self::Enhancement if event_type.is_resync_request() => {
                 Ok(format!("/sources/{source}/clusters/statusresync"))
             }
@@ -321,15 +327,15 @@ impl Dialect {
         }
     }
 
-    /// Where an event of the agent of a cluster goes.
+    /// Returns the topic for an event sent by a cluster's agent.
     ///
     /// # Errors
     ///
-    /// The event does not say what it is or for whom.
-    pub fn topic_of_agent(&self, cluster: &str, event: &Event) -> Result<String, TopicError> {
+    /// Fails if the event has no valid type or recipient.
+    pub fn agent_topic(&self, cluster: &str, event: &Event) -> Result<String, TopicError> {
         let event_type = event.event_type()?;
         let source = event.require(ORIGINAL_SOURCE)?;
-        let asks = event_type.is_resync_request() && event_type.sub_resource == SubResource::Spec;
+        let resync = event_type.is_resync_request() && event_type.sub_resource == SubResource::Spec;
         match self {
             Self::SdkGo(topics) => {
                 let broadcast = topics.agent_broadcast.as_deref();
@@ -337,17 +343,17 @@ impl Dialect {
                     && event_type.is_resync_request()
                     && source.is_empty()
                 {
-                    return Ok(first_plus(unshared(topic), cluster));
+                    return Ok(fill_first_wildcard(strip_share_prefix(topic), cluster));
                 }
-                let topic = last_plus(unshared(&topics.agent_events), cluster);
-                // sdk-go cannot publish where its topic leaves the source open.
+                let topic = fill_last_wildcard(strip_share_prefix(&topics.agent_events), cluster);
+                // sdk-go cannot publish if the source in its topic is a wildcard.
                 if source.is_empty() {
                     Ok(topic)
                 } else {
-                    Ok(first_plus(&topic, checked("the source", source)?))
+                    Ok(fill_first_wildcard(&topic, checked("the source", source)?))
                 }
             }
-            Self::Enhancement if asks => Ok(format!("/sources/clusters/{cluster}/specresync")),
+            Self::Enhancement if resync => Ok(format!("/sources/clusters/{cluster}/specresync")),
             Self::Enhancement => {
                 let source = checked("the source", source)?;
                 Ok(format!("/sources/{source}/clusters/{cluster}/status"))
@@ -388,9 +394,8 @@ mod tests {
         )
     }
 
-    /// T07 to T12.
     #[test]
-    fn topics_of_real_deployments_are_taken() {
+    fn topics_of_real_deployments_are_accepted() {
         let uuid = "sources/2b6c5b7e-4b3e-4b8e-9f0a-0a1b2c3d4e5f/clusters/+/";
         for [source, agent, source_broadcast, agent_broadcast] in [
             [
@@ -441,9 +446,8 @@ mod tests {
         }
     }
 
-    /// T13, T14.
     #[test]
-    fn wrong_topics_are_named_all_at_once() {
+    fn all_invalid_topics_are_reported_together() {
         assert_eq!(Topics::default().check(), Err(TopicError::NotSet));
         let swapped = topics(
             "sources/hub1/clusters/+/agentevents",
@@ -473,9 +477,8 @@ mod tests {
         }
     }
 
-    /// T15, T23, M03, M04.
     #[test]
-    fn both_sides_listen_to_what_is_theirs() {
+    fn both_sides_subscribe_to_their_own_topics() {
         let filters = hub1().source_filters("hub1").unwrap();
         assert_eq!(
             filters,
@@ -526,31 +529,30 @@ mod tests {
         );
     }
 
-    /// T16 to T19, T24.
     #[test]
     fn events_of_a_source_go_to_one_cluster_or_to_all() {
         let spec = event(SubResource::Spec, Action::CreateRequest);
-        let to = |event: &Event, cluster: &str| event.clone().with(CLUSTER_NAME, cluster);
-        let topic = |event: &Event| hub1().topic_of_source("hub1", event);
+        let with_cluster = |event: &Event, cluster: &str| event.clone().with(CLUSTER_NAME, cluster);
+        let topic = |event: &Event| hub1().source_topic("hub1", event);
         assert_eq!(
-            topic(&to(&spec, "c1")).unwrap(),
+            topic(&with_cluster(&spec, "c1")).unwrap(),
             "sources/hub1/clusters/c1/sourceevents"
         );
-        let asks = event(SubResource::Status, Action::ResyncRequest);
+        let resync = event(SubResource::Status, Action::ResyncRequest);
         assert_eq!(
-            topic(&to(&asks, "c1")).unwrap(),
+            topic(&with_cluster(&resync, "c1")).unwrap(),
             "sources/hub1/clusters/c1/sourceevents"
         );
         assert_eq!(
-            topic(&to(&asks, "")).unwrap(),
+            topic(&with_cluster(&resync, "")).unwrap(),
             "sources/hub1/sourcebroadcast"
         );
         assert!(matches!(topic(&spec), Err(TopicError::Extension(_))));
         assert!(matches!(
-            topic(&to(&spec, "")),
+            topic(&with_cluster(&spec, "")),
             Err(TopicError::Name { .. })
         ));
-        let mut bad = to(&spec, "c1");
+        let mut bad = with_cluster(&spec, "c1");
         bad.kind = "unsupported".to_owned();
         assert!(matches!(topic(&bad), Err(TopicError::Type(_))));
         let plain = Dialect::SdkGo(topics(
@@ -559,34 +561,36 @@ mod tests {
             ["", ""],
         ));
         assert_eq!(
-            plain.topic_of_source("hub1", &to(&asks, "")),
+            plain.source_topic("hub1", &with_cluster(&resync, "")),
             Err(TopicError::NoSourceBroadcast)
         );
-        let enhancement = |event: &Event| Dialect::Enhancement.topic_of_source("s1", event);
+        let enhancement = |event: &Event| Dialect::Enhancement.source_topic("s1", event);
         assert_eq!(
-            enhancement(&to(&spec, "c1")).unwrap(),
+            enhancement(&with_cluster(&spec, "c1")).unwrap(),
             "/sources/s1/clusters/c1/spec"
         );
         assert_eq!(
-            enhancement(&to(&asks, "")).unwrap(),
+            enhancement(&with_cluster(&resync, "")).unwrap(),
             "/sources/s1/clusters/statusresync"
         );
     }
 
-    /// T20 to T22, T25.
     #[test]
     fn events_of_an_agent_go_to_one_source_or_to_all() {
-        let of = |event: &Event, source: &str| event.clone().with(ORIGINAL_SOURCE, source);
-        let asks = event(SubResource::Spec, Action::ResyncRequest);
+        let with_source = |event: &Event, source: &str| event.clone().with(ORIGINAL_SOURCE, source);
+        let resync = event(SubResource::Spec, Action::ResyncRequest);
         let status = event(SubResource::Status, Action::UpdateRequest);
-        let topic = |event: &Event| hub1().topic_of_agent("c1", event);
-        assert_eq!(topic(&of(&asks, "")).unwrap(), "clusters/c1/agentbroadcast");
+        let topic = |event: &Event| hub1().agent_topic("c1", event);
         assert_eq!(
-            topic(&of(&asks, "hub1")).unwrap(),
+            topic(&with_source(&resync, "")).unwrap(),
+            "clusters/c1/agentbroadcast"
+        );
+        assert_eq!(
+            topic(&with_source(&resync, "hub1")).unwrap(),
             "sources/hub1/clusters/c1/agentevents"
         );
         assert_eq!(
-            topic(&of(&status, "hub1")).unwrap(),
+            topic(&with_source(&status, "hub1")).unwrap(),
             "sources/hub1/clusters/c1/agentevents"
         );
         assert!(matches!(topic(&status), Err(TopicError::Extension(_))));
@@ -596,7 +600,8 @@ mod tests {
             ["", ""],
         ));
         assert_eq!(
-            open.topic_of_agent("c1", &of(&status, "hub7")).unwrap(),
+            open.agent_topic("c1", &with_source(&status, "hub7"))
+                .unwrap(),
             "sources/hub7/clusters/c1/agentevents"
         );
         let plain = Dialect::SdkGo(topics(
@@ -605,16 +610,16 @@ mod tests {
             ["", ""],
         ));
         assert_eq!(
-            plain.topic_of_agent("c1", &of(&asks, "")).unwrap(),
+            plain.agent_topic("c1", &with_source(&resync, "")).unwrap(),
             "sources/hub1/clusters/c1/agentevents"
         );
-        let enhancement = |event: &Event| Dialect::Enhancement.topic_of_agent("c1", event);
+        let enhancement = |event: &Event| Dialect::Enhancement.agent_topic("c1", event);
         assert_eq!(
-            enhancement(&of(&asks, "")).unwrap(),
+            enhancement(&with_source(&resync, "")).unwrap(),
             "/sources/clusters/c1/specresync"
         );
         assert_eq!(
-            enhancement(&of(&status, "s1")).unwrap(),
+            enhancement(&with_source(&status, "s1")).unwrap(),
             "/sources/s1/clusters/c1/status"
         );
     }

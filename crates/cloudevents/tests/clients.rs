@@ -14,8 +14,8 @@ use muster_cloudevents::bus::{
     Bus, BusEvent, Connection, Loopback, Publish, PublishError, Publisher, Session,
 };
 use muster_cloudevents::client::{
-    AgentClient, AgentStore, ClientOptions, ConnectionState, Held, ReadError, SourceClient,
-    Subscription, Taken, WriteError,
+    AgentClient, AgentEntry, AgentStore, ClientOptions, ConnectionState, ReadError, SourceClient,
+    SpecOutcome, Subscription, WriteError,
 };
 use muster_cloudevents::resync::{ResourceVersion, ResourceVersions, StatusHashes};
 use muster_cloudevents::{Action, Agent, Dialect, Outgoing, Source, ToAgent, ToSource, Topics};
@@ -31,13 +31,13 @@ mod things;
 use flaky::Flaky;
 use things::{Codec, Store, Thing, codec, is_done, outcome, store, thing, work};
 
-/// The example of the crate does what it says, to its end.
+/// The crate's example, run as a test.
 #[path = "../examples/greetings.rs"]
 #[allow(clippy::print_stdout, reason = "it is an example")]
 mod greetings;
 
 #[test]
-fn the_example_comes_to_its_end() {
+fn the_example_runs_to_completion() {
     greetings::main().unwrap();
 }
 
@@ -63,15 +63,15 @@ fn agent_of<S: AgentStore<Resource = Thing>>(
     AgentClient::new(agent, Arc::clone(store), options())
 }
 
-/// An agent at work, until it is dropped.
-struct Running {
+/// An agent that runs until it is dropped.
+struct RunningAgent {
     store: Arc<Store>,
     client: AgentClient<Codec, Store>,
     worker: tokio::task::JoinHandle<()>,
     _subscription: Subscription,
 }
 
-impl Running {
+impl RunningAgent {
     fn new(bus: &dyn Bus, cluster: &str, store: &Arc<Store>) -> Self {
         let client = agent_of(cluster, store);
         Self {
@@ -83,13 +83,13 @@ impl Running {
     }
 }
 
-impl Drop for Running {
+impl Drop for RunningAgent {
     fn drop(&mut self) {
         self.worker.abort();
     }
 }
 
-/// Waits until this holds of a store.
+/// Waits until the store satisfies a condition.
 async fn until(store: &Store, what: &str, holds: impl Fn(&Store) -> bool) {
     let mut changes = store.changes();
     let wait = async {
@@ -103,44 +103,44 @@ async fn until(store: &Store, what: &str, holds: impl Fn(&Store) -> bool) {
 
 const CLUSTERS: [&str; 3] = ["edge-a", "edge-b", "edge-c"];
 
-/// Messages lost with their connections, repeated, late and in another order; words of the broker
-/// lost; agents that start anew, with what they had and without: in the end each cluster has what is
-/// wanted, and nothing else, and the source knows.
+/// Messages are lost, duplicated, delayed and reordered, acknowledgements are lost, and agents
+/// restart with or without their state. Each cluster must end up with exactly the desired
+/// resources, and the source with their statuses.
 #[tokio::test(start_paused = true)]
-async fn whatever_a_bus_does_nothing_is_lost_and_nothing_comes_back() {
-    let mut harm = 0;
+async fn clients_converge_over_a_flaky_bus() {
+    let mut faults = 0;
     for seed in 0..24 {
-        harm += converge(seed).await;
+        faults += converge(seed).await;
     }
-    assert!(harm > 1_000, "{harm}");
+    assert!(faults > 1_000, "{faults}");
 }
 
 async fn converge(seed: u64) -> usize {
     let mut random = StdRng::seed_from_u64(seed);
     let bus = Flaky::new(Loopback::new(), seed);
-    let wanted = store();
-    let hub = source("hub", &wanted);
+    let desired = store();
+    let hub = source("hub", &desired);
     let _subscription = hub.subscribe(&bus);
     let mut agents: BTreeMap<_, _> = CLUSTERS
         .into_iter()
-        .map(|cluster| (cluster, Running::new(&bus, cluster, &store())))
+        .map(|cluster| (cluster, RunningAgent::new(&bus, cluster, &store())))
         .collect();
     let mut deleted = Vec::new();
     for step in 0..150 {
         let uid = format!("thing-{}", random.random_range(0..30));
         match random.random_range(0..20) {
-            0..6 if wanted.document(&uid).is_none() && !deleted.contains(&uid) => {
+            0..6 if desired.document(&uid).is_none() && !deleted.contains(&uid) => {
                 let cluster = CLUSTERS.choose(&mut random).unwrap();
-                wanted.put(thing(&uid, cluster));
+                desired.put(thing(&uid, cluster));
                 hub.created(&uid);
             }
             0..15 => {
-                if wanted.set_spec(&uid, format!("{uid}, step {step}")) {
+                if desired.set_spec(&uid, format!("{uid}, step {step}")) {
                     hub.changed(&uid);
                 }
             }
             15..18 => {
-                if wanted.delete(&uid) {
+                if desired.delete(&uid) {
                     deleted.push(uid.clone());
                     hub.changed(&uid);
                 }
@@ -148,21 +148,24 @@ async fn converge(seed: u64) -> usize {
             kind => {
                 let cluster = CLUSTERS.choose(&mut random).unwrap();
                 let old = agents.remove(cluster).unwrap();
-                let kept = Arc::clone(&old.store);
+                let local = Arc::clone(&old.store);
                 drop(old);
-                let kept = if kind == 18 { kept } else { store() };
-                agents.insert(cluster, Running::new(&bus, cluster, &kept));
+                let local = if kind == 18 { local } else { store() };
+                agents.insert(cluster, RunningAgent::new(&bus, cluster, &local));
             }
         }
         tokio::time::sleep(Duration::from_millis(random.random_range(0..20))).await;
     }
-    let harm = bus.calm();
-    until(&wanted, &format!("seed {seed}"), is_done).await;
-    // What is still on its way, and two rounds of requests, change nothing.
+    let faults = bus.calm();
+    until(&desired, &format!("seed {seed}"), is_done).await;
+    // In-flight messages and two rounds of resyncs change nothing.
     for _ in 0..2 {
         tokio::time::sleep(Duration::from_secs(25)).await;
         for uid in &deleted {
-            assert!(wanted.document(uid).is_none(), "seed {seed}: {uid} is back");
+            assert!(
+                desired.document(uid).is_none(),
+                "seed {seed}: {uid} is back"
+            );
         }
         for (cluster, agent) in &agents {
             let uids = |store: &Store| -> Vec<_> {
@@ -170,21 +173,21 @@ async fn converge(seed: u64) -> usize {
                 let here = things.filter(|thing| thing.cluster == *cluster);
                 here.map(|thing| thing.uid.clone()).collect()
             };
-            assert_eq!(uids(&agent.store), uids(&wanted), "seed {seed}: {cluster}");
+            assert_eq!(uids(&agent.store), uids(&desired), "seed {seed}: {cluster}");
             assert_eq!(agent.client.waiting(), 0);
         }
-        assert!(is_done(&wanted));
+        assert!(is_done(&desired));
         assert_eq!(hub.waiting(), 0);
     }
-    harm
+    faults
 }
 
-/// A client by hand.
-struct Wire {
+/// A client that the test drives by hand.
+struct RawClient {
     connection: Connection,
 }
 
-impl Wire {
+impl RawClient {
     fn open(bus: &dyn Bus, filters: &[&str]) -> Self {
         let filters = filters.iter().map(|filter| (*filter).to_owned()).collect();
         let will = None;
@@ -192,7 +195,7 @@ impl Wire {
         Self { connection }
     }
 
-    async fn say(&self, outgoing: Outgoing) {
+    async fn send(&self, outgoing: Outgoing) {
         self.connection.publisher.publish(outgoing).await.unwrap();
     }
 
@@ -205,30 +208,33 @@ impl Wire {
         }
     }
 
-    /// The next status that an agent tells.
-    async fn status(&mut self, of: &Source<Codec>) -> Thing {
+    /// Waits for the next status from an agent.
+    async fn status(&mut self, decoder: &Source<Codec>) -> Thing {
         loop {
             let (topic, message) = self.next().await;
-            if let ToSource::Status { resource, .. } = of.receive(&topic, message).unwrap() {
+            if let ToSource::Status { resource, .. } = decoder.receive(&topic, message).unwrap() {
                 return *resource;
             }
         }
     }
 
-    /// The next resource that an agent is sent.
-    async fn asked(&mut self, of: &Agent<Codec>) {
+    /// Waits for the next status resync request.
+    async fn resync_request(&mut self, decoder: &Agent<Codec>) {
         loop {
             let (topic, message) = self.next().await;
-            if matches!(of.receive(&topic, message), Ok(ToAgent::Asked { .. })) {
+            if matches!(
+                decoder.receive(&topic, message),
+                Ok(ToAgent::ResyncRequest { .. })
+            ) {
                 return;
             }
         }
     }
 
-    async fn spec(&mut self, to: &Agent<Codec>) -> Thing {
+    async fn spec(&mut self, decoder: &Agent<Codec>) -> Thing {
         loop {
             let (topic, message) = self.next().await;
-            if let ToAgent::Spec(thing) = to.receive(&topic, message).unwrap() {
+            if let ToAgent::Spec(thing) = decoder.receive(&topic, message).unwrap() {
                 return *thing;
             }
         }
@@ -248,77 +254,77 @@ fn version(thing: &Thing, version: i64) -> Thing {
     Thing { version, ..thing }
 }
 
-/// C103: what is to go does not come back by an update that is late; C123: what comes again changes
-/// nothing; and an older version never takes the place of a newer.
+/// A late update does not undo a deletion, a duplicate changes nothing, and an older version never
+/// replaces a newer one.
 #[tokio::test(start_paused = true)]
-async fn an_agent_takes_what_is_news_only() {
-    let (bus, kept, hub) = (Loopback::new(), store(), hub("hub"));
-    let client = agent_of("edge-a", &kept);
-    let mut wire = Wire::open(&bus, &["/sources/hub/clusters/+/status"]);
+async fn an_agent_ignores_stale_and_duplicate_specs() {
+    let (bus, local, hub) = (Loopback::new(), store(), hub("hub"));
+    let client = agent_of("edge-a", &local);
+    let mut wire = RawClient::open(&bus, &["/sources/hub/clusters/+/status"]);
     let _subscription = client.subscribe(&bus);
     let first = thing("one", "edge-a");
     let send = |thing: &Thing| hub.send(Action::UpdateRequest, thing).unwrap();
-    wire.say(send(&version(&first, 5))).await;
-    until(&kept, "taken", |store| store.document("one").is_some()).await;
-    let revision = *kept.changes().borrow();
+    wire.send(send(&version(&first, 5))).await;
+    until(&local, "stored", |store| store.document("one").is_some()).await;
+    let revision = *local.changes().borrow();
     for _ in 0..5 {
-        wire.say(send(&version(&first, 5))).await;
+        wire.send(send(&version(&first, 5))).await;
     }
-    wire.say(send(&version(&first, 4))).await;
-    wire.say(send(&thing("two", "edge-a"))).await;
-    until(&kept, "taken", |store| store.document("two").is_some()).await;
-    assert_eq!(*kept.changes().borrow(), revision + 1);
-    assert_eq!(kept.document("one").unwrap().version, 5);
-    let mut going = first.clone();
-    going.deleting = Some(Timestamp::UNIX_EPOCH);
-    wire.say(send(&going)).await;
-    wire.say(send(&version(&first, 9))).await;
-    wire.say(send(&thing("three", "edge-a"))).await;
-    until(&kept, "taken", |store| store.document("three").is_some()).await;
-    assert!(kept.document("one").unwrap().deleting.is_some());
-    kept.set_gone("one");
+    wire.send(send(&version(&first, 4))).await;
+    wire.send(send(&thing("two", "edge-a"))).await;
+    until(&local, "stored", |store| store.document("two").is_some()).await;
+    assert_eq!(*local.changes().borrow(), revision + 1);
+    assert_eq!(local.document("one").unwrap().version, 5);
+    let mut deleted = first.clone();
+    deleted.deleting = Some(Timestamp::UNIX_EPOCH);
+    wire.send(send(&deleted)).await;
+    wire.send(send(&version(&first, 9))).await;
+    wire.send(send(&thing("three", "edge-a"))).await;
+    until(&local, "stored", |store| store.document("three").is_some()).await;
+    assert!(local.document("one").unwrap().deleting.is_some());
+    local.set_gone("one");
     client.changed("one");
     assert!(wire.status(&hub).await.gone);
-    until(&kept, "told", |store| store.document("one").is_none()).await;
+    until(&local, "reported", |store| store.document("one").is_none()).await;
 }
 
-/// C106: each request to delete is answered, also for what nobody knows any more.
+/// This includes deletions of unknown resources.
 #[tokio::test(start_paused = true)]
 async fn each_deletion_is_answered() {
-    let (bus, kept, hub) = (Loopback::new(), store(), hub("hub"));
-    let client = agent_of("edge-a", &kept);
-    let mut wire = Wire::open(&bus, &["/sources/hub/clusters/+/status"]);
+    let (bus, local, hub) = (Loopback::new(), store(), hub("hub"));
+    let client = agent_of("edge-a", &local);
+    let mut wire = RawClient::open(&bus, &["/sources/hub/clusters/+/status"]);
     let _subscription = client.subscribe(&bus);
-    let mut going = thing("one", "edge-a");
-    going.deleting = Some(Timestamp::UNIX_EPOCH);
+    let mut deleted = thing("one", "edge-a");
+    deleted.deleting = Some(Timestamp::UNIX_EPOCH);
     for _ in 0..3 {
-        let deletion = hub.send(Action::DeleteRequest, &going).unwrap();
-        wire.say(deletion).await;
-        let told = wire.status(&hub).await;
-        assert_eq!((told.uid.as_str(), told.gone), ("one", true));
+        let deletion = hub.send(Action::DeleteRequest, &deleted).unwrap();
+        wire.send(deletion).await;
+        let reported = wire.status(&hub).await;
+        assert_eq!((reported.uid.as_str(), reported.gone), ("one", true));
     }
-    assert_eq!(kept.list(), []);
+    assert_eq!(local.list(), []);
 }
 
-/// C112: sources with one agent have nothing to do with each other, whatever they are called.
+/// Sources that share an agent are isolated, even if one ID is a prefix of the other.
 #[tokio::test(start_paused = true)]
-async fn sources_do_not_touch_what_is_of_others() {
+async fn sources_cannot_modify_each_others_resources() {
     let bus = Loopback::new();
     let stores = [store(), store()];
     let hubs = [source("hub1", &stores[0]), source("hub10", &stores[1])];
     stores[0].put(thing("one", "edge-a"));
     stores[1].put(thing("two", "edge-a"));
     let _subscriptions: Vec<_> = hubs.iter().map(|hub| hub.subscribe(&bus)).collect();
-    let edge = Running::new(&bus, "edge-a", &store());
+    let edge = RunningAgent::new(&bus, "edge-a", &store());
     until(&stores[0], "first", is_done).await;
     until(&stores[1], "second", is_done).await;
-    // The agent asks all sources again; each is asked for its own statuses only.
+    // Resync in both directions. Each source gets only its own statuses.
     edge.client.resync().await.unwrap();
     hubs[0].resync("edge-a").await.unwrap();
     tokio::time::sleep(Duration::from_secs(30)).await;
     assert_eq!(edge.store.list().len(), 2);
     assert!(is_done(&stores[0]) && is_done(&stores[1]));
-    // A source that sends what is of another is not heeded.
+    // Events for another source's resource are ignored.
     let mut stolen = thing("two", "edge-a");
     stolen.version = 7;
     hubs[0]
@@ -336,14 +342,13 @@ async fn sources_do_not_touch_what_is_of_others() {
     assert_eq!(two.deleting, None);
 }
 
-/// C101: of statuses in any order the newest stays, and nothing else is stored.
 #[tokio::test(start_paused = true)]
-async fn a_source_takes_what_is_news_only() {
-    let (bus, wanted, edge) = (Loopback::new(), store(), edge("edge-a"));
-    wanted.put(thing("one", "edge-a"));
-    let client = source("hub", &wanted);
+async fn a_source_stores_only_newer_statuses() {
+    let (bus, desired, edge) = (Loopback::new(), store(), edge("edge-a"));
+    desired.put(thing("one", "edge-a"));
+    let client = source("hub", &desired);
     let _subscription = client.subscribe(&bus);
-    let mut wire = Wire::open(&bus, &["/sources/+/clusters/edge-a/spec"]);
+    let mut wire = RawClient::open(&bus, &["/sources/+/clusters/edge-a/spec"]);
     let ids: Vec<_> = (0..3).map(|_| edge.next_sequence_id()).collect();
     let send = |uid: &str, status: usize, id: &str| {
         let mut thing = thing(uid, "edge-a");
@@ -351,92 +356,89 @@ async fn a_source_takes_what_is_news_only() {
         thing.status = Some(status.to_string());
         edge.send(Action::UpdateRequest, id, &thing).unwrap()
     };
-    let before = *wanted.changes().borrow();
-    for at in [1, 2, 0, 2] {
-        wire.say(send("one", at, &ids[at])).await;
+    let before = *desired.changes().borrow();
+    for index in [1, 2, 0, 2] {
+        wire.send(send("one", index, &ids[index])).await;
     }
-    // Nobody knows that: it is to go.
-    wire.say(send("nobody's", 0, &ids[0])).await;
+    // A status for an unknown resource triggers its deletion.
+    wire.send(send("orphan", 0, &ids[0])).await;
     let orphan = wire.spec(&edge).await;
-    assert_eq!(
-        (&*orphan.uid, orphan.deleting.is_some()),
-        ("nobody's", true)
-    );
-    let one = wanted.document("one").unwrap();
+    assert_eq!((&*orphan.uid, orphan.deleting.is_some()), ("orphan", true));
+    let one = desired.document("one").unwrap();
     assert_eq!(one.status.as_deref(), Some("2"));
-    assert_eq!(*wanted.changes().borrow(), before + 2);
-    // Of another cluster, or of a spec that was never sent, it is none.
+    assert_eq!(*desired.changes().borrow(), before + 2);
+    // A status from another cluster, or for a spec that was never sent, is ignored.
     let mut odd = send("one", 9, &edge.next_sequence_id());
     odd.topic = "/sources/hub/clusters/edge-b/status".to_owned();
-    wire.say(odd).await;
+    wire.send(odd).await;
     let mut later = thing("one", "edge-a");
     later.source = Some("hub".to_owned());
     later.version = 8;
     let id = edge.next_sequence_id();
-    wire.say(edge.send(Action::UpdateRequest, &id, &later).unwrap())
+    wire.send(edge.send(Action::UpdateRequest, &id, &later).unwrap())
         .await;
-    wire.say(send("nobody's", 0, &ids[0])).await;
+    wire.send(send("orphan", 0, &ids[0])).await;
     wire.spec(&edge).await;
-    assert_eq!(*wanted.changes().borrow(), before + 2);
+    assert_eq!(*desired.changes().borrow(), before + 2);
 }
 
-/// Who has the same hears nothing; an empty list asks for all, each once; and what changes meanwhile
-/// does not wait for it (C113, C115).
+/// Matching hashes get no response. An empty list requests every status once, and does not block
+/// concurrent changes.
 #[tokio::test(start_paused = true)]
-async fn statuses_are_told_to_whom_they_are_news() {
-    let (bus, kept, hub) = (Loopback::new(), store(), hub("hub"));
-    for at in 0..2_000 {
-        let mut thing = thing(&format!("thing-{at:04}"), "edge-a");
+async fn a_resync_sends_only_statuses_that_differ() {
+    let (bus, local, hub) = (Loopback::new(), store(), hub("hub"));
+    for index in 0..2_000 {
+        let mut thing = thing(&format!("thing-{index:04}"), "edge-a");
         thing.source = Some("hub".to_owned());
         thing.status = Some("3.0 ünï".to_owned());
-        kept.put(thing);
+        local.put(thing);
     }
-    let client = agent_of("edge-a", &kept);
-    let mut wire = Wire::open(&bus, &["/sources/hub/clusters/+/status"]);
+    let client = agent_of("edge-a", &local);
+    let mut wire = RawClient::open(&bus, &["/sources/hub/clusters/+/status"]);
     let _subscription = client.subscribe(&bus);
     let hashes = {
         use muster_cloudevents::client::SourceStore;
-        kept.status_hashes("edge-a")
+        local.status_hashes("edge-a")
     };
-    kept.set_status("thing-0007", "changed".to_owned());
-    for request in hub.ask("edge-a", hashes).unwrap() {
-        wire.say(request).await;
+    local.set_status("thing-0007", "changed".to_owned());
+    for request in hub.resync_requests("edge-a", hashes).unwrap() {
+        wire.send(request).await;
     }
-    let told = wire.status(&hub).await;
-    assert_eq!(&*told.uid, "thing-0007");
-    for request in hub.ask("", StatusHashes::default()).unwrap() {
-        wire.say(request).await;
+    let reported = wire.status(&hub).await;
+    assert_eq!(&*reported.uid, "thing-0007");
+    for request in hub.resync_requests("", StatusHashes::default()).unwrap() {
+        wire.send(request).await;
     }
-    wire.say(
+    wire.send(
         hub.send(Action::CreateRequest, &thing("new", "edge-a"))
             .unwrap(),
     )
     .await;
-    until(&kept, "taken", |store| store.document("new").is_some()).await;
-    let mut told: Vec<String> = Vec::new();
-    while told.len() < 2_000 {
-        told.push(wire.status(&hub).await.uid);
+    until(&local, "stored", |store| store.document("new").is_some()).await;
+    let mut reported: Vec<String> = Vec::new();
+    while reported.len() < 2_000 {
+        reported.push(wire.status(&hub).await.uid);
     }
-    told.sort();
-    told.dedup();
-    assert_eq!(told.len(), 2_000);
+    reported.sort();
+    reported.dedup();
+    assert_eq!(reported.len(), 2_000);
 }
 
-/// A store that cannot keep anything for a while.
-struct Full {
+/// A store whose writes can be made to fail.
+struct FailingStore {
     store: Arc<Store>,
-    no_room: AtomicBool,
+    failing: AtomicBool,
     refused: AtomicUsize,
 }
 
-impl AgentStore for Full {
+impl AgentStore for FailingStore {
     type Resource = Thing;
 
-    fn held(&self) -> Vec<Held> {
-        self.store.held()
+    fn entries(&self) -> Vec<AgentEntry> {
+        self.store.entries()
     }
 
-    fn find(&self, uid: &str) -> Option<Held> {
+    fn find(&self, uid: &str) -> Option<AgentEntry> {
         AgentStore::find(&*self.store, uid)
     }
 
@@ -448,24 +450,24 @@ impl AgentStore for Full {
         self.store.status_hash(uid)
     }
 
-    async fn take(&self, thing: Thing) -> Result<Taken, WriteError> {
-        if self.no_room.load(Ordering::SeqCst) {
+    async fn store_spec(&self, thing: Thing) -> Result<SpecOutcome, WriteError> {
+        if self.failing.load(Ordering::SeqCst) {
             self.refused.fetch_add(1, Ordering::SeqCst);
             return Err(WriteError::new("no space left on device"));
         }
-        self.store.take(thing).await
+        self.store.store_spec(thing).await
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_could_not_be_kept_is_asked_for_again() {
-    let (bus, wanted) = (Loopback::new(), store());
-    wanted.put(thing("one", "edge-a"));
-    let client = source("hub", &wanted);
+async fn a_store_failure_triggers_a_resync() {
+    let (bus, desired) = (Loopback::new(), store());
+    desired.put(thing("one", "edge-a"));
+    let client = source("hub", &desired);
     let _subscription = client.subscribe(&bus);
-    let full = Arc::new(Full {
+    let full = Arc::new(FailingStore {
         store: store(),
-        no_room: AtomicBool::new(true),
+        failing: AtomicBool::new(true),
         refused: AtomicUsize::new(0),
     });
     let options = ClientOptions {
@@ -476,30 +478,30 @@ async fn what_could_not_be_kept_is_asked_for_again() {
     let _agent = agent.subscribe(&bus);
     tokio::time::sleep(Duration::from_secs(100)).await;
     let refused = full.refused.load(Ordering::SeqCst);
-    assert!((5..20).contains(&refused), "with growing pauses: {refused}");
-    full.no_room.store(false, Ordering::SeqCst);
+    assert!((5..20).contains(&refused), "with backoff: {refused}");
+    full.failing.store(false, Ordering::SeqCst);
     until(&full.store, "kept", |store| store.document("one").is_some()).await;
 }
 
-/// A bus whose broker does not take everything.
-struct Picky {
+/// A bus whose broker refuses some messages.
+struct Refusing {
     inner: Loopback,
     refusals: Arc<AtomicUsize>,
-    /// Tries of what it refuses for good.
+    /// Number of permanently refused attempts.
     tries: Arc<AtomicUsize>,
 }
 
-struct PickyPublisher {
+struct RefusingPublisher {
     inner: Publisher,
     refusals: Arc<AtomicUsize>,
     tries: Arc<AtomicUsize>,
 }
 
-impl Publish for PickyPublisher {
+impl Publish for RefusingPublisher {
     fn publish(&self, outgoing: Outgoing, retain: bool) -> BoxFuture<'_, Result<(), PublishError>> {
         async move {
             let topic = outgoing.topic.clone();
-            let task = muster_watchdog::current().expect("the watchdog knows who publishes");
+            let task = muster_watchdog::current().expect("publishing runs in a watched task");
             assert_eq!(task.role(), "EventClient");
             let bytes = outgoing.message.payload.len();
             if bytes > 1_000 {
@@ -507,7 +509,7 @@ impl Publish for PickyPublisher {
                 return Err(PublishError::Refused {
                     topic,
                     reason: "PacketTooLarge".to_owned(),
-                    for_good: true,
+                    permanent: true,
                 });
             }
             let left = self
@@ -520,10 +522,10 @@ impl Publish for PickyPublisher {
                 return Err(PublishError::Refused {
                     topic,
                     reason,
-                    for_good: false,
+                    permanent: false,
                 });
             }
-            // Whoever is there says so, for others to keep.
+            // Presence messages are retained.
             if retain {
                 return self.inner.publish_retained(outgoing).await;
             }
@@ -533,10 +535,10 @@ impl Publish for PickyPublisher {
     }
 }
 
-impl Bus for Picky {
+impl Bus for Refusing {
     fn open(&self, session: Session) -> Connection {
         let Connection { publisher, events } = self.inner.open(session);
-        let publisher = Publisher::new(PickyPublisher {
+        let publisher = Publisher::new(RefusingPublisher {
             inner: publisher,
             refusals: Arc::clone(&self.refusals),
             tries: Arc::clone(&self.tries),
@@ -545,21 +547,21 @@ impl Bus for Picky {
     }
 }
 
-/// What a broker refuses is sent again later; what it never will take stops nothing else.
+/// Temporary refusals are retried, and permanent ones do not block other resources.
 #[tokio::test(start_paused = true)]
-async fn what_a_broker_does_not_take_stops_nothing_else() {
-    let bus = Picky {
+async fn a_refused_message_does_not_block_others() {
+    let bus = Refusing {
         inner: Loopback::new(),
         refusals: Arc::new(AtomicUsize::new(5)),
         tries: Arc::default(),
     };
-    let wanted = store();
+    let desired = store();
     let mut large = thing("large", "edge-a");
     large.spec = Some("x".repeat(2_000));
-    wanted.put(large);
-    wanted.put(thing("small", "edge-a"));
-    let client = source("hub", &wanted);
-    let mut wire = Wire::open(&bus.inner, &["/sources/hub/clusters/+/spec"]);
+    desired.put(large);
+    desired.put(thing("small", "edge-a"));
+    let client = source("hub", &desired);
+    let mut wire = RawClient::open(&bus.inner, &["/sources/hub/clusters/+/spec"]);
     let _subscription = client.subscribe(&bus);
     client.created("large");
     client.created("small");
@@ -570,13 +572,13 @@ async fn what_a_broker_does_not_take_stops_nothing_else() {
     state.wait_for(subscribed).await.unwrap();
     let mut changes = client.state();
     assert_eq!(*changes.borrow_and_update(), ConnectionState::Subscribed);
-    // It is not tried again for half an hour, also where an agent asks for it.
+    // The large resource is not retried for half an hour, even if an agent requests it.
     let tries = || bus.tries.load(Ordering::SeqCst);
     assert_eq!(tries(), 1);
     let nothing = ResourceVersions::default();
     for _ in 0..29 {
-        for request in edge("edge-a").ask(&nothing).unwrap() {
-            wire.say(request).await;
+        for request in edge("edge-a").resync_requests(&nothing).unwrap() {
+            wire.send(request).await;
         }
         assert_eq!(wire.spec(&edge("edge-a")).await.uid, "small");
         tokio::time::sleep(Duration::from_secs(60)).await;
@@ -584,31 +586,31 @@ async fn what_a_broker_does_not_take_stops_nothing_else() {
     assert_eq!(tries(), 1);
     tokio::time::sleep(Duration::from_secs(600)).await;
     assert_eq!(tries(), 2);
-    // One that is smaller can be sent.
-    wanted.set_spec("large", "less".to_owned());
+    // It is sent once it shrinks.
+    desired.set_spec("large", "less".to_owned());
     client.changed("large");
     assert_eq!(wire.spec(&edge("edge-a")).await.version, 2);
     assert_eq!(tries(), 2);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_message_that_is_refused_for_now_is_retried_once_a_minute() {
-    let bus = Picky {
+async fn a_temporarily_refused_message_is_retried_once_a_minute() {
+    let bus = Refusing {
         inner: Loopback::new(),
         refusals: Arc::default(),
         tries: Arc::default(),
     };
-    let wanted = store();
+    let desired = store();
     let options = ClientOptions {
         resync_interval: None,
         ..options()
     };
-    let client = SourceClient::new(hub("hub"), Arc::clone(&wanted), options);
+    let client = SourceClient::new(hub("hub"), Arc::clone(&desired), options);
     let _subscription = client.subscribe(&bus);
     let minute = Duration::from_secs(60);
     tokio::time::sleep(minute).await;
     bus.refusals.store(usize::MAX, Ordering::SeqCst);
-    wanted.put(thing("one", "edge-a"));
+    desired.put(thing("one", "edge-a"));
     client.created("one");
     tokio::time::sleep(5 * minute).await;
     let before = bus.refusals.load(Ordering::SeqCst);
@@ -616,25 +618,24 @@ async fn a_message_that_is_refused_for_now_is_retried_once_a_minute() {
     assert_eq!(before - bus.refusals.load(Ordering::SeqCst), 10);
 }
 
-/// An agent whose clock was set back, and one that numbers its statuses as another node: the source
-/// asks for what it has, and takes the answer.
+/// Covers an agent whose clock was set back and one that uses another node ID.
 #[tokio::test(start_paused = true)]
-async fn statuses_of_an_agent_that_counts_anew_are_asked_for_and_taken() {
+async fn a_restarted_sequence_is_accepted_after_a_resync() {
     const FIRST: i64 = 2_126_424_645_732_143_104 + 100;
     let ten_minutes_back = FIRST - (600_000 << 22);
     let another_node = (FIRST & !(1023 << 12)) | (5 << 12);
     for back in [ten_minutes_back, another_node] {
-        let (bus, wanted) = (Loopback::new(), store());
-        wanted.put(thing("one", "edge-a"));
+        let (bus, desired) = (Loopback::new(), store());
+        desired.put(thing("one", "edge-a"));
         let options = ClientOptions {
             resync_interval: None,
             ..ClientOptions::default()
         };
-        let client = SourceClient::new(hub("hub"), Arc::clone(&wanted), options);
-        let mut wire = Wire::open(&bus, &["/sources/+/clusters/statusresync"]);
+        let client = SourceClient::new(hub("hub"), Arc::clone(&desired), options);
+        let mut wire = RawClient::open(&bus, &["/sources/+/clusters/statusresync"]);
         let _subscription = client.subscribe(&bus);
         let agent = edge("edge-a");
-        wire.asked(&agent).await;
+        wire.resync_request(&agent).await;
         let status = |action: Action, id: i64, text: &str| {
             let mut thing = thing("one", "edge-a");
             thing.source = Some("hub".to_owned());
@@ -644,40 +645,41 @@ async fn statuses_of_an_agent_that_counts_anew_are_asked_for_and_taken() {
         let is = |text: &'static str| {
             move |store: &Store| store.list()[0].status.as_deref() == Some(text)
         };
-        wire.say(status(Action::UpdateRequest, FIRST, "first"))
+        wire.send(status(Action::UpdateRequest, FIRST, "first"))
             .await;
-        until(&wanted, "first", is("first")).await;
-        wire.say(status(Action::UpdateRequest, back, "second"))
+        until(&desired, "first", is("first")).await;
+        wire.send(status(Action::UpdateRequest, back, "second"))
             .await;
-        wire.asked(&agent).await;
-        assert!(is("first")(&wanted));
-        // Not an answer of before.
-        wire.say(status(Action::ResyncResponse, back - 1, "old"))
+        wire.resync_request(&agent).await;
+        assert!(is("first")(&desired));
+        // An older response is ignored.
+        wire.send(status(Action::ResyncResponse, back - 1, "old"))
             .await;
-        wire.say(status(Action::ResyncResponse, back + 1, "second"))
+        wire.send(status(Action::ResyncResponse, back + 1, "second"))
             .await;
-        until(&wanted, "second", |store| !is("first")(store)).await;
-        assert!(is("second")(&wanted), "{:?}", wanted.list());
-        wire.say(status(Action::UpdateRequest, back + 2, "third"))
+        until(&desired, "second", |store| !is("first")(store)).await;
+        assert!(is("second")(&desired), "{:?}", desired.list());
+        wire.send(status(Action::UpdateRequest, back + 2, "third"))
             .await;
-        until(&wanted, "third", is("third")).await;
-        // It was asked once for each time that it fell behind.
-        wire.say(status(Action::UpdateRequest, back - 7, "late"))
+        until(&desired, "third", is("third")).await;
+        // The source resyncs only once each time the sequence falls behind.
+        wire.send(status(Action::UpdateRequest, back - 7, "late"))
             .await;
-        wire.asked(&agent).await;
+        wire.resync_request(&agent).await;
         for id in 0..5 {
-            wire.say(status(Action::ResyncResponse, back - 10 - id, "later"))
+            wire.send(status(Action::ResyncResponse, back - 10 - id, "later"))
                 .await;
         }
-        let more = tokio::time::timeout(Duration::from_secs(300), wire.asked(&agent)).await;
+        let more =
+            tokio::time::timeout(Duration::from_secs(300), wire.resync_request(&agent)).await;
         assert!(more.is_err(), "asked again");
-        assert!(is("third")(&wanted));
+        assert!(is("third")(&desired));
     }
 }
 
 /// A request that names no cluster gets no answer.
 #[test]
-fn events_without_a_cluster_are_nobodys() {
+fn events_without_a_cluster_are_dropped() {
     let topics = Topics {
         source_events: "sources/hub/clusters/+/sourceevents".to_owned(),
         agent_events: "sources/hub/clusters/+/agentevents".to_owned(),
@@ -690,19 +692,22 @@ fn events_without_a_cluster_are_nobodys() {
     let spec = hub
         .send(Action::CreateRequest, &thing("one", "edge-a"))
         .unwrap();
-    let asks = hub
-        .ask("edge-a", StatusHashes::default())
+    let request = hub
+        .resync_requests("edge-a", StatusHashes::default())
         .unwrap()
         .remove(0);
-    let asks_all = hub.ask("", StatusHashes::default()).unwrap().remove(0);
-    for outgoing in [spec, asks, asks_all] {
+    let broadcast = hub
+        .resync_requests("", StatusHashes::default())
+        .unwrap()
+        .remove(0);
+    for outgoing in [spec, request, broadcast] {
         let topic = outgoing.topic.clone();
         assert!(agent.receive(&topic, outgoing.message.clone()).is_ok());
-        let mut nobodys = outgoing.message.clone();
-        nobodys
+        let mut unaddressed = outgoing.message.clone();
+        unaddressed
             .properties
             .retain(|(name, _)| name != "ce-clustername");
-        let dropped = agent.receive(&topic, nobodys).unwrap_err();
+        let dropped = agent.receive(&topic, unaddressed).unwrap_err();
         assert_eq!(dropped.reason(), "extension", "{topic}");
         let mut misrouted = outgoing.message;
         for (name, value) in &mut misrouted.properties {
@@ -715,62 +720,66 @@ fn events_without_a_cluster_are_nobodys() {
     }
 }
 
-/// A source knows which agents are there, also those that came before it, and those that died.
+/// This includes agents that connected earlier and agents that crashed.
 #[tokio::test(start_paused = true)]
-async fn a_source_knows_who_is_there() {
-    let (bus, wanted) = (Loopback::new(), store());
-    let edge_a = Running::new(&bus, "edge-a", &store());
-    let _edge_b = Running::new(&bus, "edge-b", &store());
+async fn a_source_tracks_agent_presence() {
+    let (bus, desired) = (Loopback::new(), store());
+    let edge_a = RunningAgent::new(&bus, "edge-a", &store());
+    let _edge_b = RunningAgent::new(&bus, "edge-b", &store());
     tokio::time::sleep(Duration::from_secs(1)).await;
-    let client = source("hub", &wanted);
+    let client = source("hub", &desired);
     let _subscription = client.subscribe(&bus);
     let is = |cluster: &'static str, connected: bool| {
         move |store: &Store| store.is_connected(cluster) == Some(connected)
     };
-    until(&wanted, "a is there", is("edge-a", true)).await;
-    until(&wanted, "b is there", is("edge-b", true)).await;
+    until(&desired, "a is there", is("edge-a", true)).await;
+    until(&desired, "b is there", is("edge-b", true)).await;
     drop(edge_a);
-    until(&wanted, "a is gone", is("edge-a", false)).await;
-    assert_eq!(wanted.is_connected("edge-b"), Some(true));
-    assert_eq!(wanted.is_connected("edge-c"), None);
+    until(&desired, "a is gone", is("edge-a", false)).await;
+    assert_eq!(desired.is_connected("edge-b"), Some(true));
+    assert_eq!(desired.is_connected("edge-c"), None);
 }
 
-/// An agent knows whether a source is there: by anything that it says, until it says that it goes.
+/// Any event marks a source as online, until it announces that it is offline.
 #[tokio::test(start_paused = true)]
-async fn an_agent_knows_whether_a_source_is_there() {
-    let (bus, kept) = (Loopback::new(), store());
-    let client = agent_of("edge-a", &kept);
-    let mut heard = client.heard();
+async fn an_agent_tracks_source_presence() {
+    let (bus, local) = (Loopback::new(), store());
+    let client = agent_of("edge-a", &local);
+    let mut seen_since = client.source_seen_since();
     let _agent = client.subscribe(&bus);
     tokio::time::sleep(Duration::from_secs(60)).await;
-    assert_eq!(*heard.borrow_and_update(), None, "nobody has said anything");
+    assert_eq!(
+        *seen_since.borrow_and_update(),
+        None,
+        "no source has published yet"
+    );
     let source = source("hub", &store());
     let subscription = source.subscribe(&bus);
-    heard.wait_for(Option::is_some).await.unwrap();
+    seen_since.wait_for(Option::is_some).await.unwrap();
     drop(subscription);
-    heard.wait_for(Option::is_none).await.unwrap();
+    seen_since.wait_for(Option::is_none).await.unwrap();
     let hub = hub("other");
-    let wire = Wire::open(&bus, &[]);
-    wire.say(
+    let wire = RawClient::open(&bus, &[]);
+    wire.send(
         hub.send(Action::CreateRequest, &thing("one", "edge-a"))
             .unwrap(),
     )
     .await;
-    heard.wait_for(Option::is_some).await.unwrap();
+    seen_since.wait_for(Option::is_some).await.unwrap();
 }
 
-/// What a source does not have any more goes from the cluster, also while nobody is subscribed.
+/// The deletion can be queued before the client subscribes.
 #[tokio::test(start_paused = true)]
-async fn what_is_to_be_forgotten_is_forgotten() {
-    let (bus, wanted) = (Loopback::new(), store());
-    let client = source("hub", &wanted);
+async fn orphans_are_deleted_from_their_cluster() {
+    let (bus, desired) = (Loopback::new(), store());
+    let client = source("hub", &desired);
     let one = ResourceVersion {
         id: "one".to_owned(),
         version: 3,
     };
     client.forget("edge-a", &one);
-    wanted.put(thing("two", "edge-a"));
-    // It is there after all.
+    desired.put(thing("two", "edge-a"));
+    // This resource is in the store, so it must not be deleted.
     let two = ResourceVersion {
         id: "two".to_owned(),
         ..one.clone()
@@ -780,26 +789,28 @@ async fn what_is_to_be_forgotten_is_forgotten() {
     assert_eq!(*client.state().borrow(), ConnectionState::Connecting);
     let error = client.resync("edge-a").await.unwrap_err();
     assert_eq!(error.to_string(), "the cloudevents client is not ready");
-    let mut wire = Wire::open(&bus, &["/sources/hub/clusters/+/spec"]);
+    let mut wire = RawClient::open(&bus, &["/sources/hub/clusters/+/spec"]);
     let _subscription = client.subscribe(&bus);
     let gone = wire.spec(&edge("edge-a")).await;
     assert_eq!((&*gone.uid, gone.version), ("one", 3));
     assert!(gone.deleting.is_some());
     let versions = vec![one, two];
-    for asks in edge("edge-a").ask(&ResourceVersions { versions }).unwrap() {
-        wire.say(asks).await;
+    for request in edge("edge-a")
+        .resync_requests(&ResourceVersions { versions })
+        .unwrap()
+    {
+        wire.send(request).await;
     }
     assert_eq!(
         wire.spec(&edge("edge-a")).await.uid,
         "one",
-        "and two is not news"
+        "two is up to date"
     );
 }
 
-/// A client that may subscribe and may not ask says so, until it may.
 #[tokio::test(start_paused = true)]
-async fn who_may_not_ask_says_so() {
-    let bus = Picky {
+async fn the_state_is_refused_until_a_resync_request_succeeds() {
+    let bus = Refusing {
         inner: Loopback::new(),
         refusals: Arc::new(AtomicUsize::new(4)),
         tries: Arc::default(),
@@ -815,28 +826,28 @@ async fn who_may_not_ask_says_so() {
     assert_eq!(bus.refusals.load(Ordering::SeqCst), 0);
 }
 
-/// An agent with more resources than a message can name is understood all the same.
+/// The agent has more resources than fit into one message.
 #[tokio::test(start_paused = true)]
-async fn a_request_of_many_parts_is_one() {
-    let (bus, wanted, kept) = (Loopback::new(), store(), store());
-    for at in 0..7_000 {
-        let uid = format!("{at:036}");
+async fn a_multipart_resync_request_is_answered_as_one() {
+    let (bus, desired, local) = (Loopback::new(), store(), store());
+    for index in 0..7_000 {
+        let uid = format!("{index:036}");
         let mut held = thing(&uid, "edge-a");
         held.source = Some("hub".to_owned());
         held.status = outcome(&held);
-        kept.put(held.clone());
-        if at != 77 {
-            wanted.put(Thing {
+        local.put(held.clone());
+        if index != 77 {
+            desired.put(Thing {
                 source: None,
                 ..held
             });
         }
     }
-    wanted.set_spec(&format!("{:036}", 5), "changed".to_owned());
-    let client = source("hub", &wanted);
+    desired.set_spec(&format!("{:036}", 5), "changed".to_owned());
+    let client = source("hub", &desired);
     let _subscription = client.subscribe(&bus);
-    let mut wire = Wire::open(&bus, &["/sources/hub/clusters/+/spec"]);
-    let agent = agent_of("edge-a", &kept);
+    let mut wire = RawClient::open(&bus, &["/sources/hub/clusters/+/spec"]);
+    let agent = agent_of("edge-a", &local);
     let _agent = agent.subscribe(&bus);
     let mut sent: Vec<(String, bool)> = Vec::new();
     for _ in 0..2 {
@@ -849,56 +860,56 @@ async fn a_request_of_many_parts_is_one() {
     assert_eq!(client.waiting(), 0);
 }
 
-/// A source on a broker that has taken a work, told nobody of it, and died.
-async fn told_nobody(
+/// Starts a source whose broker accepts a resource and crashes before delivering it.
+async fn source_after_crash(
     lossy: &Lossy,
-    wanted: &Arc<Store>,
+    desired: &Arc<Store>,
 ) -> (SourceClient<Codec, Store>, Subscription) {
-    let client = source("hub", wanted);
+    let client = source("hub", desired);
     let subscription = client.subscribe(lossy);
-    wanted.put(thing("one", "edge-a"));
+    desired.put(thing("one", "edge-a"));
     client.created("one");
     while client.waiting() > 0 {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    lossy.die();
+    lossy.crash();
     let mut state = client.state();
     let lost = |state: &ConnectionState| matches!(state, ConnectionState::Lost { .. });
     state.wait_for(lost).await.unwrap();
     (client, subscription)
 }
 
-/// What a broker has taken shortly before it dies is said again: not all agents ask for it.
+/// Not all agents would request the lost resource.
 #[tokio::test(start_paused = true)]
-async fn what_died_with_a_broker_is_said_again() {
-    let (lossy, wanted) = (Lossy::default(), store());
-    let _source = told_nobody(&lossy, &wanted).await;
-    let mut wire = Wire::open(&lossy.inner, &["/sources/hub/clusters/+/spec"]);
-    lossy.come_back();
+async fn recent_messages_are_resent_after_a_broker_crash() {
+    let (lossy, desired) = (Lossy::default(), store());
+    let _source = source_after_crash(&lossy, &desired).await;
+    let mut wire = RawClient::open(&lossy.inner, &["/sources/hub/clusters/+/spec"]);
+    lossy.restart();
     assert_eq!(wire.spec(&edge("edge-a")).await.uid, "one");
 }
 
-/// An agent that is back before its source has asked in vain; it asks again when the source does.
+/// Its first request reaches no one, so it repeats it when the source resyncs.
 #[tokio::test(start_paused = true)]
-async fn an_agent_that_is_back_first_asks_again() {
-    let (lossy, wanted) = (Lossy::default(), store());
-    let _source = told_nobody(&lossy, &wanted).await;
+async fn an_agent_that_reconnects_first_resyncs_again() {
+    let (lossy, desired) = (Lossy::default(), store());
+    let _source = source_after_crash(&lossy, &desired).await;
     let never = ClientOptions {
         resync_interval: None,
         ..ClientOptions::default()
     };
-    let kept = store();
-    let agent = AgentClient::new(edge("edge-a"), Arc::clone(&kept), never);
+    let local = store();
+    let agent = AgentClient::new(edge("edge-a"), Arc::clone(&local), never);
     let _agent = agent.subscribe(&lossy.inner);
     tokio::time::sleep(Duration::from_secs(5)).await;
-    assert_eq!(kept.list(), []);
-    // Of this the source says nothing.
-    wanted.put(thing("two", "edge-a"));
-    lossy.come_back();
-    until(&kept, "both", |store| store.list().len() == 2).await;
+    assert_eq!(local.list(), []);
+    // The source does not queue this resource.
+    desired.put(thing("two", "edge-a"));
+    lossy.restart();
+    until(&local, "both", |store| store.list().len() == 2).await;
 }
 
-/// A bus that takes messages and loses them, until it has died and come back.
+/// A bus that accepts and discards messages until it has crashed and restarted.
 #[derive(Clone, Default)]
 struct Lossy {
     inner: Loopback,
@@ -906,11 +917,11 @@ struct Lossy {
 }
 
 impl Lossy {
-    fn die(&self) {
+    fn crash(&self) {
         self.state.send_replace(1);
     }
 
-    fn come_back(&self) {
+    fn restart(&self) {
         self.state.send_replace(2);
     }
 }
@@ -956,7 +967,7 @@ impl Bus for Lossy {
                 .await
                 .unwrap();
             state.wait_for(|state| *state == 2).await.unwrap();
-            // What came meanwhile came to nobody.
+            // Discard the messages that arrived during the outage.
             while inner.try_recv().is_ok() {}
             sender.send(BusEvent::Subscribed).await.unwrap();
             while let Some(event) = inner.recv().await {
@@ -969,29 +980,29 @@ impl Bus for Lossy {
     }
 }
 
-/// A bus that drops a part of what it has taken, as brokers do with what waits for a slow client.
+/// A bus that drops some accepted messages, like a broker whose queue for a slow client overflows.
 #[derive(Clone, Default)]
 struct Dropping {
     inner: Loopback,
-    taken: Arc<[AtomicUsize; 2]>,
+    accepted: Arc<[AtomicUsize; 2]>,
 }
 
 struct DroppingPublisher {
     inner: Publisher,
-    taken: Arc<[AtomicUsize; 2]>,
+    accepted: Arc<[AtomicUsize; 2]>,
 }
 
 impl Publish for DroppingPublisher {
     fn publish(&self, outgoing: Outgoing, _: bool) -> BoxFuture<'_, Result<(), PublishError>> {
         async move {
-            // Only of the first many specs, and statuses: what is asked for is less than a queue
-            // holds. And no request, for which nothing stands in line.
-            let taken = match outgoing.topic.rsplit('/').next() {
-                Some("spec") => &self.taken[0],
-                Some("status") => &self.taken[1],
+            // Drop only from the first burst of specs and statuses. Resync responses fit into the
+            // queue, and requests do not queue up.
+            let accepted = match outgoing.topic.rsplit('/').next() {
+                Some("spec") => &self.accepted[0],
+                Some("status") => &self.accepted[1],
                 _ => return self.inner.publish(outgoing).await,
             };
-            let number = taken.fetch_add(1, Ordering::SeqCst);
+            let number = accepted.fetch_add(1, Ordering::SeqCst);
             if number < 600 && number % 7 == 6 {
                 return Ok(());
             }
@@ -1006,67 +1017,67 @@ impl Bus for Dropping {
         let Connection { publisher, events } = self.inner.open(session);
         let publisher = Publisher::new(DroppingPublisher {
             inner: publisher,
-            taken: Arc::clone(&self.taken),
+            accepted: Arc::clone(&self.accepted),
         });
         Connection { publisher, events }
     }
 }
 
-/// No connection ends, and no periodic request comes.
+/// Recovery needs neither a reconnect nor a periodic resync.
 #[tokio::test(start_paused = true)]
-async fn what_a_full_queue_drops_is_asked_for_at_the_next_pause() {
+async fn messages_dropped_by_a_full_queue_are_resynced_after_the_burst() {
     const THINGS: usize = 700;
     let bus = Dropping::default();
     let options = ClientOptions {
         resync_interval: None,
         ..ClientOptions::default()
     };
-    let (wanted, kept) = (store(), store());
-    let client = SourceClient::new(hub("hub"), Arc::clone(&wanted), options);
+    let (desired, local) = (store(), store());
+    let client = SourceClient::new(hub("hub"), Arc::clone(&desired), options);
     let _source = client.subscribe(&bus);
-    let agent = AgentClient::new(edge("edge-a"), Arc::clone(&kept), options);
+    let agent = AgentClient::new(edge("edge-a"), Arc::clone(&local), options);
     let _agent = agent.subscribe(&bus);
     tokio::time::sleep(Duration::from_secs(5)).await;
     for number in 0..THINGS {
-        wanted.put(thing(&format!("thing-{number}"), "edge-a"));
+        desired.put(thing(&format!("thing-{number}"), "edge-a"));
         client.changed(&format!("thing-{number}"));
     }
-    until(&kept, "all of them", |store| store.list().len() == THINGS).await;
+    until(&local, "all of them", |store| store.list().len() == THINGS).await;
     for number in 0..THINGS {
-        kept.set_status(&format!("thing-{number}"), "there".to_owned());
+        local.set_status(&format!("thing-{number}"), "there".to_owned());
         agent.changed(&format!("thing-{number}"));
     }
-    let all_there = |store: &Store| {
+    let all_reported = |store: &Store| {
         let there = |thing: &Arc<Thing>| thing.status.as_deref() == Some("there");
         store.list().iter().all(there)
     };
-    until(&wanted, "all told", all_there).await;
+    until(&desired, "all reported", all_reported).await;
 }
 
-/// Both sides have come back after their broker: whoever came first has asked nobody, and asks
-/// again; and nobody asks for ever.
+/// After a broker restart, the side that reconnected first repeats its request. The exchange must
+/// not loop.
 #[tokio::test(start_paused = true)]
-async fn whoever_has_just_come_is_asked() {
+async fn a_newly_connected_peer_triggers_a_resync() {
     let bus = Loopback::new();
     let options = ClientOptions {
         resync_interval: None,
         ..ClientOptions::default()
     };
-    let (wanted, kept) = (store(), store());
-    wanted.put(thing("missed", "edge-a"));
-    let agent = AgentClient::new(edge("edge-a"), Arc::clone(&kept), options);
+    let (desired, local) = (store(), store());
+    desired.put(thing("missed", "edge-a"));
+    let agent = AgentClient::new(edge("edge-a"), Arc::clone(&local), options);
     let first = agent.subscribe(&bus);
     tokio::time::sleep(Duration::from_secs(1)).await;
-    let client = SourceClient::new(hub("hub"), Arc::clone(&wanted), options);
+    let client = SourceClient::new(hub("hub"), Arc::clone(&desired), options);
     let subscription = client.subscribe(&bus);
-    until(&kept, "taken", |store| store.document("missed").is_some()).await;
+    until(&local, "stored", |store| store.document("missed").is_some()).await;
     drop(subscription);
-    // The other way: the source is there first.
-    kept.set_status("missed", "there".to_owned());
-    let client = SourceClient::new(hub("hub"), Arc::clone(&wanted), options);
+    // Now the source connects first.
+    local.set_status("missed", "there".to_owned());
+    let client = SourceClient::new(hub("hub"), Arc::clone(&desired), options);
     drop(first);
     let _subscription = client.subscribe(&bus);
-    let mut wire = Wire::open(
+    let mut wire = RawClient::open(
         &bus,
         &[
             "/sources/clusters/+/specresync",
@@ -1074,17 +1085,17 @@ async fn whoever_has_just_come_is_asked() {
         ],
     );
     tokio::time::sleep(Duration::from_secs(1)).await;
-    let agent = AgentClient::new(edge("edge-a"), Arc::clone(&kept), options);
+    let agent = AgentClient::new(edge("edge-a"), Arc::clone(&local), options);
     let _agent = agent.subscribe(&bus);
-    let is_there = |store: &Store| {
+    let has_status = |store: &Store| {
         let status = store.document("missed").unwrap().status.clone();
         status.as_deref() == Some("there")
     };
-    until(&wanted, "told", is_there).await;
-    let mut said = 0;
+    until(&desired, "reported", has_status).await;
+    let mut requests = 0;
     while let Ok(next) = tokio::time::timeout(Duration::from_secs(60), wire.next()).await {
         drop(next);
-        said += 1;
+        requests += 1;
     }
-    assert!((3..20).contains(&said), "{said}");
+    assert!((3..20).contains(&requests), "{requests}");
 }

@@ -1,5 +1,4 @@
-//! Whole conversations of sdk-go, with muster in the place of either side: what it answers is what
-//! sdk-go answered.
+//! Replays sdk-go exchanges with muster on either side, and compares the responses.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "tests fail by panicking")]
 
@@ -38,7 +37,7 @@ fn message(name: &str) -> Message {
     capture(name.to_owned()).message
 }
 
-/// The work that a source had when it sent this.
+/// Returns the source's work at the time of a capture.
 fn work_of_source(name: &str) -> ManifestWork {
     let event = event(name);
     let mut work = work::decode_spec(&event).unwrap();
@@ -46,7 +45,7 @@ fn work_of_source(name: &str) -> ManifestWork {
     work
 }
 
-/// The work that an agent had when it sent this.
+/// Returns the agent's work at the time of a capture.
 fn work_of_agent(name: &str) -> ManifestWork {
     let event = event(name);
     let mut work = work::decode_status(&event).unwrap();
@@ -54,11 +53,11 @@ fn work_of_agent(name: &str) -> ManifestWork {
     work
 }
 
-/// What is of the moment.
-const OF_THE_MOMENT: [&str; 4] = ["ce-id", "ce-time", "ce-sequenceid", "ce-deletiontimestamp"];
+/// Properties that differ on every run.
+const VOLATILE: [&str; 4] = ["ce-id", "ce-time", "ce-sequenceid", "ce-deletiontimestamp"];
 
-/// That the answers are those of sdk-go, field by field, save for what is of the moment.
-fn same(answers: &[Outgoing], captures: &[&str]) {
+/// Asserts that the messages match the captures, ignoring volatile values.
+fn assert_matches_captures(answers: &[Outgoing], captures: &[&str]) {
     assert_eq!(answers.len(), captures.len(), "{answers:?}");
     for (answer, name) in answers.iter().zip(captures) {
         let expected = capture((*name).to_owned());
@@ -69,8 +68,8 @@ fn same(answers: &[Outgoing], captures: &[&str]) {
             let properties = message.properties.iter().cloned();
             properties
                 .map(|(name, value)| {
-                    let moment = OF_THE_MOMENT.contains(&name.as_str());
-                    (name, if moment { String::new() } else { value })
+                    let volatile = VOLATILE.contains(&name.as_str());
+                    (name, if volatile { String::new() } else { value })
                 })
                 .collect()
         };
@@ -78,12 +77,12 @@ fn same(answers: &[Outgoing], captures: &[&str]) {
     }
 }
 
-/// What a source with these works answers.
+/// Returns the responses of a source that has these works.
 fn source_answers(request: &str, own: &[ManifestWork], complete: bool) -> Vec<Outgoing> {
     let (source, request) = (source(), capture(request.to_owned()));
-    let heard = source.receive(&request.topic, request.message).unwrap();
-    let ToSource::Asked { cluster, reported } = heard else {
-        panic!("{heard:?}");
+    let received = source.receive(&request.topic, request.message).unwrap();
+    let ToSource::ResyncRequest { cluster, reported } = received else {
+        panic!("{received:?}");
     };
     assert_eq!(cluster, "edge-a");
     let answers = answer_specs(own, &reported, complete).into_iter();
@@ -94,12 +93,12 @@ fn source_answers(request: &str, own: &[ManifestWork], complete: bool) -> Vec<Ou
     sent.collect()
 }
 
-/// What an agent with these works answers.
+/// Returns the responses of an agent that has these works.
 fn agent_answers(request: &str, own: &[ManifestWork]) -> Vec<Outgoing> {
     let (agent, request) = (agent(), capture(request.to_owned()));
-    let heard = agent.receive(&request.topic, request.message).unwrap();
-    let ToAgent::Asked { known, .. } = heard else {
-        panic!("{heard:?}");
+    let received = agent.receive(&request.topic, request.message).unwrap();
+    let ToAgent::ResyncRequest { known, .. } = received else {
+        panic!("{received:?}");
     };
     let answers = answer_statuses(own, &known, |work| CODEC.status_hash(work)).into_iter();
     let sent = answers.map(|work| {
@@ -141,10 +140,10 @@ fn a_source_answers_agents_as_sdk_go_does() {
             true,
             vec!["specresync-response-unversioned.json"],
         ),
-        // Its store may not be filled yet: nothing is deleted.
+        // The store may still be loading, so nothing is deleted.
         ("specresync-request-lost.json", vec![], false, vec![]),
     ] {
-        same(&source_answers(request, &own, complete), &expected);
+        assert_matches_captures(&source_answers(request, &own, complete), &expected);
     }
 }
 
@@ -172,12 +171,12 @@ fn an_agent_answers_sources_as_sdk_go_does() {
             vec![],
         ),
     ] {
-        same(&agent_answers(request, &own), &expected);
+        assert_matches_captures(&agent_answers(request, &own), &expected);
     }
 }
 
 #[test]
-fn both_sides_ask_as_sdk_go_does() {
+fn resync_requests_match_sdk_go() {
     for name in [
         "specresync-request-empty.json",
         "specresync-request-current.json",
@@ -185,16 +184,18 @@ fn both_sides_ask_as_sdk_go_does() {
         "specresync-request-unversioned.json",
         "specresync-request-lost.json",
     ] {
-        let ToSource::Asked { reported, .. } = source()
+        let ToSource::ResyncRequest { reported, .. } = source()
             .receive("clusters/edge-a/agentbroadcast", message(name))
             .unwrap()
         else {
             panic!("{name} is a request");
         };
-        same(&agent().ask(&reported).unwrap(), &[name]);
+        assert_matches_captures(&agent().resync_requests(&reported).unwrap(), &[name]);
     }
-    same(
-        &source().ask("", StatusHashes::default()).unwrap(),
+    assert_matches_captures(
+        &source()
+            .resync_requests("", StatusHashes::default())
+            .unwrap(),
         &["statusresync-request-broadcast-empty.json"],
     );
     let mut without_status = work_of_source("specresync-response-newer.json");
@@ -204,15 +205,16 @@ fn both_sides_ask_as_sdk_go_does() {
         hash: CODEC.status_hash(&without_status),
     };
     let hashes = vec![hash];
-    same(
-        &source().ask("", StatusHashes { hashes }).unwrap(),
+    assert_matches_captures(
+        &source()
+            .resync_requests("", StatusHashes { hashes })
+            .unwrap(),
         &["statusresync-request-broadcast.json"],
     );
 }
 
-/// Each of these stops nothing but itself.
 #[test]
-fn what_is_of_no_use_is_dropped_with_a_reason() {
+fn invalid_messages_are_dropped_with_a_reason() {
     let change = |name: &str, property: &str, value: Option<&str>| {
         let mut message = message(name);
         message.properties.retain(|(known, _)| known != property);
@@ -223,7 +225,7 @@ fn what_is_of_no_use_is_dropped_with_a_reason() {
     let topic = "sources/hub-one/clusters/edge-a/sourceevents";
     let dropped = |message: Message| match agent().receive(topic, message) {
         Err(dropped) => dropped,
-        Ok(heard) => panic!("{heard:?}"),
+        Ok(received) => panic!("{received:?}"),
     };
     let create = "spec-create.json";
     let kind = "io.open-cluster-management.works.v1alpha1.manifestbundles";
@@ -276,20 +278,20 @@ fn what_is_of_no_use_is_dropped_with_a_reason() {
     let back = "sources/hub-one/clusters/edge-a/agentevents";
     let other = change("status-update.json", "ce-originalsource", Some("hub-two"));
     let dropped = source().receive(back, other).unwrap_err();
-    assert!(matches!(dropped, Dropped::Elsewhere(whose) if whose == "hub-two"));
+    assert!(matches!(dropped, Dropped::WrongRecipient(recipient) if recipient == "hub-two"));
 }
 
-/// Whoever may write to one topic only may not speak for others.
+/// A client that is limited to its own topic must not be able to impersonate others.
 #[test]
-fn who_an_event_is_of_is_who_may_write_to_its_topic() {
+fn the_sender_of_an_event_must_match_its_topic() {
     let status = message("status-update.json");
     let topic = "sources/hub-one/clusters/edge-b/agentevents";
     let dropped = source().receive(topic, status).unwrap_err();
-    let reason = "the event claims to be of \"edge-a\" and came by the topic of \"edge-b\"";
+    let reason = "the event claims to be from \"edge-a\" but arrived on the topic of \"edge-b\"";
     assert_eq!(dropped.to_string(), reason);
-    let asks = message("specresync-request.json");
+    let request = message("specresync-request.json");
     let topic = "clusters/edge-b/agentbroadcast";
-    let dropped = source().receive(topic, asks).unwrap_err();
+    let dropped = source().receive(topic, request).unwrap_err();
     assert_eq!(dropped.reason(), "imposter");
     for (name, topic) in [
         (
@@ -306,9 +308,8 @@ fn who_an_event_is_of_is_who_may_write_to_its_topic() {
     }
 }
 
-/// A work goes to its agent and its status comes back, over nothing but messages.
 #[test]
-fn a_work_and_its_status_make_the_round() {
+fn a_work_and_its_status_round_trip() {
     let (source, agent) = (source(), agent());
     let work = work_of_source("spec-create.json");
     let sent = source.send(Action::CreateRequest, &work).unwrap();
@@ -318,9 +319,9 @@ fn a_work_and_its_status_make_the_round() {
     arrived.status = work_of_agent("status-update.json").status;
     let id = agent.next_sequence_id();
     let sent = agent.send(Action::UpdateRequest, &id, &arrived).unwrap();
-    let heard = source.receive(&sent.topic, sent.message).unwrap();
-    let ToSource::Status { resource, mark } = heard else {
-        panic!("{heard:?}");
+    let received = source.receive(&sent.topic, sent.message).unwrap();
+    let ToSource::Status { resource, mark } = received else {
+        panic!("{received:?}");
     };
     assert_eq!(resource.metadata.uid, work.metadata.uid);
     assert_eq!(resource.status, arrived.status);
@@ -328,9 +329,9 @@ fn a_work_and_its_status_make_the_round() {
     assert_eq!(mark.hash, Some(CODEC.status_hash(&arrived)));
 }
 
-/// C118: a restarted agent whose clock was set back is not taken for one that tells old news.
+/// Statuses of a restarted agent must not look stale if its clock was set back.
 #[test]
-fn what_an_agent_has_said_before_is_older_than_what_it_says_next() {
+fn sequence_ids_increase_across_agent_restarts() {
     let ahead = Sequence::new().next(3_000_000_000_000);
     let agent = agent();
     agent.begin_after(&ahead);
@@ -341,9 +342,9 @@ fn what_an_agent_has_said_before_is_older_than_what_it_says_next() {
     );
 }
 
-/// A work with a trace has it in its events, both ways and in both dialects' forms.
+/// Covers specs and statuses in both dialects.
 #[test]
-fn a_trace_goes_along() {
+fn trace_context_is_propagated() {
     let mut work = work_of_source("spec-create.json");
     let trace = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
     let annotations = work.metadata.annotations.get_or_insert_default();

@@ -1,5 +1,4 @@
-//! The example events of the design text: each is read, and what muster makes of it again is the
-//! example.
+//! Round-trips the example events of OCM's enhancement proposal.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "tests fail by panicking")]
 
@@ -26,7 +25,8 @@ fn examples() -> Vec<(String, Value)> {
     examples
 }
 
-/// As a message. The examples name the cluster in the topic only.
+/// Converts an example to an event. Adds the cluster name, which the examples have only in the
+/// topic.
 fn event(example: &Value) -> Event {
     let text = |value: &Value| match value {
         Value::String(text) => text.clone(),
@@ -55,7 +55,7 @@ fn event(example: &Value) -> Event {
 }
 
 #[test]
-fn every_example_is_read_and_is_what_muster_sends() {
+fn every_example_round_trips() {
     for (name, example) in examples() {
         let original = event(&example);
         let event_type = original.event_type().unwrap();
@@ -76,8 +76,7 @@ fn every_example_is_read_and_is_what_muster_sends() {
                     Some(k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(time));
             }
             let again = work::encode_spec(form, stamp, &original.source, action, &decoded).unwrap();
-            let topic =
-                Dialect::Enhancement.topic_of_source("sd3ded4v-mwrs-hub-controller", &again);
+            let topic = Dialect::Enhancement.source_topic("sd3ded4v-mwrs-hub-controller", &again);
             (
                 again,
                 topic,
@@ -92,8 +91,8 @@ fn every_example_is_read_and_is_what_muster_sends() {
             );
             let mut again =
                 work::encode_status(form, stamp, &original.source, action, "", &decoded).unwrap();
-            let topic = Dialect::Enhancement.topic_of_agent("cluster1", &again);
-            // Which source a status is for: the topic tells, and the extension does no harm.
+            let topic = Dialect::Enhancement.agent_topic("cluster1", &again);
+            // The examples name the source only in the topic. Our extra extension is harmless.
             again.extensions.remove("originalsource");
             (
                 again,
@@ -120,7 +119,7 @@ fn every_example_is_read_and_is_what_muster_sends() {
 
 /// The schema shows an object where the example shows a list.
 #[test]
-fn both_shapes_of_the_status_of_a_bundle_are_read() {
+fn both_bundle_status_shapes_are_decoded() {
     let examples = examples();
     let (_, example) = examples
         .iter()

@@ -1,4 +1,4 @@
-//! The MQTT driver at a broker that takes less than it says.
+//! The MQTT driver against a broker with unannounced limits.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "tests fail by panicking")]
 
@@ -22,14 +22,13 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
-const SOON: Duration = Duration::from_secs(45);
+const TIMEOUT: Duration = Duration::from_secs(45);
 
-/// A broker without limits in its CONNACK, which ends the connection of whoever sends more than it
-/// takes.
+/// A broker that announces no limits in its CONNACK, but disconnects on oversized messages.
 struct Broker {
     address: String,
     connections: Arc<AtomicUsize>,
-    /// Messages that were too large.
+    /// Number of oversized messages received.
     large: Arc<AtomicUsize>,
 }
 
@@ -40,8 +39,8 @@ enum Close {
     Silently,
 }
 
-/// Sends so many messages to whoever subscribes, whatever it may have ahead.
-async fn broker(most: usize, sends: usize, close: Close) -> Broker {
+/// Starts a broker that sends `sends` messages to each subscriber, ignoring Receive Maximum.
+async fn broker(limit: usize, sends: usize, close: Close) -> Broker {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let broker = Broker {
         address: listener.local_addr().unwrap().to_string(),
@@ -53,7 +52,7 @@ async fn broker(most: usize, sends: usize, close: Close) -> Broker {
         loop {
             let (stream, _) = listener.accept().await.unwrap();
             connections.fetch_add(1, Ordering::SeqCst);
-            tokio::spawn(serve(stream, most, sends, close, Arc::clone(&large)));
+            tokio::spawn(serve(stream, limit, sends, close, Arc::clone(&large)));
         }
     });
     broker
@@ -61,7 +60,7 @@ async fn broker(most: usize, sends: usize, close: Close) -> Broker {
 
 async fn serve(
     mut stream: TcpStream,
-    most: usize,
+    limit: usize,
     sends: usize,
     close: Close,
     large: Arc<AtomicUsize>,
@@ -90,7 +89,7 @@ async fn serve(
                     message.encode(&mut out).unwrap();
                 }
             }
-            Packet::Publish(_) if bytes > most => {
+            Packet::Publish(_) if bytes > limit => {
                 large.fetch_add(1, Ordering::SeqCst);
                 if close == Close::Silently {
                     return;
@@ -113,15 +112,15 @@ async fn serve(
 }
 
 fn take(buffer: &mut BytesMut) -> Option<(usize, Packet)> {
-    let mut at = buffer.clone().freeze();
-    let before = at.remaining();
-    let header = FixedHeader::decode(&mut at).ok()?;
+    let mut cursor = buffer.clone().freeze();
+    let before = cursor.remaining();
+    let header = FixedHeader::decode(&mut cursor).ok()?;
     let rest = usize::try_from(header.remaining_length).unwrap();
-    if at.remaining() < rest {
+    if cursor.remaining() < rest {
         return None;
     }
-    let whole = before - at.remaining() + rest;
-    let mut body = at.split_to(rest);
+    let whole = before - cursor.remaining() + rest;
+    let mut body = cursor.split_to(rest);
     buffer.advance(whole);
     let packet = Packet::decode_from_body(header.packet_type, &header, &mut body);
     Some((whole, packet.unwrap()))
@@ -129,7 +128,7 @@ fn take(buffer: &mut BytesMut) -> Option<(usize, Packet)> {
 
 fn open(broker: &Broker, filters: &[&str]) -> Connection {
     let mut options = MqttOptions::new(broker.address.clone(), "me");
-    options.first_pause = Duration::from_millis(20);
+    options.initial_backoff = Duration::from_millis(20);
     options.ack_timeout = Duration::from_secs(20);
     Mqtt::new(options).unwrap().open(Session {
         filters: filters.iter().map(|filter| (*filter).to_owned()).collect(),
@@ -149,14 +148,13 @@ fn message(bytes: usize) -> Outgoing {
 
 async fn subscribed(connection: &mut Connection) {
     loop {
-        let event = timeout(SOON, connection.events.recv()).await.unwrap();
+        let event = timeout(TIMEOUT, connection.events.recv()).await.unwrap();
         if matches!(event.unwrap(), BusEvent::Subscribed) {
             return;
         }
     }
 }
 
-/// A broker that ends the connection for the size of a message: it is sent once, and never again.
 #[tokio::test]
 async fn a_message_that_ends_its_connection_is_refused_and_not_sent_again() {
     let broker = broker(10_000, 0, Close::WithReason).await;
@@ -166,10 +164,10 @@ async fn a_message_that_ends_its_connection_is_refused_and_not_sent_again() {
     let small: Vec<_> = (0..20)
         .map(|_| {
             let publisher = publisher.clone();
-            // What was on its way then is lost, and sent again by whoever has it.
+            // In-flight messages are lost with the connection, so their publishers retry.
             tokio::spawn(async move {
                 while let Err(error) = publisher.publish(message(100)).await {
-                    assert!(error.is_of_connection(), "{error}");
+                    assert!(error.is_connection_error(), "{error}");
                     tokio::time::sleep(Duration::from_millis(5)).await;
                 }
             })
@@ -182,10 +180,10 @@ async fn a_message_that_ends_its_connection_is_refused_and_not_sent_again() {
     assert!((20_000..20_100).contains(&bytes), "{bytes}");
     assert_eq!(refused.retry(), muster_workqueue::Retry::Never);
     for small in small {
-        timeout(SOON, small).await.unwrap().unwrap();
+        timeout(TIMEOUT, small).await.unwrap().unwrap();
     }
     subscribed(&mut connection).await;
-    // From now on it is known.
+    // The driver now knows the limit.
     for bytes in [20_000, 50_000] {
         let refused = publisher.publish(message(bytes)).await.unwrap_err();
         assert!(
@@ -198,9 +196,9 @@ async fn a_message_that_ends_its_connection_is_refused_and_not_sent_again() {
     assert_eq!(broker.connections.load(Ordering::SeqCst), 2);
 }
 
-/// A broker that sends more ahead than it may: acknowledgements are read all the same.
+/// The broker exceeds the client's Receive Maximum.
 #[tokio::test]
-async fn acknowledgements_do_not_wait_behind_messages_that_nobody_takes() {
+async fn acknowledgements_do_not_wait_behind_unhandled_messages() {
     let broker = broker(10_000, 1_000, Close::WithReason).await;
     let mut connection = open(&broker, &["things"]);
     subscribed(&mut connection).await;
@@ -208,7 +206,7 @@ async fn acknowledgements_do_not_wait_behind_messages_that_nobody_takes() {
         connection.publisher.publish(message(100)).await.unwrap();
     }
     for id in 1..=1_000 {
-        let event = timeout(SOON, connection.events.recv()).await.unwrap();
+        let event = timeout(TIMEOUT, connection.events.recv()).await.unwrap();
         let Some(BusEvent::Message(delivery)) = event else {
             panic!("{event:?}");
         };

@@ -1,4 +1,4 @@
-//! Events as OCM's sdk-go put them on a socket, against ours.
+//! Compares our events with captures of OCM's sdk-go.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "tests fail by panicking")]
 
@@ -25,7 +25,7 @@ fn stamp_of(event: &Event) -> Stamp {
     }
 }
 
-/// The properties as a set: Go writes them in any order.
+/// Returns the properties as a map, because Go writes them in any order.
 fn set(message: &Message) -> BTreeMap<&str, &str> {
     let properties = message.properties.iter();
     properties
@@ -33,9 +33,8 @@ fn set(message: &Message) -> BTreeMap<&str, &str> {
         .collect()
 }
 
-/// M05 to M08: a message is decoded and encoded to the same one.
 #[test]
-fn every_message_is_an_event_and_back() {
+fn every_captured_message_round_trips() {
     for capture in captures() {
         let event = event(&capture);
         let message = Message::from(&event);
@@ -43,27 +42,27 @@ fn every_message_is_an_event_and_back() {
         assert_eq!(message.content_type, capture.message.content_type, "{name}");
         assert_eq!(message.payload, capture.message.payload, "{name}");
         assert_eq!(set(&message), set(&capture.message), "{name}");
-        // The five that Go writes in order come in that order here, too.
+        // Go writes the first five in a fixed order, and so do we.
         let head = |message: &Message| message.properties[..5].to_vec();
         assert_eq!(head(&message), head(&capture.message), "{name}");
     }
 }
 
 #[test]
-fn every_event_has_its_topic() {
+fn topics_match_the_captures() {
     let dialect = dialect();
     for capture in captures() {
         let event = event(&capture);
         let topic = match capture.sender.as_str() {
-            "source" => dialect.topic_of_source("hub-one", &event),
-            "agent" => dialect.topic_of_agent("edge-a", &event),
+            "source" => dialect.source_topic("hub-one", &event),
+            "agent" => dialect.agent_topic("edge-a", &event),
             other => panic!("{other}"),
         };
         assert_eq!(topic.unwrap(), capture.topic, "{}", capture.name);
     }
 }
 
-/// What the other side makes of an event, sent again, is the event.
+/// Decoding and re-encoding an event reproduces it.
 #[test]
 fn works_and_statuses_are_encoded_as_sdk_go_does() {
     let mut counts = [0; 2];
@@ -110,7 +109,7 @@ fn works_and_statuses_are_encoded_as_sdk_go_does() {
     assert_eq!(counts, [9, 7], "specs and statuses");
 }
 
-/// As the source had it, whose own bookkeeping an agent takes off.
+/// Re-encodes a spec with the source's original metadata, which decoding modifies.
 fn encode_spec_again(original: &Event, mut work: ManifestWork) -> Event {
     let meta: k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta =
         serde_json::from_str(original.get("metadata").unwrap()).unwrap();
@@ -139,9 +138,8 @@ fn encode_status_again(original: &Event, mut work: ManifestWork) -> Event {
     .unwrap()
 }
 
-/// A10, A12: what an agent makes of what it gets.
 #[test]
-fn an_agent_knows_where_a_work_came_from_and_what_is_to_become_of_it() {
+fn decoding_a_spec_records_its_source_and_deletion_state() {
     let capture = |name: &str| event(&capture(name.to_owned()));
     let work = work::decode_spec(&capture("spec-create.json")).unwrap();
     let meta = &work.metadata;
@@ -169,7 +167,7 @@ fn an_agent_knows_where_a_work_came_from_and_what_is_to_become_of_it() {
 }
 
 #[test]
-fn requests_for_resync_are_read_and_written() {
+fn resync_requests_round_trip() {
     let mut count = 0;
     for capture in captures() {
         let event = event(&capture);
@@ -191,7 +189,7 @@ fn requests_for_resync_are_read_and_written() {
 }
 
 #[test]
-fn hashes_are_those_of_go() {
+fn hashes_match_go() {
     let vectors = file("status-hash-vectors.json");
     let vectors = vectors["vectors"].as_array().unwrap().clone();
     assert_eq!(vectors.len(), 12);
@@ -209,7 +207,6 @@ fn hashes_are_those_of_go() {
     }
 }
 
-/// S07 to S09.
 #[test]
 fn sequence_ids_compare_as_in_go() {
     let vectors = file("sequenceid-vectors.json");
@@ -228,9 +225,8 @@ fn sequence_ids_compare_as_in_go() {
     }
 }
 
-/// S10.
 #[test]
-fn uids_are_those_of_go() {
+fn uids_match_go() {
     for vector in file("uid-vectors.json")["vectors"].as_array().unwrap() {
         let text = |name: &str| vector[name].as_str().unwrap();
         let uid = work::uid(text("source"), text("namespace"), text("name"));
@@ -238,7 +234,7 @@ fn uids_are_those_of_go() {
     }
 }
 
-/// The form that nobody sends and everybody accepts.
+/// Structured mode is accepted but never sent.
 #[test]
 fn structured_events_are_read() {
     for name in ["spec-create", "spec-delete", "status-update"] {

@@ -650,11 +650,15 @@ impl Bus for SizeLimited<Loopback> {
 impl Publish for SizeLimited<Publisher> {
     fn publish(&self, outgoing: Outgoing, retain: bool) -> BoxFuture<'_, Result<(), PublishError>> {
         Box::pin(async move {
-            let (bytes, most) = (outgoing.message.payload.len(), 5_000);
-            if bytes > most {
+            let (bytes, limit) = (outgoing.message.payload.len(), 5_000);
+            if bytes > limit {
                 self.1.fetch_add(1, Ordering::SeqCst);
                 let topic = outgoing.topic;
-                Err(PublishError::TooLarge { topic, bytes, most })
+                Err(PublishError::TooLarge {
+                    topic,
+                    bytes,
+                    limit,
+                })
             } else if retain {
                 self.0.publish_retained(outgoing).await
             } else {

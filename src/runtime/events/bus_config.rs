@@ -103,7 +103,7 @@ impl BusConfig {
     pub(in crate::runtime) const fn client_options(&self) -> ClientOptions {
         ClientOptions {
             resync_interval: Some(self.settings.mqtt.resync_interval),
-            most_in_flight: 64,
+            max_in_flight: 64,
             presence: self.settings.mqtt.presence,
         }
     }

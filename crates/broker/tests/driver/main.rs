@@ -423,7 +423,7 @@ async fn a_blocked_write_causes_a_reconnect(place: TestBroker) {
     options.keep_alive = Duration::ZERO;
     options.ack_timeout = Duration::from_millis(200);
     // Nothing would be acknowledged anyway.
-    options.acknowledged = false;
+    options.publish_acks = false;
     let mut writer = open(options, &[]);
     subscribed(&mut writer).await;
     proxy.freeze();
@@ -432,7 +432,7 @@ async fn a_blocked_write_causes_a_reconnect(place: TestBroker) {
     let failed = timeout(SOON, failed).await;
     assert!(failed.is_ok(), "it waits forever");
     let (reason, _) = lost(&mut writer).await;
-    assert_eq!(reason, "the broker took nothing for 200ms");
+    assert_eq!(reason, "the broker accepted no data for 200ms");
     subscribed(&mut writer).await;
 }
 
@@ -573,12 +573,17 @@ async fn large_messages_arrive_and_too_large_ones_fail_alone(place: TestBroker) 
         .publish(Action::CreateRequest, &of_size("beyond", 1_200_000))
         .await
         .unwrap_err();
-    let ClientError::Publish(PublishError::TooLarge { topic, bytes, most }) = error else {
+    let ClientError::Publish(PublishError::TooLarge {
+        topic,
+        bytes,
+        limit,
+    }) = error
+    else {
         panic!("{error:?}");
     };
     assert_eq!(topic, "/sources/hub/clusters/edge-a/spec");
     assert!(bytes > 1_200_000);
-    assert_eq!(most, 1024 * 1024);
+    assert_eq!(limit, 1024 * 1024);
     // An oversized resource does not block others.
     hub.put(of_size("beyond", 1_200_000));
     hub.put(thing("after", "edge-a"));
@@ -686,7 +691,7 @@ async fn thousands_of_resources_are_resynced(place: TestBroker) {
 async fn two_clients_with_one_id_do_not_duel(place: TestBroker) {
     let place = place.started().await;
     let mut options = place.options("edge-a");
-    options.longest_pause = Duration::from_secs(30);
+    options.max_backoff = Duration::from_secs(30);
     let mut first = open(options.clone(), &[]);
     subscribed(&mut first).await;
     let mut second = open(options, &[]);
@@ -770,7 +775,7 @@ async fn certificates_are_taken_from_disk(place: TestBroker) {
     // A mismatched pair is reported at startup.
     place.write("agent.key", &second.key);
     let error = Mqtt::new(options).unwrap_err().to_string();
-    assert!(error.contains("do not go together"), "{error}");
+    assert!(error.contains("do not match"), "{error}");
 }
 
 async fn a_source_tracks_presence(place: TestBroker) {

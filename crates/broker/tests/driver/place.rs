@@ -131,8 +131,8 @@ impl TestBroker {
     /// Like [`Self::options`], through a proxy.
     pub(crate) fn options_at(&self, broker: &str, name: &str) -> MqttOptions {
         let mut options = MqttOptions::new(broker, name);
-        options.first_pause = Duration::from_millis(20);
-        options.longest_pause = Duration::from_millis(200);
+        options.initial_backoff = Duration::from_millis(20);
+        options.max_backoff = Duration::from_millis(200);
         if self.tls.is_none() {
             options.username = Some(name.to_owned());
             options.password = Some(PASSWORD.to_owned());

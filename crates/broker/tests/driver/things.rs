@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use muster_cloudevents::bus::{Bus, BusEvent, Connection, Mqtt, MqttOptions, Session};
 use muster_cloudevents::client::{
-    AgentClient, AgentStore, ClientOptions, ConnectionState, Held, ReadError, SourceClient,
-    Subscription, Taken, WriteError,
+    AgentClient, AgentEntry, AgentStore, ClientOptions, ConnectionState, ReadError, SourceClient,
+    SpecOutcome, Subscription, WriteError,
 };
 use muster_cloudevents::{Agent, Dialect, Source};
 use tokio::sync::{mpsc, watch};
@@ -272,11 +272,11 @@ impl Slow {
 impl AgentStore for Slow {
     type Resource = Thing;
 
-    fn held(&self) -> Vec<Held> {
-        self.store.held()
+    fn entries(&self) -> Vec<AgentEntry> {
+        self.store.entries()
     }
 
-    fn find(&self, uid: &str) -> Option<Held> {
+    fn find(&self, uid: &str) -> Option<AgentEntry> {
         AgentStore::find(&*self.store, uid)
     }
 
@@ -288,12 +288,12 @@ impl AgentStore for Slow {
         self.store.status_hash(uid)
     }
 
-    async fn take(&self, thing: Thing) -> Result<Taken, WriteError> {
+    async fn store_spec(&self, thing: Thing) -> Result<SpecOutcome, WriteError> {
         tokio::time::sleep(self.pause).await;
         let uid = thing.uid.clone();
-        self.store.take(thing).await?;
+        self.store.store_spec(thing).await?;
         self.store
             .change(&uid, |thing| thing.status = outcome(thing));
-        Ok(Taken::Tell)
+        Ok(SpecOutcome::SendStatus)
     }
 }

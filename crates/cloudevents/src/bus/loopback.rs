@@ -1,4 +1,4 @@
-//! A bus inside one process: what is published is handed to whoever listens.
+//! An in-process bus that delivers messages directly to subscribers.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -9,11 +9,22 @@ use mqtt5_protocol::topic_matching;
 use tokio::sync::mpsc;
 
 use super::{
-    AHEAD, Bus, BusEvent, Connection, Delivery, Publish, PublishError, Publisher, Session,
+    Bus, BusEvent, Connection, Delivery, Publish, PublishError, Publisher, RECEIVE_WINDOW, Session,
 };
 use crate::{Message, Outgoing};
 
-/// A bus inside one process. Clones are the same bus.
+/// An in-process bus. Clones share the same bus.
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # use muster_cloudevents::bus::{Bus, BusEvent, Loopback, Session};
+/// let bus = Loopback::new();
+/// let mut connection = bus.open(Session::default());
+/// assert!(matches!(connection.events.recv().await, Some(BusEvent::Subscribed)));
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug, Clone, Default)]
 pub struct Loopback {
     state: Arc<Mutex<State>>,
@@ -21,30 +32,30 @@ pub struct Loopback {
 
 #[derive(Debug, Default)]
 struct State {
-    listeners: BTreeMap<u64, Listener>,
+    subscribers: BTreeMap<u64, Subscriber>,
     next: u64,
     retained: BTreeMap<String, Message>,
 }
 
 #[derive(Debug)]
-struct Listener {
+struct Subscriber {
     filters: Vec<String>,
     events: mpsc::Sender<BusEvent>,
     will: Option<Outgoing>,
 }
 
-/// A filter without the name of its shared subscription, of which here each is the only member.
-fn unshared(filter: &str) -> &str {
+/// Strips the shared subscription prefix. Each subscriber is treated as its group's only member.
+fn strip_share_prefix(filter: &str) -> &str {
     let shared = filter.strip_prefix("$share/");
     shared
         .and_then(|rest| rest.split_once('/'))
         .map_or(filter, |(_, filter)| filter)
 }
 
-impl Listener {
-    fn wants(&self, topic: &str) -> bool {
+impl Subscriber {
+    fn is_subscribed(&self, topic: &str) -> bool {
         let mut filters = self.filters.iter();
-        filters.any(|filter| topic_matching::matches(topic, unshared(filter)))
+        filters.any(|filter| topic_matching::matches(topic, strip_share_prefix(filter)))
     }
 }
 
@@ -53,7 +64,7 @@ fn event(topic: &str, message: &Message) -> BusEvent {
 }
 
 impl Loopback {
-    /// A bus that nobody is on yet.
+    /// Creates a bus without subscribers.
     pub fn new() -> Self {
         Self::default()
     }
@@ -63,29 +74,28 @@ impl Loopback {
     }
 
     async fn deliver(&self, outgoing: Outgoing, retain: bool) {
-        let listeners: Vec<_> = {
+        let subscribers: Vec<_> = {
             let mut state = self.state();
             if retain {
                 let Outgoing { topic, message } = outgoing.clone();
                 state.retained.insert(topic, message);
             }
-            let wanted = state.listeners.values();
-            wanted
-                .filter(|listener| listener.wants(&outgoing.topic))
-                .map(|listener| listener.events.clone())
+            let all = state.subscribers.values();
+            all.filter(|subscriber| subscriber.is_subscribed(&outgoing.topic))
+                .map(|subscriber| subscriber.events.clone())
                 .collect()
         };
-        for events in listeners {
-            // One that is gone misses nothing.
+        for events in subscribers {
+            // Fails only if the subscriber has disconnected.
             let _ = events.send(event(&outgoing.topic, &outgoing.message)).await;
         }
     }
 
-    /// Waits for the end of a listener and publishes its will.
-    async fn bury(self, id: u64, events: mpsc::Sender<BusEvent>) {
+    /// Waits for a subscriber to disconnect and publishes its will.
+    async fn publish_will_on_close(self, id: u64, events: mpsc::Sender<BusEvent>) {
         events.closed().await;
-        let listener = self.state().listeners.remove(&id);
-        if let Some(will) = listener.and_then(|listener| listener.will) {
+        let subscriber = self.state().subscribers.remove(&id);
+        if let Some(will) = subscriber.and_then(|subscriber| subscriber.will) {
             self.deliver(will, true).await;
         }
     }
@@ -100,24 +110,24 @@ impl Publish for Loopback {
 impl Bus for Loopback {
     fn open(&self, session: Session) -> Connection {
         let mut state = self.state();
-        let (sender, events) = mpsc::channel(AHEAD + 1 + state.retained.len());
+        let (sender, events) = mpsc::channel(RECEIVE_WINDOW + 1 + state.retained.len());
         let id = state.next;
         state.next += 1;
-        let listener = Listener {
+        let subscriber = Subscriber {
             filters: session.filters,
             events: sender.clone(),
             will: session.will,
         };
-        // There is room for them, and they come before anything else.
+        // The channel has capacity for these events, and they must come first.
         let _ = sender.try_send(BusEvent::Subscribed);
         for (topic, message) in &state.retained {
-            if listener.wants(topic) {
+            if subscriber.is_subscribed(topic) {
                 let _ = sender.try_send(event(topic, message));
             }
         }
-        state.listeners.insert(id, listener);
+        state.subscribers.insert(id, subscriber);
         drop(state);
-        tokio::spawn(self.clone().bury(id, sender));
+        tokio::spawn(self.clone().publish_will_on_close(id, sender));
         Connection {
             publisher: Publisher::new(self.clone()),
             events,
@@ -164,7 +174,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_listens_hears() {
+    async fn subscribers_receive_matching_messages() {
         let bus = Loopback::new();
         let mut one = open(&bus, session("a/+/c")).await;
         let mut shared = open(&bus, session("$share/g/a/b/c")).await;
@@ -177,7 +187,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_retained_is_heard_later_and_a_will_is_done() {
+    async fn retained_messages_and_wills_are_delivered() {
         let bus = Loopback::new();
         let mut watcher = open(&bus, session("will")).await;
         let will = Some(outgoing("will", "gone"));
@@ -190,8 +200,8 @@ mod tests {
         )
         .await;
         let publisher = dying.publisher.clone();
-        let there = outgoing("will", "there");
-        publisher.publish_retained(there).await.unwrap();
+        let online = outgoing("will", "there");
+        publisher.publish_retained(online).await.unwrap();
         assert_eq!(next(&mut watcher).await.1, "there");
         assert_eq!(
             next(&mut open(&bus, session("will")).await).await.1,

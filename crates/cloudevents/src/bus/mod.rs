@@ -1,9 +1,9 @@
-//! How messages get from one to the other, whatever carries them.
+//! Message transports.
 //!
-//! A [`Bus`] gives a [`Connection`]: a [`Publisher`] and what happens on it. A driver keeps the
-//! connection up for as long as its receiver is held: it connects, subscribes, and begins again with
-//! a growing pause when that ends. What was sent meanwhile is lost: after each
-//! [`Subscribed`](BusEvent::Subscribed) both sides have to ask what they have missed.
+//! A [`Bus`] opens a [`Connection`]: a [`Publisher`] and a stream of events. While the receiver is
+//! held, the driver connects, subscribes and reconnects with backoff. Messages sent while it is
+//! disconnected are lost, so both sides must resync after each
+//! [`Subscribed`](BusEvent::Subscribed).
 
 pub mod loopback;
 pub mod mqtt;
@@ -21,60 +21,64 @@ pub use mqtt::{Mqtt, MqttOptions};
 
 use crate::{Message, Outgoing};
 
-/// Messages that a driver gets ahead of whoever handles them. Brokers hold back what is beyond.
-pub const AHEAD: usize = 100;
+/// Maximum number of received messages that await handling. The broker holds back the rest.
+pub const RECEIVE_WINDOW: usize = 100;
 
-/// What carries messages.
+/// A message transport.
 pub trait Bus: Send + Sync {
-    /// Opens a connection and keeps it up. Has to be called on the runtime that is to carry it.
+    /// Opens a connection and maintains it on the current runtime.
+    ///
+    /// # Panics
+    ///
+    /// Panics if called outside a Tokio runtime.
     fn open(&self, session: Session) -> Connection;
 }
 
-/// What one side wants of its connection.
+/// The subscriptions and will of a connection.
 #[derive(Debug, Clone, Default)]
 pub struct Session {
-    /// The topics that it listens to.
+    /// Topic filters to subscribe to.
     pub filters: Vec<String>,
-    /// What is to be published for it, retained, once it is gone.
+    /// A retained message that the broker publishes when the client disconnects.
     pub will: Option<Outgoing>,
 }
 
 /// A connection. Ends when `events` is dropped.
 #[derive(Debug)]
 pub struct Connection {
-    /// Sends.
+    /// The sending half.
     pub publisher: Publisher,
-    /// What happens, in order.
+    /// Messages and connection changes, in order.
     pub events: mpsc::Receiver<BusEvent>,
 }
 
-/// Something happened.
+/// A message or a change in the connection.
 #[derive(Debug)]
 pub enum BusEvent {
-    /// All filters are subscribed to, from now on and anew.
+    /// All filters are subscribed. Repeated after every reconnect.
     Subscribed,
-    /// A message came.
+    /// A message arrived.
     Message(Delivery),
-    /// The connection is gone.
+    /// The connection was lost.
     Lost {
-        /// Why.
+        /// The cause.
         reason: String,
-        /// When it is tried again.
+        /// Delay before the next attempt.
         retry_in: Duration,
     },
 }
 
-/// A message that came. It counts as received once this is dropped.
+/// A received message. Dropping it acknowledges the message.
 pub struct Delivery {
-    /// Where it was published.
+    /// The topic that it was published to.
     pub topic: String,
-    /// What it is.
+    /// The message.
     pub message: Message,
     done: Option<Box<dyn FnOnce() + Send>>,
 }
 
 impl Delivery {
-    /// A message, and what is to be done when it has been handled.
+    /// Creates a delivery that calls `done` when dropped.
     pub fn new(topic: String, message: Message, done: Option<Box<dyn FnOnce() + Send>>) -> Self {
         Self {
             topic,
@@ -83,7 +87,7 @@ impl Delivery {
         }
     }
 
-    /// Takes out the message; the delivery stays open.
+    /// Takes the message without acknowledging it.
     pub fn take(&mut self) -> Message {
         std::mem::take(&mut self.message)
     }
@@ -106,65 +110,67 @@ impl Drop for Delivery {
     }
 }
 
-/// Why a message did not get to the broker, as far as is known.
+/// A message was not confirmed by the broker.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PublishError {
     /// There is no connection.
     #[error("the cloudevents client is not ready")]
     NotConnected,
-    /// The connection ended before the broker had said that it has it: it may, or may not.
+    /// The connection ended before the acknowledgement. The broker may still have the message.
     #[error("the connection to the broker ended before it acknowledged the message")]
     Lost,
-    /// The broker has not said in time that it has it.
+    /// The acknowledgement timed out.
     #[error("the broker did not acknowledge the message within {0:?}")]
     TimedOut(Duration),
-    /// The broker does not want it.
+    /// The broker refused the message.
     #[error("the broker refused the message for {topic}: {reason}")]
     Refused {
-        /// Where it was to go.
+        /// The destination topic.
         topic: String,
-        /// What the broker says.
+        /// The broker's reason.
         reason: String,
-        /// Whether it will say so again, as long as the message is the same.
-        for_good: bool,
+        /// Whether the same message would be refused again.
+        permanent: bool,
     },
-    /// The broker takes no message of this size.
-    #[error("the message for {topic} has {bytes} bytes, and the broker takes {most}")]
+    /// The message exceeds the broker's size limit.
+    #[error("the message for {topic} is {bytes} bytes, over the broker's limit of {limit}")]
     TooLarge {
-        /// Where it was to go.
+        /// The destination topic.
         topic: String,
-        /// Its size.
+        /// The packet size.
         bytes: usize,
-        /// The largest that the broker takes, as far as is known.
-        most: usize,
+        /// The announced or inferred limit, in bytes.
+        limit: usize,
     },
-    /// It cannot be put into a packet.
+    /// The message cannot be encoded as a packet.
     #[error("the message for {topic} cannot be sent: {error}")]
     Malformed {
-        /// Where it was to go.
+        /// The destination topic.
         topic: String,
-        /// What is wrong.
+        /// The cause.
         error: String,
     },
 }
 
 impl PublishError {
-    /// Whether the same message would fail again on another connection.
+    /// Returns when to publish the same message again.
     pub const fn retry(&self) -> Retry {
         match self {
             Self::TooLarge { .. }
             | Self::Malformed { .. }
-            | Self::Refused { for_good: true, .. } => Retry::Never,
+            | Self::Refused {
+                permanent: true, ..
+            } => Retry::Never,
             _ => Retry::Backoff,
         }
     }
 
-    /// Whether the message failed with its connection, which says that itself.
-    pub const fn is_of_connection(&self) -> bool {
+    /// Returns whether the connection failed. The driver also reports that as [`BusEvent::Lost`].
+    pub const fn is_connection_error(&self) -> bool {
         matches!(self, Self::NotConnected | Self::Lost | Self::TimedOut(_))
     }
 
-    /// A word for the reason, for metrics.
+    /// Returns the metric label value for this error.
     pub const fn reason(&self) -> &'static str {
         match self {
             Self::NotConnected => "not_connected",
@@ -177,13 +183,17 @@ impl PublishError {
     }
 }
 
-/// What a driver publishes with.
+/// The publishing interface of a driver.
 pub trait Publish: Send + Sync {
-    /// Publishes; done when the broker has it.
+    /// Publishes a message and waits for the broker to accept it.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the broker did not confirm the message.
     fn publish(&self, outgoing: Outgoing, retain: bool) -> BoxFuture<'_, Result<(), PublishError>>;
 }
 
-/// Sends messages on a connection. Cheap to clone.
+/// A handle for publishing on a connection. Cheap to clone.
 #[derive(Clone)]
 pub struct Publisher(Arc<dyn Publish>);
 
@@ -194,25 +204,25 @@ impl fmt::Debug for Publisher {
 }
 
 impl Publisher {
-    /// Over a driver's.
+    /// Wraps a driver's publisher.
     pub fn new(driver: impl Publish + 'static) -> Self {
         Self(Arc::new(driver))
     }
 
-    /// Publishes; done when the broker has it.
+    /// Publishes a message and waits for the broker to accept it.
     ///
     /// # Errors
     ///
-    /// It does not, or may not, have it.
+    /// Fails if the broker did not confirm the message. It may still have been delivered.
     pub async fn publish(&self, outgoing: Outgoing) -> Result<(), PublishError> {
         self.0.publish(outgoing, false).await
     }
 
-    /// As [`Publisher::publish`]; the broker keeps it for those who subscribe later.
+    /// Publishes a message that the broker retains for later subscribers.
     ///
     /// # Errors
     ///
-    /// It does not, or may not, have it.
+    /// Fails if the broker did not confirm the message. It may still have been delivered.
     pub async fn publish_retained(&self, outgoing: Outgoing) -> Result<(), PublishError> {
         self.0.publish(outgoing, true).await
     }

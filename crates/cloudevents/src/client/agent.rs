@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tracing::debug;
 
 use super::connection::{Core, Subscription};
-use super::drop_log::Warned;
+use super::drop_log::DropLog;
 use super::metrics::Meter;
 use super::outbox::{Outbox, OutboxEntry};
 use super::side::{Encoded, Side};
@@ -21,20 +21,20 @@ use crate::protocol::{Codec, accepts_spec};
 use crate::resync::{Resource, ResourceVersion, ResourceVersions, answer_statuses};
 use crate::{Action, Agent, Outgoing, ToAgent, TopicError};
 
-/// What an agent knows of one of its resources without looking it up.
+/// An agent's in-memory summary of a resource.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Held {
-    /// Its uid.
+pub struct AgentEntry {
+    /// The resource UID.
     pub uid: String,
     /// The source that it came from.
     pub source: String,
-    /// The version of its spec.
+    /// The spec version.
     pub version: i64,
-    /// Whether it is to go.
+    /// Whether it is being deleted.
     pub deleting: bool,
 }
 
-impl Resource for Held {
+impl Resource for AgentEntry {
     fn uid(&self) -> &str {
         &self.uid
     }
@@ -48,49 +48,73 @@ impl Resource for Held {
     }
 }
 
-/// What became of a resource that came.
+/// The outcome of storing a received spec.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Taken {
-    /// It is in the store.
-    Kept,
-    /// Its status is known already, and is to be told now.
-    Tell,
+pub enum SpecOutcome {
+    /// The spec was stored.
+    Stored,
+    /// The status is already known and should be sent now.
+    SendStatus,
 }
 
-/// What an agent has.
+/// Storage for an agent's resources.
 pub trait AgentStore: Send + Sync + 'static {
-    /// What it has.
+    /// The resource type.
     type Resource: Resource + Send + Sync + 'static;
 
-    /// All of it. What is gone and has only not been told yet is part of it.
-    fn held(&self) -> Vec<Held>;
-    /// One of them.
-    fn find(&self, uid: &str) -> Option<Held>;
-    /// One of them with its status as it is now; an error if that cannot be told now.
+    /// Lists all resources, including those whose deletion has not been reported yet.
+    fn entries(&self) -> Vec<AgentEntry>;
+    /// Returns the summary of a resource.
+    fn find(&self, uid: &str) -> Option<AgentEntry>;
+    /// Reads a resource with its current status.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the store is unavailable or the resource is invalid.
     fn get(
         &self,
         uid: &str,
     ) -> impl Future<Output = Result<Option<Arc<Self::Resource>>, ReadError>> + Send;
-    /// The hash of the status that one of them has now.
+    /// Returns the hash of a resource's current status.
     fn status_hash(&self, uid: &str) -> String;
-    /// A resource that is news, or that is to go, maybe again. One that is to go and is not held has
-    /// to be told as gone: its source waits for that. An error if it cannot be kept: it is asked for
-    /// again.
-    fn take(
+    /// Stores a spec or a deletion request, which may be a duplicate. The deletion of an unknown
+    /// resource must still be confirmed, because its source waits for that.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the resource cannot be stored. The client then requests a resync.
+    fn store_spec(
         &self,
         resource: Self::Resource,
-    ) -> impl Future<Output = Result<Taken, WriteError>> + Send;
-    /// The broker has the status of this.
+    ) -> impl Future<Output = Result<SpecOutcome, WriteError>> + Send;
+    /// Runs after the broker has accepted the resource's status.
     fn sent(&self, _resource: &Self::Resource) -> impl Future<Output = ()> + Send {
         async {}
     }
-    /// Called before a resync reads the status hashes, so that the store can cache them.
+    /// Runs before a resync reads the status hashes, so that the store can cache them.
     fn cache_status_hashes(&self) -> impl Future<Output = ()> + Send {
         async {}
     }
 }
 
 /// The client of an agent. See [`client`](super).
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # use std::sync::Arc;
+/// # use muster_cloudevents::client::{AgentClient, ClientOptions, ConnectionState};
+/// # use muster_cloudevents::{Agent, DataType, Dialect};
+/// # use muster_cloudevents::{bus::Loopback, document::DocumentCodec, memory::MemoryStore};
+/// let codec = DocumentCodec::<u32, u32>::new(DataType::new("org.example", "v1", "counters"));
+/// let store = Arc::new(MemoryStore::new(codec.clone()));
+/// let agent = Agent::new("edge-agent", "edge", Dialect::Enhancement, codec)?;
+/// let client = AgentClient::new(agent, store, ClientOptions::default());
+/// let _subscription = client.subscribe(&Loopback::new());
+/// client.state().wait_for(|state| *state == ConnectionState::Subscribed).await?;
+/// # Ok(())
+/// # }
+/// ```
 pub struct AgentClient<C, S>
 where
     C: Codec,
@@ -115,7 +139,7 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> fmt::Debug for AgentClient
 }
 
 impl<C: Codec, S: AgentStore<Resource = C::Resource>> AgentClient<C, S> {
-    /// A client that is on no bus yet.
+    /// Creates a client that is not connected yet.
     pub fn new(agent: Agent<C>, store: Arc<S>, options: ClientOptions) -> Self {
         let meter = Meter::new("agent", agent.cluster());
         let agent = if options.presence {
@@ -126,47 +150,51 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> AgentClient<C, S> {
         let side = AgentSide {
             agent,
             store,
-            heard: watch::Sender::new(None),
-            warned: Warned::default(),
+            source_seen_since: watch::Sender::new(None),
+            drop_log: DropLog::default(),
         };
         let core = Core::new(side, options, meter);
         Self { core }
     }
 
-    /// Joins a bus: says that it is there, asks for resources, takes them, answers sources, and sends
-    /// statuses that have changed. Has to be called on a runtime, and once.
+    /// Connects to a bus and starts announcing presence, receiving specs, resyncing and sending
+    /// statuses. Call it only once.
+    ///
+    /// # Panics
+    ///
+    /// Panics if called outside a Tokio runtime.
     pub fn subscribe(&self, bus: &dyn Bus) -> Subscription {
         self.core.subscribe(bus)
     }
 
-    /// Whether it hears what is for it.
+    /// Watches the connection state.
     pub fn state(&self) -> watch::Receiver<ConnectionState> {
         self.core.state()
     }
 
-    /// Since when a source has been heard on the connection of now: before, that nothing comes does
-    /// not mean that there is nothing. Sources of muster's say when they are gone.
-    pub fn heard(&self) -> watch::Receiver<Option<Timestamp>> {
-        self.core.side.heard.subscribe()
+    /// Watches the time at which a source was first seen on the current connection. While it is
+    /// `None`, a lack of specs does not mean that there are none. It is reset when a muster source
+    /// goes offline.
+    pub fn source_seen_since(&self) -> watch::Receiver<Option<Timestamp>> {
+        self.core.side.source_seen_since.subscribe()
     }
 
-    /// The status of a resource in the store has changed. It is sent as it is when its turn comes, as
-    /// often as it takes.
+    /// Queues the status of a resource. The client sends the latest state and retries as needed.
     pub fn changed(&self, uid: &str) {
         let entry = OutboxEntry::Change(Action::UpdateRequest);
         self.core.outbox.add(uid, entry);
     }
 
-    /// How many statuses are not at the broker yet.
+    /// Returns the number of statuses that the broker has not accepted yet.
     pub fn waiting(&self) -> usize {
         self.core.outbox.len()
     }
 
-    /// Sends the status of a resource, whatever the store has; done when the broker has it.
+    /// Publishes a status, bypassing the store, and waits for the broker to accept it.
     ///
     /// # Errors
     ///
-    /// It cannot be sent, or the broker does not have it.
+    /// Fails if the status cannot be encoded or the broker does not confirm it.
     pub async fn publish(&self, resource: &C::Resource) -> Result<(), ClientError<C::Error>> {
         let agent = &self.core.side.agent;
         let sequence_id = agent.next_sequence_id();
@@ -174,12 +202,12 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> AgentClient<C, S> {
         Ok(self.core.publish(outgoing).await?)
     }
 
-    /// Asks sources for what is newer than what the store has. This is done by itself after each
-    /// subscription, and now and then.
+    /// Requests specs that are newer than the stored ones. The client also does this periodically
+    /// and after each subscription.
     ///
     /// # Errors
     ///
-    /// The broker does not have the request.
+    /// Fails if the request has no topic or the broker does not confirm it.
     pub async fn resync(&self) -> Result<(), ClientError<C::Error>> {
         for request in self.core.side.request()? {
             self.core.publish(request).await?;
@@ -188,43 +216,44 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> AgentClient<C, S> {
     }
 }
 
-/// What an agent does with what comes, and says.
+/// The agent-specific part of a client.
 pub(super) struct AgentSide<C, S> {
     agent: Agent<C>,
     store: Arc<S>,
-    heard: watch::Sender<Option<Timestamp>>,
-    warned: Warned,
+    source_seen_since: watch::Sender<Option<Timestamp>>,
+    drop_log: DropLog,
 }
 
 impl<C: Codec, S: AgentStore<Resource = C::Resource>> AgentSide<C, S> {
     fn request(&self) -> Result<Vec<Outgoing>, TopicError> {
-        let mut held = self.store.held();
-        // Where all sources but one are out of reach, what came from another is none of its business:
-        // it would have that deleted.
+        let mut stored = self.store.entries();
+        // If the topics reach only one source, omit other sources' resources. It would treat them
+        // as orphans and delete them.
         if let Some(source) = self.agent.only_source() {
-            held.retain(|held| held.source == source);
+            stored.retain(|stored| stored.source == source);
         }
-        let versions = held.into_iter().map(|held| ResourceVersion {
-            id: held.uid,
-            version: held.version,
+        let versions = stored.into_iter().map(|stored| ResourceVersion {
+            id: stored.uid,
+            version: stored.version,
         });
         let versions = versions.collect();
-        self.agent.ask(&ResourceVersions { versions })
+        self.agent.resync_requests(&ResourceVersions { versions })
     }
 
-    /// A source is there, or is not.
-    fn hear(&self, is: bool) {
-        self.heard.send_if_modified(|heard| {
-            let changed = heard.is_some() != is;
-            if changed {
-                *heard = is.then(Timestamp::now);
-            }
-            changed
-        });
+    /// Records whether a source is online.
+    fn set_source_online(&self, online: bool) {
+        self.source_seen_since
+            .send_if_modified(|source_seen_since| {
+                let changed = source_seen_since.is_some() != online;
+                if changed {
+                    *source_seen_since = online.then(Timestamp::now);
+                }
+                changed
+            });
     }
 
-    /// Takes a resource; gives the word for what became of it.
-    async fn take_spec(
+    /// Handles a received spec and returns the `result` metric label.
+    async fn handle_spec(
         &self,
         resource: C::Resource,
         outbox: &Outbox,
@@ -234,27 +263,30 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> AgentSide<C, S> {
         let Some(source) = codec.source_of(&resource) else {
             return Ok("payload");
         };
-        if let Some(held) = self.store.find(uid) {
-            if held.source != source {
-                let of = held.source;
+        if let Some(stored) = self.store.find(uid) {
+            if stored.source != source {
+                let owner = stored.source;
                 if resource.is_deleting() {
-                    // Each source answers for what it does not have; the others' is not its own.
+                    // Expected: a source answers a resync by deleting every resource it does not
+                    // know.
                     debug!(
                         uid,
-                        source, of, "ignored a deletion of another source's resource"
+                        source,
+                        of = owner,
+                        "ignored a deletion of another source's resource"
                     );
                 } else {
-                    let error = format!("the resource {uid} is one of {of}");
-                    self.warned.note("imposter", source, &error);
+                    let error = format!("the resource {uid} belongs to {owner}");
+                    self.drop_log.record("imposter", source, &error);
                 }
                 return Ok("imposter");
             }
-            // It cannot come back: its objects are going.
-            if held.deleting && !resource.is_deleting() {
+            // A deletion cannot be undone, because the objects are already being removed.
+            if stored.deleting && !resource.is_deleting() {
                 return Ok("deleting");
             }
             if !accepts_spec(
-                Some(held.version),
+                Some(stored.version),
                 resource.version(),
                 resource.is_deleting(),
             ) {
@@ -265,7 +297,7 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> AgentSide<C, S> {
             self.agent.begin_after(last);
         }
         let uid = uid.to_owned();
-        if self.store.take(resource).await? == Taken::Tell {
+        if self.store.store_spec(resource).await? == SpecOutcome::SendStatus {
             outbox.add(&uid, OutboxEntry::Change(Action::UpdateRequest));
         }
         Ok("taken")
@@ -277,21 +309,24 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> Side for AgentSide<C, S> {
 
     fn session(&self) -> Session {
         Session {
-            // `Agent::new` has seen that there are some.
+            // `Agent::new` has validated the filters.
             filters: self.agent.filters().unwrap_or_default(),
             will: self.agent.presence(false),
         }
     }
 
-    fn greeting(&self) -> Option<Outgoing> {
+    fn online_presence(&self) -> Option<Outgoing> {
         self.agent.presence(true)
     }
 
-    async fn requests(&self, _of: Option<&BTreeSet<String>>) -> Result<Vec<Outgoing>, TopicError> {
+    async fn requests(
+        &self,
+        _peers: Option<&BTreeSet<String>>,
+    ) -> Result<Vec<Outgoing>, TopicError> {
         self.request()
     }
 
-    async fn take(
+    async fn handle(
         &self,
         delivery: &mut Delivery,
         outbox: &Outbox,
@@ -303,31 +338,31 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> Side for AgentSide<C, S> {
                 received,
                 ToAgent::Presence(SourcePresence { connected: false })
             );
-            self.hear(!gone);
+            self.set_source_online(!gone);
         }
         match received {
             Ok(ToAgent::Presence(_)) => Ok("presence"),
-            Ok(ToAgent::Spec(resource)) => self.take_spec(*resource, outbox).await,
-            Ok(ToAgent::Asked { source, known }) => {
+            Ok(ToAgent::Spec(resource)) => self.handle_spec(*resource, outbox).await,
+            Ok(ToAgent::ResyncRequest { source, known }) => {
                 self.store.cache_status_hashes().await;
-                let mut own = self.store.held();
-                own.retain(|held| held.source == source);
-                let hash = |held: &Held| self.store.status_hash(&held.uid);
-                for held in answer_statuses(&own, &known, hash) {
-                    outbox.add(&held.uid, OutboxEntry::Change(Action::ResyncResponse));
+                let mut own = self.store.entries();
+                own.retain(|stored| stored.source == source);
+                let hash = |stored: &AgentEntry| self.store.status_hash(&stored.uid);
+                for stored in answer_statuses(&own, &known, hash) {
+                    outbox.add(&stored.uid, OutboxEntry::Change(Action::ResyncResponse));
                 }
-                // It may have come only now, and not heard what it was asked before.
-                outbox.ask(&source);
+                // The source may have just connected and missed our earlier request.
+                outbox.request_resync(&source);
                 Ok("asked")
             }
             Err(dropped) => {
                 let (reason, topic) = (dropped.reason(), &delivery.topic);
                 let cluster = self.agent.cluster();
-                // A request to all agents that is for one is not worth a word to the others.
+                // A broadcast addressed to another agent is normal and needs no warning.
                 if reason == "elsewhere" && !topic.split('/').any(|level| level == cluster) {
                     debug!(topic, error = %dropped, "dropped an event");
                 } else {
-                    self.warned.note(reason, topic, &dropped);
+                    self.drop_log.record(reason, topic, &dropped);
                 }
                 Ok(reason)
             }
@@ -343,15 +378,15 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> Side for AgentSide<C, S> {
         let OutboxEntry::Change(action) = entry else {
             return Encoded::Nothing;
         };
-        // Before the status is read: what is read later goes out under a later id.
+        // Allocate the ID before reading the status, so that a later read gets a later ID.
         let sequence_id = self.agent.next_sequence_id();
         let mut resource = match self.store.get(uid).await {
             Ok(Some(resource)) => resource,
             Ok(None) => return Encoded::Nothing,
             Err(error) => return error.into(),
         };
-        if let Some(why) = refusal {
-            let Some(reduced) = self.agent.codec().reduce_status(&resource, why) else {
+        if let Some(reason) = refusal {
+            let Some(reduced) = self.agent.codec().reduce_status(&resource, reason) else {
                 return Encoded::Nothing;
             };
             resource = Arc::new(reduced);
@@ -362,19 +397,19 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> Side for AgentSide<C, S> {
         };
         match self.agent.send(action.clone(), &sequence_id, &resource) {
             Ok(outgoing) => Encoded::Message(outgoing, event, Some(resource)),
-            Err(error) => Encoded::Never(error.to_string()),
+            Err(error) => Encoded::Unsendable(error.to_string()),
         }
     }
 
-    async fn arrived(&self, resource: &C::Resource, _: &Outbox) {
+    async fn on_sent(&self, resource: &C::Resource, _: &Outbox) {
         self.store.sent(resource).await;
     }
 
     /// The source finds out from the reduced status.
     async fn unsendable(&self, _: &str, _: &str) {}
 
-    /// Who was there on another connection may not be on this one.
+    /// Resets presence, which is only valid for one connection.
     fn connected(&self, _: bool) {
-        self.hear(false);
+        self.set_source_online(false);
     }
 }

@@ -1,25 +1,24 @@
-//! When so much came at once that some of it may not have come.
+//! Detects bursts after which the broker may have dropped messages.
 
 use std::time::Duration;
 
 use muster_workqueue::BackoffPolicy;
 use tokio::time::Instant;
 
-/// So many messages in a row, or so many bytes, and more may have come than the broker holds for a
-/// client: the smallest default of one is 1,000 messages (mosquitto, EMQX).
-const MANY: usize = 500;
-/// See [`MANY`]; as little as two large events.
-const MANY_BYTES: usize = 1024 * 1024;
-/// A pause as long as this, and there is nothing at the broker any more.
-const PAUSE: Duration = Duration::from_secs(1);
-/// What the pause grows to while what is asked for comes in many again and again.
-const LONGEST_PAUSE: Duration = Duration::from_secs(64);
+/// A burst of this many messages may have overflowed the broker's queue for this client. The
+/// smallest default queue holds 1,000 messages (mosquitto, EMQX).
+const LARGE_BURST_MESSAGES: usize = 500;
+/// Like [`LARGE_BURST_MESSAGES`], in bytes. Two large events can reach it.
+const LARGE_BURST_BYTES: usize = 1024 * 1024;
+/// After this much silence, the broker's queue is assumed to be empty.
+const QUIET_PERIOD: Duration = Duration::from_secs(1);
+/// Upper bound of the quiet period, which grows while resyncs keep causing large bursts.
+const MAX_QUIET_PERIOD: Duration = Duration::from_secs(64);
 
-/// Messages that came without a pause.
+/// A run of messages without a quiet period.
 ///
-/// A broker that holds more for a client than it may drops some, and tells nobody: neither who sent
-/// them, since it has acknowledged them, nor who was to have them. Whoever has taken many in a row
-/// has to ask whether that was all.
+/// When a client's queue overflows, the broker drops messages that it has already acknowledged, and
+/// notifies neither side. The receiver must therefore resync after a large burst.
 #[derive(Debug, Default)]
 pub(super) struct Burst {
     messages: usize,
@@ -30,27 +29,27 @@ pub(super) struct Burst {
 }
 
 impl Burst {
-    /// A message came.
+    /// Records a received message.
     pub(super) fn add(&mut self, bytes: usize) {
         self.messages += 1;
         self.bytes += bytes;
         self.last = Some(Instant::now());
     }
 
-    /// When it is over, if nothing more comes.
-    pub(super) fn over_at(&self) -> Option<Instant> {
-        let pause = BackoffPolicy::new(PAUSE, LONGEST_PAUSE).delay(self.streak + 1);
+    /// Returns when the burst ends if no further message arrives.
+    pub(super) fn ends_at(&self) -> Option<Instant> {
+        let pause = BackoffPolicy::new(QUIET_PERIOD, MAX_QUIET_PERIOD).delay(self.streak + 1);
         self.last.map(|last| last + pause)
     }
 
-    /// It is over. Whether some of it may not have come.
+    /// Ends the burst. Returns whether messages may have been dropped.
     pub(super) fn end(&mut self) -> bool {
-        let many = self.messages >= MANY || self.bytes >= MANY_BYTES;
+        let large = self.messages >= LARGE_BURST_MESSAGES || self.bytes >= LARGE_BURST_BYTES;
         *self = Self {
-            streak: if many { self.streak + 1 } else { 0 },
+            streak: if large { self.streak + 1 } else { 0 },
             ..Self::default()
         };
-        many
+        large
     }
 }
 
@@ -59,25 +58,25 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn many_in_a_row_are_a_reason_to_ask_ever_less_often() {
+    async fn large_bursts_trigger_resyncs_with_backoff() {
         let mut burst = Burst::default();
-        assert_eq!(burst.over_at(), None);
-        let many = |burst: &mut Burst| {
-            for _ in 0..MANY {
+        assert_eq!(burst.ends_at(), None);
+        let large = |burst: &mut Burst| {
+            for _ in 0..LARGE_BURST_MESSAGES {
                 burst.add(1);
             }
         };
         for seconds in [1, 2, 4, 8, 16, 32, 64, 64] {
-            many(&mut burst);
+            large(&mut burst);
             let pause = Duration::from_secs(seconds);
-            assert_eq!(burst.over_at(), Some(Instant::now() + pause));
+            assert_eq!(burst.ends_at(), Some(Instant::now() + pause));
             assert!(burst.end());
-            assert_eq!(burst.over_at(), None);
+            assert_eq!(burst.ends_at(), None);
         }
-        burst.add(MANY_BYTES - 1);
+        burst.add(LARGE_BURST_BYTES - 1);
         assert!(!burst.end());
-        burst.add(MANY_BYTES);
-        assert_eq!(burst.over_at(), Some(Instant::now() + PAUSE));
+        burst.add(LARGE_BURST_BYTES);
+        assert_eq!(burst.ends_at(), Some(Instant::now() + QUIET_PERIOD));
         assert!(burst.end());
     }
 }

@@ -19,19 +19,19 @@ use super::burst::Burst;
 use super::error::ResyncError;
 use super::metrics::{Meter, event_name};
 use super::outbox::{Outbox, OutboxEntry};
-use super::retries::{FIRST_PAUSE, LONGEST_PAUSE, Parked, Refused, pauses};
+use super::retries::{INITIAL_BACKOFF, MAX_BACKOFF, Parked, RetryQueue, backoff};
 use super::side::{Encoded, Side};
 use super::{ClientOptions, ConnectionState};
 use crate::bus::{Bus, BusEvent, Connection, PublishError, Publisher};
 use crate::{Action, Outgoing};
 
-/// How long what has arrived at the broker is said again when the connection ends: brokers deliver
-/// at once, and clients come back within [`LONGEST_PAUSE`].
-const RECENT: Duration = Duration::from_secs(60);
-/// Most resources that are remembered for that.
-const MOST_RECENT: usize = 10_000;
+/// Resources sent within this window are resent after a reconnect. Brokers deliver immediately, and
+/// clients reconnect within [`MAX_BACKOFF`].
+const RESEND_WINDOW: Duration = Duration::from_secs(60);
+/// Maximum number of sends remembered for resending.
+const MAX_RECENT: usize = 10_000;
 
-/// What the tasks of a client share.
+/// State shared by the tasks of a client.
 pub(super) struct Core<S> {
     pub(super) side: S,
     pub(super) outbox: Outbox,
@@ -39,17 +39,17 @@ pub(super) struct Core<S> {
     options: ClientOptions,
     publisher: Mutex<Option<Publisher>>,
     state: watch::Sender<ConnectionState>,
-    /// Counts subscriptions, and wishes for a resync.
-    asked: watch::Sender<u64>,
+    /// Counts resync triggers, including subscriptions.
+    resync_triggers: watch::Sender<u64>,
     /// Counts subscriptions.
     sessions: watch::Sender<u64>,
-    /// Counts what came and could not be kept.
-    not_taken: watch::Sender<u64>,
-    /// What has arrived at the broker of late, and when.
+    /// Counts received events that could not be stored.
+    store_failures: watch::Sender<u64>,
+    /// Times and UIDs of recent successful sends.
     recent: Mutex<VecDeque<(Instant, String)>>,
 }
 
-/// A client on a bus, until this is dropped.
+/// A guard that keeps a client connected until it is dropped.
 #[derive(Debug)]
 #[must_use = "the client leaves the bus when this is dropped"]
 pub struct Subscription {
@@ -73,9 +73,9 @@ impl<S: Side> Core<S> {
             options,
             publisher: Mutex::new(None),
             state: watch::Sender::new(ConnectionState::Connecting),
-            asked: watch::Sender::new(0),
+            resync_triggers: watch::Sender::new(0),
             sessions: watch::Sender::new(0),
-            not_taken: watch::Sender::new(0),
+            store_failures: watch::Sender::new(0),
             recent: Mutex::default(),
         })
     }
@@ -84,9 +84,9 @@ impl<S: Side> Core<S> {
         self.state.subscribe()
     }
 
-    /// Asks for what may have been missed, now or after the next subscription.
-    pub(super) fn ask(&self) {
-        self.asked.send_modify(|times| *times += 1);
+    /// Triggers a resync, now or after the next subscription.
+    pub(super) fn request_resync(&self) {
+        self.resync_triggers.send_modify(|count| *count += 1);
     }
 
     pub(super) async fn publish(&self, outgoing: Outgoing) -> Result<(), PublishError> {
@@ -113,30 +113,37 @@ impl<S: Side> Core<S> {
 
     pub(super) fn subscribe(self: &Arc<Self>, bus: &dyn Bus) -> Subscription {
         let Connection { publisher, events } = bus.open(self.side.session());
-        // All look before anything happens, so that none misses the first subscription.
+        // Create all receivers before spawning, so that no task misses the first subscription.
         let signals = Signals {
-            asked: self.asked.subscribe(),
-            not_taken: self.not_taken.subscribe(),
+            resync_triggers: self.resync_triggers.subscribe(),
+            store_failures: self.store_failures.subscribe(),
         };
         let sessions = self.sessions.subscribe();
         let task = Task::new("EventClient", self.meter.name());
         let tasks = vec![
-            tokio::spawn(task.sibling().watch(self.clone().listen(publisher, events))),
-            tokio::spawn(task.sibling().watch(self.clone().keep_asking(signals))),
-            tokio::spawn(task.sibling().watch(self.clone().keep_asking_back())),
-            tokio::spawn(task.sibling().watch(self.clone().keep_sending(sessions))),
+            tokio::spawn(
+                task.sibling()
+                    .watch(self.clone().receive_loop(publisher, events)),
+            ),
+            tokio::spawn(task.sibling().watch(self.clone().resync_loop(signals))),
+            tokio::spawn(task.sibling().watch(self.clone().peer_resync_loop())),
+            tokio::spawn(task.sibling().watch(self.clone().send_loop(sessions))),
         ];
         Subscription { tasks }
     }
 
-    async fn listen(self: Arc<Self>, publisher: Publisher, mut events: mpsc::Receiver<BusEvent>) {
+    async fn receive_loop(
+        self: Arc<Self>,
+        publisher: Publisher,
+        mut events: mpsc::Receiver<BusEvent>,
+    ) {
         let mut burst = Burst::default();
         loop {
             let event = tokio::select! {
                 event = events.recv() => event,
-                () = at(burst.over_at()) => {
+                () = sleep_until(burst.ends_at()) => {
                     if burst.end() {
-                        self.ask();
+                        self.request_resync();
                     }
                     continue;
                 }
@@ -145,27 +152,27 @@ impl<S: Side> Core<S> {
             match event {
                 BusEvent::Subscribed => {
                     self.side.connected(true);
-                    self.say_again();
+                    self.resend_recent();
                     self.set_publisher(Some(publisher.clone()));
                     self.state.send_replace(ConnectionState::Subscribed);
                     self.meter.connected(true);
-                    self.sessions.send_modify(|times| *times += 1);
-                    self.ask();
+                    self.sessions.send_modify(|count| *count += 1);
+                    self.request_resync();
                 }
                 BusEvent::Message(mut delivery) => {
                     let event = delivery.message.kind().map_or("other", event_name);
-                    // A request that did not come is no reason to ask: who sent it asks again.
+                    // A dropped request needs no resync, because its sender will repeat it.
                     if !event.ends_with("resync_request") {
                         burst.add(delivery.message.payload.len());
                     }
                     working_on(delivery.topic.as_str());
-                    let result = self.side.take(&mut delivery, &self.outbox).await;
-                    let word = result.as_ref().map_or("failed", |word| *word);
-                    self.meter.received(event, word);
+                    let result = self.side.handle(&mut delivery, &self.outbox).await;
+                    let label = result.as_ref().map_or("failed", |label| *label);
+                    self.meter.received(event, label);
                     if let Err(error) = result {
                         let topic = &delivery.topic;
                         warn!(topic, %error, "failed to store an event, requesting a resync");
-                        self.not_taken.send_modify(|times| *times += 1);
+                        self.store_failures.send_modify(|count| *count += 1);
                     }
                 }
                 BusEvent::Lost { reason, .. } => {
@@ -184,12 +191,12 @@ impl<S: Side> Core<S> {
         }
     }
 
-    /// A broker that has a message may die before anybody else has it, and whoever it is for may not
-    /// have been back yet: what arrived shortly before a connection ended is said again on the next.
-    fn say_again(&self) {
+    /// Queues recently sent resources again. The broker may have crashed before delivering them, or
+    /// the recipient may not have reconnected yet.
+    fn resend_recent(&self) {
         let recent = std::mem::take(&mut *self.recent());
-        for (at, uid) in recent {
-            if at.elapsed() <= RECENT {
+        for (sent_at, uid) in recent {
+            if sent_at.elapsed() <= RESEND_WINDOW {
                 self.outbox
                     .add(&uid, OutboxEntry::Change(Action::ResyncResponse));
             }
@@ -203,20 +210,22 @@ impl<S: Side> Core<S> {
     fn remember(&self, uid: &str) {
         let mut recent = self.recent();
         recent.push_back((Instant::now(), uid.to_owned()));
-        while recent.len() > MOST_RECENT
-            || recent.front().is_some_and(|(at, _)| at.elapsed() > RECENT)
+        while recent.len() > MAX_RECENT
+            || recent
+                .front()
+                .is_some_and(|(sent_at, _)| sent_at.elapsed() > RESEND_WINDOW)
         {
             recent.pop_front();
         }
     }
 
-    async fn keep_asking(self: Arc<Self>, signals: Signals) {
+    async fn resync_loop(self: Arc<Self>, signals: Signals) {
         let Signals {
-            mut asked,
-            mut not_taken,
+            mut resync_triggers,
+            mut store_failures,
         } = signals;
-        let mut greeted = 0;
-        let (mut pauses, mut store_pauses) = (pauses(), pauses());
+        let mut announced_session = 0;
+        let (mut backoff, mut store_backoff) = (backoff(), backoff());
         let mut last_failure = Instant::now();
         let after = |pause: Duration| Instant::now() + pause;
         let periodically = || {
@@ -227,72 +236,73 @@ impl<S: Side> Core<S> {
         let mut due = periodically();
         loop {
             tokio::select! {
-                changed = asked.changed() => {
+                changed = resync_triggers.changed() => {
                     if changed.is_err() {
                         return;
                     }
                 }
-                Ok(()) = not_taken.changed() => {
-                    if last_failure.elapsed() > 2 * LONGEST_PAUSE {
-                        store_pauses = self::pauses();
+                Ok(()) = store_failures.changed() => {
+                    if last_failure.elapsed() > 2 * MAX_BACKOFF {
+                        store_backoff = self::backoff();
                     }
-                    // Many may fail at a time: they are asked for together.
-                    let soon = after(LONGEST_PAUSE);
+                    // Failures often come in batches, and one resync covers them all.
+                    let soon = after(MAX_BACKOFF);
                     if due.is_none_or(|due| due > soon) {
-                        due = Some(after(store_pauses.failed_without_jitter()));
+                        due = Some(after(store_backoff.failed_without_jitter()));
                     }
                     last_failure = Instant::now();
                     continue;
                 }
-                () = at(due) => {}
+                () = sleep_until(due) => {}
             }
-            asked.mark_unchanged();
+            resync_triggers.mark_unchanged();
             due = periodically();
-            // Without a connection there is nobody to ask; the next subscription asks.
+            // Not connected. The next subscription triggers a resync.
             if self.publisher().is_none() {
                 continue;
             }
             let session = *self.sessions.borrow();
-            match self.ask_now(greeted < session).await {
+            match self.resync_now(announced_session < session).await {
                 Ok(()) => {
-                    greeted = session;
-                    pauses = self::pauses();
-                    self.refused(None);
+                    announced_session = session;
+                    backoff = self::backoff();
+                    self.set_refused(None);
                 }
                 Err(error) => {
-                    let pause = pauses.failed_without_jitter();
+                    let pause = backoff.failed_without_jitter();
                     warn!(%error, ?pause, "resync request failed, retrying");
                     due = Some(after(pause));
-                    self.refused(Some(error.to_string()));
+                    self.set_refused(Some(error.to_string()));
                 }
             }
         }
     }
 
-    /// Whether the broker lets this client ask, as far as it is connected.
-    fn refused(&self, why: Option<String>) {
-        self.state.send_if_modified(|state| match (&*state, why) {
-            (ConnectionState::Subscribed, Some(reason)) => {
-                let since = Timestamp::now();
-                *state = ConnectionState::Refused { reason, since };
-                true
-            }
-            (ConnectionState::Refused { .. }, None) => {
-                *state = ConnectionState::Subscribed;
-                true
-            }
-            _ => false,
-        });
+    /// Records whether the broker refused a resync request. Does nothing while disconnected.
+    fn set_refused(&self, reason: Option<String>) {
+        self.state
+            .send_if_modified(|state| match (&*state, reason) {
+                (ConnectionState::Subscribed, Some(reason)) => {
+                    let since = Timestamp::now();
+                    *state = ConnectionState::Refused { reason, since };
+                    true
+                }
+                (ConnectionState::Refused { .. }, None) => {
+                    *state = ConnectionState::Subscribed;
+                    true
+                }
+                _ => false,
+            });
     }
 
-    async fn ask_now(&self, greet: bool) -> Result<(), ResyncError> {
+    async fn resync_now(&self, announce: bool) -> Result<(), ResyncError> {
         let Some(publisher) = self.publisher() else {
             return Ok(());
         };
-        if greet && let Some(greeting) = self.side.greeting() {
-            // A broker that keeps nothing refuses it; that costs only what it would have told.
-            if let Err(error) = publisher.publish_retained(greeting).await
-                && !error.is_of_connection()
+        if announce && let Some(online_presence) = self.side.online_presence() {
+            // A broker without retained messages may refuse this, which only affects presence.
+            if let Err(error) = publisher.publish_retained(online_presence).await
+                && !error.is_connection_error()
             {
                 warn!(%error, "failed to announce presence");
             }
@@ -302,9 +312,9 @@ impl<S: Side> Core<S> {
         for request in requests {
             match publisher.publish(request).await {
                 Ok(()) => {}
-                // The next subscription asks.
-                Err(error) if error.is_of_connection() => return Ok(()),
-                // One cluster that cannot be asked is no reason not to ask the others.
+                // The next subscription triggers a resync.
+                Err(error) if error.is_connection_error() => return Ok(()),
+                // Continue with the other clusters.
                 Err(error) => result = Err(ResyncError::Publish(error)),
             }
         }
@@ -314,22 +324,22 @@ impl<S: Side> Core<S> {
         result
     }
 
-    /// Asks those who have just come. Neither side is there when the other asks, if both come back
-    /// after their broker: whoever comes first asks nobody, and what was sent before is gone.
-    async fn keep_asking_back(self: Arc<Self>) {
+    /// Sends resync requests to peers that have just connected. After a broker restart, the request
+    /// of the side that reconnects first reaches no one, and earlier messages are lost.
+    async fn peer_resync_loop(self: Arc<Self>) {
         loop {
-            let names = self.outbox.take_resync_peers().await;
-            // The next subscription asks all.
+            let peers = self.outbox.take_resync_peers().await;
+            // The next subscription resyncs with all peers.
             let Some(publisher) = self.publisher() else {
                 continue;
             };
-            // They may not have heard that this side is there, either: not all brokers keep that.
-            if let Some(greeting) = self.side.greeting()
-                && let Err(error) = publisher.publish_retained(greeting).await
+            // Repeat our presence, because not all brokers retain it.
+            if let Some(online_presence) = self.side.online_presence()
+                && let Err(error) = publisher.publish_retained(online_presence).await
             {
                 debug!(%error, "failed to announce presence");
             }
-            let requests = match self.side.requests(Some(&names)).await {
+            let requests = match self.side.requests(Some(&peers)).await {
                 Ok(requests) => requests,
                 Err(error) => {
                     warn!(%error, "failed to build resync requests");
@@ -345,18 +355,19 @@ impl<S: Side> Core<S> {
         }
     }
 
-    async fn keep_sending(self: Arc<Self>, mut sessions: watch::Receiver<u64>) {
-        let mut on_their_way = FuturesUnordered::new();
-        let mut refused = Refused::default();
+    async fn send_loop(self: Arc<Self>, mut sessions: watch::Receiver<u64>) {
+        let mut in_flight = FuturesUnordered::new();
+        let mut refused = RetryQueue::default();
         let mut parked = Parked::default();
         let mut session = *sessions.borrow_and_update();
-        // Nothing gets through until then; the connection may not have been told as lost yet.
-        let mut no_use_until = None;
+        // Sending pauses after a connection error, since the driver may not have reported the loss
+        // yet.
+        let mut paused_until = None;
         loop {
             self.meter.waiting(self.outbox.len());
-            let publisher = self.publisher().filter(|_| no_use_until.is_none());
-            let room = on_their_way.len() < self.options.most_in_flight;
-            if let Some(publisher) = publisher.clone().filter(|_| room)
+            let publisher = self.publisher().filter(|_| paused_until.is_none());
+            let has_capacity = in_flight.len() < self.options.max_in_flight;
+            if let Some(publisher) = publisher.clone().filter(|_| has_capacity)
                 && let Some((uid, entry)) = self.outbox.pop()
             {
                 // A change gets a fresh attempt. A resync would only repeat the refused message.
@@ -365,45 +376,45 @@ impl<S: Side> Core<S> {
                 }
                 let refusal = parked.refusal(&uid);
                 let sending = self.send(publisher, uid, entry, refusal);
-                on_their_way.push(async move { (session, sending.await) });
+                in_flight.push(async move { (session, sending.await) });
                 continue;
             }
             tokio::select! {
-                Some((of, result)) = on_their_way.next() => match result {
-                    Sending::Arrived(uid) => {
-                        refused.arrived(&uid);
+                Some((sent_in, result)) = in_flight.next() => match result {
+                    SendOutcome::Done(uid) => {
+                        refused.reset(&uid);
                         self.outbox.done(&uid);
                     }
-                    Sending::Never(uid, entry, why) => {
-                        refused.arrived(&uid);
-                        parked.add(&uid, entry, why);
+                    SendOutcome::Unsendable(uid, entry, reason) => {
+                        refused.reset(&uid);
+                        parked.add(&uid, entry, reason);
                         // Follow up with the reduced message, if there is one.
                         self.outbox.failed(&uid, OutboxEntry::Change(Action::ResyncResponse));
                     }
-                    Sending::NotConnected(uid, entry) => {
+                    SendOutcome::NotConnected(uid, entry) => {
                         self.outbox.failed(&uid, entry);
-                        // A later connection has nothing to do with it.
-                        if of == session {
-                            no_use_until.get_or_insert_with(|| Instant::now() + FIRST_PAUSE);
+                        // A failure on an earlier connection must not pause the current one.
+                        if sent_in == session {
+                            paused_until.get_or_insert_with(|| Instant::now() + INITIAL_BACKOFF);
                         }
                     }
-                    Sending::Refused(uid, entry) => refused.add(uid, entry),
+                    SendOutcome::Refused(uid, entry) => refused.add(uid, entry),
                 },
                 Some((uid, entry)) = refused.next() => self.outbox.failed(&uid, entry),
-                () = at(parked.next) => {
+                () = sleep_until(parked.next) => {
                     for (uid, entry) in parked.take_due() {
                         self.outbox.add(&uid, entry);
                     }
                 }
-                () = at(no_use_until) => no_use_until = None,
+                () = sleep_until(paused_until) => paused_until = None,
                 // Wake up even if nothing can be sent, to keep the gauge current.
-                () = self.outbox.more() => {}
+                () = self.outbox.notified() => {}
                 changed = sessions.changed() => {
                     if changed.is_err() {
                         return;
                     }
                     session = *sessions.borrow_and_update();
-                    no_use_until = None;
+                    paused_until = None;
                 }
             }
         }
@@ -415,24 +426,24 @@ impl<S: Side> Core<S> {
         uid: String,
         entry: OutboxEntry,
         refusal: Option<String>,
-    ) -> Sending {
+    ) -> SendOutcome {
         working_on(uid.as_str());
         let encoded = self.side.encode(&uid, &entry, refusal.as_deref()).await;
         let (outgoing, event, resource) = match encoded {
             Encoded::Message(outgoing, event, resource) => (outgoing, event, resource),
-            Encoded::Nothing => return Sending::Arrived(uid),
-            Encoded::Never(error) => {
+            Encoded::Nothing => return SendOutcome::Done(uid),
+            Encoded::Unsendable(error) => {
                 warn!(
                     uid,
                     error, "failed to send resource, not retrying until it changes"
                 );
                 self.meter.sent("other", "unsendable");
                 self.side.unsendable(&uid, &error).await;
-                return Sending::Arrived(uid);
+                return SendOutcome::Done(uid);
             }
-            Encoded::NotNow(error) => {
+            Encoded::Unavailable(error) => {
                 warn!(uid, error, "failed to send resource, retrying");
-                return Sending::Refused(uid, entry);
+                return SendOutcome::Refused(uid, entry);
             }
         };
         match publisher.publish(outgoing).await {
@@ -440,9 +451,9 @@ impl<S: Side> Core<S> {
                 self.meter.sent(event, "sent");
                 if let Some(resource) = resource {
                     self.remember(&uid);
-                    self.side.arrived(&resource, &self.outbox).await;
+                    self.side.on_sent(&resource, &self.outbox).await;
                 }
-                Sending::Arrived(uid)
+                SendOutcome::Done(uid)
             }
             Err(error) => {
                 self.meter.sent(event, error.reason());
@@ -450,47 +461,47 @@ impl<S: Side> Core<S> {
                     warn!(uid, %error, "failed to send resource, not retrying until it changes");
                     if refusal.is_some() {
                         // Even the reduced message was refused. The resource stays parked.
-                        return Sending::Arrived(uid);
+                        return SendOutcome::Done(uid);
                     }
-                    let why = error.to_string();
-                    self.side.unsendable(&uid, &why).await;
-                    return Sending::Never(uid, entry, why);
+                    let reason = error.to_string();
+                    self.side.unsendable(&uid, &reason).await;
+                    return SendOutcome::Unsendable(uid, entry, reason);
                 }
-                if error.is_of_connection() {
+                if error.is_connection_error() {
                     debug!(uid, %error, "failed to send resource, retrying");
-                    return Sending::NotConnected(uid, entry);
+                    return SendOutcome::NotConnected(uid, entry);
                 }
                 warn!(uid, %error, "failed to send resource, retrying");
-                Sending::Refused(uid, entry)
+                SendOutcome::Refused(uid, entry)
             }
         }
     }
 }
 
-/// When to ask for what may have been missed.
+/// The triggers of a resync.
 struct Signals {
-    asked: watch::Receiver<u64>,
-    not_taken: watch::Receiver<u64>,
+    resync_triggers: watch::Receiver<u64>,
+    store_failures: watch::Receiver<u64>,
 }
 
-/// What became of what was to be said of a resource.
-enum Sending {
-    /// The broker has it, or never will.
-    Arrived(String),
-    /// The broker never will have it as it is, for this reason.
-    Never(String, OutboxEntry, String),
-    /// Its connection is gone, or soon will be said to be.
+/// The outcome of sending an outbox entry.
+enum SendOutcome {
+    /// The entry was sent or discarded.
+    Done(String),
+    /// The broker permanently refused the message, for the given reason.
+    Unsendable(String, OutboxEntry, String),
+    /// The connection failed.
     NotConnected(String, OutboxEntry),
-    /// It cannot be sent now, whatever the connection.
+    /// The send failed temporarily for another reason.
     Refused(String, OutboxEntry),
 }
 
-/// A tenth more or less.
+/// Adds ±10% jitter.
 fn jittered(interval: Duration) -> Duration {
     interval.mul_f64(rand::rng().random_range(0.9..1.1))
 }
 
-async fn at(due: Option<Instant>) {
+async fn sleep_until(due: Option<Instant>) {
     match due {
         Some(due) => tokio::time::sleep_until(due).await,
         None => std::future::pending().await,

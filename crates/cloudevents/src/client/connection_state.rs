@@ -2,26 +2,26 @@
 
 use jiff::Timestamp;
 
-/// Whether a client hears what is for it.
+/// The state of a client's connection to its broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ConnectionState {
-    /// It has not yet, since it began.
+    /// The first connection attempt is in progress.
     Connecting,
-    /// It does.
+    /// The client is subscribed.
     Subscribed,
-    /// It is subscribed, and may not ask for what it has missed: most likely it is taken for
-    /// somebody else. Brokers that refuse no subscription show that by this alone.
+    /// The client is subscribed, but its resync request was refused, most likely because it has the
+    /// wrong identity. On brokers that accept every subscription, this is the only symptom.
     Refused {
-        /// Why.
+        /// The cause.
         reason: String,
-        /// Since when.
+        /// Time of the first refusal.
         since: Timestamp,
     },
-    /// It does not any more.
+    /// The client is disconnected.
     Lost {
-        /// Why.
+        /// The cause.
         reason: String,
-        /// Since when.
+        /// Start of the outage.
         since: Timestamp,
     },
 }

@@ -1,20 +1,20 @@
-//! Which kinds of useless events have been logged: the first of each kind on each topic.
+//! Logs dropped events, with one warning per reason and sender.
 
 use std::collections::HashSet;
 use std::sync::{Mutex, PoisonError};
 
 use tracing::{debug, warn};
 
-/// Kinds and topics that are remembered; what is beyond is counted only.
-const MOST: usize = 1_000;
+/// Maximum number of remembered warnings. Further drops are logged at debug level.
+const MAX_ENTRIES: usize = 1_000;
 
-/// See the module.
+/// The reasons and senders that have already caused a warning.
 #[derive(Debug, Default)]
-pub(super) struct Warned(Mutex<HashSet<(&'static str, String)>>);
+pub(super) struct DropLog(Mutex<HashSet<(&'static str, String)>>);
 
-impl Warned {
-    /// An event on this topic, or of this peer, was dropped.
-    pub(super) fn note(&self, kind: &'static str, from: &str, error: &dyn std::fmt::Display) {
+impl DropLog {
+    /// Logs a dropped event. `from` is a topic or a peer.
+    pub(super) fn record(&self, kind: &'static str, from: &str, error: &dyn std::fmt::Display) {
         if self.is_first(kind, from) {
             warn!(
                 from, kind, %error,
@@ -27,7 +27,7 @@ impl Warned {
 
     fn is_first(&self, kind: &'static str, topic: &str) -> bool {
         let mut seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        seen.len() < MOST && seen.insert((kind, topic.to_owned()))
+        seen.len() < MAX_ENTRIES && seen.insert((kind, topic.to_owned()))
     }
 }
 
@@ -36,16 +36,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_kind_is_logged_once_a_topic() {
-        let warned = Warned::default();
-        assert!(warned.is_first("type", "a"));
-        assert!(!warned.is_first("type", "a"));
-        assert!(warned.is_first("type", "b"));
-        assert!(warned.is_first("elsewhere", "a"));
-        for topic in 0..2 * MOST {
-            warned.is_first("type", &topic.to_string());
+    fn each_kind_is_logged_once_per_topic() {
+        let drop_log = DropLog::default();
+        assert!(drop_log.is_first("type", "a"));
+        assert!(!drop_log.is_first("type", "a"));
+        assert!(drop_log.is_first("type", "b"));
+        assert!(drop_log.is_first("elsewhere", "a"));
+        for topic in 0..2 * MAX_ENTRIES {
+            drop_log.is_first("type", &topic.to_string());
         }
-        assert_eq!(warned.0.lock().unwrap().len(), MOST);
-        assert!(!warned.is_first("payload", "a"));
+        assert_eq!(drop_log.0.lock().unwrap().len(), MAX_ENTRIES);
+        assert!(!drop_log.is_first("payload", "a"));
     }
 }

@@ -5,21 +5,21 @@ use muster_workqueue::Retry;
 use crate::bus::PublishError;
 use crate::{SendError, TopicError};
 
-/// Something was not sent.
+/// A client failed to send a message.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError<E: std::error::Error + 'static> {
-    /// It cannot be put into a message.
+    /// The resource cannot be converted to a message.
     #[error(transparent)]
     Send(#[from] SendError<E>),
-    /// There is no topic for it.
+    /// The message has no valid topic.
     #[error(transparent)]
     Topic(#[from] TopicError),
-    /// It did not, or may not, get to the broker.
+    /// The broker did not confirm the message.
     #[error(transparent)]
     Publish(#[from] PublishError),
 }
 
-/// Why a source's store cannot provide a resource for sending.
+/// A store failed to provide a resource for sending.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
     /// The store is unavailable. The client retries.

@@ -1,4 +1,4 @@
-//! What clients count, each metric declared here once.
+//! Client metrics.
 
 use metrics::{counter, gauge};
 use muster_metrics::{Label, Metric};
@@ -127,7 +127,7 @@ const RECEIVED: Metric = Metric::counter("muster_events_received_total", "Events
                 ),
                 (
                     "unknown",
-                    "on a source: a status for an unknown resource; the agent is told to delete \
+                    "on a source: a status for an unknown resource; the agent is asked to delete \
                      the resource",
                 ),
                 (
@@ -140,10 +140,10 @@ const RECEIVED: Metric = Metric::counter("muster_events_received_total", "Events
 const RESYNCS: Metric =
     Metric::counter("muster_event_resyncs_total", "Resync requests.").labels(&[SIDE, CLIENT]);
 
-/// What clients record. Whoever has a recorder describes them to it.
+/// The metrics that clients record. The application describes them to its recorder.
 pub const METRICS: &[Metric] = &[CONNECTED, WAITING, SENT, RECEIVED, RESYNCS];
 
-/// The side of a client, and whose it is.
+/// The metric labels of one client.
 #[derive(Debug, Clone)]
 pub(super) struct Meter {
     side: &'static str,
@@ -178,8 +178,8 @@ impl Meter {
         counter!(RESYNCS.name, "side" => self.side, "client" => self.name.clone()).increment(1);
     }
 
-    pub(super) fn connected(&self, is: bool) {
-        gauge!(CONNECTED.name, "side" => self.side, "client" => self.name.clone()).set(if is {
+    pub(super) fn connected(&self, online: bool) {
+        gauge!(CONNECTED.name, "side" => self.side, "client" => self.name.clone()).set(if online {
             1.0
         } else {
             0.0
@@ -192,7 +192,7 @@ impl Meter {
     }
 }
 
-/// The half and action of an event of this type, from a fixed set: others can send anything.
+/// Returns the `event` label for an event type. The set is fixed, because peers can send any type.
 pub(super) fn event_name(kind: &str) -> &'static str {
     const NAMES: [&str; 8] = [
         "spec.create_request",

@@ -1,13 +1,13 @@
-//! Clients for sources and agents of any resource.
+//! Source and agent clients for any resource type.
 //!
-//! Both do the same on a bus: subscribe, ask for what they have missed (after each subscription and
-//! now and then), take what comes, and send what has changed. What has changed is not a queue of
-//! events but a set of uids: each is sent as it is when its turn comes, and stays in the set until
-//! the broker has it. So nothing is lost while a broker is away, and nothing piles up.
+//! Both subscribe, store incoming events and send local changes. They resync periodically and after
+//! each subscription. Pending changes are a set of UIDs, not a queue of events: a resource is read
+//! when it is sent, and stays in the set until the broker accepts it. A broker outage therefore
+//! neither loses changes nor builds up a backlog.
 //!
-//! What they have is their owner's to keep: see [`SourceStore`] and [`AgentStore`].
+//! The application provides storage: see [`SourceStore`] and [`AgentStore`].
 //!
-//! `examples/greetings.rs` has both sides for a resource of its own.
+//! `examples/greetings.rs` shows both sides with a custom resource type.
 
 mod agent;
 mod burst;
@@ -22,10 +22,10 @@ mod retries;
 mod side;
 mod source;
 
-pub use agent::{AgentClient, AgentStore, Held, Taken};
+pub use agent::{AgentClient, AgentEntry, AgentStore, SpecOutcome};
 pub use connection::Subscription;
 pub use connection_state::ConnectionState;
 pub use error::{ClientError, ReadError, WriteError};
 pub use metrics::METRICS;
 pub use options::ClientOptions;
-pub use source::{Known, SourceClient, SourceStore, TakenStatus};
+pub use source::{SourceClient, SourceEntry, SourceStore, StatusOutcome};

@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-/// How a client behaves.
+/// Options for a source or agent client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ClientOptions {
-    /// Pause between two requests for what may have been missed, a tenth more or less at random;
-    /// `None` for none beside the one after each subscription, as in sdk-go.
+    /// Interval between resyncs, with ±10% jitter. `None` disables periodic resyncs. As in sdk-go,
+    /// the client still resyncs after each subscription.
     pub resync_interval: Option<Duration>,
-    /// Resources that may be on their way to the broker at a time.
-    pub most_in_flight: usize,
-    /// Whether it says that it is there, and hears it of the other side.
+    /// Maximum number of concurrent sends.
+    pub max_in_flight: usize,
+    /// Whether to publish presence and subscribe to that of peers.
     pub presence: bool,
 }
 
@@ -18,9 +18,9 @@ impl Default for ClientOptions {
     fn default() -> Self {
         Self {
             resync_interval: Some(Duration::from_secs(600)),
-            // Enough to keep a broker busy that is some milliseconds away; few enough that what
-            // is urgent is not behind much.
-            most_in_flight: 64,
+            // Enough to keep a broker busy at a few milliseconds of latency, without delaying
+            // urgent changes.
+            max_in_flight: 64,
             presence: true,
         }
     }

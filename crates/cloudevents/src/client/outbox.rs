@@ -1,4 +1,4 @@
-//! What has changed and is not at the broker yet.
+//! The resources that a client has yet to publish.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -11,11 +11,11 @@ use crate::Action;
 /// The event to send for a resource.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum OutboxEntry {
-    /// How it is, by an event of this action.
+    /// The current state of the resource, sent with this action.
     Change(Action),
-    /// That its source does not have it.
+    /// The deletion of a resource that the source does not have.
     Forget {
-        /// For whom it is.
+        /// The destination cluster.
         cluster: String,
         /// The version that the agent has.
         version: i64,
@@ -23,7 +23,7 @@ pub(super) enum OutboxEntry {
 }
 
 impl OutboxEntry {
-    /// Whether sending this entry makes a `newer` one redundant.
+    /// Returns whether sending this entry makes a `newer` one redundant.
     const fn covers(&self, newer: &Self) -> bool {
         matches!(
             (self, newer),
@@ -34,8 +34,8 @@ impl OutboxEntry {
         )
     }
 
-    /// Answers to a request may be many: what has just changed goes first.
-    const fn is_answer(&self) -> bool {
+    /// Returns whether this is a resync response. There can be many, so changes are sent first.
+    const fn is_resync_response(&self) -> bool {
         matches!(
             self,
             Self::Change(Action::ResyncResponse) | Self::Forget { .. }
@@ -43,21 +43,21 @@ impl OutboxEntry {
     }
 }
 
-/// Uids by what is to be said of them. Each is in it once, however often it changes.
+/// Pending events, coalesced by resource UID.
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
     state: Mutex<State>,
-    more: Notify,
-    /// Who is to be asked for what may have been missed.
-    to_ask: Mutex<BTreeSet<String>>,
-    more_to_ask: Notify,
+    entry_added: Notify,
+    /// Peers to send a resync request to.
+    resync_peers: Mutex<BTreeSet<String>>,
+    peer_added: Notify,
 }
 
 #[derive(Debug, Default)]
 struct State {
     changes: Coalescer<String, OutboxEntry>,
     /// Resync responses, which are sent after all changes.
-    answers: Coalescer<String, OutboxEntry>,
+    responses: Coalescer<String, OutboxEntry>,
     /// Resources being sent. A newer entry is held here, so that it cannot overtake the send.
     in_flight: HashMap<String, Option<OutboxEntry>>,
 }
@@ -66,7 +66,7 @@ impl State {
     fn waiting(&self, uid: &str) -> Option<&OutboxEntry> {
         match self.in_flight.get(uid) {
             Some(held) => held.as_ref(),
-            None => self.changes.get(uid).or_else(|| self.answers.get(uid)),
+            None => self.changes.get(uid).or_else(|| self.responses.get(uid)),
         }
     }
 
@@ -76,11 +76,11 @@ impl State {
         }
         if let Some(held) = self.in_flight.get_mut(uid) {
             *held = Some(entry);
-        } else if entry.is_answer() {
+        } else if entry.is_resync_response() {
             self.changes.remove(uid);
-            self.answers.push(uid.to_owned(), entry);
+            self.responses.push(uid.to_owned(), entry);
         } else {
-            self.answers.remove(uid);
+            self.responses.remove(uid);
             self.changes.push(uid.to_owned(), entry);
         }
     }
@@ -94,34 +94,41 @@ impl Outbox {
     /// Queues an event for a resource.
     pub(super) fn add(&self, uid: &str, entry: OutboxEntry) {
         self.state().push(uid, entry);
-        self.more.notify_one();
+        self.entry_added.notify_one();
     }
 
-    /// The other side has come, or may have: it may have missed what was said, and what it said may
-    /// have been missed.
-    pub(super) fn ask(&self, name: &str) {
-        let mut to_ask = self.to_ask.lock().unwrap_or_else(PoisonError::into_inner);
-        to_ask.insert(name.to_owned());
-        drop(to_ask);
-        self.more_to_ask.notify_one();
+    /// Queues a resync with a peer that may have just connected. Either side may have missed
+    /// events.
+    pub(super) fn request_resync(&self, name: &str) {
+        let mut resync_peers = self
+            .resync_peers
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        resync_peers.insert(name.to_owned());
+        drop(resync_peers);
+        self.peer_added.notify_one();
     }
 
-    /// All who are to be asked, once there are some.
+    /// Waits until there are peers to resync with, and takes them all.
     pub(super) async fn take_resync_peers(&self) -> BTreeSet<String> {
         loop {
-            let to_ask =
-                std::mem::take(&mut *self.to_ask.lock().unwrap_or_else(PoisonError::into_inner));
-            if !to_ask.is_empty() {
-                return to_ask;
+            let resync_peers = std::mem::take(
+                &mut *self
+                    .resync_peers
+                    .lock()
+                    .unwrap_or_else(PoisonError::into_inner),
+            );
+            if !resync_peers.is_empty() {
+                return resync_peers;
             }
-            self.more_to_ask.notified().await;
+            self.peer_added.notified().await;
         }
     }
 
     /// Removes the next entry and marks its resource as in flight.
     pub(super) fn pop(&self) -> Option<(String, OutboxEntry)> {
         let mut state = self.state();
-        let (uid, entry) = state.changes.pop().or_else(|| state.answers.pop())?;
+        let (uid, entry) = state.changes.pop().or_else(|| state.responses.pop())?;
         state.in_flight.insert(uid.clone(), None);
         Some((uid, entry))
     }
@@ -141,19 +148,19 @@ impl Outbox {
         if let Some(entry) = state.in_flight.remove(uid).flatten().or(retry) {
             state.push(uid, entry);
             drop(state);
-            self.more.notify_one();
+            self.entry_added.notify_one();
         }
     }
 
-    /// Done when there may be more than before.
-    pub(super) async fn more(&self) {
-        self.more.notified().await;
+    /// Waits until an entry may have been added.
+    pub(super) async fn notified(&self) {
+        self.entry_added.notified().await;
     }
 
-    /// How many are not at the broker yet.
+    /// Returns the number of queued and in-flight resources.
     pub(super) fn len(&self) -> usize {
         let state = self.state();
-        state.changes.len() + state.answers.len() + state.in_flight.len()
+        state.changes.len() + state.responses.len() + state.in_flight.len()
     }
 }
 
@@ -163,7 +170,7 @@ mod tests {
 
     const CREATE: OutboxEntry = OutboxEntry::Change(Action::CreateRequest);
     const UPDATE: OutboxEntry = OutboxEntry::Change(Action::UpdateRequest);
-    const ANSWER: OutboxEntry = OutboxEntry::Change(Action::ResyncResponse);
+    const RESPONSE: OutboxEntry = OutboxEntry::Change(Action::ResyncResponse);
 
     fn drained(outbox: &Outbox) -> Vec<(String, OutboxEntry)> {
         std::iter::from_fn(|| outbox.pop()).collect()
@@ -174,43 +181,43 @@ mod tests {
     }
 
     #[test]
-    fn each_is_sent_once_however_often_it_changes() {
+    fn changes_to_one_resource_are_coalesced() {
         let outbox = Outbox::default();
         outbox.add("a", CREATE);
         outbox.add("b", UPDATE);
         outbox.add("a", UPDATE);
         assert_eq!(outbox.len(), 2);
         assert_eq!(drained(&outbox), [pair("a", CREATE), pair("b", UPDATE)]);
-        assert_eq!(outbox.len(), 2, "on their way");
+        assert_eq!(outbox.len(), 2, "in flight");
         outbox.done("a");
         outbox.done("b");
         assert_eq!(outbox.len(), 0);
     }
 
     #[test]
-    fn what_has_changed_goes_before_what_was_asked_for() {
+    fn changes_are_sent_before_resync_responses() {
         let outbox = Outbox::default();
         let forget = OutboxEntry::Forget {
             cluster: "c".to_owned(),
             version: 7,
         };
-        outbox.add("a", ANSWER);
+        outbox.add("a", RESPONSE);
         outbox.add("orphan", forget.clone());
-        outbox.add("b", ANSWER);
+        outbox.add("b", RESPONSE);
         outbox.add("c", UPDATE);
         outbox.add("b", UPDATE);
-        outbox.add("c", ANSWER);
+        outbox.add("c", RESPONSE);
         let expected = [
             pair("c", UPDATE),
             pair("b", UPDATE),
-            pair("a", ANSWER),
+            pair("a", RESPONSE),
             pair("orphan", forget),
         ];
         assert_eq!(drained(&outbox), expected);
     }
 
     #[test]
-    fn none_overtakes_itself() {
+    fn a_resource_has_at_most_one_send_in_flight() {
         let outbox = Outbox::default();
         outbox.add("a", UPDATE);
         assert_eq!(outbox.pop(), Some(pair("a", UPDATE)));
@@ -223,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn what_failed_is_sent_again_as_it_then_is() {
+    fn a_failed_entry_is_retried_unless_superseded() {
         let outbox = Outbox::default();
         outbox.add("a", CREATE);
         outbox.pop();
@@ -237,20 +244,20 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn all_who_are_to_be_asked_are_asked_at_once() {
+    async fn resync_peers_are_deduplicated_and_taken_together() {
         let outbox = Outbox::default();
         for name in ["a", "b", "a"] {
-            outbox.ask(name);
+            outbox.request_resync(name);
         }
         let both = BTreeSet::from(["a".to_owned(), "b".to_owned()]);
         assert_eq!(outbox.take_resync_peers().await, both);
-        assert!(outbox.to_ask.lock().unwrap().is_empty());
+        assert!(outbox.resync_peers.lock().unwrap().is_empty());
     }
 
     #[tokio::test]
-    async fn whoever_waits_is_woken() {
+    async fn adding_an_entry_wakes_the_sender() {
         let outbox = Outbox::default();
         outbox.add("a", UPDATE);
-        outbox.more().await;
+        outbox.notified().await;
     }
 }

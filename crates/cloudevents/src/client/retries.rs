@@ -11,27 +11,25 @@ use tokio::time::Instant;
 
 use super::outbox::OutboxEntry;
 
-/// First pause after something failed that is not the connection.
-pub(super) const FIRST_PAUSE: Duration = Duration::from_secs(1);
-/// Longest pause.
-pub(super) const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+/// Initial retry delay for failures other than connection errors.
+pub(super) const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
+/// Maximum retry delay.
+pub(super) const MAX_BACKOFF: Duration = Duration::from_secs(60);
 
-/// After which time something is tried again that the broker has refused for good: its limits may
-/// have been raised.
-const PARKED_FOR: Duration = Duration::from_secs(30 * 60);
+/// Delay before retrying a permanently refused message, in case the broker's limits were raised.
+const PARKED_RETRY_DELAY: Duration = Duration::from_secs(30 * 60);
 
-/// What could not be sent for reasons of its own: each waits for itself, so that none holds up what
-/// can be sent.
+/// Resources that failed temporarily. Each has its own backoff, so that it does not block others.
 #[derive(Default)]
-pub(super) struct Refused {
+pub(super) struct RetryQueue {
     waiting: FuturesUnordered<BoxFuture<'static, (String, OutboxEntry)>>,
-    pauses: HashMap<String, Backoff>,
+    backoffs: HashMap<String, Backoff>,
 }
 
-impl Refused {
+impl RetryQueue {
     pub(super) fn add(&mut self, uid: String, entry: OutboxEntry) {
-        let pauses = self.pauses.entry(uid.clone()).or_insert_with(pauses);
-        let pause = pauses.failed_without_jitter();
+        let backoff = self.backoffs.entry(uid.clone()).or_insert_with(backoff);
+        let pause = backoff.failed_without_jitter();
         let later = async move {
             tokio::time::sleep(pause).await;
             (uid, entry)
@@ -39,29 +37,28 @@ impl Refused {
         self.waiting.push(later.boxed());
     }
 
-    pub(super) fn arrived(&mut self, uid: &str) {
-        self.pauses.remove(uid);
+    pub(super) fn reset(&mut self, uid: &str) {
+        self.backoffs.remove(uid);
     }
 
-    /// The next whose pause is over; nothing if none waits.
+    /// Waits for the next entry that is due. Returns `None` if there are no entries.
     pub(super) async fn next(&mut self) -> Option<(String, OutboxEntry)> {
         self.waiting.next().await
     }
 }
 
-/// What the broker has refused for good, as it was: each is sent again when it changes, or after a long
-/// time.
+/// Permanently refused resources. Each is retried when it changes, or after [`PARKED_RETRY_DELAY`].
 #[derive(Default)]
 pub(super) struct Parked {
     waiting: HashMap<String, (Instant, OutboxEntry, String)>,
-    /// When the first of them is due.
+    /// The earliest retry time.
     pub(super) next: Option<Instant>,
 }
 
 impl Parked {
-    pub(super) fn add(&mut self, uid: &str, entry: OutboxEntry, why: String) {
-        let due = Instant::now() + PARKED_FOR;
-        self.waiting.insert(uid.to_owned(), (due, entry, why));
+    pub(super) fn add(&mut self, uid: &str, entry: OutboxEntry, reason: String) {
+        let due = Instant::now() + PARKED_RETRY_DELAY;
+        self.waiting.insert(uid.to_owned(), (due, entry, reason));
         self.next.get_or_insert(due);
     }
 
@@ -69,12 +66,12 @@ impl Parked {
         self.waiting.remove(uid);
     }
 
-    /// Why the broker refused the resource, if it is parked.
+    /// Returns why the broker refused the resource, if it is parked.
     pub(super) fn refusal(&self, uid: &str) -> Option<String> {
-        self.waiting.get(uid).map(|(_, _, why)| why.clone())
+        self.waiting.get(uid).map(|(_, _, reason)| reason.clone())
     }
 
-    /// Those whose time has come.
+    /// Removes and returns the entries that are due.
     pub(super) fn take_due(&mut self) -> Vec<(String, OutboxEntry)> {
         let now = Instant::now();
         let due: Vec<_> = self
@@ -87,6 +84,6 @@ impl Parked {
     }
 }
 
-pub(super) const fn pauses() -> Backoff {
-    Backoff::new(BackoffPolicy::new(FIRST_PAUSE, LONGEST_PAUSE))
+pub(super) const fn backoff() -> Backoff {
+    Backoff::new(BackoffPolicy::new(INITIAL_BACKOFF, MAX_BACKOFF))
 }

@@ -10,43 +10,43 @@ use super::outbox::{Outbox, OutboxEntry};
 use crate::bus::{Delivery, Session};
 use crate::{Outgoing, TopicError};
 
-/// What a resource becomes when its turn has come.
+/// The result of encoding an outbox entry.
 pub(super) enum Encoded<T> {
-    /// This, of this kind, for the resource as it then was.
+    /// The message, its `event` metric label and the resource that it was encoded from.
     Message(Outgoing, &'static str, Option<Arc<T>>),
-    /// Nothing: it is not there any more.
+    /// There is nothing to send.
     Nothing,
-    /// It never can be sent.
-    Never(String),
-    /// It cannot be read now.
-    NotNow(String),
+    /// The resource cannot be sent until it changes.
+    Unsendable(String),
+    /// The resource is temporarily unreadable.
+    Unavailable(String),
 }
 
 impl<T> From<ReadError> for Encoded<T> {
     fn from(error: ReadError) -> Self {
         match error.retry() {
-            Retry::Never => Self::Never(error.to_string()),
-            _ => Self::NotNow(error.to_string()),
+            Retry::Never => Self::Unsendable(error.to_string()),
+            _ => Self::Unavailable(error.to_string()),
         }
     }
 }
 
-/// What makes a source or an agent of a client.
+/// The role of a client: source or agent.
 pub(super) trait Side: Send + Sync + 'static {
-    /// What it is about.
+    /// The resource type.
     type Resource: Send + Sync;
 
-    /// What it listens to, and its will.
+    /// Returns the topic filters and the will.
     fn session(&self) -> Session;
-    /// What it says first, for others to keep.
-    fn greeting(&self) -> Option<Outgoing>;
-    /// The requests for what it may have missed, of all or of some on the other side.
+    /// Returns the retained message that announces this client as online.
+    fn online_presence(&self) -> Option<Outgoing>;
+    /// Builds resync requests for the given peers, or for all.
     fn requests(
         &self,
-        of: Option<&BTreeSet<String>>,
+        peers: Option<&BTreeSet<String>>,
     ) -> impl Future<Output = Result<Vec<Outgoing>, TopicError>> + Send;
-    /// Takes a message, and gives a word for what became of it. After an error it is asked for again.
-    fn take(
+    /// Handles a message and returns the `result` metric label. An error triggers a resync.
+    fn handle(
         &self,
         delivery: &mut Delivery,
         outbox: &Outbox,
@@ -59,14 +59,14 @@ pub(super) trait Side: Send + Sync + 'static {
         entry: &OutboxEntry,
         refusal: Option<&str>,
     ) -> impl Future<Output = Encoded<Self::Resource>> + Send;
-    /// The broker has what was said of a resource.
-    fn arrived(
+    /// Runs after the broker has accepted a resource's event.
+    fn on_sent(
         &self,
         resource: &Self::Resource,
         outbox: &Outbox,
     ) -> impl Future<Output = ()> + Send;
-    /// A resource cannot be sent as it is.
-    fn unsendable(&self, uid: &str, why: &str) -> impl Future<Output = ()> + Send;
-    /// The connection is there, from now on and anew, or is gone.
-    fn connected(&self, is: bool);
+    /// Reports that a resource cannot be sent until it changes.
+    fn unsendable(&self, uid: &str, reason: &str) -> impl Future<Output = ()> + Send;
+    /// Runs whenever the connection is established or lost.
+    fn connected(&self, online: bool);
 }

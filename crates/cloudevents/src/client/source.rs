@@ -9,34 +9,34 @@ use tokio::sync::watch;
 use tracing::{debug, warn};
 
 use super::connection::{Core, Subscription};
-use super::drop_log::Warned;
+use super::drop_log::DropLog;
 use super::metrics::Meter;
 use super::outbox::{Outbox, OutboxEntry};
 use super::side::{Encoded, Side};
 use super::{ClientError, ClientOptions, ConnectionState, ReadError, WriteError};
 use crate::bus::{Bus, Delivery, Session};
 use crate::presence::Presence;
-use crate::protocol::{Codec, StatusMark, accepts_status};
+use crate::protocol::{Codec, StatusMeta, accepts_status};
 use crate::resync::{Resource, ResourceVersion, SpecAnswer, StatusHashes, answer_specs};
 use crate::sequence::is_newer;
 use crate::{Action, Outgoing, Source, ToSource, TopicError};
 
-/// What a source knows of one of its resources without looking it up.
+/// A source's in-memory summary of a resource.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Known {
-    /// Its uid.
+pub struct SourceEntry {
+    /// The resource UID.
     pub uid: String,
-    /// The cluster that it is for.
+    /// The destination cluster.
     pub cluster: String,
-    /// The version of its spec.
+    /// The spec version.
     pub version: i64,
-    /// Whether it is to go.
+    /// Whether it is being deleted.
     pub deleting: bool,
-    /// The sequence id of the last status that was taken.
+    /// The sequence ID of the last accepted status.
     pub last_sequence_id: Option<String>,
 }
 
-impl Resource for Known {
+impl Resource for SourceEntry {
     fn uid(&self) -> &str {
         &self.uid
     }
@@ -50,68 +50,97 @@ impl Resource for Known {
     }
 }
 
-/// What became of a status that came.
+/// The outcome of storing a received status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum TakenStatus {
-    /// It is in the store, or is no news there.
-    Kept,
-    /// The agent has not what it should have.
-    SendAgain,
+pub enum StatusOutcome {
+    /// The status was stored or is unchanged.
+    Stored,
+    /// The agent is out of date and needs the spec again.
+    ResendSpec,
 }
 
-/// What a source has. A resource that is to go has to stay in it until its agent has said that it
-/// is gone, or has never been told of it.
+/// Storage for a source's resources. Once sent, a resource must stay in the store until its agent
+/// confirms the deletion.
 pub trait SourceStore: Send + Sync + 'static {
-    /// What it has.
+    /// The resource type.
     type Resource: Resource + Send + Sync + 'static;
 
-    /// Whether it has all there is. Before, agents that have something else are not told to drop
-    /// that.
+    /// Returns whether the store is fully loaded. Until then, orphans are not deleted from agents.
     fn is_complete(&self) -> bool {
         true
     }
-    /// All it has for a cluster.
-    fn known(&self, cluster: &str) -> Vec<Known>;
-    /// One of them.
-    fn find(&self, uid: &str) -> Option<Known>;
+    /// Lists the resources of a cluster.
+    fn cluster_entries(&self, cluster: &str) -> Vec<SourceEntry>;
+    /// Returns the summary of a resource.
+    fn find(&self, uid: &str) -> Option<SourceEntry>;
     /// Reads the current state of a resource, without side effects.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the store is unavailable or the resource is invalid.
     fn get(
         &self,
         uid: &str,
     ) -> impl Future<Output = Result<Option<Arc<Self::Resource>>, ReadError>> + Send;
-    /// Ensures that a resource stays in the store until its agent has deleted it. Called before each
-    /// send. Returns the resource to send, or `None` if it no longer exists.
+    /// Ensures that a resource stays in the store until its agent has deleted it. Called before
+    /// each send. Returns the resource to send, or `None` if it no longer exists.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the store is unavailable or the resource is invalid.
     fn ensure_retained(
         &self,
         resource: Arc<Self::Resource>,
     ) -> impl Future<Output = Result<Option<Arc<Self::Resource>>, ReadError>> + Send {
         async { Ok(Some(resource)) }
     }
-    /// The clusters that it has something for.
+    /// Returns the clusters that have resources.
     fn clusters(&self) -> BTreeSet<String>;
-    /// The hashes of all statuses of a cluster.
+    /// Returns the hashes of all statuses of a cluster.
     fn status_hashes(&self, cluster: &str) -> StatusHashes;
-    /// A status that is news. An error if it cannot be kept: it is asked for again.
-    fn take_status(
+    /// Stores a new status.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the status cannot be stored. The client then requests a resync.
+    fn store_status(
         &self,
         resource: Self::Resource,
-        mark: StatusMark,
-    ) -> impl Future<Output = Result<TakenStatus, WriteError>> + Send;
-    /// The broker has this. Return `true` to request a status resync from its cluster.
+        mark: StatusMeta,
+    ) -> impl Future<Output = Result<StatusOutcome, WriteError>> + Send;
+    /// Runs after the broker has accepted a resource. Return `true` to request a status resync from
+    /// its cluster.
     fn sent(&self, _resource: &Self::Resource) -> impl Future<Output = bool> + Send {
         async { false }
     }
-    /// This can never be sent as it is.
+    /// Reports that a resource cannot be sent until it changes.
     fn unsendable(&self, _uid: &str, _why: &str) -> impl Future<Output = ()> + Send {
         async {}
     }
-    /// An agent of muster's has come or gone.
+    /// Reports that a muster agent went online or offline.
     fn presence(&self, _presence: Presence) -> impl Future<Output = ()> + Send {
         async {}
     }
 }
 
 /// The client of a source. See [`client`](super).
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # use std::sync::Arc;
+/// # use muster_cloudevents::client::{SourceClient, ClientOptions, ConnectionState};
+/// # use muster_cloudevents::{Source, DataType, Dialect};
+/// # use muster_cloudevents::{bus::Loopback, document::DocumentCodec, memory::MemoryStore};
+/// let codec = DocumentCodec::<u32, u32>::new(DataType::new("org.example", "v1", "counters"));
+/// let store = Arc::new(MemoryStore::new(codec.clone()));
+/// let source = Source::new("hub", Dialect::Enhancement, codec)?;
+/// let client = SourceClient::new(source, store, ClientOptions::default());
+/// let _subscription = client.subscribe(&Loopback::new());
+/// client.state().wait_for(|state| *state == ConnectionState::Subscribed).await?;
+/// # Ok(())
+/// # }
+/// ```
 pub struct SourceClient<C, S>
 where
     C: Codec,
@@ -136,7 +165,7 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> fmt::Debug for SourceClie
 }
 
 impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceClient<C, S> {
-    /// A client that is on no bus yet.
+    /// Creates a client that is not connected yet.
     pub fn new(source: Source<C>, store: Arc<S>, options: ClientOptions) -> Self {
         let meter = Meter::new("source", source.id());
         let source = if options.presence {
@@ -147,63 +176,66 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceClient<C, S> {
         let side = SourceSide {
             source,
             store,
-            present: Mutex::default(),
-            behind: Mutex::default(),
-            warned: Warned::default(),
+            online: Mutex::default(),
+            out_of_order: Mutex::default(),
+            drop_log: DropLog::default(),
         };
         let core = Core::new(side, options, meter);
         Self { core }
     }
 
-    /// Joins a bus: asks for statuses, takes them, answers agents, and sends what has changed. Has to
-    /// be called on a runtime, and once.
+    /// Connects to a bus and starts receiving statuses, resyncing and sending specs. Call it only
+    /// once.
+    ///
+    /// # Panics
+    ///
+    /// Panics if called outside a Tokio runtime.
     pub fn subscribe(&self, bus: &dyn Bus) -> Subscription {
         self.core.subscribe(bus)
     }
 
-    /// Whether it hears what is for it.
+    /// Watches the connection state.
     pub fn state(&self) -> watch::Receiver<ConnectionState> {
         self.core.state()
     }
 
-    /// A resource is new in the store.
+    /// Queues a resource that was added to the store.
     pub fn created(&self, uid: &str) {
-        self.say(uid, OutboxEntry::Change(Action::CreateRequest));
+        self.enqueue(uid, OutboxEntry::Change(Action::CreateRequest));
     }
 
-    /// A resource in the store has changed, or is to go. It is sent as it is when its turn comes, as
-    /// often as it takes.
+    /// Queues a resource that changed or is being deleted. The client sends the latest state and
+    /// retries as needed.
     pub fn changed(&self, uid: &str) {
-        self.say(uid, OutboxEntry::Change(Action::UpdateRequest));
+        self.enqueue(uid, OutboxEntry::Change(Action::UpdateRequest));
     }
 
-    /// An agent may not have a resource as it is in the store. It is sent when there is nothing more
-    /// urgent.
+    /// Queues a resource at low priority, in case its agent is out of date.
     pub fn refresh(&self, uid: &str) {
-        self.say(uid, OutboxEntry::Change(Action::ResyncResponse));
+        self.enqueue(uid, OutboxEntry::Change(Action::ResyncResponse));
     }
 
-    /// A resource that is not in the store any more is to go from its cluster.
+    /// Queues the deletion of a resource that is no longer in the store.
     pub fn forget(&self, cluster: &str, resource: &ResourceVersion) {
         let cluster = cluster.to_owned();
         let version = resource.version;
-        self.say(&resource.id, OutboxEntry::Forget { cluster, version });
+        self.enqueue(&resource.id, OutboxEntry::Forget { cluster, version });
     }
 
-    fn say(&self, uid: &str, entry: OutboxEntry) {
+    fn enqueue(&self, uid: &str, entry: OutboxEntry) {
         self.core.outbox.add(uid, entry);
     }
 
-    /// How many resources are not at the broker yet.
+    /// Returns the number of resources that the broker has not accepted yet.
     pub fn waiting(&self) -> usize {
         self.core.outbox.len()
     }
 
-    /// Sends a resource, whatever the store has; done when the broker has it.
+    /// Publishes a resource, bypassing the store, and waits for the broker to accept it.
     ///
     /// # Errors
     ///
-    /// It cannot be sent, or the broker does not have it.
+    /// Fails if the resource cannot be encoded or the broker does not confirm it.
     pub async fn publish(
         &self,
         action: Action,
@@ -213,84 +245,87 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceClient<C, S> {
         Ok(self.core.publish(outgoing).await?)
     }
 
-    /// Asks a cluster for statuses that differ from those in the store. This is done by itself after
-    /// each subscription, and now and then.
+    /// Requests the statuses of a cluster that differ from the stored ones. The client also does
+    /// this periodically and after each subscription.
     ///
     /// # Errors
     ///
-    /// The broker does not have the request.
+    /// Fails if the request has no topic or the broker does not confirm it.
     pub async fn resync(&self, cluster: &str) -> Result<(), ClientError<C::Error>> {
         let side = &self.core.side;
         let known = side.store.status_hashes(cluster);
-        for request in side.source.ask(cluster, known)? {
+        for request in side.source.resync_requests(cluster, known)? {
             self.core.publish(request).await?;
         }
         Ok(())
     }
 }
 
-/// What a source does with what comes, and says.
+/// The source-specific part of a client.
 pub(super) struct SourceSide<C, S> {
     source: Source<C>,
     store: Arc<S>,
-    /// Clusters whose agents have said on this connection that they are there.
-    present: Mutex<BTreeSet<String>>,
-    /// The sequence id of the last status of a resource that looked older than one before.
-    behind: Mutex<HashMap<String, String>>,
-    warned: Warned,
+    /// Clusters whose agents have announced their presence on this connection.
+    online: Mutex<BTreeSet<String>>,
+    /// The latest out-of-order sequence ID, by resource UID.
+    out_of_order: Mutex<HashMap<String, String>>,
+    drop_log: DropLog,
 }
 
 impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceSide<C, S> {
-    fn present(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        self.present.lock().unwrap_or_else(PoisonError::into_inner)
+    fn online(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        self.online.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn behind(&self) -> MutexGuard<'_, HashMap<String, String>> {
-        self.behind.lock().unwrap_or_else(PoisonError::into_inner)
+    fn out_of_order(&self) -> MutexGuard<'_, HashMap<String, String>> {
+        self.out_of_order
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A status looks older than the last: it was overtaken, or its agent counts from another start,
-    /// since its clock was set back or another program has taken its place. The agent is asked what
-    /// it has: whether its answer is newer than this one tells, and then it counts.
-    fn heals(
+    /// Returns whether an out-of-order status shows that the agent restarted its sequence.
+    ///
+    /// Such a status was either delayed, or the agent was replaced or had its clock set back. The
+    /// first one triggers a resync. A response with a newer ID than that status confirms a restart.
+    fn sequence_restarted(
         &self,
         uid: &str,
         incoming: &str,
-        is_answer: bool,
+        is_resync_response: bool,
         outbox: &Outbox,
         cluster: &str,
     ) -> bool {
-        let mut behind = self.behind();
-        match behind.get(uid) {
+        let mut out_of_order = self.out_of_order();
+        match out_of_order.get(uid) {
             Some(before) => match is_newer(before, incoming) {
-                Ok(true) if is_answer => {
-                    behind.remove(uid);
+                Ok(true) if is_resync_response => {
+                    out_of_order.remove(uid);
                     return true;
                 }
                 Ok(false) => return false,
                 Ok(true) | Err(_) => {}
             },
-            // Once: what comes now is answered by the next resync at the latest.
-            None => outbox.ask(cluster),
+            // Request only once. The next resync covers any later statuses.
+            None => outbox.request_resync(cluster),
         }
-        behind.insert(uid.to_owned(), incoming.to_owned());
+        out_of_order.insert(uid.to_owned(), incoming.to_owned());
         false
     }
 
-    /// Takes a status; gives the word for what became of it.
-    async fn take_status(
+    /// Handles a received status and returns the `result` metric label.
+    async fn handle_status(
         &self,
         resource: C::Resource,
-        mark: StatusMark,
+        mark: StatusMeta,
         outbox: &Outbox,
     ) -> Result<&'static str, WriteError> {
         let uid = resource.uid().to_owned();
         let codec = self.source.codec();
         let cluster = codec.cluster_of(&resource).to_owned();
-        let gone = codec.says_gone(&resource);
+        let gone = codec.is_deleted(&resource);
         let Some(known) = self.store.find(&uid) else {
-            self.behind().remove(&uid);
-            // The agent has what nobody owns; or has heard that the source does not, and says so.
+            self.out_of_order().remove(&uid);
+            // The agent either has an orphan or is confirming that it deleted one.
             if !gone && self.store.is_complete() && !cluster.is_empty() {
                 let version = resource.version();
                 outbox.add(&uid, OutboxEntry::Forget { cluster, version });
@@ -298,47 +333,54 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceSide<C, S> {
             return Ok("unknown");
         };
         if known.cluster != cluster {
-            let error = format!("the resource {uid} is one of {}", known.cluster);
-            self.warned.note("imposter", &cluster, &error);
+            let error = format!("the resource {uid} belongs to {}", known.cluster);
+            self.drop_log.record("imposter", &cluster, &error);
             return Ok("imposter");
         }
         let last = known.last_sequence_id.as_deref().unwrap_or_default();
         let incoming = mark.sequence_id.as_deref();
         let version = resource.version();
-        let is_of_ours = known.version == 0 || version <= known.version;
+        let is_known_version = known.version == 0 || version <= known.version;
         let accepted = match incoming {
             Some(id) => accepts_status(known.version, version, last, id, gone),
-            // The design text has no sequence ids.
-            None => Ok(gone || is_of_ours),
+            // The enhancement proposal has no sequence IDs.
+            None => Ok(gone || is_known_version),
         };
         if accepted == Ok(true) {
-            self.behind().remove(&uid);
+            self.out_of_order().remove(&uid);
         } else {
-            let heals = is_of_ours
+            let sequence_restarted = is_known_version
                 && incoming.is_some_and(|id| {
-                    id != last && self.heals(&uid, id, mark.is_answer, outbox, &cluster)
+                    id != last
+                        && self.sequence_restarted(
+                            &uid,
+                            id,
+                            mark.is_resync_response,
+                            outbox,
+                            &cluster,
+                        )
                 });
             match accepted {
-                _ if heals => {
+                _ if sequence_restarted => {
                     debug!(
                         uid,
                         cluster, last, incoming, "agent restarted its status sequence"
                     );
                 }
                 Err(error) => {
-                    self.warned.note("incomparable", &cluster, &error);
+                    self.drop_log.record("incomparable", &cluster, &error);
                     return Ok("incomparable");
                 }
                 Ok(_) => return Ok("stale"),
             }
         }
-        if self.store.take_status(resource, mark).await? == TakenStatus::SendAgain {
+        if self.store.store_status(resource, mark).await? == StatusOutcome::ResendSpec {
             outbox.add(&uid, OutboxEntry::Change(Action::ResyncResponse));
         }
         Ok("taken")
     }
 
-    /// Says how a resource is.
+    /// Encodes the current state of a resource.
     async fn encode_change(&self, uid: &str, action: &Action) -> Encoded<C::Resource> {
         let retained = match self.store.get(uid).await {
             Ok(Some(resource)) => self.store.ensure_retained(resource).await,
@@ -363,7 +405,7 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceSide<C, S> {
         };
         match self.source.send(action, &resource) {
             Ok(outgoing) => Encoded::Message(outgoing, event, Some(resource)),
-            Err(error) => Encoded::Never(error.to_string()),
+            Err(error) => Encoded::Unsendable(error.to_string()),
         }
     }
 }
@@ -373,31 +415,34 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> Side for SourceSide<C, S>
 
     fn session(&self) -> Session {
         Session {
-            // `Source::new` has seen that there are some.
+            // `Source::new` has validated the filters.
             filters: self.source.filters().unwrap_or_default(),
             will: self.source.presence(false),
         }
     }
 
-    fn greeting(&self) -> Option<Outgoing> {
+    fn online_presence(&self) -> Option<Outgoing> {
         self.source.presence(true)
     }
 
-    async fn requests(&self, of: Option<&BTreeSet<String>>) -> Result<Vec<Outgoing>, TopicError> {
-        let clusters = of.map_or_else(|| self.store.clusters(), Clone::clone);
+    async fn requests(
+        &self,
+        peers: Option<&BTreeSet<String>>,
+    ) -> Result<Vec<Outgoing>, TopicError> {
+        let clusters = peers.map_or_else(|| self.store.clusters(), Clone::clone);
         if clusters.is_empty() {
-            // A source that has lost all it had hears of it; without a topic for it, there is nobody
-            // to ask.
-            let to_all = self.source.ask("", StatusHashes::default());
+            // Broadcast, so that a source that lost its state learns what the agents have. Without
+            // a broadcast topic, no request is sent.
+            let to_all = self.source.resync_requests("", StatusHashes::default());
             return Ok(to_all.unwrap_or_default());
         }
-        // Each cluster by itself: if all were asked at once, each would hear what all have. One
-        // without works is asked for anything it may have.
+        // One request per cluster, because a broadcast would expose every cluster's list to all
+        // agents. A cluster without works gets an empty list, which requests everything.
         let mut requests = Vec::new();
         for cluster in clusters {
             match self
                 .source
-                .ask(&cluster, self.store.status_hashes(&cluster))
+                .resync_requests(&cluster, self.store.status_hashes(&cluster))
             {
                 Ok(more) => requests.extend(more),
                 Err(error) => {
@@ -408,7 +453,7 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> Side for SourceSide<C, S>
         Ok(requests)
     }
 
-    async fn take(
+    async fn handle(
         &self,
         delivery: &mut Delivery,
         outbox: &Outbox,
@@ -416,10 +461,10 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> Side for SourceSide<C, S>
         let message = delivery.take();
         match self.source.receive(&delivery.topic, message) {
             Ok(ToSource::Status { resource, mark }) => {
-                self.take_status(*resource, mark, outbox).await
+                self.handle_status(*resource, mark, outbox).await
             }
-            Ok(ToSource::Asked { cluster, reported }) => {
-                let own = self.store.known(&cluster);
+            Ok(ToSource::ResyncRequest { cluster, reported }) => {
+                let own = self.store.cluster_entries(&cluster);
                 let complete = self.store.is_complete();
                 for answer in answer_specs(&own, &reported, complete) {
                     match answer {
@@ -436,22 +481,22 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> Side for SourceSide<C, S>
             }
             Ok(ToSource::Part) => Ok("part"),
             Ok(ToSource::Presence(presence)) => {
-                // What it has said while this side was away is gone. It says again that it is there
-                // when it is asked, which is no reason to ask again.
+                // Statuses sent while we were offline are lost, so resync with a new agent. It
+                // repeats its presence in response, which must not trigger another resync.
                 if !presence.connected {
-                    self.present().remove(&presence.cluster);
-                    // The will of a connection that died may come after the word of the next one: an
-                    // agent that is there says so when it is asked.
-                    outbox.ask(&presence.cluster);
-                } else if self.present().insert(presence.cluster.clone()) {
-                    outbox.ask(&presence.cluster);
+                    self.online().remove(&presence.cluster);
+                    // The will of an old connection can arrive after the presence message of a new
+                    // one. A resync makes a live agent announce itself again.
+                    outbox.request_resync(&presence.cluster);
+                } else if self.online().insert(presence.cluster.clone()) {
+                    outbox.request_resync(&presence.cluster);
                 }
                 self.store.presence(presence).await;
                 Ok("presence")
             }
             Err(dropped) => {
                 let reason = dropped.reason();
-                self.warned.note(reason, &delivery.topic, &dropped);
+                self.drop_log.record(reason, &delivery.topic, &dropped);
                 Ok(reason)
             }
         }
@@ -469,7 +514,7 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> Side for SourceSide<C, S>
         }
         match entry {
             OutboxEntry::Forget { cluster, version } => {
-                // What has come meanwhile is not to go.
+                // Do not delete a resource that has since been added.
                 if self.store.find(uid).is_some() {
                     return Encoded::Nothing;
                 }
@@ -479,25 +524,25 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> Side for SourceSide<C, S>
                     .forget(cluster, &ResourceVersion { id, version })
                 {
                     Ok(outgoing) => Encoded::Message(outgoing, "spec.delete_request", None),
-                    Err(error) => Encoded::Never(error.to_string()),
+                    Err(error) => Encoded::Unsendable(error.to_string()),
                 }
             }
             OutboxEntry::Change(action) => self.encode_change(uid, action).await,
         }
     }
 
-    async fn arrived(&self, resource: &C::Resource, outbox: &Outbox) {
+    async fn on_sent(&self, resource: &C::Resource, outbox: &Outbox) {
         if self.store.sent(resource).await {
-            outbox.ask(self.source.codec().cluster_of(resource));
+            outbox.request_resync(self.source.codec().cluster_of(resource));
         }
     }
 
-    async fn unsendable(&self, uid: &str, why: &str) {
-        self.store.unsendable(uid, why).await;
+    async fn unsendable(&self, uid: &str, reason: &str) {
+        self.store.unsendable(uid, reason).await;
     }
 
-    /// Who was there on another connection may not be on this one.
+    /// Resets presence, which is only valid for one connection.
     fn connected(&self, _: bool) {
-        self.present().clear();
+        self.online().clear();
     }
 }

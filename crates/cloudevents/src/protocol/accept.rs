@@ -1,9 +1,9 @@
-//! Whether what comes in is news.
+//! Staleness checks for incoming specs and statuses.
 
 use crate::sequence::{SequenceError, is_newer};
 
-/// Whether an agent that has a resource in the version `known` takes it in the version `incoming`.
-/// Deletions are always taken, and so is what has no version.
+/// Returns whether an agent that has version `known` accepts version `incoming`. Deletions and
+/// unversioned specs are always accepted.
 pub const fn accepts_spec(known: Option<i64>, incoming: i64, is_deleting: bool) -> bool {
     match known {
         None => true,
@@ -11,12 +11,12 @@ pub const fn accepts_spec(known: Option<i64>, incoming: i64, is_deleting: bool) 
     }
 }
 
-/// Whether a source takes a status: it has to be of a spec that the source has sent, and newer than
-/// the one before. That a resource is gone is always taken.
+/// Returns whether a source accepts a status. It must refer to a spec that the source has sent, and
+/// be newer than the previous status. A deletion confirmation is always accepted.
 ///
 /// # Errors
 ///
-/// The sequence ids do not compare: the status is not taken.
+/// Fails if the sequence IDs cannot be compared.
 pub fn accepts_status(
     known_version: i64,
     incoming_version: i64,
@@ -39,7 +39,7 @@ mod tests {
     use crate::sequence::Sequence;
 
     #[test]
-    fn an_older_spec_never_takes_the_place_of_a_newer_one() {
+    fn an_older_spec_never_replaces_a_newer_one() {
         assert!(accepts_spec(None, 1, false));
         assert!(accepts_spec(Some(1), 2, false));
         assert!(accepts_spec(Some(2), 2, false), "repeated");
@@ -49,7 +49,7 @@ mod tests {
     }
 
     #[test]
-    fn an_older_status_never_takes_the_place_of_a_newer_one() {
+    fn an_older_status_never_replaces_a_newer_one() {
         let mut sequence = Sequence::new();
         let (first, second) = (
             sequence.next(2_000_000_000_000),
@@ -65,10 +65,10 @@ mod tests {
         assert_eq!(
             accepts(3, &first, &second, false),
             Ok(false),
-            "of no spec of ours"
+            "unknown spec version"
         );
         assert_eq!(accepts(1, &first, &second, false), Ok(true));
-        assert_eq!(accepts(9, &second, &first, true), Ok(true), "the end");
+        assert_eq!(accepts(9, &second, &first, true), Ok(true), "a deletion");
         assert!(accepts(2, &first, "x", false).is_err());
     }
 }

@@ -1,34 +1,44 @@
-//! The side that has the resources of a cluster.
+//! The agent side of the protocol.
 
 use std::sync::{Mutex, PoisonError};
 
-use super::{Codec, Dropped, Outgoing, SendError, Stamps, request, typed};
+use super::{Codec, Dropped, Outgoing, SendError, StampFn, accepted_type, parse_request};
 use crate::event::extension::{CLUSTER_NAME, ORIGINAL_SOURCE, RESYNC_ID, RESYNC_PART};
 use crate::presence::{Presence, SourcePresence};
 use crate::resync::{ResourceVersions, StatusHashes, split_versions};
 use crate::sequence::Sequence;
 use crate::{Action, Dialect, Event, EventType, Message, Stamp, SubResource, TopicError};
 
-/// Most bytes of data in a request for specs that is one message, so that sources that know nothing of
-/// parts get it whole as long as they can: brokers that are set up as sdk-go advises take 512,000.
-const MOST_REQUEST_BYTES: usize = 480_000;
+/// Payload size above which a spec resync request is split. It is high because some sources cannot
+/// reassemble parts. Brokers configured as sdk-go recommends accept 512,000 bytes.
+const MAX_REQUEST_BYTES: usize = 480_000;
 
-/// One that has the resources of a cluster.
+/// The message encoder and decoder of a cluster's agent.
+///
+/// ```
+/// # use muster_cloudevents::{Agent, DataType, Dialect};
+/// # use muster_cloudevents::{document::DocumentCodec, resync::ResourceVersions};
+/// let codec = DocumentCodec::<u32, u32>::new(DataType::new("org.example", "v1", "counters"));
+/// let agent = Agent::new("edge-agent", "edge", Dialect::Enhancement, codec)?;
+/// let requests = agent.resync_requests(&ResourceVersions::default())?;
+/// assert_eq!(requests[0].topic, "/sources/clusters/edge/specresync");
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 pub struct Agent<C> {
     id: String,
     cluster: String,
     dialect: Dialect,
     codec: C,
-    stamps: Stamps,
+    stamps: StampFn,
     presence: bool,
     sequence: Mutex<Sequence>,
     reserve: Option<Reserve>,
 }
 
-/// Keeps what sequence ids are used, for the next life.
+/// A callback that persists the highest reserved sequence ID across restarts.
 type Reserve = Box<dyn Fn(&str) + Send + Sync>;
 
-/// How much is kept ahead: so seldom has it to be written.
+/// The time span of sequence IDs reserved at once, which limits how often they are persisted.
 const RESERVED_MILLIS: i64 = 60_000;
 
 impl<C> std::fmt::Debug for Agent<C> {
@@ -41,28 +51,28 @@ impl<C> std::fmt::Debug for Agent<C> {
     }
 }
 
-/// What a message means to an agent.
+/// A decoded message for an agent.
 #[derive(Debug, PartialEq, Eq)]
 pub enum ToAgent<T> {
-    /// A resource, or the end of one.
+    /// A spec or a deletion request.
     Spec(Box<T>),
-    /// A source asks for statuses: see [`answer_statuses`](crate::resync::answer_statuses).
-    Asked {
-        /// The source. Resources of others are none of its business.
+    /// A status resync request. See [`answer_statuses`](crate::resync::answer_statuses).
+    ResyncRequest {
+        /// The requesting source. The response must only contain its own resources.
         source: String,
-        /// What it knows.
+        /// The status hashes that the source has.
         known: StatusHashes,
     },
-    /// A source of muster's has come or gone.
+    /// A muster source went online or offline.
     Presence(SourcePresence),
 }
 
 impl<C: Codec> Agent<C> {
-    /// The agent of a cluster.
+    /// Creates the agent of a cluster.
     ///
     /// # Errors
     ///
-    /// The cluster's name cannot be in a topic.
+    /// Fails if the cluster name is not valid in a topic.
     pub fn new(
         id: impl Into<String>,
         cluster: impl Into<String>,
@@ -83,8 +93,7 @@ impl<C: Codec> Agent<C> {
         })
     }
 
-    /// One that does not say that it is there, and does not hear it of the other side: for brokers
-    /// whose rules have no room for that.
+    /// Disables presence, for brokers whose topic rules do not allow it.
     #[must_use]
     pub fn without_presence(self) -> Self {
         Self {
@@ -93,43 +102,43 @@ impl<C: Codec> Agent<C> {
         }
     }
 
-    /// With stamps of the caller's.
+    /// Sets the generator of event IDs and times.
     #[must_use]
-    pub fn with_stamps(self, stamps: Stamps) -> Self {
+    pub fn with_stamps(self, stamps: StampFn) -> Self {
         Self { stamps, ..self }
     }
 
-    /// Calls this with a sequence id up to which others are about to be used, once a minute at most:
-    /// where it is given to [`begin_after`](Self::begin_after) in the next life, ids go on above those
-    /// of this one, whatever the clock says.
+    /// Sets a callback that receives an upper bound on upcoming sequence IDs, at most once a
+    /// minute. Pass it to [`begin_after`](Self::begin_after) after a restart, so that IDs keep
+    /// increasing regardless of the clock.
     #[must_use]
-    pub fn reserving(self, reserve: impl Fn(&str) + Send + Sync + 'static) -> Self {
+    pub fn on_reserve(self, reserve: impl Fn(&str) + Send + Sync + 'static) -> Self {
         Self {
             reserve: Some(Box::new(reserve)),
             ..self
         }
     }
 
-    /// Its cluster.
+    /// Returns the cluster name.
     pub fn cluster(&self) -> &str {
         &self.cluster
     }
 
-    /// How it puts resources into events.
+    /// Returns the codec.
     pub const fn codec(&self) -> &C {
         &self.codec
     }
 
-    /// The only source that it can have, where its topics name one.
+    /// Returns the source, if the topics allow only one.
     pub fn only_source(&self) -> Option<&str> {
         self.dialect.only_source()
     }
 
-    /// What it has to listen to.
+    /// Returns the topic filters to subscribe to.
     ///
     /// # Errors
     ///
-    /// None after [`Agent::new`] has had none.
+    /// Fails if the cluster name is invalid, which [`Agent::new`] has already ruled out.
     pub fn filters(&self) -> Result<Vec<String>, TopicError> {
         let mut filters = self.dialect.agent_filters(&self.cluster)?;
         if self.presence {
@@ -138,13 +147,13 @@ impl<C: Codec> Agent<C> {
         Ok(filters)
     }
 
-    /// A sequence id that has been used before; see [`Sequence::begin_after`].
+    /// Continues the sequence after a previously used ID. See [`Sequence::begin_after`].
     pub fn begin_after(&self, sequence_id: &str) {
         self.sequence().begin_after(sequence_id);
     }
 
-    /// The next sequence id. It has to be taken before the status is read that it is for: then no
-    /// older state ever goes out under a newer id.
+    /// Allocates the next sequence ID. Call it before reading the status, so that an older status
+    /// never gets a newer ID.
     pub fn next_sequence_id(&self) -> String {
         let now = (self.stamps)().time.as_millisecond();
         let mut sequence = self.sequence();
@@ -163,16 +172,16 @@ impl<C: Codec> Agent<C> {
 
     fn outgoing(&self, event: &Event) -> Result<Outgoing, TopicError> {
         Ok(Outgoing {
-            topic: self.dialect.topic_of_agent(&self.cluster, event)?,
+            topic: self.dialect.agent_topic(&self.cluster, event)?,
             message: event.into(),
         })
     }
 
-    /// Sends the status of a resource to its source.
+    /// Builds the message that sends a resource's status to its source.
     ///
     /// # Errors
     ///
-    /// It does not fit into an event, or there is no topic for its source.
+    /// Fails if the status cannot be encoded or its source has no valid topic.
     pub fn send(
         &self,
         action: Action,
@@ -186,41 +195,41 @@ impl<C: Codec> Agent<C> {
         Ok(self.outgoing(&event.map_err(SendError::Codec)?)?)
     }
 
-    /// Asks all sources for what is newer than what the agent has. To be sent after each time that
-    /// a subscription begins.
+    /// Builds the messages that request newer specs from all sources. Send them after every
+    /// subscription.
     ///
     /// # Errors
     ///
-    /// There is no topic for it.
-    pub fn ask(&self, own: &ResourceVersions) -> Result<Vec<Outgoing>, TopicError> {
+    /// Fails if the request has no valid topic.
+    pub fn resync_requests(&self, own: &ResourceVersions) -> Result<Vec<Outgoing>, TopicError> {
         let event_type = EventType::new(
             self.codec.data_type(),
             SubResource::Spec,
             Action::ResyncRequest,
         );
-        let parts = split_versions(own, MOST_REQUEST_BYTES);
-        let (of, id) = (parts.len(), (self.stamps)().id);
+        let parts = split_versions(own, MAX_REQUEST_BYTES);
+        let (total, id) = (parts.len(), (self.stamps)().id);
         parts
             .iter()
             .zip(1..)
-            .map(|(part, at)| {
-                // A list of texts and numbers always encodes.
+            .map(|(part, number)| {
+                // Serializing strings and numbers cannot fail.
                 let data = serde_json::to_vec(part).unwrap_or_default();
                 let mut event = Event::new((self.stamps)(), &*self.id, &event_type)
                     .with(CLUSTER_NAME, &*self.cluster)
                     .with(ORIGINAL_SOURCE, "")
                     .with_json(data);
-                if of > 1 {
+                if total > 1 {
                     event = event
                         .with(RESYNC_ID, &*id)
-                        .with(RESYNC_PART, format!("{at}/{of}"));
+                        .with(RESYNC_PART, format!("{number}/{total}"));
                 }
                 self.outgoing(&event)
             })
             .collect()
     }
 
-    /// Tells sources that the agent is there, or is not; `None` where it has no topic for that.
+    /// Builds a presence message. Returns `None` if presence is disabled or has no topic.
     pub fn presence(&self, connected: bool) -> Option<Outgoing> {
         if !self.presence {
             return None;
@@ -236,12 +245,12 @@ impl<C: Codec> Agent<C> {
         })
     }
 
-    /// Reads a message that was published to this topic. Who may publish there is the broker's to
-    /// say; that the event is of the source in the topic is looked at here.
+    /// Decodes a message and checks that its source matches the topic. The broker is responsible
+    /// for authorizing publishers.
     ///
     /// # Errors
     ///
-    /// It is of no use.
+    /// Fails if the message is invalid or not addressed to this agent.
     pub fn receive(
         &self,
         topic: &str,
@@ -259,18 +268,18 @@ impl<C: Codec> Agent<C> {
         if let Some(presence) = SourcePresence::read(&event)? {
             return Ok(ToAgent::Presence(presence));
         }
-        let event_type = typed(&self.codec, &event)?;
-        // The design text names the cluster in the topic only.
-        let meant = match &self.dialect {
+        let event_type = accepted_type(&self.codec, &event)?;
+        // The enhancement proposal names the cluster in the topic only.
+        let recipient = match &self.dialect {
             Dialect::SdkGo(_) => event.require(CLUSTER_NAME)?,
             Dialect::Enhancement => event.get(CLUSTER_NAME).unwrap_or_default(),
         };
-        if !meant.is_empty() && meant != self.cluster {
-            return Err(Dropped::Elsewhere(meant.to_owned()));
+        if !recipient.is_empty() && recipient != self.cluster {
+            return Err(Dropped::WrongRecipient(recipient.to_owned()));
         }
         match (event_type.sub_resource, event_type.is_resync_request()) {
             (SubResource::Spec, false) => {
-                // The topic was subscribed to.
+                // Our subscription only matches this cluster's topic.
                 if self.dialect == Dialect::Enhancement {
                     let extensions = &mut event.extensions;
                     extensions.insert(CLUSTER_NAME.to_owned(), self.cluster.clone());
@@ -278,11 +287,11 @@ impl<C: Codec> Agent<C> {
                 let resource = self.codec.decode_spec(&event).map_err(Dropped::Codec)?;
                 Ok(ToAgent::Spec(Box::new(resource)))
             }
-            (SubResource::Status, true) => Ok(ToAgent::Asked {
-                known: request(&event)?,
+            (SubResource::Status, true) => Ok(ToAgent::ResyncRequest {
+                known: parse_request(&event)?,
                 source: event.source,
             }),
-            (half, _) => Err(Dropped::SubResource(half)),
+            (sub_resource, _) => Err(Dropped::SubResource(sub_resource)),
         }
     }
 }

@@ -1,7 +1,7 @@
-//! What a source and an agent say and hear, without a connection: messages in, messages out.
+//! The protocol between sources and agents, without I/O.
 //!
-//! [`Source`] and [`Agent`] keep no resources: what comes in is their owner's to store, after
-//! [`accepts_spec`] and [`accepts_status`] have said whether it is news.
+//! [`Source`] and [`Agent`] store no resources. The caller does, after rejecting stale events with
+//! [`accepts_spec`] and [`accepts_status`].
 
 mod accept;
 mod agent;
@@ -9,7 +9,7 @@ mod source;
 
 pub use accept::{accepts_spec, accepts_status};
 pub use agent::{Agent, ToAgent};
-pub use source::{Source, StatusMark, ToSource};
+pub use source::{Source, StatusMeta, ToSource};
 
 use crate::resync::{Resource, ResourceVersion};
 use crate::{
@@ -17,34 +17,35 @@ use crate::{
     TopicError, TypeError,
 };
 
-/// Puts resources of one type into events and takes them out.
+/// A conversion between resources of one type and events.
 pub trait Codec: Send + Sync + 'static {
-    /// What it is for.
+    /// The resource type.
     type Resource: Resource + Send + Sync + 'static;
-    /// Why an event is not, or cannot be made, what it should be.
+    /// The encoding and decoding error.
     type Error: std::error::Error + Send + Sync + 'static;
 
-    /// The type of the data that it sends.
+    /// Returns the data type of outgoing events.
     fn data_type(&self) -> DataType;
-    /// Whether data of this type is for it.
+    /// Returns whether the codec can decode this data type.
     fn accepts(&self, data_type: &DataType) -> bool {
         *data_type == self.data_type()
     }
-    /// The cluster that a resource is for.
+    /// Returns the destination cluster of a resource.
     fn cluster_of<'a>(&self, resource: &'a Self::Resource) -> &'a str;
-    /// The source that a resource came from, as an agent has it.
+    /// Returns the source of a resource that an agent has received.
     fn source_of<'a>(&self, resource: &'a Self::Resource) -> Option<&'a str>;
-    /// The hash of the status of a resource.
+    /// Returns the hash of the status of a resource.
     fn status_hash(&self, resource: &Self::Resource) -> String;
-    /// Whether the status of a resource says that it is gone from its cluster.
-    fn says_gone(&self, resource: &Self::Resource) -> bool;
-    /// The sequence id of the last status that the source has heard, as far as it tells its agent.
+    /// Returns whether the status confirms that the resource was deleted from its cluster.
+    fn is_deleted(&self, resource: &Self::Resource) -> bool;
+    /// Returns the sequence ID of the last status that the source received, if the resource carries
+    /// it.
     fn last_sequence_id<'a>(&self, resource: &'a Self::Resource) -> Option<&'a str>;
-    /// The event that sends a resource to its agent.
+    /// Encodes a spec event.
     ///
     /// # Errors
     ///
-    /// The resource does not fit into one.
+    /// Fails if the resource cannot be represented as an event.
     fn encode_spec(
         &self,
         stamp: Stamp,
@@ -52,7 +53,7 @@ pub trait Codec: Send + Sync + 'static {
         action: Action,
         resource: &Self::Resource,
     ) -> Result<Event, Self::Error>;
-    /// The event that has an agent forget what the source does not have.
+    /// Encodes the deletion of a resource that the source does not have.
     fn encode_orphan(
         &self,
         stamp: Stamp,
@@ -60,17 +61,17 @@ pub trait Codec: Send + Sync + 'static {
         cluster: &str,
         orphan: &ResourceVersion,
     ) -> Event;
-    /// The resource that an agent gets.
+    /// Decodes a spec event.
     ///
     /// # Errors
     ///
-    /// The event does not hold one.
+    /// Fails if the event does not contain a valid resource.
     fn decode_spec(&self, event: &Event) -> Result<Self::Resource, Self::Error>;
-    /// The event that sends the status of a resource to its source.
+    /// Encodes a status event.
     ///
     /// # Errors
     ///
-    /// The status does not fit into one.
+    /// Fails if the status cannot be represented as an event.
     fn encode_status(
         &self,
         stamp: Stamp,
@@ -79,83 +80,83 @@ pub trait Codec: Send + Sync + 'static {
         sequence_id: &str,
         resource: &Self::Resource,
     ) -> Result<Event, Self::Error>;
-    /// The resource with a smaller status, to send when the broker refuses the full one. The same
-    /// input must give the same result, or every resync would look like a change.
+    /// Returns the resource with a smaller status, to send when the broker refuses the full one.
+    /// The same input must give the same result, or every resync would look like a change.
     fn reduce_status(&self, _resource: &Self::Resource, _why: &str) -> Option<Self::Resource> {
         None
     }
-    /// The resource whose status a source gets.
+    /// Decodes a status event.
     ///
     /// # Errors
     ///
-    /// The event does not hold one.
+    /// Fails if the event does not contain a valid status.
     fn decode_status(&self, event: &Event) -> Result<Self::Resource, Self::Error>;
 }
 
-/// A message that is to be published.
+/// A message to publish.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Outgoing {
-    /// Where.
+    /// The destination topic.
     pub topic: String,
-    /// What.
+    /// The message.
     pub message: Message,
 }
 
-/// Why something cannot be sent.
+/// A resource cannot be converted to a message.
 #[derive(Debug, thiserror::Error)]
 pub enum SendError<E: std::error::Error + 'static> {
-    /// It does not fit into an event.
+    /// Encoding failed.
     #[error(transparent)]
     Codec(E),
-    /// There is no topic for it.
+    /// The event has no valid topic.
     #[error(transparent)]
     Topic(#[from] TopicError),
 }
 
-/// Why a message that came is of no use. Nothing else suffers from it.
+/// The reason why a received message was dropped. Other messages are unaffected.
 #[derive(Debug, thiserror::Error)]
 pub enum Dropped<E: std::error::Error + 'static> {
-    /// It is no event.
+    /// The message is not a CloudEvent.
     #[error(transparent)]
     Binding(#[from] BindingError),
-    /// It does not say what it is.
+    /// The event type is invalid.
     #[error(transparent)]
     Type(#[from] TypeError),
-    /// It is of another type.
+    /// The codec does not support the data type.
     #[error("unsupported event data type {0}")]
     DataType(DataType),
-    /// It is what this side sends, not what it hears.
+    /// The event is of a kind that this side only sends.
     #[error("unsupported subresource {0}")]
     SubResource(SubResource),
-    /// It is for somebody else, named here.
+    /// The event is addressed to another cluster or source.
     #[error("the event is for {0:?}")]
-    Elsewhere(String),
-    /// It says that it is of another than the one whose topic it came by.
-    #[error("the event claims to be of {claimed:?} and came by the topic of {named:?}")]
+    WrongRecipient(String),
+    /// The sender in the event does not match the topic.
+    #[error("the event claims to be from {claimed:?} but arrived on the topic of {named:?}")]
     Imposter {
-        /// Whom it claims to be of.
+        /// The sender according to the event.
         claimed: String,
-        /// Whose topic it is.
+        /// The sender according to the topic.
         named: String,
     },
-    /// It lacks an extension.
+    /// An extension is missing or malformed.
     #[error(transparent)]
     Extension(#[from] ExtensionError),
-    /// Its data is no request for a resync.
-    #[error("the request for a resync cannot be read: {0}")]
+    /// The payload of a resync request is invalid.
+    #[error("failed to parse the resync request: {0}")]
     Request(String),
-    /// It does not hold what it should.
+    /// Decoding failed.
     #[error(transparent)]
     Codec(E),
 }
 
 impl<E: std::error::Error> Dropped<E> {
-    /// A word for the reason, for metrics.
+    /// Returns the metric label value for this error.
     pub const fn reason(&self) -> &'static str {
         match self {
             Self::Binding(_) => "no_event",
             Self::Type(_) | Self::DataType(_) | Self::SubResource(_) => "type",
-            Self::Elsewhere(_) => "elsewhere",
+            Self::WrongRecipient(_) => "elsewhere",
             Self::Imposter { .. } => "imposter",
             Self::Extension(_) => "extension",
             Self::Request(_) => "request",
@@ -164,8 +165,8 @@ impl<E: std::error::Error> Dropped<E> {
     }
 }
 
-/// Where stamps come from: [`Stamp::now`], unless a test wants to know them.
-pub type Stamps = fn() -> Stamp;
+/// A generator of stamps: [`Stamp::now`], unless a test needs fixed values.
+pub type StampFn = fn() -> Stamp;
 
 impl<E: std::error::Error> From<crate::presence::ReadError> for Dropped<E> {
     fn from(error: crate::presence::ReadError) -> Self {
@@ -176,7 +177,7 @@ impl<E: std::error::Error> From<crate::presence::ReadError> for Dropped<E> {
     }
 }
 
-fn typed<C: Codec>(codec: &C, event: &Event) -> Result<EventType, Dropped<C::Error>> {
+fn accepted_type<C: Codec>(codec: &C, event: &Event) -> Result<EventType, Dropped<C::Error>> {
     let event_type = event.event_type()?;
     if codec.accepts(&event_type.data_type) {
         Ok(event_type)
@@ -185,10 +186,10 @@ fn typed<C: Codec>(codec: &C, event: &Event) -> Result<EventType, Dropped<C::Err
     }
 }
 
-fn request<T: serde::de::DeserializeOwned, E: std::error::Error>(
+fn parse_request<T: serde::de::DeserializeOwned, E: std::error::Error>(
     event: &Event,
 ) -> Result<T, Dropped<E>> {
-    // The design text lets an agent send an empty payload for an empty list.
+    // The enhancement proposal lets an agent send an empty payload for an empty list.
     let data: &[u8] = if event.data.is_empty() {
         b"{}"
     } else {

@@ -1,8 +1,8 @@
-//! The side that owns resources.
+//! The source side of the protocol.
 
 use std::sync::{Mutex, PoisonError};
 
-use super::{Codec, Dropped, Outgoing, SendError, Stamps, request, typed};
+use super::{Codec, Dropped, Outgoing, SendError, StampFn, accepted_type, parse_request};
 use crate::event::extension::{
     CLUSTER_NAME, ORIGINAL_SOURCE, RESYNC_ID, RESYNC_PART, SEQUENCE_ID, STATUS_HASH,
 };
@@ -10,16 +10,26 @@ use crate::presence::{Presence, SourcePresence};
 use crate::resync::{Parts, ResourceVersion, ResourceVersions, StatusHashes, split_hashes};
 use crate::{Action, Dialect, Event, EventType, Message, Stamp, SubResource, TopicError};
 
-/// Most bytes of data in a request for statuses: what the strictest of the usual brokers takes in a
-/// message, less what surrounds the data.
-const MOST_REQUEST_BYTES: usize = 120 * 1024;
+/// Maximum payload size of a status resync request: the lowest message limit among common brokers,
+/// minus overhead.
+const MAX_REQUEST_BYTES: usize = 120 * 1024;
 
-/// One that owns resources.
+/// The message encoder and decoder of a source.
+///
+/// ```
+/// # use muster_cloudevents::document::{Document, DocumentCodec};
+/// # use muster_cloudevents::{Action, DataType, Dialect, Source};
+/// let codec = DocumentCodec::<u32, u32>::new(DataType::new("org.example", "v1", "counters"));
+/// let source = Source::new("hub", Dialect::Enhancement, codec)?;
+/// let outgoing = source.send(Action::CreateRequest, &Document::new("a", "edge", 7))?;
+/// assert_eq!(outgoing.topic, "/sources/hub/clusters/edge/spec");
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 pub struct Source<C> {
     id: String,
     dialect: Dialect,
     codec: C,
-    stamps: Stamps,
+    stamps: StampFn,
     presence: bool,
     parts: Mutex<Parts>,
 }
@@ -33,46 +43,46 @@ impl<C> std::fmt::Debug for Source<C> {
     }
 }
 
-/// What comes with a status. The design text has neither.
+/// Metadata of a status event. The enhancement proposal has no sequence ID or hash.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct StatusMark {
-    /// Tells which of two statuses is newer.
+pub struct StatusMeta {
+    /// The ID that orders status updates.
     pub sequence_id: Option<String>,
-    /// The hash that the agent will compare with.
+    /// The status hash computed by the agent.
     pub hash: Option<String>,
-    /// Whether it was asked for.
-    pub is_answer: bool,
+    /// Whether the status is a resync response.
+    pub is_resync_response: bool,
 }
 
-/// What a message means to a source.
+/// A decoded message for a source.
 #[derive(Debug, PartialEq, Eq)]
 pub enum ToSource<T> {
     /// The status of a resource.
     Status {
         /// The resource.
         resource: Box<T>,
-        /// What was said of it.
-        mark: StatusMark,
+        /// The metadata of the status event.
+        mark: StatusMeta,
     },
-    /// An agent asks what it has missed: see [`answer_specs`](crate::resync::answer_specs).
-    Asked {
+    /// A spec resync request. See [`answer_specs`](crate::resync::answer_specs).
+    ResyncRequest {
         /// The cluster of the agent.
         cluster: String,
-        /// What the agent has.
+        /// The versions that the agent has.
         reported: ResourceVersions,
     },
-    /// Part of such a request; the others are still to come.
+    /// A part of a resync request that is still incomplete.
     Part,
-    /// An agent has come or gone.
+    /// An agent went online or offline.
     Presence(Presence),
 }
 
 impl<C: Codec> Source<C> {
-    /// A source of this id.
+    /// Creates a source.
     ///
     /// # Errors
     ///
-    /// The dialect's topics are not for it.
+    /// Fails if the ID is not valid in a topic, or the topics name another source.
     pub fn new(id: impl Into<String>, dialect: Dialect, codec: C) -> Result<Self, TopicError> {
         let id = id.into();
         dialect.source_filters(&id)?;
@@ -86,8 +96,7 @@ impl<C: Codec> Source<C> {
         })
     }
 
-    /// One that does not say that it is there, and does not hear it of the other side: for brokers
-    /// whose rules have no room for that.
+    /// Disables presence, for brokers whose topic rules do not allow it.
     #[must_use]
     pub fn without_presence(self) -> Self {
         Self {
@@ -96,27 +105,27 @@ impl<C: Codec> Source<C> {
         }
     }
 
-    /// With stamps of the caller's.
+    /// Sets the generator of event IDs and times.
     #[must_use]
-    pub fn with_stamps(self, stamps: Stamps) -> Self {
+    pub fn with_stamps(self, stamps: StampFn) -> Self {
         Self { stamps, ..self }
     }
 
-    /// Its id.
+    /// Returns the source ID.
     pub fn id(&self) -> &str {
         &self.id
     }
 
-    /// How it puts resources into events.
+    /// Returns the codec.
     pub const fn codec(&self) -> &C {
         &self.codec
     }
 
-    /// What it has to listen to.
+    /// Returns the topic filters to subscribe to.
     ///
     /// # Errors
     ///
-    /// None after [`Source::new`] has had none.
+    /// Fails if the ID does not match the topics, which [`Source::new`] has already ruled out.
     pub fn filters(&self) -> Result<Vec<String>, TopicError> {
         let mut filters = self.dialect.source_filters(&self.id)?;
         if self.presence {
@@ -127,16 +136,16 @@ impl<C: Codec> Source<C> {
 
     fn outgoing(&self, event: &Event) -> Result<Outgoing, TopicError> {
         Ok(Outgoing {
-            topic: self.dialect.topic_of_source(&self.id, event)?,
+            topic: self.dialect.source_topic(&self.id, event)?,
             message: event.into(),
         })
     }
 
-    /// Sends a resource to its agent.
+    /// Builds the message that sends a resource to its agent.
     ///
     /// # Errors
     ///
-    /// It does not fit into an event, or there is no topic for its cluster.
+    /// Fails if the resource cannot be encoded or its cluster has no valid topic.
     pub fn send(
         &self,
         action: Action,
@@ -147,32 +156,37 @@ impl<C: Codec> Source<C> {
         Ok(self.outgoing(&event.map_err(SendError::Codec)?)?)
     }
 
-    /// Has the agent of a cluster forget what this source does not have.
+    /// Builds the message that deletes an orphan from a cluster.
     ///
     /// # Errors
     ///
-    /// There is no topic for the cluster.
+    /// Fails if the cluster has no valid topic.
     pub fn forget(&self, cluster: &str, orphan: &ResourceVersion) -> Result<Outgoing, TopicError> {
         let stamp = (self.stamps)();
         self.outgoing(&self.codec.encode_orphan(stamp, &self.id, cluster, orphan))
     }
 
-    /// Asks one cluster, or all (`""`), for statuses that differ from `known`; for all where that is
-    /// empty. To be sent after each time that a subscription begins.
+    /// Builds the messages that request statuses that differ from `known`. An empty `cluster`
+    /// addresses all clusters, and an empty `known` requests all statuses. Send them after every
+    /// subscription.
     ///
     /// # Errors
     ///
-    /// There is no topic for it.
-    pub fn ask(&self, cluster: &str, known: StatusHashes) -> Result<Vec<Outgoing>, TopicError> {
+    /// Fails if the request has no valid topic.
+    pub fn resync_requests(
+        &self,
+        cluster: &str,
+        known: StatusHashes,
+    ) -> Result<Vec<Outgoing>, TopicError> {
         let event_type = EventType::new(
             self.codec.data_type(),
             SubResource::Status,
             Action::ResyncRequest,
         );
-        split_hashes(known, MOST_REQUEST_BYTES)
+        split_hashes(known, MAX_REQUEST_BYTES)
             .into_iter()
             .map(|part| {
-                // A list of texts always encodes.
+                // Serializing strings cannot fail.
                 let data = serde_json::to_vec(&part).unwrap_or_default();
                 let event = Event::new((self.stamps)(), &*self.id, &event_type)
                     .with(CLUSTER_NAME, cluster)
@@ -183,7 +197,7 @@ impl<C: Codec> Source<C> {
             .collect()
     }
 
-    /// Tells agents that the source is there, or is not; `None` where it has no topic for that.
+    /// Builds a presence message. Returns `None` if presence is disabled or has no topic.
     pub fn presence(&self, connected: bool) -> Option<Outgoing> {
         if !self.presence {
             return None;
@@ -195,12 +209,12 @@ impl<C: Codec> Source<C> {
         })
     }
 
-    /// Reads a message that was published to this topic. Who may publish there is the broker's to
-    /// say; that the event is of the cluster in the topic is looked at here.
+    /// Decodes a message and checks that its cluster matches the topic. The broker is responsible
+    /// for authorizing publishers.
     ///
     /// # Errors
     ///
-    /// It is of no use.
+    /// Fails if the message is invalid or not addressed to this source.
     pub fn receive(
         &self,
         topic: &str,
@@ -215,47 +229,50 @@ impl<C: Codec> Source<C> {
                     named: named.to_owned(),
                 });
             }
-            // The design text names the cluster in the topic only.
+            // The enhancement proposal names the cluster in the topic only.
             let extensions = &mut event.extensions;
             extensions.insert(CLUSTER_NAME.to_owned(), named.to_owned());
         }
-        let meant = event.get(ORIGINAL_SOURCE).unwrap_or_default();
-        if !meant.is_empty() && meant != self.id {
-            return Err(Dropped::Elsewhere(meant.to_owned()));
+        let recipient = event.get(ORIGINAL_SOURCE).unwrap_or_default();
+        if !recipient.is_empty() && recipient != self.id {
+            return Err(Dropped::WrongRecipient(recipient.to_owned()));
         }
         if let Some(presence) = Presence::read(&event)? {
             return Ok(ToSource::Presence(presence));
         }
-        let event_type = typed(&self.codec, &event)?;
+        let event_type = accepted_type(&self.codec, &event)?;
         match (event_type.sub_resource, event_type.is_resync_request()) {
             (SubResource::Status, false) => {
                 let resource = self.codec.decode_status(&event).map_err(Dropped::Codec)?;
                 let text = |name| event.get(name).map(ToOwned::to_owned);
                 Ok(ToSource::Status {
                     resource: Box::new(resource),
-                    mark: StatusMark {
+                    mark: StatusMeta {
                         sequence_id: text(SEQUENCE_ID),
                         hash: text(STATUS_HASH),
-                        is_answer: event_type.action == Action::ResyncResponse,
+                        is_resync_response: event_type.action == Action::ResyncResponse,
                     },
                 })
             }
-            (SubResource::Spec, true) => self.asked(&event),
-            (half, _) => Err(Dropped::SubResource(half)),
+            (SubResource::Spec, true) => self.receive_resync_request(&event),
+            (sub_resource, _) => Err(Dropped::SubResource(sub_resource)),
         }
     }
 
-    /// A request for specs, or a part of one.
-    fn asked(&self, event: &Event) -> Result<ToSource<C::Resource>, Dropped<C::Error>> {
+    /// Decodes a spec resync request, or a part of one.
+    fn receive_resync_request(
+        &self,
+        event: &Event,
+    ) -> Result<ToSource<C::Resource>, Dropped<C::Error>> {
         let cluster = event.require(CLUSTER_NAME)?.to_owned();
-        let reported = request(event)?;
+        let reported = parse_request(event)?;
         let Some(part) = event.get(RESYNC_PART) else {
-            return Ok(ToSource::Asked { cluster, reported });
+            return Ok(ToSource::ResyncRequest { cluster, reported });
         };
         let id = event.require(RESYNC_ID)?;
         let mut parts = self.parts.lock().unwrap_or_else(PoisonError::into_inner);
         match parts.add(&cluster, id, part, reported) {
-            Ok(Some(reported)) => Ok(ToSource::Asked { cluster, reported }),
+            Ok(Some(reported)) => Ok(ToSource::ResyncRequest { cluster, reported }),
             Ok(None) => Ok(ToSource::Part),
             Err(error) => Err(Dropped::Extension(error)),
         }

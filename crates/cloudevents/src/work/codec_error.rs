@@ -3,52 +3,52 @@
 use super::validation::ManifestsError;
 use crate::{DataType, ExtensionError, SubResource, TypeError};
 
-/// Longest metadata in an event: over MQTT they are one string, and that is the longest there is.
-pub const MOST_METADATA_BYTES: usize = 65_535;
+/// Maximum size of the metadata in an event, which is the maximum length of an MQTT string.
+pub const MAX_METADATA_BYTES: usize = 65_535;
 
-/// An event is not, or cannot be made, what it should be.
+/// A work cannot be encoded or decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CodecError {
-    /// It does not say what it is.
+    /// The event type is invalid.
     #[error(transparent)]
     Type(#[from] TypeError),
-    /// It is of something else than works.
+    /// The data type is not a work type.
     #[error("unsupported cloudevents data type {0}")]
     DataType(DataType),
-    /// It is of the other half.
+    /// A spec was found instead of a status, or the reverse.
     #[error("unsupported subresource {0}")]
     SubResource(SubResource),
-    /// An extension is not as it has to be.
+    /// An extension is missing or malformed.
     #[error(transparent)]
     Extension(#[from] ExtensionError),
-    /// A part of it cannot be read.
+    /// A part of the event cannot be parsed.
     #[error("failed to read {part} of the event: {error}")]
     Malformed {
-        /// Which part.
+        /// The extension name, or `data`.
         part: &'static str,
-        /// What is wrong.
+        /// The cause.
         error: String,
     },
-    /// Its metadata are too long for an event.
-    #[error("the metadata have {bytes} bytes, and an event takes {MOST_METADATA_BYTES}{longest}")]
+    /// The metadata is too large for an event.
+    #[error("the metadata is {bytes} bytes, over the event limit of {MAX_METADATA_BYTES}{longest}")]
     Metadata {
-        /// Their size as JSON.
+        /// Its size as JSON.
         bytes: usize,
-        /// What of them is longest.
+        /// A message suffix that names the largest annotation or label.
         longest: String,
     },
-    /// The manifests cannot be applied by anybody. The text is sdk-go's.
+    /// The manifests are invalid.
     #[error(transparent)]
     Manifests(ManifestsError),
-    /// A work on an agent that came from nowhere.
+    /// A work on an agent has no source label.
     #[error("failed to find originalsource from the work {0}")]
     NoSource(String),
-    /// The form of the design text for one manifest cannot carry another number.
-    #[error("the work {uid} has {count} manifests, and a manifest event carries one")]
-    NotOne {
-        /// The work.
+    /// The `manifest` form requires exactly one manifest.
+    #[error("the work {uid} has {count} manifests, but a manifest event carries exactly one")]
+    ManifestCount {
+        /// The UID of the work.
         uid: String,
-        /// Its manifests.
+        /// The number of manifests.
         count: usize,
     },
 }

@@ -6,14 +6,14 @@ use crate::DataType;
 const GROUP: &str = "io.open-cluster-management.works";
 const VERSION: &str = "v1alpha1";
 
-/// How a work is put into data.
+/// The payload format of a work event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Form {
     /// sdk-go's `manifestbundles`.
     Bundles,
-    /// The design text's `manifestbundle`.
+    /// The enhancement proposal's `manifestbundle`.
     Bundle,
-    /// The design text's `manifest`, for works with one manifest.
+    /// The enhancement proposal's `manifest`, for works with one manifest.
     Manifest,
 }
 
@@ -24,7 +24,7 @@ pub(super) const FORMS: [(Form, &str); 3] = [
 ];
 
 impl Form {
-    /// The data type of its events.
+    /// Returns the data type of events in this form.
     pub fn data_type(self) -> DataType {
         let resource = match self {
             Self::Bundles => FORMS[0].1,
@@ -34,7 +34,7 @@ impl Form {
         DataType::new(GROUP, VERSION, resource)
     }
 
-    pub(super) fn of(data_type: &DataType) -> Result<Self, CodecError> {
+    pub(super) fn from_data_type(data_type: &DataType) -> Result<Self, CodecError> {
         let mut forms = FORMS.into_iter();
         let known = forms.find(|(_, resource)| data_type.resource == *resource);
         match known {

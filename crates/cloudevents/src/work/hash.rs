@@ -1,17 +1,17 @@
-//! The hash of a status, by which both sides of a resync tell whether they have the same.
+//! The status hash that both sides compare during a resync.
 
 use muster_api::work::ManifestWorkStatus;
 use serde_json::{Value, json};
 
 use crate::canonical::canonical_hash;
 
-/// The hash of a status: of the object as Kubernetes holds it, not of the data of an event.
+/// Hashes a status in its Kubernetes representation, which differs from the event payload.
 pub fn status_hash(status: &ManifestWorkStatus) -> String {
     canonical_hash(&tree(status))
 }
 
-/// The status as Go's unstructured converter lays it out: without conditions where there are none,
-/// and with null for those of a manifest.
+/// Converts a status like Go's unstructured converter. Empty conditions are omitted for the work
+/// and null for a manifest.
 fn tree(status: &ManifestWorkStatus) -> Value {
     // A status is plain data, which always encodes.
     let mut tree = serde_json::to_value(status).unwrap_or_default();
@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_hash_is_that_of_go() {
+    fn the_hash_matches_go() {
         let empty = ManifestWorkStatus::default();
         assert_eq!(
             status_hash(&empty),
@@ -44,7 +44,7 @@ mod tests {
     }
 
     #[test]
-    fn a_manifest_without_conditions_has_null() {
+    fn empty_manifest_conditions_are_null() {
         let mut status = ManifestWorkStatus::default();
         let manifest = ManifestCondition::default();
         status.resource_status.manifests.push(manifest);

@@ -1,4 +1,4 @@
-//! The metadata of a work as text, in the order in which Go writes it.
+//! Encodes the metadata of a work as JSON, in Go's field order.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference, Time};
 use serde::Serialize;
 
-use super::codec_error::{CodecError, MOST_METADATA_BYTES};
+use super::codec_error::{CodecError, MAX_METADATA_BYTES};
 use crate::event::extension::METADATA;
 
 #[derive(Serialize)]
@@ -41,30 +41,30 @@ struct Ordered<'a> {
     finalizers: Option<&'a [String]>,
 }
 
-/// A time in whole seconds, as Kubernetes keeps it.
+/// Truncates a time to whole seconds, as Kubernetes does.
 pub(super) fn time(time: Timestamp) -> Time {
     Time(Timestamp::from_second(time.as_second()).unwrap_or(time))
 }
 
-/// Longest metadata of what is to go, or is gone. Where they are longer only names travel, so that
-/// it can be said whatever somebody has put into labels and annotations.
-pub(super) const MOST_LAST_BYTES: usize = 4 * 1024;
+/// Maximum size of the metadata in a deletion request or confirmation. Larger metadata is trimmed,
+/// so that labels and annotations cannot block a deletion.
+pub(super) const MAX_DELETION_METADATA_BYTES: usize = 4 * 1024;
 
-/// kubectl's copy of what it has applied: as long as the manifests, and of use to kubectl alone, on
-/// the source.
+/// kubectl's copy of the applied object. It is as large as the manifests and only useful on the
+/// source.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
-/// Metadata that have to go as they are.
+/// Encodes metadata without trimming it.
 ///
 /// # Errors
 ///
-/// They are too long; the error names the longest annotation or label.
+/// Fails if the metadata is too large. The error names the largest annotation or label.
 pub(super) fn encode(meta: &ObjectMeta) -> Result<String, CodecError> {
-    let text = written(&ordered(meta))?;
-    if text.len() <= MOST_METADATA_BYTES {
+    let text = to_json(&ordered(meta))?;
+    if text.len() <= MAX_METADATA_BYTES {
         return Ok(text);
     }
-    let annotations = travelling(meta).map(|(name, value)| (name, value.len()));
+    let annotations = sent_annotations(meta).map(|(name, value)| (name, value.len()));
     let labels = meta.labels.iter().flatten();
     let labels = labels.map(|(name, value)| (name.as_str(), value.len()));
     let longest = annotations
@@ -77,26 +77,26 @@ pub(super) fn encode(meta: &ObjectMeta) -> Result<String, CodecError> {
     })
 }
 
-/// As [`encode`]; what is longer than this goes without annotations, and then without labels, owners
-/// and finalizers.
-pub(super) fn encode_within(meta: &ObjectMeta, most: usize) -> Result<String, CodecError> {
+/// Encodes metadata, trimming it if it exceeds `limit`. Drops annotations first, then labels,
+/// owners and finalizers.
+pub(super) fn encode_within(meta: &ObjectMeta, limit: usize) -> Result<String, CodecError> {
     let mut ordered = ordered(meta);
-    let text = written(&ordered)?;
-    if text.len() <= most {
+    let text = to_json(&ordered)?;
+    if text.len() <= limit {
         return Ok(text);
     }
     ordered.annotations.clear();
-    let text = written(&ordered)?;
-    if text.len() <= most {
+    let text = to_json(&ordered)?;
+    if text.len() <= limit {
         return Ok(text);
     }
     ordered.labels = None;
     ordered.owner_references = None;
     ordered.finalizers = None;
-    written(&ordered)
+    to_json(&ordered)
 }
 
-fn written(ordered: &Ordered<'_>) -> Result<String, CodecError> {
+fn to_json(ordered: &Ordered<'_>) -> Result<String, CodecError> {
     serde_json::to_string(ordered)
         .map(escape_for_mqtt)
         .map_err(|error| CodecError::malformed(METADATA, error))
@@ -125,16 +125,16 @@ fn escape_for_mqtt(json: String) -> String {
     escaped
 }
 
-fn travelling(meta: &ObjectMeta) -> impl Iterator<Item = (&str, &str)> {
+fn sent_annotations(meta: &ObjectMeta) -> impl Iterator<Item = (&str, &str)> {
     let annotations = meta.annotations.iter().flatten();
     annotations
         .filter(|(name, _)| *name != LAST_APPLIED)
         .map(|(name, value)| (name.as_str(), value.as_str()))
 }
 
-/// Who manages which field stays behind: it is long, and nobody asks for it.
+/// Selects the fields to send. Managed fields are omitted, because they are large and unused.
 fn ordered(meta: &ObjectMeta) -> Ordered<'_> {
-    let whole = |at: &Option<Time>| at.as_ref().map(|at| time(at.0));
+    let truncate = |at: &Option<Time>| at.as_ref().map(|at| time(at.0));
     Ordered {
         name: text(meta.name.as_ref()),
         generate_name: text(meta.generate_name.as_ref()),
@@ -142,13 +142,16 @@ fn ordered(meta: &ObjectMeta) -> Ordered<'_> {
         uid: text(meta.uid.as_ref()),
         resource_version: text(meta.resource_version.as_ref()),
         generation: meta.generation.filter(|generation| *generation != 0),
-        creation_timestamp: whole(&meta.creation_timestamp),
-        deletion_timestamp: whole(&meta.deletion_timestamp),
+        creation_timestamp: truncate(&meta.creation_timestamp),
+        deletion_timestamp: truncate(&meta.deletion_timestamp),
         deletion_grace_period_seconds: meta.deletion_grace_period_seconds,
         labels: map(meta.labels.as_ref()),
-        annotations: travelling(meta).collect(),
-        owner_references: meta.owner_references.as_deref().filter(|it| !it.is_empty()),
-        finalizers: meta.finalizers.as_deref().filter(|it| !it.is_empty()),
+        annotations: sent_annotations(meta).collect(),
+        owner_references: meta
+            .owner_references
+            .as_deref()
+            .filter(|list| !list.is_empty()),
+        finalizers: meta.finalizers.as_deref().filter(|list| !list.is_empty()),
     }
 }
 
@@ -183,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn what_kubectl_has_applied_stays_behind() {
+    fn the_last_applied_annotation_is_omitted() {
         let meta = meta(&[(LAST_APPLIED, 180_637), ("mine", 1)]);
         let text = r#"{"name":"a","labels":{"l":"v"},"annotations":{"mine":"x"}}"#;
         assert_eq!(encode(&meta).unwrap(), text);
@@ -195,20 +198,20 @@ mod tests {
     }
 
     #[test]
-    fn metadata_that_are_no_string_of_mqtt_are_told() {
+    fn metadata_over_the_mqtt_string_limit_is_rejected() {
         let rest = encode(&meta(&[("mine", 0)])).unwrap().len();
-        let fits = meta(&[("mine", MOST_METADATA_BYTES - rest)]);
-        assert_eq!(encode(&fits).unwrap().len(), MOST_METADATA_BYTES);
+        let fits = meta(&[("mine", MAX_METADATA_BYTES - rest)]);
+        assert_eq!(encode(&fits).unwrap().len(), MAX_METADATA_BYTES);
         let error = encode(&meta(&[("mine", 60_000), ("yours", 9_000)])).unwrap_err();
         assert_eq!(
             error.to_string(),
-            "the metadata have 69068 bytes, and an event takes 65535; mine has 60000"
+            "the metadata is 69068 bytes, over the event limit of 65535; mine has 60000"
         );
     }
 
     #[test]
-    fn what_is_to_go_can_always_be_said() {
-        let text = |meta: &ObjectMeta| encode_within(meta, MOST_LAST_BYTES).unwrap();
+    fn deletion_metadata_is_trimmed_to_fit() {
+        let text = |meta: &ObjectMeta| encode_within(meta, MAX_DELETION_METADATA_BYTES).unwrap();
         assert!(text(&meta(&[("mine", 1)])).contains("mine"));
         let long = meta(&[("mine", 250_000)]);
         assert_eq!(text(&long), r#"{"name":"a","labels":{"l":"v"}}"#);
@@ -229,6 +232,9 @@ mod tests {
         let text = encode(&meta).unwrap();
         assert!(text.bytes().all(|byte| byte.is_ascii_graphic()), "{text}");
         assert_eq!(decode(&text).unwrap(), meta);
-        assert_eq!(encode_within(&meta, MOST_LAST_BYTES).unwrap(), text);
+        assert_eq!(
+            encode_within(&meta, MAX_DELETION_METADATA_BYTES).unwrap(),
+            text
+        );
     }
 }

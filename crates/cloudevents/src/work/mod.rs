@@ -1,7 +1,7 @@
 //! ManifestWorks as events.
 //!
-//! A source encodes specs and decodes statuses, an agent the other way round. What the two forms of
-//! the design text lack (metadata, sequence ids, hashes) is left out there, and not asked for.
+//! A source encodes specs and decodes statuses, and an agent does the reverse. The two forms of the
+//! enhancement proposal neither send nor require metadata, sequence IDs or hashes.
 
 mod codec_error;
 mod form;
@@ -19,10 +19,10 @@ use muster_api::constants::{
 };
 use muster_api::work::{ManifestWork, ManifestWorkSpec, ManifestWorkStatus};
 
-pub use codec_error::{CodecError, MOST_METADATA_BYTES};
+pub use codec_error::{CodecError, MAX_METADATA_BYTES};
 pub use form::Form;
 pub use hash::status_hash;
-pub use validation::{MOST_MANIFEST_BYTES, ManifestsError, check_manifests, check_size};
+pub use validation::{MAX_MANIFEST_BYTES, ManifestsError, check_manifests, check_size};
 
 use self::form::FORMS;
 use crate::event::extension::{
@@ -33,15 +33,14 @@ use crate::protocol::Codec;
 use crate::resync::{Resource, ResourceVersion};
 use crate::{Action, DataType, Event, EventType, ExtensionError, Stamp, SubResource};
 
-/// Annotations of a work with the trace that it is part of, and the extensions that carry them in
-/// its events, both ways.
+/// Trace context annotations, and the extensions that carry them in spec and status events.
 const TRACE: [(&str, &str); 2] = [
     ("muster.dev/traceparent", TRACE_PARENT),
     ("muster.dev/tracestate", TRACE_STATE),
 ];
 
-/// Longest value of these: `tracestate` has at most so many, and no other is longer.
-const MOST_TRACE_BYTES: usize = 512;
+/// Maximum size of a trace value. This is the limit for `tracestate`, the longer of the two.
+const MAX_TRACE_BYTES: usize = 512;
 
 /// Maximum length of a condition message in a reduced status.
 const MAX_REDUCED_MESSAGE_CHARS: usize = 512;
@@ -50,19 +49,20 @@ const MAX_REDUCED_MESSAGE_CHARS: usize = 512;
 pub const SOURCE_LABEL: &str = "cloudevents.open-cluster-management.io/originalsource";
 /// Annotation with the data type that a work came in, on an agent.
 pub const DATA_TYPE_ANNOTATION: &str = "cloudevents.open-cluster-management.io/datatype";
-/// Most bytes of the status of an object that a manifest event carries, as JSON.
-pub const MOST_CONTENT_BYTES: usize = 64 * 1024;
+/// Maximum JSON size of the object status in a `manifest` event.
+pub const MAX_CONTENT_BYTES: usize = 64 * 1024;
 
-/// Whether a work arrived as a `manifest` event. Its options then have an empty resource identifier
-/// and apply to its only manifest, and its status carries the object's status as `contentStatus`.
+/// Returns whether a work arrived as a `manifest` event. Its options then have an empty resource
+/// identifier and apply to its only manifest, and its status carries the object's status as
+/// `contentStatus`.
 pub fn is_single_manifest(annotations: Option<&BTreeMap<String, String>>) -> bool {
-    let came = annotations.and_then(|annotations| annotations.get(DATA_TYPE_ANNOTATION));
-    came.is_some_and(|came| *came == Form::Manifest.data_type().to_string())
+    let received_as = annotations.and_then(|annotations| annotations.get(DATA_TYPE_ANNOTATION));
+    received_as.is_some_and(|received_as| *received_as == Form::Manifest.data_type().to_string())
 }
 
-/// Annotation with the sequence id of the status that a work has, at a source.
+/// Annotation with the sequence ID of a work's current status, on a source.
 pub const SEQUENCE_ANNOTATION: &str = "cloudevents.open-cluster-management.io/sequenceid";
-/// Annotations with this prefix travel along, to tie log lines together.
+/// Prefix of the annotations that are propagated for log correlation.
 pub const LOG_PREFIX: &str = "logging.open-cluster-management.io/";
 
 impl Resource for ManifestWork {
@@ -79,7 +79,17 @@ impl Resource for ManifestWork {
     }
 }
 
-/// Works in one form.
+/// A codec for ManifestWorks in the given form.
+///
+/// ```
+/// # use muster_cloudevents::work::{Form, WorkCodec};
+/// # use muster_cloudevents::{Codec, Stamp, resync::ResourceVersion};
+/// let codec = WorkCodec(Form::Bundles);
+/// let orphan = ResourceVersion { id: "a".into(), version: 3 };
+/// let event = codec.encode_orphan(Stamp::now(), "hub", "edge", &orphan);
+/// assert!(codec.decode_spec(&event)?.metadata.deletion_timestamp.is_some());
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct WorkCodec(pub Form);
 
@@ -91,9 +101,9 @@ impl Codec for WorkCodec {
         self.0.data_type()
     }
 
-    /// The two forms of the design text go together.
+    /// Treats the two forms of the enhancement proposal as compatible.
     fn accepts(&self, data_type: &DataType) -> bool {
-        let form = Form::of(data_type);
+        let form = Form::from_data_type(data_type);
         form.is_ok_and(|form| (form == Form::Bundles) == (self.0 == Form::Bundles))
     }
 
@@ -112,7 +122,7 @@ impl Codec for WorkCodec {
             .map_or_else(|| status_hash(&ManifestWorkStatus::default()), status_hash)
     }
 
-    fn says_gone(&self, work: &ManifestWork) -> bool {
+    fn is_deleted(&self, work: &ManifestWork) -> bool {
         let conditions = work.status.iter().flat_map(|status| &status.conditions);
         let mut deleted = conditions.filter(|condition| condition.type_ == MANIFESTS_DELETED);
         deleted.any(|condition| condition.status == "True")
@@ -155,11 +165,13 @@ impl Codec for WorkCodec {
         sequence_id: &str,
         work: &ManifestWork,
     ) -> Result<Event, CodecError> {
-        // In the form in which its source has sent it.
+        // Reply in the form that the source used.
         let annotations = work.metadata.annotations.as_ref();
-        let came = annotations.and_then(|annotations| annotations.get(DATA_TYPE_ANNOTATION));
+        let received_as = annotations.and_then(|annotations| annotations.get(DATA_TYPE_ANNOTATION));
         let mut forms = FORMS.into_iter().map(|(form, _)| form);
-        let form = came.and_then(|came| forms.find(|form| form.data_type().to_string() == *came));
+        let form = received_as.and_then(|received_as| {
+            forms.find(|form| form.data_type().to_string() == *received_as)
+        });
         encode_status(
             form.unwrap_or(self.0),
             stamp,
@@ -171,7 +183,7 @@ impl Codec for WorkCodec {
     }
 
     /// Keeps only the work's own conditions, and adds one that explains why.
-    fn reduce_status(&self, work: &ManifestWork, why: &str) -> Option<ManifestWork> {
+    fn reduce_status(&self, work: &ManifestWork, reason: &str) -> Option<ManifestWork> {
         let mut conditions = work.status.as_ref()?.conditions.clone();
         conditions.retain(|condition| condition.type_ != STATUS_TRUNCATED);
         let latest = conditions
@@ -182,7 +194,7 @@ impl Codec for WorkCodec {
             type_: STATUS_TRUNCATED.to_owned(),
             status: "True".to_owned(),
             reason: STATUS_NOT_SENDABLE.to_owned(),
-            message: format!("Manifest statuses and feedback values are omitted: {why}"),
+            message: format!("Manifest statuses and feedback values are omitted: {reason}"),
             last_transition_time: metadata::time(latest.unwrap_or(Timestamp::UNIX_EPOCH)),
             observed_generation: work.metadata.generation,
         });
@@ -210,7 +222,7 @@ impl Codec for WorkCodec {
     }
 }
 
-/// The uid of a work that a source makes: the same for each try.
+/// Derives a deterministic UID for a work that a source creates.
 ///
 /// ```
 /// assert_eq!(
@@ -224,11 +236,12 @@ pub fn uid(source: &str, namespace: &str, name: &str) -> String {
     uuid::Uuid::new_v5(&uuid::Uuid::NAMESPACE_OID, text.as_bytes()).to_string()
 }
 
-/// The event that sends a work from a source to its agent.
+/// Encodes a work as a spec event.
 ///
 /// # Errors
 ///
-/// The form cannot carry the work.
+/// Fails if the manifests are invalid, the metadata is too large, or the form cannot carry the
+/// work.
 pub fn encode_spec(
     form: Form,
     stamp: Stamp,
@@ -245,13 +258,13 @@ pub fn encode_spec(
     if form == Form::Bundles {
         let (meta, tracing) = if work.is_deleting() {
             (
-                metadata::encode_within(&work.metadata, metadata::MOST_LAST_BYTES)?,
-                log_tracing(work, metadata::MOST_LAST_BYTES),
+                metadata::encode_within(&work.metadata, metadata::MAX_DELETION_METADATA_BYTES)?,
+                log_tracing(work, metadata::MAX_DELETION_METADATA_BYTES),
             )
         } else {
             (
                 metadata::encode(&work.metadata)?,
-                log_tracing(work, MOST_METADATA_BYTES),
+                log_tracing(work, MAX_METADATA_BYTES),
             )
         };
         event = event
@@ -262,7 +275,7 @@ pub fn encode_spec(
     if let Some(time) = &work.metadata.deletion_timestamp {
         let mut event = event.with(DELETION_TIMESTAMP, time.0.to_string());
         if form != Form::Bundles {
-            // So the design text has it, though there is no content.
+            // The enhancement proposal sets a content type even without data.
             event.content_type = Some(crate::event::JSON.to_owned());
         }
         return Ok(event);
@@ -271,7 +284,7 @@ pub fn encode_spec(
     Ok(event.with_json(payload::encode_spec(form, work.uid(), &work.spec)?))
 }
 
-/// The deletion of a work that a source does not have and an agent has, in the agent's version.
+/// Encodes the deletion of a work that only the agent has, at the agent's version.
 pub fn encode_orphan(
     form: Form,
     stamp: Stamp,
@@ -294,22 +307,22 @@ pub fn encode_orphan(
     }
 }
 
-/// The work that an agent gets by an event; one that is being deleted has no spec.
+/// Decodes a spec event. A work that is being deleted has an empty spec.
 ///
 /// # Errors
 ///
-/// The event is of something else, or lacks what it takes.
+/// Fails if the event has another type, or is incomplete or malformed.
 pub fn decode_spec(event: &Event) -> Result<ManifestWork, CodecError> {
     let (form, data_type) = form_of(event, SubResource::Spec)?;
     let deleted = event.time_of(DELETION_TIMESTAMP)?;
     let uid = event.require(RESOURCE_ID)?;
     let version = match event.require_integer(RESOURCE_VERSION) {
-        // The gRPC broker of OCM leaves it out where it deletes what its source does not have.
+        // OCM's gRPC broker omits the version when it deletes an orphan.
         Err(ExtensionError::Missing(_)) if deleted.is_some() => 0,
         version => version?,
     };
     let cluster = match event.require(CLUSTER_NAME) {
-        // The examples of the design text leave it out: there the topic tells.
+        // The enhancement proposal's examples name the cluster only in the topic.
         Err(ExtensionError::Missing(_)) if form != Form::Bundles => "",
         cluster => cluster?,
     };
@@ -334,7 +347,7 @@ pub fn decode_spec(event: &Event) -> Result<ManifestWork, CodecError> {
     }
     let spec = if let Some(time) = deleted {
         meta.deletion_timestamp = Some(metadata::time(time));
-        // So that the agent cleans up, whatever the source has put there.
+        // Replace the source's finalizers, so that the agent always cleans up.
         meta.finalizers = Some(vec![MANIFEST_WORK_FINALIZER.to_owned()]);
         ManifestWorkSpec::default()
     } else {
@@ -349,11 +362,11 @@ pub fn decode_spec(event: &Event) -> Result<ManifestWork, CodecError> {
     })
 }
 
-/// The event that sends the status of a work from an agent to its source.
+/// Encodes the status of a work as an event.
 ///
 /// # Errors
 ///
-/// The work does not say where it came from, or the form cannot carry its status.
+/// Fails if the work has no source label, or the form cannot carry its status.
 pub fn encode_status(
     form: Form,
     stamp: Stamp,
@@ -374,26 +387,26 @@ pub fn encode_status(
         .with(ORIGINAL_SOURCE, source);
     event = traced(event, work);
     if form == Form::Bundles {
-        // The source has them anyway: what is too long must not hold up the status.
-        let most = if WorkCodec(form).says_gone(work) {
-            metadata::MOST_LAST_BYTES
+        // The source already has the metadata, so trim it rather than block the status.
+        let limit = if WorkCodec(form).is_deleted(work) {
+            metadata::MAX_DELETION_METADATA_BYTES
         } else {
-            MOST_METADATA_BYTES
+            MAX_METADATA_BYTES
         };
         event = event
             .with(SEQUENCE_ID, sequence_id)
             .with(STATUS_HASH, status_hash(&status))
-            .with(METADATA, metadata::encode_within(&work.metadata, most)?)
-            .with(LOG_TRACING, log_tracing(work, most));
+            .with(METADATA, metadata::encode_within(&work.metadata, limit)?)
+            .with(LOG_TRACING, log_tracing(work, limit));
     }
     Ok(event.with_json(payload::encode_status(form, work.uid(), &status)?))
 }
 
-/// The work whose status a source gets by an event. Its spec is there only if the event echoes it.
+/// Decodes a status event. The spec is empty unless the event echoes it.
 ///
 /// # Errors
 ///
-/// The event is of something else, or lacks what it takes.
+/// Fails if the event has another type, or is incomplete or malformed.
 pub fn decode_status(event: &Event) -> Result<ManifestWork, CodecError> {
     let (form, _) = form_of(event, SubResource::Status)?;
     let uid = event.require(RESOURCE_ID)?;
@@ -407,7 +420,7 @@ pub fn decode_status(event: &Event) -> Result<ManifestWork, CodecError> {
     if let Some(cluster) = event.get(CLUSTER_NAME) {
         meta.namespace = Some(cluster.to_owned());
     }
-    // The agent counts its own changes there.
+    // This resource version is local to the agent.
     meta.resource_version = None;
     meta.generation = Some(version);
     if form == Form::Bundles {
@@ -427,40 +440,40 @@ fn namespace_of(work: &ManifestWork) -> &str {
     work.metadata.namespace.as_deref().unwrap_or_default()
 }
 
-fn form_of(event: &Event, half: SubResource) -> Result<(Form, DataType), CodecError> {
+fn form_of(event: &Event, expected: SubResource) -> Result<(Form, DataType), CodecError> {
     let EventType {
         data_type,
         sub_resource,
         ..
     } = event.event_type()?;
-    if sub_resource != half {
+    if sub_resource != expected {
         return Err(CodecError::SubResource(sub_resource));
     }
-    Ok((Form::of(&data_type)?, data_type))
+    Ok((Form::from_data_type(&data_type)?, data_type))
 }
 
-/// With the trace that the work is part of.
+/// Adds the work's trace context to an event.
 fn traced(event: Event, work: &ManifestWork) -> Event {
     let annotations = work.metadata.annotations.as_ref();
     TRACE
         .into_iter()
         .fold(event, |event, (annotation, extension)| {
             match annotations.and_then(|annotations| annotations.get(annotation)) {
-                Some(value) if value.len() <= MOST_TRACE_BYTES => event.with(extension, &**value),
+                Some(value) if value.len() <= MAX_TRACE_BYTES => event.with(extension, &**value),
                 _ => event,
             }
         })
 }
 
-/// The annotations that tie log lines together, as JSON; none of them if that is too long.
-fn log_tracing(work: &ManifestWork, most: usize) -> String {
+/// Encodes the log correlation annotations as JSON. Returns `{}` if they exceed `limit`.
+fn log_tracing(work: &ManifestWork, limit: usize) -> String {
     let annotations = work.metadata.annotations.iter().flatten();
     let tracing: BTreeMap<_, _> = annotations
         .filter(|(name, _)| name.starts_with(LOG_PREFIX))
         .collect();
-    // A map of texts always encodes.
+    // Serializing a map of strings cannot fail.
     let text = serde_json::to_string(&tracing).unwrap_or_default();
-    if text.len() <= most {
+    if text.len() <= limit {
         text
     } else {
         "{}".to_owned()
@@ -477,7 +490,7 @@ fn tracing_of(event: &Event) -> Result<BTreeMap<String, String>, CodecError> {
     Ok(tracing)
 }
 
-/// When a work that an agent has cleaned up says so.
+/// Returns the condition with which an agent confirms the deletion of a work.
 pub fn deleted_condition(cluster: &str, now: Timestamp) -> Condition {
     Condition {
         type_: "Deleted".to_owned(),

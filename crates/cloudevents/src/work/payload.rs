@@ -1,4 +1,4 @@
-//! The data of events about works, in each form, with fields in the order in which Go writes them.
+//! The payloads of work events in each form, with fields in Go's order.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use muster_api::conditions::{FALSE, find};
@@ -16,7 +16,7 @@ use super::{CodecError, Form};
 
 const DATA: &str = "data";
 
-/// A spec with several manifests. The executor has the name that sdk-go gave it.
+/// A spec with several manifests. `executer` is sdk-go's spelling.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Bundle {
@@ -34,8 +34,7 @@ struct Bundle {
     executer: Option<ManifestWorkExecutor>,
 }
 
-/// Options of manifests. The scrape type is left out where it is the default, which is what a
-/// sender from before it was there does.
+/// Manifest options. The default scrape type is omitted, to match senders that predate the field.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(transparent)]
 struct Config(ManifestConfigOption);
@@ -43,7 +42,7 @@ struct Config(ManifestConfigOption);
 impl Serialize for Config {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut text = serde_json::to_string(&self.0).map_err(serde::ser::Error::custom)?;
-        // It is the last field.
+        // The scrape type is the last field.
         let default = r#","feedbackScrapeType":"Poll"}"#;
         if let Some(rest) = text.strip_suffix(default) {
             text = format!("{rest}}}");
@@ -75,11 +74,11 @@ fn malformed(error: serde_json::Error) -> CodecError {
     CodecError::malformed(DATA, error)
 }
 
-/// The feedback value that is the whole status of an object, which a manifest event carries.
+/// Name of the feedback value that holds the whole object status in a `manifest` event.
 const CONTENT: &str = "status";
 
-/// The design text calls the rules for orphans by another name, and does not nest them.
-const RULES_OF_DESIGN: &str = "selectiveOrphaningRules";
+/// The enhancement proposal's key for orphaning rules, which it does not nest.
+const ENHANCEMENT_RULES_KEY: &str = "selectiveOrphaningRules";
 
 fn delete_option(form: Form, option: Option<&DeleteOption>) -> Result<Option<Value>, CodecError> {
     let Some(option) = option else {
@@ -90,7 +89,10 @@ fn delete_option(form: Form, option: Option<&DeleteOption>) -> Result<Option<Val
         && let Some(fields) = value.as_object_mut()
         && let Some(mut orphans) = fields.remove("selectivelyOrphans")
     {
-        fields.insert(RULES_OF_DESIGN.to_owned(), orphans["orphaningRules"].take());
+        fields.insert(
+            ENHANCEMENT_RULES_KEY.to_owned(),
+            orphans["orphaningRules"].take(),
+        );
     }
     Ok(Some(value))
 }
@@ -100,7 +102,7 @@ fn read_delete_option(value: Option<Value>) -> Result<Option<DeleteOption>, Code
         return Ok(None);
     };
     if let Some(fields) = value.as_object_mut()
-        && let Some(rules) = fields.remove(RULES_OF_DESIGN)
+        && let Some(rules) = fields.remove(ENHANCEMENT_RULES_KEY)
     {
         let orphans = serde_json::json!({ "orphaningRules": rules });
         fields.insert("selectivelyOrphans".to_owned(), orphans);
@@ -150,13 +152,13 @@ pub(super) fn encode_spec(
         return serde_json::to_vec(&bundle(form, spec)?).map_err(malformed);
     }
     let [manifest] = spec.workload.manifests.as_slice() else {
-        return Err(not_one(uid, spec.workload.manifests.len()));
+        return Err(wrong_count(uid, spec.workload.manifests.len()));
     };
     let config = spec.manifest_configs.first();
     let config_option = config
         .map(|config| {
             let mut value = serde_json::to_value(Config(config.clone())).map_err(malformed)?;
-            // There is but one that it could be about.
+            // A single manifest needs no identifier.
             if let Some(fields) = value.as_object_mut() {
                 fields.remove("resourceIdentifier");
             }
@@ -171,9 +173,9 @@ pub(super) fn encode_spec(
     serde_json::to_vec(&single).map_err(malformed)
 }
 
-fn not_one(uid: &str, count: usize) -> CodecError {
+fn wrong_count(uid: &str, count: usize) -> CodecError {
     let uid = uid.to_owned();
-    CodecError::NotOne { uid, count }
+    CodecError::ManifestCount { uid, count }
 }
 
 pub(super) fn decode_spec(form: Form, data: &[u8]) -> Result<ManifestWorkSpec, CodecError> {
@@ -222,12 +224,14 @@ struct OrderedCondition<'a> {
     message: &'a str,
 }
 
-/// Go writes a list that was never made as null.
+/// Converts conditions. Returns `None` for an empty list, because Go writes a nil slice as null.
 fn ordered(conditions: &[Condition]) -> Option<Vec<OrderedCondition<'_>>> {
     let ordered = conditions.iter().map(|condition| OrderedCondition {
         type_: &condition.type_,
         status: &condition.status,
-        observed_generation: condition.observed_generation.filter(|it| *it != 0),
+        observed_generation: condition
+            .observed_generation
+            .filter(|generation| *generation != 0),
         last_transition_time: &condition.last_transition_time,
         reason: &condition.reason,
         message: &condition.message,
@@ -240,12 +244,12 @@ fn ordered(conditions: &[Condition]) -> Option<Vec<OrderedCondition<'_>>> {
 struct BundleStatus<'a> {
     conditions: Option<Vec<OrderedCondition<'a>>>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    resource_status: Vec<OneOfBundle<'a>>,
+    resource_status: Vec<BundleEntryStatus<'a>>,
 }
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct OneOfBundle<'a> {
+struct BundleEntryStatus<'a> {
     resource_meta: &'a ManifestResourceMeta,
     status_feedback: &'a StatusFeedbackResult,
     conditions: Option<Vec<OrderedCondition<'a>>>,
@@ -279,12 +283,12 @@ pub(super) fn encode_status(
 ) -> Result<Vec<u8>, CodecError> {
     let manifests = &status.resource_status.manifests;
     if form != Form::Manifest {
-        let one = manifests.iter().map(|manifest| OneOfBundle {
+        let entries = manifests.iter().map(|manifest| BundleEntryStatus {
             resource_meta: &manifest.resource_meta,
             status_feedback: &manifest.status_feedback,
             conditions: ordered(&manifest.conditions),
         });
-        let resource_status = one.collect();
+        let resource_status = entries.collect();
         let status = BundleStatus {
             conditions: ordered(&status.conditions),
             resource_status,
@@ -292,7 +296,7 @@ pub(super) fn encode_status(
         return serde_json::to_vec(&status).map_err(malformed);
     }
     if manifests.len() > 1 {
-        return Err(not_one(uid, manifests.len()));
+        return Err(wrong_count(uid, manifests.len()));
     }
     let manifest = manifests.first();
     let values = manifest.map(|manifest| manifest.status_feedback.values.as_slice());
@@ -330,7 +334,7 @@ struct BundleStatusIn {
     resource_status: StatusList,
 }
 
-/// A list, or as the schema of the design text has it an object around one.
+/// A list of statuses, either bare or wrapped in an object as in the enhancement proposal's schema.
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum StatusList {

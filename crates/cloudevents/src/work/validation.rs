@@ -1,10 +1,10 @@
-//! What both sides ask of the manifests of a work.
+//! Validates the manifests of a work.
 
 use muster_api::work::Manifest;
 use serde::Deserialize;
 
-/// Most bytes that the manifests of a work may have together.
-pub const MOST_MANIFEST_BYTES: usize = 500 * 1024;
+/// Maximum total size of a work's manifests.
+pub const MAX_MANIFEST_BYTES: usize = 500 * 1024;
 
 /// A defect in the manifests of a work. Messages match sdk-go's where it has one.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -12,14 +12,14 @@ pub enum ManifestsError {
     /// The work has no manifests.
     #[error("Workload manifests should not be empty")]
     Empty,
-    /// The manifests exceed [`MOST_MANIFEST_BYTES`].
-    #[error("the size of manifests is {bytes} bytes which exceeds the {MOST_MANIFEST_BYTES} limit")]
+    /// The manifests exceed [`MAX_MANIFEST_BYTES`].
+    #[error("the size of manifests is {bytes} bytes which exceeds the {MAX_MANIFEST_BYTES} limit")]
     TooLarge {
         /// Total size of the manifests.
         bytes: usize,
     },
     /// A manifest cannot be parsed as a Kubernetes object.
-    #[error("manifest {ordinal} is no Kubernetes object: {error}")]
+    #[error("manifest {ordinal} is not a Kubernetes object: {error}")]
     NotAnObject {
         /// Index of the manifest.
         ordinal: usize,
@@ -27,7 +27,7 @@ pub enum ManifestsError {
         error: String,
     },
     /// A manifest lacks `kind` or `apiVersion`.
-    #[error("manifest {ordinal} is no Kubernetes object: it has no kind or apiVersion")]
+    #[error("manifest {ordinal} is not a Kubernetes object: it has no kind or apiVersion")]
     MissingType {
         /// Index of the manifest.
         ordinal: usize,
@@ -64,7 +64,7 @@ struct HeadMeta {
 ///
 /// # Errors
 ///
-/// There are no manifests, in sdk-go's words.
+/// Fails if there are no manifests.
 pub(super) fn check_received(manifests: &[Manifest]) -> Result<(), ManifestsError> {
     if manifests.is_empty() {
         return Err(ManifestsError::Empty);
@@ -79,13 +79,13 @@ pub(super) fn check_received(manifests: &[Manifest]) -> Result<(), ManifestsErro
 ///
 /// # Errors
 ///
-/// They exceed [`MOST_MANIFEST_BYTES`], in sdk-go's words.
+/// Fails if the manifests exceed [`MAX_MANIFEST_BYTES`].
 pub fn check_size(manifests: &[Manifest]) -> Result<(), ManifestsError> {
     let bytes: usize = manifests
         .iter()
         .map(|manifest| manifest.as_json().len())
         .sum();
-    if bytes > MOST_MANIFEST_BYTES {
+    if bytes > MAX_MANIFEST_BYTES {
         return Err(ManifestsError::TooLarge { bytes });
     }
     Ok(())
@@ -95,7 +95,8 @@ pub fn check_size(manifests: &[Manifest]) -> Result<(), ManifestsError> {
 ///
 /// # Errors
 ///
-/// The first thing wrong, in sdk-go's words where it has some.
+/// Fails if the list is empty or too large, or a manifest is not a Kubernetes object with a fixed
+/// name.
 pub fn check_manifests(manifests: &[Manifest]) -> Result<(), ManifestsError> {
     check_received(manifests)?;
     check_size(manifests)?;
@@ -142,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn manifests_have_to_be_objects_with_names() {
+    fn manifests_must_be_named_objects() {
         assert_eq!(check(&[object(&json!({"name": "a"}))]), Ok(()));
         let error = |manifests: &[Value]| check(manifests).unwrap_err().to_string();
         assert_eq!(error(&[]), "Workload manifests should not be empty");
@@ -152,10 +153,12 @@ mod tests {
             "generateName must not be set in manifest"
         );
         let good = object(&json!({"name": "a"}));
-        assert!(error(&[good.clone(), json!(7)]).starts_with("manifest 1 is no Kubernetes object"));
+        assert!(
+            error(&[good.clone(), json!(7)]).starts_with("manifest 1 is not a Kubernetes object")
+        );
         assert!(error(&[json!({"metadata": {"name": "a"}})]).contains("no kind"));
         let mut big = good;
-        big["data"] = json!({"a": "x".repeat(MOST_MANIFEST_BYTES)});
+        big["data"] = json!({"a": "x".repeat(MAX_MANIFEST_BYTES)});
         assert!(error(&[big]).ends_with("bytes which exceeds the 512000 limit"));
     }
 }

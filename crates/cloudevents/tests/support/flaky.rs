@@ -1,5 +1,4 @@
-//! A bus that loses, repeats and delays messages, and breaks connections, until it is told to be
-//! calm.
+//! A bus that loses, duplicates and delays messages, and breaks connections.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -25,18 +24,18 @@ pub(crate) struct Flaky {
 struct State {
     random: Mutex<StdRng>,
     calm: AtomicBool,
-    harm: AtomicUsize,
+    faults: AtomicUsize,
 }
 
 impl State {
-    /// Whether something of this probability happens.
-    fn happens(&self, probability: f64) -> bool {
-        let happens = !self.calm.load(Ordering::SeqCst)
+    /// Decides whether to inject a fault with this probability.
+    fn inject(&self, probability: f64) -> bool {
+        let inject = !self.calm.load(Ordering::SeqCst)
             && self.random.lock().unwrap().random_bool(probability);
-        if happens {
-            self.harm.fetch_add(1, Ordering::SeqCst);
+        if inject {
+            self.faults.fetch_add(1, Ordering::SeqCst);
         }
-        happens
+        inject
     }
 }
 
@@ -45,15 +44,15 @@ impl Flaky {
         let state = Arc::new(State {
             random: Mutex::new(StdRng::seed_from_u64(seed)),
             calm: AtomicBool::new(false),
-            harm: AtomicUsize::new(0),
+            faults: AtomicUsize::new(0),
         });
         Self { inner, state }
     }
 
-    /// From now on everything arrives. Gives how often it has done harm.
+    /// Stops injecting faults and returns how many were injected.
     pub(crate) fn calm(&self) -> usize {
         self.state.calm.store(true, Ordering::SeqCst);
-        self.state.harm.load(Ordering::SeqCst)
+        self.state.faults.load(Ordering::SeqCst)
     }
 }
 
@@ -65,7 +64,7 @@ struct FlakyPublisher {
 impl Publish for FlakyPublisher {
     fn publish(&self, outgoing: Outgoing, retain: bool) -> BoxFuture<'_, Result<(), PublishError>> {
         async move {
-            if self.state.happens(0.05) {
+            if self.state.inject(0.05) {
                 return Err(PublishError::Lost);
             }
             if retain {
@@ -73,8 +72,8 @@ impl Publish for FlakyPublisher {
             } else {
                 self.inner.publish(outgoing).await?;
             }
-            // It has it, and its word is lost.
-            if self.state.happens(0.05) {
+            // The message was delivered, but its acknowledgement is lost.
+            if self.state.inject(0.05) {
                 return Err(PublishError::Lost);
             }
             Ok(())
@@ -83,7 +82,7 @@ impl Publish for FlakyPublisher {
     }
 }
 
-/// Clients use one publisher for all connections; it leads to the bus of the moment.
+/// Clients keep one publisher across reconnects.
 impl Bus for Flaky {
     fn open(&self, session: Session) -> Connection {
         let (sender, events) = mpsc::channel(100);
@@ -92,13 +91,13 @@ impl Bus for Flaky {
             inner: first.publisher.clone(),
             state: Arc::clone(&self.state),
         });
-        tokio::spawn(self.clone().carry(session, first, sender));
+        tokio::spawn(self.clone().relay(session, first, sender));
         Connection { publisher, events }
     }
 }
 
 impl Flaky {
-    async fn carry(
+    async fn relay(
         self,
         session: Session,
         mut connection: Connection,
@@ -116,18 +115,18 @@ impl Flaky {
                 Some(BusEvent::Message(delivery)) => {
                     let copy =
                         || Delivery::new(delivery.topic.clone(), delivery.message.clone(), None);
-                    if self.state.happens(0.05) {
-                        // Lost, with the connection: brokers lose nothing else.
+                    if self.state.inject(0.05) {
+                        // Lose the message together with the connection, as a real broker would.
                         drop(delivery);
                         late.clear();
                         let reason = "broken".to_owned();
                         let retry_in = Duration::from_millis(10);
                         out.push(BusEvent::Lost { reason, retry_in });
                         connection = self.inner.open(session.clone());
-                    } else if self.state.happens(0.1) {
+                    } else if self.state.inject(0.1) {
                         late.push_back(delivery);
                     } else {
-                        if self.state.happens(0.1) {
+                        if self.state.inject(0.1) {
                             out.push(BusEvent::Message(copy()));
                         }
                         out.push(BusEvent::Message(delivery));

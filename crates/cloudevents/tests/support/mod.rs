@@ -1,6 +1,6 @@
 //! Captures of sdk-go.
 
-#![allow(dead_code, unreachable_pub, reason = "each test program uses its part")]
+#![allow(dead_code, unreachable_pub, reason = "each test binary uses a subset")]
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! Resources for tests of clients, and an agent's hand for them.
+//! Resources for client tests, and a reconciler for them.
 
 use std::sync::Arc;
 
@@ -23,20 +23,20 @@ pub(crate) fn thing(uid: &str, cluster: &str) -> Thing {
     Thing::new(uid, cluster, format!("{uid}, first"))
 }
 
-/// The status that a spec comes to.
+/// Returns the expected status for a spec.
 pub(crate) fn outcome(thing: &Thing) -> Option<String> {
     let spec = thing.spec.as_ref()?;
     Some(format!("{spec} at {}", thing.version))
 }
 
-/// Whether nothing is to go any more, and each has the status that its spec comes to.
+/// Returns whether no deletion is pending and every resource has its expected status.
 pub(crate) fn is_done(store: &Store) -> bool {
     let things = store.list();
     let mut things = things.iter();
     things.all(|thing| thing.deleting.is_none() && thing.status == outcome(thing))
 }
 
-/// Does to what the store of an agent has what its spec wants, for ever.
+/// Reconciles the resources in an agent's store, forever.
 pub(crate) async fn work(client: AgentClient<Codec, Store>, store: Arc<Store>) {
     let mut changes = store.changes();
     loop {

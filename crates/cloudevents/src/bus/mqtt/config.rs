@@ -1,4 +1,4 @@
-//! OCM's file for its MQTT driver, read as it is.
+//! Parses the configuration file of OCM's MQTT driver.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -9,51 +9,64 @@ use serde::Deserialize;
 use super::options::{CHECK_INTERVAL, MqttOptions, Pem, Tls};
 use crate::{TopicError, Topics};
 
-/// Why a file cannot be used.
+/// The driver configuration is invalid.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
-    /// It is no YAML, or a key has a value of another type.
+    /// The YAML is malformed, or a value has the wrong type.
     #[error("{0}")]
     Malformed(String),
-    /// It names no broker.
+    /// `brokerHost` is missing.
     #[error("brokerHost is required")]
     NoBroker,
-    /// A certificate goes with a key.
+    /// Only one of the client certificate and its key is set.
     #[error("either both or none of clientCertFile and clientKeyFile must be set")]
-    HalfAPair,
-    /// A key has a value that cannot be.
+    IncompleteKeyPair,
+    /// A value is invalid.
     #[error("{key} {value:?} {expected}")]
     Value {
         /// The key.
         key: &'static str,
         /// Its value.
         value: String,
-        /// What it should be.
+        /// The requirement that it violates.
         expected: &'static str,
     },
-    /// Its topics are no topics.
+    /// The topics are invalid.
     #[error(transparent)]
     Topics(#[from] TopicError),
 }
 
-/// What OCM's MQTT driver is configured with. Unknown keys mean nothing, as there.
+/// The configuration of OCM's MQTT driver. Unknown keys are ignored, as in OCM.
+///
+/// ```
+/// # use muster_cloudevents::bus::mqtt::DriverConfig;
+/// let yaml = "
+/// brokerHost: broker:1883
+/// topics:
+///   sourceEvents: sources/hub/clusters/+/sourceevents
+///   agentEvents: sources/hub/clusters/+/agentevents
+/// ";
+/// assert_eq!(DriverConfig::read(yaml)?.options("hub").broker, "broker:1883");
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DriverConfig {
     /// Host and port.
     pub broker: String,
-    /// User.
+    /// Username.
     pub username: Option<String>,
     password: Secret,
     /// See [`MqttOptions::keep_alive`].
     pub keep_alive: Duration,
     /// See [`MqttOptions::dial_timeout`].
     pub dial_timeout: Duration,
-    /// 0, 1 or 2; 2 is treated as 1, which suffices since nobody minds what comes twice.
+    /// Quality of service for publishing: 0, 1 or 2. 2 is treated as 1, since duplicates are
+    /// harmless.
     pub publish_qos: u8,
-    /// As `publish_qos`, for what comes.
+    /// Like `publish_qos`, for subscriptions.
     pub subscribe_qos: u8,
-    /// TLS, unless nothing of it is configured. sdk-go connects without TLS where there is a CA and
-    /// no client certificate; muster uses the CA.
+    /// TLS settings, if any. Given a CA but no client certificate, sdk-go connects without TLS,
+    /// whereas muster uses the CA.
     pub tls: Option<Tls>,
     /// The topics.
     pub topics: Topics,
@@ -124,7 +137,7 @@ impl GoDuration {
             Self::Text(text) => go_duration::parse(&text).map_err(|_| ConfigError::Value {
                 key: "dialTimeout",
                 value: text,
-                expected: "is no duration as in 1m30s",
+                expected: "is not a valid duration (example: 1m30s)",
             }),
         }
     }
@@ -132,7 +145,7 @@ impl GoDuration {
 
 fn pem(key: &'static str, file: &str, data: &str) -> Result<Option<Pem>, ConfigError> {
     use base64::Engine;
-    // Data wins, as in sdk-go; it is what Go makes of bytes in YAML.
+    // Inline data takes precedence, as in sdk-go. Go encodes bytes in YAML as base64.
     if !data.is_empty() {
         let standard = base64::engine::general_purpose::STANDARD;
         let compact: String = data.split_whitespace().collect();
@@ -141,7 +154,7 @@ fn pem(key: &'static str, file: &str, data: &str) -> Result<Option<Pem>, ConfigE
             Err(_) => Err(ConfigError::Value {
                 key,
                 value: "(data)".to_owned(),
-                expected: "is no base64",
+                expected: "is not valid base64",
             }),
         };
     }
@@ -149,11 +162,11 @@ fn pem(key: &'static str, file: &str, data: &str) -> Result<Option<Pem>, ConfigE
 }
 
 impl DriverConfig {
-    /// Reads the text of a file.
+    /// Parses a configuration file.
     ///
     /// # Errors
     ///
-    /// The first thing that is wrong, in sdk-go's words where it has some.
+    /// Fails if the configuration is invalid. The message matches sdk-go's where it has one.
     pub fn read(yaml: &str) -> Result<Self, ConfigError> {
         let file: RawConfig = serde_saphyr::from_str(yaml)
             .map_err(|error| ConfigError::Malformed(error.to_string()))?;
@@ -174,7 +187,7 @@ impl DriverConfig {
         let identity = match (certificate, key) {
             (Some(certificate), Some(key)) => Some((certificate, key)),
             (None, None) => None,
-            _ => return Err(ConfigError::HalfAPair),
+            _ => return Err(ConfigError::IncompleteKeyPair),
         };
         for (key, qos) in [("pubQoS", file.publish_qos), ("subQoS", file.subscribe_qos)] {
             if qos > 2 {
@@ -205,15 +218,15 @@ impl DriverConfig {
         })
     }
 
-    /// The options for a client.
+    /// Returns the options for a client.
     pub fn options(&self, client_id: impl Into<String>) -> MqttOptions {
         MqttOptions {
             username: self.username.clone(),
             password: self.password.0.clone(),
             keep_alive: self.keep_alive,
             dial_timeout: self.dial_timeout,
-            acknowledged: self.publish_qos > 0,
-            acknowledges: self.subscribe_qos > 0,
+            publish_acks: self.publish_qos > 0,
+            subscribe_acks: self.subscribe_qos > 0,
             tls: self.tls.clone(),
             ..MqttOptions::new(self.broker.clone(), client_id)
         }
@@ -235,7 +248,7 @@ topics:
     }
 
     #[test]
-    fn what_is_left_out_is_as_in_sdk_go() {
+    fn defaults_match_sdk_go() {
         let config = read("brokerHost: broker:1883\nunknown: 1").unwrap();
         assert_eq!(config.keep_alive, Duration::from_secs(60));
         assert_eq!(config.dial_timeout, Duration::from_secs(60));
@@ -243,11 +256,11 @@ topics:
         assert_eq!((&config.tls, &config.username), (&None, &None));
         assert_eq!(config.topics.source_broadcast, None);
         let options = config.options("me");
-        assert!(options.acknowledged && options.acknowledges);
+        assert!(options.publish_acks && options.subscribe_acks);
     }
 
     #[test]
-    fn everything_is_read() {
+    fn all_keys_are_parsed() {
         let config = read(
             "brokerHost: broker:8883
 username: user
@@ -270,7 +283,7 @@ clientKeyFile: /ignored",
         let options = config.options("me");
         assert_eq!(options.keep_alive, Duration::from_secs(30));
         assert_eq!(options.dial_timeout, Duration::from_secs(90));
-        assert!(!options.acknowledged && options.acknowledges);
+        assert!(!options.publish_acks && options.subscribe_acks);
         assert_eq!(options.password.as_deref(), Some("s3cret"));
         let shown = format!("{config:?} {options:?}");
         assert!(
@@ -285,7 +298,7 @@ clientKeyFile: /ignored",
     }
 
     #[test]
-    fn what_is_wrong_is_named() {
+    fn errors_name_the_invalid_field() {
         for (yaml, error) in [
             ("username: x", "brokerHost is required"),
             (
@@ -298,11 +311,11 @@ clientKeyFile: /ignored",
             ),
             (
                 "brokerHost: b:1\ndialTimeout: soon",
-                "dialTimeout \"soon\" is no duration as in 1m30s",
+                "dialTimeout \"soon\" is not a valid duration (example: 1m30s)",
             ),
             (
                 "brokerHost: b:1\ncaData: '?'",
-                "caData \"(data)\" is no base64",
+                "caData \"(data)\" is not valid base64",
             ),
         ] {
             assert_eq!(read(yaml).unwrap_err().to_string(), error);
@@ -318,7 +331,7 @@ clientKeyFile: /ignored",
     }
 
     #[test]
-    fn durations_are_gos() {
+    fn durations_use_go_syntax() {
         let read = |text: &str| GoDuration::Text(text.to_owned()).read().ok();
         for (text, millis) in [
             ("1h", 3_600_000),

@@ -22,29 +22,29 @@ pub(super) enum Command {
     Acknowledge(u16),
 }
 
-/// A message has been written.
+/// The result of writing a message.
 pub(super) enum Sent {
-    /// It will not be acknowledged.
+    /// No acknowledgement is expected.
     Unacknowledged,
-    Waiting(oneshot::Receiver<Result<(), Nack>>),
+    AwaitingAck(oneshot::Receiver<Result<(), Nack>>),
     Failed(PublishError),
 }
 
-/// The broker does not take a message.
+/// The broker's rejection of a message.
 pub(super) enum Nack {
-    Refused { reason: String, for_good: bool },
+    Refused { reason: String, permanent: bool },
     TooLarge { bytes: usize },
 }
 
 /// A message that waits for its acknowledgement.
-pub(super) struct Waiting {
+pub(super) struct AwaitingAck {
     pub(super) done: oneshot::Sender<Result<(), Nack>>,
     pub(super) bytes: usize,
-    /// One of those that may be on their way.
+    /// The message's slot in the in-flight window.
     _permit: OwnedSemaphorePermit,
 }
 
-impl Waiting {
+impl AwaitingAck {
     pub(super) const fn new(
         done: oneshot::Sender<Result<(), Nack>>,
         bytes: usize,
@@ -58,17 +58,17 @@ impl Waiting {
     }
 }
 
-pub(super) type InFlight = Arc<Mutex<HashMap<u16, Waiting>>>;
+pub(super) type InFlight = Arc<Mutex<HashMap<u16, AwaitingAck>>>;
 
-pub(super) fn lock(in_flight: &InFlight) -> MutexGuard<'_, HashMap<u16, Waiting>> {
+pub(super) fn lock(in_flight: &InFlight) -> MutexGuard<'_, HashMap<u16, AwaitingAck>> {
     in_flight.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// What publishers need of a connection.
+/// A handle for publishing on one connection.
 #[derive(Clone)]
 pub(super) struct Link {
     pub(super) commands: mpsc::UnboundedSender<Command>,
-    /// Bounds what is in `commands`, and what the broker has not acknowledged.
+    /// Limits the number of queued and unacknowledged messages.
     pub(super) window: Arc<Semaphore>,
     pub(super) stuck: Arc<Notify>,
     pub(super) ack_timeout: Duration,
@@ -96,31 +96,31 @@ impl Link {
         let written = tokio::select! {
             biased;
             written = written => written.ok(),
-            // A command that came as the connection ended may stay in the channel, which lives as
-            // long as this does: nobody else would tell.
+            // A command sent while the connection closes can stay in the channel for as long as
+            // this link exists, so its reply would never arrive.
             () = self.commands.closed() => None,
         };
         let acknowledged = match written {
             Some(Sent::Unacknowledged) => return Ok(()),
-            Some(Sent::Waiting(acknowledged)) => acknowledged,
+            Some(Sent::AwaitingAck(acknowledged)) => acknowledged,
             Some(Sent::Failed(error)) => return Err(error),
             None => return Err(PublishError::Lost),
         };
         match timeout(self.ack_timeout, acknowledged).await {
             Ok(Ok(Ok(()))) => Ok(()),
-            Ok(Ok(Err(Nack::Refused { reason, for_good }))) => Err(PublishError::Refused {
+            Ok(Ok(Err(Nack::Refused { reason, permanent }))) => Err(PublishError::Refused {
                 topic,
                 reason,
-                for_good,
+                permanent,
             }),
             Ok(Ok(Err(Nack::TooLarge { bytes }))) => Err(PublishError::TooLarge {
                 topic,
                 bytes,
-                most: bytes - 1,
+                limit: bytes - 1,
             }),
             Ok(Err(_)) => Err(PublishError::Lost),
             Err(_) => {
-                // Such a broker would never get better: begin anew.
+                // The connection is unlikely to recover, so reconnect.
                 self.stuck.notify_one();
                 Err(PublishError::TimedOut(self.ack_timeout))
             }
@@ -128,11 +128,11 @@ impl Link {
     }
 }
 
-/// What publishers reach a connection by, while there is one.
+/// The link to the current connection, if there is one. Shared with publishers.
 #[derive(Clone, Default)]
-pub(super) struct Door(Arc<Mutex<Option<Link>>>);
+pub(super) struct LinkSlot(Arc<Mutex<Option<Link>>>);
 
-impl Door {
+impl LinkSlot {
     pub(super) fn set(&self, link: Option<Link>) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = link;
     }
@@ -145,7 +145,7 @@ impl Door {
     }
 }
 
-impl Publish for Door {
+impl Publish for LinkSlot {
     fn publish(&self, outgoing: Outgoing, retain: bool) -> BoxFuture<'_, Result<(), PublishError>> {
         async move {
             let link = self.get().ok_or(PublishError::NotConnected)?;
@@ -160,10 +160,9 @@ mod tests {
     use super::*;
     use crate::Message;
 
-    /// A command that nobody takes out any more, as where a thread was held up while it sent it and
-    /// the connection ended meanwhile.
+    /// Simulates a command that is stranded because the connection closed while it was being sent.
     #[tokio::test]
-    async fn who_publishes_as_a_connection_ends_is_told() {
+    async fn publishing_on_a_closing_connection_fails() {
         let (commands, mut queue) = mpsc::unbounded_channel();
         let link = Link {
             commands,
@@ -184,6 +183,6 @@ mod tests {
         queue.close();
         let published = timeout(Duration::from_secs(10), publishing).await;
         assert_eq!(published.unwrap().unwrap(), Err(PublishError::Lost));
-        assert_eq!(queue.len(), 1, "it is still there");
+        assert_eq!(queue.len(), 1, "the command is still queued");
     }
 }

@@ -1,8 +1,8 @@
-//! MQTT 5: the bus between machines.
+//! The MQTT 5 driver.
 //!
-//! Each connection is a clean start, as in sdk-go: what was sent while it was down is asked for
-//! anew, so that no broker has to keep anything. A message counts as sent when the broker has
-//! acknowledged it, and is acknowledged to the broker when it has been handled.
+//! Each connection uses a clean start, as in sdk-go. A resync recovers missed messages, so the
+//! broker needs no persistence. A message counts as sent once the broker acknowledges it. Received
+//! messages are acknowledged after they are handled.
 
 mod config;
 mod link;
@@ -27,28 +27,39 @@ pub use config::{ConfigError, DriverConfig};
 pub use options::{MqttOptions, Pem, Tls};
 pub use tls::TlsError;
 
-use self::link::Door;
-use self::session_end::Ended;
+use self::link::LinkSlot;
+use self::session_end::SessionEnd;
 use self::size_limit::InferredSizeLimit;
 use self::tls::TlsSource;
-use super::{AHEAD, Bus, BusEvent, Connection, Publisher, Session};
+use super::{Bus, BusEvent, Connection, Publisher, RECEIVE_WINDOW, Session};
 
-/// Least pause after another client has taken the session: more often would be a duel.
-const AFTER_TAKEOVER: Duration = Duration::from_secs(5);
+/// Minimum delay after a session takeover. Limits how often two clients disconnect each other.
+const TAKEOVER_DELAY: Duration = Duration::from_secs(5);
 
-/// A broker.
+/// A bus backed by an MQTT 5 broker.
+///
+/// ```no_run
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # use muster_cloudevents::bus::{Bus, BusEvent, Mqtt, MqttOptions, Session};
+/// let bus = Mqtt::new(MqttOptions::new("localhost:1883", "edge-agent"))?;
+/// let mut connection = bus.open(Session::default());
+/// assert!(matches!(connection.events.recv().await, Some(BusEvent::Subscribed)));
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug, Clone)]
 pub struct Mqtt {
     options: Arc<MqttOptions>,
 }
 
 impl Mqtt {
-    /// A broker, to be connected to as these options say. Files of certificates are read now, and
-    /// again before each connection.
+    /// Creates the driver without connecting. Reads certificate files now and before each
+    /// connection.
     ///
     /// # Errors
     ///
-    /// The files cannot be used.
+    /// Fails if the certificates or the key cannot be loaded.
     pub fn new(options: MqttOptions) -> Result<Self, TlsError> {
         if let Some(tls) = &options.tls {
             TlsSource::new(tls.clone()).load()?;
@@ -61,14 +72,14 @@ impl Mqtt {
 
 impl Bus for Mqtt {
     fn open(&self, session: Session) -> Connection {
-        // One more than the broker may send unacknowledged, for what happens beside messages.
-        let (sender, events) = mpsc::channel(AHEAD + 1);
-        let door = Door::default();
-        let publisher = Publisher::new(door.clone());
+        // One extra slot for connection events.
+        let (sender, events) = mpsc::channel(RECEIVE_WINDOW + 1);
+        let link_slot = LinkSlot::default();
+        let publisher = Publisher::new(link_slot.clone());
         let driver = Driver {
             options: self.options.clone(),
             session,
-            door,
+            link_slot,
             events: sender,
         };
         let task = Task::new("MqttConnection", self.options.client_id.as_str());
@@ -77,52 +88,52 @@ impl Bus for Mqtt {
     }
 }
 
-/// Keeps a connection up.
+/// The task that maintains a connection.
 struct Driver {
     options: Arc<MqttOptions>,
     session: Session,
-    door: Door,
+    link_slot: LinkSlot,
     events: mpsc::Sender<BusEvent>,
 }
 
 impl Driver {
     async fn run(self) {
         let mut tls = self.options.tls.clone().map(TlsSource::new);
-        let policy = BackoffPolicy::new(self.options.first_pause, self.options.longest_pause);
+        let policy = BackoffPolicy::new(self.options.initial_backoff, self.options.max_backoff);
         let mut backoff = Backoff::new(policy);
         let mut retains = true;
         let mut size_limit = InferredSizeLimit::default();
-        // A connection that has lasted this long was a good one: the next pause is a short one again.
-        // Two clients that throw each other out do not get there.
-        let steady = 3 * self.options.longest_pause;
+        // A connection that lasts this long resets the backoff. Two clients that keep disconnecting
+        // each other never reach it.
+        let stable_after = 3 * self.options.max_backoff;
         loop {
-            let begun = Instant::now();
+            let started = Instant::now();
             let ended = session::run(
                 &self.options,
                 tls.as_mut(),
                 &self.session,
                 retains,
                 &mut size_limit,
-                &self.door,
+                &self.link_slot,
                 &self.events,
             )
             .await;
-            self.door.set(None);
+            self.link_slot.set(None);
             let broker = &self.options.broker;
-            if matches!(ended, Ended::Closed) {
+            if matches!(ended, SessionEnd::Closed) {
                 info!(%broker, "disconnected from the broker");
                 return;
             }
-            retains &= !matches!(ended, Ended::RetainsNothing);
-            // A message that is too large is not sent again: the next connection is a better one.
-            if begun.elapsed() > steady || ended.is_size() {
+            retains &= !matches!(ended, SessionEnd::RetainUnsupported);
+            // An oversized message is not resent, so the next connection should succeed.
+            if started.elapsed() > stable_after || ended.is_oversized() {
                 backoff.succeeded();
             }
             let mut retry_in = backoff.failed_without_jitter();
             if ended.is_takeover() {
-                retry_in = retry_in.max(AFTER_TAKEOVER);
+                retry_in = retry_in.max(TAKEOVER_DELAY);
             }
-            // Up to twice as long, so that a fleet does not come back at once.
+            // Add up to 100% jitter, so that a fleet does not reconnect all at once.
             retry_in = retry_in.mul_f64(1.0 + rand::rng().random::<f64>());
             let reason = ended.to_string();
             warn!(%broker, client_id = %self.options.client_id, reason, ?retry_in, "no connection to the broker");
@@ -131,7 +142,7 @@ impl Driver {
                 biased;
                 () = self.events.closed() => return,
                 () = async {
-                    // Whoever is slow hears of it after what it has not handled yet.
+                    // A slow consumer receives this after its pending messages.
                     let _ = self.events.send(lost).await;
                     tokio::time::sleep(retry_in).await;
                 } => {}

@@ -1,45 +1,42 @@
-//! How to reach a broker.
+//! MQTT connection options.
 
 use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// How to reach a broker.
+/// Options for connecting to a broker.
 #[derive(Clone)]
 pub struct MqttOptions {
     /// Host and port.
     pub broker: String,
-    /// What the broker knows the client by. No other may use it at the same time.
+    /// Client ID. Must be unique among connected clients.
     pub client_id: String,
-    /// User, where the broker asks for one.
+    /// Username, if the broker requires one.
     pub username: Option<String>,
-    /// Its password.
+    /// Password.
     pub password: Option<String>,
-    /// Time without a sign of life after which a connection is checked, and given up after half as
-    /// much again; zero for never.
+    /// Ping interval. The connection is closed after 1.5 intervals of silence. Zero disables both.
     pub keep_alive: Duration,
     /// Time limit for connecting, and again for subscribing.
     pub dial_timeout: Duration,
     /// Time for the broker to acknowledge a message that has been sent.
     pub ack_timeout: Duration,
-    /// Whether the broker has to acknowledge messages; else they may be lost without anybody
-    /// knowing.
-    pub acknowledged: bool,
-    /// Whether messages are to be acknowledged to the broker.
-    pub acknowledges: bool,
-    /// TLS, unless the connection is to be plain.
+    /// Whether the broker must acknowledge published messages. If not, they can be lost silently.
+    pub publish_acks: bool,
+    /// Whether received messages are acknowledged to the broker.
+    pub subscribe_acks: bool,
+    /// TLS settings, or `None` for plain TCP.
     pub tls: Option<Tls>,
-    /// Largest packet that is taken, in bytes; the broker drops what is larger.
-    pub most_bytes: u32,
-    /// First pause before a connection is tried again; each is twice the one before, and up to
-    /// twice as long at random.
-    pub first_pause: Duration,
-    /// Longest pause.
-    pub longest_pause: Duration,
+    /// Maximum size of a received packet. The broker drops larger ones.
+    pub max_bytes: u32,
+    /// Initial reconnect delay. Doubles with each failure, with up to 100% jitter added.
+    pub initial_backoff: Duration,
+    /// Maximum reconnect delay, before jitter.
+    pub max_backoff: Duration,
 }
 
 impl MqttOptions {
-    /// The options of sdk-go, save for the pauses, which begin at 5 s there.
+    /// Creates options with sdk-go's defaults, except for the backoff, which starts at 5 s there.
     pub fn new(broker: impl Into<String>, client_id: impl Into<String>) -> Self {
         Self {
             broker: broker.into(),
@@ -49,19 +46,18 @@ impl MqttOptions {
             keep_alive: Duration::from_secs(60),
             dial_timeout: Duration::from_secs(60),
             ack_timeout: Duration::from_secs(30),
-            acknowledged: true,
-            acknowledges: true,
+            publish_acks: true,
+            subscribe_acks: true,
             tls: None,
-            // A work has at most 500 KB of manifests; metadata comes on top, and manifests of
-            // others may be larger.
-            most_bytes: 4 * 1024 * 1024,
-            first_pause: Duration::from_secs(1),
-            longest_pause: Duration::from_secs(30),
+            // A work has at most 500 KB of manifests, plus metadata. Other senders may exceed that.
+            max_bytes: 4 * 1024 * 1024,
+            initial_backoff: Duration::from_secs(1),
+            max_backoff: Duration::from_secs(30),
         }
     }
 }
 
-/// Without the password.
+/// Omits the password.
 impl fmt::Debug for MqttOptions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("MqttOptions")
@@ -73,30 +69,30 @@ impl fmt::Debug for MqttOptions {
     }
 }
 
-/// What a connection is secured with. The roots of the system always count.
+/// TLS settings. The system's root certificates are always trusted.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Tls {
-    /// A CA more.
+    /// An additional CA.
     pub ca: Option<Pem>,
-    /// What the client shows: its certificate and key.
+    /// The client certificate and key.
     pub identity: Option<(Pem, Pem)>,
-    /// How often files are looked at: a new pair is used at once.
+    /// Interval between checks for changed files. A new pair is used immediately.
     pub check_interval: Duration,
 }
 
-/// How often sdk-go looks at files of certificates.
+/// The interval at which sdk-go checks certificate files.
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(5 * 60);
 
-/// Something in PEM.
+/// A source of PEM data.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Pem {
-    /// In a file.
+    /// A file.
     File(PathBuf),
-    /// As it is.
+    /// Inline data.
     Data(Vec<u8>),
 }
 
-/// Keys are in it.
+/// Omits inline data, which may contain keys.
 impl fmt::Debug for Pem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

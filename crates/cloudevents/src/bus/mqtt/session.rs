@@ -1,4 +1,4 @@
-//! One connection to a broker, from its beginning to its end.
+//! The lifecycle of one broker connection.
 
 use std::collections::VecDeque;
 use std::collections::hash_map::Entry;
@@ -21,46 +21,45 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::TlsConnector;
 use tracing::info;
 
-use super::link::{Command, Door, InFlight, Link, Nack, Sent, Waiting, lock};
+use super::link::{AwaitingAck, Command, InFlight, Link, LinkSlot, Nack, Sent, lock};
 use super::options::MqttOptions;
-use super::session_end::Ended;
+use super::session_end::SessionEnd;
 use super::size_limit::InferredSizeLimit;
 use super::tls::TlsSource;
 use super::wire;
 use crate::bus::{BusEvent, Delivery, PublishError, Session};
 
-/// Messages that may be unacknowledged at a time, however many the broker would take: it is a
-/// window of a few MB at most, and enough to keep a broker busy that is 10 ms away.
-const MOST_IN_FLIGHT: u16 = 256;
+/// Maximum number of unacknowledged messages, even if the broker allows more. This is a few MB at
+/// most, and enough to keep a broker busy at 10 ms latency.
+const MAX_IN_FLIGHT: u16 = 256;
 
-/// Bytes that are written at once, at most, where much is waiting.
-const WRITE_BYTES: usize = 64 * 1024;
+/// The size at which a batch of packets is written.
+const WRITE_BATCH_BYTES: usize = 64 * 1024;
 
-/// Messages that have come and wait for whoever handles them, in bytes. A broker holds messages back
-/// by our receive maximum; one that does not, or messages without acknowledgement, fill this. Beyond
-/// it nothing is read.
-const MOST_BACKLOG_BYTES: usize = 64 * 1024 * 1024;
+/// Size of unhandled messages at which reading stops. Only reached if the broker ignores our
+/// Receive Maximum, or if messages need no acknowledgement.
+const MAX_BACKLOG_BYTES: usize = 64 * 1024 * 1024;
 
-/// Time for the last bytes of a connection.
-const GOODBYE: Duration = Duration::from_secs(2);
+/// Timeout for the last reads and writes on a closing connection.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
-/// Connects, subscribes and carries messages until that ends.
+/// Connects, subscribes and exchanges messages until the connection ends.
 pub(super) async fn run(
     options: &MqttOptions,
     mut tls: Option<&mut TlsSource>,
     session: &Session,
     retains: bool,
     size_limit: &mut InferredSizeLimit,
-    door: &Door,
+    link_slot: &LinkSlot,
     events: &mpsc::Sender<BusEvent>,
-) -> Ended {
+) -> SessionEnd {
     let dial = dial(options, tls.as_deref_mut(), session, retains);
     let dialled = tokio::select! {
         biased;
-        () = events.closed() => return Ended::Closed,
+        () = events.closed() => return SessionEnd::Closed,
         dialled = timeout(options.dial_timeout, dial) => dialled,
     };
     if !matches!(dialled, Ok(Ok(_))) {
@@ -70,24 +69,24 @@ pub(super) async fn run(
         Ok(Ok(parts)) => parts,
         Ok(Err(ended)) => return ended,
         Err(_) => {
-            return Ended::DialTimeout {
+            return SessionEnd::DialTimeout {
                 broker: options.broker.clone(),
                 within: options.dial_timeout,
             };
         }
     };
-    // The broker's word counts.
+    // The broker's keep-alive overrides ours.
     let keep_alive = connack
         .properties
         .get_server_keep_alive()
         .map_or(options.keep_alive, |seconds| {
             Duration::from_secs(seconds.into())
         });
-    reader.silence = keep_alive + keep_alive / 2;
+    reader.idle_timeout = keep_alive + keep_alive / 2;
     let window = connack
         .receive_maximum()
         .unwrap_or(u16::MAX)
-        .min(MOST_IN_FLIGHT);
+        .min(MAX_IN_FLIGHT);
     let (commands, queue) = mpsc::unbounded_channel();
     let link = Link {
         commands,
@@ -101,14 +100,14 @@ pub(super) async fn run(
         queue,
         in_flight: in_flight.clone(),
         last_id: 0,
-        acknowledged: options.acknowledged,
+        publish_acks: options.publish_acks,
         retains: retains && wire::can_retain(&connack),
-        most_bytes: connack.maximum_packet_size().map_or(usize::MAX, |most| {
-            usize::try_from(most).unwrap_or(usize::MAX)
+        max_bytes: connack.maximum_packet_size().map_or(usize::MAX, |limit| {
+            usize::try_from(limit).unwrap_or(usize::MAX)
         }),
         size_limit: size_limit.clone(),
         keep_alive,
-        patience: options.ack_timeout,
+        write_timeout: options.ack_timeout,
     };
     let largest_acked = AtomicUsize::new(0);
     let receiver = Receiver {
@@ -117,7 +116,7 @@ pub(super) async fn run(
         filters: &session.filters,
         in_flight: in_flight.clone(),
         link: &link,
-        door,
+        link_slot,
         events,
         backlog: VecDeque::new(),
         backlog_bytes: 0,
@@ -125,52 +124,52 @@ pub(super) async fn run(
     let mut receiving = std::pin::pin!(receiver.run(reader));
     let ended = tokio::select! {
         biased;
-        () = events.closed() => Ended::Closed,
+        () = events.closed() => SessionEnd::Closed,
         ended = &mut receiving => ended,
-        // The broker may have said why, before it hung up.
-        ended = writer.run(&session.filters, options.acknowledges) => {
-            door.set(None);
+        // The broker may have sent a reason before closing.
+        ended = writer.run(&session.filters, options.subscribe_acks) => {
+            link_slot.set(None);
             link.window.close();
-            timeout(GOODBYE, receiving).await.unwrap_or(ended)
+            timeout(CLOSE_TIMEOUT, receiving).await.unwrap_or(ended)
         }
-        () = link.stuck.notified() => Ended::Unacknowledged(options.ack_timeout),
-        () = news(tls) => Ended::Certificates,
+        () = link.stuck.notified() => SessionEnd::Unacknowledged(options.ack_timeout),
+        () = certificates_changed(tls) => SessionEnd::CertificatesRotated,
     };
-    door.set(None);
+    link_slot.set(None);
     link.window.close();
     let pending = lock(&in_flight).values().map(|waiting| waiting.bytes).max();
     let acked = largest_acked.load(Ordering::Relaxed);
     let ended = size_limit.diagnose(ended, acked, pending.unwrap_or(0));
-    if ended.is_size() {
+    if ended.is_oversized() {
         refuse_largest(&in_flight, size_limit);
     }
     lock(&in_flight).clear();
-    writer.goodbye(&ended, session.will.is_some()).await;
+    writer.disconnect(&ended, session.will.is_some()).await;
     ended
 }
 
-/// A broker that ends a connection for the size of a message does not say of which: it was too large
-/// for the largest on its way in any case.
+/// Fails the largest in-flight message. The broker does not report which message exceeded its
+/// limit, but the largest one must have.
 fn refuse_largest(in_flight: &InFlight, size_limit: &mut InferredSizeLimit) {
     let mut in_flight = lock(in_flight);
     let largest = in_flight.iter().max_by_key(|(_, waiting)| waiting.bytes);
     let Some(id) = largest.map(|(id, _)| *id) else {
         return;
     };
-    if let Some(Waiting { done, bytes, .. }) = in_flight.remove(&id) {
+    if let Some(AwaitingAck { done, bytes, .. }) = in_flight.remove(&id) {
         size_limit.learn(bytes - 1);
         let _ = done.send(Err(Nack::TooLarge { bytes }));
     }
 }
 
-/// Done when the files of certificates hold something new.
-async fn news(tls: Option<&mut TlsSource>) {
+/// Waits until the certificate files change.
+async fn certificates_changed(tls: Option<&mut TlsSource>) {
     let Some(tls) = tls.filter(|tls| !tls.check_interval().is_zero()) else {
         return std::future::pending().await;
     };
     loop {
         tokio::time::sleep(tls.check_interval()).await;
-        if tls.has_news() {
+        if tls.has_changed() {
             return;
         }
     }
@@ -181,14 +180,14 @@ async fn dial(
     tls: Option<&mut TlsSource>,
     session: &Session,
     retains: bool,
-) -> Result<(Reader, WriteHalf<Box<dyn Stream>>, ConnAckPacket), Ended> {
+) -> Result<(Reader, WriteHalf<Box<dyn Stream>>, ConnAckPacket), SessionEnd> {
     let broker = &options.broker;
-    let refused = |error| Ended::Dial {
+    let refused = |error| SessionEnd::Dial {
         broker: broker.clone(),
         error,
     };
     let tcp = TcpStream::connect(broker).await.map_err(refused)?;
-    // Each message is written at once and whole.
+    // Messages are written whole and should go out immediately.
     tcp.set_nodelay(true)?;
     let stream: Box<dyn Stream> = match tls {
         None => Box::new(tcp),
@@ -200,7 +199,7 @@ async fn dial(
             let name = host.trim_matches(['[', ']']).to_owned();
             let name = name
                 .try_into()
-                .map_err(|_| Ended::Address(broker.clone()))?;
+                .map_err(|_| SessionEnd::Address(broker.clone()))?;
             let connector = TlsConnector::from(config);
             Box::new(connector.connect(name, tcp).await.map_err(refused)?)
         }
@@ -213,60 +212,60 @@ async fn dial(
     let mut reader = Reader {
         io: read,
         buffer: BytesMut::with_capacity(4096),
-        most_bytes: usize::try_from(options.most_bytes).unwrap_or(usize::MAX),
-        silence: Duration::ZERO,
-        heard: Instant::now(),
+        max_bytes: usize::try_from(options.max_bytes).unwrap_or(usize::MAX),
+        idle_timeout: Duration::ZERO,
+        last_read: Instant::now(),
     };
     match reader.next().await? {
         Packet::ConnAck(connack) if connack.reason_code == ReasonCode::Success => {
             Ok((reader, write, connack))
         }
         Packet::ConnAck(connack) if connack.reason_code == ReasonCode::RetainNotSupported => {
-            Err(Ended::RetainsNothing)
+            Err(SessionEnd::RetainUnsupported)
         }
-        Packet::ConnAck(connack) => Err(Ended::Refused(wire::reason(
+        Packet::ConnAck(connack) => Err(SessionEnd::Refused(wire::reason(
             connack.reason_code,
             &connack.properties,
         ))),
-        other => Err(Ended::Unexpected(other.packet_type_name())),
+        other => Err(SessionEnd::Unexpected(other.packet_type_name())),
     }
 }
 
 struct Reader {
     io: ReadHalf<Box<dyn Stream>>,
     buffer: BytesMut,
-    most_bytes: usize,
-    /// Longest time without a byte; zero for any.
-    silence: Duration,
-    /// When the last byte came.
-    heard: Instant,
+    max_bytes: usize,
+    /// Maximum time without incoming data. Zero disables the timeout.
+    idle_timeout: Duration,
+    /// Time of the last read.
+    last_read: Instant,
 }
 
 impl Reader {
-    /// The next packet. May be dropped and called again: what has come of it stays.
-    async fn next(&mut self) -> Result<Packet, Ended> {
+    /// Reads the next packet. Cancel safe: partial data stays in the buffer.
+    async fn next(&mut self) -> Result<Packet, SessionEnd> {
         loop {
-            if let Some(packet) = wire::take(&mut self.buffer, self.most_bytes)? {
+            if let Some(packet) = wire::take(&mut self.buffer, self.max_bytes)? {
                 return Ok(packet);
             }
             let read = self.io.read_buf(&mut self.buffer);
-            let read = if self.silence.is_zero() {
+            let read = if self.idle_timeout.is_zero() {
                 read.await
             } else {
-                let silent = |_| Ended::Silent(self.silence);
-                timeout_at(self.heard + self.silence, read)
+                let silent = |_| SessionEnd::Silent(self.idle_timeout);
+                timeout_at(self.last_read + self.idle_timeout, read)
                     .await
                     .map_err(silent)?
             };
             if read? == 0 {
-                return Err(Ended::Hung);
+                return Err(SessionEnd::UnexpectedEof);
             }
-            self.heard = Instant::now();
+            self.last_read = Instant::now();
         }
     }
 }
 
-/// Handles what comes.
+/// The handler of incoming packets.
 struct Receiver<'a> {
     options: &'a MqttOptions,
     /// Size of the largest packet that the broker has acknowledged on this connection.
@@ -274,36 +273,36 @@ struct Receiver<'a> {
     filters: &'a [String],
     in_flight: InFlight,
     link: &'a Link,
-    door: &'a Door,
+    link_slot: &'a LinkSlot,
     events: &'a mpsc::Sender<BusEvent>,
-    /// What has come and has no room in `events` yet. Acknowledgements must not wait behind it:
-    /// whoever handles it may itself wait for one.
+    /// Events that do not fit into `events` yet. Acknowledgements must not queue behind them,
+    /// because the consumer may be waiting for one.
     backlog: VecDeque<BusEvent>,
     backlog_bytes: usize,
 }
 
 impl Receiver<'_> {
-    async fn run(mut self, reader: Reader) -> Ended {
+    async fn run(mut self, reader: Reader) -> SessionEnd {
         match self.receive(reader).await {
             Err(ended) => ended,
         }
     }
 
-    async fn receive(&mut self, mut reader: Reader) -> Result<Infallible, Ended> {
+    async fn receive(&mut self, mut reader: Reader) -> Result<Infallible, SessionEnd> {
         let mut deadline = std::pin::pin!(tokio::time::sleep(self.options.dial_timeout));
         let mut subscribed = self.filters.is_empty();
         if subscribed {
             self.subscribed();
         }
         loop {
-            let has_room = self.backlog_bytes < MOST_BACKLOG_BYTES;
+            let has_room = self.backlog_bytes < MAX_BACKLOG_BYTES;
             let packet = tokio::select! {
                 biased;
                 () = &mut deadline, if !subscribed => {
-                    return Err(Ended::SubscriptionTimeout(self.options.dial_timeout));
+                    return Err(SessionEnd::SubscriptionTimeout(self.options.dial_timeout));
                 }
                 room = self.events.reserve(), if subscribed && !self.backlog.is_empty() => {
-                    let room = room.map_err(|_| Ended::Closed)?;
+                    let room = room.map_err(|_| SessionEnd::Closed)?;
                     if let Some(event) = self.backlog.pop_front() {
                         self.backlog_bytes -= size(&event);
                         room.send(event);
@@ -315,9 +314,9 @@ impl Receiver<'_> {
             match packet {
                 Packet::Publish(packet) => {
                     let message = self.delivery(packet);
-                    self.tell(message);
+                    self.enqueue(message);
                 }
-                Packet::PubAck(ack) => self.acknowledged(&ack),
+                Packet::PubAck(ack) => self.handle_puback(&ack),
                 Packet::SubAck(ack) if !subscribed => {
                     self.check(&ack)?;
                     subscribed = true;
@@ -326,9 +325,9 @@ impl Receiver<'_> {
                 Packet::PingResp => {}
                 Packet::Disconnect(packet) => {
                     let reason = wire::reason(packet.reason_code, &packet.properties);
-                    return Err(Ended::Disconnected(packet.reason_code, reason));
+                    return Err(SessionEnd::Disconnected(packet.reason_code, reason));
                 }
-                other => return Err(Ended::Unexpected(other.packet_type_name())),
+                other => return Err(SessionEnd::Unexpected(other.packet_type_name())),
             }
         }
     }
@@ -336,12 +335,12 @@ impl Receiver<'_> {
     fn subscribed(&mut self) {
         let broker = &self.options.broker;
         info!(%broker, client_id = %self.options.client_id, "connected to the broker");
-        self.door.set(Some(self.link.clone()));
+        self.link_slot.set(Some(self.link.clone()));
         // Retained messages may have arrived before the acknowledgement.
         self.backlog.push_front(BusEvent::Subscribed);
     }
 
-    fn check(&self, ack: &SubAckPacket) -> Result<(), Ended> {
+    fn check(&self, ack: &SubAckPacket) -> Result<(), SessionEnd> {
         let codes = ack
             .reason_codes
             .iter()
@@ -352,9 +351,9 @@ impl Receiver<'_> {
             if !granted {
                 let reason = match code {
                     Some(code) => wire::reason(code, &ack.properties),
-                    None => "it says nothing of it".to_owned(),
+                    None => "no reason code".to_owned(),
                 };
-                return Err(Ended::Subscription {
+                return Err(SessionEnd::Subscription {
                     filter: filter.clone(),
                     reason,
                 });
@@ -368,14 +367,14 @@ impl Receiver<'_> {
         let commands = self.link.commands.clone();
         let done = packet.packet_id.map(|id| -> Box<dyn FnOnce() + Send> {
             Box::new(move || {
-                // Where the connection is gone, the broker forgets the message, too.
+                // If the connection is closed, the broker has discarded the message anyway.
                 let _ = commands.send(Command::Acknowledge(id));
             })
         });
         BusEvent::Message(Delivery::new(packet.topic_name, message, done))
     }
 
-    fn acknowledged(&self, ack: &PubAckPacket) {
+    fn handle_puback(&self, ack: &PubAckPacket) {
         let Some(waiting) = lock(&self.in_flight).remove(&ack.packet_id) else {
             return;
         };
@@ -384,22 +383,22 @@ impl Receiver<'_> {
         let result = if ack.reason_code.is_error() {
             Err(Nack::Refused {
                 reason: wire::reason(ack.reason_code, &ack.properties),
-                for_good: wire::is_for_good(ack.reason_code),
+                permanent: wire::is_permanent(ack.reason_code),
             })
         } else {
             Ok(())
         };
-        // Whoever has stopped waiting sends again.
+        // A publisher that stopped waiting will resend.
         let _ = waiting.done.send(result);
     }
 
-    fn tell(&mut self, event: BusEvent) {
+    fn enqueue(&mut self, event: BusEvent) {
         self.backlog_bytes += size(&event);
         self.backlog.push_back(event);
     }
 }
 
-/// What an event holds, as far as it can be much.
+/// Estimates the memory used by an event.
 fn size(event: &BusEvent) -> usize {
     let BusEvent::Message(delivery) = event else {
         return 0;
@@ -413,40 +412,45 @@ fn size(event: &BusEvent) -> usize {
     size_of::<BusEvent>() + delivery.topic.len() + content_type + message.payload.len() + properties
 }
 
-/// Writes what goes.
+/// The writer of outgoing packets.
 struct Writer {
     io: WriteHalf<Box<dyn Stream>>,
     queue: mpsc::UnboundedReceiver<Command>,
     in_flight: InFlight,
     last_id: u16,
-    acknowledged: bool,
-    /// Whether the broker keeps what is to be retained; else it goes to those who listen now.
+    publish_acks: bool,
+    /// Whether the broker supports retained messages. If not, only current subscribers get them.
     retains: bool,
     /// The packet size limit that the broker announced.
-    most_bytes: usize,
-    /// What earlier connections revealed. Its limit can expire during this one.
+    max_bytes: usize,
+    /// The limit inferred from earlier connections. It can expire during this one.
     size_limit: InferredSizeLimit,
     keep_alive: Duration,
-    /// Longest time in which nothing can be written.
-    patience: Duration,
+    /// Maximum time that a write may make no progress.
+    write_timeout: Duration,
 }
 
 impl Writer {
-    async fn run(&mut self, filters: &[String], acknowledges: bool) -> Ended {
-        match self.write(filters, acknowledges).await {
+    async fn run(&mut self, filters: &[String], subscribe_acks: bool) -> SessionEnd {
+        match self.write(filters, subscribe_acks).await {
             Err(ended) => ended,
         }
     }
 
-    async fn write(&mut self, filters: &[String], acknowledges: bool) -> Result<Infallible, Ended> {
+    async fn write(
+        &mut self,
+        filters: &[String],
+        subscribe_acks: bool,
+    ) -> Result<Infallible, SessionEnd> {
         if !filters.is_empty() {
-            let qos = if acknowledges {
+            let qos = if subscribe_acks {
                 QoS::AtLeastOnce
             } else {
                 QoS::AtMostOnce
             };
             let id = self.next_id();
-            self.put(&wire::subscribe(id, filters, qos)?).await?;
+            self.write_bytes(&wire::subscribe(id, filters, qos)?)
+                .await?;
         }
         let mut next_ping = Instant::now() + self.keep_alive;
         let mut buffer = BytesMut::new();
@@ -455,39 +459,39 @@ impl Writer {
             let command = tokio::select! {
                 biased;
                 () = tokio::time::sleep_until(next_ping), if !self.keep_alive.is_zero() => {
-                    self.put(&wire::PING).await?;
+                    self.write_bytes(&wire::PING).await?;
                     next_ping = Instant::now() + self.keep_alive;
                     continue;
                 }
-                command = self.queue.recv() => command.ok_or(Ended::Closed)?,
+                command = self.queue.recv() => command.ok_or(SessionEnd::Closed)?,
             };
             self.encode(command, &mut buffer, &mut written)?;
-            while buffer.len() < WRITE_BYTES
+            while buffer.len() < WRITE_BATCH_BYTES
                 && let Ok(command) = self.queue.try_recv()
             {
                 self.encode(command, &mut buffer, &mut written)?;
             }
-            self.put(&buffer).await?;
+            self.write_bytes(&buffer).await?;
             buffer.clear();
-            for (sent, how) in written.drain(..) {
-                // Whoever has stopped waiting does not need to know.
-                let _: Result<(), Sent> = sent.send(how);
+            for (sent, outcome) in written.drain(..) {
+                // The publisher may have stopped waiting.
+                let _: Result<(), Sent> = sent.send(outcome);
             }
         }
     }
 
-    /// Writes all of this, however long it takes as long as it gets on.
-    async fn put(&mut self, mut bytes: &[u8]) -> Result<(), Ended> {
-        let patience = self.patience;
-        let stalled = |_| Ended::Stalled(patience);
+    /// Writes all bytes. Times out only if the write stops making progress.
+    async fn write_bytes(&mut self, mut bytes: &[u8]) -> Result<(), SessionEnd> {
+        let write_timeout = self.write_timeout;
+        let stalled = |_| SessionEnd::Stalled(write_timeout);
         while !bytes.is_empty() {
-            let written = timeout(patience, self.io.write(bytes)).await;
+            let written = timeout(write_timeout, self.io.write(bytes)).await;
             match written.map_err(stalled)?? {
-                0 => return Err(Ended::Hung),
+                0 => return Err(SessionEnd::UnexpectedEof),
                 written => bytes = &bytes[written..],
             }
         }
-        Ok(timeout(patience, self.io.flush())
+        Ok(timeout(write_timeout, self.io.flush())
             .await
             .map_err(stalled)??)
     }
@@ -497,7 +501,7 @@ impl Writer {
         command: Command,
         buffer: &mut BytesMut,
         written: &mut Vec<(oneshot::Sender<Sent>, Sent)>,
-    ) -> Result<(), Ended> {
+    ) -> Result<(), SessionEnd> {
         let (outgoing, retain, sent, permit) = match command {
             Command::Acknowledge(id) => {
                 buffer.extend_from_slice(&wire::acknowledge(id)?);
@@ -511,15 +515,15 @@ impl Writer {
             } => (outgoing, retain, sent, permit),
         };
         let topic = outgoing.topic.clone();
-        let id = self.acknowledged.then(|| self.next_id());
-        let most = self.most_bytes.min(self.size_limit.most());
+        let id = self.publish_acks.then(|| self.next_id());
+        let limit = self.max_bytes.min(self.size_limit.max_bytes());
         let packet = match wire::publish(outgoing, id, retain && self.retains) {
-            Ok(packet) if packet.len() <= most => packet,
+            Ok(packet) if packet.len() <= limit => packet,
             Ok(packet) => {
                 let error = PublishError::TooLarge {
                     topic,
                     bytes: packet.len(),
-                    most,
+                    limit,
                 };
                 written.push((sent, Sent::Failed(error)));
                 return Ok(());
@@ -532,20 +536,21 @@ impl Writer {
             }
         };
         buffer.extend_from_slice(&packet);
-        let how = match id {
+        let outcome = match id {
             None => Sent::Unacknowledged,
             Some(id) => {
                 let (done, acknowledged) = oneshot::channel();
-                let waiting = Waiting::new(done, packet.len(), permit);
+                let waiting = AwaitingAck::new(done, packet.len(), permit);
                 lock(&self.in_flight).insert(id, waiting);
-                Sent::Waiting(acknowledged)
+                Sent::AwaitingAck(acknowledged)
             }
         };
-        written.push((sent, how));
+        written.push((sent, outcome));
         Ok(())
     }
 
-    /// An id that no message on its way has. There are fewer of those than ids.
+    /// Returns an unused packet ID. One always exists, because the window is smaller than the ID
+    /// space.
     fn next_id(&mut self) -> u16 {
         let mut in_flight = lock(&self.in_flight);
         loop {
@@ -556,28 +561,28 @@ impl Writer {
         }
     }
 
-    /// Ends the connection politely where the other side may still be there. The will is done, too,
-    /// unless the client comes back at once: gone is gone, however politely.
-    async fn goodbye(&mut self, ended: &Ended, has_will: bool) {
-        let polite = matches!(ended, Ended::Closed | Ended::Certificates);
-        let with_will = has_will && matches!(ended, Ended::Closed);
-        let bye = async {
+    /// Closes the connection, with a DISCONNECT if it is still healthy. The broker publishes the
+    /// will even then, unless the client is about to reconnect.
+    async fn disconnect(&mut self, ended: &SessionEnd, has_will: bool) {
+        let graceful = matches!(ended, SessionEnd::Closed | SessionEnd::CertificatesRotated);
+        let with_will = has_will && matches!(ended, SessionEnd::Closed);
+        let closing = async {
             if let Ok(bytes) = wire::disconnect(with_will)
-                && polite
+                && graceful
             {
                 self.io.write_all(&bytes).await?;
             }
             self.io.shutdown().await
         };
-        // What does not get through is no loss.
-        let _ = timeout(GOODBYE, bye).await;
+        // Best effort.
+        let _ = timeout(CLOSE_TIMEOUT, closing).await;
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bus::mqtt::size_limit::LEARNED_FOR;
+    use crate::bus::mqtt::size_limit::INFERRED_LIMIT_TTL;
     use crate::{Message, Outgoing};
 
     #[test]
@@ -598,9 +603,9 @@ mod tests {
         let reader = Reader {
             io: tokio::io::split(stream).0,
             buffer: BytesMut::new(),
-            most_bytes: usize::MAX,
-            silence: Duration::ZERO,
-            heard: Instant::now(),
+            max_bytes: usize::MAX,
+            idle_timeout: Duration::ZERO,
+            last_read: Instant::now(),
         };
         let options = MqttOptions::new("broker:1883", "me");
         let link = Link {
@@ -616,7 +621,7 @@ mod tests {
             filters: &["t".to_owned()],
             in_flight: InFlight::default(),
             link: &link,
-            door: &Door::default(),
+            link_slot: &LinkSlot::default(),
             events: &events,
             backlog: VecDeque::new(),
             backlog_bytes: 0,
@@ -630,7 +635,7 @@ mod tests {
         };
         let packet = wire::publish(outgoing, None, false).unwrap();
         let flood = async {
-            for _ in 0..MOST_BACKLOG_BYTES / MIB + 8 {
+            for _ in 0..MAX_BACKLOG_BYTES / MIB + 8 {
                 broker.write_all(&packet).await.unwrap();
             }
         };
@@ -639,7 +644,10 @@ mod tests {
             ended = receiver.run(reader) => ended,
             () = flood => panic!("the client read past its backlog limit"),
         };
-        assert!(matches!(ended, Ended::SubscriptionTimeout(_)), "{ended}");
+        assert!(
+            matches!(ended, SessionEnd::SubscriptionTimeout(_)),
+            "{ended}"
+        );
         assert!(delivered.is_empty());
     }
 
@@ -653,12 +661,12 @@ mod tests {
             queue: mpsc::unbounded_channel().1,
             in_flight: InFlight::default(),
             last_id: 0,
-            acknowledged: false,
+            publish_acks: false,
             retains: false,
-            most_bytes: 3_000,
+            max_bytes: 3_000,
             size_limit,
             keep_alive: Duration::ZERO,
-            patience: GOODBYE,
+            write_timeout: CLOSE_TIMEOUT,
         };
         let mut accepts = |bytes: usize| {
             let command = Command::Publish {
@@ -680,7 +688,7 @@ mod tests {
             !buffer.is_empty()
         };
         assert!(!accepts(2_000));
-        tokio::time::advance(LEARNED_FOR).await;
+        tokio::time::advance(INFERRED_LIMIT_TTL).await;
         assert!(accepts(2_000));
         assert!(!accepts(4_000), "the announced limit still applies");
     }

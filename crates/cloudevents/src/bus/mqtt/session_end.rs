@@ -7,10 +7,10 @@ use mqtt5_protocol::ReasonCode;
 use super::tls::TlsError;
 use super::wire::WireError;
 
-/// Why a connection ended.
+/// The reason why a connection ended.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Ended {
-    /// Nobody wants it any more.
+pub(super) enum SessionEnd {
+    /// The event receiver was dropped.
     #[error("closed")]
     Closed,
     #[error("failed to connect to {broker}: {error}")]
@@ -20,14 +20,14 @@ pub(super) enum Ended {
     },
     #[error("no answer from {broker} within {within:?}")]
     DialTimeout { broker: String, within: Duration },
-    #[error("{0} is no address of a broker")]
+    #[error("invalid broker address {0}")]
     Address(String),
     #[error(transparent)]
     Tls(#[from] TlsError),
     #[error("the broker refused the connection: {0}")]
     Refused(String),
-    #[error("the broker retains nothing, and will not be asked to")]
-    RetainsNothing,
+    #[error("the broker does not support retained messages, reconnecting without them")]
+    RetainUnsupported,
     #[error("the broker refused the subscription to {filter}: {reason}")]
     Subscription { filter: String, reason: String },
     #[error("the broker did not acknowledge the subscription within {0:?}")]
@@ -35,10 +35,10 @@ pub(super) enum Ended {
     #[error("the broker ended the connection: {}", takeover_or(*.0, .1))]
     Disconnected(ReasonCode, String),
     #[error(
-        "the broker closed the connection without a word: it is gone, or another client has the \
+        "the broker closed the connection unexpectedly: it is down, or another client has the \
          same client id"
     )]
-    Hung,
+    UnexpectedEof,
     #[error("the broker keeps closing the connection on a message of {0} bytes")]
     Oversized(usize),
     #[error("the connection to the broker failed: {0}")]
@@ -49,11 +49,11 @@ pub(super) enum Ended {
     Silent(Duration),
     #[error("the broker did not acknowledge a message within {0:?}")]
     Unacknowledged(Duration),
-    #[error("the broker took nothing for {0:?}")]
+    #[error("the broker accepted no data for {0:?}")]
     Stalled(Duration),
     #[error("the certificates were replaced")]
-    Certificates,
-    #[error("the broker sent a {0}, which has no place here")]
+    CertificatesRotated,
+    #[error("the broker sent an unexpected {0} packet")]
     Unexpected(&'static str),
 }
 
@@ -64,13 +64,13 @@ fn takeover_or(code: ReasonCode, text: &str) -> String {
     text.to_owned()
 }
 
-impl Ended {
+impl SessionEnd {
     pub(super) const fn is_takeover(&self) -> bool {
         matches!(self, Self::Disconnected(ReasonCode::SessionTakenOver, _))
     }
 
-    /// Whether the broker ended the connection for the size of a message.
-    pub(super) const fn is_size(&self) -> bool {
+    /// Returns whether the broker closed the connection because of an oversized message.
+    pub(super) const fn is_oversized(&self) -> bool {
         matches!(
             self,
             Self::Disconnected(ReasonCode::PacketTooLarge, _) | Self::Oversized(_)
@@ -78,7 +78,7 @@ impl Ended {
     }
 }
 
-impl From<mqtt5_protocol::error::MqttError> for Ended {
+impl From<mqtt5_protocol::error::MqttError> for SessionEnd {
     fn from(error: mqtt5_protocol::error::MqttError) -> Self {
         Self::Wire(error.into())
     }

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::session_end::Ended;
+use super::session_end::SessionEnd;
 
-/// How long a size is too large that a broker has refused: its limits may have been raised. It is
-/// less than the time after which what was refused is tried again.
-pub(super) const LEARNED_FOR: Duration = Duration::from_secs(20 * 60);
+/// Lifetime of an inferred limit, since the broker's limit may be raised. It is shorter than the
+/// retry delay for refused messages.
+pub(super) const INFERRED_LIMIT_TTL: Duration = Duration::from_secs(20 * 60);
 
 /// How many connections in a row must close on a large message before its size is blamed.
 const SUSPICIOUS_CLOSES: u32 = 5;
@@ -16,7 +16,7 @@ const SUSPICIOUS_CLOSES: u32 = 5;
 /// Packets up to this size are never blamed for a connection that closes without a reason.
 const ORDINARY_BYTES: usize = 16 * 1024;
 
-/// The largest message that a broker takes, as it has shown by ending a connection.
+/// A packet size limit, inferred from connections that the broker closed.
 #[derive(Clone, Debug, Default)]
 pub(super) struct InferredSizeLimit {
     limit: Option<(usize, Instant)>,
@@ -27,15 +27,15 @@ pub(super) struct InferredSizeLimit {
 }
 
 impl InferredSizeLimit {
-    pub(super) fn most(&self) -> usize {
+    pub(super) fn max_bytes(&self) -> usize {
         match self.limit {
-            Some((most, since)) if since.elapsed() < LEARNED_FOR => most,
+            Some((limit, since)) if since.elapsed() < INFERRED_LIMIT_TTL => limit,
             _ => usize::MAX,
         }
     }
 
-    pub(super) fn learn(&mut self, most: usize) {
-        self.limit = Some((most.min(self.most()), Instant::now()));
+    pub(super) fn learn(&mut self, limit: usize) {
+        self.limit = Some((limit.min(self.max_bytes()), Instant::now()));
     }
 
     /// Resets the count of closes: an outage explains them better than a message does.
@@ -45,7 +45,7 @@ impl InferredSizeLimit {
 
     fn accepted(&self) -> usize {
         match self.accepted {
-            Some((bytes, since)) if since.elapsed() < LEARNED_FOR => bytes,
+            Some((bytes, since)) if since.elapsed() < INFERRED_LIMIT_TTL => bytes,
             _ => 0,
         }
     }
@@ -54,18 +54,23 @@ impl InferredSizeLimit {
     ///
     /// Some brokers just close on an oversized packet, which looks like a crash or a cut link. So
     /// size is blamed only if that keeps happening and nothing as large gets through.
-    pub(super) fn diagnose(&mut self, ended: Ended, acked: usize, pending: usize) -> Ended {
+    pub(super) fn diagnose(
+        &mut self,
+        ended: SessionEnd,
+        acked: usize,
+        pending: usize,
+    ) -> SessionEnd {
         if acked >= self.accepted() {
             self.accepted = Some((acked, Instant::now()));
         }
         let harmless = self.accepted().max(ORDINARY_BYTES);
         let suspect = self.suspect.take().filter(|(bytes, _)| *bytes > harmless);
-        if pending <= harmless || !matches!(ended, Ended::Hung | Ended::Io(_)) {
+        if pending <= harmless || !matches!(ended, SessionEnd::UnexpectedEof | SessionEnd::Io(_)) {
             return ended;
         }
         let closes = suspect.map_or(1, |(_, closes)| closes + 1);
         if closes == SUSPICIOUS_CLOSES {
-            return Ended::Oversized(pending);
+            return SessionEnd::Oversized(pending);
         }
         self.suspect = Some((pending, closes));
         ended
@@ -80,39 +85,59 @@ mod tests {
     fn repeated_closes_on_a_large_message_are_blamed_on_its_size() {
         let mut size_limit = InferredSizeLimit::default();
         for _ in 1..SUSPICIOUS_CLOSES {
-            assert!(!size_limit.diagnose(Ended::Hung, 500, 200_000).is_size());
+            assert!(
+                !size_limit
+                    .diagnose(SessionEnd::UnexpectedEof, 500, 200_000)
+                    .is_oversized()
+            );
         }
-        assert!(size_limit.diagnose(Ended::Hung, 500, 200_000).is_size());
-        assert!(!size_limit.diagnose(Ended::Hung, 500, 100_000).is_size());
+        assert!(
+            size_limit
+                .diagnose(SessionEnd::UnexpectedEof, 500, 200_000)
+                .is_oversized()
+        );
+        assert!(
+            !size_limit
+                .diagnose(SessionEnd::UnexpectedEof, 500, 100_000)
+                .is_oversized()
+        );
     }
 
     #[test]
     fn outages_are_not_blamed_on_message_size() {
-        let never_blamed = |connection: fn(usize) -> (Ended, usize, usize)| {
+        let never_blamed = |connection: fn(usize) -> (SessionEnd, usize, usize)| {
             let mut size_limit = InferredSizeLimit::default();
             (0..50).map(connection).all(|(ended, acked, pending)| {
-                !size_limit.diagnose(ended, acked, pending).is_size()
+                !size_limit.diagnose(ended, acked, pending).is_oversized()
             })
         };
         // Small messages.
-        assert!(never_blamed(|_| (Ended::Hung, 0, ORDINARY_BYTES)));
+        assert!(never_blamed(|_| (
+            SessionEnd::UnexpectedEof,
+            0,
+            ORDINARY_BYTES
+        )));
         // A size that got through once.
         assert!(never_blamed(|n| (
-            Ended::Hung,
+            SessionEnd::UnexpectedEof,
             if n == 0 { 200_000 } else { 0 },
             200_000
         )));
         // Growing messages that each get through on the next connection.
         assert!(never_blamed(|n| (
-            Ended::Hung,
+            SessionEnd::UnexpectedEof,
             n * 20_000,
             (n + 1) * 20_000
         )));
         // Connections that also close while idle.
-        assert!(never_blamed(|n| (Ended::Hung, 0, (n % 2) * 200_000)));
+        assert!(never_blamed(|n| (
+            SessionEnd::UnexpectedEof,
+            0,
+            (n % 2) * 200_000
+        )));
         // A frozen link.
         assert!(never_blamed(|_| (
-            Ended::Silent(Duration::from_secs(90)),
+            SessionEnd::Silent(Duration::from_secs(90)),
             0,
             200_000
         )));

@@ -1,4 +1,4 @@
-//! Certificates from files, which may be replaced while a connection stands.
+//! Loads certificates, which may be rotated while a connection is open.
 
 use std::sync::Arc;
 
@@ -16,29 +16,29 @@ pub enum TlsError {
     /// A file cannot be read.
     #[error("failed to read {what} {path}: {error}")]
     Read {
-        /// What is in it.
+        /// The role of the file, such as "the CA".
         what: &'static str,
         /// The file.
         path: String,
-        /// What is wrong.
+        /// The cause.
         error: std::io::Error,
     },
-    /// A file, or data, is not what it should be.
+    /// A file or inline data is invalid.
     #[error("{what} {path} cannot be used: {error}")]
     Malformed {
-        /// What it should be.
+        /// The role of the data, such as "the CA".
         what: &'static str,
         /// The file.
         path: String,
-        /// What is wrong.
+        /// The cause.
         error: String,
     },
-    /// Certificate and key do not go together.
-    #[error("the client certificate {path} and its key do not go together: {error}")]
+    /// The certificate does not match the key.
+    #[error("the client certificate {path} and its key do not match: {error}")]
     Pair {
-        /// The file of the certificate.
+        /// The certificate file.
         path: String,
-        /// What is wrong.
+        /// The cause.
         error: String,
     },
 }
@@ -76,13 +76,13 @@ fn certificates(
     pem::certificates(&bytes(what, source)?).map_err(|error| malformed(what, source, error))
 }
 
-/// What a connection is secured with, read anew for each.
+/// The TLS configuration, reloaded for each connection.
 pub(super) struct TlsSource {
     tls: Tls,
     last: Option<(Fingerprint, Arc<ClientConfig>)>,
 }
 
-/// Tells one content of the files from another.
+/// A hash of the certificates and the key.
 pub(super) type Fingerprint = [u8; 32];
 
 impl TlsSource {
@@ -94,12 +94,12 @@ impl TlsSource {
         self.tls.check_interval
     }
 
-    /// What to connect with: the files as they are now or, where they are of no use, as when one of
-    /// a pair has not been replaced yet, as they were.
+    /// Loads the current files. Falls back to the previous configuration if they are invalid, as
+    /// when only half of a pair has been replaced.
     ///
     /// # Errors
     ///
-    /// They are of no use, and never were.
+    /// Fails if the files are invalid and there is no previous configuration.
     pub(super) fn load(&mut self) -> Result<Arc<ClientConfig>, TlsError> {
         match self.read() {
             Ok((fingerprint, config)) => {
@@ -116,8 +116,8 @@ impl TlsSource {
         }
     }
 
-    /// Whether the files hold something else than what was loaded, that can be used.
-    pub(super) fn has_news(&self) -> bool {
+    /// Returns whether the files are valid and differ from the loaded ones.
+    pub(super) fn has_changed(&self) -> bool {
         let last = self.last.as_ref().map(|(fingerprint, _)| fingerprint);
         self.read()
             .is_ok_and(|(fingerprint, _)| Some(&fingerprint) != last)
@@ -194,9 +194,8 @@ mod tests {
         })
     }
 
-    /// C126: half of a new pair is not used.
     #[test]
-    fn a_pair_is_taken_when_both_halves_are_there() {
+    fn a_rotated_pair_is_loaded_once_both_files_match() {
         let dir = tempfile::tempdir().unwrap();
         let write = |name: &str, text: &str| std::fs::write(dir.path().join(name), text).unwrap();
         let (old, new) = (pair(), pair());
@@ -204,18 +203,18 @@ mod tests {
         write("key", &old.key);
         let mut source = source(dir.path());
         let first = source.load().unwrap();
-        assert!(!source.has_news());
+        assert!(!source.has_changed());
         write("key", &new.key);
-        assert!(!source.has_news(), "half of it");
+        assert!(!source.has_changed(), "only the key was replaced");
         assert!(Arc::ptr_eq(&source.load().unwrap(), &first));
         write("crt", &new.certificate);
-        assert!(source.has_news());
+        assert!(source.has_changed());
         assert!(!Arc::ptr_eq(&source.load().unwrap(), &first));
-        assert!(!source.has_news());
+        assert!(!source.has_changed());
     }
 
     #[test]
-    fn what_cannot_be_used_is_named() {
+    fn errors_name_the_invalid_file() {
         let dir = tempfile::tempdir().unwrap();
         let write = |name: &str, text: &str| std::fs::write(dir.path().join(name), text).unwrap();
         let error = || source(dir.path()).load().unwrap_err().to_string();
@@ -227,7 +226,7 @@ mod tests {
         write("key", "no PEM");
         assert!(error().starts_with("the client key"), "{}", error());
         write("key", &pair().key);
-        assert!(error().contains("do not go together"), "{}", error());
+        assert!(error().contains("do not match"), "{}", error());
         let ca = Tls {
             ca: Some(Pem::Data(b"?".to_vec())),
             ..Tls::default()

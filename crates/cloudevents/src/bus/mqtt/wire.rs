@@ -1,4 +1,4 @@
-//! Packets of MQTT 5 in bytes, and back.
+//! Encodes and decodes MQTT 5 packets.
 
 use bytes::{Buf, Bytes, BytesMut};
 use mqtt5_protocol::error::MqttError;
@@ -14,60 +14,63 @@ use mqtt5_protocol::types::{ConnectOptions, WillMessage, WillProperties};
 use mqtt5_protocol::{QoS, ReasonCode};
 
 use super::options::MqttOptions;
-use crate::bus::{AHEAD, Session};
+use crate::bus::{RECEIVE_WINDOW, Session};
 use crate::{Message, Outgoing};
 
 pub(super) const PING: [u8; 2] = [0xC0, 0];
 
-/// Bytes that are no packet, or one that is too large.
+/// A received packet is malformed or too large.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum WireError {
-    #[error("the broker sent a packet of {bytes} bytes, more than the {most} that it was told")]
-    TooLarge { bytes: usize, most: usize },
+    #[error("the broker sent a packet of {bytes} bytes, over our announced limit of {limit}")]
+    TooLarge { bytes: usize, limit: usize },
     #[error("the broker sent an invalid packet: {0}")]
     Malformed(#[from] MqttError),
 }
 
-/// Takes the next packet out of what has been read, if it is whole.
-pub(super) fn take(buffer: &mut BytesMut, most: usize) -> Result<Option<Packet>, WireError> {
+/// Removes the next packet from the buffer, if it is complete.
+pub(super) fn take(buffer: &mut BytesMut, limit: usize) -> Result<Option<Packet>, WireError> {
     let mut length = 0_usize;
-    let mut at = 1;
-    // The length is in up to four bytes of seven bits each.
+    let mut index = 1;
+    // The length is encoded in up to four bytes of seven bits each.
     loop {
-        let Some(byte) = buffer.get(at) else {
+        let Some(byte) = buffer.get(index) else {
             return Ok(None);
         };
-        length |= usize::from(byte & 0x7F) << (7 * (at - 1));
+        length |= usize::from(byte & 0x7F) << (7 * (index - 1));
         if byte & 0x80 == 0 {
             break;
         }
-        if at == 4 {
+        if index == 4 {
             let text = "its length has more than four bytes".to_owned();
             return Err(MqttError::MalformedPacket(text).into());
         }
-        at += 1;
+        index += 1;
     }
-    let whole = at + 1 + length;
-    if whole > most {
-        return Err(WireError::TooLarge { bytes: whole, most });
+    let total = index + 1 + length;
+    if total > limit {
+        return Err(WireError::TooLarge {
+            bytes: total,
+            limit,
+        });
     }
-    if buffer.len() < whole {
-        // The rest comes in one allocation.
-        buffer.reserve(whole - buffer.len());
+    if buffer.len() < total {
+        // Allocate once for the rest of the packet.
+        buffer.reserve(total - buffer.len());
         return Ok(None);
     }
-    let mut packet = buffer.split_to(whole).freeze();
+    let mut packet = buffer.split_to(total).freeze();
     let header = FixedHeader::decode(&mut packet)?;
     if header.packet_type == PacketType::PubAck && packet.len() > 2 {
-        return Ok(Some(Packet::PubAck(refusal(&mut packet)?)));
+        return Ok(Some(Packet::PubAck(decode_puback(&mut packet)?)));
     }
     let read = Packet::decode_from_body(header.packet_type, &header, &mut packet)?;
     Ok(Some(read))
 }
 
-/// An acknowledgement with a reason. Brokers give some that have no place there, as mosquitto does
-/// where a message is too large; one message refused is no reason to leave the broker.
-fn refusal(body: &mut Bytes) -> Result<PubAckPacket, MqttError> {
+/// Decodes a PUBACK with any reason code. Brokers send nonstandard codes, as mosquitto does for an
+/// oversized message, and one refused message should not close the connection.
+fn decode_puback(body: &mut Bytes) -> Result<PubAckPacket, MqttError> {
     let mut ack = PubAckPacket::new(body.get_u16());
     let code = body.get_u8();
     ack.reason_code = match ReasonCode::from_u8(code) {
@@ -87,7 +90,7 @@ fn bytes(packet: &impl MqttPacket) -> Result<Bytes, MqttError> {
     Ok(buffer.freeze())
 }
 
-/// The will is retained where the broker can do that.
+/// Encodes a CONNECT. The will is retained if the broker supports that.
 pub(super) fn connect(
     options: &MqttOptions,
     session: &Session,
@@ -96,8 +99,8 @@ pub(super) fn connect(
     let mut connect = ConnectOptions::new(options.client_id.clone())
         .with_clean_start(true)
         .with_keep_alive(options.keep_alive)
-        .with_receive_maximum(u16::try_from(AHEAD).unwrap_or(u16::MAX));
-    connect.properties.maximum_packet_size = Some(options.most_bytes);
+        .with_receive_maximum(u16::try_from(RECEIVE_WINDOW).unwrap_or(u16::MAX));
+    connect.properties.maximum_packet_size = Some(options.max_bytes);
     connect.username.clone_from(&options.username);
     connect.password = options.password.clone().map(String::into_bytes);
     connect.will = session.will.clone().map(|will| WillMessage {
@@ -122,7 +125,7 @@ pub(super) fn subscribe(id: u16, filters: &[String], qos: QoS) -> Result<Bytes, 
     bytes(&packet)
 }
 
-/// A message as a packet; with an id where it is to be acknowledged.
+/// Encodes a PUBLISH. It requires an acknowledgement if `id` is set.
 pub(super) fn publish(
     outgoing: Outgoing,
     id: Option<u16>,
@@ -144,7 +147,7 @@ pub(super) fn publish(
     bytes(&packet)
 }
 
-/// The message in a packet.
+/// Returns the message in a packet.
 pub(super) fn message(packet: &PublishPacket) -> Message {
     let properties = packet.properties.get_all(PropertyId::UserProperty);
     let properties = properties.into_iter().flatten().filter_map(|property| {
@@ -165,7 +168,7 @@ pub(super) fn acknowledge(id: u16) -> Result<Bytes, MqttError> {
     bytes(&PubAckPacket::new(id))
 }
 
-/// Says goodbye; the broker then publishes the will, if there is one.
+/// Encodes a DISCONNECT. With `with_will`, the broker still publishes the will.
 pub(super) fn disconnect(with_will: bool) -> Result<Bytes, MqttError> {
     bytes(&if with_will {
         DisconnectPacket::new(ReasonCode::DisconnectWithWillMessage)
@@ -174,14 +177,14 @@ pub(super) fn disconnect(with_will: bool) -> Result<Bytes, MqttError> {
     })
 }
 
-/// Whether a broker keeps messages for those who subscribe later.
+/// Returns whether the broker supports retained messages.
 pub(super) fn can_retain(connack: &ConnAckPacket) -> bool {
-    let said = connack.properties.get(PropertyId::RetainAvailable);
-    !matches!(said, Some(PropertyValue::Byte(0)))
+    let available = connack.properties.get(PropertyId::RetainAvailable);
+    !matches!(available, Some(PropertyValue::Byte(0)))
 }
 
-/// Whether a broker that has refused a message for this will do so again.
-pub(super) const fn is_for_good(reason: ReasonCode) -> bool {
+/// Returns whether a message refused for this reason would be refused again.
+pub(super) const fn is_permanent(reason: ReasonCode) -> bool {
     matches!(
         reason,
         ReasonCode::PacketTooLarge
@@ -190,7 +193,7 @@ pub(super) const fn is_for_good(reason: ReasonCode) -> bool {
     )
 }
 
-/// What a broker says of a refusal.
+/// Formats a reason code and the broker's optional reason string.
 pub(super) fn reason(code: impl std::fmt::Debug, properties: &Properties) -> String {
     match properties.get(PropertyId::ReasonString) {
         Some(PropertyValue::Utf8String(text)) if !text.is_empty() => format!("{code:?}: {text}"),
@@ -198,9 +201,9 @@ pub(super) fn reason(code: impl std::fmt::Debug, properties: &Properties) -> Str
     }
 }
 
-/// Whether a packet could be taken whole from the front.
+/// Decodes a single packet, or returns `None` if it is incomplete.
 #[cfg(test)]
-fn taken(bytes: &[u8]) -> Option<Packet> {
+fn decode_one(bytes: &[u8]) -> Option<Packet> {
     let mut buffer = BytesMut::from(bytes);
     let packet = take(&mut buffer, usize::MAX).unwrap();
     assert!(buffer.is_empty() || packet.is_none());
@@ -223,12 +226,12 @@ mod tests {
     fn hex(capture: &Value) -> Vec<u8> {
         let text = capture["packet_hex"].as_str().unwrap();
         (0..text.len() / 2)
-            .map(|at| u8::from_str_radix(&text[2 * at..2 * at + 2], 16).unwrap())
+            .map(|index| u8::from_str_radix(&text[2 * index..2 * index + 2], 16).unwrap())
             .collect()
     }
 
     #[test]
-    fn subscriptions_are_those_of_sdk_go() {
+    fn subscribe_packets_match_sdk_go() {
         for side in ["agent", "source"] {
             let capture = capture(&format!("mqtt-subscribe-{side}.json"));
             let filters = capture["filters"].as_array().unwrap().iter();
@@ -240,14 +243,14 @@ mod tests {
         }
     }
 
-    /// Ours tell the broker how much it may send ahead; without that they are sdk-go's.
+    /// Ours adds flow control properties.
     #[test]
-    fn a_connection_begins_as_sdk_gos_save_for_its_limits() {
+    fn connect_packets_match_sdk_go_except_for_limits() {
         let capture = capture("mqtt-connect-agent.json");
         let mut options = MqttOptions::new("b:1", "edge-a-work-agent-client");
         options.keep_alive = std::time::Duration::from_secs(30);
         let ours = connect(&options, &Session::default(), true).unwrap();
-        let Some(Packet::Connect(mut ours)) = taken(&ours) else {
+        let Some(Packet::Connect(mut ours)) = decode_one(&ours) else {
             panic!("no CONNECT");
         };
         assert_eq!(ours.properties.get_receive_maximum(), Some(100));
@@ -255,9 +258,8 @@ mod tests {
         assert_eq!(bytes(&*ours).unwrap(), hex(&capture));
     }
 
-    /// Whole packets of sdk-go: read, written and read again they say the same.
     #[test]
-    fn events_of_sdk_go_are_read_from_their_packets() {
+    fn sdk_go_publish_packets_round_trip() {
         let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/wire");
         let mut seen = 0;
         for entry in std::fs::read_dir(dir).unwrap() {
@@ -267,8 +269,8 @@ mod tests {
                 continue;
             }
             let bytes = hex(&capture(&name));
-            let Some(Packet::Publish(packet)) = taken(&bytes) else {
-                panic!("{name} is no PUBLISH");
+            let Some(Packet::Publish(packet)) = decode_one(&bytes) else {
+                panic!("{name} is not a PUBLISH");
             };
             let read = message(&packet);
             assert!(read.properties.len() > 5, "{name}");
@@ -278,8 +280,8 @@ mod tests {
             };
             let ours = publish(outgoing, packet.packet_id, false).unwrap();
             assert_eq!(ours.len(), bytes.len(), "{name}");
-            let Some(Packet::Publish(again)) = taken(&ours) else {
-                panic!("{name} is no PUBLISH");
+            let Some(Packet::Publish(again)) = decode_one(&ours) else {
+                panic!("{name} is not a PUBLISH");
             };
             assert_eq!(message(&again), read, "{name}");
             seen += 1;
@@ -288,10 +290,10 @@ mod tests {
     }
 
     #[test]
-    fn packets_are_taken_when_they_are_whole() {
+    fn only_complete_packets_are_decoded() {
         let one = acknowledge(7).unwrap();
         for end in 0..one.len() {
-            assert!(taken(&one[..end]).is_none(), "{end}");
+            assert!(decode_one(&one[..end]).is_none(), "{end}");
         }
         let mut both = BytesMut::from(&one[..]);
         both.extend_from_slice(&[0xD0, 0]);
@@ -302,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn any_reason_of_an_acknowledgement_is_read() {
+    fn any_puback_reason_code_is_accepted() {
         for (bytes, reason) in [
             (&[0x40, 2, 0, 7][..], ReasonCode::Success),
             (&[0x40, 3, 0, 7, 0x10], ReasonCode::NoMatchingSubscribers),
@@ -311,7 +313,7 @@ mod tests {
             (&[0x40, 3, 0, 7, 0x7F], ReasonCode::Success),
             (&[0x40, 3, 0, 7, 0xFF], ReasonCode::UnspecifiedError),
         ] {
-            let Some(Packet::PubAck(ack)) = taken(bytes) else {
+            let Some(Packet::PubAck(ack)) = decode_one(bytes) else {
                 panic!("no PUBACK: {bytes:?}");
             };
             assert_eq!((ack.packet_id, ack.reason_code), (7, reason));
@@ -319,13 +321,13 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_packet_is_told() {
+    fn invalid_packets_are_rejected() {
         let error = |bytes: &[u8]| take(&mut BytesMut::from(bytes), 100).unwrap_err();
         assert!(matches!(
             error(&[0x30, 0xFF, 0x01]),
             WireError::TooLarge {
                 bytes: 258,
-                most: 100
+                limit: 100
             }
         ));
         for bytes in [

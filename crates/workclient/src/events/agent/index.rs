@@ -6,7 +6,7 @@ use std::sync::Arc;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use muster_api::work::{ManifestWork, ManifestWorkSpec};
-use muster_cloudevents::client::Held;
+use muster_cloudevents::client::AgentEntry;
 use muster_cloudevents::resync::Resource;
 use muster_cloudevents::work::{SOURCE_LABEL, deleted_condition};
 
@@ -252,8 +252,8 @@ impl Entry {
         }
     }
 
-    pub(super) fn held(&self, uid: &str) -> Held {
-        Held {
+    pub(super) fn held(&self, uid: &str) -> AgentEntry {
+        AgentEntry {
             uid: uid.to_owned(),
             source: self.source.clone(),
             version: self.version,

@@ -12,7 +12,7 @@ use muster_api::work::ManifestWork;
 use muster_apiserver::{ApiServer, Storage};
 use muster_cloudevents::bus::Bus;
 use muster_cloudevents::client::ClientOptions;
-use muster_cloudevents::work::{Form, MOST_CONTENT_BYTES, WorkCodec};
+use muster_cloudevents::work::{Form, MAX_CONTENT_BYTES, WorkCodec};
 use muster_cloudevents::{Agent, Dialect};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -151,7 +151,7 @@ fn local_definition() -> CustomResourceDefinition {
 fn raise_json_limit(schema: &mut JSONSchemaProps) {
     for (name, property) in schema.properties.iter_mut().flatten() {
         if name == "jsonRaw" {
-            property.max_length = i64::try_from(MOST_CONTENT_BYTES).ok();
+            property.max_length = i64::try_from(MAX_CONTENT_BYTES).ok();
         }
         raise_json_limit(property);
     }

@@ -21,7 +21,7 @@ pub(super) fn keep(agent: Agent<WorkCodec>, works: &Path) -> Agent<WorkCodec> {
             warn!(%file, %error, "failed to read the last sequence id");
         }
     }
-    agent.reserving(move |id| {
+    agent.on_reserve(move |id| {
         if let Err(error) = write(&file, id) {
             let file = file.display();
             warn!(%file, %error, "failed to save the last sequence id");

@@ -101,7 +101,7 @@ impl AgentSession {
     pub(super) fn hub_link(&self) -> HubLink {
         HubLink {
             state: self.client.state(),
-            source_active: self.client.heard(),
+            source_active: self.client.source_seen_since(),
         }
     }
 

@@ -10,7 +10,7 @@ use kube::api::ListParams;
 use kube::runtime::{WatchStreamExt, watcher};
 use muster_api::work::{ManifestWork, ManifestWorkSpec, ManifestWorkStatus, RawManifestWork};
 use muster_apiserver::{Mirror, MirrorError};
-use muster_cloudevents::client::{AgentStore, Held, ReadError, Taken, WriteError};
+use muster_cloudevents::client::{AgentEntry, AgentStore, ReadError, SpecOutcome, WriteError};
 use muster_cloudevents::protocol::Codec;
 use muster_cloudevents::resync::Resource;
 use muster_cloudevents::work::WorkCodec;
@@ -133,14 +133,14 @@ impl LocalWorks {
         let _ = self.session.request(AgentMessage::Barrier).await;
     }
 
-    async fn receive(&self, work: Arc<ManifestWork>) -> Result<Taken, ReceiveError> {
+    async fn receive(&self, work: Arc<ManifestWork>) -> Result<SpecOutcome, ReceiveError> {
         let uid = work.uid().to_owned();
         let message = |reply| AgentMessage::SpecReceived {
             work: Arc::clone(&work),
             reply,
         };
         match self.session.request(message).await? {
-            Admission::Deleted => Ok(Taken::Tell),
+            Admission::Deleted => Ok(SpecOutcome::SendStatus),
             Admission::Blocked(other) => {
                 let name = work.metadata.name.clone().unwrap_or_default();
                 Err(ReceiveError::NameInUse { name, uid, other })
@@ -153,7 +153,7 @@ impl LocalWorks {
                         .await;
                     self.barrier().await;
                 }
-                result.map(|()| Taken::Kept)
+                result.map(|()| SpecOutcome::Stored)
             }
         }
     }
@@ -185,12 +185,12 @@ impl LocalWorks {
 impl AgentStore for LocalWorks {
     type Resource = ManifestWork;
 
-    fn held(&self) -> Vec<Held> {
+    fn entries(&self) -> Vec<AgentEntry> {
         let index = self.index.borrow();
         index.iter().map(|(uid, entry)| entry.held(uid)).collect()
     }
 
-    fn find(&self, uid: &str) -> Option<Held> {
+    fn find(&self, uid: &str) -> Option<AgentEntry> {
         self.index.borrow().get(uid).map(|entry| entry.held(uid))
     }
 
@@ -227,12 +227,12 @@ impl AgentStore for LocalWorks {
         self.barrier().await;
     }
 
-    async fn take(&self, work: ManifestWork) -> Result<Taken, WriteError> {
+    async fn store_spec(&self, work: ManifestWork) -> Result<SpecOutcome, WriteError> {
         self.receive(Arc::new(work)).await.map_err(WriteError::new)
     }
 
     async fn sent(&self, work: &ManifestWork) {
-        if self.codec.says_gone(work) {
+        if self.codec.is_deleted(work) {
             let uid = work.uid().to_owned();
             self.session.send(AgentMessage::DeletionSent(uid)).await;
             self.barrier().await;

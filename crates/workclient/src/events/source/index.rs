@@ -6,7 +6,7 @@ use std::sync::Arc;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use muster_api::work::{ManifestWork, ManifestWorkSpec, ManifestWorkStatus};
-use muster_cloudevents::client::{Known, TakenStatus};
+use muster_cloudevents::client::{SourceEntry, StatusOutcome};
 use muster_cloudevents::resync::{StatusHash, StatusHashes};
 use tracing::warn;
 
@@ -106,13 +106,13 @@ impl SourceIndex {
         self.complete
     }
 
-    pub(super) fn known(&self, cluster: &str) -> Vec<Known> {
+    pub(super) fn known(&self, cluster: &str) -> Vec<SourceEntry> {
         let uids = self.clusters.get(cluster).into_iter().flatten();
         let known = uids.filter_map(|uid| Some(self.works.get(uid)?.known(uid)));
         known.collect()
     }
 
-    pub(super) fn find(&self, uid: &str) -> Option<Known> {
+    pub(super) fn find(&self, uid: &str) -> Option<SourceEntry> {
         self.works.get(uid).map(|entry| entry.known(uid))
     }
 
@@ -312,23 +312,23 @@ impl SourceIndex {
     }
 
     /// Records that the agent has deleted a work.
-    pub(super) fn record_deletion(&mut self, uid: &str) -> TakenStatus {
+    pub(super) fn record_deletion(&mut self, uid: &str) -> StatusOutcome {
         let Some(entry) = self.works.get_mut(uid) else {
-            return TakenStatus::Kept;
+            return StatusOutcome::Stored;
         };
         if !entry.deleting {
             warn!(
                 uid, cluster = %entry.cluster,
                 "agent removed a work that still exists on the hub, resending it"
             );
-            return TakenStatus::SendAgain;
+            return StatusOutcome::ResendSpec;
         }
         if entry.lost.is_some() {
             self.remove(uid);
         } else if entry.end == Deletion::NotYet {
             entry.end = Deletion::Confirmed;
         }
-        TakenStatus::Kept
+        StatusOutcome::Stored
     }
 
     /// Keeps a received status for writing, unless it is unchanged.
@@ -389,8 +389,8 @@ impl Entry {
         self.pending.is_none() && self.stored != work.status_digest
     }
 
-    fn known(&self, uid: &str) -> Known {
-        Known {
+    fn known(&self, uid: &str) -> SourceEntry {
+        SourceEntry {
             uid: uid.to_owned(),
             cluster: self.cluster.to_string(),
             version: self.version,

@@ -1,7 +1,7 @@
 //! The messages that drive a source session.
 
 use muster_api::work::ManifestWorkStatus;
-use muster_cloudevents::client::TakenStatus;
+use muster_cloudevents::client::StatusOutcome;
 use muster_cloudevents::presence::Presence;
 use tokio::sync::oneshot;
 
@@ -46,14 +46,14 @@ pub enum SourceMessage {
         /// The event's sequence ID, if the dialect has one.
         sequence_id: Option<String>,
         /// Answered once the index is updated, so that the next status is checked against this one.
-        reply: oneshot::Sender<TakenStatus>,
+        reply: oneshot::Sender<StatusOutcome>,
     },
     /// An agent has deleted a work.
     DeletionReceived {
         /// The work's UID.
         uid: String,
         /// Receives whether the work must be sent again.
-        reply: oneshot::Sender<TakenStatus>,
+        reply: oneshot::Sender<StatusOutcome>,
     },
     /// An agent connected or disconnected.
     PresenceReceived(Presence),

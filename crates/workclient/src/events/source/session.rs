@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use kube::runtime::watcher::Event;
 use muster_api::work::RawManifestWork;
 use muster_cloudevents::bus::Bus;
-use muster_cloudevents::client::{ClientOptions, SourceClient, Subscription, TakenStatus};
+use muster_cloudevents::client::{ClientOptions, SourceClient, StatusOutcome, Subscription};
 use muster_cloudevents::presence::Presence;
 use muster_cloudevents::work::{Form, WorkCodec};
 use muster_cloudevents::{Dialect, Source};
@@ -211,7 +211,7 @@ impl SourceSession {
             } => {
                 index.record_status(&uid, status, hash, sequence_id);
                 self.queue_write(index, uid);
-                let _ = reply.send(TakenStatus::Kept);
+                let _ = reply.send(StatusOutcome::Stored);
             }
             SourceMessage::DeletionReceived { uid, reply } => {
                 let _ = reply.send(index.record_deletion(&uid));

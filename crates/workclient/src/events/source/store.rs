@@ -8,9 +8,9 @@ use std::time::Duration;
 use kube::runtime::watcher::Event;
 use kube::{Api, Client};
 use muster_api::work::{ManifestWork, ManifestWorkSpec, RawManifestWork};
-use muster_cloudevents::client::{Known, ReadError, SourceStore, TakenStatus, WriteError};
+use muster_cloudevents::client::{ReadError, SourceEntry, SourceStore, StatusOutcome, WriteError};
 use muster_cloudevents::presence::Presence;
-use muster_cloudevents::protocol::{Codec, StatusMark};
+use muster_cloudevents::protocol::{Codec, StatusMeta};
 use muster_cloudevents::resync::{Resource, StatusHashes};
 use muster_cloudevents::work::{SEQUENCE_ANNOTATION, WorkCodec, status_hash};
 use muster_metrics::Metric;
@@ -141,11 +141,11 @@ impl SourceStore for HubWorks {
         self.index.borrow().is_complete()
     }
 
-    fn known(&self, cluster: &str) -> Vec<Known> {
+    fn cluster_entries(&self, cluster: &str) -> Vec<SourceEntry> {
         self.index.borrow().known(cluster)
     }
 
-    fn find(&self, uid: &str) -> Option<Known> {
+    fn find(&self, uid: &str) -> Option<SourceEntry> {
         self.index.borrow().find(uid)
     }
 
@@ -190,14 +190,14 @@ impl SourceStore for HubWorks {
         patched.map(|work| self.decode(work)).transpose()
     }
 
-    async fn take_status(
+    async fn store_status(
         &self,
         work: ManifestWork,
-        mark: StatusMark,
-    ) -> Result<TakenStatus, WriteError> {
+        mark: StatusMeta,
+    ) -> Result<StatusOutcome, WriteError> {
         let uid = work.uid().to_owned();
         let message = |reply| {
-            if self.codec.says_gone(&work) {
+            if self.codec.is_deleted(&work) {
                 return SourceMessage::DeletionReceived { uid, reply };
             }
             let status = work.status.unwrap_or_default();
