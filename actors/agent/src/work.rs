@@ -70,6 +70,15 @@ impl From<RawManifestWork> for Work {
     }
 }
 
+/// Why a spec is rejected. The message appears in the work's condition.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SpecError {
+    #[error("the spec cannot be read: {0}")]
+    Decode(#[from] serde_json::Error),
+    #[error(transparent)]
+    Manifests(#[from] muster_cloudevents::work::ManifestsError),
+}
+
 impl Work {
     /// Decodes the spec.
     ///
@@ -82,11 +91,8 @@ impl Work {
     }
 
     /// Decodes the spec and, for a work that came as an event, checks its size: no API server has.
-    /// The error is the text for the work's condition.
-    pub(crate) fn admitted_spec(&self) -> Result<ManifestWorkSpec, String> {
-        let spec = self
-            .spec()
-            .map_err(|error| format!("the spec cannot be read: {error}"))?;
+    pub(crate) fn admitted_spec(&self) -> Result<ManifestWorkSpec, SpecError> {
+        let spec = self.spec()?;
         if self.labels.contains_key(SOURCE_LABEL) {
             check_size(&spec.workload.manifests)?;
         }

@@ -38,7 +38,7 @@ mod store;
 mod verbs;
 mod wire;
 
-pub use authz::admission::{Admission, AdmissionRequest, Operation};
+pub use authz::admission::{Admission, AdmissionRequest, Denial, Operation};
 pub use authz::{Authorization, Authorize, Decision, UserInfo};
 pub use muster_net::http::ConnectionLimits;
 pub use server::api_server::{ApiServer, ApiServerBuilder, BuildError, Storage};
@@ -48,3 +48,7 @@ pub use server::tls::IdentityError;
 pub use store::durable::OpenError;
 pub use verbs::stats::Stats;
 pub use verbs::table::age;
+
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

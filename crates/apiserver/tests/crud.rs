@@ -379,9 +379,12 @@ impl muster_apiserver::Admission for NoBadNames {
         "names.example.com"
     }
 
-    fn admit(&self, request: &muster_apiserver::AdmissionRequest<'_>) -> Result<(), String> {
+    fn admit(
+        &self,
+        request: &muster_apiserver::AdmissionRequest<'_>,
+    ) -> Result<(), muster_apiserver::Denial> {
         if request.name == "bad" {
-            Err("bad is no name".to_owned())
+            Err("the name is reserved".into())
         } else {
             Ok(())
         }
@@ -407,7 +410,7 @@ async fn an_admission_denial_looks_like_that_of_a_webhook() {
     assert_eq!(status.code, 400);
     assert_eq!(
         status.message,
-        "admission webhook \"names.example.com\" denied the request: bad is no name"
+        "admission webhook \"names.example.com\" denied the request: the name is reserved"
     );
     assert!(maps.get_opt("bad").await.unwrap().is_none());
 }

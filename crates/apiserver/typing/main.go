@@ -29,7 +29,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 )
 
-// Every type that the server has, as in `src/builtin.rs`.
+// Every type that the server has, as listed in `src/resources`.
 var roots = []any{
 	corev1.ConfigMap{}, corev1.Endpoints{}, corev1.Event{}, corev1.LimitRange{},
 	corev1.Namespace{}, corev1.Node{}, corev1.PersistentVolumeClaim{},

@@ -526,12 +526,12 @@ impl Admission for NoBad {
         "no-bad"
     }
 
-    fn admit(&self, request: &AdmissionRequest<'_>) -> Result<(), String> {
+    fn admit(&self, request: &AdmissionRequest<'_>) -> Result<(), muster_apiserver::Denial> {
         let refused = request.subresource == Some("status")
             && request.name == "bad"
             && self.0.load(Ordering::SeqCst);
         if refused {
-            return Err("not now".to_owned());
+            return Err("not now".into());
         }
         Ok(())
     }

@@ -21,7 +21,7 @@ use muster_api::work::{
     AppliedManifestResourceMeta, AppliedManifestWork, ManifestResourceMeta, ManifestWorkSpec,
     ManifestWorkStatus,
 };
-use muster_cloudevents::work::MOST_CONTENT_BYTES;
+use muster_cloudevents::work::MAX_CONTENT_BYTES;
 use muster_core::apply::apply_order;
 use muster_core::executor::Executor;
 use muster_core::feedback::FeedbackLimits;
@@ -79,7 +79,7 @@ pub(crate) async fn reconcile(
         Err(error) => {
             memory.subscriptions.clear();
             // The claim stays unsettled: a rejected spec may want any object.
-            reject(env, work, memory, &error).await
+            reject(env, work, memory, &error.to_string()).await
         }
     }
 }
@@ -113,7 +113,7 @@ fn settings_for(work: &Work, settings: Arc<AgentSettings>) -> Arc<AgentSettings>
     }
     let feedback = FeedbackLimits {
         raw_json: true,
-        max_json_raw_bytes: settings.feedback.max_json_raw_bytes.max(MOST_CONTENT_BYTES),
+        max_json_raw_bytes: settings.feedback.max_json_raw_bytes.max(MAX_CONTENT_BYTES),
     };
     Arc::new(AgentSettings {
         feedback,

@@ -382,12 +382,12 @@ async fn a_rejected_status_write_is_retried() {
 
 #[actix::test]
 async fn an_oversized_work_from_a_source_is_rejected_and_keeps_its_objects() {
-    use muster_cloudevents::work::{MOST_MANIFEST_BYTES, SOURCE_LABEL};
+    use muster_cloudevents::work::{MAX_MANIFEST_BYTES, SOURCE_LABEL};
 
     let world = AgentFixture::lenient().await;
     world.create_work("w", workload([good()])).await;
     world.settled("w").await;
-    let large = config_map("large", json!({"a": "x".repeat(MOST_MANIFEST_BYTES)}));
+    let large = config_map("large", json!({"a": "x".repeat(MAX_MANIFEST_BYTES)}));
     let patch = json!({"metadata": {"labels": {SOURCE_LABEL: "hub"}}, "spec": workload([large])});
     world.patch_raw_work("w", patch).await;
     let work = world

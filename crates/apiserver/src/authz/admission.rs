@@ -45,14 +45,42 @@ pub struct AdmissionRequest<'a> {
     pub authorizer: &'a dyn Authorize,
 }
 
+/// The error with which a hook denies a request. The client receives its message.
+pub type Denial = Box<dyn std::error::Error + Send + Sync>;
+
 /// Admits or denies writes after validation. It runs on the request's task, so it must be fast and
 /// must not block.
+///
+/// ```
+/// use muster_apiserver::{Admission, AdmissionRequest, ApiServer, Denial, Operation};
+///
+/// struct NoDeletes;
+///
+/// impl Admission for NoDeletes {
+///     fn name(&self) -> &str {
+///         "no-deletes.example.com"
+///     }
+///
+///     fn admit(&self, request: &AdmissionRequest<'_>) -> Result<(), Denial> {
+///         match request.operation {
+///             Operation::Delete => Err(format!("{} is protected", request.name).into()),
+///             _ => Ok(()),
+///         }
+///     }
+/// }
+///
+/// let builder = ApiServer::builder().admission(std::sync::Arc::new(NoDeletes));
+/// ```
 pub trait Admission: Send + Sync {
     /// Returns the webhook name that appears in denial messages.
     fn name(&self) -> &str;
 
-    /// Admits the request, or denies it with a message for the client.
-    fn admit(&self, request: &AdmissionRequest<'_>) -> Result<(), String>;
+    /// Admits or denies the request.
+    ///
+    /// # Errors
+    ///
+    /// Any error denies the request with status 400.
+    fn admit(&self, request: &AdmissionRequest<'_>) -> Result<(), Denial>;
 }
 
 impl fmt::Debug for dyn Admission {

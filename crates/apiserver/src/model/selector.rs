@@ -1,12 +1,20 @@
 //! Field selectors, parsed once per request and matched against stored metadata.
 
+/// A term of a field selector has no operator. The message is kube-apiserver's.
+#[derive(Debug, thiserror::Error)]
+#[error("invalid selector: {text:?}; can't understand {part:?}")]
+pub(crate) struct InvalidSelector {
+    text: String,
+    part: String,
+}
+
 /// A parsed `fieldSelector`; empty selects everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct FieldSelector(Vec<(String, bool, String)>);
 
 impl FieldSelector {
     /// Parses the query form: `metadata.name=a,status.phase!=Failed`; `\,` `\=` `\\` are escapes.
-    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+    pub(crate) fn parse(text: &str) -> Result<Self, InvalidSelector> {
         let mut terms = Vec::new();
         for part in split_unescaped(text) {
             if part.is_empty() {
@@ -19,9 +27,10 @@ impl FieldSelector {
             } else if let Some((f, v)) = part.split_once('=') {
                 (f, true, v)
             } else {
-                return Err(format!(
-                    "invalid selector: {text:?}; can't understand {part:?}"
-                ));
+                return Err(InvalidSelector {
+                    text: text.to_owned(),
+                    part: part.to_owned(),
+                });
             };
             terms.push((field.trim().to_owned(), equal, unescape(value)));
         }

@@ -87,9 +87,12 @@ impl Compiler<'_> {
                 .and_then(Value::as_bool)
                 .unwrap_or_default()
         };
-        let (kind, null_type) = kind(fields).map_err(&error)?;
+        let (kind, null_type) = kind(fields).map_err(|e| error(e.to_string()))?;
         let pattern = match fields.get("pattern").and_then(Value::as_str) {
-            Some(text) => Some((text.to_owned(), self.patterns.get(text).map_err(&error)?)),
+            Some(text) => Some((
+                text.to_owned(),
+                self.patterns.get(text).map_err(|e| error(e.to_string()))?,
+            )),
             None => None,
         };
         let texts = |name: &str| -> Vec<String> {
@@ -100,7 +103,7 @@ impl Compiler<'_> {
                 .flatten();
             list.filter_map(|v| v.as_str().map(str::to_owned)).collect()
         };
-        let list_type = list_type(fields, texts).map_err(&error)?;
+        let list_type = list_type(fields, texts).map_err(|e| error(e.to_string()))?;
         let properties = self.properties(fields, path)?;
         let additional = match fields.get("additionalProperties") {
             None | Some(Value::Bool(false)) => Additional::Nothing,
@@ -240,8 +243,19 @@ fn reference(document: &Value) -> Option<&str> {
     }
 }
 
+/// The `type` or list type of a schema is invalid.
+#[derive(Debug, thiserror::Error)]
+enum TypeError {
+    #[error("type {0} is not a string")]
+    NotAString(Value),
+    #[error("type {0:?} is unknown")]
+    Unknown(String),
+    #[error("list type {0:?} is unknown")]
+    UnknownListType(String),
+}
+
 /// The type, and whether null is listed beside it.
-fn kind(fields: &Map<String, Value>) -> Result<(Type, bool), String> {
+fn kind(fields: &Map<String, Value>) -> Result<(Type, bool), TypeError> {
     if fields
         .get("x-kubernetes-int-or-string")
         .and_then(Value::as_bool)
@@ -254,7 +268,7 @@ fn kind(fields: &Map<String, Value>) -> Result<(Type, bool), String> {
         None => return Ok((Type::Any, false)),
         Some(Value::String(name)) => vec![name.as_str()],
         Some(Value::Array(names)) => names.iter().filter_map(Value::as_str).collect(),
-        Some(other) => return Err(format!("type {other} is no name")),
+        Some(other) => return Err(TypeError::NotAString(other.clone())),
     };
     let nullable = names.contains(&"null");
     let mut others = names.into_iter().filter(|n| *n != "null");
@@ -267,7 +281,7 @@ fn kind(fields: &Map<String, Value>) -> Result<(Type, bool), String> {
         (Some("integer"), None) => Type::Integer,
         (Some("number"), None) => Type::Number,
         (Some("boolean"), None) => Type::Boolean,
-        (Some(other), None) => return Err(format!("type {other:?} is unknown")),
+        (Some(other), None) => return Err(TypeError::Unknown(other.to_owned())),
     };
     Ok((kind, nullable))
 }
@@ -275,12 +289,12 @@ fn kind(fields: &Map<String, Value>) -> Result<(Type, bool), String> {
 fn list_type(
     fields: &Map<String, Value>,
     texts: impl Fn(&str) -> Vec<String>,
-) -> Result<ListType, String> {
+) -> Result<ListType, TypeError> {
     match fields.get("x-kubernetes-list-type").and_then(Value::as_str) {
         Some("map") => Ok(ListType::Map(texts("x-kubernetes-list-map-keys"))),
         Some("set") => Ok(ListType::Set),
         None | Some("atomic") => Ok(ListType::Atomic),
-        Some(other) => Err(format!("list type {other:?} is unknown")),
+        Some(other) => Err(TypeError::UnknownListType(other.to_owned())),
     }
 }
 

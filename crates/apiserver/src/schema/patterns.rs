@@ -47,21 +47,30 @@ impl Default for Patterns {
     }
 }
 
+/// A pattern failed to compile.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum PatternError {
+    #[error("the patterns of a schema may take {MAX_BYTES} bytes together")]
+    OverBudget,
+    #[error("pattern {0:?} is invalid: {1}")]
+    Invalid(String, #[source] Error),
+    #[error("pattern {0:?} is too large")]
+    TooLarge(String),
+}
+
 impl Patterns {
     /// A pattern, compiled unless it is known.
     ///
     /// # Errors
     ///
     /// Fails if the pattern is invalid or too large.
-    pub(super) fn get(&mut self, text: &str) -> Result<Pattern, String> {
+    pub(super) fn get(&mut self, text: &str) -> Result<Pattern, PatternError> {
         if let Some(known) = self.known.get(text) {
             return Ok(known.clone());
         }
         for size in SIZES {
             let Some(left) = self.left.checked_sub(size) else {
-                return Err(format!(
-                    "the patterns of a schema may take {MAX_BYTES} bytes together"
-                ));
+                return Err(PatternError::OverBudget);
             };
             let mut builder = RegexBuilder::new(&muster_cel::with_ascii_classes(text));
             match builder
@@ -77,10 +86,10 @@ impl Patterns {
                 }
                 // Counts as tried: the next size takes more time than all before it.
                 Err(Error::CompiledTooBig(_)) => {}
-                Err(e) => return Err(format!("pattern {text:?} is invalid: {e}")),
+                Err(e) => return Err(PatternError::Invalid(text.to_owned(), e)),
             }
         }
-        Err(format!("pattern {text:?} is too large"))
+        Err(PatternError::TooLarge(text.to_owned()))
     }
 }
 
@@ -95,12 +104,18 @@ mod tests {
             patterns.get("^[a-z]+$").unwrap();
         }
         assert_eq!(patterns.known.len(), 1);
-        assert!(patterns.get("(").unwrap_err().contains("is invalid"));
-        let large = patterns.get("(a{1000}){1000}").unwrap_err();
+        assert!(
+            patterns
+                .get("(")
+                .unwrap_err()
+                .to_string()
+                .contains("is invalid")
+        );
+        let large = patterns.get("(a{1000}){1000}").unwrap_err().to_string();
         assert!(large.ends_with("is too large"), "{large}");
         patterns.left = 1 << 20;
         let refused = (0..20_000).find_map(|at| patterns.get(&format!("^a{at}$")).err());
-        let refused = refused.expect("there is a bound");
+        let refused = refused.expect("there is a bound").to_string();
         assert_eq!(
             refused,
             "the patterns of a schema may take 16777216 bytes together"

@@ -122,6 +122,22 @@ impl ApiServerBuilder {
     ///
     /// Fails if the database file is corrupt, inaccessible or written by another program, or if a
     /// CRD is invalid.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// use muster_apiserver::{ApiServer, Storage};
+    ///
+    /// let dir = tempfile::tempdir()?;
+    /// let storage = Storage::Redb(dir.path().join("state.redb"));
+    /// let server = ApiServer::builder().storage(storage).build().await?;
+    /// assert_eq!(server.client().apiserver_version().await?.major, "1");
+    /// server.shutdown().await;
+    /// # Ok(())
+    /// # }
+    /// ```
     pub async fn build(self) -> Result<ApiServer, BuildError> {
         let registry = Registry::new();
         let store = match &self.storage {
@@ -227,6 +243,22 @@ impl ApiServer {
     /// # Panics
     ///
     /// Panics outside of a tokio runtime, as [`kube::Client::new`] does.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// use k8s_openapi::api::core::v1::Secret;
+    /// use muster_apiserver::{ApiServer, Authorization, UserInfo};
+    ///
+    /// let server = ApiServer::builder().authorization(Authorization::Rbac).build().await?;
+    /// let secrets = kube::Api::<Secret>::all(server.client_as(UserInfo::new("alice")));
+    /// let error = secrets.list(&Default::default()).await.unwrap_err();
+    /// assert!(matches!(error, kube::Error::Api(status) if status.code == 403));
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn client_as(&self, user: UserInfo) -> kube::Client {
         self.client_of(user.authenticated(), true)
     }

@@ -126,6 +126,27 @@ impl ApiServer {
     /// # Errors
     ///
     /// Fails if the address is in use or the identity files are invalid.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// use muster_apiserver::{ApiServer, ServeOptions};
+    ///
+    /// let server = ApiServer::builder().build().await?;
+    /// let options = ServeOptions {
+    ///     listen: "127.0.0.1:0".parse()?,
+    ///     dir: None,
+    ///     tokens: Default::default(),
+    ///     limits: Default::default(),
+    /// };
+    /// let serving = server.serve(options).await?;
+    /// assert_eq!(serving.kubeconfig().clusters.len(), 1);
+    /// serving.stop().await;
+    /// # Ok(())
+    /// # }
+    /// ```
     pub async fn serve(&self, options: ServeOptions) -> Result<Serving, ServeError> {
         let identity = Identity::load(options.dir.as_deref())?;
         let config = identity.server_config(options.listen.ip())?;

@@ -7,7 +7,7 @@ use tokio::sync::oneshot;
 use super::Stored;
 
 /// Why a write was refused.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum WriteError {
     #[error("object already exists")]
     Exists,
@@ -41,7 +41,7 @@ impl Change {
 /// A write that is waiting for its commit.
 pub(crate) struct Record {
     pub(crate) change: Change,
-    pub(super) done: Option<oneshot::Sender<Result<(), String>>>,
+    pub(super) done: Option<oneshot::Sender<Result<(), WriteError>>>,
 }
 
 impl Record {

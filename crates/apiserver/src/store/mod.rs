@@ -349,13 +349,11 @@ impl Store {
 }
 
 async fn wait_for_commit(
-    committed: oneshot::Receiver<Result<(), String>>,
+    committed: oneshot::Receiver<Result<(), WriteError>>,
 ) -> Result<(), WriteError> {
-    match committed.await {
-        Ok(Ok(())) => Ok(()),
-        Ok(Err(why)) => Err(WriteError::Failed(why)),
-        Err(_) => Err(WriteError::Failed("the writer has stopped".to_owned())),
-    }
+    committed
+        .await
+        .unwrap_or_else(|_| Err(WriteError::Failed("the writer has stopped".to_owned())))
 }
 
 #[cfg(test)]

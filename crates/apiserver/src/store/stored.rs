@@ -24,6 +24,17 @@ impl ObjectKey {
     }
 }
 
+/// Stored bytes are not a valid object.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum CorruptObject {
+    #[error("stored object is damaged: {0}")]
+    Json(#[from] serde_json::Error),
+    #[error("stored object is damaged: it has no resource version")]
+    NoVersion,
+    #[error("stored object is damaged: it does not start with its kind")]
+    NoKind,
+}
+
 /// One object at one revision.
 #[derive(Debug)]
 pub(crate) struct Stored {
@@ -109,16 +120,13 @@ impl Stored {
     }
 
     /// Parses the output of [`Self::bytes`].
-    pub(crate) fn from_bytes(bytes: Bytes, selectable: &[Arc<str>]) -> Result<Self, String> {
-        let Head { metadata } =
-            serde_json::from_slice(&bytes).map_err(|e| format!("stored object is damaged: {e}"))?;
+    pub(crate) fn from_bytes(bytes: Bytes, selectable: &[Arc<str>]) -> Result<Self, CorruptObject> {
+        let Head { metadata } = serde_json::from_slice(&bytes)?;
         let revision = metadata
             .resource_version
             .parse()
-            .map_err(|_| "stored object is damaged: it has no resource version".to_owned())?;
-        let rest_at = rest_start(&bytes).ok_or_else(|| {
-            "stored object is damaged: it does not start with its kind".to_owned()
-        })?;
+            .map_err(|_| CorruptObject::NoVersion)?;
+        let rest_at = rest_start(&bytes).ok_or(CorruptObject::NoKind)?;
         let mut stored = Self {
             key: ObjectKey {
                 namespace: metadata.namespace,

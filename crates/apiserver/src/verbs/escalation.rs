@@ -77,7 +77,7 @@ fn role(call: &Call, object: &Value, old: Option<&Value>) -> ApiResult<()> {
     let policy = call.server.authorizer.policy();
     let held = |rules: &[PolicyRule]| held(&policy, &call.user, call.namespace(), rules);
     held(&parsed::<Vec<PolicyRule>>(object, "rules"))
-        .map_err(|why| ApiError::forbidden(&subject, &why))?;
+        .map_err(|why| ApiError::forbidden(&subject, &why.to_string()))?;
     let aggregates = |object: &Value| {
         object
             .pointer("/aggregationRule/clusterRoleSelectors")
@@ -131,8 +131,24 @@ fn binding(call: &Call, object: &Value) -> ApiResult<()> {
             RoleError::NotFound { name, .. } => ApiError::not_found(&call.subject(&name)),
             RoleError::Kind { .. } => ApiError::unexpected(error.to_string()),
         })?;
-    held(&policy, &call.user, call.namespace(), rules)
-        .map_err(|why| ApiError::forbidden(&call.subject(object::meta_str(object, "name")), &why))
+    held(&policy, &call.user, call.namespace(), rules).map_err(|why| {
+        ApiError::forbidden(
+            &call.subject(object::meta_str(object, "name")),
+            &why.to_string(),
+        )
+    })
+}
+
+/// A user tried to grant permissions they lack. The message is kube-apiserver's.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "user {user:?} (groups={groups}) is attempting to grant RBAC permissions not currently held:\n{missing}{errors}"
+)]
+struct Escalation {
+    user: String,
+    groups: String,
+    missing: String,
+    errors: String,
 }
 
 /// Checks that the user holds all of the rules. The error lists the missing ones.
@@ -141,7 +157,7 @@ fn held(
     user: &UserInfo,
     namespace: &str,
     wanted: &[PolicyRule],
-) -> Result<(), String> {
+) -> Result<(), Escalation> {
     let (rules, errors) = policy.rules_for(user, namespace);
     let missing = rule::missing(&rules, wanted);
     if missing.is_empty() {
@@ -152,12 +168,12 @@ fn held(
     } else {
         format!("; resolution errors: [{}]", joined(&errors))
     };
-    Err(format!(
-        "user {:?} (groups={}) is attempting to grant RBAC permissions not currently held:\n{}{errors}",
-        user.username,
-        rule::quoted(&user.groups),
-        rule::describe(&missing)
-    ))
+    Err(Escalation {
+        user: user.username.clone(),
+        groups: rule::quoted(&user.groups),
+        missing: rule::describe(&missing),
+        errors,
+    })
 }
 
 #[cfg(test)]
@@ -185,7 +201,9 @@ mod tests {
         let user = UserInfo::new("u").group("g1").group("g2");
         let all = everything();
         assert_eq!(
-            held(&Policy::default(), &user, "", &all).unwrap_err(),
+            held(&Policy::default(), &user, "", &all)
+                .unwrap_err()
+                .to_string(),
             "user \"u\" (groups=[\"g1\" \"g2\"]) is attempting to grant RBAC permissions not currently held:\n\
              {APIGroups:[\"*\"], Resources:[\"*\"], Verbs:[\"*\"]}\n{NonResourceURLs:[\"*\"], Verbs:[\"*\"]}"
         );

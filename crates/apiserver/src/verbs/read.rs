@@ -30,7 +30,7 @@ impl Selection {
         let labels = Selector::parse(call.query.get("labelSelector").unwrap_or_default())
             .map_err(|error| ApiError::bad_request(error.to_string()))?;
         let fields = FieldSelector::parse(call.query.get("fieldSelector").unwrap_or_default())
-            .map_err(ApiError::bad_request)?;
+            .map_err(|error| ApiError::bad_request(error.to_string()))?;
         for field in fields.fields() {
             check_field(&call.def, field)?;
         }

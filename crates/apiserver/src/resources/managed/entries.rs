@@ -84,12 +84,9 @@ pub(super) struct Owned {
 /// All managers of an object.
 pub(super) type Managers = BTreeMap<Manager, Owned>;
 
-/// Reads `metadata.managedFields`.
-///
-/// # Errors
-///
-/// Fails on entries that the server did not write.
-pub(super) fn read(list: &Value) -> Result<Managers, String> {
+/// Reads `metadata.managedFields`, or returns `None` if an entry is invalid. Like kube-apiserver,
+/// callers ignore an invalid list.
+pub(super) fn read(list: &Value) -> Option<Managers> {
     let mut managers = Managers::new();
     for entry in list.as_array().into_iter().flatten() {
         let text = |field: &str| {
@@ -102,18 +99,15 @@ pub(super) fn read(list: &Value) -> Result<Managers, String> {
         let operation = match text("operation").as_str() {
             "Apply" => Operation::Apply,
             "Update" => Operation::Update,
-            _ => return Err("operation must be `Apply` or `Update`".to_owned()),
+            _ => return None,
         };
         let api_version = text("apiVersion");
-        if api_version.is_empty() {
-            return Err("apiVersion must not be empty".to_owned());
-        }
-        if text("fieldsType") != "FieldsV1" {
-            return Err(format!("fieldsType {:?} is unknown", text("fieldsType")));
+        if api_version.is_empty() || text("fieldsType") != "FieldsV1" {
+            return None;
         }
         let fields = match entry.get("fieldsV1") {
             None | Some(Value::Null) => FieldSet::default(),
-            Some(fields) => FieldSet::from_json(fields).map_err(|error| error.to_string())?,
+            Some(fields) => FieldSet::from_json(fields).ok()?,
         };
         let manager = Manager {
             name: text("manager"),
@@ -132,7 +126,7 @@ pub(super) fn read(list: &Value) -> Result<Managers, String> {
         };
         managers.insert(manager, owned);
     }
-    Ok(managers)
+    Some(managers)
 }
 
 /// Returns whether a client asks for all entries to be forgotten: `[]`, or `[{}]`.
@@ -247,7 +241,7 @@ mod tests {
         ] {
             let mut entry = entry("a", "Update", "");
             entry[field] = value;
-            assert!(read(&json!([entry])).is_err(), "{field}");
+            assert!(read(&json!([entry])).is_none(), "{field}");
         }
     }
 

@@ -145,7 +145,7 @@ impl Tracker<'_> {
             return Managers::new();
         }
         match entries::read(sent) {
-            Ok(managers) if !managers.is_empty() => managers,
+            Some(managers) if !managers.is_empty() => managers,
             _ => stored(),
         }
     }

@@ -319,35 +319,47 @@ impl<'a> MapForm<'a> {
     }
 }
 
+/// A list item has no valid key. The messages are kube-apiserver's.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ItemError {
+    #[error("associative list without keys has an element that's a map type")]
+    MapInSet,
+    #[error("not supported: associative list with lists as elements")]
+    ListInSet,
+    #[error("associative list without keys has an element that's an explicit null")]
+    NullInSet,
+    #[error("associative list with keys may not have a null element")]
+    Null,
+    #[error("associative list with keys may not have non-map elements")]
+    NotAMap,
+    #[error(
+        "associative list with keys has an element that omits all key fields [{0}] (and doesn't have default values for any key fields)"
+    )]
+    MissingKeys(String),
+}
+
 impl ListForm<'_> {
     /// The step that leads to an item.
     ///
     /// # Errors
     ///
     /// Fails if the item has no valid key.
-    pub(super) fn step(&self, item: &Value) -> Result<Element, String> {
+    pub(super) fn step(&self, item: &Value) -> Result<Element, ItemError> {
         let ListType::Map(names) = &self.schema.list_type else {
             return match item {
-                Value::Object(_) => {
-                    Err("associative list without keys has an element that's a map type".to_owned())
-                }
-                Value::Array(_) => {
-                    Err("not supported: associative list with lists as elements".to_owned())
-                }
-                Value::Null => Err(
-                    "associative list without keys has an element that's an explicit null"
-                        .to_owned(),
-                ),
+                Value::Object(_) => Err(ItemError::MapInSet),
+                Value::Array(_) => Err(ItemError::ListInSet),
+                Value::Null => Err(ItemError::NullInSet),
                 plain => Ok(Element::Value(Ordered(plain.clone()))),
             };
         };
         let fields = match item {
             Value::Object(fields) => fields,
             Value::Null => {
-                return Err("associative list with keys may not have a null element".to_owned());
+                return Err(ItemError::Null);
             }
             _ => {
-                return Err("associative list with keys may not have non-map elements".to_owned());
+                return Err(ItemError::NotAMap);
             }
         };
         let mut key = Map::new();
@@ -359,10 +371,7 @@ impl ListForm<'_> {
         }
         if key.is_empty() {
             let names: Vec<String> = names.iter().map(|n| format!("{n:?}")).collect();
-            return Err(format!(
-                "associative list with keys has an element that omits all key fields [{}] (and doesn't have default values for any key fields)",
-                names.join(" ")
-            ));
+            return Err(ItemError::MissingKeys(names.join(" ")));
         }
         Ok(Element::key(key))
     }

@@ -72,9 +72,8 @@ impl Patch {
                 json_patch::merge(target, patch);
                 Ok(())
             }
-            Self::Strategic(patch) => {
-                strategic::apply(schema, target, patch).map_err(ApiError::bad_request)
-            }
+            Self::Strategic(patch) => strategic::apply(schema, target, patch)
+                .map_err(|error| ApiError::bad_request(error.to_string())),
         }
     }
 }

@@ -11,6 +11,21 @@ use serde_json::{Map, Value, json};
 
 use crate::schema::{Additional, PatchMerge, Schema};
 
+/// A strategic merge patch is malformed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum PatchError {
+    #[error("a strategic merge patch must be an object")]
+    NotAnObject,
+    #[error("unknown patch directive {0}")]
+    UnknownDirective(Value),
+    #[error("{0} is not a list")]
+    NotAList(String),
+    #[error("{0}: list item is not an object")]
+    InvalidItem(String),
+    #[error("map: {item} does not contain declared merge key: {key}")]
+    MissingKey { item: Value, key: String },
+}
+
 /// How the list of a schema merges; without a rule it is replaced.
 fn rule(schema: Option<&Schema>) -> Option<&PatchMerge> {
     schema.and_then(|s| s.patch_merge.as_ref())
@@ -31,9 +46,9 @@ pub(super) fn apply(
     schema: Option<&Schema>,
     target: &mut Value,
     patch: &Value,
-) -> Result<(), String> {
+) -> Result<(), PatchError> {
     let Value::Object(patch) = patch else {
-        return Err("a strategic merge patch is an object".to_owned());
+        return Err(PatchError::NotAnObject);
     };
     merge_object(schema, &mut Vec::new(), target, patch)
 }
@@ -43,7 +58,7 @@ fn merge_object<'a>(
     at: &mut Vec<&'a str>,
     target: &mut Value,
     patch: &'a Map<String, Value>,
-) -> Result<(), String> {
+) -> Result<(), PatchError> {
     match patch.get("$patch").map(|d| (d, d.as_str())) {
         None | Some((_, Some("merge"))) => {}
         Some((_, Some("replace"))) => {
@@ -56,7 +71,7 @@ fn merge_object<'a>(
             *target = json!({});
             return Ok(());
         }
-        Some((other, _)) => return Err(format!("unknown patch directive {other}")),
+        Some((other, _)) => return Err(PatchError::UnknownDirective(other.clone())),
     }
     let fields = crate::model::object::as_object_mut(target);
     if let Some(keep) = patch.get("$retainKeys").and_then(Value::as_array) {
@@ -67,7 +82,7 @@ fn merge_object<'a>(
         if let Some(field) = name.strip_prefix("$deleteFromPrimitiveList/") {
             let gone = value
                 .as_array()
-                .ok_or_else(|| format!("{name} is not a list"))?;
+                .ok_or_else(|| PatchError::NotAList(name.clone()))?;
             if let Some(list) = fields.get_mut(field).and_then(Value::as_array_mut) {
                 let gone: HashSet<String> = gone.iter().map(Value::to_string).collect();
                 list.retain(|item| !gone.contains(&item.to_string()));
@@ -112,7 +127,7 @@ fn merge_list<'a>(
     at: &mut Vec<&'a str>,
     target: &mut Value,
     items: &'a [Value],
-) -> Result<(), String> {
+) -> Result<(), PatchError> {
     let replaces = items
         .iter()
         .any(|i| i.get("$patch").is_some_and(|d| d == "replace"));
@@ -142,10 +157,11 @@ fn merge_list<'a>(
             let mut deleted = false;
             for item in items {
                 let Value::Object(patch) = item else {
-                    return Err(format!("{}: list item is not an object", at.join(".")));
+                    return Err(PatchError::InvalidItem(at.join(".")));
                 };
-                let id = patch.get(key).ok_or_else(|| {
-                    format!("map: {item} does not contain declared merge key: {key}")
+                let id = patch.get(key).ok_or_else(|| PatchError::MissingKey {
+                    item: item.clone(),
+                    key: key.clone(),
                 })?;
                 let id = id.to_string();
                 let delete = patch.get("$patch").is_some_and(|d| d == "delete");
@@ -293,7 +309,9 @@ mod tests {
         let patch = json!({"spec": {"containers": [{"image": "x"}]}});
         let error = apply(Some(&schema("Pod")), &mut pod, &patch).unwrap_err();
         assert!(
-            error.contains("does not contain declared merge key: name"),
+            error
+                .to_string()
+                .contains("does not contain declared merge key: name"),
             "{error}"
         );
     }

@@ -37,7 +37,7 @@ impl DurableHandle {
     pub(super) fn submit(
         &self,
         mut record: Record,
-    ) -> Result<oneshot::Receiver<Result<(), String>>, WriteError> {
+    ) -> Result<oneshot::Receiver<Result<(), WriteError>>, WriteError> {
         if let Some(why) = self.failure.borrow().clone() {
             return Err(WriteError::Failed(why));
         }
@@ -135,7 +135,7 @@ impl Writer {
                 .failed(batch, || self.records.try_iter().collect());
             let mut recovery =
                 Recovery::new(database, undone.iter().map(|r| r.change.clone()).collect());
-            answer(undone, &Err(why));
+            answer(undone, &Err(WriteError::Failed(why)));
             database = loop {
                 let closed = matches!(
                     self.records.recv_timeout(recovery.next_delay()),
@@ -160,7 +160,7 @@ impl Writer {
     }
 }
 
-fn answer(records: Vec<Record>, result: &Result<(), String>) {
+fn answer(records: Vec<Record>, result: &Result<(), WriteError>) {
     for done in records.into_iter().filter_map(|r| r.done) {
         // The write is committed even if the caller has stopped waiting.
         let _ = done.send(result.clone());
