@@ -270,17 +270,17 @@ fn field_value(
     if limits.raw_json && several {
         return raw_json_list(name, matches, limits).map(Some);
     }
+    if let (Value::Number(number), Found::Object(_)) = (first.value(), first)
+        && let Numeric::Integer(integer) = number.into()
+    {
+        return Ok(Some(FieldValue::integer(integer)));
+    }
     match first.value() {
         Value::Null => Ok(None),
         // Check the size before copying.
         Value::String(text) if text.len() > bytes_left => Err(total_size_exceeded(name)),
         Value::String(text) => Ok(Some(FieldValue::string(text))),
         Value::Bool(flag) => Ok(Some(FieldValue::boolean(*flag))),
-        Value::Number(number)
-            if let (Numeric::Integer(integer), Found::Object(_)) = (number.into(), first) =>
-        {
-            Ok(Some(FieldValue::integer(integer)))
-        }
         value if limits.raw_json => raw_json(name, value, limits).map(Some),
         _ => Err(ValueError::UnsupportedType {
             name: name.to_owned(),
