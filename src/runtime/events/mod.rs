@@ -12,5 +12,6 @@ pub(super) mod tests;
 mod users_file;
 
 pub use link_error::LinkError;
+#[cfg(feature = "git")]
 pub(super) use link_error::read;
 pub(super) use links::Links;
