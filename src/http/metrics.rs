@@ -48,7 +48,7 @@ pub const METRICS: &[Metric] = &[OPEN, ACCEPTED, CLOSED, UNAUTHORIZED];
 
 /// Records what has happened to the connections of a port.
 #[allow(clippy::cast_precision_loss, reason = "there are no 2^52 connections")]
-pub fn record(port: &'static str, counts: &ConnectionCounts) {
+pub(super) fn record(port: &'static str, counts: &ConnectionCounts) {
     gauge!(OPEN.name, "port" => port).set(counts.open as f64);
     counter!(ACCEPTED.name, "port" => port).absolute(counts.accepted);
     for (reason, count) in [

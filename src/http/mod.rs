@@ -17,12 +17,13 @@
 pub(crate) mod dashboard;
 mod hosts;
 mod metrics;
+mod ports;
 mod probes;
 pub mod tls;
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::State;
@@ -36,7 +37,8 @@ use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-pub use metrics::{METRICS, record as record_connections};
+pub use metrics::METRICS;
+pub use ports::Ports;
 pub use probes::{Look, Probes};
 
 /// How long `/debug/actors` waits. An actor that does not answer is what one wants to find out, so
@@ -65,15 +67,10 @@ pub async fn serve(
 
 /// Registers a port, and returns probes whose metrics include the connections of all ports.
 fn counted(probes: Probes, port: &'static str, connections: &Connections) -> Probes {
-    let (metrics, ports) = (probes.metrics, Arc::clone(&probes.ports));
-    ports
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner)
-        .push((port, connections.clone()));
+    let (metrics, ports) = (probes.metrics, probes.ports.clone());
+    ports.register(port, connections);
     let metrics = move || {
-        for (port, connections) in &*ports.lock().unwrap_or_else(PoisonError::into_inner) {
-            metrics::record(port, &connections.counts());
-        }
+        ports.record();
         metrics()
     };
     Probes {
@@ -179,7 +176,7 @@ mod tests {
 
     pub(super) fn probes(reasons: &'static [&'static str]) -> Probes {
         Probes {
-            ports: Arc::default(),
+            ports: Ports::default(),
             metrics: Arc::new(|| "muster_up 1\n".to_owned()),
             readiness: Arc::new(|| reasons.iter().map(|reason| (*reason).to_owned()).collect()),
             actors: Arc::new(|| Box::pin(async { json!([{"actor": "WorkSource", "mailbox": 0}]) })),

@@ -1,12 +1,14 @@
 //! The data sources behind the HTTP endpoints.
 
 use std::fmt;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use axum::Router;
 use futures::future::BoxFuture;
-use muster_net::http::{ConnectionLimits, Connections};
+use muster_net::http::ConnectionLimits;
 use serde_json::Value;
+
+use super::ports::Ports;
 
 /// Queries the state of the process as JSON.
 pub type Look = Arc<dyn Fn() -> BoxFuture<'static, Value> + Send + Sync>;
@@ -27,8 +29,8 @@ pub struct Probes {
     pub allowed_hosts: Arc<[String]>,
     /// Limits on the connections of each port.
     pub limits: ConnectionLimits,
-    /// The ports that serve these probes. Starts empty; each port adds itself.
-    pub ports: Arc<Mutex<Vec<(&'static str, Connections)>>>,
+    /// The ports whose connections are reported at each scrape.
+    pub ports: Ports,
 }
 
 impl fmt::Debug for Probes {

@@ -6,6 +6,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::storage_health;
+use crate::http::Ports;
 
 /// Handles to the shared services. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -13,6 +14,7 @@ pub(super) struct Context {
     pub(super) io: Io,
     pub(super) registry: Registry,
     pub(super) health: Health,
+    pub(super) ports: Ports,
     /// Cancelled once the actors have stopped.
     pub(super) shutdown: CancellationToken,
     /// Background tasks. A stop waits for them, so each must end on `shutdown`.
@@ -26,6 +28,7 @@ impl Context {
             io: Io::current(),
             registry: Registry::new(),
             health: Health::new(),
+            ports: Ports::default(),
             shutdown: CancellationToken::new(),
             tasks: TaskTracker::new(),
         }

@@ -80,7 +80,7 @@ mod tests {
         wait_held.recv().unwrap();
 
         let probes = Probes {
-            ports: Arc::default(),
+            ports: http::Ports::default(),
             metrics: Arc::new(String::new),
             readiness: Arc::new(|| {
                 let held = stalls(Duration::ZERO).into_iter();

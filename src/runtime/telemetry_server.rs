@@ -88,7 +88,7 @@ fn probes(settings: &Settings, roles: Roles, telemetry: Telemetry, context: &Con
     let (health, registry) = (context.health.clone(), context.registry.clone());
     let readiness = context.clone();
     Probes {
-        ports: Arc::default(),
+        ports: context.ports.clone(),
         allowed_hosts: settings.telemetry.allowed_hosts.clone().into(),
         limits: connection_limits(settings.telemetry.max_connections),
         metrics: Arc::new(move || {

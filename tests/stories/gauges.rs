@@ -216,6 +216,8 @@ async fn process_gauges_match_the_kernel(servers: Arc<Servers>) -> Result<()> {
             ensure!(code == 200, "{reasons}");
             // Reopened for each attempt, because the server closes idle connections.
             let port = hub.port("probes").await?;
+            let api_port = hub.port("hub API").await?;
+            let _api_client = TcpStream::connect(("127.0.0.1", api_port)).await?;
             let mut connections = Vec::new();
             for _ in 0..idle {
                 connections.push(TcpStream::connect(("127.0.0.1", port)).await?);
@@ -224,6 +226,7 @@ async fn process_gauges_match_the_kernel(servers: Arc<Servers>) -> Result<()> {
             let with_scrape = connections.len() + 1;
             for (series, expected) in [
                 ("muster_http_connections{port=\"telemetry\"}", with_scrape),
+                ("muster_http_connections{port=\"hub\"}", 1),
                 ("muster_streams_not_ready", 0),
                 ("muster_threads_stalled", 0),
             ] {

@@ -41,6 +41,9 @@ impl Hub {
     ) -> Result<Self, StartError> {
         let api = Api::start(settings).await?;
         context.report_storage("hub".to_owned(), api.storage_failure());
+        if let Api::Embedded { serving, .. } = &api {
+            context.ports.register("hub", serving.connections());
+        }
         let plan = match Plan::new(api.client(), settings, links, context) {
             Ok(plan) => Box::new(plan),
             Err(error) => {
