@@ -184,7 +184,7 @@ impl AgentArgs {
                 Ok(None) => Vec::new(),
                 Err(problems) => {
                     for problem in problems {
-                        reading.wrong(name, problem);
+                        reading.wrong(name, problem.to_string());
                     }
                     Vec::new()
                 }
@@ -262,8 +262,8 @@ impl AgentArgs {
             }
             return None;
         };
-        if let Err(message) = check_name(name) {
-            reading.wrong(NAME, format!("{name:?} {message}"));
+        if let Err(error) = check_name(name) {
+            reading.wrong(NAME, format!("{name:?} {error}"));
         }
         let file = spoke.or_else(|| self.ocm.value("kubeconfig"));
         let access = file.map_or(ClusterAccess::InCluster, |file| ClusterAccess::Kubeconfig {
@@ -292,19 +292,30 @@ fn boolean(text: &str) -> Option<bool> {
     }
 }
 
+/// An invalid entry in `--feature-gates`.
+#[derive(Debug, thiserror::Error)]
+enum GateError {
+    #[error("missing bool value for {0}")]
+    MissingValue(String),
+    #[error("invalid value of {0}")]
+    InvalidValue(String),
+    #[error("unrecognized feature gate: {0}")]
+    Unrecognized(String),
+}
+
 /// What feature gates make of `feedback.raw_json`; `None` leaves it.
 ///
 /// The gates of OCM's agent are all alpha, so `AllAlpha` switches those that are not named.
-fn raw_json(values: &[String]) -> Result<Option<bool>, Vec<String>> {
+fn raw_json(values: &[String]) -> Result<Option<bool>, Vec<GateError>> {
     let (mut named, mut all, mut problems) = (None, None, Vec::new());
     let gates = values.iter().flat_map(|value| value.split(','));
     for gate in gates.map(str::trim).filter(|gate| !gate.is_empty()) {
         let Some((name, value)) = gate.split_once('=') else {
-            problems.push(format!("missing bool value for {gate}"));
+            problems.push(GateError::MissingValue(gate.to_owned()));
             continue;
         };
         let Some(on) = boolean(value) else {
-            problems.push(format!("invalid value of {name}={value}"));
+            problems.push(GateError::InvalidValue(gate.to_owned()));
             continue;
         };
         match name {
@@ -312,7 +323,7 @@ fn raw_json(values: &[String]) -> Result<Option<bool>, Vec<String>> {
             "AllAlpha" => all = Some(on),
             // Who may do what is always asked for anew after a change of RBAC.
             "ExecutorValidatingCaches" | "AllBeta" => {}
-            _ => problems.push(format!("unrecognized feature gate: {name}")),
+            _ => problems.push(GateError::Unrecognized(name.to_owned())),
         }
     }
     if problems.is_empty() {

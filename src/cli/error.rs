@@ -76,6 +76,13 @@ pub(super) enum CommandError {
     /// It cannot be done as things are.
     #[error("{0}")]
     Refused(String),
+    /// A cluster to resume is not paused.
+    #[error("{set} is not paused in cluster {cluster}; {}", paused_clusters(.paused))]
+    NotPaused {
+        set: String,
+        cluster: String,
+        paused: Vec<String>,
+    },
     /// Not done in time, or something has failed on a cluster.
     #[error("{0}")]
     NotThere(String),
@@ -99,6 +106,14 @@ pub(super) enum CommandError {
     /// Printing failed before the rollout succeeded.
     #[error("failed to print: {0}")]
     Unfinished(std::io::Error),
+}
+
+fn paused_clusters(paused: &[String]) -> String {
+    if paused.is_empty() {
+        "no clusters are paused".to_owned()
+    } else {
+        format!("paused clusters: {}", paused.join(", "))
+    }
 }
 
 impl CommandError {

@@ -1,10 +1,15 @@
 //! Names as people give them on the command line.
 
+use super::value_parsers::ValueError;
+
 /// Refuses what would leave its place in a URL or in a list.
-fn part(text: &str, what: &str) -> Result<String, String> {
+fn part(text: &str, kind: &'static str) -> Result<String, ValueError> {
     let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "-.".contains(c);
     if text.is_empty() || !text.chars().all(allowed) {
-        return Err(format!("\"{text}\" is not a {what} name"));
+        return Err(ValueError::Name {
+            text: text.to_owned(),
+            kind,
+        });
     }
     Ok(text.to_owned())
 }
@@ -15,27 +20,27 @@ fn of_kind<'a>(text: &'a str, kinds: &[&str]) -> Option<&'a str> {
     kinds.contains(&kind).then_some(name)
 }
 
-pub(super) fn namespace(text: &str) -> Result<String, String> {
+pub(super) fn namespace(text: &str) -> Result<String, ValueError> {
     part(text, "namespace")
 }
 
-pub(super) fn cluster_name(text: &str) -> Result<String, String> {
+pub(super) fn cluster_name(text: &str) -> Result<String, ValueError> {
     part(text, "cluster")
 }
 
-pub(super) fn set_name(text: &str) -> Result<String, String> {
+pub(super) fn set_name(text: &str) -> Result<String, ValueError> {
     let name = of_kind(text, &["mwrs", "manifestworkreplicaset"]).unwrap_or(text);
     part(name, "ManifestWorkReplicaSet")
 }
 
-pub(super) fn work_name(text: &str) -> Result<String, String> {
+pub(super) fn work_name(text: &str) -> Result<String, ValueError> {
     let name = of_kind(text, &["work", "manifestwork"]).unwrap_or(text);
     part(name, "ManifestWork")
 }
 
-pub(super) fn revision_number(text: &str) -> Result<i64, String> {
+pub(super) fn revision_number(text: &str) -> Result<i64, ValueError> {
     let number = text.parse().ok().filter(|number| *number > 0);
-    number.ok_or_else(|| format!("\"{text}\" is not a revision number (1 or higher)"))
+    number.ok_or_else(|| ValueError::Revision(text.to_owned()))
 }
 
 /// A rule, of a kind if that was said.
@@ -46,7 +51,7 @@ pub(super) struct RuleArg {
     pub(super) name: String,
 }
 
-pub(super) fn rule_name(text: &str) -> Result<RuleArg, String> {
+pub(super) fn rule_name(text: &str) -> Result<RuleArg, ValueError> {
     let (cluster_wide, name) = if let Some(name) = of_kind(text, &["clusterwatchrule", "cwr"]) {
         (Some(true), name)
     } else if let Some(name) = of_kind(text, &["watchrule", "wr"]) {
@@ -78,7 +83,7 @@ mod tests {
         }
         assert_eq!(revision_number("3"), Ok(3));
         for odd in ["0", "-1", "x", ""] {
-            let error = revision_number(odd).unwrap_err();
+            let error = revision_number(odd).unwrap_err().to_string();
             assert!(error.contains("is not a revision number"), "{error}");
         }
     }

@@ -2,16 +2,28 @@
 
 use std::time::Duration;
 
-pub(super) fn key_value(text: &str) -> Result<(String, String), String> {
+/// An invalid value on the command line.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum ValueError {
+    #[error("\"{0}\" is not KEY=VALUE")]
+    KeyValue(String),
+    #[error("invalid duration \"{0}\" (examples: 500ms, 60s)")]
+    Duration(String),
+    #[error("\"{text}\" is not a {kind} name")]
+    Name { text: String, kind: &'static str },
+    #[error("\"{0}\" is not a revision number (1 or higher)")]
+    Revision(String),
+}
+
+pub(super) fn key_value(text: &str) -> Result<(String, String), ValueError> {
     text.split_once('=')
         .map(|(key, value)| (key.trim().to_owned(), value.to_owned()))
-        .ok_or_else(|| format!("\"{text}\" is not KEY=VALUE"))
+        .ok_or_else(|| ValueError::KeyValue(text.to_owned()))
 }
 
 /// Reads a duration such as `20ms` or `1m30s`.
-pub(super) fn duration(text: &str) -> Result<Duration, String> {
-    crate::settings::parse_duration(text)
-        .ok_or_else(|| format!("invalid duration \"{text}\" (examples: 500ms, 60s)"))
+pub(super) fn duration(text: &str) -> Result<Duration, ValueError> {
+    crate::settings::parse_duration(text).ok_or_else(|| ValueError::Duration(text.to_owned()))
 }
 
 #[cfg(test)]
@@ -24,10 +36,14 @@ mod tests {
             key_value("a.b=c=d"),
             Ok(("a.b".to_owned(), "c=d".to_owned()))
         );
-        assert_eq!(key_value("a.b"), Err("\"a.b\" is not KEY=VALUE".to_owned()));
+        assert_eq!(
+            key_value("a.b").unwrap_err().to_string(),
+            "\"a.b\" is not KEY=VALUE"
+        );
         assert!(
             duration("soon")
                 .unwrap_err()
+                .to_string()
                 .contains("invalid duration \"soon\"")
         );
     }

@@ -122,15 +122,10 @@ impl Runtime {
         telemetry: Option<Telemetry>,
     ) -> Result<(), StartError> {
         if roles == Roles::Agents && settings.clusters.is_empty() {
-            return Err(StartError::Nothing(
-                "no cluster is configured: add [[clusters]]",
-            ));
+            return Err(StartError::NoClusters);
         }
         if roles == Roles::Agents && settings.transport.driver == Driver::Loopback {
-            return Err(StartError::Nothing(
-                "transport.driver: \"loopback\" needs the hub in the same process; standalone \
-                 agents need \"kube\" or \"mqtt\"",
-            ));
+            return Err(StartError::LoopbackWithoutHub);
         }
         if let Some(telemetry) = telemetry {
             let server = TelemetryServer::start(settings, roles, telemetry, &self.context).await?;

@@ -123,6 +123,15 @@ impl Hangups {
     }
 }
 
+/// A failed reload.
+#[derive(Debug, thiserror::Error)]
+enum ReloadError {
+    #[error(transparent)]
+    Invalid(SettingsError),
+    #[error("the settings file is not a regular file and cannot be read twice")]
+    NotRegularFile,
+}
+
 /// Reads the settings again when there is a reason to.
 #[derive(Debug)]
 pub struct Reloader<L> {
@@ -169,9 +178,9 @@ impl<L: Fn() -> Result<Settings, SettingsError>> Reloader<L> {
     /// Reads the settings; whether others take effect.
     fn read_again(&mut self) -> bool {
         let loaded = if self.file.again {
-            (self.load)().map_err(|error| error.to_string())
+            (self.load)().map_err(ReloadError::Invalid)
         } else {
-            Err("the settings file is not a regular file and cannot be read twice".to_owned())
+            Err(ReloadError::NotRegularFile)
         };
         let settings = match loaded {
             Ok(settings) => settings,

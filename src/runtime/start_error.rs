@@ -38,9 +38,15 @@ pub enum StartError {
     /// This build lacks the hub.
     #[error(transparent)]
     Feature(#[from] MissingFeature),
-    /// Agents alone, without a cluster or a way to the hub.
-    #[error("{0}")]
-    Nothing(&'static str),
+    /// Standalone agents have no cluster to serve.
+    #[error("no cluster is configured: add [[clusters]]")]
+    NoClusters,
+    /// Standalone agents are configured with the loopback driver.
+    #[error(
+        "transport.driver: \"loopback\" needs the hub in the same process; standalone agents \
+         need \"kube\" or \"mqtt\""
+    )]
+    LoopbackWithoutHub,
 }
 
 /// Why the hub's API is not there.

@@ -283,8 +283,8 @@ impl Check {
             match entry.clone().try_deserialize::<T>() {
                 Ok(raw) => {
                     let name = raw.name().map(str::to_owned);
-                    if let Err(message) = raw.check() {
-                        self.entry(&path, name.as_deref(), entry, message);
+                    if let Err(error) = raw.check() {
+                        self.entry(&path, name.as_deref(), entry, error.to_string());
                     }
                     let taken = name
                         .clone()

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use muster_apimachinery::validation::{MAX_DNS_LABEL, is_dns_label};
 use serde::Deserialize;
 
-use super::list_entry::Entry;
+use super::list_entry::{Entry, EntryError};
 
 /// A cluster whose agent runs in this process.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -53,15 +53,15 @@ impl Entry for Raw {
         self.name.as_deref()
     }
 
-    fn check(&self) -> Result<(), String> {
-        let name = self.name.as_deref().ok_or("has no name")?;
+    fn check(&self) -> Result<(), EntryError> {
+        let name = self.name.as_deref().ok_or(EntryError::MissingKey("name"))?;
         check_name(name)?;
         self.access().map(|_| ())
     }
 }
 
 impl Raw {
-    fn access(&self) -> Result<ClusterAccess, String> {
+    fn access(&self) -> Result<ClusterAccess, EntryError> {
         let by_kubeconfig = self.kubeconfig.is_some() || self.context.is_some();
         match (by_kubeconfig, self.in_cluster, self.simulated) {
             (true, false, false) => Ok(ClusterAccess::Kubeconfig {
@@ -70,19 +70,15 @@ impl Raw {
             }),
             (false, true, false) => Ok(ClusterAccess::InCluster),
             (false, false, true) => Ok(ClusterAccess::Simulated),
-            _ => Err(
-                "needs exactly one of: kubeconfig and/or context, in_cluster = true, \
-                      simulated = true"
-                    .to_owned(),
-            ),
+            _ => Err(EntryError::AmbiguousAccess),
         }
     }
 }
 
 impl TryFrom<Raw> for Cluster {
-    type Error = String;
+    type Error = EntryError;
 
-    fn try_from(raw: Raw) -> Result<Self, String> {
+    fn try_from(raw: Raw) -> Result<Self, EntryError> {
         raw.check()?;
         let access = raw.access()?;
         Ok(Self {
@@ -94,13 +90,9 @@ impl TryFrom<Raw> for Cluster {
 }
 
 /// Whether a cluster can have this name; if not, the rest of a sentence about it.
-pub(crate) fn check_name(name: &str) -> Result<(), String> {
+pub(crate) fn check_name(name: &str) -> Result<(), EntryError> {
     if name.len() <= MAX_DNS_LABEL && is_dns_label(name) {
         return Ok(());
     }
-    Err(
-        "needs a valid namespace name: at most 63 characters (a-z, 0-9 and -), starting and \
-         ending with a letter or digit"
-            .to_owned(),
-    )
+    Err(EntryError::InvalidClusterName)
 }

@@ -172,12 +172,12 @@ pub(super) fn conflicts(
 
 #[cfg(test)]
 mod tests {
-    use crate::settings::{Settings, Sources};
+    use crate::settings::{Settings, SettingsError, Sources};
 
-    fn load(set: &[(&str, &str)]) -> Result<Settings, String> {
+    fn load(set: &[(&str, &str)]) -> Result<Settings, SettingsError> {
         let with = |sources: Sources, (key, value): &(&str, &str)| sources.with_flag(*key, *value);
         let sources = set.iter().fold(Sources::default(), with);
-        Settings::load(&sources).map_err(|error| error.to_string())
+        Settings::load(&sources)
     }
 
     #[test]
@@ -225,7 +225,7 @@ mod tests {
                 "needs mqtt.broker",
             ),
         ] {
-            let error = load(set).unwrap_err();
+            let error = load(set).unwrap_err().to_string();
             assert!(error.contains(rule), "{error}");
         }
         for set in [

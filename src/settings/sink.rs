@@ -7,7 +7,7 @@ use std::time::Duration;
 use config::Value;
 use serde::Deserialize;
 
-use super::list_entry::Entry;
+use super::list_entry::{Entry, EntryError};
 use super::lookup::set_at;
 use super::{Problem, Rules, parse_duration};
 
@@ -107,18 +107,15 @@ impl Entry for Raw {
         self.name.as_deref()
     }
 
-    fn check(&self) -> Result<(), String> {
-        self.name.as_deref().ok_or("has no name")?;
+    fn check(&self) -> Result<(), EntryError> {
+        self.name.as_deref().ok_or(EntryError::MissingKey("name"))?;
         self.kind().map(|_| ())
     }
 }
 
 impl Raw {
-    fn kind(&self) -> Result<SinkKind, String> {
-        let kind = self
-            .kind
-            .as_deref()
-            .ok_or("has no kind: \"log\", \"mqtt\" or \"git\"")?;
+    fn kind(&self) -> Result<SinkKind, EntryError> {
+        let kind = self.kind.as_deref().ok_or(EntryError::MissingKind)?;
         // Each key with the kind that has it, and whether it is set.
         let keys = [
             ("path", "log", self.path.is_some()),
@@ -139,15 +136,17 @@ impl Raw {
         ];
         for (key, of, set) in keys {
             if set && of != kind {
-                return Err(format!(
-                    "sets {key}, which a sink of kind {kind:?} does not support"
-                ));
+                return Err(EntryError::UnsupportedKey {
+                    key,
+                    kind: kind.to_owned(),
+                });
             }
         }
         if kind == "git" && self.plain_secrets.is_some() {
-            return Err(
-                "sets plain_secrets, which a sink of kind \"git\" does not support".to_owned(),
-            );
+            return Err(EntryError::UnsupportedKey {
+                key: "plain_secrets",
+                kind: kind.to_owned(),
+            });
         }
         match kind {
             "mqtt" => self.mqtt(),
@@ -156,9 +155,9 @@ impl Raw {
         }
     }
 
-    fn log(&self) -> Result<SinkKind, String> {
+    fn log(&self) -> Result<SinkKind, EntryError> {
         if self.path.is_none() && (self.max_bytes.is_some() || self.keep.is_some()) {
-            return Err("sets max_bytes or keep without a path".to_owned());
+            return Err(EntryError::RotationWithoutPath);
         }
         Ok(SinkKind::Log {
             path: self.path.clone(),
@@ -168,10 +167,10 @@ impl Raw {
         })
     }
 
-    fn mqtt(&self) -> Result<SinkKind, String> {
+    fn mqtt(&self) -> Result<SinkKind, EntryError> {
         let topic = self.topic.as_deref().unwrap_or(TOPIC);
         if topic.contains(['+', '#']) {
-            return Err(format!("has a topic with a wildcard: {topic}"));
+            return Err(EntryError::WildcardTopic(topic.to_owned()));
         }
         Ok(SinkKind::Mqtt {
             topic: topic.replace("{sink}", self.name.as_deref().unwrap_or_default()),
@@ -179,16 +178,16 @@ impl Raw {
         })
     }
 
-    fn git(&self) -> Result<SinkKind, String> {
+    fn git(&self) -> Result<SinkKind, EntryError> {
         let login = match (&self.username, &self.password_file) {
             (Some(user), Some(file)) => Some((user.clone(), file.clone())),
             (None, None) => None,
-            _ => return Err("must set username and password_file together".to_owned()),
+            _ => return Err(EntryError::IncompleteLogin),
         };
         let text =
             |value: &Option<String>, usual: &str| value.clone().unwrap_or_else(|| usual.to_owned());
         Ok(SinkKind::Git(Box::new(GitSink {
-            url: self.url.clone().ok_or("has no url")?,
+            url: self.url.clone().ok_or(EntryError::MissingKey("url"))?,
             branch: text(&self.branch, "main"),
             folder: text(&self.folder, "clusters/{cluster}"),
             author_name: text(&self.author_name, "muster"),
@@ -198,9 +197,9 @@ impl Raw {
             work_dir: self.work_dir.clone(),
             encrypt: self.encrypt.clone(),
             window: match &self.window {
-                Some(text) => parse_duration(text).ok_or_else(|| {
-                    format!("has an invalid window {text:?} (examples: 1s, 500ms)")
-                })?,
+                Some(text) => {
+                    parse_duration(text).ok_or_else(|| EntryError::InvalidWindow(text.clone()))?
+                }
                 None => WINDOW,
             },
         })))
@@ -208,9 +207,9 @@ impl Raw {
 }
 
 impl TryFrom<Raw> for Sink {
-    type Error = String;
+    type Error = EntryError;
 
-    fn try_from(raw: Raw) -> Result<Self, String> {
+    fn try_from(raw: Raw) -> Result<Self, EntryError> {
         raw.check()?;
         let kind = raw.kind()?;
         Ok(Self {

@@ -31,12 +31,11 @@ pub(super) async fn run(args: &PauseArgs, wish: Wish) -> Result<(), CommandError
             clusters_exist(&target, &args.clusters).await?;
         }
         let before = Pause::read(object.metadata.annotations.as_ref());
-        let change = if args.clusters.is_empty() {
+        if args.clusters.is_empty() {
             Ok(whole(&before, wish, &set))
         } else {
             some(&before, wish, &set, &args.clusters)
-        };
-        change.map_err(CommandError::Refused)
+        }
     })
     .await?;
     say(told)
@@ -81,7 +80,12 @@ fn whole(before: &Pause, wish: Wish, set: &str) -> Change {
 }
 
 /// What becomes of some of its clusters.
-fn some(before: &Pause, wish: Wish, set: &str, clusters: &[String]) -> Result<Change, String> {
+fn some(
+    before: &Pause,
+    wish: Wish,
+    set: &str,
+    clusters: &[String],
+) -> Result<Change, CommandError> {
     let asked: BTreeSet<String> = clusters.iter().cloned().collect();
     let mut after = before.clusters.clone();
     let mut says = match wish {
@@ -96,12 +100,11 @@ fn some(before: &Pause, wish: Wish, set: &str, clusters: &[String]) -> Result<Ch
         }
         Wish::Resume => {
             if let Some(other) = asked.difference(&before.clusters).next() {
-                let which = if before.clusters.is_empty() {
-                    "no clusters are paused".to_owned()
-                } else {
-                    format!("paused clusters: {}", join(&before.clusters, ", "))
-                };
-                return Err(format!("{set} is not paused in cluster {other}; {which}"));
+                return Err(CommandError::NotPaused {
+                    set: set.to_owned(),
+                    cluster: other.clone(),
+                    paused: before.clusters.iter().cloned().collect(),
+                });
             }
             after.retain(|cluster| !asked.contains(cluster));
             format!("{set} resumed in {}", join(&asked, ", "))
@@ -179,7 +182,7 @@ mod tests {
         let list = |value: Option<&str>| json!({names::PAUSED_CLUSTERS_ANNOTATION: value});
         let some = |before: &Pause, wish, clusters: &[&str]| {
             let clusters: Vec<String> = clusters.iter().map(|c| (*c).to_owned()).collect();
-            super::some(before, wish, "s", &clusters)
+            super::some(before, wish, "s", &clusters).map_err(|error| error.to_string())
         };
         let before = pauses(&[(names::PAUSED_CLUSTERS_ANNOTATION, " c2, ,c1")]);
         expect(

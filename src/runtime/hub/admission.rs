@@ -4,9 +4,9 @@ use muster_api::constants as names;
 use muster_api::rollout::RolloutStrategy;
 use muster_api::work::{Manifest, ManifestWorkExecutor};
 use muster_apiserver::{Admission, AdmissionRequest, Operation};
-use muster_core::execute_as::{Requester, executor_check};
-use muster_core::manifest::{DEFAULT_MANIFEST_LIMIT_BYTES, validate_manifests};
-use muster_core::rollout::Strategy;
+use muster_core::execute_as::{ExecutorError, Requester, executor_check};
+use muster_core::manifest::{AdmissionError, DEFAULT_MANIFEST_LIMIT_BYTES, validate_manifests};
+use muster_core::rollout::{Strategy, StrategyError};
 use serde_json::Value;
 
 /// Checks the manifests of ManifestWorks, and the templates and strategies of replica sets, where
@@ -21,26 +21,53 @@ impl Admission for WorkAdmission {
     }
 
     fn admit(&self, request: &AdmissionRequest<'_>) -> Result<(), String> {
-        let checked = matches!(request.operation, Operation::Create | Operation::Update)
-            && request.subresource.is_none()
-            && request.group == names::WORK_GROUP_NAME;
-        let path = match request.resource {
-            "manifestworks" if checked => "/spec/workload/manifests",
-            "manifestworkreplicasets" if checked => "/spec/manifestWorkTemplate/workload/manifests",
-            _ => return Ok(()),
-        };
-        check_manifests(request, path)?;
-        if request.resource == "manifestworkreplicasets" {
-            check_strategies(request)?;
-        }
-        if request.resource == "manifestworks" {
-            check_executor(request)?;
-        }
-        Ok(())
+        validate(request).map_err(|error| error.to_string())
     }
 }
 
-fn check_manifests(request: &AdmissionRequest<'_>, path: &str) -> Result<(), String> {
+/// The reason for rejecting a write.
+#[derive(Debug, thiserror::Error)]
+enum ValidationError {
+    #[error(transparent)]
+    Encode(serde_json::Error),
+    #[error(transparent)]
+    Manifests(#[from] AdmissionError),
+    #[error("spec.placementRefs[{index}].rolloutStrategy: {source}")]
+    ParseStrategy {
+        index: usize,
+        source: serde_json::Error,
+    },
+    #[error("spec.placementRefs[{index}].rolloutStrategy.{source}")]
+    Strategy {
+        index: usize,
+        source: Box<StrategyError>,
+    },
+    #[error("failed to parse spec.executor: {0}")]
+    ParseExecutor(#[source] serde_json::Error),
+    #[error(transparent)]
+    Executor(#[from] ExecutorError),
+}
+
+fn validate(request: &AdmissionRequest<'_>) -> Result<(), ValidationError> {
+    let checked = matches!(request.operation, Operation::Create | Operation::Update)
+        && request.subresource.is_none()
+        && request.group == names::WORK_GROUP_NAME;
+    let path = match request.resource {
+        "manifestworks" if checked => "/spec/workload/manifests",
+        "manifestworkreplicasets" if checked => "/spec/manifestWorkTemplate/workload/manifests",
+        _ => return Ok(()),
+    };
+    check_manifests(request, path)?;
+    if request.resource == "manifestworkreplicasets" {
+        check_strategies(request)?;
+    }
+    if request.resource == "manifestworks" {
+        check_executor(request)?;
+    }
+    Ok(())
+}
+
+fn check_manifests(request: &AdmissionRequest<'_>, path: &str) -> Result<(), ValidationError> {
     let wanted = request.object.pointer(path);
     // A write that leaves the manifests alone, such as a finalizer's, must always pass: an
     // object that got in under other rules has to be deletable.
@@ -55,12 +82,12 @@ fn check_manifests(request: &AdmissionRequest<'_>, path: &str) -> Result<(), Str
         .iter()
         .map(Manifest::from_value)
         .collect::<Result<Vec<_>, _>>()
-        .map_err(|error| error.to_string())?;
-    validate_manifests(&manifests, DEFAULT_MANIFEST_LIMIT_BYTES).map_err(|error| error.to_string())
+        .map_err(ValidationError::Encode)?;
+    validate_manifests(&manifests, DEFAULT_MANIFEST_LIMIT_BYTES).map_err(ValidationError::from)
 }
 
 /// A strategy that does not read would let the whole set wait.
-fn check_strategies(request: &AdmissionRequest<'_>) -> Result<(), String> {
+fn check_strategies(request: &AdmissionRequest<'_>) -> Result<(), ValidationError> {
     const PATH: &str = "/spec/placementRefs";
     let refs = request.object.pointer(PATH);
     // See above: what is there already has to be deletable.
@@ -70,17 +97,21 @@ fn check_strategies(request: &AdmissionRequest<'_>) -> Result<(), String> {
     let refs = refs.and_then(Value::as_array).map(Vec::as_slice);
     for (index, reference) in refs.unwrap_or_default().iter().enumerate() {
         let strategy = reference.get("rolloutStrategy").cloned();
-        let path = format!("spec.placementRefs[{index}].rolloutStrategy");
         let strategy: Option<RolloutStrategy> =
             serde_json::from_value(strategy.unwrap_or(Value::Null))
-                .map_err(|error| format!("{path}: {error}"))?;
-        Strategy::read(&strategy.unwrap_or_default()).map_err(|error| format!("{path}.{error}"))?;
+                .map_err(|source| ValidationError::ParseStrategy { index, source })?;
+        Strategy::read(&strategy.unwrap_or_default()).map_err(|error| {
+            ValidationError::Strategy {
+                index,
+                source: Box::new(error),
+            }
+        })?;
     }
     Ok(())
 }
 
 /// Asks whether the user may have a work applied as its executor.
-fn check_executor(request: &AdmissionRequest<'_>) -> Result<(), String> {
+fn check_executor(request: &AdmissionRequest<'_>) -> Result<(), ValidationError> {
     let new = executor(request.object)?;
     // An old one that does not read is as good as another one.
     let old = request.old.and_then(|old| executor(old).ok().flatten());
@@ -91,23 +122,21 @@ fn check_executor(request: &AdmissionRequest<'_>) -> Result<(), String> {
         extra: request.user.extra.clone(),
     };
     let cluster = request.namespace.unwrap_or_default();
-    let check = executor_check(&requester, cluster, new.as_ref(), old.as_ref())
-        .map_err(|error| error.to_string())?;
+    let check = executor_check(&requester, cluster, new.as_ref(), old.as_ref())?;
     match check {
         Some(check) if !request.authorizer.review(&check.review).allowed => {
-            Err(check.refusal.to_string())
+            Err(check.refusal.into())
         }
         _ => Ok(()),
     }
 }
 
-fn executor(work: &Value) -> Result<Option<ManifestWorkExecutor>, String> {
+fn executor(work: &Value) -> Result<Option<ManifestWorkExecutor>, ValidationError> {
     let executor = work
         .pointer("/spec/executor")
         .cloned()
         .unwrap_or(Value::Null);
-    serde_json::from_value(executor)
-        .map_err(|error| format!("failed to parse spec.executor: {error}"))
+    serde_json::from_value(executor).map_err(ValidationError::ParseExecutor)
 }
 
 #[cfg(test)]
