@@ -1,11 +1,11 @@
-//! Exit codes, for scripts.
+//! Exit codes for scripts.
 //!
 //! | Exit code | Meaning |
 //! |---|---|
-//! | 0 | done; for `demo --once` and `rollout status`: every cluster got there; for `status`: nothing has failed |
-//! | 1 | something failed while running |
-//! | 2 | the command line or the settings are wrong |
-//! | 3 | `demo --once`: not every cluster got there in time; `rollout status`: the same, or the rollout failed; `status`: something has failed |
+//! | 0 | success; `demo --once`, `rollout status`: all clusters are done; `status`: no failures |
+//! | 1 | runtime failure |
+//! | 2 | invalid arguments or settings |
+//! | 3 | `demo --once`: timeout; `rollout status`: timeout or failure; `status`: something failed |
 
 use std::fmt::Display;
 use std::io::{self, ErrorKind};
@@ -13,25 +13,25 @@ use std::process::ExitCode;
 
 use crate::print;
 
-/// Something failed while running.
+/// A runtime failure.
 pub const FAILED: u8 = 1;
-/// The command line or the settings are wrong.
-pub const MISUSED: u8 = 2;
-/// Not every cluster got there, or not in time, or something on one has failed.
-pub const NOT_THERE: u8 = 3;
+/// Invalid arguments or settings.
+pub const USAGE_ERROR: u8 = 2;
+/// The rollout did not finish in time, or something failed on a cluster.
+pub const INCOMPLETE: u8 = 3;
 
-/// Prints what went wrong and gives the exit code for it.
+/// Prints `error` and returns `code` as an exit code.
 pub(crate) fn fail(code: u8, error: &dyn Display) -> ExitCode {
     print::note(error);
     ExitCode::from(code)
 }
 
-/// Whether the reader closed the pipe.
+/// Returns whether the reader closed the pipe.
 fn is_closed(error: &io::Error) -> bool {
     error.kind() == ErrorKind::BrokenPipe
 }
 
-/// Ends a command whose output could not be printed.
+/// Returns the exit code for an output error.
 pub(crate) fn print_failed(error: &io::Error) -> ExitCode {
     if is_closed(error) {
         return ExitCode::SUCCESS;
@@ -40,10 +40,11 @@ pub(crate) fn print_failed(error: &io::Error) -> ExitCode {
     ExitCode::from(FAILED)
 }
 
-/// Like [`print_failed`], for a command whose exit code 0 would claim that an unfinished rollout succeeded.
+/// Works like [`print_failed`], but never returns 0, which would claim that an unfinished rollout
+/// succeeded.
 pub(crate) fn print_unfinished(error: &io::Error) -> ExitCode {
     if is_closed(error) {
-        ExitCode::from(NOT_THERE)
+        ExitCode::from(INCOMPLETE)
     } else {
         print_failed(error)
     }

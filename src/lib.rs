@@ -1,6 +1,6 @@
-//! The muster program as a library, so that tests reach all of it.
+//! The muster program as a library, so that tests can reach all of it.
 //!
-//! | Module | What |
+//! | Module | Contents |
 //! |---|---|
 //! | [`cli`], [`exit`] | the command line and its exit codes |
 //! | [`settings`] | the configuration file, environment and flags |
@@ -8,7 +8,7 @@
 //! | `demo` | `muster demo` |
 //! | [`features`] | the optional components of this build |
 //! | [`http`], [`telemetry`] | metrics, probes, logs |
-//! | [`reference`](mod@reference) | pages of the manual that are made from code |
+//! | [`reference`](mod@reference) | generated reference pages |
 
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))] // see `print`
 

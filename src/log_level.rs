@@ -8,20 +8,20 @@ pub(crate) fn parse(level: &str) -> Result<EnvFilter, ParseError> {
     EnvFilter::builder().parse(directives(level))
 }
 
-/// Whether a text is a log level, or levels by module.
+/// Returns whether `level` is a valid log filter.
 pub(crate) fn is_log_filter(level: &str) -> bool {
     !level.trim().is_empty() && parse(level).is_ok()
 }
 
-/// What the client says of each watch that fails, and the broker of each client, the program says
-/// itself, and not each time. Levels for these that are set take the place of this.
+/// Default directives that silence kube's watch failures and the broker's per-client messages.
+/// muster logs these itself, with less repetition. Explicit levels override them.
 const QUIET: &str = "kube_runtime::watcher=off,mqtt5=error";
 
-/// All crates of this program have names that begin with this.
-const OWN: &str = "muster";
+/// The name prefix of all muster crates.
+const CRATE_PREFIX: &str = "muster";
 
-/// Levels by module as the filter takes them. A level without a module is that of the program; the
-/// libraries in it are one step quieter from `info` on, since their lines are about their own matters.
+/// Expands `level` into filter directives. A bare level applies to muster. At `info`, `debug` and
+/// `trace`, libraries are one level quieter, because they mostly log their internals.
 fn directives(level: &str) -> String {
     let directives = level.split(',').map(|part| {
         let libraries = match part.trim().parse() {
@@ -30,7 +30,7 @@ fn directives(level: &str) -> String {
             Ok(LevelFilter::TRACE) => LevelFilter::DEBUG,
             _ => return part.to_owned(),
         };
-        format!("{},{OWN}={}", libraries, part.trim())
+        format!("{},{CRATE_PREFIX}={}", libraries, part.trim())
     });
     let directives: Vec<String> = directives.collect();
     format!("{QUIET},{}", directives.join(","))

@@ -1,19 +1,20 @@
-//! The muster program. Everything it does is in the library beside it, where tests reach it.
+//! The muster binary. All logic is in the library, where tests can reach it.
 
 use std::process::ExitCode;
 
 use clap::Parser;
 use muster::cli::Cli;
 
-/// In the image the program is linked with musl, whose own allocator has one lock for all threads: with it
-/// a demo of 60 clusters takes 4 s of CPU, with this one 0.9 s (glibc's: 1.1 s), for 12 MiB more at rest.
+/// The image links with musl, whose allocator has one lock for all threads. A demo of 60 clusters
+/// takes 4 s of CPU with it, 0.9 s with mimalloc and 1.1 s with glibc. mimalloc uses 12 MiB more
+/// when idle.
 #[cfg(target_env = "musl")]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    // One TLS provider for all of the process, chosen before the first connection; a second call
-    // cannot happen in `main`.
+    // Install the process-wide TLS provider before the first connection. Only a second call could
+    // fail.
     let _ = rustls::crypto::ring::default_provider().install_default();
     Cli::parse().run()
 }

@@ -1,4 +1,4 @@
-//! Printing for people and scripts, who may stop reading before the end, as `head` does.
+//! Output that tolerates a reader closing the pipe early, as `head` does.
 //!
 //! The standard macros panic on a closed pipe, so the linter rejects them in this crate. These
 //! functions return an error instead, which `exit::print_failed` turns into an exit code.
@@ -18,8 +18,8 @@ pub(crate) fn bytes(bytes: impl AsRef<[u8]>) -> io::Result<()> {
     out.flush()
 }
 
-/// Prints a line to standard error with the name of the program in front. Nobody can be told if that
-/// fails.
+/// Prints a line to standard error, prefixed with the program name. Ignores failures, since there
+/// is nowhere to report them.
 pub(crate) fn note(text: impl Display) {
     let _ = writeln!(io::stderr(), "muster: {}", escaped(text));
 }

@@ -20,16 +20,17 @@ use tracing_subscriber::{EnvFilter, Layer, Registry, fmt, reload};
 use crate::log_level;
 use crate::settings::{LogFormat, Telemetry as Settings};
 
-/// Bounds of every histogram of durations, in seconds.
+/// Buckets of all duration histograms, in seconds.
 ///
-/// From 0.5 ms, below what a status takes through the process, to 60 s, the default poll interval:
-/// three to a decade where latencies are promised, fewer above.
+/// They range from 0.5 ms, less than a status takes to pass through the process, to 60 s, the
+/// default poll interval. There are three per decade in the range of the latency goals, and fewer
+/// above.
 const SECONDS: &[f64] = &[
     0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0,
 ];
 
-/// Bounds of every histogram of sizes, in bytes: powers of four from 256 B to 1 MiB. Works may have
-/// 500 KiB.
+/// Buckets of all size histograms, in bytes: powers of four from 256 B to 1 MiB. A work can be 500
+/// KiB.
 const BYTES: &[f64] = &[
     256.0,
     1024.0,
@@ -40,11 +41,11 @@ const BYTES: &[f64] = &[
     1_048_576.0,
 ];
 
-/// How often histograms take in what was recorded. Scrapes do it too; this bounds the memory while
-/// nobody scrapes.
+/// How often samples are folded into histograms. Scrapes do this too; the timer bounds memory when
+/// there are none.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Why telemetry could not be set up.
+/// A failure to set up or reconfigure telemetry.
 #[derive(Debug, Error)]
 pub enum TelemetryError {
     /// The log filter cannot be parsed.
@@ -52,20 +53,20 @@ pub enum TelemetryError {
     LogLevel {
         /// The filter as given.
         level: String,
-        /// Why.
+        /// The parse error.
         #[source]
         source: ParseError,
     },
 
-    /// Another logger is already in place.
+    /// Another logger is already installed.
     #[error("failed to install the logger")]
     Logger(#[source] TryInitError),
 
-    /// The logger is gone.
+    /// The logger was dropped.
     #[error("failed to change the log level")]
     Reload(#[source] reload::Error),
 
-    /// The recorder of metrics could not be put in place.
+    /// The metrics recorder could not be installed.
     #[error("failed to install the metrics recorder")]
     Metrics(#[source] BuildError),
 }
@@ -102,8 +103,7 @@ const START_TIME: Metric = Metric::gauge(
 .in_seconds();
 const THREADS: Metric = Metric::gauge("process_threads", "Number of OS threads.");
 
-/// What is recorded of the process itself, under the names that Prometheus' clients have for it. They
-/// are read when the metrics are.
+/// Process metrics, named as in the Prometheus client libraries and collected at each scrape.
 pub const METRICS: &[Metric] = &[
     CPU,
     OPEN_FDS,
@@ -121,18 +121,18 @@ impl std::fmt::Debug for Telemetry {
     }
 }
 
-/// Sends logs to stderr and metrics into a recorder, for the whole process. `catalog` provides the
-/// help texts of the metrics.
+/// Installs the global logger, which writes to stderr, and the metrics recorder. `catalog` provides
+/// the help texts of the metrics.
 ///
 /// # Errors
 ///
-/// Fails if the log level is none, or if the process has a logger or recorder already.
+/// Fails if the log level is invalid, or if a logger or recorder is already installed.
 pub fn init(
     settings: &Settings,
     catalog: impl Iterator<Item = &'static Metric>,
 ) -> Result<Telemetry, TelemetryError> {
     let (filter, handle) = reload::Layer::new(log_filter(&settings.log_level)?);
-    // Where nobody reads the log any more, there is nobody to tell so either.
+    // If stderr is closed, there is nowhere to report that.
     let lines = fmt::layer()
         .with_writer(io::stderr)
         .log_internal_errors(false);
@@ -163,17 +163,17 @@ pub fn init(
 }
 
 impl Telemetry {
-    /// Changes what is logged, from now on.
+    /// Replaces the log filter.
     ///
     /// # Errors
     ///
-    /// Fails if `level` is no log level; the old one then stays.
+    /// Fails if `level` is invalid. The previous filter then stays in effect.
     pub fn set_log_level(&self, level: &str) -> Result<(), TelemetryError> {
         let filter = log_filter(level)?;
         self.filter.reload(filter).map_err(TelemetryError::Reload)
     }
 
-    /// All metrics in Prometheus' text format.
+    /// Renders the metrics in the Prometheus text format.
     pub fn render_metrics(&self) -> String {
         self.process.collect();
         self.metrics.render()
@@ -196,13 +196,13 @@ fn log_filter(level: &str) -> Result<EnvFilter, TelemetryError> {
     })
 }
 
-/// Whether lines may have colours: on a terminal, unless the user wants none (<https://no-color.org>).
+/// Returns whether to use colors: on a terminal, unless the user opts out (<https://no-color.org>).
 fn has_colors(terminal: bool, no_color: Option<&OsStr>) -> bool {
     terminal && no_color.is_none_or(OsStr::is_empty)
 }
 
-/// A recorder with our histogram bounds. Without bounds the exporter makes summaries, which cannot
-/// be added up over processes.
+/// Builds a recorder with our histogram buckets. Without buckets, the exporter produces summaries,
+/// which cannot be aggregated across processes.
 fn recorder() -> Result<PrometheusRecorder, TelemetryError> {
     PrometheusBuilder::new()
         .set_buckets_for_metric(Matcher::Suffix("_seconds".to_owned()), SECONDS)
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn colors_are_for_terminals_whose_users_want_them() {
+    fn colors_need_a_terminal_and_respect_no_color() {
         assert!(has_colors(true, None));
         assert!(has_colors(true, Some(OsStr::new(""))));
         assert!(!has_colors(true, Some(OsStr::new("1"))));
@@ -296,7 +296,7 @@ mod tests {
         });
     }
 
-    /// The one test that touches what belongs to the whole process.
+    /// The only test that installs process-wide state.
     #[test]
     fn process_has_one_logger_and_one_recorder() {
         let mut settings = crate::settings::Settings::load(&crate::settings::Sources::default())

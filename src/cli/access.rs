@@ -1,4 +1,4 @@
-//! The way to the API of a hub, or of a cluster.
+//! Connects to the API of a hub or spoke.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -15,7 +15,7 @@ use super::names::namespace;
 use crate::runtime::{kubeconfig_file, read_runtime_kubeconfig, runtime_kubeconfig};
 use crate::settings::{HubApi, Settings};
 
-/// Where an object is.
+/// Flags that locate a namespaced object.
 #[derive(Debug, Args)]
 pub(super) struct AccessArgs {
     /// Namespace of the object. Defaults to the kubeconfig context's namespace, then `default`.
@@ -25,7 +25,7 @@ pub(super) struct AccessArgs {
     hub: HubArgs,
 }
 
-/// Where the hub is.
+/// Flags that locate the hub.
 #[derive(Debug, Args)]
 pub(super) struct HubArgs {
     /// Path to a kubeconfig. Defaults to `KUBECONFIG`, `~/.kube/config`, then the pod's service
@@ -35,19 +35,18 @@ pub(super) struct HubArgs {
     /// Kubeconfig context to use.
     #[arg(long, value_name = "NAME")]
     context: Option<String>,
-    /// The hub's own settings say how to reach it, also an embedded one.
+    /// The hub's own settings, which also locate an embedded hub.
     #[command(flatten)]
     config: ConfigArgs,
 }
 
-/// The hub's API, and a namespace.
+/// A client and the selected namespace.
 pub(super) struct Access {
     pub(super) client: Client,
     pub(super) namespace: String,
 }
 
-/// Whether an answer says that the object of this name does not exist, and not that its type
-/// does not.
+/// Returns whether `error` means that the named object is missing, as opposed to its type.
 pub(super) fn is_missing(error: &kube::Error, name: &str) -> bool {
     let kube::Error::Api(status) = error else {
         return false;
@@ -56,8 +55,11 @@ pub(super) fn is_missing(error: &kube::Error, name: &str) -> bool {
     status.is_not_found() && named == Some(name)
 }
 
-/// The error for a namespace that does not exist, as far as the user may know.
-pub(super) async fn lacks_namespace(client: &Client, namespace: &str) -> Option<CommandError> {
+/// Returns an error if the namespace is known not to exist.
+pub(super) async fn missing_namespace_error(
+    client: &Client,
+    namespace: &str,
+) -> Option<CommandError> {
     let namespaces: Api<Namespace> = Api::all(client.clone());
     let found = namespaces.get_metadata(namespace).await;
     let is_missing = found.is_err_and(|error| is_missing(&error, namespace));
@@ -74,10 +76,9 @@ impl Access {
         })
     }
 
-    /// The error for an object of the namespace that does not exist; it may be the namespace that
-    /// does not, as far as the user may know.
+    /// Returns the error for a missing object, or for its namespace if that is known to be missing.
     pub(super) async fn missing(&self, what: &str) -> CommandError {
-        match lacks_namespace(&self.client, &self.namespace).await {
+        match missing_namespace_error(&self.client, &self.namespace).await {
             Some(error) => error,
             None => CommandError::NotFound(what.to_owned()),
         }
@@ -103,7 +104,7 @@ impl HubArgs {
             if let Some(dir) = hub.data_dir {
                 return read(kubeconfig_file(&dir), self.context.clone(), hint).await;
             }
-            let (file, _) = running_hub(hub.listen)?;
+            let (file, _) = running_hub_kubeconfig(hub.listen)?;
             return read(file, self.context.clone(), hint).await;
         }
         let context = self.context.clone().or(hub.context);
@@ -114,8 +115,10 @@ impl HubArgs {
     }
 }
 
-/// The kubeconfig of an embedded hub that runs without a data directory, and its text.
-pub(super) fn running_hub(listen: SocketAddr) -> Result<(PathBuf, Vec<u8>), AccessError> {
+/// Returns the kubeconfig path and contents of a running embedded hub without a data directory.
+pub(super) fn running_hub_kubeconfig(
+    listen: SocketAddr,
+) -> Result<(PathBuf, Vec<u8>), AccessError> {
     let file = runtime_kubeconfig(listen).ok_or(AccessError::NoDataDir)?;
     match read_runtime_kubeconfig(&file) {
         Ok(text) => Ok((file, text)),

@@ -1,4 +1,4 @@
-//! `muster agent`: the settings of a file, and the flags that OCM's work agent takes.
+//! `muster agent`: combines the settings with the flags of OCM's work agent.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -6,23 +6,24 @@ use std::process::ExitCode;
 
 use clap::Args;
 
-use super::flags::{Meaning, OcmFlags};
+use super::ocm_flags::{Mapping, OcmFlags};
 use super::{ConfigArgs, commands};
 use crate::runtime::Roles;
 use crate::settings::{
-    Cluster, ClusterAccess, Driver, Problem, Settings, SettingsError, Sources, check_name, value_of,
+    Cluster, ClusterAccess, Driver, Problem, Settings, SettingsError, Sources, check_name,
+    lookup_value,
 };
 
-/// Where OCM's deployment of the agent mounts the secret with access to the hub.
+/// The path at which OCM's agent deployment mounts the hub kubeconfig.
 const HUB_KUBECONFIG: &str = "/spoke/hub-kubeconfig/kubeconfig";
-/// What lists and objects may be at most in the CRD that OCM installs.
+/// Maximum size of a raw JSON feedback value in OCM's CRD.
 const CRD_JSON_BYTES: u32 = 1024;
-/// The codec of OCM's agent for works as CloudEvents.
+/// The CloudEvents codec of OCM's agent.
 const CODEC: &str = "manifestbundle";
 /// Port of the probes in OCM's deployment.
 const HEALTH_PORT: u16 = 8443;
 
-/// Flags of `muster agent`. Those named as in OCM's work agent mean the same.
+/// Flags of `muster agent`. Flags shared with OCM's work agent have the same meaning.
 #[derive(Debug, Clone, Args)]
 pub struct AgentArgs {
     #[command(flatten)]
@@ -31,16 +32,16 @@ pub struct AgentArgs {
     ocm: OcmFlags,
 }
 
-/// What flags come to, beside the settings that they set.
+/// Errors and warnings collected while translating flags.
 #[derive(Default)]
-struct Reading {
+struct Diagnostics {
     problems: Vec<Problem>,
-    /// What the user should know, for the log.
+    /// Warnings to log at startup.
     notes: Vec<String>,
 }
 
-impl Reading {
-    fn wrong(&mut self, flag: &str, message: impl Into<String>) {
+impl Diagnostics {
+    fn reject(&mut self, flag: &str, message: impl Into<String>) {
         self.problems.push(Problem::Flag {
             flag: format!("--{flag}"),
             message: message.into(),
@@ -49,24 +50,24 @@ impl Reading {
 }
 
 impl AgentArgs {
-    /// The settings that file and flags make, and notes for the log.
+    /// Loads the settings with the flags applied. Also returns warnings to log.
     ///
     /// # Errors
     ///
-    /// Every problem of every layer, each with the flag it is about.
+    /// Returns the problems of all layers, each with the flag it concerns.
     pub(crate) fn settings(&self) -> Result<(Settings, Vec<String>), SettingsError> {
-        let mut reading = Reading::default();
-        let sources = self.sources(&mut reading);
-        let cluster = self.cluster(&mut reading);
+        let mut diagnostics = Diagnostics::default();
+        let sources = self.sources(&mut diagnostics);
+        let cluster = self.cluster(&mut diagnostics);
         let mut settings = match Settings::load(&sources) {
-            Ok(settings) if reading.problems.is_empty() => settings,
+            Ok(settings) if diagnostics.problems.is_empty() => settings,
             Ok(_) => {
                 return Err(SettingsError {
-                    problems: reading.problems,
+                    problems: diagnostics.problems,
                 });
             }
             Err(error) => {
-                let mut problems = reading.problems;
+                let mut problems = diagnostics.problems;
                 problems.extend(error.problems);
                 return Err(SettingsError { problems });
             }
@@ -83,44 +84,44 @@ impl AgentArgs {
         if self.ocm.value("max-json-raw-length").is_some()
             && settings.feedback.max_json_raw_bytes.get() > CRD_JSON_BYTES
         {
-            reading.notes.push(format!(
+            diagnostics.notes.push(format!(
                 "--max-json-raw-length: OCM's ManifestWork CRD allows {CRD_JSON_BYTES} bytes; a \
                  hub with that CRD rejects a status with a longer value"
             ));
         }
-        Ok((settings, reading.notes))
+        Ok((settings, diagnostics.notes))
     }
 
-    fn sources(&self, reading: &mut Reading) -> Sources {
+    fn sources(&self, diagnostics: &mut Diagnostics) -> Sources {
         let mut sources = self.config.sources();
         for (flag, values) in self.ocm.given() {
-            let pairs = match flag.meaning {
-                // An empty value is the default of most flags upstream, spelled out.
-                Meaning::Setting(key) => {
+            let pairs = match flag.mapping {
+                // Most upstream flags default to an empty value, so treat that as unset.
+                Mapping::Setting(key) => {
                     let value = self.ocm.value(flag.name);
                     value
                         .map(|value| (key, value.to_owned()))
                         .into_iter()
                         .collect()
                 }
-                Meaning::Several => self.several(flag.name, values, reading),
+                Mapping::Custom => self.custom_settings(flag.name, values, diagnostics),
             };
             for (key, value) in pairs {
                 sources = sources.with_named_flag(key, value, format!("--{}", flag.name));
             }
         }
-        for (flag, key, value) in self.hub().into_iter().chain(self.https(reading)) {
+        for (flag, key, value) in self.hub().into_iter().chain(self.https(diagnostics)) {
             sources = sources.with_named_flag(key, value, format!("--{flag}"));
         }
         sources
     }
 
-    /// Keys and values of a flag that is not simply one setting.
-    fn several(
+    /// Translates a flag that does not map directly to one setting.
+    fn custom_settings(
         &self,
         name: &str,
         values: &[String],
-        reading: &mut Reading,
+        diagnostics: &mut Diagnostics,
     ) -> Vec<(&'static str, String)> {
         let Some(value) = self.ocm.value(name) else {
             return Vec::new();
@@ -134,7 +135,7 @@ impl AgentArgs {
             }
             "workload-source-driver" => {
                 let known = ["grpc", "kafka"].contains(&value);
-                reading.wrong(
+                diagnostics.reject(
                     name,
                     if known {
                         format!("{value} is not supported (expected kube or mqtt)")
@@ -149,12 +150,12 @@ impl AgentArgs {
                 for codec in codecs.map(str::trim).filter(|codec| !codec.is_empty()) {
                     match codec {
                         CODEC | "[]" => {}
-                        "manifest" => reading.notes.push(format!(
+                        "manifest" => diagnostics.notes.push(format!(
                             "--{name}: {codec} has no effect: all works are encoded as {CODEC}"
                         )),
                         _ => {
                             let message = format!("unknown codec {codec:?} (expected {CODEC})");
-                            reading.wrong(name, message);
+                            diagnostics.reject(name, message);
                         }
                     }
                 }
@@ -163,16 +164,16 @@ impl AgentArgs {
             "workload-agent-workers" => {
                 if value.parse::<i64>().is_ok_and(|count| count < 1) {
                     let message = format!("workload-agent-workers must be >= 1, got {value}");
-                    reading.wrong(name, message);
+                    diagnostics.reject(name, message);
                     return Vec::new();
                 }
                 one("agent.workers", value)
             }
             "disable-leader-election" => {
-                if let Some(disabled) = boolean(value) {
+                if let Some(disabled) = parse_bool(value) {
                     one("agent.leader_election", &(!disabled).to_string())
                 } else {
-                    reading.wrong(
+                    diagnostics.reject(
                         name,
                         format!("invalid value {value:?} (expected true or false)"),
                     );
@@ -184,7 +185,7 @@ impl AgentArgs {
                 Ok(None) => Vec::new(),
                 Err(problems) => {
                     for problem in problems {
-                        reading.wrong(name, problem.to_string());
+                        diagnostics.reject(name, problem.to_string());
                     }
                     Vec::new()
                 }
@@ -194,28 +195,30 @@ impl AgentArgs {
                 Ok(4..8) => one("telemetry.log_level", "info,muster=debug"),
                 Ok(8..) => one("telemetry.log_level", "debug,muster=trace"),
                 Err(_) => {
-                    reading.wrong(name, format!("{value:?} is not a log level (example: 4)"));
+                    diagnostics.reject(name, format!("{value:?} is not a log level (example: 4)"));
                     Vec::new()
                 }
             },
-            // Those below take several flags together: `hub`, `https`, `cluster`.
+            // The remaining flags depend on each other and are handled by the methods below.
             _ => Vec::new(),
         }
     }
 
-    /// Whether works come as CloudEvents, by the flag, else by the settings below it.
-    fn takes_events(&self) -> bool {
+    /// Returns whether works arrive as CloudEvents. The flag overrides the settings.
+    fn uses_events(&self) -> bool {
         if let Some(driver) = self.ocm.value("workload-source-driver") {
             return driver == "mqtt";
         }
-        value_of(&self.config.sources(), "transport.driver").as_deref() == Some("mqtt")
+        lookup_value(&self.config.sources(), "transport.driver").as_deref() == Some("mqtt")
     }
 
-    /// Access to the hub: with CloudEvents the driver's file; else the driver's file, else the hub's, else the one in the directory.
+    /// Returns the flag, key and value that locate the hub. With CloudEvents, only
+    /// `--workload-source-config` applies. Otherwise it falls back to `--hub-kubeconfig`, then
+    /// `--hub-kubeconfig-dir`.
     fn hub(&self) -> Option<(&'static str, &'static str, String)> {
         let file = |flag| Some((flag, "hub.kubeconfig", self.ocm.value(flag)?.to_owned()));
         let (dir, source) = ("hub-kubeconfig-dir", "workload-source-config");
-        if self.takes_events() {
+        if self.uses_events() {
             return Some((
                 source,
                 "mqtt.config_file",
@@ -229,8 +232,8 @@ impl AgentArgs {
         })
     }
 
-    /// Where probes are served. `:8443` means all addresses, as in Go.
-    fn https(&self, reading: &mut Reading) -> Option<(&'static str, &'static str, String)> {
+    /// Returns the flag, key and value of the probe address. `:8443` means all addresses, as in Go.
+    fn https(&self, diagnostics: &mut Diagnostics) -> Option<(&'static str, &'static str, String)> {
         const KEY: &str = "telemetry.https_listen";
         if let Some(address) = self.ocm.value("listen") {
             let all = if address.starts_with(':') {
@@ -246,24 +249,24 @@ impl AgentArgs {
             Ok(port) => Some(("health-port", KEY, format!("0.0.0.0:{port}"))),
             Err(_) => {
                 let message = format!("invalid value {port}: must be 0 or between 1 and 65535");
-                reading.wrong("health-port", message);
+                diagnostics.reject("health-port", message);
                 None
             }
         }
     }
 
-    /// The cluster that the flags name.
-    fn cluster(&self, reading: &mut Reading) -> Option<Cluster> {
+    /// Returns the cluster named by the flags.
+    fn cluster(&self, diagnostics: &mut Diagnostics) -> Option<Cluster> {
         const NAME: &str = "spoke-cluster-name";
         let spoke = self.ocm.value("spoke-kubeconfig");
         let Some(name) = self.ocm.value(NAME) else {
             if spoke.is_some() {
-                reading.wrong("spoke-kubeconfig", format!("needs --{NAME}"));
+                diagnostics.reject("spoke-kubeconfig", format!("needs --{NAME}"));
             }
             return None;
         };
         if let Err(error) = check_name(name) {
-            reading.wrong(NAME, format!("{name:?} {error}"));
+            diagnostics.reject(NAME, format!("{name:?} {error}"));
         }
         let file = spoke.or_else(|| self.ocm.value("kubeconfig"));
         let access = file.map_or(ClusterAccess::InCluster, |file| ClusterAccess::Kubeconfig {
@@ -278,13 +281,13 @@ impl AgentArgs {
     }
 
     pub(super) fn run(&self) -> ExitCode {
-        let sources = self.sources(&mut Reading::default()); // `settings` tells what is wrong
+        let sources = self.sources(&mut Diagnostics::default()); // `settings` reports errors
         commands::serve_with(&sources, || self.settings(), Roles::Agents)
     }
 }
 
-/// A boolean as Go's `strconv.ParseBool` reads it.
-fn boolean(text: &str) -> Option<bool> {
+/// Parses a boolean like Go's `strconv.ParseBool`.
+fn parse_bool(text: &str) -> Option<bool> {
     match text {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
         "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),
@@ -303,9 +306,9 @@ enum GateError {
     Unrecognized(String),
 }
 
-/// What feature gates make of `feedback.raw_json`; `None` leaves it.
+/// Returns the value that the feature gates set for `feedback.raw_json`, if any.
 ///
-/// The gates of OCM's agent are all alpha, so `AllAlpha` switches those that are not named.
+/// All gates of OCM's agent are alpha, so `AllAlpha` applies to any gate that is not named.
 fn raw_json(values: &[String]) -> Result<Option<bool>, Vec<GateError>> {
     let (mut named, mut all, mut problems) = (None, None, Vec::new());
     let gates = values.iter().flat_map(|value| value.split(','));
@@ -314,14 +317,14 @@ fn raw_json(values: &[String]) -> Result<Option<bool>, Vec<GateError>> {
             problems.push(GateError::MissingValue(gate.to_owned()));
             continue;
         };
-        let Some(on) = boolean(value) else {
+        let Some(on) = parse_bool(value) else {
             problems.push(GateError::InvalidValue(gate.to_owned()));
             continue;
         };
         match name {
             "RawFeedbackJsonString" => named = Some(on),
             "AllAlpha" => all = Some(on),
-            // Who may do what is always asked for anew after a change of RBAC.
+            // Permissions are always rechecked after an RBAC change.
             "ExecutorValidatingCaches" | "AllBeta" => {}
             _ => problems.push(GateError::Unrecognized(name.to_owned())),
         }
@@ -337,20 +340,20 @@ fn raw_json(values: &[String]) -> Result<Option<bool>, Vec<GateError>> {
 mod tests {
     use std::time::Duration;
 
-    use super::super::flags::FLAGS;
+    use super::super::ocm_flags::FLAGS;
     use super::*;
     use crate::settings::{TlsVersion, parse_duration};
     use clap::{CommandFactory, Parser};
 
     #[derive(Debug, Parser)]
-    struct Line {
+    struct CommandLine {
         #[command(flatten)]
         agent: AgentArgs,
     }
 
     fn read(flags: &[&str]) -> Result<(Settings, Vec<String>), SettingsError> {
         let line = std::iter::once(&"agent").chain(flags);
-        Line::parse_from(line).agent.settings()
+        CommandLine::parse_from(line).agent.settings()
     }
 
     fn settings(flags: &[&str]) -> Settings {
@@ -399,8 +402,8 @@ mod tests {
     ];
 
     #[test]
-    fn every_flag_of_upstream_is_taken_with_its_default() {
-        let command = Line::command();
+    fn every_upstream_flag_is_accepted_with_its_default() {
+        let command = CommandLine::command();
         for (name, default) in UPSTREAM {
             let arg = command.get_arguments().find(|arg| {
                 arg.get_long() == Some(name)
@@ -412,7 +415,7 @@ mod tests {
                 .as_str();
             let flag = FLAGS.iter().find(|flag| flag.name == id).unwrap();
             assert_eq!(flag.upstream_default, *default, "--{name}");
-            // As a deployment spells it out.
+            // Pass the default explicitly, as a deployment would.
             let given = if default.is_empty() || *default == "[]" {
                 format!("--{name}=")
             } else {
@@ -429,40 +432,40 @@ mod tests {
         assert_eq!(UPSTREAM.len(), FLAGS.len() + 1, "one is an alias");
     }
 
-    /// Without flags muster does what upstream does without flags.
+    /// Without flags, muster behaves like upstream.
     #[test]
-    fn defaults_are_upstreams() {
+    fn defaults_match_upstream() {
         let ours = settings(&[]);
         for flag in FLAGS {
-            let Meaning::Setting(_) = flag.meaning else {
+            let Mapping::Setting(_) = flag.mapping else {
                 continue;
             };
             if flag.name == "status-sync-interval" || flag.upstream_default.is_empty() {
-                continue; // upstream's deployment says 60s, and so does muster's default
+                continue; // muster defaults to the 60s that upstream's deployment sets
             }
-            let spelled = format!("--{}={}", flag.name, flag.upstream_default);
-            assert_eq!(settings(&[&spelled]), ours, "{spelled}");
+            let explicit = format!("--{}={}", flag.name, flag.upstream_default);
+            assert_eq!(settings(&[&explicit]), ours, "{explicit}");
         }
         assert_eq!(ours.feedback.poll_interval, Duration::from_secs(60));
         assert_eq!(ours.agent.workers.get(), 10);
     }
 
     #[test]
-    fn help_tells_what_each_flag_means() {
-        let mut command = Line::command();
+    fn help_shows_the_setting_of_each_flag() {
+        let mut command = CommandLine::command();
         let help = command.render_long_help().to_string();
         for flag in FLAGS {
             assert!(help.contains(&format!("--{}", flag.name)), "{help}");
-            match flag.meaning {
-                Meaning::Setting(key) => assert!(help.contains(&format!("[setting: {key}]"))),
-                Meaning::Several => {}
+            match flag.mapping {
+                Mapping::Setting(key) => assert!(help.contains(&format!("[setting: {key}]"))),
+                Mapping::Custom => {}
             }
         }
         assert!(help.contains("aliases: --cluster-name") || help.contains("alias: --cluster-name"));
     }
 
     #[test]
-    fn the_older_name_of_the_poll_interval_means_the_same() {
+    fn status_update_frequency_is_an_alias_for_the_poll_interval() {
         let settings = settings(&["--cluster-name=edge-1", "--status-update-frequency=20s"]);
         assert_eq!(settings.feedback.poll_interval, Duration::from_secs(20));
     }
@@ -538,7 +541,7 @@ mod tests {
     }
 
     #[test]
-    fn access_falls_back_as_upstreams_does() {
+    fn access_flags_fall_back_like_upstream() {
         let access = |flags: &[&str]| settings(flags).clusters.remove(0).access;
         let pod = access(&["--cluster-name=edge-1"]);
         assert_eq!(pod, ClusterAccess::InCluster);
@@ -567,28 +570,28 @@ mod tests {
     }
 
     #[test]
-    fn works_come_as_events_when_asked_to() {
-        let of_ocm = [
+    fn the_mqtt_driver_is_selected_by_flag_or_setting() {
+        let ocm_flags = [
             "--spoke-cluster-name=edge-1",
             "--workload-source-driver=mqtt",
             "--workload-source-config=/spoke/config/mqtt.yaml",
             "--cloudevents-client-id=edge-1-client",
             "--cloudevents-client-codecs=manifest,manifestbundle",
         ];
-        let (settings, notes) = read(&of_ocm).unwrap();
+        let (settings, notes) = read(&ocm_flags).unwrap();
         assert_eq!(settings.transport.driver, Driver::Mqtt);
         let file = Path::new("/spoke/config/mqtt.yaml");
         assert_eq!(settings.mqtt.config_file.as_deref(), Some(file));
         assert_eq!(settings.mqtt.client_id.as_deref(), Some("edge-1-client"));
         assert_eq!(settings.hub.kubeconfig, None);
-        // The settings may say so, too.
+        // The driver can also come from the settings.
         let by_setting = [
             "--spoke-cluster-name=edge-1",
             "--set=transport.driver=mqtt",
             "--workload-source-config=/spoke/config/mqtt.yaml",
         ];
-        let (settings_too, _) = read(&by_setting).unwrap();
-        assert_eq!(settings_too.mqtt.config_file.as_deref(), Some(file));
+        let (from_setting, _) = read(&by_setting).unwrap();
+        assert_eq!(from_setting.mqtt.config_file.as_deref(), Some(file));
         let note = "--cloudevents-client-codecs: manifest has no effect: all works are encoded as \
                     manifestbundle";
         assert_eq!(notes, [note]);
@@ -598,7 +601,7 @@ mod tests {
     }
 
     #[test]
-    fn every_problem_is_told_at_once_with_its_flag() {
+    fn all_problems_are_reported_with_their_flags() {
         assert_eq!(
             problems(&[
                 "--spoke-cluster-name=Edge",
@@ -642,7 +645,7 @@ mod tests {
     }
 
     #[test]
-    fn gates_and_switches_are_read_as_go_reads_them() {
+    fn gates_and_booleans_are_parsed_as_in_go() {
         let gates = |texts: &[&str]| {
             let texts: Vec<_> = texts.iter().map(|text| (*text).to_owned()).collect();
             raw_json(&texts).unwrap()

@@ -1,4 +1,4 @@
-//! The commands that need few words.
+//! The server commands, and `crds`, `kubeconfig` and `config check`.
 
 use std::process::ExitCode;
 
@@ -6,33 +6,33 @@ use clap::ValueEnum;
 use tokio::sync::watch;
 use tracing::{debug, error, info, warn};
 
-use super::access::running_hub;
+use super::access::running_hub_kubeconfig;
 use super::error::finish;
 use super::output::show;
 use super::table::table;
-use crate::exit::{FAILED, MISUSED, fail};
+use crate::exit::{FAILED, USAGE_ERROR, fail};
 use crate::features::ENABLED;
-use crate::runtime::{Hangups, Reloader, Roles, Runtime, SettingsFile, WorkError};
-use crate::settings::{Running, Settings, SettingsError, Sources, effective};
+use crate::runtime::{Hangups, Reloader, Roles, RunError, Runtime, SettingsFile};
+use crate::settings::{ActiveSettings, Settings, SettingsError, Sources, effective};
 use crate::{reference, runtime, telemetry};
 
-/// Runs `roles` until a signal asks to stop.
+/// Runs `roles` until a stop signal arrives.
 pub(super) fn serve(sources: &Sources, roles: Roles) -> ExitCode {
     let load = || Settings::load(sources).map(|settings| (settings, Vec::new()));
     serve_with(sources, load, roles)
 }
 
-/// Why a process ends.
-enum End {
-    /// A signal of this name came.
+/// The reason for exiting.
+enum ExitReason {
+    /// The named signal arrived.
     Signal(&'static str),
-    /// This file, which it was told to look at, changed.
+    /// This file from `agent.terminate_on_files` changed.
     Changed(String),
-    /// It must not or cannot go on.
-    Failed(WorkError),
+    /// The process cannot continue.
+    Failed(RunError),
 }
 
-/// [`serve`] with settings that flags complete, and what the log should tell first.
+/// Runs like [`serve`], but gets the settings and startup warnings from `load`.
 pub(super) fn serve_with(
     sources: &Sources,
     load: impl Fn() -> Result<(Settings, Vec<String>), SettingsError>,
@@ -41,7 +41,7 @@ pub(super) fn serve_with(
     let file = SettingsFile::new(sources.file());
     let (settings, notes) = match load() {
         Ok(loaded) => loaded,
-        Err(error) => return fail(MISUSED, &error),
+        Err(error) => return fail(USAGE_ERROR, &error),
     };
     let telemetry = match telemetry::init(&settings.telemetry, reference::metrics()) {
         Ok(telemetry) => telemetry,
@@ -53,62 +53,64 @@ pub(super) fn serve_with(
     runtime::block_on(async move {
         let stop = runtime::stop_signal();
         if let Err(error) = runtime::preflight(sources, &settings, roles).await {
-            return fail(MISUSED, &error);
+            return fail(USAGE_ERROR, &error);
         }
-        let mut hangups = Hangups::take_over();
-        let changed = runtime::change_of(&settings.agent.terminate_on_files);
+        let mut hangups = Hangups::install();
+        let changed = runtime::wait_for_change(&settings.agent.terminate_on_files);
         let mut running = match Runtime::start(&settings, roles, Some(telemetry.clone())).await {
             Ok(running) => running,
             Err(error) => return fail(FAILED, &error),
         };
         info!(?roles, "muster is up");
-        let (newest, settings_now) = watch::channel(settings.clone());
-        let before = Running::new(settings.clone(), roles.hub());
-        let mut reloader = Reloader::new(file, before, || load().map(|(settings, _)| settings));
+        let (settings_sender, settings_receiver) = watch::channel(settings.clone());
+        let active = ActiveSettings::new(settings.clone(), roles.hub());
+        let mut reloader = Reloader::new(file, active, || load().map(|(settings, _)| settings));
         let reload = async {
             loop {
                 let settings = reloader.changed(&mut hangups).await;
                 if let Err(error) = telemetry.set_log_level(&settings.telemetry.log_level) {
                     warn!(%error, "failed to change the log level, keeping the previous one");
                 }
-                newest.send_replace(settings);
+                settings_sender.send_replace(settings);
                 debug!("settings applied");
             }
         };
-        let end = tokio::select! {
-            signal = stop => End::Signal(signal),
-            file = changed => End::Changed(file),
-            error = running.work(settings_now) => End::Failed(error),
+        let reason = tokio::select! {
+            signal = stop => ExitReason::Signal(signal),
+            file = changed => ExitReason::Changed(file),
+            error = running.run(settings_receiver) => ExitReason::Failed(error),
             never = reload => never,
         };
-        match &end {
-            End::Signal(signal) => info!(signal, "stopping"),
-            End::Changed(file) => info!(file, "file changed, stopping"),
-            End::Failed(error) => error!(%error, "stopping"),
+        match &reason {
+            ExitReason::Signal(signal) => info!(signal, "stopping"),
+            ExitReason::Changed(file) => info!(file, "file changed, stopping"),
+            ExitReason::Failed(error) => error!(%error, "stopping"),
         }
-        // A signal has brought its own limit.
-        match &end {
-            End::Signal(_) => {}
-            End::Failed(WorkError::Lost { grace, .. }) => runtime::exit_after(*grace),
-            End::Changed(_) | End::Failed(_) => runtime::exit_after(runtime::EXIT_LIMIT),
+        // A signal has already started the exit deadline.
+        match &reason {
+            ExitReason::Signal(_) => {}
+            ExitReason::Failed(RunError::Lost { grace, .. }) => runtime::exit_after(*grace),
+            ExitReason::Changed(_) | ExitReason::Failed(_) => {
+                runtime::exit_after(runtime::EXIT_TIMEOUT)
+            }
         }
         let stopping = running.stop();
-        if let End::Failed(error) = &end {
+        if let ExitReason::Failed(error) = &reason {
             match error {
-                WorkError::Lost { grace, .. } => {
+                RunError::Lost { grace, .. } => {
                     let _ = tokio::time::timeout(*grace, stopping).await;
                 }
-                WorkError::Start(_) => {
+                RunError::Start(_) => {
                     stopping.await; // the lease, if there is one, is kept until then
                 }
             }
             return fail(FAILED, error);
         }
-        let left = stopping.await;
-        if left.is_empty() {
+        let stuck = stopping.await;
+        if stuck.is_empty() {
             ExitCode::SUCCESS
         } else {
-            error!(actors = ?left, "stopped by force");
+            error!(actors = ?stuck, "stopped by force");
             ExitCode::from(FAILED)
         }
     })
@@ -143,10 +145,10 @@ pub(super) fn crds(set: CrdSet) -> ExitCode {
 pub(super) fn kubeconfig(sources: &Sources) -> ExitCode {
     let settings = match Settings::load(sources) {
         Ok(settings) => settings,
-        Err(error) => return fail(MISUSED, &error),
+        Err(error) => return fail(USAGE_ERROR, &error),
     };
     let Some(dir) = settings.hub.data_dir else {
-        return match running_hub(settings.hub.listen) {
+        return match running_hub_kubeconfig(settings.hub.listen) {
             Ok((_, text)) => show(text),
             Err(error) => finish(Err(error.into())),
         };
@@ -164,7 +166,7 @@ pub(super) fn kubeconfig(sources: &Sources) -> ExitCode {
     }
 }
 
-/// Checks the settings as a start of `roles` does; `files`: those that they name, too.
+/// Validates the settings as a start of `roles` would. With `files`, also checks referenced files.
 pub(super) fn config_check(sources: &Sources, roles: Roles, files: bool) -> ExitCode {
     let checked = effective(sources).and_then(|listing| {
         let settings = Settings::load(sources)?;
@@ -177,7 +179,7 @@ pub(super) fn config_check(sources: &Sources, roles: Roles, files: bool) -> Exit
     });
     let listing = match checked {
         Ok(listing) => listing,
-        Err(error) => return fail(MISUSED, &error),
+        Err(error) => return fail(USAGE_ERROR, &error),
     };
     let rows = listing.into_iter().map(|setting| {
         let value = setting.value.unwrap_or_default();

@@ -7,7 +7,7 @@ use clap::Args;
 use super::value_parsers::key_value;
 use crate::settings::Sources;
 
-/// Where settings come from.
+/// Flags that supply settings.
 #[derive(Debug, Clone, Args)]
 pub struct ConfigArgs {
     /// Settings file in TOML (env: `MUSTER_CONFIG`).
@@ -19,13 +19,13 @@ pub struct ConfigArgs {
 }
 
 impl ConfigArgs {
-    /// Whether the command line names any settings.
+    /// Returns whether `--config` or `--set` was passed.
     pub(crate) fn is_given(&self) -> bool {
         self.config.is_some() || !self.set.is_empty()
     }
 
     pub(crate) fn sources(&self) -> Sources {
-        let sources = Sources::of_process(self.config.clone());
+        let sources = Sources::from_process(self.config.clone());
         self.set.iter().fold(sources, |sources, (key, value)| {
             sources.with_flag(key, value)
         })

@@ -1,4 +1,4 @@
-//! Why a command ends without having done what it was asked for.
+//! Command errors and their exit codes.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -7,73 +7,73 @@ use kube::config::{InferConfigError, KubeconfigError};
 use kube::core::Status;
 use kube::runtime::watcher;
 
-use crate::exit::{FAILED, MISUSED, NOT_THERE, fail, print_failed, print_unfinished};
+use crate::exit::{FAILED, INCOMPLETE, USAGE_ERROR, fail, print_failed, print_unfinished};
 use crate::settings::SettingsError;
 
-/// Why there is no way to the hub.
+/// A failure to locate or connect to the hub.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum AccessError {
-    /// The settings are wrong.
+    /// The settings are invalid.
     #[error(transparent)]
     Settings(#[from] SettingsError),
-    /// An embedded hub that leaves its kubeconfig nowhere.
+    /// The embedded hub does not write a kubeconfig with these settings.
     #[error("cannot locate the hub: hub.listen has port 0 and hub.data_dir is not set")]
     NoDataDir,
-    /// The kubeconfig of a running hub is not there, or may be somebody else's.
+    /// The running hub's kubeconfig is missing or may belong to another user.
     #[error("failed to read {}: {source} (is the hub running, as this user?)", file.display())]
     NotRunning {
         file: PathBuf,
         source: std::io::Error,
     },
-    /// A kubeconfig that is missing or wrong.
-    #[error("{}: {}{hint}", file.display(), told(source))]
+    /// The kubeconfig is missing or invalid.
+    #[error("{}: {}{hint}", file.display(), error_chain(source))]
     File {
         file: PathBuf,
         source: Box<KubeconfigError>,
         hint: &'static str,
     },
-    /// A context that is not in the default kubeconfig.
-    #[error("kubeconfig: {}", told(.0))]
+    /// The context is not in the default kubeconfig.
+    #[error("kubeconfig: {}", error_chain(.0))]
     Context(Box<KubeconfigError>),
     /// No kubeconfig and no service account.
     #[error("no hub found: {0}; set --kubeconfig or --config")]
     Infer(#[from] InferConfigError),
-    /// The settings do not make a client.
+    /// The client could not be created.
     #[error("failed to create a client for the hub: {0}")]
     Client(#[from] kube::Error),
 }
 
-/// An error with its causes, which its text leaves out.
-fn told(error: &dyn std::error::Error) -> String {
+/// Formats an error with its chain of causes.
+fn error_chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
     while let Some(error) = source {
-        let more = error.to_string();
-        if !text.contains(&more) {
-            text = format!("{text}: {more}");
+        let cause = error.to_string();
+        if !text.contains(&cause) {
+            text = format!("{text}: {cause}");
         }
         source = error.source();
     }
     text
 }
 
-/// What went wrong with a command that talks to an API server.
+/// A failure of a command that calls an API server.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CommandError {
-    /// There is no way to the API server.
+    /// The API server could not be located.
     #[error(transparent)]
     Access(#[from] AccessError),
-    /// What the command is about does not exist.
+    /// The requested object does not exist.
     #[error("{0} not found")]
     NotFound(String),
-    /// The API server refused something, or did not answer.
-    #[error("failed to {what}: {}", text(.source))]
+    /// The API server rejected a request or did not respond.
+    #[error("failed to {what}: {}", api_message(.source))]
     Api {
-        /// What was tried.
+        /// The attempted operation.
         what: String,
         source: kube::Error,
     },
-    /// It cannot be done as things are.
+    /// The operation is not possible in the current state.
     #[error("{0}")]
     Refused(String),
     /// A cluster to resume is not paused.
@@ -83,24 +83,24 @@ pub(super) enum CommandError {
         cluster: String,
         paused: Vec<String>,
     },
-    /// Not done in time, or something has failed on a cluster.
+    /// The rollout timed out, or something failed on a cluster.
     #[error("{0}")]
-    NotThere(String),
-    /// There is no YAML for something.
+    Incomplete(String),
+    /// YAML serialization failed.
     #[error("failed to write {what} as YAML: {source}")]
     Yaml {
-        /// What was to be written.
+        /// A description of the value.
         what: String,
         source: serde_json::Error,
     },
-    /// There is no JSON for something.
+    /// JSON serialization failed.
     #[error("failed to write {what} as JSON: {source}")]
     Json {
-        /// What was to be written.
+        /// A description of the value.
         what: String,
         source: serde_json::Error,
     },
-    /// Standard output takes nothing (more).
+    /// Writing to standard output failed.
     #[error("failed to print: {0}")]
     Print(#[from] std::io::Error),
     /// Printing failed before the rollout succeeded.
@@ -117,17 +117,17 @@ fn paused_clusters(paused: &[String]) -> String {
 }
 
 impl CommandError {
-    /// The exit code for it.
+    /// Returns the exit code for this error.
     pub(super) const fn code(&self) -> u8 {
         match self {
-            Self::Access(AccessError::Settings(_) | AccessError::NoDataDir) => MISUSED,
-            Self::NotThere(_) => NOT_THERE,
+            Self::Access(AccessError::Settings(_) | AccessError::NoDataDir) => USAGE_ERROR,
+            Self::Incomplete(_) => INCOMPLETE,
             _ => FAILED,
         }
     }
 }
 
-/// Ends a command.
+/// Prints the error, if any, and returns the exit code.
 pub(super) fn finish(result: Result<(), CommandError>) -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
@@ -137,36 +137,36 @@ pub(super) fn finish(result: Result<(), CommandError>) -> ExitCode {
     }
 }
 
-/// The server's message without the client's wrapping.
-pub(super) fn text(error: &kube::Error) -> String {
+/// Returns the server's message without the client's wrapping.
+pub(super) fn api_message(error: &kube::Error) -> String {
     match error {
         kube::Error::Api(status) => status.message.clone(),
-        other => told(other),
+        other => error_chain(other),
     }
 }
 
-/// The same for a watch, which goes on trying.
-pub(super) fn watch_error(error: &watcher::Error) -> String {
+/// Returns the message of a watcher error, like [`api_message`].
+pub(super) fn watch_message(error: &watcher::Error) -> String {
     match error {
         watcher::Error::InitialListFailed(error)
         | watcher::Error::WatchStartFailed(error)
-        | watcher::Error::WatchFailed(error) => text(error),
+        | watcher::Error::WatchFailed(error) => api_message(error),
         other => other.to_string(),
     }
 }
 
-/// Whether a list is refused because the user may not have it, or there is no such type: then an API
-/// server answers with a code and no more.
-pub(super) fn is_out_of_reach(status: &Status) -> bool {
+/// Returns whether a list failed because it is forbidden or its type does not exist. The status
+/// code is all that the API server provides in these cases.
+pub(super) fn is_forbidden_or_not_found(status: &Status) -> bool {
     [403, 404].contains(&status.code)
 }
 
-/// What a watch is refused for, if trying again would not help.
-pub(super) fn watch_refusal(error: &watcher::Error) -> Option<kube::Error> {
+/// Returns the cause of a watch failure if retrying would not help.
+pub(super) fn permanent_watch_error(error: &watcher::Error) -> Option<kube::Error> {
     match error {
         watcher::Error::InitialListFailed(kube::Error::Api(status))
         | watcher::Error::WatchStartFailed(kube::Error::Api(status))
-            if is_out_of_reach(status) =>
+            if is_forbidden_or_not_found(status) =>
         {
             Some(kube::Error::Api(status.clone()))
         }

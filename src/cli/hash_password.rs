@@ -3,9 +3,9 @@
 use std::process::ExitCode;
 
 use super::output::show;
-use crate::exit::{FAILED, MISUSED, fail};
+use crate::exit::{FAILED, USAGE_ERROR, fail};
 
-/// Reads one line, so that it is the same from a terminal and from a file.
+/// Hashes the first line of standard input, so that a terminal and a file give the same password.
 pub(super) fn run() -> ExitCode {
     let mut line = String::new();
     if let Err(error) = std::io::stdin().read_line(&mut line) {
@@ -13,7 +13,7 @@ pub(super) fn run() -> ExitCode {
     }
     let password = line.trim_end_matches(['\n', '\r']);
     if password.is_empty() {
-        return fail(MISUSED, &NoPassword);
+        return fail(USAGE_ERROR, &NoPassword);
     }
     show(format!("{}\n", muster_broker::hash_password(password)))
 }

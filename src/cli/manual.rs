@@ -1,4 +1,4 @@
-//! `muster completions` and `muster man`: what the command line says of itself.
+//! `muster completions` and `muster man`.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -17,7 +17,7 @@ pub(super) fn completions(mut command: Command, shell: Shell) -> ExitCode {
     show(script)
 }
 
-/// Prints the page of the program, or writes the pages of all commands.
+/// Prints the main man page, or writes one page per command to `dir`.
 pub(super) fn man(command: Command, dir: Option<&Path>) -> ExitCode {
     if let Some(dir) = dir {
         return match clap_mangen::generate_to(command, dir) {

@@ -1,4 +1,4 @@
-//! The command line: what a user can ask for.
+//! The command-line interface.
 
 mod access;
 mod agent;
@@ -6,13 +6,13 @@ mod commands;
 mod config_args;
 mod error;
 mod explain;
-mod flags;
 #[cfg(feature = "broker")]
 mod hash_password;
 mod manual;
 mod names;
+mod ocm_flags;
 mod output;
-mod pages;
+mod pagination;
 mod rollout;
 mod set;
 mod status;
@@ -26,7 +26,7 @@ use std::time::Duration;
 
 use clap::{Args, CommandFactory, Parser, Subcommand, ValueEnum};
 
-use crate::exit::{MISUSED, fail};
+use crate::exit::{USAGE_ERROR, fail};
 use crate::features::{ENABLED, Feature, MissingFeature};
 use crate::reference;
 use crate::runtime::Roles;
@@ -109,7 +109,7 @@ impl Command {
     }
 }
 
-/// A page that is made from code.
+/// A generated reference page.
 #[derive(Debug, Subcommand)]
 enum Page {
     /// List all metrics and their labels.
@@ -140,21 +140,21 @@ struct CheckArgs {
         value_name = "COMMAND",
         default_value = DEFAULT_CHECK
     )]
-    command: Starts,
+    command: ServerCommand,
     /// Skip reading the files that the settings refer to (useful for another machine's settings).
     #[arg(long)]
     skip_files: bool,
 }
 
-/// Commands that start with settings.
+/// The commands that start a server from the settings.
 #[derive(Debug, Clone, Copy, ValueEnum)]
-enum Starts {
+enum ServerCommand {
     Run,
     Hub,
     Agent,
 }
 
-impl Starts {
+impl ServerCommand {
     const fn roles(self) -> Roles {
         match self {
             Self::Run => Roles::HubAndAgents,
@@ -184,10 +184,10 @@ struct DemoArgs {
 }
 
 impl Cli {
-    /// Does what was asked for.
+    /// Runs the command.
     pub fn run(self) -> ExitCode {
         if let Err(error) = self.command.check_features(ENABLED) {
-            return fail(MISUSED, &error);
+            return fail(USAGE_ERROR, &error);
         }
         match self.command {
             Command::Run(config) => commands::serve(&config.sources(), Roles::HubAndAgents),
@@ -266,9 +266,9 @@ mod tests {
         }
     }
 
-    /// Those between backticks, too, unless they show a choice.
+    /// Also checks inline code, unless it lists alternatives.
     #[test]
-    fn commands_in_the_documents_are_understood() {
+    fn documented_commands_parse() {
         let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
         let documents = [
             "",
@@ -280,7 +280,7 @@ mod tests {
         .iter()
         .flat_map(|folder| std::fs::read_dir(root.join(folder)).unwrap())
         .map(|entry| entry.unwrap().path())
-        .filter(|path| path.extension().is_some_and(|ending| ending == "md"));
+        .filter(|path| path.extension().is_some_and(|extension| extension == "md"));
         let mut seen = 0;
         for document in documents {
             let text = std::fs::read_to_string(&document).unwrap();
@@ -298,7 +298,7 @@ mod tests {
                 if command.contains(['[', '|', '…']) {
                     continue;
                 }
-                // What stands for something is put in.
+                // Fill in placeholders.
                 let words = command.split_whitespace().map(|word| match word {
                     "N" => "2".to_owned(),
                     "SHELL" => "bash".to_owned(),

@@ -1,9 +1,9 @@
-//! Names as people give them on the command line.
+//! Parses object names on the command line.
 
 use super::value_parsers::ValueError;
 
-/// Refuses what would leave its place in a URL or in a list.
-fn part(text: &str, kind: &'static str) -> Result<String, ValueError> {
+/// Rejects characters that could escape a URL segment or a list item.
+fn parse_name(text: &str, kind: &'static str) -> Result<String, ValueError> {
     let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "-.".contains(c);
     if text.is_empty() || !text.chars().all(allowed) {
         return Err(ValueError::Name {
@@ -14,28 +14,28 @@ fn part(text: &str, kind: &'static str) -> Result<String, ValueError> {
     Ok(text.to_owned())
 }
 
-/// A name behind one of these kinds, as in `mwrs/web`, which is how kubectl takes it.
-fn of_kind<'a>(text: &'a str, kinds: &[&str]) -> Option<&'a str> {
+/// Strips one of `kinds` from a kubectl-style name such as `mwrs/web`.
+fn strip_kind<'a>(text: &'a str, kinds: &[&str]) -> Option<&'a str> {
     let (kind, name) = text.split_once('/')?;
     kinds.contains(&kind).then_some(name)
 }
 
 pub(super) fn namespace(text: &str) -> Result<String, ValueError> {
-    part(text, "namespace")
+    parse_name(text, "namespace")
 }
 
 pub(super) fn cluster_name(text: &str) -> Result<String, ValueError> {
-    part(text, "cluster")
+    parse_name(text, "cluster")
 }
 
 pub(super) fn set_name(text: &str) -> Result<String, ValueError> {
-    let name = of_kind(text, &["mwrs", "manifestworkreplicaset"]).unwrap_or(text);
-    part(name, "ManifestWorkReplicaSet")
+    let name = strip_kind(text, &["mwrs", "manifestworkreplicaset"]).unwrap_or(text);
+    parse_name(name, "ManifestWorkReplicaSet")
 }
 
 pub(super) fn work_name(text: &str) -> Result<String, ValueError> {
-    let name = of_kind(text, &["work", "manifestwork"]).unwrap_or(text);
-    part(name, "ManifestWork")
+    let name = strip_kind(text, &["work", "manifestwork"]).unwrap_or(text);
+    parse_name(name, "ManifestWork")
 }
 
 pub(super) fn revision_number(text: &str) -> Result<i64, ValueError> {
@@ -43,25 +43,25 @@ pub(super) fn revision_number(text: &str) -> Result<i64, ValueError> {
     number.ok_or_else(|| ValueError::Revision(text.to_owned()))
 }
 
-/// A rule, of a kind if that was said.
+/// A rule name with an optional kind.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct RuleArg {
-    /// `Some(true)`: a ClusterWatchRule.
+    /// Whether the rule is a ClusterWatchRule, if a kind was given.
     pub(super) cluster_wide: Option<bool>,
     pub(super) name: String,
 }
 
 pub(super) fn rule_name(text: &str) -> Result<RuleArg, ValueError> {
-    let (cluster_wide, name) = if let Some(name) = of_kind(text, &["clusterwatchrule", "cwr"]) {
+    let (cluster_wide, name) = if let Some(name) = strip_kind(text, &["clusterwatchrule", "cwr"]) {
         (Some(true), name)
-    } else if let Some(name) = of_kind(text, &["watchrule", "wr"]) {
+    } else if let Some(name) = strip_kind(text, &["watchrule", "wr"]) {
         (Some(false), name)
     } else {
         (None, text)
     };
     Ok(RuleArg {
         cluster_wide,
-        name: part(name, "WatchRule or ClusterWatchRule")?,
+        name: parse_name(name, "WatchRule or ClusterWatchRule")?,
     })
 }
 
@@ -70,26 +70,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_taken_as_kubectl_does_and_others_are_refused() {
+    fn only_kubectl_style_names_are_accepted() {
         assert_eq!(set_name("web"), Ok("web".to_owned()));
         assert_eq!(set_name("mwrs/web.x"), Ok("web.x".to_owned()));
         assert_eq!(work_name("work/web"), Ok("web".to_owned()));
         assert_eq!(work_name("manifestwork/web"), Ok("web".to_owned()));
-        for odd in ["", "mwrs/", "../x", "a/b", "A", "a,b"] {
-            assert!(set_name(odd).is_err(), "{odd}");
-            assert!(work_name(odd).is_err(), "{odd}");
-            assert!(cluster_name(odd).is_err(), "{odd}");
-            assert!(rule_name(odd).is_err(), "{odd}");
+        for invalid in ["", "mwrs/", "../x", "a/b", "A", "a,b"] {
+            assert!(set_name(invalid).is_err(), "{invalid}");
+            assert!(work_name(invalid).is_err(), "{invalid}");
+            assert!(cluster_name(invalid).is_err(), "{invalid}");
+            assert!(rule_name(invalid).is_err(), "{invalid}");
         }
         assert_eq!(revision_number("3"), Ok(3));
-        for odd in ["0", "-1", "x", ""] {
-            let error = revision_number(odd).unwrap_err().to_string();
+        for invalid in ["0", "-1", "x", ""] {
+            let error = revision_number(invalid).unwrap_err().to_string();
             assert!(error.contains("is not a revision number"), "{error}");
         }
     }
 
     #[test]
-    fn a_rule_may_say_its_kind() {
+    fn a_rule_name_may_include_its_kind() {
         for (text, cluster_wide) in [
             ("config", None),
             ("watchrule/config", Some(false)),

@@ -1,4 +1,4 @@
-//! How commands print.
+//! Command output.
 
 use std::fmt::Display;
 use std::process::ExitCode;
@@ -10,7 +10,7 @@ use super::error::CommandError;
 use crate::exit::print_failed;
 use crate::print;
 
-/// What `-o` takes.
+/// The values of `-o`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Output {
     Wide,
@@ -19,11 +19,11 @@ pub(super) enum Output {
 }
 
 /// Prints a line.
-pub(super) fn say(text: impl Display) -> Result<(), CommandError> {
+pub(super) fn print_line(text: impl Display) -> Result<(), CommandError> {
     Ok(print::line(print::escaped(text))?)
 }
 
-/// Prints all that a command has to say.
+/// Prints the complete output of a command and returns the exit code.
 pub(super) fn show(bytes: impl AsRef<[u8]>) -> ExitCode {
     match print::bytes(bytes) {
         Ok(()) => ExitCode::SUCCESS,
@@ -31,8 +31,8 @@ pub(super) fn show(bytes: impl AsRef<[u8]>) -> ExitCode {
     }
 }
 
-/// A value as a document, without a line break at its end; JSON is one line, so that a reader of
-/// several finds where one ends.
+/// Serializes a value without a trailing newline. JSON takes one line, so that a stream of
+/// documents is easy to split.
 pub(super) fn document(
     value: &impl Serialize,
     what: &str,

@@ -1,4 +1,4 @@
-//! The ManifestWorkReplicaSet that a command is about.
+//! The ManifestWorkReplicaSet that a command operates on.
 
 use std::fmt::Display;
 
@@ -10,7 +10,7 @@ use super::access::{Access, AccessArgs, is_missing};
 use super::error::CommandError;
 use super::names::set_name;
 
-/// Which set.
+/// Arguments that select a set.
 #[derive(Debug, Args)]
 pub(super) struct SetArgs {
     /// Name of the ManifestWorkReplicaSet.
@@ -34,7 +34,7 @@ impl Display for Target {
 }
 
 impl Target {
-    pub(super) async fn of(args: &SetArgs) -> Result<Self, CommandError> {
+    pub(super) async fn open(args: &SetArgs) -> Result<Self, CommandError> {
         Ok(Self {
             access: Access::open(&args.access).await?,
             name: args.name.clone(),

@@ -1,24 +1,23 @@
-//! Tables for people.
+//! Human-readable tables.
 
 use comfy_table::{ColumnConstraint, ContentArrangement, Row, Table, presets};
 
 use crate::terminal;
 
-/// Columns that are wider than this have texts, which can be broken into lines.
-const LONG: usize = 40;
-/// Narrowest column with lines. With less room every line of the table is cut.
-const LEAST_WIDTH: usize = 20;
+/// Columns wider than this may be wrapped.
+const WRAP_THRESHOLD: usize = 40;
+/// Minimum width of a wrapped column. With less space, lines are truncated instead.
+const MIN_WRAPPED_WIDTH: usize = 20;
 
-/// A table without lines, like the ones of kubectl. On a terminal that is narrower long texts are
-/// broken into lines.
+/// Renders a borderless, kubectl-style table. Wraps long cells to fit the terminal.
 pub(super) fn table(
     header: impl Into<Row>,
     rows: impl IntoIterator<Item = impl Into<Row>>,
 ) -> String {
-    within(header, rows, terminal::width())
+    render(header, rows, terminal::width())
 }
 
-fn within(
+fn render(
     header: impl Into<Row>,
     rows: impl IntoIterator<Item = impl Into<Row>>,
     width: Option<usize>,
@@ -32,13 +31,13 @@ fn within(
         return text;
     };
     let widths = table.column_max_content_widths();
-    let is_long = |width: &u16| usize::from(*width) > LONG;
+    let is_long = |width: &u16| usize::from(*width) > WRAP_THRESHOLD;
     // Each column has a space on both sides.
     let short = widths.iter().filter(|width| !is_long(width));
     let short: usize = short.map(|width| usize::from(*width) + 2).sum();
     let long = widths.iter().filter(|width| is_long(width)).count();
-    if long == 0 || short + long * LEAST_WIDTH > width {
-        let lines: Vec<String> = text.lines().map(|line| cut(line, width)).collect();
+    if long == 0 || short + long * MIN_WRAPPED_WIDTH > width {
+        let lines: Vec<String> = text.lines().map(|line| truncate(line, width)).collect();
         return lines.join("\n");
     }
     for (index, _) in widths
@@ -60,16 +59,16 @@ fn widest(text: &str) -> usize {
     widths.max().unwrap_or(0)
 }
 
-fn cut(line: &str, width: usize) -> String {
+fn truncate(line: &str, width: usize) -> String {
     if line.chars().count() <= width {
         return line.to_owned();
     }
-    let mut cut: String = line.chars().take(width.saturating_sub(1)).collect();
-    cut.push('…');
-    cut
+    let mut truncate: String = line.chars().take(width.saturating_sub(1)).collect();
+    truncate.push('…');
+    truncate
 }
 
-/// A text in one line, whatever it was.
+/// Collapses all whitespace, including newlines, to single spaces.
 pub(super) fn one_line(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
@@ -89,15 +88,15 @@ mod tests {
     ];
 
     #[test]
-    fn a_table_without_a_terminal_has_any_width() {
-        let text = within(HEADER, ROWS, None);
+    fn width_is_unlimited_without_a_terminal() {
+        let text = render(HEADER, ROWS, None);
         assert_eq!(text.lines().count(), 3, "{text}");
-        assert_eq!(text, within(HEADER, ROWS, Some(120)));
+        assert_eq!(text, render(HEADER, ROWS, Some(120)));
     }
 
     #[test]
-    fn a_narrow_terminal_has_long_texts_broken_into_lines() {
-        let text = within(HEADER, ROWS, Some(50));
+    fn long_cells_wrap_on_a_narrow_terminal() {
+        let text = render(HEADER, ROWS, Some(50));
         assert!(widest(&text) <= 50, "{text}");
         let expected = " CLUSTER  STATE   MESSAGE
  north    failed  web-1: no such type, and nobody
@@ -107,10 +106,10 @@ mod tests {
     }
 
     #[test]
-    fn a_long_text_between_others_leaves_them_their_place() {
+    fn wrapping_a_middle_column_keeps_the_others_intact() {
         let value = "pods, events, nodes, leases, endpoints and endpointslices";
         let rows = [["a", value, "default"], ["b", "", "unset"]];
-        let text = within(["KEY", "VALUE", "FROM"], rows, Some(50));
+        let text = render(["KEY", "VALUE", "FROM"], rows, Some(50));
         let expected = " KEY  VALUE                             FROM
  a    pods, events, nodes, leases,      default
       endpoints and endpointslices
@@ -126,8 +125,8 @@ mod tests {
     }
 
     #[test]
-    fn a_terminal_that_is_too_narrow_for_that_has_lines_cut() {
-        let text = within(HEADER, ROWS, Some(24));
+    fn lines_are_truncated_if_wrapping_does_not_fit() {
+        let text = render(HEADER, ROWS, Some(24));
         let expected = " CLUSTER  STATE   MESSAGE\n north    failed  web-1…\n south    ok";
         assert_eq!(text, expected.replace("MESSAGE", "MESSA…"));
     }

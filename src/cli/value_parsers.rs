@@ -21,7 +21,7 @@ pub(super) fn key_value(text: &str) -> Result<(String, String), ValueError> {
         .ok_or_else(|| ValueError::KeyValue(text.to_owned()))
 }
 
-/// Reads a duration such as `20ms` or `1m30s`.
+/// Parses a duration such as `20ms` or `1m30s`.
 pub(super) fn duration(text: &str) -> Result<Duration, ValueError> {
     crate::settings::parse_duration(text).ok_or_else(|| ValueError::Duration(text.to_owned()))
 }

@@ -1,7 +1,7 @@
-//! Lines of a tree that are too long for a terminal.
+//! Wraps tree output to the terminal width.
 
-/// Breaks lines at spaces where they are longer than `width`. What follows is indented below the
-/// text, with the branches of the tree beside it going on.
+/// Wraps lines longer than `width` at spaces. Continuation lines are indented and extend the
+/// branches of the tree.
 pub(super) fn wrap(text: &str, width: Option<usize>) -> String {
     let Some(width) = width else {
         return text.to_owned();
@@ -20,19 +20,19 @@ fn wrap_line(line: &str, width: usize) -> String {
     let below = |c: char| if "│├".contains(c) { '│' } else { ' ' };
     let indent: String = branches.chars().map(below).chain("  ".chars()).collect();
     let mut lines = vec![branches.to_owned()];
-    let mut is_begun = false;
+    let mut has_words = false;
     for word in words.split(' ') {
         let last = lines.len() - 1;
-        let length = lines[last].chars().count() + usize::from(is_begun) + word.chars().count();
-        if is_begun && length > width {
+        let length = lines[last].chars().count() + usize::from(has_words) + word.chars().count();
+        if has_words && length > width {
             lines.push(format!("{indent}{word}"));
             continue;
         }
-        if is_begun {
+        if has_words {
             lines[last].push(' ');
         }
         lines[last].push_str(word);
-        is_begun = true;
+        has_words = true;
     }
     lines.join("\n")
 }
@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn long_lines_go_on_below_their_text() {
+    fn continuation_lines_are_indented() {
         let tree = "\
 ManifestWorkReplicaSet default/web  failed
 └─ Placement default/all  failed

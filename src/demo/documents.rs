@@ -1,4 +1,4 @@
-//! The objects that the demo puts on the hub.
+//! The objects that the demo creates on the hub.
 
 use std::path::Path;
 
@@ -8,13 +8,13 @@ use kube::discovery::{self, Scope};
 use kube::{Api, Client, ResourceExt};
 use serde_json::{Value, json};
 
-/// The sample.
+/// The built-in sample manifests.
 pub(super) const SAMPLE: &str = include_str!("sample.yaml");
 
-/// Namespace of objects that name none, as kubectl would choose.
+/// The namespace for objects without one, as in kubectl.
 const DEFAULT_NAMESPACE: &str = "default";
 
-/// Why the objects are not on the hub. Each text names the object at fault.
+/// A failure to load or apply the objects. Each message names the file or object.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum DocumentError {
     #[error("failed to read {file}: {source}")]
@@ -63,7 +63,7 @@ fn parse(file: &str, text: &str) -> Result<Vec<DynamicObject>, DocumentError> {
     let mut objects = Vec::new();
     for (index, document) in documents.into_iter().enumerate() {
         if document.is_null() {
-            continue; // a separator with nothing behind it
+            continue; // an empty document
         }
         let shape = |reason: String| DocumentError::Shape {
             file: file.to_owned(),
@@ -91,13 +91,13 @@ fn parse(file: &str, text: &str) -> Result<Vec<DynamicObject>, DocumentError> {
     Ok(objects)
 }
 
-/// The object's kind.
+/// Returns the object's kind.
 pub(super) fn kind(object: &DynamicObject) -> &str {
     object.types.as_ref().map_or("", |types| &types.kind)
 }
 
-/// Placements that replica sets refer to and `objects` does not hold, as objects that select every
-/// cluster: a replica set taken from a real hub comes without them.
+/// Returns a select-all placement for each one that is referenced but missing from `objects`. A set
+/// exported from a real hub comes without its placements.
 pub(super) fn missing_placements(objects: &[DynamicObject]) -> Vec<DynamicObject> {
     let has = |namespace: &str, name: &str| {
         objects.iter().any(|object| {
@@ -136,19 +136,19 @@ pub(super) fn missing_placements(objects: &[DynamicObject]) -> Vec<DynamicObject
             let placement = json!({
                 "apiVersion": "cluster.open-cluster-management.io/v1beta1", "kind": "Placement",
                 "metadata": {"namespace": namespace, "name": name}, "spec": {}});
-            // A literal of ours always has this shape.
+            // This literal always deserializes.
             missing.extend(serde_json::from_value::<DynamicObject>(placement).ok());
         }
     }
     missing
 }
 
-/// Puts the objects on the hub; one that exists takes the new content.
+/// Creates the objects on the hub, or patches them if they exist.
 pub(super) async fn apply(client: &Client, objects: &[DynamicObject]) -> Result<(), DocumentError> {
     for object in objects {
         let types = object.types.clone().unwrap_or_default();
         let what = format!("{} {}", types.kind, object.name_any());
-        let fault = |source| DocumentError::Api {
+        let error_for = |source| DocumentError::Api {
             what: what.clone(),
             source,
         };
@@ -157,8 +157,9 @@ pub(super) async fn apply(client: &Client, objects: &[DynamicObject]) -> Result<
                 what: what.clone(),
                 reason: error.to_string(),
             })?;
-        let (resource, capabilities) =
-            discovery::pinned_kind(client, &gvk).await.map_err(&fault)?;
+        let (resource, capabilities) = discovery::pinned_kind(client, &gvk)
+            .await
+            .map_err(&error_for)?;
         let api: Api<DynamicObject> = if capabilities.scope == Scope::Namespaced {
             let namespace = object
                 .metadata
@@ -175,9 +176,9 @@ pub(super) async fn apply(client: &Client, objects: &[DynamicObject]) -> Result<
                 let patch = Patch::Merge(object);
                 api.patch(&object.name_any(), &PatchParams::default(), &patch)
                     .await
-                    .map_err(&fault)?;
+                    .map_err(&error_for)?;
             }
-            Err(error) => return Err(fault(error)),
+            Err(error) => return Err(error_for(error)),
         }
     }
     Ok(())
@@ -210,21 +211,25 @@ mod tests {
     }
 
     #[test]
-    fn faults_name_file_and_document() {
-        let fault = |text: &str| parse("f.yaml", text).unwrap_err().to_string();
+    fn errors_name_the_file_and_document() {
+        let error_for = |text: &str| parse("f.yaml", text).unwrap_err().to_string();
         assert_eq!(
-            fault("kind: X\napiVersion: v1\nmetadata: {name: a}"),
+            error_for("kind: X\napiVersion: v1\nmetadata: {name: a}"),
             "f.yaml: no ManifestWorkReplicaSet found"
         );
         assert_eq!(
-            fault("metadata: {name: a}"),
+            error_for("metadata: {name: a}"),
             "f.yaml: document 1: apiVersion and kind must be set"
         );
         assert_eq!(
-            fault("apiVersion: v1\nkind: X"),
+            error_for("apiVersion: v1\nkind: X"),
             "f.yaml: document 1: metadata.name must be set"
         );
-        assert!(fault("a: [").starts_with("f.yaml: "), "{}", fault("a: ["));
+        assert!(
+            error_for("a: [").starts_with("f.yaml: "),
+            "{}",
+            error_for("a: [")
+        );
         let missing = read(Some(Path::new("/does/not/exist.yaml")))
             .unwrap_err()
             .to_string();

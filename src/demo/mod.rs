@@ -1,4 +1,4 @@
-//! `muster demo`: a hub, simulated clusters and a rollout in one process, told on a terminal.
+//! `muster demo`: runs a hub and simulated clusters in one process and displays a rollout.
 
 mod documents;
 mod rollout_board;
@@ -18,39 +18,39 @@ use muster_api::work::ManifestWork;
 use tempfile::NamedTempFile;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use crate::exit::{FAILED, MISUSED, NOT_THERE, fail, print_failed, print_unfinished};
+use crate::exit::{FAILED, INCOMPLETE, USAGE_ERROR, fail, print_failed, print_unfinished};
 use crate::runtime::{self, Roles, Runtime};
 use crate::settings::{Cluster, ClusterAccess, Settings, Sources};
 use crate::{print, reference, telemetry, terminal};
 use rollout_board::Board;
 
-/// How often the board is drawn again, at most; faster than this nobody reads.
-const REDRAW: Duration = Duration::from_millis(100);
+/// Minimum time between redraws. Faster updates would be unreadable.
+const REDRAW_INTERVAL: Duration = Duration::from_millis(100);
 
-/// What the demo is asked for.
+/// Options of the demo.
 #[derive(Debug, Clone)]
 pub struct DemoOptions {
     /// Number of simulated clusters.
     pub clusters: u16,
-    /// Objects in place of the sample.
+    /// Manifests to use instead of the sample.
     pub file: Option<PathBuf>,
-    /// End by itself when every cluster got there, or `timeout` is over.
+    /// Whether to exit once all clusters are done or `timeout` expires.
     pub once: bool,
-    /// See `once`.
+    /// How long to wait if `once` is set.
     pub timeout: Duration,
     /// How long a simulated replica takes to become ready.
     pub pace: Duration,
 }
 
-/// Runs the demo until Ctrl-C, or with `once` until it is over.
+/// Runs the demo until Ctrl-C or, with `once`, until the rollout finishes or times out.
 pub fn run(options: DemoOptions) -> ExitCode {
     let documents = match documents::read(options.file.as_deref()) {
         Ok(documents) => documents,
-        Err(error) => return fail(MISUSED, &error),
+        Err(error) => return fail(USAGE_ERROR, &error),
     };
     let settings = match settings(&options) {
         Ok(settings) => settings,
-        Err(error) => return fail(MISUSED, &error),
+        Err(error) => return fail(USAGE_ERROR, &error),
     };
     let telemetry = match telemetry::init(&settings.telemetry, reference::metrics()) {
         Ok(telemetry) => telemetry,
@@ -72,32 +72,33 @@ pub fn run(options: DemoOptions) -> ExitCode {
             }
             _ = stop => interrupted(options.once),
         };
-        let left = running.stop_within(stop_limit(options.clusters)).await;
-        if left.is_empty() {
+        let stuck = running.stop_within(stop_timeout(options.clusters)).await;
+        if stuck.is_empty() {
             code
         } else {
-            fail(FAILED, &format!("failed to stop: {left:?}"))
+            fail(FAILED, &format!("failed to stop: {stuck:?}"))
         }
     })
 }
 
-/// The exit code after a signal. With `once`, a finished rollout would already have ended the demo.
+/// Returns the exit code after a signal. With `once`, a finished rollout would already have ended
+/// the demo.
 fn interrupted(once: bool) -> ExitCode {
     if once {
-        fail(NOT_THERE, &"interrupted before the rollout finished")
+        fail(INCOMPLETE, &"interrupted before the rollout finished")
     } else {
         ExitCode::SUCCESS
     }
 }
 
-/// How long each group of actors may take to stop. All agents share a thread, which a thousand of them
-/// in the middle of a rollout keep busy; nobody kills a demo after 30 seconds, as a pod would be.
-fn stop_limit(clusters: u16) -> Duration {
+/// Returns the stop timeout for each group of actors. All agents share a thread, which a thousand
+/// of them keep busy during a rollout. Unlike a pod, the demo is not killed after 30 seconds.
+fn stop_timeout(clusters: u16) -> Duration {
     Duration::from_secs(8) + Duration::from_millis(100) * u32::from(clusters)
 }
 
-/// Settings of the demo: nothing on disk, free ports, quick polls, quiet logs. Neither a settings
-/// file nor the environment counts (but for `RUST_LOG`), so that it shows the same everywhere.
+/// Builds the demo settings: no persistence, free ports, fast polls and quiet logs. Ignores the
+/// settings file and the environment (except `RUST_LOG`), so the demo behaves the same everywhere.
 fn settings(options: &DemoOptions) -> Result<Settings, crate::settings::SettingsError> {
     let sources = [
         ("hub.listen", "127.0.0.1:0".to_owned()),
@@ -124,7 +125,7 @@ fn settings(options: &DemoOptions) -> Result<Settings, crate::settings::Settings
     Ok(settings)
 }
 
-/// One change of what is on the board.
+/// A watch event that updates the board.
 enum Change {
     Set(watcher::Event<ManifestWorkReplicaSet>),
     Work(watcher::Event<ManifestWork>),
@@ -144,28 +145,32 @@ fn changes(client: &Client) -> impl Stream<Item = Change> + Send + use<> {
     stream::select(sets.boxed(), works.boxed())
 }
 
-fn take(board: &mut Board, change: Change) {
+fn apply_change(board: &mut Board, change: Change) {
     match change {
         Change::Set(watcher::Event::Apply(set) | watcher::Event::InitApply(set)) => {
             board.set_changed(&set);
         }
-        Change::Set(watcher::Event::Delete(set)) => board.set_gone(&set),
+        Change::Set(watcher::Event::Delete(set)) => board.set_deleted(&set),
         Change::Work(watcher::Event::Apply(work) | watcher::Event::InitApply(work)) => {
             board.work_changed(&work);
         }
-        Change::Work(watcher::Event::Delete(work)) => board.work_gone(&work),
+        Change::Work(watcher::Event::Delete(work)) => board.work_deleted(&work),
         Change::Set(_) | Change::Work(_) => {}
     }
 }
 
-/// `1 cluster`, `3 clusters`.
+/// Formats a count as `1 cluster` or `3 clusters`.
 fn clusters(number: usize) -> String {
     let s = if number == 1 { "" } else { "s" };
     format!("{number} cluster{s}")
 }
 
-/// Tells who is running, and where to look.
-fn greet(running: &Runtime, number: u16, kubeconfig: &io::Result<NamedTempFile>) -> io::Result<()> {
+/// Prints what is running and how to inspect it.
+fn print_banner(
+    running: &Runtime,
+    number: u16,
+    kubeconfig: &io::Result<NamedTempFile>,
+) -> io::Result<()> {
     let s = if number == 1 { "" } else { "s" };
     print::line(format_args!(
         "muster demo: a hub and {number} simulated cluster{s}, all in this process."
@@ -191,13 +196,13 @@ async fn show(
     options: &DemoOptions,
     mut documents: Vec<kube::api::DynamicObject>,
 ) -> io::Result<ExitCode> {
-    // A hub in this process is what `run` asked for.
+    // `run` always starts an embedded hub.
     let (Some(client), Some(kubeconfig)) = (running.hub_client(), running.hub_kubeconfig()) else {
         return Ok(fail(FAILED, &"the demo has no hub"));
     };
-    // In an image without a folder for temporary files there is nowhere to put it, and no kubectl.
+    // This fails in an image without a temporary directory, which has no kubectl either.
     let kubeconfig = runtime::temporary_kubeconfig(&kubeconfig);
-    greet(running, options.clusters, &kubeconfig)?;
+    print_banner(running, options.clusters, &kubeconfig)?;
     let missing = documents::missing_placements(&documents);
     for placement in &missing {
         let name = placement.metadata.name.as_deref().unwrap_or_default();
@@ -206,7 +211,7 @@ async fn show(
         ))?;
     }
     documents.splice(0..0, missing);
-    let begin = Instant::now();
+    let started = Instant::now();
     let mut changes = changes(&client);
     if let Err(error) = documents::apply(&client, &documents).await {
         return Ok(fail(FAILED, &error));
@@ -225,29 +230,29 @@ async fn show(
 
     let mut board = Board::default();
     let mut screen = Screen::new();
-    let mut redraw = interval(REDRAW);
+    let mut redraw = interval(REDRAW_INTERVAL);
     redraw.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut dirty = true;
-    let mut told = false;
+    let mut reported = false;
     loop {
         tokio::select! {
             Some(change) = changes.next() => {
-                take(&mut board, change);
+                apply_change(&mut board, change);
                 dirty = true;
             }
             _ = redraw.tick() => {
-                // The sums follow the works by a moment: success is told when nothing moves.
+                // The sums lag behind the works, so wait for a quiet tick to report success.
                 let quiet = !dirty;
                 if dirty {
                     screen.draw(&board)?;
                     dirty = false;
                 }
-                let over = options.once && begin.elapsed() > options.timeout;
-                if !told && (quiet || over) && board.everyone_is_there() {
-                    told = true;
-                    let (there, _) = board.count();
-                    let all = if there == 1 { "" } else { "all " };
-                    let (clusters, took) = (clusters(there), begin.elapsed());
+                let timed_out = options.once && started.elapsed() > options.timeout;
+                if !reported && (quiet || timed_out) && board.all_done() {
+                    reported = true;
+                    let (finished, _) = board.count();
+                    let all = if finished == 1 { "" } else { "all " };
+                    let (clusters, took) = (clusters(finished), started.elapsed());
                     print::line(format_args!("{all}{clusters} finished in {took:.1?}"))?;
                     if options.once {
                         return Ok(ExitCode::SUCCESS);
@@ -256,28 +261,28 @@ async fn show(
                         "edit the replica set with kubectl to see another rollout; press Ctrl-C \
                          to exit",
                     )?;
-                    screen.forget();
+                    screen.start_new_frame();
                 }
-                if over {
-                    let (there, all) = board.count();
+                if timed_out {
+                    let (finished, all) = board.count();
                     let (clusters, timeout) = (clusters(all), options.timeout);
-                    let mut text = format!("{there} of {clusters} finished within {timeout:?}");
-                    if there == all {
+                    let mut text = format!("{finished} of {clusters} finished within {timeout:?}");
+                    if finished == all {
                         text.push_str("; not every replica set is Ready");
                     }
-                    return Ok(fail(NOT_THERE, &text));
+                    return Ok(fail(INCOMPLETE, &text));
                 }
             }
         }
     }
 }
 
-/// Draws in place on a terminal; elsewhere prints each line that changed.
+/// The output. It is redrawn in place on a terminal; elsewhere, changed lines are appended.
 struct Screen {
     terminal: bool,
-    /// Lines of the last picture.
+    /// Number of lines in the last frame.
     height: usize,
-    /// What was printed last.
+    /// The previous output.
     lines: BTreeMap<String, String>,
 }
 
@@ -300,24 +305,24 @@ impl Screen {
             return Ok(());
         }
         // The cursor cannot go back above the first line.
-        let room = terminal::size().map_or(usize::MAX, |size| size.rows.saturating_sub(2));
-        let picture = board.render(room);
+        let max_rows = terminal::size().map_or(usize::MAX, |size| size.rows.saturating_sub(2));
+        let frame = board.render(max_rows);
         let back = match self.height {
             0 => String::new(),
             lines => format!("\x1b[{lines}A\x1b[J"),
         };
-        self.height = picture.lines().count() + 1;
-        // Without wrapping, a line of the picture is a line of the terminal, however narrow it is.
-        print::bytes(format!("{back}\x1b[?7l{picture}\n\x1b[?7h\n"))
+        self.height = frame.lines().count() + 1;
+        // Disable wrapping, so that each line takes one row on a terminal of any width.
+        print::bytes(format!("{back}\x1b[?7l{frame}\n\x1b[?7h\n"))
     }
 
-    /// The next picture goes below what was printed in between.
-    const fn forget(&mut self) {
+    /// Makes the next frame start below any text printed since the last one.
+    const fn start_new_frame(&mut self) {
         self.height = 0;
     }
 }
 
-/// Lines that are not as they were.
+/// Returns the new and changed lines.
 fn changed<'a>(
     before: &BTreeMap<String, String>,
     now: &'a BTreeMap<String, String>,
@@ -332,7 +337,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_lines_that_changed_are_told_again() {
+    fn only_changed_lines_are_reprinted() {
         let lines = |lines: &[(&str, &str)]| {
             let lines = lines.iter();
             lines
@@ -341,20 +346,20 @@ mod tests {
         };
         let before = lines(&[("a", "1"), ("b", "1"), ("gone", "1")]);
         let now = lines(&[("a", "1"), ("b", "2"), ("c", "1")]);
-        let told: Vec<&String> = changed(&before, &now).collect();
-        assert_eq!(told, ["2", "1"]);
+        let reported: Vec<&String> = changed(&before, &now).collect();
+        assert_eq!(reported, ["2", "1"]);
         assert_eq!(changed(&now, &now).count(), 0);
     }
 
     #[test]
-    fn one_cluster_is_not_clusters() {
+    fn cluster_counts_are_pluralized() {
         assert_eq!(clusters(1), "1 cluster");
         assert_eq!(clusters(0), "0 clusters");
     }
 
     #[test]
     fn an_interrupt_fails_only_with_once() {
-        assert_eq!(interrupted(true), ExitCode::from(NOT_THERE));
+        assert_eq!(interrupted(true), ExitCode::from(INCOMPLETE));
         assert_eq!(interrupted(false), ExitCode::SUCCESS);
     }
 }

@@ -1,7 +1,7 @@
-//! What the demo shows: replica sets, clusters, progress and feedback values. Pure.
+//! Renders the demo's replica sets, clusters, progress and feedback values. Does no I/O.
 //!
-//! Objects are reduced to what is shown of them when they change: with a thousand clusters, looking at
-//! every object for every picture would take more than the rollout itself.
+//! Objects are reduced to their displayed fields when they change. With a thousand clusters,
+//! processing every object for every frame would cost more than the rollout itself.
 
 use std::collections::BTreeMap;
 
@@ -14,22 +14,22 @@ use muster_api::work::{FieldValue, ManifestWork};
 use serde_json::Value;
 
 /// Width of a progress bar in characters.
-const BAR: usize = 20;
+const BAR_WIDTH: usize = 20;
 
-/// Lines that a picture has for clusters even where there is hardly any room.
-const LEAST_ROWS: usize = 3;
+/// Minimum number of cluster rows, even on a very short terminal.
+const MIN_ROWS: usize = 3;
 
-/// Everything that is on the board.
+/// The displayed sets and works.
 #[derive(Debug, Default)]
 pub(super) struct Board {
     sets: BTreeMap<String, Set>,
     works: BTreeMap<String, Work>,
 }
 
-/// A replica set, reduced to what is shown of it.
+/// The displayed fields of a replica set.
 #[derive(Debug)]
 struct Set {
-    /// Of its works.
+    /// The owner label on its works.
     label: String,
     /// Name, phase and message.
     line: String,
@@ -37,11 +37,11 @@ struct Set {
     feedback: Vec<String>,
     /// The sum of ready replicas, if it reports one.
     ready: Option<i64>,
-    /// Ready, in its current generation.
+    /// Whether it is ready at its current generation.
     is_ready: bool,
 }
 
-/// A work, reduced to what is shown of it.
+/// The displayed fields of a work.
 #[derive(Debug)]
 struct Work {
     cluster: String,
@@ -61,30 +61,30 @@ fn key(object: &impl ResourceExt) -> String {
     )
 }
 
-/// Feedback value that progress is told by.
+/// The feedback value that measures progress.
 const READY_REPLICAS: &str = "ReadyReplicas";
 
-/// How far one cluster is with one work.
+/// The progress of one work.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Progress {
-    /// Ready replicas and wanted replicas, over all workloads of the work that report them.
+    /// Ready and desired replicas, summed over the workloads that report them.
     replicas: Option<(i64, i64)>,
     applied: bool,
     available: bool,
 }
 
 impl Progress {
-    fn of(work: &ManifestWork) -> Self {
+    fn new(work: &ManifestWork) -> Self {
         let generation = work.metadata.generation.unwrap_or_default();
         let status = work.status.clone().unwrap_or_default();
-        let holds = |kind| conditions::is_true_for(&status.conditions, kind, generation);
+        let is_true = |kind| conditions::is_true_for(&status.conditions, kind, generation);
         let mut replicas = None;
         for (ordinal, manifest) in work.spec.workload.manifests.iter().enumerate() {
-            let wanted = manifest
+            let desired = manifest
                 .read::<Value>()
                 .ok()
                 .and_then(|m| m["spec"]["replicas"].as_i64());
-            let Some(wanted) = wanted else { continue };
+            let Some(desired) = desired else { continue };
             let reported =
                 status.resource_status.manifests.iter().find(|reported| {
                     usize::try_from(reported.resource_meta.ordinal) == Ok(ordinal)
@@ -96,26 +96,26 @@ impl Progress {
                     .find(|v| v.name == READY_REPLICAS)
                     .and_then(|v| v.value.integer)
             });
-            let asked = work.spec.manifest_configs.iter().any(|config| {
+            let has_feedback = work.spec.manifest_configs.iter().any(|config| {
                 config
                     .feedback_rules
                     .iter()
                     .any(|rule| rule.type_ == muster_api::work::FeedBackType::WellKnownStatus)
             });
-            if asked {
+            if has_feedback {
                 let (sum, total) = replicas.unwrap_or((0, 0));
-                replicas = Some((sum + ready.unwrap_or(0), total + wanted));
+                replicas = Some((sum + ready.unwrap_or(0), total + desired));
             }
         }
         Self {
             replicas,
-            applied: holds(names::WORK_APPLIED),
-            available: holds(names::WORK_AVAILABLE),
+            applied: is_true(names::WORK_APPLIED),
+            available: is_true(names::WORK_AVAILABLE),
         }
     }
 
-    /// Applied and available, with every wanted replica ready.
-    fn is_there(&self) -> bool {
+    /// Returns whether the work is applied and available, with all desired replicas ready.
+    fn is_done(&self) -> bool {
         self.applied && self.available && self.replicas.is_none_or(|(ready, all)| ready >= all)
     }
 
@@ -133,8 +133,12 @@ impl Progress {
         };
         let share = usize::try_from(done.clamp(0, all) * 20 / all.max(1))
             .unwrap_or(0)
-            .min(BAR);
-        format!("{}{} {text}", "█".repeat(share), "░".repeat(BAR - share))
+            .min(BAR_WIDTH);
+        format!(
+            "{}{} {text}",
+            "█".repeat(share),
+            "░".repeat(BAR_WIDTH - share)
+        )
     }
 }
 
@@ -149,7 +153,7 @@ fn value_text(value: &FieldValue) -> String {
 }
 
 impl Set {
-    fn of(set: &ManifestWorkReplicaSet) -> Self {
+    fn new(set: &ManifestWorkReplicaSet) -> Self {
         let status = set.status.clone().unwrap_or_default();
         let phase = status.phase.as_ref().map_or("-", ReplicaSetPhase::as_str);
         let feedback = status.feedback.iter().map(|resource| {
@@ -197,7 +201,7 @@ impl Set {
 }
 
 impl Work {
-    fn of(work: &ManifestWork) -> Self {
+    fn new(work: &ManifestWork) -> Self {
         let values = || {
             let statuses = work.status.iter();
             statuses
@@ -211,7 +215,7 @@ impl Work {
         Self {
             cluster: work.namespace().unwrap_or_default(),
             owner: work.labels().get(owner).cloned(),
-            progress: Progress::of(work),
+            progress: Progress::new(work),
             ready: values()
                 .filter(|value| value.name == READY_REPLICAS)
                 .filter_map(|value| value.value.integer)
@@ -223,67 +227,69 @@ impl Work {
 
 impl Board {
     pub(super) fn set_changed(&mut self, set: &ManifestWorkReplicaSet) {
-        self.sets.insert(key(set), Set::of(set));
+        self.sets.insert(key(set), Set::new(set));
     }
 
-    pub(super) fn set_gone(&mut self, set: &ManifestWorkReplicaSet) {
+    pub(super) fn set_deleted(&mut self, set: &ManifestWorkReplicaSet) {
         self.sets.remove(&key(set));
     }
 
     pub(super) fn work_changed(&mut self, work: &ManifestWork) {
-        self.works.insert(key(work), Work::of(work));
+        self.works.insert(key(work), Work::new(work));
     }
 
-    pub(super) fn work_gone(&mut self, work: &ManifestWork) {
+    pub(super) fn work_deleted(&mut self, work: &ManifestWork) {
         self.works.remove(&key(work));
     }
 
-    /// The works of a set.
+    /// Returns the works of a set.
     fn works_of<'a>(&'a self, set: &'a Set) -> impl Iterator<Item = &'a Work> {
         let works = self.works.values();
         works.filter(|work| work.owner.as_ref() == Some(&set.label))
     }
 
-    /// Whether the set's sum of ready replicas, if it tells one, is that of its works: it follows them
-    /// by a moment.
-    fn has_summed(&self, set: &Set) -> bool {
+    /// Returns whether the set's sum of ready replicas, if any, has caught up with its works.
+    fn sum_is_current(&self, set: &Set) -> bool {
         set.ready
             .is_none_or(|sum| sum == self.works_of(set).map(|work| work.ready).sum::<i64>())
     }
 
-    /// Whether every replica set is ready and every one of its clusters got there, and the sets say so.
-    pub(super) fn everyone_is_there(&self) -> bool {
+    /// Returns whether all works are done and all sets are ready with up-to-date sums.
+    pub(super) fn all_done(&self) -> bool {
         !self.sets.is_empty()
             && self
                 .sets
                 .values()
-                .all(|set| set.is_ready && self.has_summed(set))
-            && self.works.values().all(|work| work.progress.is_there())
+                .all(|set| set.is_ready && self.sum_is_current(set))
+            && self.works.values().all(|work| work.progress.is_done())
     }
 
-    /// How many works got there, of how many.
+    /// Returns the number of finished works and the total.
     pub(super) fn count(&self) -> (usize, usize) {
-        let there = self.works.values();
-        let there = there.filter(|work| work.progress.is_there()).count();
-        (there, self.works.len())
+        let finished = self.works.values();
+        let finished = finished.filter(|work| work.progress.is_done()).count();
+        (finished, self.works.len())
     }
 
-    /// The board as a picture of at most `height` lines, with a row for each cluster. Where there is
-    /// no room for all, those that are not there yet come first.
+    /// Renders a frame of at most `height` lines with one row per cluster. If they do not all fit,
+    /// unfinished clusters come first.
     pub(super) fn render(&self, height: usize) -> String {
         let mut text = Vec::new();
-        let heads: usize = self.sets.values().map(|set| set.feedback.len() + 2).sum();
-        let room = height.saturating_sub(heads) / self.sets.len().max(1);
+        let header_lines: usize = self.sets.values().map(|set| set.feedback.len() + 2).sum();
+        let max_rows = height.saturating_sub(header_lines) / self.sets.len().max(1);
         for set in self.sets.values() {
             text.push(set.line.clone());
             text.extend(set.feedback.iter().cloned());
             let mut works: Vec<&Work> = self.works_of(set).collect();
-            let mut left_out = None;
-            if works.len() > room.max(LEAST_ROWS) {
-                works.sort_by_key(|work| work.progress.is_there());
-                let more = works.split_off(room.saturating_sub(1).max(LEAST_ROWS));
-                let there = more.iter().filter(|work| work.progress.is_there()).count();
-                left_out = Some(format!("  and {} more, {there} of them done", more.len()));
+            let mut omitted = None;
+            if works.len() > max_rows.max(MIN_ROWS) {
+                works.sort_by_key(|work| work.progress.is_done());
+                let more = works.split_off(max_rows.saturating_sub(1).max(MIN_ROWS));
+                let finished = more.iter().filter(|work| work.progress.is_done()).count();
+                omitted = Some(format!(
+                    "  and {} more, {finished} of them done",
+                    more.len()
+                ));
             }
             let mut table = Table::new();
             table
@@ -297,13 +303,13 @@ impl Board {
                 ]);
             }
             text.push(table.trim_fmt());
-            text.extend(left_out);
+            text.extend(omitted);
         }
         text.join("\n")
     }
 
-    /// The board as a line for each set, resource and cluster, under a key that stays the same: for
-    /// readers that are told of changes.
+    /// Renders one line per set, resource and cluster. The keys are stable, so callers can detect
+    /// changes.
     pub(super) fn lines(&self) -> BTreeMap<String, String> {
         let mut lines = BTreeMap::new();
         for (name, set) in &self.sets {
@@ -388,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn a_board_that_is_too_high_shows_who_is_not_there_yet() {
+    fn a_truncated_board_shows_unfinished_clusters_first() {
         let mut board = Board::default();
         board.set_changed(&set("Progressing", 2, 5));
         for index in 0..100 {
@@ -403,14 +409,14 @@ mod tests {
             let rest = format!("  and {more} more, {more} of them done");
             assert_eq!(text.lines().last(), Some(rest.as_str()));
         }
-        assert_eq!(board.render(103).lines().count(), 103, "all of them");
+        assert_eq!(board.render(103).lines().count(), 103, "all clusters fit");
         assert!(!board.render(103).contains("more"));
-        // Nothing can be shown on less than this.
+        // This is the minimum height.
         assert_eq!(board.render(1).lines().count(), 7);
     }
 
     #[test]
-    fn a_board_is_a_line_for_each_of_its_parts() {
+    fn a_board_has_one_line_per_set_resource_and_cluster() {
         let mut board = Board::default();
         board.set_changed(&set("Progressing", 2, 5));
         board.work_changed(&work("c1", 1));
@@ -426,26 +432,23 @@ mod tests {
     }
 
     #[test]
-    fn everyone_is_there_only_with_all_replicas_and_a_current_status() {
+    fn completion_requires_all_replicas_and_a_current_status() {
         let mut board = Board::default();
-        assert!(!board.everyone_is_there(), "an empty board is no success");
+        assert!(!board.all_done(), "an empty board is not done");
         board.set_changed(&set("Ready", 2, 3));
         board.work_changed(&work("c1", 4));
-        assert!(!board.everyone_is_there(), "the sum is of an older state");
+        assert!(!board.all_done(), "the sum is stale");
         board.set_changed(&set("Ready", 2, 4));
-        assert!(board.everyone_is_there());
+        assert!(board.all_done());
         board.set_changed(&set("Ready", 1, 4));
-        assert!(
-            !board.everyone_is_there(),
-            "the status is about an older generation"
-        );
+        assert!(!board.all_done(), "the status is for an older generation");
         board.set_changed(&set("Ready", 2, 7));
         board.work_changed(&work("c2", 3));
-        assert!(!board.everyone_is_there(), "a replica is missing");
-        board.work_gone(&work("c2", 3));
+        assert!(!board.all_done(), "a replica is missing");
+        board.work_deleted(&work("c2", 3));
         board.set_changed(&set("Ready", 2, 4));
-        assert!(board.everyone_is_there());
+        assert!(board.all_done());
         board.set_changed(&set("Progressing", 2, 4));
-        assert!(!board.everyone_is_there());
+        assert!(!board.all_done());
     }
 }

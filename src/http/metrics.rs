@@ -1,4 +1,4 @@
-//! Metrics of connections, of all ports that speak HTTP.
+//! Connection metrics for all HTTP ports.
 
 use metrics::{counter, gauge};
 use muster_metrics::{Label, Metric};
@@ -43,11 +43,11 @@ const UNAUTHORIZED: Metric = Metric::counter(
 )
 .labels(&[PORTS]);
 
-/// What this module records.
+/// The metrics recorded by this module.
 pub const METRICS: &[Metric] = &[OPEN, ACCEPTED, CLOSED, UNAUTHORIZED];
 
-/// Records what has happened to the connections of a port.
-#[allow(clippy::cast_precision_loss, reason = "there are no 2^52 connections")]
+/// Records the connection statistics of a port.
+#[allow(clippy::cast_precision_loss, reason = "counts stay below 2^52")]
 pub(super) fn record(port: &'static str, counts: &ConnectionCounts) {
     gauge!(OPEN.name, "port" => port).set(counts.open as f64);
     counter!(ACCEPTED.name, "port" => port).absolute(counts.accepted);

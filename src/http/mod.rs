@@ -1,17 +1,17 @@
-//! The HTTP end points for Prometheus, for probes and for people.
+//! HTTP endpoints for metrics, probes and debugging.
 //!
-//! | Path | Answer |
+//! | Path | Response |
 //! |---|---|
-//! | `/metrics` | metrics in Prometheus' text format |
-//! | `/healthz` | 200 while the process can answer at all |
-//! | `/livez` | the same |
-//! | `/readyz` | 200, or 503 with a reason a line |
-//! | `/` | the dashboard; not over HTTPS, which is open to the network |
-//! | `/debug/actors` | the actors and their state, as JSON; neither |
+//! | `/metrics` | metrics in the Prometheus text format |
+//! | `/healthz`, `/livez` | 200 as long as the process can respond |
+//! | `/readyz` | 200, or 503 with one reason per line |
+//! | `/` | the dashboard |
+//! | `/debug/actors` | the actors and their state as JSON |
 //!
-//! Whatever is not over HTTPS answers to addresses and allowed names only.
+//! The HTTPS port is open to the network, so it omits the last two. The HTTP port accepts only IP
+//! addresses and allowed names as the host.
 //!
-//! Knows no actor: what it answers comes from the closures in [`Probes`].
+//! This module does not depend on actors. Its data comes from the closures in [`Probes`].
 
 #[cfg(feature = "dashboard")]
 pub(crate) mod dashboard;
@@ -39,20 +39,19 @@ use tokio_util::sync::CancellationToken;
 
 pub use metrics::METRICS;
 pub use ports::Ports;
-pub use probes::{Look, Probes};
+pub use probes::{Probes, SnapshotFn};
 
-/// How long `/debug/actors` waits. An actor that does not answer is what one wants to find out, so
-/// the page must not hang with it.
+/// Timeout of `/debug/actors`. The page is used to find stuck actors, so it must not hang on one.
 const ACTORS_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Serves the end points until `shutdown`.
+/// Serves the endpoints until `shutdown`.
 ///
-/// Gives the address bound, which tells the port when `listen` asked for port 0, and a handle that
-/// ends once open requests are answered.
+/// Returns the bound address, which matters if `listen` has port 0, and a task that ends once open
+/// requests have completed.
 ///
 /// # Errors
 ///
-/// Fails, naming the address, if it cannot be bound.
+/// Fails if the address cannot be bound. The error names it.
 pub async fn serve(
     listen: SocketAddr,
     probes: Probes,
@@ -60,13 +59,17 @@ pub async fn serve(
 ) -> io::Result<(SocketAddr, JoinHandle<io::Result<()>>)> {
     let (allowed, limits) = (probes.allowed_hosts.clone(), probes.limits.clone());
     let connections = Connections::new(limits);
-    let routes = router(counted(probes, "telemetry", &connections));
+    let routes = router(with_connection_metrics(probes, "telemetry", &connections));
     let guard = axum::middleware::from_fn_with_state(allowed, hosts::guard);
     start(listen, connections, None, routes.layer(guard), shutdown).await
 }
 
 /// Registers a port, and returns probes whose metrics include the connections of all ports.
-fn counted(probes: Probes, port: &'static str, connections: &Connections) -> Probes {
+fn with_connection_metrics(
+    probes: Probes,
+    port: &'static str,
+    connections: &Connections,
+) -> Probes {
     let (metrics, ports) = (probes.metrics, probes.ports.clone());
     ports.register(port, connections);
     let metrics = move || {
@@ -96,11 +99,11 @@ async fn start(
     Ok((bound, served))
 }
 
-/// [`serve`] over HTTPS, without the dashboard and `/debug/actors`.
+/// Serves the endpoints over HTTPS, without the dashboard and `/debug/actors`.
 ///
 /// # Errors
 ///
-/// Those of [`serve`].
+/// Fails like [`serve`].
 pub async fn serve_tls(
     listen: SocketAddr,
     probes: Probes,
@@ -108,7 +111,7 @@ pub async fn serve_tls(
     shutdown: CancellationToken,
 ) -> io::Result<(SocketAddr, JoinHandle<io::Result<()>>)> {
     let connections = Connections::new(probes.limits.clone());
-    let routes = public().with_state(counted(probes, "https", &connections));
+    let routes = public().with_state(with_connection_metrics(probes, "https", &connections));
     start(listen, connections, Some(Arc::new(tls)), routes, shutdown).await
 }
 
@@ -129,7 +132,7 @@ fn router(probes: Probes) -> Router {
         .merge(dashboard)
 }
 
-/// What anybody may see.
+/// Returns the routes that are safe to expose.
 fn public() -> Router<Probes> {
     Router::new()
         .route("/metrics", get(metrics))
@@ -157,8 +160,8 @@ async fn ready(State(probes): State<Probes>) -> Response {
 }
 
 async fn actors(State(probes): State<Probes>) -> Response {
-    let asked = (probes.actors)();
-    let Ok(state) = tokio::time::timeout(ACTORS_TIMEOUT, asked).await else {
+    let snapshots = (probes.actors)();
+    let Ok(state) = tokio::time::timeout(ACTORS_TIMEOUT, snapshots).await else {
         let message = format!("no answer from the actors within {ACTORS_TIMEOUT:?}\n");
         return (StatusCode::GATEWAY_TIMEOUT, message).into_response();
     };
@@ -190,7 +193,7 @@ mod tests {
         ([127, 0, 0, 1], 0).into()
     }
 
-    /// Status line and the rest of an answer, as they go over the wire.
+    /// Sends a GET and returns the status line and the rest of the raw response.
     async fn get(address: SocketAddr, path: &str) -> (String, String) {
         get_as(address, path, "muster").await
     }
@@ -199,14 +202,14 @@ mod tests {
         let mut stream = TcpStream::connect(address).await.unwrap();
         let request = format!("GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
         stream.write_all(request.as_bytes()).await.unwrap();
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await.unwrap();
-        let (status, rest) = answer.split_once("\r\n").unwrap();
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await.unwrap();
+        let (status, rest) = response.split_once("\r\n").unwrap();
         (status.to_owned(), rest.to_owned())
     }
 
     #[tokio::test]
-    async fn end_points_answer_until_shutdown() {
+    async fn endpoints_respond_until_shutdown() {
         let shutdown = CancellationToken::new();
         let (address, server) = serve(any_port(), probes(&[]), shutdown.clone())
             .await
@@ -258,9 +261,9 @@ mod tests {
         assert_eq!(get(address, "/healthz").await.0, "HTTP/1.1 200 OK");
     }
 
-    /// Others' connections that say nothing, more of them than there may be, keep no probe out.
+    /// Idle connections in excess of the limit must not lock out probes.
     #[tokio::test]
-    async fn probes_answer_while_silent_connections_hold_all_places() {
+    async fn probes_respond_while_idle_connections_fill_all_slots() {
         let limits = ConnectionLimits {
             total: 8,
             ..ConnectionLimits::default()
@@ -280,7 +283,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn actors_that_do_not_answer_are_reported_and_not_waited_for() {
+    async fn unresponsive_actors_cause_a_gateway_timeout() {
         let probes = Probes {
             actors: Arc::new(|| Box::pin(std::future::pending())),
             ..probes(&[])
@@ -306,8 +309,8 @@ mod tests {
         let _recording = ::metrics::set_default_local_recorder(&recorder);
         let probes = probes(&[]);
         let connections = Connections::new(probes.limits.clone());
-        let scraped = counted(probes.clone(), "telemetry", &connections);
-        counted(probes, "https", &connections);
+        let scraped = with_connection_metrics(probes.clone(), "telemetry", &connections);
+        with_connection_metrics(probes, "https", &connections);
         (scraped.metrics)();
         let page = recorder.handle().render();
         assert!(

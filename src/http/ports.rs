@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use muster_net::http::Connections;
 
-use super::metrics;
+use super::metrics::record;
 
 /// The HTTP ports of a process. Clones share one list, so a port can register at any time.
 #[derive(Debug, Clone, Default)]
@@ -21,7 +21,7 @@ impl Ports {
     pub(super) fn record(&self) {
         let ports = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         for (name, connections) in &*ports {
-            metrics::record(name, &connections.counts());
+            record(name, &connections.counts());
         }
     }
 }

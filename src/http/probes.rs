@@ -11,21 +11,21 @@ use serde_json::Value;
 use super::ports::Ports;
 
 /// Queries the state of the process as JSON.
-pub type Look = Arc<dyn Fn() -> BoxFuture<'static, Value> + Send + Sync>;
+pub type SnapshotFn = Arc<dyn Fn() -> BoxFuture<'static, Value> + Send + Sync>;
 
-/// Where the answers come from.
+/// The data sources and limits of the endpoints.
 #[derive(Clone)]
 pub struct Probes {
-    /// Gives the metrics in Prometheus' text format.
+    /// Renders the metrics in the Prometheus text format.
     pub metrics: Arc<dyn Fn() -> String + Send + Sync>,
-    /// Gives the reasons for not being ready; none means ready.
+    /// Returns the reasons for not being ready. Empty means ready.
     pub readiness: Arc<dyn Fn() -> Vec<String> + Send + Sync>,
     /// Asks the actors for their state.
-    pub actors: Look,
+    pub actors: SnapshotFn,
     /// Routes of the dashboard.
     pub dashboard: Router,
-    /// Names that are answered to, beside addresses and `localhost`; not over HTTPS, where a
-    /// browser would not trust the certificate.
+    /// Host names accepted in addition to IP addresses and `localhost`. Not checked over HTTPS,
+    /// where a browser would not trust the certificate.
     pub allowed_hosts: Arc<[String]>,
     /// Limits on the connections of each port.
     pub limits: ConnectionLimits,

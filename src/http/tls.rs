@@ -1,7 +1,7 @@
-//! HTTPS for probes: a certificate made at each start, in memory only.
+//! HTTPS for probes, with an in-memory certificate generated at each start.
 //!
-//! Whoever asks cannot know the certificate; kubelets do not check it. It keeps what is asked from
-//! those who listen in on the network, no more.
+//! Clients cannot verify the certificate, and kubelets do not try. It only protects against passive
+//! eavesdropping.
 
 use std::io;
 use std::sync::Arc;
@@ -14,15 +14,15 @@ use tracing::warn;
 
 use crate::settings::TlsVersion;
 
-/// Makes a certificate and the settings of TLS around it.
+/// Builds a TLS configuration with a new self-signed certificate.
 ///
-/// `suites` are IANA names and concern TLS 1.2 only, as in Go: the suites of 1.3 are always there.
-/// Names that are unknown here are left out with a warning; Go knows more, all of them weaker.
+/// `suites` are IANA names. As in Go, they apply only to TLS 1.2; the TLS 1.3 suites are always
+/// enabled. Unknown names are skipped with a warning. Go supports more suites, all of them weaker.
 ///
 /// # Errors
 ///
-/// What the makers of certificates say.
-pub fn config(least: Option<TlsVersion>, suites: &[String]) -> io::Result<ServerConfig> {
+/// Fails if the certificate cannot be generated or rustls rejects the configuration.
+pub fn config(min_version: Option<TlsVersion>, suites: &[String]) -> io::Result<ServerConfig> {
     let key = rcgen::KeyPair::generate().map_err(io::Error::other)?;
     let names = vec!["localhost".to_owned()];
     let mut params = rcgen::CertificateParams::new(names).map_err(io::Error::other)?;
@@ -31,7 +31,7 @@ pub fn config(least: Option<TlsVersion>, suites: &[String]) -> io::Result<Server
         .push(rcgen::DnType::CommonName, "muster");
     let certificate = params.self_signed(&key).map_err(io::Error::other)?;
     let private = PrivatePkcs8KeyDer::from(key.serialize_der());
-    let versions: &[_] = match least {
+    let versions: &[_] = match min_version {
         None | Some(TlsVersion::V12) => &[&TLS12, &TLS13],
         Some(TlsVersion::V13) => &[&TLS13],
     };
@@ -49,7 +49,7 @@ fn provider(suites: &[String]) -> CryptoProvider {
         return provider;
     }
     let is_13 = |name: &str| name.starts_with("TLS13_");
-    // rustls marks the names of 1.3.
+    // rustls uses its own prefix for TLS 1.3 suites.
     let iana = |name: &str| name.replace("TLS13_", "TLS_");
     let known = |wanted: &String| {
         let all = &ring::default_provider().cipher_suites;
@@ -91,7 +91,7 @@ mod tests {
     use super::super::tests::{any_port, probes};
     use super::*;
 
-    /// Takes any certificate, as kubelets do.
+    /// A verifier that accepts any certificate, as kubelets do.
     #[derive(Debug)]
     struct Kubelet;
 
@@ -134,7 +134,7 @@ mod tests {
         }
     }
 
-    struct Answer {
+    struct Response {
         text: String,
         version: ProtocolVersion,
         suite: String,
@@ -144,7 +144,7 @@ mod tests {
         address: SocketAddr,
         path: &str,
         version: &'static SupportedProtocolVersion,
-    ) -> io::Result<Answer> {
+    ) -> io::Result<Response> {
         let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_protocol_versions(&[version])
             .unwrap()
@@ -161,7 +161,7 @@ mod tests {
         let read = stream.read_to_string(&mut text).await;
         read?;
         let connection = stream.get_ref().1;
-        Ok(Answer {
+        Ok(Response {
             text,
             version: connection.protocol_version().unwrap(),
             suite: format!(
@@ -179,9 +179,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_kubelet_gets_its_answers_and_actors_stay_private() {
+    async fn https_serves_probes_but_not_actor_state() {
         let (address, shutdown) = serve(config(None, &[]).unwrap()).await;
-        // A client that never speaks holds up nobody.
+        // An idle client does not block others.
         let silent = TcpStream::connect(address).await.unwrap();
         for (path, code) in [
             ("/healthz", "200"),
@@ -192,19 +192,23 @@ mod tests {
             ("/", "404"),
             ("/dashboard/overview", "404"),
         ] {
-            let answer = get(address, path, &TLS13).await.unwrap();
+            let response = get(address, path, &TLS13).await.unwrap();
             let line = format!("HTTP/1.1 {code} ");
-            assert!(answer.text.starts_with(&line), "{path}: {}", answer.text);
-            assert_eq!(answer.version, ProtocolVersion::TLSv1_3);
+            assert!(
+                response.text.starts_with(&line),
+                "{path}: {}",
+                response.text
+            );
+            assert_eq!(response.version, ProtocolVersion::TLSv1_3);
         }
-        let answer = get(address, "/healthz", &TLS12).await.unwrap();
-        assert_eq!(answer.version, ProtocolVersion::TLSv1_2);
+        let response = get(address, "/healthz", &TLS12).await.unwrap();
+        assert_eq!(response.version, ProtocolVersion::TLSv1_2);
         drop(silent);
         shutdown.cancel();
     }
 
     #[tokio::test]
-    async fn version_and_suites_are_those_asked_for() {
+    async fn the_configured_version_and_suites_are_enforced() {
         let (address, shutdown) = serve(config(Some(TlsVersion::V13), &[]).unwrap()).await;
         assert!(get(address, "/healthz", &TLS12).await.is_err());
         get(address, "/healthz", &TLS13).await.unwrap();
@@ -213,8 +217,8 @@ mod tests {
         let wanted = "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256";
         let suites = [wanted.to_owned(), "TLS_RSA_WITH_RC4_128_SHA".to_owned()];
         let (address, shutdown) = serve(config(None, &suites).unwrap()).await;
-        let answer = get(address, "/healthz", &TLS12).await.unwrap();
-        assert_eq!(answer.suite, wanted);
+        let response = get(address, "/healthz", &TLS12).await.unwrap();
+        assert_eq!(response.suite, wanted);
         get(address, "/healthz", &TLS13).await.unwrap();
         shutdown.cancel();
 
@@ -233,9 +237,9 @@ mod tests {
             .write_all(b"GET /healthz HTTP/1.1\r\n\r\n")
             .await
             .unwrap();
-        let mut answer = Vec::new();
-        let _ = plain.read_to_end(&mut answer).await;
-        assert!(!answer.starts_with(b"HTTP"));
+        let mut response = Vec::new();
+        let _ = plain.read_to_end(&mut response).await;
+        assert!(!response.starts_with(b"HTTP"));
         shutdown.cancel();
     }
 }

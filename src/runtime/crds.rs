@@ -1,4 +1,4 @@
-//! Puts the CRDs that muster needs on an API server that lacks them.
+//! Installs missing CRDs.
 
 use std::time::Duration;
 
@@ -12,23 +12,23 @@ use muster_workclient::api_text;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-/// How long an API server may take to serve a new type; the real one takes about a second.
-const ESTABLISH_LIMIT: Duration = Duration::from_secs(30);
+/// Timeout for a new CRD to become established. kube-apiserver takes about a second.
+const ESTABLISH_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How often it is asked meanwhile. To be told instead would take the rights to list and to watch.
-const ESTABLISH_PAUSE: Duration = Duration::from_millis(200);
+/// The polling interval while waiting. A watch would need list and watch permissions.
+const ESTABLISH_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Why a CRD is not served.
+/// A failure to install a CRD.
 #[derive(Debug, thiserror::Error)]
 enum CrdError {
     #[error(transparent)]
     Api(#[from] kube::Error),
-    #[error("CRD {0} is not established after {ESTABLISH_LIMIT:?}")]
+    #[error("CRD {0} is not established after {ESTABLISH_TIMEOUT:?}")]
     NotEstablished(String),
 }
 
-/// Creates those of `crds` that do not exist, and waits until all are served. An existing one is
-/// left as it is: it may be OCM's.
+/// Creates the missing CRDs and waits until all are established. Never changes an existing one,
+/// which may belong to OCM.
 async fn create_missing(
     client: &Client,
     crds: &[CustomResourceDefinition],
@@ -47,36 +47,36 @@ async fn create_missing(
     }
     for crd in crds {
         let name = crd.name_any();
-        let established = tokio::time::timeout(ESTABLISH_LIMIT, established(&api, &name));
+        let established = tokio::time::timeout(ESTABLISH_TIMEOUT, established(&api, &name));
         match established.await {
-            Ok(answer) => answer?,
+            Ok(result) => result?,
             Err(_) => return Err(CrdError::NotEstablished(name)),
         }
     }
     Ok(())
 }
 
-/// Waits until the type of a CRD is served.
+/// Waits until a CRD is established.
 async fn established(api: &Api<CustomResourceDefinition>, name: &str) -> Result<(), kube::Error> {
     while !is_crd_established().matches_object(api.get_opt(name).await?.as_ref()) {
-        tokio::time::sleep(ESTABLISH_PAUSE).await;
+        tokio::time::sleep(ESTABLISH_POLL_INTERVAL).await;
     }
     Ok(())
 }
 
-/// Creates missing CRDs, with retries for as long as `shutdown` allows: the API server may be away
-/// when muster starts. `whose` names it in the log.
+/// Creates missing CRDs. Retries until `shutdown`, because the API server may be unreachable at
+/// startup. `api_name` identifies the server in logs.
 pub(super) async fn ensure(
     client: Client,
     crds: Vec<CustomResourceDefinition>,
-    whose: String,
+    api_name: String,
     shutdown: CancellationToken,
 ) {
     let mut backoff = Backoff::new(BackoffPolicy::REQUEST);
     while let Err(error) = create_missing(&client, &crds).await {
         let forbidden =
             matches!(&error, CrdError::Api(kube::Error::Api(status)) if status.is_forbidden());
-        // Without the permission somebody else installs them; look again now and then.
+        // Without permission, wait for an administrator to install them.
         let delay = if forbidden {
             Duration::from_secs(60)
         } else {
@@ -87,7 +87,7 @@ pub(super) async fn ensure(
             CrdError::NotEstablished(_) => error.to_string(),
         };
         warn!(
-            api = whose,
+            api = api_name,
             error,
             ?delay,
             "failed to install CRDs, retrying"

@@ -4,22 +4,22 @@ use std::net::SocketAddr;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
-/// File in the data directory with access to the embedded hub.
+/// The name of the kubeconfig in the data directory.
 pub(super) const KUBECONFIG: &str = "kubeconfig";
 
-/// Where an embedded hub with this data directory leaves its kubeconfig.
+/// Returns the kubeconfig path of an embedded hub with this data directory.
 pub fn kubeconfig_file(data_dir: &Path) -> PathBuf {
     data_dir.join(KUBECONFIG)
 }
 
-/// Where an embedded hub that keeps nothing on disk leaves its kubeconfig while it runs, by its
-/// `hub.listen`; `None` where that says no port, so that no other command can know it.
+/// Returns the kubeconfig path of a running in-memory hub, derived from `hub.listen`. Returns
+/// `None` for port 0, because other commands cannot know the actual port.
 pub fn runtime_kubeconfig(listen: SocketAddr) -> Option<PathBuf> {
     let name = listen.to_string().replace([':', '[', ']'], "-");
     (listen.port() != 0).then(|| runtime_dir().join(format!("hub-{name}.kubeconfig")))
 }
 
-/// The user's folder for what lives as long as a process.
+/// Returns the user's directory for runtime files.
 fn runtime_dir() -> PathBuf {
     match std::env::var_os("XDG_RUNTIME_DIR") {
         Some(dir) if !dir.is_empty() => PathBuf::from(dir).join("muster"),
@@ -30,8 +30,8 @@ fn runtime_dir() -> PathBuf {
     }
 }
 
-/// Refuses a folder that somebody else could write to: its kubeconfig might lead anywhere, and run
-/// programs.
+/// Rejects a directory that another user could write to. A planted kubeconfig could point anywhere
+/// and run programs.
 pub(super) fn check_private(dir: &Path) -> std::io::Result<()> {
     let meta = std::fs::symlink_metadata(dir)?;
     let private = meta.is_dir()
@@ -45,11 +45,11 @@ pub(super) fn check_private(dir: &Path) -> std::io::Result<()> {
     })
 }
 
-/// The kubeconfig of [`runtime_kubeconfig`], for others to read.
+/// Reads the file at [`runtime_kubeconfig`].
 ///
 /// # Errors
 ///
-/// It is not there, or its folder is not the user's alone.
+/// Fails if the file is missing or its directory is not private to the user.
 pub fn read_runtime_kubeconfig(file: &Path) -> std::io::Result<Vec<u8>> {
     if let Some(dir) = file.parent() {
         check_private(dir)?;
@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hub_is_known_by_its_address() {
+    fn the_kubeconfig_name_derives_from_the_listen_address() {
         let file = |listen: &str| runtime_kubeconfig(listen.parse().unwrap());
         assert_eq!(file("127.0.0.1:0"), None);
         let name = |listen| file(listen).unwrap().file_name().unwrap().to_owned();

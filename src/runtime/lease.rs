@@ -1,10 +1,10 @@
-//! Which lease a process works under, if any, and what it knows of it.
+//! Leader election: selects the lease of a process and tracks its state.
 //!
-//! | Process | Under the lease | Where the lease is |
+//! | Process | Guarded component | Cluster that stores the lease |
 //! |---|---|---|
-//! | agents alone | clusters and agents | the pod's cluster, else the agent's |
-//! | a hub on a Kubernetes cluster, with agents or without | the hub's controllers | that cluster |
-//! | a hub with the embedded API server | – | its objects belong to one process anyway |
+//! | standalone agents | clusters and agents | the pod's cluster, else the spoke |
+//! | a hub on Kubernetes, with or without agents | the hub's controllers | the hub's cluster |
+//! | an embedded hub | none: only one process owns its objects | none |
 
 use std::fs;
 use std::time::Duration;
@@ -18,22 +18,22 @@ use tokio::sync::watch;
 use tracing::info;
 
 use super::Roles;
-use super::agents::{ClusterError, config_of};
+use super::agents::{ClusterError, spoke_config};
 use crate::settings::{ClusterAccess, HubApi, LeaseTimes, Settings};
 
-/// Where a pod finds its own namespace.
+/// The file that holds a pod's namespace.
 const POD_NAMESPACE: &str = "/var/run/secrets/kubernetes.io/serviceaccount/namespace";
 
-/// What works under a lease.
+/// The component that a lease guards.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Whose {
+enum Component {
     Hub,
     Agents,
 }
 
-impl Whose {
-    /// What could work under a lease in such a process.
-    fn of(roles: Roles, settings: &Settings) -> Option<Self> {
+impl Component {
+    /// Returns the component that could need a lease in this process.
+    fn for_roles(roles: Roles, settings: &Settings) -> Option<Self> {
         match roles {
             Roles::Agents => Some(Self::Agents),
             Roles::Hub | Roles::HubAndAgents => {
@@ -42,9 +42,9 @@ impl Whose {
         }
     }
 
-    /// Name of the lease that OCM's counterpart uses, so that it and muster exclude each other
-    /// while one replaces the other. Source: the components' names in `pkg/cmd/hub/work.go` and
-    /// `pkg/cmd/spoke/work.go`, and what library-go appends to them.
+    /// Returns the lease name of the OCM counterpart, so that the two exclude each other during a
+    /// migration. It is the component name from `pkg/cmd/hub/work.go` or `pkg/cmd/spoke/work.go`
+    /// plus library-go's suffix.
     const fn name(self) -> &'static str {
         match self {
             Self::Hub => "work-manager-lock",
@@ -52,18 +52,18 @@ impl Whose {
         }
     }
 
-    /// Where OCM installs the counterpart.
-    const fn usual_namespace(self) -> &'static str {
+    /// Returns the namespace of the OCM counterpart.
+    const fn default_namespace(self) -> &'static str {
         match self {
             Self::Hub => "open-cluster-management-hub",
             Self::Agents => "open-cluster-management-agent",
         }
     }
 
-    /// The lease; `None` if there is to be none.
+    /// Returns the lease settings, or `None` if leader election is off.
     fn settings(self, settings: &Settings, pod: Option<&Pod>) -> Option<LeaseSettings> {
         let (hub, agent) = (&settings.hub, &settings.agent);
-        let (wanted, namespace, elsewhere, times) = match self {
+        let (enabled, namespace, own_kubeconfig, times) = match self {
             Self::Hub => (
                 hub.leader_election,
                 &hub.lease_namespace,
@@ -77,19 +77,19 @@ impl Whose {
                 agent.lease_times(),
             ),
         };
-        let fits = pod.is_some() || namespace.is_some() || elsewhere;
-        if !wanted.unwrap_or(fits) {
+        let on_by_default = pod.is_some() || namespace.is_some() || own_kubeconfig;
+        if !enabled.unwrap_or(on_by_default) {
             return None;
         }
-        let of_pod = || pod.and_then(|pod| pod.namespace.clone());
-        let namespace = namespace.clone().or_else(of_pod);
+        let pod_namespace = || pod.and_then(|pod| pod.namespace.clone());
+        let namespace = namespace.clone().or_else(pod_namespace);
         let LeaseTimes {
             duration,
             renew_deadline,
             retry_period,
         } = times;
-        let namespace = namespace.unwrap_or_else(|| self.usual_namespace().to_owned());
-        // Processes for different clusters may have leases of one name.
+        let namespace = namespace.unwrap_or_else(|| self.default_namespace().to_owned());
+        // Processes for different clusters may use the same lease name.
         let clusters: Vec<&str> = settings
             .clusters
             .iter()
@@ -117,7 +117,7 @@ struct Pod {
 }
 
 impl Pod {
-    fn own() -> Option<Self> {
+    fn current() -> Option<Self> {
         in_pod().then(|| {
             let namespace = fs::read_to_string(POD_NAMESPACE).unwrap_or_default();
             let namespace = namespace.trim();
@@ -128,34 +128,34 @@ impl Pod {
     }
 }
 
-/// Whether this process runs in a pod.
+/// Returns whether this process runs in a pod.
 pub(super) fn in_pod() -> bool {
     std::env::var_os("KUBERNETES_SERVICE_HOST").is_some()
 }
 
-/// The lease of such a process, and a client of the cluster that has it; `None` if it works
-/// without. `hub` is the hub's API, where the process has a hub.
-pub(super) async fn wanted(
+/// Returns the lease settings and a client for the cluster that stores the lease, or `None` if
+/// leader election is off. `hub` is the client of this process's hub, if any.
+pub(super) async fn configure(
     roles: Roles,
     settings: &Settings,
     hub: Option<Client>,
 ) -> Result<Option<(Client, LeaseSettings)>, ClusterError> {
-    let pod = Pod::own();
-    let Some(whose) = Whose::of(roles, settings) else {
+    let pod = Pod::current();
+    let Some(component) = Component::for_roles(roles, settings) else {
         return Ok(None);
     };
-    let Some(lease) = whose.settings(settings, pod.as_ref()) else {
+    let Some(lease) = component.settings(settings, pod.as_ref()) else {
         return Ok(None);
     };
     let client = match hub {
-        // Where the objects are that no two hubs should write.
+        // Keep the lease with the objects that it protects.
         Some(hub) => hub,
         None => agents_client(settings, pod.is_some()).await?,
     };
     Ok(Some((client, lease)))
 }
 
-/// A client of the cluster that has the agents' lease.
+/// Returns a client for the cluster that stores the agents' lease.
 async fn agents_client(settings: &Settings, in_pod: bool) -> Result<Client, ClusterError> {
     let access = if let Some(file) = &settings.agent.lease_kubeconfig {
         ClusterAccess::Kubeconfig {
@@ -170,30 +170,31 @@ async fn agents_client(settings: &Settings, in_pod: bool) -> Result<Client, Clus
             _ => return Err(ClusterError::Lease),
         }
     };
-    let Some(config) = config_of(&access).await? else {
+    let Some(config) = spoke_config(&access).await? else {
         return Err(ClusterError::Lease); // simulated
     };
     Ok(Client::try_from(config)?)
 }
 
-/// Host, which in a pod is the pod's name, and a UUID.
+/// Returns the holder identity: the host name (in a pod, the pod name) and a UUID.
 ///
-/// A process that is started again after it was killed is the same holder, and need not wait until its
-/// own lease has lapsed. So the UUID stands for the place of the process: this boot of the machine and
-/// this network, which a pod keeps when its container is started again. That no two processes at one
-/// place are the same holder is made sure of by a socket that only one can have, which the system
-/// takes back when the process ends, however that is. The others, as on systems without such
-/// sockets, are of a random UUID, and wait for one that was killed.
+/// A killed process keeps its identity when it restarts, so it need not wait for its own lease to
+/// expire. The UUID is therefore derived from its location: the boot ID and the network namespace,
+/// which a pod keeps across container restarts.
 ///
-/// `lease` tells apart what works under different leases at one place.
+/// An exclusive socket keeps two processes at one location from sharing an identity. The kernel
+/// releases it however the process exits. A process that cannot bind it, or whose system lacks such
+/// sockets, gets a random UUID and must wait out a killed holder.
+///
+/// `lease` distinguishes different leases at the same location.
 fn identity(lease: &str) -> String {
     let host = rustix::system::uname();
     let host = host.nodename().to_string_lossy();
-    let place = place(lease).filter(|place| is_alone(place));
-    let uuid = place.map_or_else(
+    let location = location(lease).filter(|location| try_claim(location));
+    let uuid = location.map_or_else(
         || uuid(4, rand::random()),
-        |place| {
-            let hash = Sha256::digest(place);
+        |location| {
+            let hash = Sha256::digest(location);
             uuid(
                 8,
                 hash[..16]
@@ -205,33 +206,33 @@ fn identity(lease: &str) -> String {
     format!("{host}_{uuid}")
 }
 
-/// Where this process runs; `None` where that cannot be told.
-fn place(lease: &str) -> Option<String> {
+/// Identifies where this process runs, or returns `None` if that is unknown.
+fn location(lease: &str) -> Option<String> {
     let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
     let network = fs::read_link("/proc/self/ns/net").ok()?;
     Some(format!("{lease} {} {}", boot.trim(), network.display()))
 }
 
-/// Whether this process is the first of its place, which it then is until it ends.
+/// Claims the location until the process exits. Returns `false` if that fails.
 #[cfg(target_os = "linux")]
-fn is_alone(place: &str) -> bool {
+fn try_claim(location: &str) -> bool {
     use std::os::linux::net::SocketAddrExt as _;
     use std::os::unix::net::{SocketAddr, UnixDatagram};
 
-    let name = format!("muster-lease-{:x}", Sha256::digest(place));
+    let name = format!("muster-lease-{:x}", Sha256::digest(location));
     let socket =
         SocketAddr::from_abstract_name(name).and_then(|address| UnixDatagram::bind_addr(&address));
-    // For as long as the process lives: nobody else may be the same holder.
+    // Leak the socket to hold the claim for the life of the process.
     socket.map(std::mem::forget).is_ok()
 }
 
-/// Nothing is given back when a process dies: no two may be one.
+/// Returns `false`: this system has no claim that is released when a process dies.
 #[cfg(not(target_os = "linux"))]
-const fn is_alone(_: &str) -> bool {
+const fn try_claim(_: &str) -> bool {
     false
 }
 
-/// A UUID of this version (RFC 9562).
+/// Formats `bits` as a UUID of the given version (RFC 9562).
 fn uuid(version: u128, bits: u128) -> String {
     let bits = bits & !(0xf << 76 | 0x3 << 62) | (version << 76 | 0x2 << 62);
     let mut uuid = format!("{bits:032x}");
@@ -241,17 +242,17 @@ fn uuid(version: u128, bits: u128) -> String {
     uuid
 }
 
-/// The lease of this process, held or waited for.
+/// The lease that this process holds or is waiting for.
 #[derive(Debug)]
 pub(super) struct Lease {
     holder: Addr<LeaseHolder>,
     standing: watch::Receiver<Leadership>,
-    /// From its loss until another may work.
+    /// The time from losing the lease until another process may acquire it.
     grace: Duration,
 }
 
 impl Lease {
-    /// Begins to ask for it.
+    /// Starts leader election.
     pub(super) fn start(
         client: Client,
         settings: LeaseSettings,
@@ -279,37 +280,37 @@ impl Lease {
         }
     }
 
-    /// How long everything may take to end that works under it, once it is lost.
+    /// Returns how long the guarded component has to stop after the lease is lost.
     pub(super) const fn grace(&self) -> Duration {
         self.grace
     }
 
-    /// Waits until this process holds it; `false` if it never will.
-    pub(super) async fn taken(&mut self) -> bool {
+    /// Waits until the lease is acquired. Returns `false` if it never will be.
+    pub(super) async fn acquired(&mut self) -> bool {
         let decided = |standing: &Leadership| *standing != Leadership::Waiting;
         self.next(decided).await == Leadership::Leading
     }
 
-    /// Waits until it is lost, and says why.
+    /// Waits until the lease is lost and returns the reason.
     pub(super) async fn lost(&mut self) -> String {
         let lost = |standing: &Leadership| matches!(standing, Leadership::Lost(_));
         match self.next(lost).await {
-            Leadership::Lost(why) => why,
-            other => format!("{other:?}"), // not what was waited for
+            Leadership::Lost(reason) => reason,
+            other => format!("{other:?}"), // excluded by the predicate
         }
     }
 
-    /// A holder that has ended holds nothing.
-    async fn next(&mut self, wanted: impl FnMut(&Leadership) -> bool) -> Leadership {
-        let next = self.standing.wait_for(wanted).await;
+    /// Waits for a matching state. If the holder actor has stopped, the lease counts as lost.
+    async fn next(&mut self, predicate: impl FnMut(&Leadership) -> bool) -> Leadership {
+        let next = self.standing.wait_for(predicate).await;
         next.map_or_else(
             |_| Leadership::Lost("the leader election task has stopped".to_owned()),
             |standing| standing.clone(),
         )
     }
 
-    /// Gives it back. Nothing may work under it any more.
-    pub(super) async fn give_back(&self, limit: Duration) {
+    /// Releases the lease. The guarded component must have stopped.
+    pub(super) async fn release(&self, limit: Duration) {
         stop(&self.holder, limit).await;
     }
 }
@@ -326,37 +327,37 @@ mod tests {
         Settings::load(&set.iter().fold(Sources::default(), with)).unwrap()
     }
 
-    /// Namespace and name of the lease of a process with these settings.
+    /// Returns the lease's `namespace/name` for these settings.
     fn lease(roles: Roles, pod: Option<&str>, set: &[(&str, &str)]) -> Option<String> {
         let settings = load(set);
-        // A namespace that cannot be read is empty.
+        // An empty name represents an unreadable namespace.
         let pod = pod.map(|name| Pod {
             namespace: (!name.is_empty()).then(|| name.to_owned()),
         });
-        let lease = Whose::of(roles, &settings)?.settings(&settings, pod.as_ref())?;
+        let lease = Component::for_roles(roles, &settings)?.settings(&settings, pod.as_ref())?;
         Some(format!("{}/{}", lease.namespace, lease.name))
     }
 
     #[test]
-    fn a_hub_on_a_kubernetes_cluster_has_a_lease_in_a_pod_or_where_one_is_named() {
+    fn a_hub_on_kubernetes_uses_a_lease_in_a_pod_or_if_configured() {
         let on = ("hub.leader_election", "true");
         let off = ("hub.leader_election", "false");
         let named = ("hub.lease_namespace", "named");
-        let usual = Some("open-cluster-management-hub/work-manager-lock");
+        let default_lease = Some("open-cluster-management-hub/work-manager-lock");
         for (pod, set, expected) in [
             (None, &[KUBECONFIG][..], None),
-            (None, &[KUBECONFIG, on], usual),
+            (None, &[KUBECONFIG, on], default_lease),
             (None, &[KUBECONFIG, named], Some("named/work-manager-lock")),
             (None, &[KUBECONFIG, named, off], None),
             (Some("pods"), &[KUBECONFIG], Some("pods/work-manager-lock")),
-            (Some(""), &[KUBECONFIG], usual),
+            (Some(""), &[KUBECONFIG], default_lease),
             (
                 Some("pods"),
                 &[KUBECONFIG, named],
                 Some("named/work-manager-lock"),
             ),
             (Some("pods"), &[KUBECONFIG, off], None),
-            // Settings of the agents' lease say nothing about the hub's.
+            // The agents' lease settings do not affect the hub's lease.
             (
                 None,
                 &[
@@ -376,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hub_with_the_embedded_api_server_has_none() {
+    fn an_embedded_hub_uses_no_lease() {
         for roles in [Roles::Hub, Roles::HubAndAgents] {
             let set = [("hub.lease_namespace", "named")];
             assert_eq!(lease(roles, Some("pods"), &set), None, "{roles:?}");
@@ -384,22 +385,22 @@ mod tests {
     }
 
     #[test]
-    fn agents_alone_have_a_lease_in_a_pod_or_where_one_is_named() {
+    fn standalone_agents_use_a_lease_in_a_pod_or_if_configured() {
         let on = ("agent.leader_election", "true");
         let off = ("agent.leader_election", "false");
         let named = ("agent.lease_namespace", "named");
-        let elsewhere = ("agent.lease_kubeconfig", "/f");
-        let usual = Some("open-cluster-management-agent/work-agent-lock");
+        let own_kubeconfig = ("agent.lease_kubeconfig", "/f");
+        let default_lease = Some("open-cluster-management-agent/work-agent-lock");
         for (pod, set, expected) in [
             (None, &[][..], None),
-            (None, &[on], usual),
-            (None, &[elsewhere], usual),
+            (None, &[on], default_lease),
+            (None, &[own_kubeconfig], default_lease),
             (None, &[named], Some("named/work-agent-lock")),
-            (None, &[named, elsewhere, off], None),
+            (None, &[named, own_kubeconfig, off], None),
             (Some("pods"), &[], Some("pods/work-agent-lock")),
             (Some("pods"), &[named], Some("named/work-agent-lock")),
             (Some("pods"), &[off], None),
-            // The hub of an agent is elsewhere, and so is its lease.
+            // The hub's lease settings do not affect standalone agents.
             (None, &[KUBECONFIG, ("hub.leader_election", "true")], None),
             (None, &[KUBECONFIG, ("hub.lease_namespace", "hub")], None),
         ] {
@@ -409,7 +410,7 @@ mod tests {
     }
 
     #[test]
-    fn each_lease_has_the_times_of_its_section() {
+    fn each_lease_uses_the_timing_of_its_section() {
         let settings = load(&[
             KUBECONFIG,
             ("hub.leader_election", "true"),
@@ -421,12 +422,12 @@ mod tests {
             ("agent.lease_renew_deadline", "5s"),
             ("agent.lease_retry_period", "4s"),
         ]);
-        let times = |whose: Whose| {
-            let lease = whose.settings(&settings, None).unwrap();
+        let times = |component: Component| {
+            let lease = component.settings(&settings, None).unwrap();
             [lease.duration, lease.renew_deadline, lease.retry_period]
         };
-        assert_eq!(times(Whose::Hub), [9, 8, 6].map(Duration::from_secs));
-        assert_eq!(times(Whose::Agents), [6, 5, 4].map(Duration::from_secs));
+        assert_eq!(times(Component::Hub), [9, 8, 6].map(Duration::from_secs));
+        assert_eq!(times(Component::Agents), [6, 5, 4].map(Duration::from_secs));
     }
 
     #[test]
@@ -448,10 +449,10 @@ mod tests {
     }
 
     #[test]
-    fn a_place_is_the_same_for_the_same_lease_only() {
-        assert_eq!(place("ns/a"), place("ns/a"));
+    fn a_location_is_stable_and_specific_to_its_lease() {
+        assert_eq!(location("ns/a"), location("ns/a"));
         if cfg!(target_os = "linux") {
-            assert_ne!(place("ns/a"), place("ns/b"));
+            assert_ne!(location("ns/a"), location("ns/b"));
         }
     }
 }

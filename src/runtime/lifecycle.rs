@@ -5,20 +5,18 @@
 //! stop:   agents ► hub's actors ► lease ► broker ► clusters ► hub API ► telemetry
 //! ```
 //!
-//! The hub's actors are PlacementResolver, ReplicaSets, FinishedWorks and, where works travel as
-//! events, WorkSource.
+//! `hub/controllers.rs` lists the hub's actors.
 //!
-//! Agents stop first, while the hub still takes their last status; the hub's controllers next,
-//! while its API still takes theirs; the API servers last, when nobody writes any more.
+//! Agents stop first, while the hub can still receive their final status. The hub's controllers
+//! follow, while its API still accepts their writes. The API servers stop once no writers remain.
 //!
-//! One part of a process may work under a lease: the hub's actors on a Kubernetes cluster, or, in a
-//! process of agents alone, clusters and agents. That part starts when the lease is taken,
-//! by [`Runtime::work`], and the process counts as ready before, so that a rolling replacement does
-//! not wait for itself. The lease is given back when no other actor is left.
+//! A lease may guard one component: the actors of a hub on Kubernetes, or the clusters and agents
+//! of an agent-only process. [`Runtime::run`] starts it once the lease is acquired. The process
+//! reports ready while it waits, so that a rolling update does not deadlock. The lease is released
+//! after all other actors have stopped.
 //!
-//! What a hub does whether it holds the lease or not can be done by several: it creates missing
-//! CRDs and registers the configured clusters, whose agents, if they run in this process, do not
-//! wait for the lease either.
+//! Even without the lease, a hub creates missing CRDs and registers the configured clusters, which
+//! is safe to do concurrently. Agents in the same process do not wait for the lease either.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -38,25 +36,25 @@ use super::{Roles, StartError};
 use crate::settings::{Driver, Settings};
 use crate::telemetry::Telemetry;
 
-/// How long a stop waits for each group of actors. Kubernetes gives a pod 30 seconds; three groups
-/// of eight leave a reserve.
-const STOP_LIMIT: Duration = Duration::from_secs(8);
-/// How long actors that have answered a stop may take to be gone, before the lease is kept because
-/// of them. More is for those that did not answer, and they have had their time.
-const LAST_WORDS_LIMIT: Duration = Duration::from_secs(1);
+/// Stop timeout for each group of actors. Kubernetes gives a pod 30 seconds, so three groups at 8
+/// seconds leave a margin.
+const STOP_TIMEOUT: Duration = Duration::from_secs(8);
+/// How long actors have to exit after acknowledging a stop. If any remain, the lease is not
+/// released. Actors that did not acknowledge have already had their timeout.
+const ACTOR_EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Why a process that has started must end.
+/// A fatal error in a running process.
 #[derive(Debug, thiserror::Error)]
-pub enum WorkError {
-    /// The agents could not start when their turn came.
+pub enum RunError {
+    /// The agents failed to start after the lease was acquired.
     #[error(transparent)]
     Start(#[from] StartError),
-    /// Another process may work soon.
-    #[error("{why}")]
+    /// The lease was lost, so another process may take over soon.
+    #[error("{reason}")]
     Lost {
-        /// Which lease it was, and how it was lost.
-        why: String,
-        /// How long the stop may take until another may begin.
+        /// A message that names the lease and the cause.
+        reason: String,
+        /// The time left to stop before another process may take over.
         grace: Duration,
     },
 }
@@ -81,12 +79,12 @@ pub struct Runtime {
 }
 
 impl Runtime {
-    /// Starts what `roles` asks for. To be called inside an actix system whose tokio runtime has
+    /// Starts the components for `roles`. Call this inside an actix system whose Tokio runtime has
     /// worker threads.
     ///
     /// # Errors
     ///
-    /// The first part that does not start; what was started before is stopped again.
+    /// Returns the first startup failure, after stopping the components that had started.
     pub async fn start(
         settings: &Settings,
         roles: Roles,
@@ -101,9 +99,9 @@ impl Runtime {
             lease: None,
             waiting: None,
         };
-        // Probes are served first, and must not say ready before everything else is there.
+        // Probes are served first and must not report ready until everything has started.
         let start = runtime.context.health.stream("start");
-        match runtime.start_parts(settings, roles, telemetry).await {
+        match runtime.start_components(settings, roles, telemetry).await {
             Ok(()) => {
                 drop(start);
                 Ok(runtime)
@@ -115,7 +113,7 @@ impl Runtime {
         }
     }
 
-    async fn start_parts(
+    async fn start_components(
         &mut self,
         settings: &Settings,
         roles: Roles,
@@ -137,7 +135,7 @@ impl Runtime {
         if roles.hub() {
             self.hub = Some(Hub::start(settings, self.links.as_ref(), &self.context).await?);
         }
-        let lease = lease::wanted(roles, settings, self.hub_client()).await;
+        let lease = lease::configure(roles, settings, self.hub_client()).await;
         let lease = lease.map_err(StartError::Lease)?;
         match (&mut self.hub, &lease) {
             (Some(hub), None) => hub.start_controllers(),
@@ -171,9 +169,9 @@ impl Runtime {
 
     /// Starts the component that waits for the lease and forwards changed settings to the agents.
     /// Returns why the process must exit; without a lease it never returns.
-    pub async fn work(&mut self, mut settings: watch::Receiver<Settings>) -> WorkError {
+    pub async fn run(&mut self, mut settings: watch::Receiver<Settings>) -> RunError {
         let waiting = self.waiting.take();
-        if waiting == Some(Waiting::Agents) && taken(&mut self.lease).await {
+        if waiting == Some(Waiting::Agents) && acquired(&mut self.lease).await {
             // The settings may have changed during the wait.
             let settings = settings.borrow_and_update().clone();
             if let Err(error) = self.start_agents(&settings).await {
@@ -181,72 +179,72 @@ impl Runtime {
             }
         }
         let (agents, lease, hub) = (&self.agents, &mut self.lease, self.hub.as_mut());
-        // The agents of this process follow its settings while its hub waits.
-        let led = async {
+        // Agents keep receiving settings changes while the hub waits for the lease.
+        let leadership = async {
             if let (Some(Waiting::Controllers), Some(hub)) = (waiting, hub)
-                && taken(lease).await
+                && acquired(lease).await
             {
                 hub.start_controllers();
             }
             lost(lease).await
         };
         tokio::select! {
-            lost = led => lost,
+            lost = leadership => lost,
             never = agents.follow(settings) => match never {},
         }
     }
 
-    /// A client of the hub's API, where this process runs a hub.
+    /// Returns a client for the hub's API, if this process runs a hub.
     pub fn hub_client(&self) -> Option<Client> {
         self.hub.as_ref().map(Hub::client)
     }
 
-    /// Access to the embedded hub API for others.
+    /// Returns a kubeconfig for the embedded hub API.
     pub fn hub_kubeconfig(&self) -> Option<Kubeconfig> {
         self.hub.as_ref().and_then(Hub::kubeconfig)
     }
 
-    /// Where the MQTT broker of this process listens.
+    /// Returns the address of the embedded broker, if there is one.
     pub fn broker_address(&self) -> Option<SocketAddr> {
         self.links.as_ref().and_then(Links::broker_address)
     }
 
-    /// Where metrics and probes are served.
+    /// Returns the address that serves metrics and probes.
     pub fn telemetry_address(&self) -> Option<SocketAddr> {
         self.telemetry.as_ref().map(TelemetryServer::address)
     }
 
-    /// A client of a cluster whose agent runs here.
+    /// Returns a client for a cluster whose agent runs in this process.
     pub fn cluster_client(&self, name: &str) -> Option<Client> {
         self.agents.spoke_client(name)
     }
 
-    /// Reasons why this process is not ready.
+    /// Returns the reasons why this process is not ready.
     pub fn not_ready(&self) -> Vec<String> {
         self.context.not_ready()
     }
 
-    /// Stops everything in order. Returns the actors that did not end, which is a defect.
+    /// Stops everything in order. Returns the actors that failed to stop, which indicate a bug.
     pub async fn stop(self) -> Vec<String> {
-        self.stop_within(STOP_LIMIT).await
+        self.stop_within(STOP_TIMEOUT).await
     }
 
-    /// [`Self::stop`] with another time for each group of actors.
+    /// Stops like [`Self::stop`], with a custom timeout for each group of actors.
     pub(crate) async fn stop_within(mut self, limit: Duration) -> Vec<String> {
         let registry = &self.context.registry;
         self.agents.stop_actors(limit).await;
         if let Some(hub) = &self.hub {
             hub.stop_controllers(limit).await;
         }
-        // Who still works keeps the lease: it lapses when the process is gone.
+        // Keep the lease if any actor is still running. It expires after the process exits.
         if let Some(lease) = &self.lease
-            && registry.ended_but(1, LAST_WORDS_LIMIT).await.is_ok()
+            && registry.ended_but(1, ACTOR_EXIT_TIMEOUT).await.is_ok()
         {
-            lease.give_back(STOP_LIMIT).await;
+            lease.release(STOP_TIMEOUT).await;
         }
-        let left = registry.ended(limit).await.err().unwrap_or_default();
-        if !left.is_empty() {
-            warn!(actors = ?left, "actors did not stop in time");
+        let stuck = registry.ended(limit).await.err().unwrap_or_default();
+        if !stuck.is_empty() {
+            warn!(actors = ?stuck, "actors did not stop in time");
         }
         self.context.shutdown.cancel();
         self.agents.close_works().await;
@@ -260,27 +258,27 @@ impl Runtime {
         self.context.tasks.close();
         self.context.tasks.wait().await;
         if let Some(telemetry) = self.telemetry {
-            telemetry.drain(STOP_LIMIT).await;
+            telemetry.drain(STOP_TIMEOUT).await;
         }
-        left
+        stuck
     }
 }
 
-/// Waits until the lease is taken; `false` if it never will be.
-async fn taken(lease: &mut Option<Lease>) -> bool {
+/// Waits until the lease is acquired. Returns `false` if it never will be.
+async fn acquired(lease: &mut Option<Lease>) -> bool {
     match lease {
-        Some(lease) => lease.taken().await,
+        Some(lease) => lease.acquired().await,
         None => false,
     }
 }
 
-/// Waits until the lease is lost; for ever without one.
-async fn lost(lease: &mut Option<Lease>) -> WorkError {
+/// Waits until the lease is lost. Never returns without a lease.
+async fn lost(lease: &mut Option<Lease>) -> RunError {
     let Some(lease) = lease else {
         return std::future::pending().await;
     };
-    WorkError::Lost {
-        why: lease.lost().await,
+    RunError::Lost {
+        reason: lease.lost().await,
         grace: lease.grace(),
     }
 }

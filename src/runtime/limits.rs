@@ -5,19 +5,19 @@ use std::num::NonZeroUsize;
 use muster_apiserver::ConnectionLimits;
 
 /// Converts a count to `usize`, saturating.
-pub(super) fn whole(number: u32) -> usize {
+pub(super) fn to_usize(number: u32) -> usize {
     usize::try_from(number).unwrap_or(usize::MAX)
 }
 
-/// The usual limits, with another total if that is set.
+/// Returns the default limits, adjusted to `total` if that is set.
 pub(super) fn connection_limits(total: Option<NonZeroUsize>) -> ConnectionLimits {
-    let usual = ConnectionLimits::default();
+    let defaults = ConnectionLimits::default();
     match total.map(NonZeroUsize::get) {
         Some(total) => ConnectionLimits {
             total,
             per_peer: total.div_ceil(4),
-            ..usual
+            ..defaults
         },
-        None => usual,
+        None => defaults,
     }
 }

@@ -40,13 +40,13 @@ pub use agents::ClusterError;
 #[cfg(feature = "demo")]
 pub use agents::SimulatedCluster;
 pub use events::LinkError;
-pub use file_changes::change_of;
+pub use file_changes::wait_for_change;
 #[cfg(feature = "hub")]
 pub use hub::temporary_kubeconfig;
 pub use kubeconfig_files::{kubeconfig_file, read_runtime_kubeconfig, runtime_kubeconfig};
-pub use lifecycle::{Runtime, WorkError};
+pub use lifecycle::{RunError, Runtime};
 pub use preflight::preflight;
-pub use process::{EXIT_LIMIT, block_on, exit_after, stop_signal};
+pub use process::{EXIT_TIMEOUT, block_on, exit_after, stop_signal};
 pub use reload::{Hangups, METRICS, Reloader, SettingsFile};
 pub use required_features::check_features;
 pub use roles::Roles;

@@ -46,6 +46,6 @@ impl Hub {
     }
 }
 
-pub(super) fn config_of_hub(_: &Settings) -> Ready<Result<Config, MissingFeature>> {
+pub(super) fn hub_config(_: &Settings) -> Ready<Result<Config, MissingFeature>> {
     ready(Err(Feature::Hub.missing("running a hub")))
 }

@@ -1,4 +1,4 @@
-//! What the dashboard shows of a process: its streams, and what its actors publish.
+//! Collects the dashboard's data: stream health and actor snapshots.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,19 +11,19 @@ use serde::Serialize;
 
 use super::Roles;
 use super::context::Context;
-use crate::http::{Look, dashboard};
+use crate::http::{SnapshotFn, dashboard};
 
-/// How long an actor has for its answer. One that is busy for longer is shown without its state.
-const ANSWER_LIMIT: Duration = Duration::from_secs(1);
+/// Timeout for an actor's snapshot. A slower actor is shown without its state.
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Most works in trouble that are shown.
-const SHOWN_WORKS: usize = 100;
+/// Maximum number of failing works to show.
+const MAX_FAILING_WORKS: usize = 100;
 
-/// Role of the actors of works, of which there are too many to show each.
-const WORK: &str = "ManifestWork";
+/// The role of the work actors, which are too numerous to show individually.
+const WORK_ROLE: &str = "ManifestWork";
 
-/// Roles that are shown with what they publish.
-const SHOWN: [&str; 9] = [
+/// The roles whose snapshots are shown.
+const SHOWN_ROLES: [&str; 9] = [
     "ReplicaSets",
     "ReplicaSetAggregator",
     "WorkSource",
@@ -37,36 +37,38 @@ const SHOWN: [&str; 9] = [
 
 /// Returns the routes of a dashboard that shows this process.
 pub(super) fn routes(roles: Roles, context: &Context) -> Router {
-    let lookout = Lookout {
+    let collector = Collector {
         roles,
         started_at: Timestamp::now(),
         registry: context.registry.clone(),
         health: context.health.clone(),
     };
-    let overview: Look = Arc::new(move || {
-        let lookout = lookout.clone();
-        Box::pin(async move { serde_json::to_value(lookout.look().await).unwrap_or_default() })
+    let overview: SnapshotFn = Arc::new(move || {
+        let collector = collector.clone();
+        Box::pin(
+            async move { serde_json::to_value(collector.snapshot().await).unwrap_or_default() },
+        )
     });
     dashboard::router(overview, context.shutdown.clone())
 }
 
-/// Looks at a process.
+/// The sources of an [`Overview`].
 #[derive(Debug, Clone)]
-struct Lookout {
+struct Collector {
     roles: Roles,
     started_at: Timestamp,
     registry: Registry,
     health: Health,
 }
 
-/// What is seen.
+/// A snapshot of the process.
 #[derive(Debug, Serialize)]
 struct Overview {
     version: &'static str,
     parts: &'static str,
     started_at: Timestamp,
     streams: Vec<StreamReport>,
-    /// Panics that actors have had.
+    /// Total number of actor panics.
     panics: u64,
     works: Works,
     /// The other actors by role.
@@ -76,10 +78,11 @@ struct Overview {
 /// The works of the agents of this process.
 #[derive(Debug, Default, Serialize)]
 struct Works {
-    /// How many there are by how their last pass ended: `ok`, `failed` and so on.
+    /// The number of works by the result of their last pass: `ok`, `failed` and so on.
     results: BTreeMap<String, usize>,
-    /// Those that are not well, the first by name.
-    troubled: BTreeMap<String, String>,
+    /// The errors of the first failing works, in name order.
+    #[serde(rename = "troubled")]
+    failing: BTreeMap<String, String>,
 }
 
 impl Works {
@@ -88,21 +91,21 @@ impl Works {
         let result = text("last_result").unwrap_or_else(|| "waiting".to_owned());
         *self.results.entry(result.clone()).or_default() += 1;
         if let Some(error) = text("last_error") {
-            self.troubled.insert(work.name, error);
-            if self.troubled.len() > SHOWN_WORKS {
-                self.troubled.pop_last();
+            self.failing.insert(work.name, error);
+            if self.failing.len() > MAX_FAILING_WORKS {
+                self.failing.pop_last();
             }
         }
     }
 }
 
-impl Lookout {
-    async fn look(&self) -> Overview {
-        let wanted = |role: &str| role == WORK || SHOWN.contains(&role);
+impl Collector {
+    async fn snapshot(&self) -> Overview {
+        let is_shown = |role: &str| role == WORK_ROLE || SHOWN_ROLES.contains(&role);
         let mut works = Works::default();
         let mut actors: BTreeMap<_, Vec<ActorReport>> = BTreeMap::new();
-        for report in self.registry.report_of(wanted, ANSWER_LIMIT).await {
-            if report.role == WORK {
+        for report in self.registry.report_of(is_shown, SNAPSHOT_TIMEOUT).await {
+            if report.role == WORK_ROLE {
                 works.add(report);
             } else {
                 actors.entry(report.role).or_default().push(report);
@@ -135,7 +138,7 @@ mod tests {
 
     fn work(index: usize, state: serde_json::Value) -> ActorReport {
         ActorReport {
-            role: WORK,
+            role: WORK_ROLE,
             name: format!("edge-1/w{index:03}"),
             restarts: 0,
             last_panic: None,
@@ -145,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn works_are_counted_and_the_first_in_trouble_named() {
+    fn works_are_counted_and_the_first_failing_ones_listed() {
         let mut works = Works::default();
         works.add(work(500, json!({"last_result": "ok"})));
         works.add(work(501, json!({"last_result": null})));
@@ -159,26 +162,26 @@ mod tests {
         }
         let results = json!({"ok": 1, "waiting": 2, "failed": 150});
         assert_eq!(serde_json::to_value(&works.results).unwrap(), results);
-        assert_eq!(works.troubled.len(), SHOWN_WORKS);
-        assert_eq!(works.troubled["edge-1/w000"], "error 0");
-        assert!(works.troubled.contains_key("edge-1/w099"));
+        assert_eq!(works.failing.len(), MAX_FAILING_WORKS);
+        assert_eq!(works.failing["edge-1/w000"], "error 0");
+        assert!(works.failing.contains_key("edge-1/w099"));
     }
 
     #[tokio::test]
     async fn streams_show_with_their_state() {
-        let lookout = Lookout {
+        let collector = Collector {
             roles: Roles::Hub,
             started_at: Timestamp::UNIX_EPOCH,
             registry: Registry::new(),
             health: Health::new(),
         };
-        let stream = lookout.health.stream("hub works");
+        let stream = collector.health.stream("hub works");
         stream.failing("410 gone");
-        let seen = serde_json::to_value(lookout.look().await).unwrap();
-        assert_eq!(seen["parts"], "hub");
-        assert_eq!(seen["streams"][0]["name"], "hub works");
-        assert_eq!(seen["streams"][0]["state"], "failing");
-        assert_eq!(seen["streams"][0]["error"], "410 gone");
-        assert_eq!(seen["actors"], json!({}));
+        let overview = serde_json::to_value(collector.snapshot().await).unwrap();
+        assert_eq!(overview["parts"], "hub");
+        assert_eq!(overview["streams"][0]["name"], "hub works");
+        assert_eq!(overview["streams"][0]["state"], "failing");
+        assert_eq!(overview["streams"][0]["error"], "410 gone");
+        assert_eq!(overview["actors"], json!({}));
     }
 }

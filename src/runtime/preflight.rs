@@ -1,60 +1,60 @@
-//! What a start would refuse, found out before anything is started: files that settings name and that
-//! are missing or something else than they should be.
+//! Checks the files that the settings refer to before anything starts.
 //!
-//! `muster config check` and every start ask here first, so that both refuse the same, with the place
-//! where the file is named. What only the machine can tell (an address that is taken, a database that
-//! is damaged) is left to the start.
+//! `muster config check` and every start run these checks, so they reject the same settings and
+//! report where each file is configured. Problems such as a port in use or a corrupt database only
+//! surface at startup.
 
 use std::fmt::Display;
 
 use muster_workclient::WorkClient;
 
 use super::agents::work_drivers::kube_driver;
-use super::agents::{config_of, git_sink};
+use super::agents::{git_sink, spoke_config};
 use super::events::{LinkError, Links};
-use super::hub::config_of_hub;
+use super::hub::hub_config;
 use super::{Roles, check_features};
 use crate::features::ENABLED;
 use crate::settings::{
-    ClusterAccess, Driver, HubApi, Settings, SettingsError, SinkKind, Sources, Unusable, refuse,
+    ClusterAccess, Driver, HubApi, Settings, SettingsError, SinkKind, Sources, Unusable,
+    reject_unusable,
 };
 
-/// Checks all that `roles` would read at their start.
+/// Checks everything that `roles` would read at startup.
 ///
 /// # Errors
 ///
-/// Everything that cannot be used, with its place in `sources`.
+/// Returns every unusable setting with its origin in `sources`.
 pub async fn preflight(
     sources: &Sources,
     settings: &Settings,
     roles: Roles,
 ) -> Result<(), SettingsError> {
     check_features(sources, settings, roles, ENABLED)?;
-    refuse(sources, unusable(settings, roles).await)
+    reject_unusable(sources, unusable(settings, roles).await)
 }
 
 async fn unusable(settings: &Settings, roles: Roles) -> Vec<Unusable> {
-    let mut found = Found::default();
+    let mut findings = Findings::default();
     if roles.hub()
         && settings.hub.api == HubApi::Kubeconfig
         && settings.hub.kubeconfig.is_some()
-        && let Err(error) = config_of_hub(settings).await
+        && let Err(error) = hub_config(settings).await
     {
-        found.add("hub.kubeconfig", &error);
+        findings.add("hub.kubeconfig", &error);
     }
     if Links::needed(settings)
         && let Err(error) = Links::check(settings)
     {
-        found.add(key_of(&error, settings), &error);
+        findings.add(setting_key(&error, settings), &error);
     }
     if roles.agents() {
-        found.of_agents(settings).await;
+        findings.check_agents(settings).await;
     }
-    found.0
+    findings.0
 }
 
-/// The setting that an error of the links is about. Those about certificates name the file.
-fn key_of(error: &LinkError, settings: &Settings) -> &'static str {
+/// Returns the key at fault for a link error. Certificate errors are attributed by file name.
+fn setting_key(error: &LinkError, settings: &Settings) -> &'static str {
     let (mqtt, broker, text) = (&settings.mqtt, &settings.broker, error.to_string());
     let files = [
         ("mqtt.ca_file", &mqtt.ca_file),
@@ -72,9 +72,9 @@ fn key_of(error: &LinkError, settings: &Settings) -> &'static str {
 }
 
 #[derive(Default)]
-struct Found(Vec<Unusable>);
+struct Findings(Vec<Unusable>);
 
-impl Found {
+impl Findings {
     fn add(&mut self, key: impl Into<String>, message: &dyn Display) {
         self.0.push(Unusable {
             key: key.into(),
@@ -82,20 +82,23 @@ impl Found {
         });
     }
 
-    async fn of_agents(&mut self, settings: &Settings) {
+    async fn check_agents(&mut self, settings: &Settings) {
         for (index, cluster) in settings.clusters.iter().enumerate() {
             let is_file = matches!(
                 cluster.access,
                 ClusterAccess::Kubeconfig { file: Some(_), .. }
             );
-            if is_file && let Err(error) = config_of(&cluster.access).await {
+            if is_file && let Err(error) = spoke_config(&cluster.access).await {
                 let message = format_args!("cluster {}: {error}", cluster.name);
                 self.add(format!("clusters[{index}].kubeconfig"), &message);
             }
         }
-        let of_hub = settings.transport.driver == Driver::Kube && settings.hub.kubeconfig.is_some();
-        if of_hub && let Err(error) = WorkClient::builder(kube_driver(settings)).build().await {
-            let message = format_args!("hub.kubeconfig: {}", told(&error));
+        let uses_hub_kubeconfig =
+            settings.transport.driver == Driver::Kube && settings.hub.kubeconfig.is_some();
+        if uses_hub_kubeconfig
+            && let Err(error) = WorkClient::builder(kube_driver(settings)).build().await
+        {
+            let message = format_args!("hub.kubeconfig: {}", error_chain(&error));
             self.add("hub.kubeconfig", &message);
         }
         if let Some(file) = &settings.agent.lease_kubeconfig {
@@ -103,7 +106,7 @@ impl Found {
                 file: Some(file.clone()),
                 context: None,
             };
-            if let Err(error) = config_of(&access).await {
+            if let Err(error) = spoke_config(&access).await {
                 let key = "agent.lease_kubeconfig";
                 self.add(key, &format_args!("{key}: {error}"));
             }
@@ -120,8 +123,8 @@ impl Found {
     }
 }
 
-/// An error with its causes, which its text leaves out.
-fn told(error: &dyn std::error::Error) -> String {
+/// Formats an error with its chain of causes.
+fn error_chain(error: &dyn std::error::Error) -> String {
     let causes = std::iter::successors(Some(error), |error| error.source());
     let texts: Vec<String> = causes.map(ToString::to_string).collect();
     texts.join(": ")
@@ -131,8 +134,8 @@ fn told(error: &dyn std::error::Error) -> String {
 mod tests {
     use super::*;
 
-    /// The messages about these settings, from the name of the file on.
-    async fn told_of(text: &str, roles: Roles) -> Vec<String> {
+    /// Returns the problems with these settings, with the directory removed.
+    async fn check(text: &str, roles: Roles) -> Vec<String> {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("muster.toml");
         std::fs::write(&file, text).unwrap();
@@ -149,7 +152,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn every_file_that_a_start_reads_is_told_with_its_line() {
+    async fn unreadable_files_are_reported_with_their_line() {
         let agents = "\
 [transport]
 driver = \"kube\"
@@ -168,26 +171,29 @@ work_dir = \"/tmp\"
 username = \"u\"
 password_file = \"/no/password\"
 ";
-        let told = told_of(agents, Roles::Agents).await;
+        let messages = check(agents, Roles::Agents).await;
         let expected = [
             ("muster.toml:9: cluster a: kubeconfig: ", "/no/cluster"),
             ("muster.toml:4: hub.kubeconfig: ", "/no/hub"),
             ("muster.toml:6: agent.lease_kubeconfig: ", "/no/lease"),
             ("muster.toml:16: sink git: ", "/no/password"),
         ];
-        assert_eq!(told.len(), expected.len(), "{told:?}");
-        for (told, (start, file)) in told.iter().zip(expected) {
-            assert!(told.starts_with(start) && told.contains(file), "{told}");
+        assert_eq!(messages.len(), expected.len(), "{messages:?}");
+        for (messages, (start, file)) in messages.iter().zip(expected) {
+            assert!(
+                messages.starts_with(start) && messages.contains(file),
+                "{messages}"
+            );
         }
-        // A hub reads less, and one with an API server of its own no kubeconfig.
-        assert_eq!(told_of(agents, Roles::Hub).await, [""; 0]);
+        // A hub with an embedded API server reads none of these files.
+        assert_eq!(check(agents, Roles::Hub).await, [""; 0]);
     }
 
     #[tokio::test]
-    async fn files_of_broker_and_links_are_told_with_their_line() {
+    async fn broker_and_mqtt_files_are_reported_with_their_line() {
         let broker = "[broker]\nlisten = \"127.0.0.1:0\"\n";
         let mqtt = "[transport]\ndriver = \"mqtt\"\n[mqtt]\nbroker = \"b:1\"\n";
-        let of_ocm = "[transport]\ndriver = \"mqtt\"\n[mqtt]\nconfig_file = \"/no/ocm\"\n";
+        let ocm_config = "[transport]\ndriver = \"mqtt\"\n[mqtt]\nconfig_file = \"/no/ocm\"\n";
         let certificate = "cert_file = \"/no/cert\"\nkey_file = \"/no/key\"\n";
         for (text, start, file) in [
             (
@@ -216,19 +222,19 @@ password_file = \"/no/password\"
                 "a/b",
             ),
             (
-                of_ocm.to_owned(),
+                ocm_config.to_owned(),
                 "muster.toml:4: mqtt.config_file: ",
                 "/no/ocm",
             ),
         ] {
-            let told = told_of(&text, Roles::HubAndAgents).await;
-            assert_eq!(told.len(), 1, "{text}{told:?}");
+            let messages = check(&text, Roles::HubAndAgents).await;
+            assert_eq!(messages.len(), 1, "{text}{messages:?}");
             assert!(
-                told[0].starts_with(start) && told[0].contains(file),
-                "{told:?}"
+                messages[0].starts_with(start) && messages[0].contains(file),
+                "{messages:?}"
             );
         }
-        assert_eq!(told_of(mqtt, Roles::HubAndAgents).await, [""; 0]);
+        assert_eq!(check(mqtt, Roles::HubAndAgents).await, [""; 0]);
     }
 
     #[tokio::test]
@@ -239,7 +245,7 @@ password_file = \"/no/password\"
                 "[[sinks]]\nname = \"git\"\nkind = \"git\"\nurl = \"https://example.org/r\"\n\
                  work_dir = \"/tmp\"\nca_file = \"{file}\"\n"
             );
-            let problems = told_of(&text, Roles::HubAndAgents).await;
+            let problems = check(&text, Roles::HubAndAgents).await;
             assert_eq!(problems.len(), 1, "{problems:?}");
             let start = "muster.toml:6: sink git: ca_file: ";
             assert!(

@@ -1,7 +1,7 @@
-//! The thread that answers probes.
+//! The thread that serves probes.
 //!
-//! `/healthz` and `/readyz` must answer while every worker thread is held, and `/metrics` must show
-//! that they are: so they run on a tokio runtime of their own, with one thread.
+//! `/healthz` and `/readyz` must respond even if all worker threads are blocked, and `/metrics`
+//! must show the stall. They therefore run on a separate single-threaded Tokio runtime.
 
 use std::future::Future;
 use std::io;
@@ -9,7 +9,7 @@ use std::io;
 use tokio::runtime::{Builder, Handle};
 use tokio_util::sync::CancellationToken;
 
-/// A tokio runtime with one thread, which ends when this is dropped.
+/// A single-threaded Tokio runtime that stops on drop.
 #[derive(Debug)]
 pub(super) struct ProbeThread {
     handle: Handle,
@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn probes_answer_and_name_who_holds_the_workers() {
+    fn probes_respond_and_name_the_task_that_blocks_the_workers() {
         let workers = Builder::new_multi_thread().worker_threads(1).build();
         let workers = workers.unwrap();
         let (held, wait_held) = mpsc::channel();

@@ -9,28 +9,28 @@ use tracing::error;
 
 use crate::exit::FAILED;
 
-/// After a signal, an ordered stop takes at most 25 seconds, and Kubernetes kills after 30. What has
-/// not ended by then never will: a thread is held.
-pub const EXIT_LIMIT: Duration = Duration::from_secs(28);
+/// The exit deadline after a signal. An orderly stop takes at most 25 seconds, and Kubernetes kills
+/// the process after 30. Anything slower means that a thread is blocked.
+pub const EXIT_TIMEOUT: Duration = Duration::from_secs(28);
 
 /// Runs `main` inside an actix system whose requests run on worker threads.
 ///
 /// # Panics
 ///
-/// When the system gives the process no threads or no event queue.
+/// Panics if the OS cannot provide threads or an event queue.
 pub fn block_on<T>(main: impl Future<Output = T>) -> T {
     let system = actix::System::with_tokio_rt(|| {
         tokio::runtime::Builder::new_multi_thread()
             .enable_all()
             .thread_name("muster-worker")
             .build()
-            .expect("the system gives a process threads and an event queue")
+            .expect("the OS provides threads and an event queue")
     });
     system.block_on(main)
 }
 
-/// Ends the process after `limit` if it is still there, with the exit code of a failure. For when it
-/// has been told to end: a thread that is held would keep it from that.
+/// Exits with a failure code if the process is still running after `limit`. This keeps a blocked
+/// thread from preventing shutdown.
 pub fn exit_after(limit: Duration) {
     let wait = move || {
         let (_never, end) = mpsc::channel::<()>();
@@ -44,13 +44,12 @@ pub fn exit_after(limit: Duration) {
     }
 }
 
-/// Takes over SIGINT and SIGTERM from now on; the returned future gives the name of the first that
-/// comes. To be called before anything is started that must be stopped in order.
+/// Installs handlers for SIGINT and SIGTERM. The returned future resolves to the name of the first
+/// signal. Call this before starting anything that needs an orderly stop.
 ///
-/// From that signal on the process has 28 seconds, even if no thread is left that could poll the
-/// returned future.
+/// The process exits within 28 seconds of the signal, even if no thread is free to poll the future.
 pub fn stop_signal() -> impl Future<Output = &'static str> {
-    stop_signal_within(EXIT_LIMIT)
+    stop_signal_within(EXIT_TIMEOUT)
 }
 
 fn stop_signal_within(limit: Duration) -> impl Future<Output = &'static str> {
@@ -76,15 +75,15 @@ fn stop_signal_within(limit: Duration) -> impl Future<Output = &'static str> {
     if let Err(error) = thread.spawn(guard) {
         error!(%error, "failed to set up the shutdown timeout");
     }
-    // The guard would miss a signal that came before it has subscribed.
+    // The guard would miss a signal that arrives before it subscribes.
     let _ = subscribed.recv();
     stop
 }
 
-/// The name of the next SIGINT or SIGTERM, from this call on.
+/// Subscribes now, and resolves to the name of the next SIGINT or SIGTERM.
 fn signalled() -> impl Future<Output = &'static str> {
     use tokio::signal::unix::{Signal, SignalKind, signal};
-    // Without a handler the default action ends the process, which is what was asked for.
+    // Without a handler, the default action terminates the process, as the sender intended.
     async fn receive(signal: std::io::Result<Signal>) {
         match signal {
             Ok(mut signal) => {
@@ -107,9 +106,9 @@ fn signalled() -> impl Future<Output = &'static str> {
 mod tests {
     use super::*;
 
-    /// Runs itself as another process, which holds the thread that would handle the signal.
+    /// Reruns itself in a child process that blocks the thread that would handle the signal.
     #[test]
-    fn a_signal_ends_a_process_whose_threads_are_held() {
+    fn a_signal_ends_a_process_with_blocked_threads() {
         const HELD: &str = "MUSTER_TEST_HELD_PROCESS";
         if std::env::var_os(HELD).is_some() {
             block_on(async {
@@ -123,7 +122,7 @@ mod tests {
         }
         let this = concat!(
             module_path!(),
-            "::a_signal_ends_a_process_whose_threads_are_held"
+            "::a_signal_ends_a_process_with_blocked_threads"
         );
         let this = this.split_once("::").unwrap().1;
         let mut child = std::process::Command::new(std::env::current_exe().unwrap())

@@ -1,8 +1,7 @@
-//! Settings that are read again while the process runs: at SIGHUP, and when their file has another
-//! content.
+//! Reloads the settings on SIGHUP and when their file changes.
 //!
-//! What is wrong changes nothing. What can take effect at once is decided in
-//! [`Running`]; [`Runtime::work`](super::Runtime::work) brings it to the agents.
+//! Invalid settings change nothing. [`ActiveSettings`] decides which changes apply immediately, and
+//! [`Runtime::run`](super::Runtime::run) forwards them to the agents.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -12,7 +11,7 @@ use muster_metrics::{Label, Metric};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::{error, info, warn};
 
-use crate::settings::{Running, Settings, SettingsError};
+use crate::settings::{ActiveSettings, Settings, SettingsError};
 
 const RELOADS: Metric =
     Metric::counter("muster_config_reloads_total", "Settings reloads.").labels(&[Label::one_of(
@@ -27,43 +26,43 @@ const RELOADS: Metric =
         ],
     )]);
 
-/// What is recorded of settings.
+/// The reload metrics.
 pub const METRICS: &[Metric] = &[RELOADS];
 
-/// Pause between two looks at the file. A change counts when two looks agree on it, so that a file
-/// that an editor has emptied and not yet written is not taken for one without settings. Contents
-/// are compared, since a mounted ConfigMap replaces a link and not the file.
+/// The polling interval of the file. A change counts once two consecutive reads agree, so a file
+/// that an editor has just truncated is not loaded as empty. Contents are compared because a
+/// mounted ConfigMap replaces a symlink, not the file.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// What a file holds; `None` if it cannot be read.
+/// The contents of a file, or `None` if it is unreadable.
 type Content = Option<Vec<u8>>;
 
-/// The settings file, as far as a process looks at it.
+/// A change detector for the settings file.
 #[derive(Debug)]
 pub struct SettingsFile {
     path: Option<PathBuf>,
-    /// Whether reading it again can tell anything: a pipe is empty then.
-    again: bool,
-    /// What the settings were last read from.
-    taken: Content,
-    /// What the last look saw.
+    /// Whether the file can be read again. A pipe would be empty the second time.
+    rereadable: bool,
+    /// The contents at the last load.
+    loaded: Content,
+    /// The contents at the last poll.
     last: Content,
 }
 
 impl SettingsFile {
-    /// Looks at the file, if there is one. To be called before the settings are loaded, so that no
-    /// change after it is missed.
+    /// Records the current contents of the file, if any. Call this before loading the settings, so
+    /// that no change is missed.
     pub fn new(path: Option<&Path>) -> Self {
-        // One that is not there yet is a file that appears.
-        let again = path.is_none_or(|path| path.is_file() || !path.exists());
-        let taken = path
-            .filter(|_| again)
+        // A missing file may be created later.
+        let rereadable = path.is_none_or(|path| path.is_file() || !path.exists());
+        let loaded = path
+            .filter(|_| rereadable)
             .and_then(|path| std::fs::read(path).ok());
         Self {
             path: path.map(Path::to_owned),
-            again,
-            last: taken.clone(),
-            taken,
+            rereadable,
+            last: loaded.clone(),
+            loaded,
         }
     }
 
@@ -71,45 +70,45 @@ impl SettingsFile {
         tokio::fs::read(self.path.as_ref()?).await.ok()
     }
 
-    /// Whether a look that sees `content` settles a change.
-    fn look(&mut self, content: Content) -> bool {
-        let settled = content == self.last && content != self.taken;
+    /// Records the result of a poll and returns whether it confirms a change.
+    fn observe(&mut self, content: Content) -> bool {
+        let settled = content == self.last && content != self.loaded;
         self.last = content;
         if settled {
-            self.taken.clone_from(&self.last);
+            self.loaded.clone_from(&self.last);
         }
         settled
     }
 
     /// Waits for a change.
     async fn changed(&mut self, interval: Duration) {
-        if self.path.is_none() || !self.again {
+        if self.path.is_none() || !self.rereadable {
             return std::future::pending().await;
         }
         loop {
             tokio::time::sleep(interval).await;
             let content = self.read().await;
-            if self.look(content) {
+            if self.observe(content) {
                 return;
             }
         }
     }
 
-    /// Takes what the file holds now for what the settings are read from.
-    async fn take(&mut self) {
-        self.taken = self.read().await;
-        self.last.clone_from(&self.taken);
+    /// Marks the current contents as loaded.
+    async fn mark_loaded(&mut self) {
+        self.loaded = self.read().await;
+        self.last.clone_from(&self.loaded);
     }
 }
 
-/// SIGHUP, taken over from now on.
+/// A stream of SIGHUP signals.
 #[derive(Debug)]
 pub struct Hangups(Option<Signal>);
 
 impl Hangups {
-    /// To be called before anything is started that must be stopped in order: without a handler
-    /// the signal ends the process.
-    pub fn take_over() -> Self {
+    /// Installs the handler. Call this before starting anything that needs an orderly stop, because
+    /// an unhandled SIGHUP terminates the process.
+    pub fn install() -> Self {
         Self(signal(SignalKind::hangup()).ok())
     }
 
@@ -119,7 +118,7 @@ impl Hangups {
         {
             return;
         }
-        std::future::pending::<()>().await; // no handler, or no signals any more
+        std::future::pending::<()>().await; // no handler, or the stream ended
     }
 }
 
@@ -132,20 +131,20 @@ enum ReloadError {
     NotRegularFile,
 }
 
-/// Reads the settings again when there is a reason to.
+/// The state of the reload loop.
 #[derive(Debug)]
 pub struct Reloader<L> {
     file: SettingsFile,
-    running: Running,
+    running: ActiveSettings,
     load: L,
-    /// What the file held when the error in it was told.
-    told: Option<Content>,
+    /// The file contents for which an error was last logged.
+    reported: Option<Content>,
 }
 
 impl<L: Fn() -> Result<Settings, SettingsError>> Reloader<L> {
-    /// `load` brings all layers together, as at the start.
-    pub fn new(file: SettingsFile, running: Running, load: L) -> Self {
-        // So that the first failure is an increase.
+    /// Creates a reloader. `load` merges all layers, as at startup.
+    pub fn new(file: SettingsFile, running: ActiveSettings, load: L) -> Self {
+        // Start the counters at zero, so that the first failure shows as an increase.
         for result in ["ok", "failed", "unchanged"] {
             counter!(RELOADS.name, "result" => result).increment(0);
         }
@@ -153,31 +152,31 @@ impl<L: Fn() -> Result<Settings, SettingsError>> Reloader<L> {
             file,
             running,
             load,
-            told: None,
+            reported: None,
         }
     }
 
-    /// Waits until other settings are to take effect, and gives them all.
+    /// Waits until a reloadable setting changes and returns all effective settings.
     pub async fn changed(&mut self, hangups: &mut Hangups) -> Settings {
         loop {
             tokio::select! {
                 () = hangups.next() => {
                     info!("SIGHUP, reloading the settings");
-                    if self.file.again {
-                        self.file.take().await;
+                    if self.file.rereadable {
+                        self.file.mark_loaded().await;
                     }
                 }
                 () = self.file.changed(INTERVAL) => {}
             }
-            if self.read_again() {
+            if self.reload() {
                 return self.running.settings().clone();
             }
         }
     }
 
-    /// Reads the settings; whether others take effect.
-    fn read_again(&mut self) -> bool {
-        let loaded = if self.file.again {
+    /// Reloads the settings and returns whether the effective ones changed.
+    fn reload(&mut self) -> bool {
+        let loaded = if self.file.rereadable {
             (self.load)().map_err(ReloadError::Invalid)
         } else {
             Err(ReloadError::NotRegularFile)
@@ -186,15 +185,15 @@ impl<L: Fn() -> Result<Settings, SettingsError>> Reloader<L> {
             Ok(settings) => settings,
             Err(error) => {
                 counter!(RELOADS.name, "result" => "failed").increment(1);
-                if self.told.as_ref() != Some(&self.file.taken) {
+                if self.reported.as_ref() != Some(&self.file.loaded) {
                     error!(%error, "reload failed, keeping the previous settings");
-                    self.told = Some(self.file.taken.clone());
+                    self.reported = Some(self.file.loaded.clone());
                 }
                 return false;
             }
         };
-        self.told = None;
-        let changes = self.running.take_over(&settings);
+        self.reported = None;
+        let changes = self.running.apply(&settings);
         let result = if changes.is_empty() {
             "unchanged"
         } else {
@@ -226,13 +225,13 @@ mod tests {
     use super::*;
     use crate::settings::Sources;
 
-    /// A settings file in a directory of its own.
-    struct Place {
+    /// A settings file in a temporary directory.
+    struct Fixture {
         dir: tempfile::TempDir,
         path: PathBuf,
     }
 
-    impl Place {
+    impl Fixture {
         fn new(text: &str) -> Self {
             let dir = tempfile::tempdir().unwrap();
             let path = dir.path().join("muster.toml");
@@ -240,19 +239,19 @@ mod tests {
             Self { dir, path }
         }
 
-        /// A process that reads the file, under a flag.
+        /// Returns a reloader for the file, with one flag overriding it.
         fn reloader(&self) -> Reloader<impl Fn() -> Result<Settings, SettingsError> + use<>> {
             let file = SettingsFile::new(Some(&self.path));
             let sources = Sources::default()
                 .with_file(&self.path)
                 .with_flag("agent.workers", "2");
             let load = move || Settings::load(&sources);
-            let running = Running::new(load().unwrap(), false);
+            let running = ActiveSettings::new(load().unwrap(), false);
             Reloader::new(file, running, load)
         }
     }
 
-    /// What is logged and counted while `act` runs.
+    /// Returns the logs and metrics recorded while `act` runs.
     fn recorded(act: impl FnOnce()) -> (String, String) {
         #[derive(Clone, Default)]
         struct Lines(Arc<Mutex<Vec<u8>>>);
@@ -291,44 +290,44 @@ mod tests {
     }
 
     #[test]
-    fn settings_change_under_the_flags() {
-        let place = Place::new("[watch]\nmax_watches = 7\n");
+    fn flags_still_override_reloaded_settings() {
+        let fixture = Fixture::new("[watch]\nmax_watches = 7\n");
         let (log, metrics) = recorded(|| {
-            let mut reloader = place.reloader();
-            assert!(!reloader.read_again());
+            let mut reloader = fixture.reloader();
+            assert!(!reloader.reload());
             let text = "[watch]\nmax_watches = 8\n[agent]\nworkers = 9\n[hub]\ncontext = \"c\"\n";
-            fs::write(&place.path, text).unwrap();
-            assert!(reloader.read_again());
+            fs::write(&fixture.path, text).unwrap();
+            assert!(reloader.reload());
             let settings = reloader.running.settings();
             assert_eq!(settings.watch.max_watches, 8);
             assert_eq!(settings.agent.workers.get(), 2);
             assert_eq!(settings.hub.context, None);
-            // What waits for a restart is told again, and no reason to change anything.
-            assert!(!reloader.read_again());
+            // A change that needs a restart is logged again but not applied.
+            assert!(!reloader.reload());
         });
         assert_eq!(counted(&metrics), [2, 0, 1]);
         assert!(
             log.contains("settings changed keys=\"watch.max_watches\""),
             "{log}"
         );
-        let waits = "changed settings need a restart keys=\"hub.context\"";
-        assert_eq!(log.matches(waits).count(), 2, "{log}");
+        let needs_restart = "changed settings need a restart keys=\"hub.context\"";
+        assert_eq!(log.matches(needs_restart).count(), 2, "{log}");
     }
 
     #[test]
-    fn a_broken_file_changes_nothing_and_is_told_once_for_each_content() {
-        let place = Place::new("[watch]\nmax_watches = 7\n");
+    fn an_invalid_file_changes_nothing_and_is_logged_once_per_version() {
+        let fixture = Fixture::new("[watch]\nmax_watches = 7\n");
         let broken = "[watch]\nmax_watches = 8\nwiden_after = 0\n";
         let (log, metrics) = recorded(|| {
-            let reloader = RefCell::new(place.reloader());
+            let reloader = RefCell::new(fixture.reloader());
             let read = |content: Option<&str>| {
                 match content {
-                    Some(text) => fs::write(&place.path, text).unwrap(),
-                    None => fs::remove_file(&place.path).unwrap(),
+                    Some(text) => fs::write(&fixture.path, text).unwrap(),
+                    None => fs::remove_file(&fixture.path).unwrap(),
                 }
                 let mut reloader = reloader.borrow_mut();
-                reloader.file.taken = content.map(Into::into);
-                let changed = reloader.read_again();
+                reloader.file.loaded = content.map(Into::into);
+                let changed = reloader.reload();
                 (changed, reloader.running.settings().watch.max_watches)
             };
             assert_eq!(read(Some(broken)), (false, 7));
@@ -351,19 +350,19 @@ mod tests {
         assert!(log.contains("failed to read settings file"), "{log}");
     }
 
-    /// As `--config <(…)` of a shell: the settings would be empty.
+    /// With `--config <(…)` in a shell, a second read would find empty settings.
     #[test]
     fn a_pipe_is_not_read_twice() {
         let (reader, mut writer) = std::io::pipe().unwrap();
         writer.write_all(b"[watch]\nmax_watches = 7\n").unwrap();
         drop(writer);
         let descriptor = std::os::fd::AsRawFd::as_raw_fd(&reader);
-        let place = Place::new("");
-        fs::remove_file(&place.path).unwrap();
-        symlink(format!("/proc/self/fd/{descriptor}"), &place.path).unwrap();
+        let fixture = Fixture::new("");
+        fs::remove_file(&fixture.path).unwrap();
+        symlink(format!("/proc/self/fd/{descriptor}"), &fixture.path).unwrap();
         let (log, metrics) = recorded(|| {
-            let mut reloader = place.reloader();
-            assert!(!reloader.read_again());
+            let mut reloader = fixture.reloader();
+            assert!(!reloader.reload());
             assert_eq!(reloader.running.settings().watch.max_watches, 7);
         });
         assert_eq!(counted(&metrics), [0, 1, 0]);
@@ -371,52 +370,52 @@ mod tests {
     }
 
     #[test]
-    fn a_change_counts_when_two_looks_agree() {
-        let place = Place::new("1");
-        let mut file = SettingsFile::new(Some(&place.path));
-        let looks = [
+    fn a_change_counts_once_two_polls_agree() {
+        let fixture = Fixture::new("1");
+        let mut file = SettingsFile::new(Some(&fixture.path));
+        let polls = [
             ("1", false),
             ("", false), // an editor has emptied it
             ("12", false),
             ("12", true),
             ("12", false),
             ("", false),
-            ("12", false), // as it was taken
+            ("12", false), // same as the loaded contents
             ("12", false),
         ];
-        for (turn, (content, settled)) in looks.into_iter().enumerate() {
-            assert_eq!(file.look(Some(content.into())), settled, "{turn}");
+        for (turn, (content, settled)) in polls.into_iter().enumerate() {
+            assert_eq!(file.observe(Some(content.into())), settled, "{turn}");
         }
-        assert!(!file.look(None));
-        assert!(file.look(None));
+        assert!(!file.observe(None));
+        assert!(file.observe(None));
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_replaced_link_is_a_change_of_the_file() {
-        // As kubelet mounts a ConfigMap.
-        let place = Place::new("");
+        // Mimic how the kubelet mounts a ConfigMap.
+        let fixture = Fixture::new("");
         let version = |name: &str, cap: u32| {
-            let dir = place.dir.path().join(name);
+            let dir = fixture.dir.path().join(name);
             fs::create_dir(&dir).unwrap();
             let text = format!("[watch]\nmax_watches = {cap}\n");
             fs::write(dir.join("muster.toml"), text).unwrap();
             let (link, data) = (
-                place.dir.path().join("..tmp"),
-                place.dir.path().join("..data"),
+                fixture.dir.path().join("..tmp"),
+                fixture.dir.path().join("..data"),
             );
             symlink(name, &link).unwrap();
             fs::rename(link, data).unwrap();
         };
         version("..1", 1);
-        fs::remove_file(&place.path).unwrap();
-        symlink("..data/muster.toml", &place.path).unwrap();
-        let mut reloader = place.reloader();
+        fs::remove_file(&fixture.path).unwrap();
+        symlink("..data/muster.toml", &fixture.path).unwrap();
+        let mut reloader = fixture.reloader();
         version("..2", 2);
         let settings = reloader.changed(&mut Hangups(None)).await;
         assert_eq!(settings.watch.max_watches, 2);
 
-        // A broken one between two good ones is passed over.
-        fs::write(&place.path, "[").unwrap();
+        // An invalid version between two valid ones is skipped.
+        fs::write(&fixture.path, "[").unwrap();
         let mut hangups = Hangups(None);
         let changed = reloader.changed(&mut hangups);
         let waited = tokio::time::timeout(Duration::from_secs(60), changed).await;

@@ -3,14 +3,14 @@
 use super::Roles;
 use crate::features::Feature;
 use crate::settings::{
-    ClusterAccess, Settings, SettingsError, SinkKind, Sources, Unusable, refuse,
+    ClusterAccess, Settings, SettingsError, SinkKind, Sources, Unusable, reject_unusable,
 };
 
 /// Checks that `enabled` has the features for all settings that `roles` use.
 ///
 /// # Errors
 ///
-/// One problem per setting, with its key, its place in `sources` and the missing feature.
+/// Returns one problem per setting, with its key, its origin in `sources` and the missing feature.
 pub fn check_features(
     sources: &Sources,
     settings: &Settings,
@@ -22,7 +22,7 @@ pub fn check_features(
         Some(Unusable { key, message })
     };
     let required = required(settings, roles).into_iter();
-    refuse(sources, required.filter_map(missing).collect())
+    reject_unusable(sources, required.filter_map(missing).collect())
 }
 
 /// Lists the keys that turn on an optional component.

@@ -1,18 +1,18 @@
 //! The roles of a process.
 
-/// Which parts of muster a process runs.
+/// The components that a process runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Roles {
-    /// Hub and the agents of the configured clusters.
+    /// The hub and the agents of the configured clusters.
     HubAndAgents,
-    /// The hub alone.
+    /// Only the hub.
     Hub,
-    /// Agents alone; the hub is elsewhere.
+    /// Only agents, connected to a remote hub.
     Agents,
 }
 
 impl Roles {
-    /// Whether a hub is among them.
+    /// Returns whether the process runs a hub.
     pub const fn hub(self) -> bool {
         matches!(self, Self::HubAndAgents | Self::Hub)
     }

@@ -6,33 +6,33 @@ use super::agents::ClusterError;
 use super::events::LinkError;
 use crate::features::MissingFeature;
 
-/// Why a process could not start. Each text names the part at fault.
+/// A startup failure. Each message names the component at fault.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The hub's API cannot be served or reached.
     #[error(transparent)]
     Hub(#[from] HubError),
-    /// A cluster cannot be served, or its settings are wrong.
+    /// A cluster cannot be set up, or its settings are invalid.
     #[error("cluster {name}: {source}")]
     Cluster {
         /// Name of the cluster.
         name: String,
-        /// What is wrong.
+        /// The underlying error.
         source: ClusterError,
     },
-    /// Works cannot travel as events.
+    /// The broker, an MQTT connection or a sink cannot be set up.
     #[error(transparent)]
     Link(#[from] LinkError),
-    /// The hub's works cannot be reached by an agent.
+    /// An agent cannot access the works on the hub.
     #[error("failed to access works on the hub: {0}")]
     Works(#[from] muster_workclient::BuildError),
-    /// The address for metrics and probes is taken.
+    /// The HTTP address for metrics and probes cannot be bound.
     #[error("telemetry.listen: {0}")]
     Telemetry(std::io::Error),
-    /// The address for metrics and probes over HTTPS is taken, or there is no certificate.
+    /// The HTTPS address cannot be bound, or the certificate cannot be generated.
     #[error("telemetry.https_listen: {0}")]
     Https(std::io::Error),
-    /// The cluster that has the lease cannot be reached.
+    /// The cluster that stores the lease cannot be reached.
     #[error("lease: {0}")]
     Lease(ClusterError),
     /// This build lacks the hub.
@@ -49,38 +49,38 @@ pub enum StartError {
     LoopbackWithoutHub,
 }
 
-/// Why the hub's API is not there.
+/// A failure to set up the hub's API.
 #[derive(Debug, thiserror::Error)]
 pub enum HubError {
-    /// The data directory cannot be made.
+    /// The data directory cannot be created.
     #[error("hub.data_dir: failed to create {path}: {source}")]
     DataDir {
         /// The directory.
         path: PathBuf,
-        /// What the system says.
+        /// The I/O error.
         source: std::io::Error,
     },
-    /// The kubeconfig of the embedded API server cannot be left in the data directory.
+    /// The kubeconfig cannot be written to the data directory.
     #[error("hub.data_dir: failed to write a kubeconfig to {path}: {source}")]
     WriteKubeconfig {
         /// The directory.
         path: PathBuf,
-        /// What the system says.
+        /// The I/O error.
         source: std::io::Error,
     },
-    /// The embedded API server cannot start, for example over a damaged store.
+    /// The embedded API server cannot start, for example because its store is corrupt.
     #[error("failed to start the embedded hub API: {0}")]
     Build(#[from] muster_apiserver::BuildError),
     /// The embedded API server cannot be served.
     #[error("hub.listen: {0}")]
     Serve(#[from] muster_apiserver::ServeError),
-    /// The kubeconfig of the hub is missing or wrong.
+    /// The hub's kubeconfig is missing or invalid.
     #[error("hub.kubeconfig: {0}")]
     Kubeconfig(#[from] Box<kube::config::KubeconfigError>),
     /// Neither a kubeconfig nor a service account was found.
     #[error("hub.api is \"kubeconfig\", but no kubeconfig was found: {0}")]
     Infer(#[from] kube::config::InferConfigError),
-    /// The settings do not make a client.
+    /// The client could not be created.
     #[error("failed to create a client for the hub: {0}")]
     Client(#[from] kube::Error),
 }

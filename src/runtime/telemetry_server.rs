@@ -17,10 +17,10 @@ use crate::http::{self, Probes};
 use crate::settings::Settings;
 use crate::telemetry::Telemetry;
 
-/// Where probes are expected in a pod: all addresses, the port of OCM's deployment.
+/// The default probe address in a pod, with the port that OCM's deployment uses.
 const HTTPS_IN_POD: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::UNSPECIFIED), 8443);
 /// How long `/debug/actors` waits for one actor.
-const REPORT_LIMIT: Duration = Duration::from_secs(1);
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The telemetry ports and the threads behind them.
 #[derive(Debug)]
@@ -47,13 +47,13 @@ impl TelemetryServer {
         let (address, port) = thread.run(served).await.map_err(StartError::Telemetry)?;
         info!(%address, "serving dashboard, metrics and probes");
         let mut ports = vec![port];
-        let usual = (roles == Roles::Agents && lease::in_pod()).then_some(HTTPS_IN_POD);
-        if let Some(listen) = settings.telemetry.https_listen.or(usual) {
-            let (least, suites) = (
+        let pod_default = (roles == Roles::Agents && lease::in_pod()).then_some(HTTPS_IN_POD);
+        if let Some(listen) = settings.telemetry.https_listen.or(pod_default) {
+            let (min_version, suites) = (
                 settings.telemetry.tls_min_version,
                 &settings.telemetry.tls_cipher_suites,
             );
-            let tls = http::tls::config(least, suites).map_err(StartError::Https)?;
+            let tls = http::tls::config(min_version, suites).map_err(StartError::Https)?;
             let served = http::serve_tls(listen, probes, tls, context.shutdown.clone());
             let (address, port) = thread.run(served).await.map_err(StartError::Https)?;
             info!(%address, "serving metrics and probes over HTTPS");
@@ -99,7 +99,7 @@ fn probes(settings: &Settings, roles: Roles, telemetry: Telemetry, context: &Con
         actors: Arc::new(move || {
             let registry = registry.clone();
             Box::pin(async move {
-                let report = registry.report(REPORT_LIMIT).await;
+                let report = registry.report(SNAPSHOT_TIMEOUT).await;
                 serde_json::to_value(report).unwrap_or_default()
             })
         }),

@@ -11,166 +11,166 @@ use super::list_entry::Entry;
 use super::{Problem, cluster, duration, list, sink};
 use crate::log_level;
 
-/// What a key takes.
+/// The type of value that a key accepts.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Expect {
+pub(super) enum ValueType {
     Text,
-    /// A text, also an empty one.
+    /// A string that may be empty.
     MayBeEmpty,
     Address,
     LogFilter,
     Boolean,
     OneOf(&'static [&'static str]),
-    /// At least one.
+    /// A positive integer.
     Count,
-    /// Zero or more.
+    /// A non-negative integer.
     Number,
     Duration {
-        least: Duration,
+        min: Duration,
     },
-    /// A number but zero.
+    /// A non-zero number.
     Rate,
-    /// Texts, none of them empty.
-    Texts,
-    /// Text by text.
+    /// A list of non-empty strings.
+    Strings,
+    /// A table of strings.
     Labels,
 }
 
-const ANY_DURATION: Expect = Expect::Duration {
-    least: Duration::ZERO,
+const ANY_DURATION: ValueType = ValueType::Duration {
+    min: Duration::ZERO,
 };
 
 const SECOND: Duration = Duration::from_secs(1);
 const TENTH: Duration = Duration::from_millis(100);
 
 /// Leases count in whole seconds.
-const LEASE: Expect = Expect::Duration { least: SECOND };
-const PART_OF_LEASE: Expect = Expect::Duration { least: TENTH };
+const LEASE_DURATION: ValueType = ValueType::Duration { min: SECOND };
+const LEASE_INTERVAL: ValueType = ValueType::Duration { min: TENTH };
 
 /// Every key, in the order of `config/default.toml`.
-const KEYS: &[(&str, Expect)] = &[
-    ("hub.api", Expect::OneOf(&["embedded", "kubeconfig"])),
-    ("hub.listen", Expect::Address),
-    ("hub.max_connections", Expect::Count),
-    ("hub.data_dir", Expect::Text),
-    ("hub.kubeconfig", Expect::Text),
-    ("hub.context", Expect::Text),
-    ("hub.install_crds", Expect::Boolean),
-    ("hub.resolve_placements", Expect::Boolean),
+const KEYS: &[(&str, ValueType)] = &[
+    ("hub.api", ValueType::OneOf(&["embedded", "kubeconfig"])),
+    ("hub.listen", ValueType::Address),
+    ("hub.max_connections", ValueType::Count),
+    ("hub.data_dir", ValueType::Text),
+    ("hub.kubeconfig", ValueType::Text),
+    ("hub.context", ValueType::Text),
+    ("hub.install_crds", ValueType::Boolean),
+    ("hub.resolve_placements", ValueType::Boolean),
     ("hub.abandon_after", ANY_DURATION),
-    ("hub.leader_election", Expect::Boolean),
-    ("hub.lease_namespace", Expect::Text),
-    ("hub.lease_duration", LEASE),
-    ("hub.lease_renew_deadline", PART_OF_LEASE),
-    ("hub.lease_retry_period", PART_OF_LEASE),
+    ("hub.leader_election", ValueType::Boolean),
+    ("hub.lease_namespace", ValueType::Text),
+    ("hub.lease_duration", LEASE_DURATION),
+    ("hub.lease_renew_deadline", LEASE_INTERVAL),
+    ("hub.lease_retry_period", LEASE_INTERVAL),
     (
         "transport.driver",
-        Expect::OneOf(&["loopback", "kube", "mqtt"]),
+        ValueType::OneOf(&["loopback", "kube", "mqtt"]),
     ),
-    ("mqtt.broker", Expect::Text),
-    ("mqtt.username", Expect::Text),
-    ("mqtt.password_file", Expect::Text),
-    ("mqtt.tls", Expect::Boolean),
-    ("mqtt.ca_file", Expect::Text),
-    ("mqtt.client_cert_file", Expect::Text),
-    ("mqtt.client_key_file", Expect::Text),
-    ("mqtt.config_file", Expect::Text),
-    ("mqtt.dialect", Expect::OneOf(&["sdk-go", "enhancement"])),
-    ("mqtt.source", Expect::Text),
-    ("mqtt.client_id", Expect::Text),
-    ("mqtt.resync_interval", Expect::Duration { least: SECOND }),
+    ("mqtt.broker", ValueType::Text),
+    ("mqtt.username", ValueType::Text),
+    ("mqtt.password_file", ValueType::Text),
+    ("mqtt.tls", ValueType::Boolean),
+    ("mqtt.ca_file", ValueType::Text),
+    ("mqtt.client_cert_file", ValueType::Text),
+    ("mqtt.client_key_file", ValueType::Text),
+    ("mqtt.config_file", ValueType::Text),
+    ("mqtt.dialect", ValueType::OneOf(&["sdk-go", "enhancement"])),
+    ("mqtt.source", ValueType::Text),
+    ("mqtt.client_id", ValueType::Text),
+    ("mqtt.resync_interval", ValueType::Duration { min: SECOND }),
     ("mqtt.away_after", ANY_DURATION),
-    ("mqtt.presence", Expect::Boolean),
-    ("mqtt.data_dir", Expect::Text),
-    ("mqtt.except_clusters", Expect::Texts),
-    ("broker.listen", Expect::Address),
-    ("broker.users_file", Expect::Text),
-    ("broker.cert_file", Expect::Text),
-    ("broker.key_file", Expect::Text),
-    ("broker.client_ca_file", Expect::Text),
-    ("broker.allow_anonymous", Expect::Boolean),
-    ("broker.max_packet_bytes", Expect::Count),
-    ("broker.max_connections", Expect::Count),
-    ("broker.max_connections_of_address", Expect::Count),
-    ("broker.max_sessions", Expect::Count),
-    ("broker.max_sessions_of_user", Expect::Count),
-    ("broker.max_queued_messages", Expect::Count),
-    // Polling faster is a busy loop over the API server; whoever wants that wants Watch.
-    ("feedback.poll_interval", Expect::Duration { least: TENTH }),
-    ("feedback.max_json_raw_bytes", Expect::Count),
+    ("mqtt.presence", ValueType::Boolean),
+    ("mqtt.data_dir", ValueType::Text),
+    ("mqtt.except_clusters", ValueType::Strings),
+    ("broker.listen", ValueType::Address),
+    ("broker.users_file", ValueType::Text),
+    ("broker.cert_file", ValueType::Text),
+    ("broker.key_file", ValueType::Text),
+    ("broker.client_ca_file", ValueType::Text),
+    ("broker.allow_anonymous", ValueType::Boolean),
+    ("broker.max_packet_bytes", ValueType::Count),
+    ("broker.max_connections", ValueType::Count),
+    ("broker.max_connections_of_address", ValueType::Count),
+    ("broker.max_sessions", ValueType::Count),
+    ("broker.max_sessions_of_user", ValueType::Count),
+    ("broker.max_queued_messages", ValueType::Count),
+    // Faster polling would hammer the API server. Use the Watch scrape type instead.
+    ("feedback.poll_interval", ValueType::Duration { min: TENTH }),
+    ("feedback.max_json_raw_bytes", ValueType::Count),
     ("feedback.coalesce", ANY_DURATION),
-    ("feedback.raw_json", Expect::Boolean),
-    ("watch.max_watches", Expect::Number),
-    ("watch.widen_after", Expect::Count),
-    ("watch.stop_when_ready", Expect::Boolean),
+    ("feedback.raw_json", ValueType::Boolean),
+    ("watch.max_watches", ValueType::Number),
+    ("watch.widen_after", ValueType::Count),
+    ("watch.stop_when_ready", ValueType::Boolean),
     ("watch.debounce", ANY_DURATION),
     ("watch.debounce_max", ANY_DURATION),
-    ("watch.heartbeat", Expect::Duration { least: SECOND }),
+    ("watch.heartbeat", ValueType::Duration { min: SECOND }),
     (
         "watch.restart",
-        Expect::OneOf(&["wholesale", "incremental"]),
+        ValueType::OneOf(&["wholesale", "incremental"]),
     ),
-    ("rules.data_dir", Expect::Text),
-    ("rules.queue_events", Expect::Count),
-    ("rules.queue_bytes", Expect::Count),
-    ("rules.never_watch", Expect::Texts),
-    ("agent.workers", Expect::Count),
-    ("agent.agent_id", Expect::Text),
+    ("rules.data_dir", ValueType::Text),
+    ("rules.queue_events", ValueType::Count),
+    ("rules.queue_bytes", ValueType::Count),
+    ("rules.never_watch", ValueType::Strings),
+    ("agent.workers", ValueType::Count),
+    ("agent.agent_id", ValueType::Text),
     ("agent.eviction_grace", ANY_DURATION),
-    ("agent.spoke_qps", Expect::Rate),
-    ("agent.spoke_burst", Expect::Count),
-    ("agent.hub_qps", Expect::Rate),
-    ("agent.hub_burst", Expect::Count),
-    ("agent.leader_election", Expect::Boolean),
-    ("agent.lease_namespace", Expect::Text),
-    ("agent.lease_kubeconfig", Expect::Text),
-    ("agent.lease_duration", LEASE),
-    ("agent.lease_renew_deadline", PART_OF_LEASE),
-    ("agent.lease_retry_period", PART_OF_LEASE),
-    ("agent.terminate_on_files", Expect::Texts),
+    ("agent.spoke_qps", ValueType::Rate),
+    ("agent.spoke_burst", ValueType::Count),
+    ("agent.hub_qps", ValueType::Rate),
+    ("agent.hub_burst", ValueType::Count),
+    ("agent.leader_election", ValueType::Boolean),
+    ("agent.lease_namespace", ValueType::Text),
+    ("agent.lease_kubeconfig", ValueType::Text),
+    ("agent.lease_duration", LEASE_DURATION),
+    ("agent.lease_renew_deadline", LEASE_INTERVAL),
+    ("agent.lease_retry_period", LEASE_INTERVAL),
+    ("agent.terminate_on_files", ValueType::Strings),
     ("simulator.pace", ANY_DURATION),
-    ("telemetry.listen", Expect::Address),
-    ("telemetry.https_listen", Expect::Address),
+    ("telemetry.listen", ValueType::Address),
+    ("telemetry.https_listen", ValueType::Address),
     (
         "telemetry.tls_min_version",
-        Expect::OneOf(&["VersionTLS12", "VersionTLS13"]),
+        ValueType::OneOf(&["VersionTLS12", "VersionTLS13"]),
     ),
-    ("telemetry.tls_cipher_suites", Expect::Texts),
-    ("telemetry.allowed_hosts", Expect::Texts),
-    ("telemetry.max_connections", Expect::Count),
-    ("telemetry.log_format", Expect::OneOf(&["text", "json"])),
-    ("telemetry.log_level", Expect::LogFilter),
+    ("telemetry.tls_cipher_suites", ValueType::Strings),
+    ("telemetry.allowed_hosts", ValueType::Strings),
+    ("telemetry.max_connections", ValueType::Count),
+    ("telemetry.log_format", ValueType::OneOf(&["text", "json"])),
+    ("telemetry.log_level", ValueType::LogFilter),
 ];
 
 /// The keys of one cluster.
-const CLUSTER_KEYS: &[(&str, Expect)] = &[
-    ("name", Expect::Text),
-    ("kubeconfig", Expect::Text),
-    ("context", Expect::Text),
-    ("in_cluster", Expect::Boolean),
-    ("simulated", Expect::Boolean),
-    ("labels", Expect::Labels),
+const CLUSTER_KEYS: &[(&str, ValueType)] = &[
+    ("name", ValueType::Text),
+    ("kubeconfig", ValueType::Text),
+    ("context", ValueType::Text),
+    ("in_cluster", ValueType::Boolean),
+    ("simulated", ValueType::Boolean),
+    ("labels", ValueType::Labels),
 ];
 
 /// The keys of one sink.
-const SINK_KEYS: &[(&str, Expect)] = &[
-    ("name", Expect::Text),
-    ("kind", Expect::OneOf(&["log", "mqtt", "git"])),
-    ("path", Expect::Text),
-    ("max_bytes", Expect::Count),
-    ("keep", Expect::Number),
-    ("topic", Expect::Text),
-    ("plain_secrets", Expect::Boolean),
-    ("url", Expect::Text),
-    ("branch", Expect::Text),
-    ("folder", Expect::MayBeEmpty),
-    ("author_name", Expect::Text),
-    ("author_email", Expect::Text),
-    ("username", Expect::Text),
-    ("password_file", Expect::Text),
-    ("ca_file", Expect::Text),
-    ("work_dir", Expect::Text),
-    ("encrypt", Expect::Texts),
+const SINK_KEYS: &[(&str, ValueType)] = &[
+    ("name", ValueType::Text),
+    ("kind", ValueType::OneOf(&["log", "mqtt", "git"])),
+    ("path", ValueType::Text),
+    ("max_bytes", ValueType::Count),
+    ("keep", ValueType::Number),
+    ("topic", ValueType::Text),
+    ("plain_secrets", ValueType::Boolean),
+    ("url", ValueType::Text),
+    ("branch", ValueType::Text),
+    ("folder", ValueType::MayBeEmpty),
+    ("author_name", ValueType::Text),
+    ("author_email", ValueType::Text),
+    ("username", ValueType::Text),
+    ("password_file", ValueType::Text),
+    ("ca_file", ValueType::Text),
+    ("work_dir", ValueType::Text),
+    ("encrypt", ValueType::Strings),
     ("window", ANY_DURATION),
 ];
 
@@ -179,20 +179,20 @@ const SINKS: &str = "sinks";
 /// Lists of tables, which only a file can have.
 pub(super) const LISTS: [&str; 2] = [CLUSTERS, SINKS];
 
-/// The keys outside of clusters, with their sections.
+/// Returns the full names of all keys outside lists.
 pub(super) fn keys() -> impl Iterator<Item = &'static str> {
     KEYS.iter().map(|(key, _)| *key)
 }
 
-/// What a key outside of lists takes.
+/// Returns the type of a key outside lists.
 #[cfg(test)]
-pub(super) fn expected(key: &str) -> Option<Expect> {
+pub(super) fn expected(key: &str) -> Option<ValueType> {
     find(KEYS, key)
 }
 
-/// The keys of an entry of a list, and what they take.
+/// Returns the keys of a list entry and their types.
 #[cfg(test)]
-pub(super) fn list_keys(list: &str) -> impl Iterator<Item = (&'static str, Expect)> {
+pub(super) fn list_keys(list: &str) -> impl Iterator<Item = (&'static str, ValueType)> {
     let keys = if list == CLUSTERS {
         CLUSTER_KEYS
     } else {
@@ -201,7 +201,7 @@ pub(super) fn list_keys(list: &str) -> impl Iterator<Item = (&'static str, Expec
     keys.iter().copied()
 }
 
-/// Everything wrong in a layer, by line.
+/// Returns all problems in a layer, sorted by line.
 pub(super) fn layer(layer: &Layer) -> Vec<Problem> {
     let mut check = Check {
         textual: layer.textual,
@@ -218,7 +218,7 @@ pub(super) fn layer(layer: &Layer) -> Vec<Problem> {
 
 struct Check {
     textual: bool,
-    /// With the line, 0 where there is none.
+    /// Problems with their line numbers, or 0 if there is no line.
     problems: Vec<(usize, Problem)>,
 }
 
@@ -230,7 +230,7 @@ impl Check {
         self.problems.push((line.unwrap_or(0), problem));
     }
 
-    /// `path` is empty for the root. Keys of textual layers are whole paths.
+    /// Checks a table. `path` is empty for the root. In textual layers, keys are full paths.
     fn entries(&mut self, path: &str, table: &Map<String, Value>) {
         for (name, value) in sorted(table) {
             let key = if path.is_empty() {
@@ -238,8 +238,8 @@ impl Check {
             } else {
                 format!("{path}.{name}")
             };
-            if let Some(expect) = find(KEYS, &key) {
-                self.value(&key, value, expect);
+            if let Some(value_type) = find(KEYS, &key) {
+                self.value(&key, value, value_type);
             } else if key.split('.').next() == Some(CLUSTERS) {
                 self.list::<cluster::Raw>(CLUSTERS, CLUSTER_KEYS, value);
             } else if key.split('.').next() == Some(SINKS) {
@@ -247,7 +247,7 @@ impl Check {
             } else if sections().any(|section| section == key) {
                 match &value.kind {
                     ValueKind::Table(section) => self.entries(&key, section),
-                    _ => self.wrong(&key, value, "a section"),
+                    _ => self.invalid(&key, value, "a section"),
                 }
             } else {
                 let known = keys().chain(sections()).chain(LISTS);
@@ -256,22 +256,22 @@ impl Check {
         }
     }
 
-    fn list<T: Entry>(&mut self, list: &str, keys: &[(&str, Expect)], value: &Value) {
+    fn list<T: Entry>(&mut self, list: &str, keys: &[(&str, ValueType)], value: &Value) {
         let ValueKind::Array(entries) = &value.kind else {
-            return self.wrong(list, value, "a list in the settings file");
+            return self.invalid(list, value, "a list in the settings file");
         };
         let mut names = BTreeMap::new();
         for (index, entry) in entries.iter().enumerate() {
             let path = format!("{list}[{index}]");
             let ValueKind::Table(table) = &entry.kind else {
-                self.wrong(&path, entry, "a table");
+                self.invalid(&path, entry, "a table");
                 continue;
             };
             let before = self.problems.len();
             for (name, value) in sorted(table) {
                 let key = format!("{path}.{name}");
-                if let Some(expect) = find(keys, name) {
-                    self.value(&key, value, expect);
+                if let Some(value_type) = find(keys, name) {
+                    self.value(&key, value, value_type);
                 } else {
                     let known = keys.iter();
                     self.unknown(&key, value, known.map(|(name, _)| format!("{path}.{name}")));
@@ -286,10 +286,10 @@ impl Check {
                     if let Err(error) = raw.check() {
                         self.entry(&path, name.as_deref(), entry, error.to_string());
                     }
-                    let taken = name
+                    let duplicate = name
                         .clone()
                         .and_then(|name| names.insert(name, path.clone()));
-                    if let Some(first) = taken {
+                    if let Some(first) = duplicate {
                         let message = format!("has the same name as {first}");
                         self.entry(&path, name.as_deref(), entry, message);
                     }
@@ -307,28 +307,28 @@ impl Check {
         self.add(
             value,
             Problem::Entry {
-                place: place(value),
+                origin: origin(value),
                 entry,
                 message,
             },
         );
     }
 
-    fn value(&mut self, key: &str, value: &Value, expect: Expect) {
-        if let Some(expected) = expect.unmet(value, self.textual) {
-            self.wrong(key, value, &expected);
+    fn value(&mut self, key: &str, value: &Value, value_type: ValueType) {
+        if let Some(expected) = value_type.mismatch(value, self.textual) {
+            self.invalid(key, value, &expected);
         }
     }
 
-    fn wrong(&mut self, key: &str, value: &Value, expected: &str) {
+    fn invalid(&mut self, key: &str, value: &Value, expected: &str) {
         let found = match &value.kind {
             ValueKind::String(text) => format!("{text:?}"),
             ValueKind::Table(_) => "a section".to_owned(),
             ValueKind::Array(_) => "a list".to_owned(),
             other => other.to_string(),
         };
-        let problem = Problem::WrongValue {
-            place: place(value),
+        let problem = Problem::InvalidValue {
+            origin: origin(value),
             key: key.to_owned(),
             found,
             expected: expected.to_owned(),
@@ -343,7 +343,7 @@ impl Check {
             .map(|(_, known)| known)
             .unwrap_or_default();
         let problem = Problem::UnknownKey {
-            place: place(value),
+            origin: origin(value),
             key: key.to_owned(),
             nearest,
         };
@@ -351,15 +351,15 @@ impl Check {
     }
 }
 
-impl Expect {
-    /// What was expected instead of `value`; `None` if it will do.
-    fn unmet(self, value: &Value, textual: bool) -> Option<String> {
+impl ValueType {
+    /// Describes the expected value, or returns `None` if `value` is valid.
+    fn mismatch(self, value: &Value, textual: bool) -> Option<String> {
         let text = match &value.kind {
             ValueKind::String(text) => Some(text.as_str()),
             _ => None,
         };
-        let spelled = text.filter(|_| textual);
-        let met = match self {
+        let unparsed = text.filter(|_| textual);
+        let valid = match self {
             Self::Text => text.is_some_and(|text| !text.is_empty()),
             Self::MayBeEmpty => text.is_some(),
             Self::Address => text.is_some_and(|text| text.parse::<SocketAddr>().is_ok()),
@@ -367,16 +367,16 @@ impl Expect {
             Self::OneOf(choices) => text.is_some_and(|text| choices.contains(&text)),
             Self::Boolean => {
                 matches!(value.kind, ValueKind::Boolean(_))
-                    || matches!(spelled, Some("true" | "false"))
+                    || matches!(unparsed, Some("true" | "false"))
             }
-            Self::Count => whole(&value.kind, spelled).is_some_and(|number| number > 0),
-            Self::Number => whole(&value.kind, spelled).is_some(),
-            Self::Duration { least } => text
+            Self::Count => as_u32(&value.kind, unparsed).is_some_and(|number| number > 0),
+            Self::Number => as_u32(&value.kind, unparsed).is_some(),
+            Self::Duration { min } => text
                 .and_then(duration::parse)
-                .is_some_and(|duration| duration >= least),
+                .is_some_and(|duration| duration >= min),
             Self::Rate => {
-                let number = match (&value.kind, spelled) {
-                    // Far beyond any rate before it loses a digit.
+                let number = match (&value.kind, unparsed) {
+                    // `i32` converts to `f64` exactly and covers any realistic rate.
                     (ValueKind::I64(number), _) => i32::try_from(*number).ok().map(f64::from),
                     (ValueKind::Float(number), _) => Some(*number),
                     (_, Some(text)) => text.parse().ok(),
@@ -384,7 +384,7 @@ impl Expect {
                 };
                 number.is_some_and(|number| number.is_finite() && number != 0.0)
             }
-            Self::Texts => match (&value.kind, spelled) {
+            Self::Strings => match (&value.kind, unparsed) {
                 (ValueKind::Array(items), _) => items
                     .iter()
                     .all(|item| matches!(&item.kind, ValueKind::String(text) if !text.is_empty())),
@@ -398,7 +398,7 @@ impl Expect {
                 _ => false,
             },
         };
-        (!met).then(|| self.describe())
+        (!valid).then(|| self.describe())
     }
 
     fn describe(self) -> String {
@@ -414,31 +414,31 @@ impl Expect {
             }
             Self::Count => format!("a whole number from 1 to {}", u32::MAX),
             Self::Number => format!("a whole number from 0 to {}", u32::MAX),
-            Self::Duration { least } if least.is_zero() => {
+            Self::Duration { min } if min.is_zero() => {
                 "a duration, such as \"60s\" or \"10m\"".to_owned()
             }
-            Self::Duration { least } => {
-                format!("a duration of at least {least:?}, such as \"60s\" or \"10m\"")
+            Self::Duration { min } => {
+                format!("a duration of at least {min:?}, such as \"60s\" or \"10m\"")
             }
             Self::Rate => "a number, such as 50 or 0.5, or -1 for no limit".to_owned(),
-            Self::Texts => "a list of strings".to_owned(),
+            Self::Strings => "a list of strings".to_owned(),
             Self::Labels => "a table of strings".to_owned(),
         }
     }
 }
 
-fn whole(value: &ValueKind, spelled: Option<&str>) -> Option<u32> {
-    match (value, spelled) {
+fn as_u32(value: &ValueKind, unparsed: Option<&str>) -> Option<u32> {
+    match (value, unparsed) {
         (ValueKind::I64(number), _) => u32::try_from(*number).ok(),
         (_, Some(text)) => text.parse().ok(),
         _ => None,
     }
 }
 
-fn find(keys: &[(&str, Expect)], name: &str) -> Option<Expect> {
+fn find(keys: &[(&str, ValueType)], name: &str) -> Option<ValueType> {
     keys.iter()
         .find(|(key, _)| *key == name)
-        .map(|(_, expect)| *expect)
+        .map(|(_, value_type)| *value_type)
 }
 
 fn sections() -> impl Iterator<Item = &'static str> {
@@ -451,6 +451,6 @@ fn sorted(table: &Map<String, Value>) -> BTreeMap<&String, &Value> {
     table.iter().collect()
 }
 
-fn place(value: &Value) -> String {
+fn origin(value: &Value) -> String {
     value.origin().unwrap_or("settings").to_owned()
 }

@@ -14,29 +14,29 @@ use super::list_entry::{Entry, EntryError};
 pub struct Cluster {
     /// Name, and the namespace on the hub that holds its works.
     pub name: String,
-    /// How it is reached.
+    /// The way to connect to a cluster.
     pub access: ClusterAccess,
     /// Labels for placements to select by.
     pub labels: BTreeMap<String, String>,
 }
 
-/// How a cluster is reached.
+/// The way to connect to a cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ClusterAccess {
-    /// By a kubeconfig.
+    /// Uses a kubeconfig.
     Kubeconfig {
         /// The file; `None` infers it as kubectl does.
         file: Option<PathBuf>,
-        /// The context in it; `None` takes the current one.
+        /// The kubeconfig context. Defaults to the current one.
         context: Option<String>,
     },
-    /// By the service account of the pod that muster runs in.
+    /// Uses the pod's service account.
     InCluster,
-    /// It lives in this process: an embedded API server with a workload simulator.
+    /// Runs in this process, as an embedded API server with a workload simulator.
     Simulated,
 }
 
-/// A cluster as it is written.
+/// An unvalidated `[[clusters]]` entry.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Raw {
@@ -89,7 +89,7 @@ impl TryFrom<Raw> for Cluster {
     }
 }
 
-/// Whether a cluster can have this name; if not, the rest of a sentence about it.
+/// Checks that `name` is a valid cluster name.
 pub(crate) fn check_name(name: &str) -> Result<(), EntryError> {
     if name.len() <= MAX_DNS_LABEL && is_dns_label(name) {
         return Ok(());

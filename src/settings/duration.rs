@@ -1,4 +1,4 @@
-//! Durations as people and Go write them: `20ms`, `60s`, `1h30m`, `1.5h`, `1h0m0s`.
+//! Go-style durations: `20ms`, `60s`, `1h30m`, `1.5h`, `1h0m0s`.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ pub fn parse(text: &str) -> Option<Duration> {
         .or_else(|| text.parse::<SignedDuration>().ok()?.try_into().ok())
 }
 
-/// For fields of settings.
+/// Deserializes a duration field.
 pub(super) fn deserialize<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Duration, D::Error> {

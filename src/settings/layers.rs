@@ -1,4 +1,4 @@
-//! The layers, each as values that know where they were set.
+//! Reads the settings layers and records the origin of each value.
 
 use std::fs;
 use std::path::Path;
@@ -17,7 +17,7 @@ const DEFAULTS: &str = include_str!("../../config/default.toml");
 #[derive(Debug, Clone)]
 pub(super) struct Layer {
     pub(super) values: Map<String, Value>,
-    /// Whether every value is text, so that numbers and booleans are spelled out.
+    /// Whether all values are strings, including numbers and booleans.
     pub(super) textual: bool,
 }
 
@@ -31,7 +31,7 @@ impl Source for Layer {
     }
 }
 
-/// Reads the layers, lowest first. A layer that cannot be read is a problem and left out.
+/// Reads the layers, lowest first. Reports and skips any that cannot be read.
 pub(super) fn read(sources: &Sources) -> (Vec<Layer>, Vec<Problem>) {
     let mut layers = Vec::new();
     let mut problems = Vec::new();
@@ -57,18 +57,18 @@ fn file_layer(file: &Path) -> Result<Layer, Problem> {
     toml_layer(&text, &|line| format!("{name}:{line}"))
 }
 
-/// Unlike `config`'s own TOML source, gives every value the line of its key.
-fn toml_layer(text: &str, place: &dyn Fn(usize) -> String) -> Result<Layer, Problem> {
+/// Parses TOML. Unlike `config`'s own TOML source, records the line of each key.
+fn toml_layer(text: &str, origin: &dyn Fn(usize) -> String) -> Result<Layer, Problem> {
     let at = |offset: usize| {
         let newlines = text
             .bytes()
             .take(offset)
             .filter(|byte| *byte == b'\n')
             .count();
-        place(newlines + 1)
+        origin(newlines + 1)
     };
     let table = DeTable::parse(text).map_err(|error| Problem::Syntax {
-        place: at(error.span().map_or(0, |span| span.start)),
+        origin: at(error.span().map_or(0, |span| span.start)),
         message: error.message().to_owned(),
     })?;
     Ok(Layer {
@@ -104,14 +104,14 @@ fn from_array(array: DeArray<'_>, at: &dyn Fn(usize) -> String) -> Vec<Value> {
 fn from_value(value: DeValue<'_>, at: &dyn Fn(usize) -> String) -> ValueKind {
     match value {
         DeValue::String(text) => text.into_owned().into(),
-        // A number too large for its type stays text, and is then refused as no number.
+        // An out-of-range number stays a string, which the type check then rejects.
         DeValue::Integer(number) => i64::from_str_radix(number.as_str(), number.radix())
             .map_or_else(|_| number.as_str().to_owned().into(), ValueKind::I64),
         DeValue::Float(number) => number
             .as_str()
             .parse()
             .map_or_else(|_| number.as_str().to_owned().into(), ValueKind::Float),
-        DeValue::Boolean(truth) => truth.into(),
+        DeValue::Boolean(boolean) => boolean.into(),
         DeValue::Datetime(time) => time.to_string().into(),
         DeValue::Array(items) => ValueKind::Array(from_array(items, at)),
         DeValue::Table(table) => ValueKind::Table(from_table(table, at)),

@@ -1,25 +1,25 @@
-//! Times of the leases, which agents and hubs have alike.
+//! Leader election timing for agents and hubs.
 
 use std::time::Duration;
 
 use super::problem::Conflict;
 use super::{Agent, Hub, HubApi};
 
-/// How much longer than the time between two tries a pause between them may be.
+/// The jitter factor of the retry period.
 pub const LEASE_JITTER: f64 = 1.2;
 
-/// When a lease is tried for, and when it is given up.
+/// Timing parameters of leader election.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LeaseTimes {
-    /// How long others wait for a holder that does not renew.
+    /// How long candidates wait before taking over a lease that has not been renewed.
     pub duration: Duration,
-    /// How long a holder that cannot renew goes on.
+    /// How long the leader keeps trying to renew before it steps down.
     pub renew_deadline: Duration,
-    /// Time between two tries to take or renew.
+    /// Interval between attempts to acquire or renew the lease.
     pub retry_period: Duration,
 }
 
-/// The keys of the times in one section.
+/// The timing keys of one section.
 struct Keys {
     all: &'static [&'static str],
     duration: &'static str,
@@ -50,8 +50,8 @@ const HUB: Keys = Keys {
 };
 
 impl LeaseTimes {
-    /// The rules of client-go's leader election: a holder gives up before another may take over,
-    /// and gets more than one try to renew.
+    /// Checks client-go's rules: the leader must step down before another can take over, and must
+    /// get more than one attempt to renew.
     fn conflicts(&self, keys: &Keys) -> Vec<Conflict> {
         let mut conflicts = Vec::new();
         if self.duration <= self.renew_deadline {
@@ -81,7 +81,7 @@ impl LeaseTimes {
 }
 
 impl Agent {
-    /// The times of the agents' lease.
+    /// Returns the timing of the agents' lease.
     pub const fn lease_times(&self) -> LeaseTimes {
         LeaseTimes {
             duration: self.lease_duration,
@@ -96,7 +96,7 @@ impl Agent {
 }
 
 impl Hub {
-    /// The times of the hub's lease.
+    /// Returns the timing of the hub's lease.
     pub const fn lease_times(&self) -> LeaseTimes {
         LeaseTimes {
             duration: self.lease_duration,
@@ -107,7 +107,7 @@ impl Hub {
 
     pub(super) fn lease_conflicts(&self) -> Vec<Conflict> {
         let mut conflicts = self.lease_times().conflicts(&HUB);
-        // Who asks for a lease means to run several processes, which cannot share these objects.
+        // Leader election implies several processes, which cannot share an embedded store.
         if self.api == HubApi::Embedded && self.leader_election == Some(true) {
             conflicts.push(Conflict {
                 key: "hub.leader_election",

@@ -1,23 +1,23 @@
-//! Lists of texts: a list in TOML, texts with commas between them in variables and flags.
+//! String lists: arrays in TOML, comma-separated values in environment variables and flags.
 
 use std::fmt;
 
 use serde::de::{SeqAccess, Visitor};
 use serde::{Deserializer, de};
 
-/// Splits at commas; blanks and empty parts do not count.
+/// Splits at commas, trims whitespace and drops empty items.
 pub(super) fn parse(text: &str) -> Vec<String> {
     let parts = text.split(',').map(str::trim);
     let parts = parts.filter(|part| !part.is_empty());
     parts.map(str::to_owned).collect()
 }
 
-/// For fields of settings.
+/// Deserializes a list field.
 pub(super) fn deserialize<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Vec<String>, D::Error> {
-    struct Texts;
-    impl<'de> Visitor<'de> for Texts {
+    struct Strings;
+    impl<'de> Visitor<'de> for Strings {
         type Value = Vec<String>;
 
         fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -36,5 +36,5 @@ pub(super) fn deserialize<'de, D: Deserializer<'de>>(
             Ok(texts)
         }
     }
-    deserializer.deserialize_any(Texts)
+    deserializer.deserialize_any(Strings)
 }

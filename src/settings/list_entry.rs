@@ -28,10 +28,10 @@ pub(crate) enum EntryError {
     InvalidWindow(String),
 }
 
-/// An entry of a list, as it is written.
+/// An unvalidated list entry.
 pub(super) trait Entry: DeserializeOwned {
-    /// Its name, by which it is known.
+    /// Returns the name that identifies the entry.
     fn name(&self) -> Option<&str>;
-    /// What is wrong, as the rest of a sentence about it.
+    /// Validates the entry.
     fn check(&self) -> Result<(), EntryError>;
 }

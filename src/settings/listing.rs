@@ -8,14 +8,14 @@ use super::lookup::field;
 use super::merged::merge;
 use super::{Settings, SettingsError, Sources, check};
 
-/// A setting as it came out, for people.
+/// The effective value of a setting, for display.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Effective {
     /// The key with its section, for example `hub.listen` or `clusters[0].name`.
     pub key: String,
-    /// The value as text; `None` where neither a layer nor the defaults give one.
+    /// The value as text, or `None` if it is unset and has no default.
     pub value: Option<String>,
-    /// Where the value comes from: `default`, `<file>:<line>`, a variable, or the command line.
+    /// The origin: `default`, `<file>:<line>`, an environment variable or the command line.
     pub origin: String,
 }
 

@@ -2,9 +2,9 @@
 
 use config::{Value, ValueKind};
 
-/// Where a key, with its section, or an entry of a list, as `sinks[0]`, is set; `None` if only the
-/// defaults have it.
-pub(super) fn set_at(merged: &Value, key: &str) -> Option<String> {
+/// Returns the origin of a key or a list entry such as `sinks[0]`, or `None` if the user did not
+/// set it.
+pub(super) fn origin_of(merged: &Value, key: &str) -> Option<String> {
     let mut value = merged;
     for part in key.split('.') {
         let (name, index) = match part.split_once('[') {

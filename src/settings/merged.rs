@@ -2,12 +2,12 @@
 
 use config::Config;
 
-use super::lookup::{field, set_at};
+use super::lookup::{field, origin_of};
 use super::problem::{Problem, SettingsError};
 use super::sources::Sources;
 use super::{check, layers};
 
-/// Reads and checks every layer, and lays them over each other.
+/// Reads, checks and merges all layers.
 pub(super) fn merge(sources: &Sources) -> Result<Config, SettingsError> {
     let (layers, mut problems) = layers::read(sources);
     let mut builder = Config::builder();
@@ -24,34 +24,35 @@ pub(super) fn merge(sources: &Sources) -> Result<Config, SettingsError> {
     }
 }
 
-/// The value of one key as text, whatever the others are; `None` where the layers cannot be read.
-pub(crate) fn value_of(sources: &Sources, key: &str) -> Option<String> {
+/// Returns one value as text, without checking for conflicts between keys. Returns `None` if the
+/// key is unset or the layers cannot be read.
+pub(crate) fn lookup_value(sources: &Sources, key: &str) -> Option<String> {
     let merged = merge(sources).ok()?.cache;
     let value = key.split('.').try_fold(&merged, field)?;
     Some(value.to_string())
 }
 
-/// Something that a setting names cannot be used.
+/// A setting that refers to something unusable.
 #[derive(Debug)]
 pub struct Unusable {
     /// The key with its section.
     pub key: String,
-    /// What is wrong, with the key.
+    /// The error message, including the key.
     pub message: String,
 }
 
-/// Problems with what settings name, each with the place where it is named.
+/// Converts unusable settings to problems that name their origins.
 ///
 /// # Errors
 ///
-/// All of them, if there are any.
-pub fn refuse(sources: &Sources, unusable: Vec<Unusable>) -> Result<(), SettingsError> {
+/// Fails unless `unusable` is empty.
+pub fn reject_unusable(sources: &Sources, unusable: Vec<Unusable>) -> Result<(), SettingsError> {
     if unusable.is_empty() {
         return Ok(());
     }
-    let places = merge(sources)?.cache;
+    let origins = merge(sources)?.cache;
     let problem = |Unusable { key, message }: Unusable| Problem::Unusable {
-        place: set_at(&places, &key),
+        origin: origin_of(&origins, &key),
         message,
     };
     Err(SettingsError {

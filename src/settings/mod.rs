@@ -1,9 +1,8 @@
-//! Settings: what they are, and how they come together from files, environment and flags.
+//! Loads and validates settings from files, the environment and flags.
 //!
-//! Layers, each over the one before: `config/default.toml` (built in, with every key), a TOML file,
-//! the environment (`MUSTER__FEEDBACK__POLL_INTERVAL=30s`), flags. Every layer is checked as it
-//! stands, against one table of keys, so that all problems are told at once and each with its
-//! place.
+//! Each layer overrides the previous one: the built-in `config/default.toml`, a TOML file, the
+//! environment (`MUSTER__FEEDBACK__POLL_INTERVAL=30s`), and flags. Each is checked separately
+//! against one table of keys, so all problems are reported together with their origins.
 //!
 //! ```
 //! use muster::settings::{Settings, Sources};
@@ -18,10 +17,10 @@
 //! # Ok::<(), muster::settings::SettingsError>(())
 //! ```
 
+mod active;
 mod check;
 mod cluster;
 mod duration;
-mod events;
 mod layers;
 mod lease_times;
 mod list;
@@ -30,25 +29,25 @@ mod listing;
 mod lookup;
 mod merged;
 mod model;
+mod mqtt;
 mod problem;
 #[cfg(test)]
 mod reference_page;
-mod running;
 mod sections;
 mod sink;
 mod sources;
 
+pub use active::{ActiveSettings, Changes};
 pub(crate) use cluster::check_name;
 pub use cluster::{Cluster, ClusterAccess};
 pub use duration::parse as parse_duration;
-pub use events::{Broker, EventDialect, Mqtt};
 pub use lease_times::{LEASE_JITTER, LeaseTimes};
 pub use listing::{Effective, effective};
-pub(crate) use merged::value_of;
-pub use merged::{Unusable, refuse};
+pub(crate) use merged::lookup_value;
+pub use merged::{Unusable, reject_unusable};
 pub use model::Settings;
+pub use mqtt::{Broker, EventDialect, Mqtt};
 pub use problem::{Problem, SettingsError};
-pub use running::{Changes, Running};
 pub use sections::{
     Agent, Driver, Feedback, Hub, HubApi, LogFormat, Restart, Rules, Simulator, Telemetry,
     TlsVersion, Transport, Watch,

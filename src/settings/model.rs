@@ -4,9 +4,9 @@ use config::Config;
 use serde::Deserialize;
 
 use super::cluster::Cluster;
-use super::events::{self, Broker, Mqtt};
-use super::lookup::set_at;
+use super::lookup::origin_of;
 use super::merged::merge;
+use super::mqtt::{self, Broker, Mqtt};
 use super::problem::{Conflict, Problem, SettingsError};
 use super::sections::{Agent, Feedback, Hub, Rules, Simulator, Telemetry, Transport, Watch};
 use super::sink::{self, Sink, SinkKind};
@@ -17,25 +17,25 @@ use super::sources::Sources;
 pub struct Settings {
     /// The hub and its API server.
     pub hub: Hub,
-    /// How works and status travel.
+    /// The transport for works and status.
     pub transport: Transport,
-    /// Works as CloudEvents over MQTT.
+    /// Settings for sending works as CloudEvents over MQTT.
     pub mqtt: Mqtt,
     /// The MQTT broker of this process.
     pub broker: Broker,
     /// The clusters whose agents run in this process.
     #[serde(default)]
     pub clusters: Vec<Cluster>,
-    /// How live values come back.
+    /// Status feedback settings.
     pub feedback: Feedback,
-    /// Watches of objects whose values come back.
+    /// Settings for feedback and rule watches.
     pub watch: Watch,
-    /// What of watch rules is not in the rules.
+    /// Settings shared by all watch rules.
     pub rules: Rules,
-    /// Where the events of watch rules go. Without any, agents have no rules.
+    /// Destinations for rule events. Without any, watch rules are disabled.
     #[serde(default)]
     pub sinks: Vec<Sink>,
-    /// What all agents of the process share.
+    /// Settings shared by all agents in the process.
     pub agent: Agent,
     /// Simulated clusters.
     pub simulator: Simulator,
@@ -44,30 +44,30 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Brings the layers together.
+    /// Loads and merges all layers.
     ///
     /// # Errors
     ///
-    /// Tells every problem of every layer; see [`Problem`].
+    /// Returns the problems of all layers. See [`Problem`].
     pub fn load(sources: &Sources) -> Result<Self, SettingsError> {
         Self::read(merge(sources)?)
     }
 
-    /// Whether a sink of rules publishes to the broker.
+    /// Returns whether any sink publishes over MQTT.
     pub fn has_mqtt_sinks(&self) -> bool {
         let mut sinks = self.sinks.iter();
         sinks.any(|sink| matches!(sink.kind, SinkKind::Mqtt { .. }))
     }
 
-    /// Reads the layers that were laid over each other, and checks what goes together.
+    /// Deserializes the merged layers and checks for conflicts between keys.
     pub(super) fn read(merged: Config) -> Result<Self, SettingsError> {
-        let places = merged.cache.clone();
+        let origins = merged.cache.clone();
         let settings: Self = merged
             .try_deserialize()
             .map_err(|source| SettingsError::from(Problem::Merged { source }))?;
         let mut conflicts = settings.hub.lease_conflicts();
         conflicts.extend(settings.agent.lease_conflicts());
-        conflicts.extend(events::conflicts(
+        conflicts.extend(mqtt::conflicts(
             &settings.mqtt,
             &settings.broker,
             settings.transport.driver,
@@ -76,9 +76,9 @@ impl Settings {
         conflicts.extend(settings.watch.conflicts());
         let conflict = |conflict: Conflict| {
             let mut keys = std::iter::once(&conflict.key).chain(conflict.others);
-            let set = keys.find_map(|key| set_at(&places, key));
-            Problem::Together {
-                place: set.unwrap_or_else(|| "default".to_owned()),
+            let set = keys.find_map(|key| origin_of(&origins, key));
+            Problem::Conflict {
+                origin: set.unwrap_or_else(|| "default".to_owned()),
                 key: conflict.key,
                 found: conflict.found,
                 rule: conflict.rule,
@@ -88,7 +88,7 @@ impl Settings {
         problems.extend(sink::missing_work_dirs(
             &settings.sinks,
             &settings.rules,
-            &places,
+            &origins,
         ));
         if problems.is_empty() {
             Ok(settings)

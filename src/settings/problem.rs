@@ -1,4 +1,4 @@
-//! What can be wrong with settings.
+//! Settings errors.
 
 use std::fmt;
 use std::io;
@@ -6,10 +6,10 @@ use std::io;
 use config::ConfigError;
 use thiserror::Error;
 
-/// All problems found, in the order of the layers and of the lines.
+/// All problems found, ordered by layer and line.
 #[derive(Debug)]
 pub struct SettingsError {
-    /// At least one.
+    /// The problems. Never empty.
     pub problems: Vec<Problem>,
 }
 
@@ -38,7 +38,8 @@ impl From<Problem> for SettingsError {
     }
 }
 
-/// One thing that is wrong. `place` is `<file>:<line>`, a variable, or the command line.
+/// One problem with the settings. `origin` is `<file>:<line>`, an environment variable or the
+/// command line.
 #[derive(Debug, Error)]
 pub enum Problem {
     /// The file cannot be read.
@@ -46,106 +47,104 @@ pub enum Problem {
     Unreadable {
         /// The file.
         file: String,
-        /// Why.
+        /// The I/O error.
         #[source]
         source: io::Error,
     },
 
     /// The file is not TOML.
-    #[error("{place}: invalid TOML: {message}")]
+    #[error("{origin}: invalid TOML: {message}")]
     Syntax {
-        /// Where the error was noticed.
-        place: String,
-        /// What the TOML parser says.
+        /// The location of the error.
+        origin: String,
+        /// The TOML parser's message.
         message: String,
     },
 
     /// There is no such key or section.
-    #[error("{place}: unknown key {key}, the closest match is {nearest}")]
+    #[error("{origin}: unknown key {key}, the closest match is {nearest}")]
     UnknownKey {
-        /// Where it is set.
-        place: String,
+        /// The origin of the setting.
+        origin: String,
         /// The key with its section.
         key: String,
-        /// A key or section that exists.
+        /// The most similar valid key or section.
         nearest: String,
     },
 
-    /// The value does not fit the key.
-    #[error("{place}: {key} is {found}, expected {expected}")]
-    WrongValue {
-        /// Where it is set.
-        place: String,
+    /// The value is invalid for its key.
+    #[error("{origin}: {key} is {found}, expected {expected}")]
+    InvalidValue {
+        /// The origin of the setting.
+        origin: String,
         /// The key with its section.
         key: String,
-        /// The value as it was found.
+        /// The actual value.
         found: String,
-        /// What would do.
+        /// A description of the valid values.
         expected: String,
     },
 
-    /// A cluster or a sink has no name, a name that another has, or does not fit together: a cluster
-    /// has not exactly one way to reach it.
-    #[error("{place}: {entry} {message}")]
+    /// A cluster or sink has a missing or duplicate name, or inconsistent keys.
+    #[error("{origin}: {entry} {message}")]
     Entry {
-        /// Where it is set.
-        place: String,
-        /// The entry by its place in the list, with its name if it has one.
+        /// The origin of the setting.
+        origin: String,
+        /// The entry's position in the list, and its name if it has one.
         entry: String,
-        /// What is wrong.
+        /// The error message.
         message: String,
     },
 
-    /// The value fits its key, and not another one.
-    #[error("{place}: {key} is {found}, which {rule}")]
-    Together {
-        /// Where it is set, or, where it is not, the other one.
-        place: String,
+    /// The value is valid by itself but conflicts with another setting.
+    #[error("{origin}: {key} is {found}, which {rule}")]
+    Conflict {
+        /// The origin of this key or, if it is unset, of the conflicting one.
+        origin: String,
         /// The key with its section.
         key: &'static str,
         /// The value in effect, wherever it was set.
         found: String,
-        /// What it has to keep to.
+        /// The violated constraint.
         rule: String,
     },
 
-    /// The value fits its key, and cannot be used: a file is missing, or something else than it should
-    /// be.
-    #[error("{}{message}", place.as_ref().map(|place| format!("{place}: ")).unwrap_or_default())]
+    /// The value is well-formed but unusable, such as the path of a missing or invalid file.
+    #[error("{}{message}", origin.as_ref().map(|origin| format!("{origin}: ")).unwrap_or_default())]
     Unusable {
-        /// Where it is set, if it is a setting.
-        place: Option<String>,
-        /// What is wrong, with the key.
+        /// The origin of the setting, if known.
+        origin: Option<String>,
+        /// The error message, including the key.
         message: String,
     },
 
-    /// A flag has a value that it cannot have.
+    /// A flag has an invalid value.
     #[error("{flag}: {message}")]
     Flag {
         /// The flag with its dashes.
         flag: String,
-        /// What is wrong.
+        /// The error message.
         message: String,
     },
 
-    /// The layers do not go together. Cannot happen while the checks and the types agree.
+    /// The layers cannot be merged. This happens only if the checks and the types disagree.
     #[error("failed to merge the settings: {source}")]
     Merged {
-        /// Why.
+        /// The underlying error.
         #[source]
         source: ConfigError,
     },
 }
 
-/// Settings that do not go together, before it is known where they are set.
+/// A conflict between settings, before their origins are looked up.
 #[derive(Debug)]
 pub(super) struct Conflict {
     /// The key with its section.
     pub(super) key: &'static str,
     /// The value in effect.
     pub(super) found: String,
-    /// What it has to keep to.
+    /// The violated constraint.
     pub(super) rule: String,
-    /// The other keys that the rule is about.
+    /// The other keys involved.
     pub(super) others: &'static [&'static str],
 }

@@ -1,12 +1,12 @@
-//! `docs/settings.md`, made from `config/default.toml`, the table of what each key takes, and that of
-//! what changes while a process runs.
+//! Generates `docs/settings.md` from `config/default.toml` and the tables of key types and
+//! reloadable keys.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::Path;
 
-use super::check::{self, Expect};
-use super::running;
+use super::active;
+use super::check::{self, ValueType};
 
 const DEFAULTS: &str = include_str!("../../config/default.toml");
 
@@ -26,21 +26,21 @@ picks up file changes to keys marked *Reloadable*. All other keys require a rest
 #[derive(Default)]
 struct Group {
     keys: Vec<String>,
-    says: String,
+    description: String,
 }
 
-/// A part of the page.
+/// A section of the page.
 #[derive(Default)]
 struct Section {
     name: String,
     groups: Vec<Group>,
-    /// Of a list of tables: what is said of it, and the lines of its example.
-    says: String,
+    /// The introduction to a list of tables, shown before `example`.
+    description: String,
     example: String,
 }
 
-/// Takes the file apart. A comment belongs to the keys that follow without an empty line, whether they
-/// are set or commented out.
+/// Parses the defaults file. A comment describes the keys that follow it up to the next blank line,
+/// including commented-out ones.
 fn sections() -> Vec<Section> {
     let mut all: Vec<Section> = Vec::new();
     let mut named = String::new();
@@ -73,7 +73,7 @@ fn sections() -> Vec<Section> {
                     prose.push(line.to_owned());
                 }
             }
-            section.says = prose.join(" ");
+            section.description = prose.join(" ");
             section.example = example.replace("\n\n\n", "\n\n").trim_end().to_owned();
             all.push(section);
             continue;
@@ -92,18 +92,18 @@ fn sections() -> Vec<Section> {
                         .split("  ")
                         .map(str::trim)
                         .find(|part| !part.is_empty());
-                    write!(group.says, "<br>`{}`", code.unwrap_or_default()).unwrap();
+                    write!(group.description, "<br>`{}`", code.unwrap_or_default()).unwrap();
                 }
                 None if line.starts_with('#') => {
-                    let between = match &*group.says {
+                    let between = match &*group.description {
                         "" => "",
-                        says if says.ends_with('`') => "<br>",
+                        description if description.ends_with('`') => "<br>",
                         _ => " ",
                     };
                     let plain = plain.replace('<', "&lt;");
-                    write!(group.says, "{between}{plain}").unwrap();
+                    write!(group.description, "{between}{plain}").unwrap();
                 }
-                None => {} // a value over several lines
+                None => {} // a multi-line value
             }
         }
         if let Some(section) = all.last_mut().filter(|_| !group.keys.is_empty()) {
@@ -113,21 +113,21 @@ fn sections() -> Vec<Section> {
     all
 }
 
-fn takes(expect: Expect) -> String {
-    match expect {
-        Expect::Text => "string".to_owned(),
-        Expect::MayBeEmpty => "string (may be empty)".to_owned(),
-        Expect::Address => "address and port".to_owned(),
-        Expect::LogFilter => "log filter".to_owned(),
-        Expect::Boolean => "`true`, `false`".to_owned(),
-        Expect::OneOf(words) => words.map_code(),
-        Expect::Count => "integer, at least 1".to_owned(),
-        Expect::Number => "integer, at least 0".to_owned(),
-        Expect::Duration { least } if least.is_zero() => "duration".to_owned(),
-        Expect::Duration { least } => format!("duration, at least {least:?}"),
-        Expect::Rate => "non-zero number".to_owned(),
-        Expect::Texts => "list of strings".to_owned(),
-        Expect::Labels => "table of strings".to_owned(),
+fn type_name(value_type: ValueType) -> String {
+    match value_type {
+        ValueType::Text => "string".to_owned(),
+        ValueType::MayBeEmpty => "string (may be empty)".to_owned(),
+        ValueType::Address => "address and port".to_owned(),
+        ValueType::LogFilter => "log filter".to_owned(),
+        ValueType::Boolean => "`true`, `false`".to_owned(),
+        ValueType::OneOf(words) => words.map_code(),
+        ValueType::Count => "integer, at least 1".to_owned(),
+        ValueType::Number => "integer, at least 0".to_owned(),
+        ValueType::Duration { min } if min.is_zero() => "duration".to_owned(),
+        ValueType::Duration { min } => format!("duration, at least {min:?}"),
+        ValueType::Rate => "non-zero number".to_owned(),
+        ValueType::Strings => "list of strings".to_owned(),
+        ValueType::Labels => "table of strings".to_owned(),
     }
 }
 
@@ -152,24 +152,24 @@ fn page() -> String {
             other => Some(format!("`{other}`")),
         }
     };
-    let live: BTreeMap<&str, bool> = running::tests::live_keys().collect();
+    let live: BTreeMap<&str, bool> = active::tests::live_keys().collect();
     let mut page = HEAD.to_owned();
     for section in sections() {
         if check::LISTS.contains(&&*section.name) {
             let Section {
                 name,
-                says,
+                description,
                 example,
                 ..
             } = section;
             write!(
                 page,
-                "\n## `[[{name}]]`\n\n{says}\n\n```toml\n{example}\n```\n\n"
+                "\n## `[[{name}]]`\n\n{description}\n\n```toml\n{example}\n```\n\n"
             )
             .unwrap();
             page.push_str("| Key | Type |\n|---|---|\n");
-            for (key, expect) in check::list_keys(&name) {
-                writeln!(page, "| `{key}` | {} |", takes(expect)).unwrap();
+            for (key, value_type) in check::list_keys(&name) {
+                writeln!(page, "| `{key}` | {} |", type_name(value_type)).unwrap();
             }
             continue;
         }
@@ -179,23 +179,23 @@ fn page() -> String {
             section.name
         )
         .unwrap();
-        for Group { keys, says } in section.groups {
-            let cell = |of: &dyn Fn(&str) -> String| {
-                let cells: Vec<_> = keys.iter().map(|key| of(key)).collect();
+        for Group { keys, description } in section.groups {
+            let cell = |render: &dyn Fn(&str) -> String| {
+                let cells: Vec<_> = keys.iter().map(|key| render(key)).collect();
                 cells.join("<br>")
             };
-            let at_once = if keys.iter().all(|key| live[&**key]) {
+            let reloadable = if keys.iter().all(|key| live[&**key]) {
                 " *Reloadable.*"
             } else {
                 ""
             };
             writeln!(
                 page,
-                "| {} | {} | {} | {}{at_once} |",
+                "| {} | {} | {} | {}{reloadable} |",
                 cell(&|key| format!("`{key}`")),
-                cell(&|key| takes(check::expected(key).unwrap())),
+                cell(&|key| type_name(check::expected(key).unwrap())),
                 cell(&|key| default(key).unwrap_or_else(|| "not set".to_owned())),
-                says.replace('|', "\\|"),
+                description.replace('|', "\\|"),
             )
             .unwrap();
         }
@@ -203,15 +203,15 @@ fn page() -> String {
     page
 }
 
-/// With `MUSTER_BLESS=1` it writes the page.
+/// Set `MUSTER_BLESS=1` to regenerate the page.
 #[test]
-fn the_page_is_what_the_program_knows() {
+fn the_settings_page_is_up_to_date() {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/settings.md");
     let page = page();
     for key in check::keys() {
         assert!(
             page.contains(&format!("`{key}`")),
-            "{key} is in no block of its own"
+            "{key} is missing from the page"
         );
     }
     if std::env::var_os("MUSTER_BLESS").is_some() {

@@ -13,69 +13,69 @@ use super::{duration, list};
 /// The hub and its API server.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct Hub {
-    /// Where the hub's objects live.
+    /// The API server that stores the hub's objects.
     pub api: HubApi,
-    /// Where the embedded API server listens.
+    /// Listen address of the embedded API server.
     pub listen: SocketAddr,
-    /// Most connections to the embedded API server; `None` follows from the descriptor limit.
+    /// Connection limit of the embedded API server. By default, derived from the file descriptor
+    /// limit.
     pub max_connections: Option<NonZeroUsize>,
-    /// Where the embedded API server keeps its objects; `None` keeps them in memory.
+    /// Data directory of the embedded API server. `None` keeps objects in memory.
     pub data_dir: Option<PathBuf>,
-    /// Access to the hub's cluster; `None` infers it as kubectl does.
+    /// Kubeconfig of the hub's cluster. `None` infers it as kubectl does.
     pub kubeconfig: Option<PathBuf>,
-    /// Context in the kubeconfig; `None` takes the current one.
+    /// The kubeconfig context. Defaults to the current one.
     pub context: Option<String>,
-    /// Whether CRDs that the hub's cluster lacks are created there.
+    /// Whether to create missing CRDs on the hub's cluster.
     pub install_crds: bool,
-    /// Whether this hub decides placements and registers the configured clusters; `None` does so
-    /// with the embedded API server, where nobody else would.
+    /// Whether this hub resolves placements and registers the configured clusters. On by default
+    /// with the embedded API server, where no other controller would.
     pub resolve_placements: Option<bool>,
-    /// How long the agent of a cluster that was given up may still come back.
+    /// How long to wait for the agent of a removed cluster to return.
     #[serde(deserialize_with = "duration::deserialize")]
     pub abandon_after: Duration,
-    /// Whether the hub on a Kubernetes cluster works only while this process holds a lease there.
-    /// `None`: in a pod, or where the lease has a namespace. There is none over the embedded API
-    /// server.
+    /// Whether a hub on a Kubernetes cluster uses leader election. On by default in a pod or if
+    /// `lease_namespace` is set. Not available with the embedded API server.
     pub leader_election: Option<bool>,
-    /// Namespace of the lease; `None` is the pod's, else `open-cluster-management-hub`.
+    /// Namespace of the lease. Defaults to the pod's, then `open-cluster-management-hub`.
     pub lease_namespace: Option<String>,
-    /// How long others wait for a holder that does not renew.
+    /// How long candidates wait before taking over a lease that has not been renewed.
     #[serde(deserialize_with = "duration::deserialize")]
     pub lease_duration: Duration,
-    /// How long a holder that cannot renew goes on.
+    /// How long the leader keeps trying to renew before it steps down.
     #[serde(deserialize_with = "duration::deserialize")]
     pub lease_renew_deadline: Duration,
-    /// Time between two tries to take or renew.
+    /// Interval between attempts to acquire or renew the lease.
     #[serde(deserialize_with = "duration::deserialize")]
     pub lease_retry_period: Duration,
 }
 
 impl Hub {
-    /// [`Hub::resolve_placements`] with its default.
+    /// Returns [`Hub::resolve_placements`] or its default.
     pub fn resolves_placements(&self) -> bool {
         self.resolve_placements
             .unwrap_or(self.api == HubApi::Embedded)
     }
 }
 
-/// Where the hub's objects live.
+/// The API server that stores the hub's objects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum HubApi {
-    /// In muster's own API server.
+    /// muster's own API server.
     Embedded,
-    /// In a Kubernetes cluster.
+    /// A Kubernetes cluster.
     Kubeconfig,
 }
 
-/// How works and status travel.
+/// The transport for works and status.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct Transport {
-    /// The way they take.
+    /// The selected driver.
     pub driver: Driver,
 }
 
-/// Ways for works and status to travel.
+/// The way works and status move between hub and agents.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Driver {
@@ -87,40 +87,40 @@ pub enum Driver {
     Mqtt,
 }
 
-/// How live values come back.
+/// Status feedback settings.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct Feedback {
-    /// Time between two reads of an object whose scrape type is Poll.
+    /// Polling interval for objects whose scrape type is Poll.
     #[serde(deserialize_with = "duration::deserialize")]
     pub poll_interval: Duration,
-    /// Longest list or object that a value may hold, in bytes of JSON.
+    /// Maximum size of a list or object value, in bytes of JSON.
     pub max_json_raw_bytes: NonZeroU32,
-    /// How long a change of status waits for others to be sent along.
+    /// The window in which status changes are coalesced.
     #[serde(deserialize_with = "duration::deserialize")]
     pub coalesce: Duration,
     /// Whether lists and objects are reported, as JSON text.
     pub raw_json: bool,
 }
 
-/// Watches of objects whose values come back.
+/// Settings for feedback and rule watches.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct Watch {
-    /// Most watch requests that an agent has open for them; 0 polls everything.
+    /// Maximum number of open watches per agent. 0 polls everything.
     pub max_watches: u32,
-    /// Objects of one type in one namespace from which on they share a watch.
+    /// The number of objects of one type in one namespace at which they start to share a watch.
     pub widen_after: NonZeroU32,
-    /// Whether works that are ready give their watches back.
+    /// Whether ready works release their watches.
     pub stop_when_ready: bool,
-    /// How long watch rules have to stay as they are before their watches follow.
+    /// The quiet period after a rule change before watches are updated.
     #[serde(deserialize_with = "duration::deserialize")]
     pub debounce: Duration,
-    /// How long the watches of rules that keep changing wait at most.
+    /// Maximum delay of that update while rules keep changing.
     #[serde(deserialize_with = "duration::deserialize")]
     pub debounce_max: Duration,
-    /// How often the watches of rules are looked over, whatever happens.
+    /// Interval between periodic checks of the rule watches.
     #[serde(deserialize_with = "duration::deserialize")]
     pub heartbeat: Duration,
-    /// Which watches of rules are opened anew when rules change what is watched.
+    /// The policy for restarting rule watches when the watched resources change.
     pub restart: Restart,
 }
 
@@ -138,66 +138,67 @@ impl Watch {
     }
 }
 
-/// Which watches of rules are opened anew when rules change what is watched.
+/// The policy for restarting rule watches when the watched resources change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Restart {
-    /// All of them.
+    /// Restarts all watches.
     Wholesale,
-    /// Those that are new.
+    /// Starts only the new watches.
     Incremental,
 }
 
-/// What of watch rules is not in the rules.
+/// Settings shared by all watch rules.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct Rules {
-    /// Most events that wait for a sink.
+    /// Maximum number of buffered events per sink.
     pub queue_events: NonZeroU32,
-    /// Most bytes of objects in them.
+    /// Maximum size of the objects in those events, in bytes.
     pub queue_bytes: NonZeroU32,
-    /// Where what sinks have been told is kept over restarts; `None` keeps it nowhere.
+    /// Directory that persists the delivery state of sinks. `None` disables persistence.
     pub data_dir: Option<PathBuf>,
-    /// Resources that are not watched even if a rule names them, each `resource.group`.
+    /// Resources to exclude even if a rule names them, as `resource.group`.
     #[serde(deserialize_with = "list::deserialize")]
     pub never_watch: Vec<String>,
 }
 
-/// What all agents of the process share.
+/// Settings shared by all agents in the process.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 pub struct Agent {
-    /// Works that are applied at the same time.
+    /// Number of works to apply concurrently.
     pub workers: NonZeroUsize,
-    /// Whose AppliedManifestWorks the agents take for their own; `None` is the hash of the hub's
-    /// address.
+    /// The ID that marks the agents' AppliedManifestWorks. Defaults to a hash of the hub's address.
     pub agent_id: Option<String>,
-    /// How long objects stay whose work is gone from the hub without having been deleted there.
+    /// How long to keep objects after their work disappears from the hub without a regular
+    /// deletion.
     #[serde(deserialize_with = "duration::deserialize")]
     pub eviction_grace: Duration,
-    /// Requests a second to a cluster, on average; below 0 as many as there are.
+    /// Average requests per second to a spoke. A negative value disables the limit.
     pub spoke_qps: f64,
-    /// Requests to a cluster that may come at once.
+    /// Maximum burst of requests to a spoke.
     pub spoke_burst: NonZeroU32,
-    /// Requests a second to the hub, on average; below 0 as many as there are.
+    /// Average requests per second to the hub. A negative value disables the limit.
     pub hub_qps: f64,
-    /// Requests to the hub that may come at once.
+    /// Maximum burst of requests to the hub.
     pub hub_burst: NonZeroU32,
-    /// Whether the agents work only while this process holds a lease. `None`: in a pod, or where
-    /// the lease has a namespace or a kubeconfig.
+    /// Whether the agents use leader election. On by default in a pod, or if `lease_namespace` or
+    /// `lease_kubeconfig` is set.
     pub leader_election: Option<bool>,
-    /// Namespace of the lease; `None` is the pod's, else `open-cluster-management-agent`.
+    /// Namespace of the lease. Defaults to the pod's, then `open-cluster-management-agent`.
     pub lease_namespace: Option<String>,
-    /// Access to the cluster that has the lease; `None` is the pod's, else the agent's own cluster.
+    /// Kubeconfig of the cluster that stores the lease. Defaults to the pod's cluster, then the
+    /// spoke.
     pub lease_kubeconfig: Option<PathBuf>,
-    /// How long others wait for a holder that does not renew.
+    /// How long candidates wait before taking over a lease that has not been renewed.
     #[serde(deserialize_with = "duration::deserialize")]
     pub lease_duration: Duration,
-    /// How long a holder that cannot renew goes on.
+    /// How long the leader keeps trying to renew before it steps down.
     #[serde(deserialize_with = "duration::deserialize")]
     pub lease_renew_deadline: Duration,
-    /// Time between two tries to take or renew.
+    /// Interval between attempts to acquire or renew the lease.
     #[serde(deserialize_with = "duration::deserialize")]
     pub lease_retry_period: Duration,
-    /// Files whose change ends the process, so that it starts again with what they hold now.
+    /// Files that make the process exit when they change, so that a restart picks them up.
     #[serde(default, deserialize_with = "list::deserialize")]
     pub terminate_on_files: Vec<String>,
 }
@@ -213,28 +214,28 @@ pub struct Simulator {
 /// Logs, metrics and probes.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct Telemetry {
-    /// Where metrics and probes are served, over HTTP.
+    /// HTTP address for metrics and probes.
     pub listen: SocketAddr,
-    /// Where metrics and probes are served over HTTPS. `None`: for agents alone in a pod on
-    /// `0.0.0.0:8443`, else nowhere.
+    /// HTTPS address for metrics and probes. Defaults to `0.0.0.0:8443` for standalone agents in a
+    /// pod, and is otherwise off.
     pub https_listen: Option<SocketAddr>,
-    /// Least version of TLS there; `None` is 1.2.
+    /// Minimum TLS version. Defaults to 1.2.
     pub tls_min_version: Option<TlsVersion>,
-    /// Cipher suites of TLS 1.2 there, by their IANA names; none means all.
+    /// IANA names of the allowed TLS 1.2 cipher suites. Empty allows all.
     #[serde(default, deserialize_with = "list::deserialize")]
     pub tls_cipher_suites: Vec<String>,
-    /// Names that are answered to over HTTP, beside addresses and `localhost`.
+    /// Host names accepted over HTTP in addition to IP addresses and `localhost`.
     #[serde(default, deserialize_with = "list::deserialize")]
     pub allowed_hosts: Vec<String>,
-    /// Most connections to each of these ports; `None` follows from the descriptor limit.
+    /// Connection limit per port. By default, derived from the file descriptor limit.
     pub max_connections: Option<NonZeroUsize>,
-    /// Form of the log.
+    /// Log format.
     pub log_format: LogFormat,
-    /// Filter of the log, in `tracing`'s `EnvFilter` syntax.
+    /// Log filter, in `tracing`'s `EnvFilter` syntax.
     pub log_level: String,
 }
 
-/// Versions of TLS, as Kubernetes spells them.
+/// TLS versions, named as in Kubernetes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 pub enum TlsVersion {
     /// 1.2.
@@ -245,12 +246,12 @@ pub enum TlsVersion {
     V13,
 }
 
-/// Form of the log.
+/// Log format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LogFormat {
-    /// A line for people.
+    /// Human-readable lines.
     Text,
-    /// A JSON object a line.
+    /// One JSON object per line.
     Json,
 }

@@ -1,4 +1,4 @@
-//! Sinks: where the events of watch rules go.
+//! Sinks: the destinations of rule events.
 
 use std::num::NonZeroU64;
 use std::path::PathBuf;
@@ -8,7 +8,7 @@ use config::Value;
 use serde::Deserialize;
 
 use super::list_entry::{Entry, EntryError};
-use super::lookup::set_at;
+use super::lookup::origin_of;
 use super::{Problem, Rules, parse_duration};
 
 /// A sink, which rules name as their destination.
@@ -17,61 +17,62 @@ use super::{Problem, Rules, parse_duration};
 pub struct Sink {
     /// Name.
     pub name: String,
-    /// What it does.
+    /// The type of a sink and its options.
     pub kind: SinkKind,
 }
 
-/// What a sink does.
+/// The type of a sink and its options.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SinkKind {
     /// Writes a line of JSON for each event.
     Log {
         /// The file; `None` is standard output.
         path: Option<PathBuf>,
-        /// Most bytes of a file, before the next one is begun.
+        /// The file size in bytes that triggers rotation.
         max_bytes: NonZeroU64,
-        /// Older files that are kept.
+        /// Number of rotated files to keep.
         keep: u32,
-        /// Secrets are written, too, as they are.
+        /// Whether to write Secrets in plain text.
         plain_secrets: bool,
     },
-    /// Publishes a CloudEvent for each event to the broker of the section `mqtt`.
+    /// Publishes each event as a CloudEvent to the broker configured in `[mqtt]`.
     Mqtt {
-        /// The topic; `{cluster}` in it is the cluster's name.
+        /// The topic. `{cluster}` expands to the cluster name.
         topic: String,
-        /// Secrets are published, too, as they are.
+        /// Whether to publish Secrets in plain text.
         plain_secrets: bool,
     },
     /// Keeps each object as a file on a branch of a Git repository.
     Git(Box<GitSink>),
 }
 
-/// A branch of a Git repository that objects are kept on.
+/// Options of a Git sink.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GitSink {
-    /// A folder of this machine, or a URL with `file`, `git`, `http` or `https`.
+    /// A local path, or a `file`, `git`, `http` or `https` URL.
     pub url: String,
     /// The branch.
     pub branch: String,
-    /// The folder in the repository; `{cluster}` in it is the cluster's name. Empty for all of it.
+    /// The directory in the repository, or empty for the root. `{cluster}` expands to the cluster
+    /// name.
     pub folder: String,
-    /// Who commits.
+    /// Name of the commit author.
     pub author_name: String,
-    /// The address of whoever commits.
+    /// Email address of the commit author.
     pub author_email: String,
-    /// User and file with the password or token, for HTTP.
+    /// The HTTP user name, and the file that contains the password or token.
     pub login: Option<(String, PathBuf)>,
-    /// CA of the server, where it is none of the system's.
+    /// The server's CA, if the system does not trust it.
     pub ca_file: Option<PathBuf>,
-    /// Where objects of the repository are kept; `None`: below `rules.data_dir`.
+    /// Local directory for Git objects. Defaults to one under `rules.data_dir`.
     pub work_dir: Option<PathBuf>,
-    /// What encrypts a Secret, from standard input to standard output.
+    /// A command that encrypts a Secret from standard input to standard output.
     pub encrypt: Option<Vec<String>>,
-    /// Changes that come within this time of the first make one commit.
+    /// The window for batching changes into one commit, measured from the first change.
     pub window: Duration,
 }
 
-/// A sink as it is written.
+/// An unvalidated `[[sinks]]` entry.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Raw {
@@ -95,10 +96,11 @@ pub(super) struct Raw {
     window: Option<String>,
 }
 
-/// Most bytes of a file, unless set: ten days of a change a second, each 100 bytes.
+/// Default log file size: ten days at one 100-byte event per second.
 const MAX_BYTES: NonZeroU64 = NonZeroU64::new(100 << 20).unwrap();
 const KEEP: u32 = 3;
-/// Short enough that a change is in the repository within five seconds of a rule for it.
+/// Default commit window. Short enough for objects to reach the repository within five seconds of a
+/// new rule.
 const WINDOW: Duration = Duration::from_secs(1);
 const TOPIC: &str = "muster/clusters/{cluster}/rules/{sink}";
 
@@ -116,7 +118,7 @@ impl Entry for Raw {
 impl Raw {
     fn kind(&self) -> Result<SinkKind, EntryError> {
         let kind = self.kind.as_deref().ok_or(EntryError::MissingKind)?;
-        // Each key with the kind that has it, and whether it is set.
+        // Each key, the kind that supports it, and whether it is set.
         let keys = [
             ("path", "log", self.path.is_some()),
             ("max_bytes", "log", self.max_bytes.is_some()),
@@ -134,8 +136,8 @@ impl Raw {
             ("encrypt", "git", self.encrypt.is_some()),
             ("window", "git", self.window.is_some()),
         ];
-        for (key, of, set) in keys {
-            if set && of != kind {
+        for (key, supported_by, set) in keys {
+            if set && supported_by != kind {
                 return Err(EntryError::UnsupportedKey {
                     key,
                     kind: kind.to_owned(),
@@ -184,8 +186,9 @@ impl Raw {
             (None, None) => None,
             _ => return Err(EntryError::IncompleteLogin),
         };
-        let text =
-            |value: &Option<String>, usual: &str| value.clone().unwrap_or_else(|| usual.to_owned());
+        let text = |value: &Option<String>, fallback: &str| {
+            value.clone().unwrap_or_else(|| fallback.to_owned())
+        };
         Ok(SinkKind::Git(Box::new(GitSink {
             url: self.url.clone().ok_or(EntryError::MissingKey("url"))?,
             branch: text(&self.branch, "main"),
@@ -220,7 +223,7 @@ impl TryFrom<Raw> for Sink {
 }
 
 /// Finds Git sinks without a working directory.
-pub(super) fn missing_work_dirs(sinks: &[Sink], rules: &Rules, places: &Value) -> Vec<Problem> {
+pub(super) fn missing_work_dirs(sinks: &[Sink], rules: &Rules, origins: &Value) -> Vec<Problem> {
     let lacks_work_dir = |sink: &Sink| match &sink.kind {
         SinkKind::Git(git) => git.work_dir.is_none() && rules.data_dir.is_none(),
         SinkKind::Log { .. } | SinkKind::Mqtt { .. } => false,
@@ -229,7 +232,7 @@ pub(super) fn missing_work_dirs(sinks: &[Sink], rules: &Rules, places: &Value) -
     let problem = |(index, sink): (usize, &Sink)| {
         let entry = format!("sinks[{index}]");
         Problem::Entry {
-            place: set_at(places, &entry).unwrap_or_default(),
+            origin: origin_of(origins, &entry).unwrap_or_default(),
             entry: format!("{entry} ({})", sink.name),
             message: "needs work_dir, or rules.data_dir for all sinks".to_owned(),
         }

@@ -7,14 +7,14 @@ use std::path::{Path, PathBuf};
 pub(super) const VARIABLE_PREFIX: &str = "MUSTER";
 pub(super) const SEPARATOR: &str = "__";
 
-/// Whether an environment variable is a setting.
+/// Returns whether an environment variable is a setting.
 fn is_variable(name: &str) -> bool {
     let prefix = format!("{VARIABLE_PREFIX}{SEPARATOR}");
     name.get(..prefix.len())
         .is_some_and(|head| head.eq_ignore_ascii_case(&prefix))
 }
 
-/// Where settings come from, besides the built-in defaults.
+/// The inputs that override the built-in defaults.
 #[derive(Debug, Clone, Default)]
 pub struct Sources {
     pub(super) file: Option<PathBuf>,
@@ -31,8 +31,8 @@ pub(super) struct Flag {
 }
 
 impl Sources {
-    /// The file named by `--config`, else by `MUSTER_CONFIG`, and the environment of the process.
-    pub fn of_process(config: Option<PathBuf>) -> Self {
+    /// Uses the process environment and the file named by `--config` or else `MUSTER_CONFIG`.
+    pub fn from_process(config: Option<PathBuf>) -> Self {
         let file = config.or_else(|| std::env::var_os("MUSTER_CONFIG").map(PathBuf::from));
         let sources = Self::default().with_environment(std::env::vars_os());
         match file {
@@ -41,14 +41,14 @@ impl Sources {
         }
     }
 
-    /// Reads a TOML file.
+    /// Sets the TOML file to read.
     #[must_use]
     pub fn with_file(mut self, file: impl Into<PathBuf>) -> Self {
         self.file = Some(file.into());
         self
     }
 
-    /// Reads variables that begin with `MUSTER__`; others are left out.
+    /// Adds the variables that start with `MUSTER__` and ignores the rest.
     #[must_use]
     pub fn with_environment<K: Into<OsString>, V: Into<OsString>>(
         mut self,
@@ -57,7 +57,7 @@ impl Sources {
         for (name, value) in variables {
             let name = name.into().to_string_lossy().into_owned();
             if is_variable(&name) {
-                // A value that is not Unicode is refused by the check of its key, or harmless.
+                // A non-Unicode value either fails its key's check or is harmless.
                 self.environment
                     .insert(name, value.into().to_string_lossy().into_owned());
             }
@@ -65,13 +65,13 @@ impl Sources {
         self
     }
 
-    /// Sets a key, named with its section, over all other layers.
+    /// Sets `section.key`, overriding all other layers.
     #[must_use]
     pub fn with_flag(self, key: impl Into<String>, value: impl Into<String>) -> Self {
         self.with_named_flag(key, value, "command line")
     }
 
-    /// [`Sources::with_flag`] for a flag with a name of its own, which problems then tell.
+    /// Sets a key like [`Sources::with_flag`]. Errors name `origin` as the flag.
     #[must_use]
     pub fn with_named_flag(
         mut self,
@@ -87,7 +87,7 @@ impl Sources {
         self
     }
 
-    /// The file that is read, if any.
+    /// Returns the settings file, if any.
     pub fn file(&self) -> Option<&Path> {
         self.file.as_deref()
     }

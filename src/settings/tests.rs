@@ -6,7 +6,7 @@ use tempfile::TempDir;
 
 use super::*;
 
-/// A file with this text, and sources that read it.
+/// Writes `text` to a file and returns sources that read it.
 fn file(text: &str) -> (TempDir, Sources) {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("muster.toml");
@@ -15,7 +15,7 @@ fn file(text: &str) -> (TempDir, Sources) {
     (directory, sources)
 }
 
-/// The problems as text, with the directory taken out.
+/// Returns the problems as text, with the directory removed.
 fn problems(text: &str) -> Vec<String> {
     let (directory, sources) = file(text);
     let error = Settings::load(&sources).unwrap_err();
@@ -51,8 +51,8 @@ fn default_rules() -> Rules {
 }
 
 #[test]
-#[expect(clippy::too_many_lines, reason = "a line for each key")]
-fn defaults_are_those_of_the_design() {
+#[expect(clippy::too_many_lines, reason = "one line per key")]
+fn defaults_match_the_design() {
     let settings = Settings::load(&Sources::default()).unwrap();
     assert_eq!(
         settings,
@@ -176,7 +176,7 @@ fn every_file_in_config_loads() {
     );
 }
 
-/// Keys without a default are commented out there; all others have to be there.
+/// Keys without a default appear commented out.
 #[test]
 fn default_file_shows_every_key() {
     let text = include_str!("../../config/default.toml");
@@ -202,7 +202,7 @@ fn default_file_shows_every_key() {
 }
 
 #[test]
-fn each_layer_lies_over_the_one_before() {
+fn each_layer_overrides_the_previous_one() {
     let (_directory, sources) = file(
         "[hub]\ncontext = \"file\"\n[feedback]\npoll_interval = \"2s\"\ncoalesce = \"5ms\"\n[agent]\nworkers = 3\n",
     );
@@ -225,7 +225,7 @@ fn each_layer_lies_over_the_one_before() {
 }
 
 #[test]
-fn listing_tells_where_each_value_comes_from() {
+fn the_listing_shows_the_origin_of_each_value() {
     let (directory, sources) =
         file("[hub]\ncontext = \"x\"\n\n[[clusters]]\nname = \"a\"\nsimulated = true\n");
     let sources = sources
@@ -255,7 +255,7 @@ fn listing_tells_where_each_value_comes_from() {
 }
 
 #[test]
-fn clusters_are_reached_in_one_way_each() {
+fn each_cluster_has_one_access_method() {
     let (_directory, sources) = file(
         r#"
         [[clusters]]
@@ -284,7 +284,7 @@ fn clusters_are_reached_in_one_way_each() {
 }
 
 #[test]
-fn all_problems_are_told_at_once_with_their_lines() {
+fn all_problems_are_reported_with_their_lines() {
     let (directory, sources) = file(
         r#"[hub]
 api = "etcd"
@@ -518,7 +518,7 @@ window = "soon"
 }
 
 #[test]
-fn sections_and_values_do_not_stand_in_for_each_other() {
+fn sections_and_values_are_not_interchangeable() {
     assert_eq!(
         problems("hub = 3\nclusters = { a = 1 }\n[feedback.coalesce]\nx = 1\n"),
         [
@@ -548,7 +548,7 @@ fn numbers_too_large_and_polling_too_fast_are_refused() {
 }
 
 #[test]
-fn a_cap_of_no_watches_is_a_cap() {
+fn a_watch_limit_of_zero_is_valid() {
     let (_directory, sources) = file("[watch]\nmax_watches = 0\n");
     assert_eq!(Settings::load(&sources).unwrap().watch.max_watches, 0);
     let sources = sources.with_environment([("MUSTER__WATCH__MAX_WATCHES", "0")]);
@@ -564,7 +564,7 @@ fn a_cap_of_no_watches_is_a_cap() {
 }
 
 #[test]
-fn text_that_is_not_toml_is_told_with_its_line() {
+fn invalid_toml_is_reported_with_its_line() {
     let found = problems("[hub]\napi = \n");
     assert_eq!(found.len(), 1);
     assert!(
@@ -574,14 +574,14 @@ fn text_that_is_not_toml_is_told_with_its_line() {
 }
 
 #[test]
-fn file_that_is_missing_is_named_beside_other_problems() {
+fn a_missing_file_is_reported_along_with_other_problems() {
     let sources = Sources::default()
         .with_file("/nowhere/muster.toml")
         .with_environment([("MUSTER__HUB__API", "x")]);
     let error = Settings::load(&sources).unwrap_err();
     let [
         Problem::Unreadable { file, .. },
-        Problem::WrongValue { key, .. },
+        Problem::InvalidValue { key, .. },
     ] = error.problems.as_slice()
     else {
         panic!("{error}");
@@ -612,7 +612,7 @@ fn lists_and_rates_are_read_from_every_layer() {
         "[agent]\nspoke_qps = 0\nhub_qps = \"50\"\nhub_burst = 0\nlease_duration = \"500ms\"\nterminate_on_files = [\"\"]\n[telemetry]\ntls_min_version = \"VersionTLS11\"\n",
     );
     let keys: Vec<_> = found.iter().map(|p| p.split(' ').nth(1).unwrap()).collect();
-    let wrong = [
+    let invalid = [
         "agent.spoke_qps",
         "agent.hub_qps",
         "agent.hub_burst",
@@ -620,11 +620,11 @@ fn lists_and_rates_are_read_from_every_layer() {
         "agent.terminate_on_files",
         "telemetry.tls_min_version",
     ];
-    assert_eq!(keys, wrong, "{found:?}");
+    assert_eq!(keys, invalid, "{found:?}");
 }
 
 #[test]
-fn times_of_a_lease_go_together() {
+fn lease_timing_must_be_consistent() {
     for section in ["hub", "agent"] {
         let text =
             format!("[{section}]\nlease_duration = \"10s\"\nlease_renew_deadline = \"10s\"\n");
@@ -647,13 +647,13 @@ fn times_of_a_lease_go_together() {
         );
         let found = problems(&text);
         let keys: Vec<_> = found.iter().map(|p| p.split(' ').nth(1).unwrap()).collect();
-        let wrong = ["duration", "renew_deadline", "retry_period"];
-        assert_eq!(keys, wrong.map(|key| format!("{section}.lease_{key}")));
+        let invalid = ["duration", "renew_deadline", "retry_period"];
+        assert_eq!(keys, invalid.map(|key| format!("{section}.lease_{key}")));
     }
 }
 
 #[test]
-fn hubs_of_several_processes_need_an_api_server_that_they_share() {
+fn hub_leader_election_needs_a_shared_api_server() {
     assert_eq!(
         problems("[hub]\nleader_election = true\n"),
         [
@@ -661,19 +661,19 @@ fn hubs_of_several_processes_need_an_api_server_that_they_share() {
           share an embedded API server"
         ]
     );
-    for fine in [
+    for valid in [
         "[hub]\nleader_election = true\napi = \"kubeconfig\"\n",
         "[hub]\nleader_election = false\n",
         "[hub]\nlease_namespace = \"n\"\n",
     ] {
-        let (_directory, sources) = file(fine);
+        let (_directory, sources) = file(valid);
         Settings::load(&sources).unwrap();
     }
 }
 
-/// The table of keys and the types are two lists; this keeps them one.
+/// Keeps the table of keys in sync with the enums.
 #[test]
-fn every_choice_in_the_table_of_keys_is_one_of_the_types() {
+fn every_choice_in_the_key_table_deserializes() {
     for (key, choices) in [
         ("hub.api", ["embedded", "kubeconfig"]),
         ("transport.driver", ["loopback", "kube"]),
@@ -689,9 +689,9 @@ fn every_choice_in_the_table_of_keys_is_one_of_the_types() {
     }
 }
 
-/// The place is that of the key that was set, be it the other one.
+/// The origin is that of whichever conflicting key was set.
 #[test]
-fn what_does_not_go_together_has_a_place_and_is_told_by_every_reader() {
+fn loading_and_listing_report_conflicts_with_their_origin() {
     let (_directory, sources) = file("[watch]\ndebounce_max = \"1s\"\n");
     let sources = sources
         .with_environment([("MUSTER__TRANSPORT__DRIVER", "mqtt")])
@@ -700,40 +700,43 @@ fn what_does_not_go_together_has_a_place_and_is_told_by_every_reader() {
             "10s",
             "--leader-election-lease-duration",
         );
-    let told = |error: SettingsError| {
-        let places = error.problems.iter().map(|problem| {
+    let reported = |error: SettingsError| {
+        let origins = error.problems.iter().map(|problem| {
             let text = problem.to_string();
-            let (place, rest) = text.split_once(": ").unwrap();
-            let place = place.rsplit('/').next().unwrap();
-            (place.to_owned(), rest.split(' ').next().unwrap().to_owned())
+            let (origin, rest) = text.split_once(": ").unwrap();
+            let origin = origin.rsplit('/').next().unwrap();
+            (
+                origin.to_owned(),
+                rest.split(' ').next().unwrap().to_owned(),
+            )
         });
-        places.collect::<Vec<_>>()
+        origins.collect::<Vec<_>>()
     };
     let expected = [
         ("--leader-election-lease-duration", "agent.lease_duration"),
         ("MUSTER__TRANSPORT__DRIVER", "transport.driver"),
         ("muster.toml:2", "watch.debounce"),
     ];
-    let expected = expected.map(|(place, key)| (place.to_owned(), key.to_owned()));
-    assert_eq!(told(Settings::load(&sources).unwrap_err()), expected);
-    assert_eq!(told(effective(&sources).unwrap_err()), expected);
+    let expected = expected.map(|(origin, key)| (origin.to_owned(), key.to_owned()));
+    assert_eq!(reported(Settings::load(&sources).unwrap_err()), expected);
+    assert_eq!(reported(effective(&sources).unwrap_err()), expected);
 }
 
 #[test]
-fn what_cannot_be_used_is_told_with_its_place() {
+fn unusable_settings_are_reported_with_their_origin() {
     let (_directory, sources) =
         file("[mqtt]\npassword_file = \"/f\"\n[[clusters]]\nname = \"a\"\nkubeconfig = \"/k\"\n");
     let unusable = |key: &str| Unusable {
         key: key.to_owned(),
         message: format!("{key}: gone"),
     };
-    refuse(&sources, Vec::new()).unwrap();
+    reject_unusable(&sources, Vec::new()).unwrap();
     let all = [
         "mqtt.password_file",
         "clusters[0].kubeconfig",
         "hub.kubeconfig",
     ];
-    let error = refuse(&sources, all.map(unusable).into()).unwrap_err();
+    let error = reject_unusable(&sources, all.map(unusable).into()).unwrap_err();
     let texts: Vec<String> = error
         .problems
         .iter()

@@ -84,7 +84,7 @@ async fn a_fleet_is_summed_up_and_failures_end_with_3(world: World) -> Result<()
             "{row:?}"
         );
         ensure!(
-            row[7] == "mine:" && ended.stdout.contains("WORK OF NO SET"),
+            row[7] == "mine:" && ended.stdout.contains("STANDALONE WORK"),
             "{ended:?}"
         );
         Ok(())
@@ -143,7 +143,7 @@ async fn a_fleet_is_shown_again_whenever_it_changes(world: World) -> Result<()> 
     fleet.create(&set(&json!([config_map("app")]))).await?;
     read_until(&mut lines, "ManifestWorks available in 1/1 clusters").await?;
     fleet.create(&widget_work()).await?;
-    read_until(&mut lines, "WORK OF NO SET").await?;
+    read_until(&mut lines, "STANDALONE WORK").await?;
     fleet
         .kubectl(&["delete", "mwrs", "web", "--timeout=60s"])
         .await?;

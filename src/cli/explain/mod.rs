@@ -1,6 +1,6 @@
 //! `muster explain`: why something is not done yet.
 
-mod explained;
+mod explanation;
 mod read;
 mod render;
 mod tree;
@@ -14,10 +14,10 @@ use super::error::{CommandError, finish};
 use super::names::{RuleArg, cluster_name, rule_name, work_name};
 use super::output::Output;
 use super::set::{SetArgs, Target};
-use crate::exit::{MISUSED, fail};
+use crate::exit::{USAGE_ERROR, fail};
 use crate::runtime;
 
-/// What is to be explained.
+/// The kind of object to explain.
 #[derive(Debug, Subcommand)]
 pub(super) enum ExplainCommand {
     /// Explain a ManifestWorkReplicaSet and its placements, clusters, works and objects.
@@ -33,10 +33,10 @@ pub(super) enum ExplainCommand {
     Other(Vec<String>),
 }
 
-/// The kinds that can be explained, by the names of their commands.
+/// The subcommand names of the supported kinds.
 const KINDS: [&str; 3] = ["mwrs", "work", "rule"];
 
-/// What to say to `muster explain hello`, and to kinds that there are not.
+/// Builds the error message for a missing kind (`muster explain hello`) or an unknown one.
 fn unknown_kind(words: &[String]) -> String {
     let word = words.first().map_or("", String::as_str);
     let kinds = KINDS.join(", ");
@@ -45,23 +45,23 @@ fn unknown_kind(words: &[String]) -> String {
         (None, Some(name)) if !name.starts_with('-') => (word, Some(name.as_str())),
         (None, _) => ("", Some(word)),
     };
-    // Most ask about replica sets; whoever has nearly typed another kind means that.
-    let near = KINDS
+    // Suggest the closest kind, or else replica sets, which are the most common.
+    let closest = KINDS
         .into_iter()
-        .max_by(|one, other| near(one, kind).total_cmp(&near(other, kind)))
-        .filter(|other| near(other, kind) > 0.5)
+        .max_by(|one, other| similarity(one, kind).total_cmp(&similarity(other, kind)))
+        .filter(|other| similarity(other, kind) > 0.5)
         .unwrap_or(KINDS[0]);
     let name = name.unwrap_or("NAME");
     format!(
-        "explain: {word:?} is not one of the kinds {kinds}\n\n  tip: muster explain {near} {name}"
+        "explain: {word:?} is not one of the kinds {kinds}\n\n  tip: muster explain {closest} {name}"
     )
 }
 
-fn near(one: &str, other: &str) -> f64 {
+fn similarity(one: &str, other: &str) -> f64 {
     strsim::normalized_damerau_levenshtein(one, other)
 }
 
-/// How it is shown.
+/// Output flags.
 #[derive(Debug, Args)]
 struct ShowArgs {
     /// Output format. wide expands the whole tree; json and yaml print it as a document.
@@ -106,15 +106,15 @@ pub(super) struct RuleArgs {
 }
 
 impl ExplainCommand {
-    /// Does what was asked for.
+    /// Runs the command.
     pub(super) fn run(self) -> ExitCode {
         if let Self::Other(words) = &self {
-            return fail(MISUSED, &unknown_kind(words));
+            return fail(USAGE_ERROR, &unknown_kind(words));
         }
         finish(runtime::block_on(async {
-            let (explained, output) = match self {
+            let (explanation, output) = match self {
                 Self::Mwrs(args) => {
-                    let target = Target::of(&args.set).await?;
+                    let target = Target::open(&args.set).await?;
                     (read::set(&target).await?, args.show.output)
                 }
                 Self::Work(args) => {
@@ -130,7 +130,7 @@ impl ExplainCommand {
                 }
                 Self::Other(words) => return Err(CommandError::Refused(unknown_kind(&words))),
             };
-            render::print(&explained, output)
+            render::print(&explanation, output)
         }))
     }
 }
@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_without_a_kind_is_taken_for_that_of_a_set() {
+    fn a_missing_or_unknown_kind_gets_a_suggestion() {
         let tip = |words: &[&str]| {
             let words: Vec<String> = words.iter().map(|&word| word.to_owned()).collect();
             let text = unknown_kind(&words);

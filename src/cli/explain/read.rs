@@ -1,4 +1,4 @@
-//! The objects that an explanation is made of.
+//! Fetches the objects needed for an explanation.
 
 use std::collections::BTreeMap;
 
@@ -19,15 +19,15 @@ use muster_core::explain::{
 use muster_core::replicaset::{PlacementRef, owner_label};
 use serde::de::DeserializeOwned;
 
-use super::explained::Explained;
+use super::explanation::Explanation;
 use crate::cli::access::{Access, is_missing};
-use crate::cli::error::{CommandError, text};
+use crate::cli::error::{CommandError, api_message};
 use crate::cli::names::RuleArg;
-use crate::cli::pages::{Notes, each, optional};
+use crate::cli::pagination::{Notes, list_each, optional};
 use crate::cli::set::Target;
 
 /// Reads a set with its placements, their decisions, its works and their clusters.
-pub(super) async fn set(target: &Target) -> Result<Explained, CommandError> {
+pub(super) async fn set(target: &Target) -> Result<Explanation, CommandError> {
     let set = target.get().await?;
     let Access { client, namespace } = &target.access;
     let mut notes = Notes::new();
@@ -41,20 +41,21 @@ pub(super) async fn set(target: &Target) -> Result<Explained, CommandError> {
             Ok(placement) => Lookup::Found(placement),
             Err(error) if is_missing(&error, name) => Lookup::Missing,
             Err(error) => {
-                let why = text(&error);
+                let message = api_message(&error);
                 optional(
                     Err::<(), _>(error),
                     &format!("placement {name}"),
                     &mut notes,
                 )?;
-                Lookup::Failed(format!("it could not be read: {why}"))
+                Lookup::Failed(format!("it could not be read: {message}"))
             }
         };
         placements.insert(name.clone(), found);
-        let of_it = ListParams::default().labels(&format!("{}={name}", names::PLACEMENT_LABEL));
+        let by_placement =
+            ListParams::default().labels(&format!("{}={name}", names::PLACEMENT_LABEL));
         let api: Api<PlacementDecision> = Api::namespaced(client.clone(), namespace);
         let mut read = Vec::new();
-        let listed = each(&api, &of_it, |decision| read.push(decision)).await;
+        let listed = list_each(&api, &by_placement, |decision| read.push(decision)).await;
         let what = format!("decisions of placement {name}");
         match optional(listed, &what, &mut notes)? {
             Some(()) => decisions.iter_mut().for_each(|all| all.append(&mut read)),
@@ -64,16 +65,16 @@ pub(super) async fn set(target: &Target) -> Result<Explained, CommandError> {
 
     let label = names::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY;
     let owner = owner_label(namespace, &target.name);
-    let of_set = ListParams::default().labels(&format!("{label}={owner}"));
+    let by_owner = ListParams::default().labels(&format!("{label}={owner}"));
     let api: Api<RawManifestWork> = Api::all(client.clone());
     let mut works = Vec::new();
-    each(&api, &of_set, |work| works.push(FetchedWork::read(work)))
+    list_each(&api, &by_owner, |work| works.push(FetchedWork::read(work)))
         .await
         .map_err(|source| target.failed("list the works of", source))?;
 
     let api: Api<ManagedCluster> = Api::all(client.clone());
     let mut clusters = BTreeMap::new();
-    let listed = each(&api, &ListParams::default(), |mut cluster| {
+    let listed = list_each(&api, &ListParams::default(), |mut cluster| {
         cluster.metadata.managed_fields = None;
         clusters.insert(cluster.name_any(), cluster);
     })
@@ -88,18 +89,18 @@ pub(super) async fn set(target: &Target) -> Result<Explained, CommandError> {
         clusters,
         now: Timestamp::now(),
     });
-    Ok(Explained {
+    Ok(Explanation {
         tree,
         owner: None,
         notes,
     })
 }
 
-/// Reads a work, its cluster, and the set that made it.
-pub(super) async fn work(access: &Access, name: &str) -> Result<Explained, CommandError> {
+/// Reads a work, its cluster and its owning set.
+pub(super) async fn work(access: &Access, name: &str) -> Result<Explanation, CommandError> {
     let cluster = &access.namespace;
     let what = format!("work {cluster}/{name}");
-    let work: RawManifestWork = one(access, name, &what).await?;
+    let work: RawManifestWork = get_object(access, name, &what).await?;
     let work = FetchedWork::read(work);
     let mut notes = Notes::new();
 
@@ -112,15 +113,15 @@ pub(super) async fn work(access: &Access, name: &str) -> Result<Explained, Comma
     let set = owner(access, label, &mut notes).await?;
     let status = set.as_ref().and_then(|set| set.status.as_ref());
     let message = status.map_or("", |status| &*status.message);
-    Ok(Explained {
+    Ok(Explanation {
         tree: explain_work_on_cluster(&work, managed.as_ref(), message),
         owner: set.map(|set| explain_owner(&set, &work)),
         notes,
     })
 }
 
-/// The set that a label names. A namespace has no dots; a name may be cut, and then only comparing
-/// tells.
+/// Finds the set named by an owner label. Namespaces contain no dots. If the label may be
+/// truncated, compares it with the label of each set in the namespace.
 async fn owner(
     access: &Access,
     label: &str,
@@ -131,11 +132,11 @@ async fn owner(
     };
     let api: Api<ManifestWorkReplicaSet> = Api::namespaced(access.client.clone(), namespace);
     let what = format!("mwrs {label}");
-    let name = if owner_label(namespace, name) == label && !is_cut(label) {
+    let name = if owner_label(namespace, name) == label && !may_be_truncated(label) {
         Some(name.to_owned())
     } else {
         let mut found = None;
-        let listed = each(&api, &ListParams::default(), |set| {
+        let listed = list_each(&api, &ListParams::default(), |set| {
             let name = set.name_any();
             if owner_label(namespace, &name) == label {
                 found = Some(name);
@@ -158,60 +159,63 @@ async fn owner(
     }
 }
 
-/// Whether a label may be the cut form of a longer one.
-fn is_cut(label: &str) -> bool {
+/// Returns whether a label may have been truncated.
+fn may_be_truncated(label: &str) -> bool {
     label.len() == muster_apimachinery::validation::MAX_LABEL_VALUE
 }
 
-/// Reads a rule of the kind that was asked for, or of the one that there is.
-pub(super) async fn rule(access: &Access, asked: &RuleArg) -> Result<Explained, CommandError> {
-    let RuleArg { cluster_wide, name } = asked;
+/// Reads a rule of the requested kind, or of whichever kind exists.
+pub(super) async fn rule(
+    access: &Access,
+    requested: &RuleArg,
+) -> Result<Explanation, CommandError> {
+    let RuleArg { cluster_wide, name } = requested;
     let what = format!("watchrule {}/{name}", access.namespace);
-    let wide_what = format!("clusterwatchrule {name}");
-    let narrow = async || {
-        one::<WatchRule>(access, name, &what)
+    let cluster_rule = format!("clusterwatchrule {name}");
+    let get_namespaced = async || {
+        get_object::<WatchRule>(access, name, &what)
             .await
             .map(FetchedRule::from)
     };
-    let wide = async || {
+    let get_cluster_wide = async || {
         let api: Api<ClusterWatchRule> = Api::all(access.client.clone());
         match api.get(name).await {
             Ok(rule) => Ok(FetchedRule::from(rule)),
             Err(error) if is_missing(&error, name) => {
-                Err(CommandError::NotFound(wide_what.clone()))
+                Err(CommandError::NotFound(cluster_rule.clone()))
             }
             Err(source) => Err(CommandError::Api {
-                what: format!("read {wide_what}"),
+                what: format!("read {cluster_rule}"),
                 source,
             }),
         }
     };
     let rule = match cluster_wide {
-        Some(false) => narrow().await?,
-        Some(true) => wide().await?,
-        None => match (narrow().await, wide().await) {
+        Some(false) => get_namespaced().await?,
+        Some(true) => get_cluster_wide().await?,
+        None => match (get_namespaced().await, get_cluster_wide().await) {
             (Ok(_), Ok(_)) => {
                 return Err(CommandError::Refused(format!(
-                    "both {what} and {wide_what} exist: specify watchrule/{name} or \
+                    "both {what} and {cluster_rule} exist: specify watchrule/{name} or \
                      clusterwatchrule/{name}"
                 )));
             }
             (Ok(rule), Err(_)) | (Err(CommandError::NotFound(_)), Ok(rule)) => rule,
             (Err(CommandError::NotFound(_)), Err(CommandError::NotFound(_))) => {
-                return Err(CommandError::NotFound(format!("{what} or {wide_what}")));
+                return Err(CommandError::NotFound(format!("{what} or {cluster_rule}")));
             }
             (Err(CommandError::NotFound(_)), Err(error)) | (Err(error), _) => return Err(error),
         },
     };
-    Ok(Explained {
+    Ok(Explanation {
         tree: explain_rule(&rule),
         owner: None,
         notes: Notes::new(),
     })
 }
 
-/// Reads one object of the namespace.
-async fn one<K>(access: &Access, name: &str, what: &str) -> Result<K, CommandError>
+/// Gets an object from the selected namespace.
+async fn get_object<K>(access: &Access, name: &str, what: &str) -> Result<K, CommandError>
 where
     K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>
         + Clone
@@ -238,7 +242,7 @@ mod tests {
 
     use super::*;
 
-    /// A hub that has the definitions of works, and with `all` those of placements and clusters.
+    /// Starts a hub API with the work CRDs. `all` adds the placement and cluster CRDs.
     async fn server(all: bool) -> ApiServer {
         let mut builder = ApiServer::builder().storage(Storage::Memory);
         for crd in muster_api::crds::hub() {
@@ -277,7 +281,7 @@ mod tests {
         create::<ManifestWorkReplicaSet>(server, set).await;
     }
 
-    /// A work in the cluster `default`, with this label of its owner.
+    /// Creates a work with the given owner label in the cluster `default`.
     async fn create_work(server: &ApiServer, name: &str, owner: &str) {
         let label = names::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY;
         let work = json!({
@@ -287,7 +291,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_set_that_made_a_work_is_found_by_its_label() {
+    async fn the_owning_set_is_found_by_label() {
         let server = server(true).await;
         let access = access(&server);
         let long = "x".repeat(80);
@@ -295,31 +299,31 @@ mod tests {
             create_set(&server, name).await;
             let work = format!("of-{name}");
             create_work(&server, &work, &owner_label("default", name)).await;
-            let explained = super::work(&access, &work).await.unwrap();
-            let owner = explained.owner.map(|owner| owner.name);
+            let explanation = super::work(&access, &work).await.unwrap();
+            let owner = explanation.owner.map(|owner| owner.name);
             assert_eq!(owner.as_deref(), Some(name));
-            assert!(explained.notes.is_empty(), "{:?}", explained.notes);
+            assert!(explanation.notes.is_empty(), "{:?}", explanation.notes);
         }
         for (work, label) in [
             ("one", "default.gone".to_owned()),
             ("two", owner_label("default", &"y".repeat(80))),
         ] {
             create_work(&server, work, &label).await;
-            let explained = super::work(&access, work).await.unwrap();
+            let explanation = super::work(&access, work).await.unwrap();
             assert_eq!(
-                explained.notes,
+                explanation.notes,
                 [format!("its owner, {label}, does not exist")]
             );
-            assert!(explained.owner.is_none());
+            assert!(explanation.owner.is_none());
         }
         create_work(&server, "own", "").await;
-        let explained = super::work(&access, "own").await.unwrap();
-        assert!(explained.owner.is_none() && explained.notes.is_empty());
+        let explanation = super::work(&access, "own").await.unwrap();
+        assert!(explanation.owner.is_none() && explanation.notes.is_empty());
         server.shutdown().await;
     }
 
     #[tokio::test]
-    async fn what_a_hub_does_not_have_is_noted() {
+    async fn missing_resource_types_are_noted() {
         let server = server(false).await;
         create_set(&server, "web").await;
         create_work(&server, "w", "").await;
@@ -327,24 +331,24 @@ mod tests {
             access: access(&server),
             name: "web".to_owned(),
         };
-        let explained = set(&target).await.unwrap();
+        let explanation = set(&target).await.unwrap();
         let missing = "could not be read: 404 page not found";
         assert_eq!(
-            explained.notes,
+            explanation.notes,
             [
                 format!("placement all {missing}"),
                 format!("decisions of placement all {missing}"),
                 format!("ManagedClusters {missing}")
             ]
         );
-        let placement = &explained.tree.children[0];
+        let placement = &explanation.tree.children[0];
         assert_eq!(
             (placement.reason.as_str(), placement.message.as_str()),
             ("NotRead", "it could not be read: 404 page not found")
         );
-        let explained = work(&target.access, "w").await.unwrap();
+        let explanation = work(&target.access, "w").await.unwrap();
         assert_eq!(
-            explained.notes,
+            explanation.notes,
             [format!("ManagedCluster default {missing}")]
         );
         server.shutdown().await;

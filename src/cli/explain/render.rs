@@ -4,10 +4,10 @@ use jiff::Timestamp;
 use muster_core::explain::{Node, first_cause};
 use serde::Serialize;
 
-use super::explained::Explained;
+use super::explanation::Explanation;
 use super::tree;
 use crate::cli::error::CommandError;
-use crate::cli::output::{Output, document, say};
+use crate::cli::output::{Output, document, print_line};
 use crate::cli::wrap::wrap;
 use crate::terminal;
 
@@ -15,7 +15,7 @@ use crate::terminal;
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Document<'a> {
-    /// What people read above the tree.
+    /// The summary printed above the tree.
     summary: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     cause: Option<CauseDocument<'a>>,
@@ -25,7 +25,7 @@ pub(super) struct Document<'a> {
     tree: &'a Node,
 }
 
-/// The node to begin with.
+/// The node to investigate first.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct CauseDocument<'a> {
@@ -42,23 +42,23 @@ struct CauseDocument<'a> {
     since: Option<Timestamp>,
 }
 
-pub(super) fn print(explained: &Explained, output: Option<Output>) -> Result<(), CommandError> {
+pub(super) fn print(explanation: &Explanation, output: Option<Output>) -> Result<(), CommandError> {
     let now = Timestamp::now();
     match output {
-        Some(output @ (Output::Json | Output::Yaml)) => say(document(
-            &to_document(explained, now),
+        Some(output @ (Output::Json | Output::Yaml)) => print_line(document(
+            &to_document(explanation, now),
             "the explanation",
             output,
         )?),
         None | Some(Output::Wide) => {
-            let text = tree::text(explained, output == Some(Output::Wide), now);
-            say(wrap(text.trim_end(), terminal::width()))
+            let text = tree::text(explanation, output == Some(Output::Wide), now);
+            print_line(wrap(text.trim_end(), terminal::width()))
         }
     }
 }
 
-pub(super) fn to_document(explained: &Explained, now: Timestamp) -> Document<'_> {
-    let cause = first_cause(&explained.tree).map(|cause| CauseDocument {
+pub(super) fn to_document(explanation: &Explanation, now: Timestamp) -> Document<'_> {
+    let cause = first_cause(&explanation.tree).map(|cause| CauseDocument {
         kind: &cause.node.kind,
         namespace: &cause.node.namespace,
         name: &cause.node.name,
@@ -69,10 +69,10 @@ pub(super) fn to_document(explained: &Explained, now: Timestamp) -> Document<'_>
         since: cause.node.since,
     });
     Document {
-        summary: tree::summary(explained, now),
+        summary: tree::summary(explanation, now),
         cause,
-        owner: explained.owner.as_ref(),
-        notes: &explained.notes,
-        tree: &explained.tree,
+        owner: explanation.owner.as_ref(),
+        notes: &explanation.notes,
+        tree: &explanation.tree,
     }
 }

@@ -1,4 +1,4 @@
-//! An explanation as text.
+//! Renders an explanation as text.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -7,16 +7,16 @@ use jiff::Timestamp;
 use muster_apiserver::age;
 use muster_core::explain::{Node, State, first_cause};
 
-use super::explained::Explained;
+use super::explanation::Explanation;
 use crate::cli::table::one_line;
 
-/// How many siblings that are alike are shown.
-const SHOWN: usize = 3;
+/// Maximum number of similar siblings to show.
+const MAX_SIMILAR: usize = 3;
 
-/// One or two sentences, then the tree, then what could not be read.
-pub(super) fn text(explained: &Explained, wide: bool, now: Timestamp) -> String {
-    let tree = &explained.tree;
-    let mut text = summary(explained, now);
+/// Renders the summary, the tree and the notes on unreadable objects.
+pub(super) fn text(explanation: &Explanation, wide: bool, now: Timestamp) -> String {
+    let tree = &explanation.tree;
+    let mut text = summary(explanation, now);
     text.push_str("\n\n");
     let mut writer = Writer {
         text,
@@ -27,25 +27,25 @@ pub(super) fn text(explained: &Explained, wide: bool, now: Timestamp) -> String 
     };
     writer.node(tree, "", "");
     let mut text = writer.text;
-    if !explained.notes.is_empty() {
+    if !explanation.notes.is_empty() {
         text.push('\n');
     }
-    for note in &explained.notes {
-        let _ = writeln!(text, "note: {note}"); // a String never fails
+    for note in &explanation.notes {
+        let _ = writeln!(text, "note: {note}"); // infallible
     }
     text
 }
 
-/// The sentences above the tree: what everything waits for, and what it comes to.
-pub(super) fn summary(explained: &Explained, now: Timestamp) -> String {
-    let tree = &explained.tree;
+/// Renders the summary: the blocking cause and the overall status.
+pub(super) fn summary(explanation: &Explanation, now: Timestamp) -> String {
+    let tree = &explanation.tree;
     let Some(cause) = first_cause(tree) else {
         let subject = subject(tree);
         let text = match subject.message.as_str() {
             "" => format!("ok: {subject}"),
             message => format!("ok: {subject}: {}", one_line(message)),
         };
-        return text + &owner(explained);
+        return text + &owner(explanation);
     };
     let node = cause.node;
     let on = match cause.cluster {
@@ -61,14 +61,14 @@ pub(super) fn summary(explained: &Explained, now: Timestamp) -> String {
         node.reason,
         since(node, now)
     );
-    // What the whole comes to, where the cause is only a part of it.
+    // Add the overall status if the cause is below the root.
     if !std::ptr::eq(node, tree) && tree.reason.is_empty() && !tree.message.is_empty() {
         let _ = write!(text, "\n{tree}: {}", one_line(&tree.message));
     }
-    text + &owner(explained)
+    text + &owner(explanation)
 }
 
-/// What was asked about: of a work on its cluster the work.
+/// Returns the requested node. For a work, that is the child of its cluster.
 fn subject(tree: &Node) -> &Node {
     match tree.children.first() {
         Some(work) if tree.kind == "ManagedCluster" => work,
@@ -76,19 +76,19 @@ fn subject(tree: &Node) -> &Node {
     }
 }
 
-/// The line on the set that made a work.
-fn owner(explained: &Explained) -> String {
-    let Some(set) = &explained.owner else {
+/// Renders the line about a work's owning set.
+fn owner(explanation: &Explanation) -> String {
+    let Some(set) = &explanation.owner else {
         return String::new();
     };
     let mut text = format!("\nowned by {set}: {}", one_line(&set.message));
     for warning in &set.warnings {
-        let _ = write!(text, "; {}", one_line(warning)); // a String never fails
+        let _ = write!(text, "; {}", one_line(warning)); // infallible
     }
     text
 }
 
-/// `, since 2026-01-02T00:00:00Z (12m ago)`
+/// Formats a suffix like `, since 2026-01-02T00:00:00Z (12m ago)`.
 fn since(node: &Node, now: Timestamp) -> String {
     node.since.map_or_else(String::new, |since| {
         let at = since.strftime("%Y-%m-%dT%H:%M:%SZ");
@@ -96,10 +96,10 @@ fn since(node: &Node, now: Timestamp) -> String {
     })
 }
 
-/// What makes siblings alike: state, reason of the first cause, and the first warning.
-type Likeness<'a> = (State, &'a str, &'a str);
+/// The key that groups similar siblings: state, reason of the first cause, and first warning.
+type GroupKey<'a> = (State, &'a str, &'a str);
 
-fn likeness(node: &Node) -> Likeness<'_> {
+fn group_key(node: &Node) -> GroupKey<'_> {
     let cause = first_cause(node).map_or("", |cause| &cause.node.reason);
     (node.state, cause, first_warning(node).unwrap_or_default())
 }
@@ -109,8 +109,12 @@ fn first_warning(node: &Node) -> Option<&str> {
     own.or_else(|| node.children.iter().find_map(first_warning))
 }
 
-fn holds(node: &Node, wanted: &Node) -> bool {
-    std::ptr::eq(node, wanted) || node.children.iter().any(|child| holds(child, wanted))
+fn contains_node(node: &Node, wanted: &Node) -> bool {
+    std::ptr::eq(node, wanted)
+        || node
+            .children
+            .iter()
+            .any(|child| contains_node(child, wanted))
 }
 
 struct Writer<'a> {
@@ -118,24 +122,24 @@ struct Writer<'a> {
     wide: bool,
     now: Timestamp,
     root: &'a Node,
-    /// Never left out.
+    /// The first cause, which is always shown.
     cause: Option<&'a Node>,
 }
 
 impl Writer<'_> {
-    /// A node with what is below it; `first` stands before its line and `rest` before all others.
+    /// Writes a subtree. `first` prefixes its first line and `rest` all others.
     fn node(&mut self, node: &Node, first: &str, rest: &str) {
-        let _ = write!(self.text, "{first}{node}  {}", node.state); // a String never fails
+        let _ = write!(self.text, "{first}{node}  {}", node.state); // infallible
         if !node.reason.is_empty() {
             if node.own_state != node.state {
-                // Something below is worse than what the reason is for.
+                // A descendant is in a worse state, so show which state the reason belongs to.
                 let _ = write!(self.text, "; {}", node.own_state);
             }
             let _ = write!(self.text, ", {}{}", node.reason, since(node, self.now));
         }
-        // How the whole stands is said above.
-        let is_said = std::ptr::eq(node, self.root) && node.reason.is_empty();
-        if !node.message.is_empty() && !is_said {
+        // The summary already has the overall status.
+        let in_summary = std::ptr::eq(node, self.root) && node.reason.is_empty();
+        if !node.message.is_empty() && !in_summary {
             let _ = write!(self.text, ": {}", one_line(&node.message));
         }
         self.text.push('\n');
@@ -143,8 +147,8 @@ impl Writer<'_> {
         for warning in &node.warnings {
             let _ = writeln!(self.text, "{rest}{bar}  warning: {}", one_line(warning));
         }
-        let (shown, left_out) = self.choose(&node.children);
-        let lines = shown.len() + left_out.len();
+        let (shown, omitted) = self.partition(&node.children);
+        let lines = shown.len() + omitted.len();
         let branch = |index: usize| {
             if index + 1 == lines {
                 ("└─ ", "   ")
@@ -152,61 +156,61 @@ impl Writer<'_> {
                 ("├─ ", "│  ")
             }
         };
-        let some = !shown.is_empty();
+        let any_shown = !shown.is_empty();
         for (index, child) in shown.into_iter().enumerate() {
             let (own, below) = branch(index);
             self.node(child, &format!("{rest}{own}"), &format!("{rest}{below}"));
         }
-        let before = lines - left_out.len();
-        for (index, line) in left_out.into_iter().enumerate() {
+        let before = lines - omitted.len();
+        for (index, line) in omitted.into_iter().enumerate() {
             let (own, _) = branch(before + index);
-            let line = line.tell(some || index > 0);
+            let line = line.describe(any_shown || index > 0);
             let _ = writeln!(self.text, "{rest}{own}{line}");
         }
     }
 
-    /// Which of siblings are shown, and what sums up the others.
-    fn choose<'n>(&self, children: &'n [Node]) -> (Vec<&'n Node>, Vec<LeftOut<'n>>) {
+    /// Splits siblings into nodes to show and groups to summarize.
+    fn partition<'n>(&self, children: &'n [Node]) -> (Vec<&'n Node>, Vec<Omitted<'n>>) {
         if self.wide {
             return (children.iter().collect(), Vec::new());
         }
         let mut shown = Vec::new();
-        let mut alike: BTreeMap<Likeness<'_>, usize> = BTreeMap::new();
-        let mut left_out: BTreeMap<Likeness<'_>, LeftOut<'_>> = BTreeMap::new();
+        let mut group_sizes: BTreeMap<GroupKey<'_>, usize> = BTreeMap::new();
+        let mut omitted: BTreeMap<GroupKey<'_>, Omitted<'_>> = BTreeMap::new();
         for child in children {
-            let key = likeness(child);
-            let seen = alike.entry(key).or_default();
+            let key = group_key(child);
+            let seen = group_sizes.entry(key).or_default();
             *seen += 1;
-            let fine = key == (State::Ok, "", "");
-            let is_cause = self.cause.is_some_and(|cause| holds(child, cause));
-            if is_cause || (!fine && *seen <= SHOWN) {
+            let healthy = key == (State::Ok, "", "");
+            let is_cause = self.cause.is_some_and(|cause| contains_node(child, cause));
+            if is_cause || (!healthy && *seen <= MAX_SIMILAR) {
                 shown.push(child);
                 continue;
             }
-            let line = left_out.entry(key).or_insert_with(|| LeftOut {
+            let line = omitted.entry(key).or_insert_with(|| Omitted {
                 kind: &child.kind,
                 number: 0,
-                likeness: key,
+                group_key: key,
             });
             line.number += 1;
             if line.kind != child.kind {
                 line.kind = "object";
             }
         }
-        // The worst first, those that are fine at the end.
-        (shown, left_out.into_values().rev().collect())
+        // Worst first, healthy last.
+        (shown, omitted.into_values().rev().collect())
     }
 }
 
-/// Siblings that one line stands for.
-struct LeftOut<'a> {
+/// Siblings that are summarized in one line.
+struct Omitted<'a> {
     kind: &'a str,
     number: usize,
-    likeness: Likeness<'a>,
+    group_key: GroupKey<'a>,
 }
 
-impl LeftOut<'_> {
-    fn tell(&self, more: bool) -> String {
+impl Omitted<'_> {
+    fn describe(&self, more: bool) -> String {
         let more = if more { "more " } else { "" };
         let (s, verb) = if self.number == 1 {
             ("", "is")
@@ -220,13 +224,13 @@ impl LeftOut<'_> {
             "Sink" => "sink",
             _ => "object",
         };
-        let (state, reason, warning) = self.likeness;
-        let how = match (state, reason) {
+        let (state, reason, warning) = self.group_key;
+        let description = match (state, reason) {
             (State::Ok, _) if warning.is_empty() => "fine".to_owned(),
             (State::Ok, _) => format!("ok, with the warning {}", one_line(warning)),
             (state, reason) => format!("{state}, {reason}"),
         };
-        format!("{} {more}{kind}{s} {verb} {how}", self.number)
+        format!("{} {more}{kind}{s} {verb} {description}", self.number)
     }
 }
 
@@ -259,7 +263,7 @@ mod tests {
         FetchedWork::read(serde_json::from_value(work).unwrap())
     }
 
-    fn well() -> Vec<Value> {
+    fn healthy_conditions() -> Vec<Value> {
         vec![
             condition("Applied", "True", ""),
             condition("Available", "True", ""),
@@ -273,8 +277,8 @@ mod tests {
             "conditions": [condition("Applied", applied, message)]})
     }
 
-    /// A set over 100 clusters of which two fail, one warns, and five are not there yet.
-    fn explained() -> Explained {
+    /// Explains a set on 100 clusters: two fail, one has a warning and five are pending.
+    fn explanation() -> Explanation {
         let names: Vec<String> = (0..100).map(|number| format!("c{number:03}")).collect();
         let failed = json!([
             manifest("a", "True", ""),
@@ -289,9 +293,9 @@ mod tests {
                 &[condition("Applied", "False", "1 of 2 failed")],
                 &failed,
             ),
-            11 => work(name, &well(), &json!([warned])),
+            11 => work(name, &healthy_conditions(), &json!([warned])),
             20..25 => work(name, &[], &json!([])),
-            _ => work(name, &well(), &json!([])),
+            _ => work(name, &healthy_conditions(), &json!([])),
         });
         let decisions: Vec<Value> = names
             .iter()
@@ -321,7 +325,7 @@ mod tests {
             clusters: BTreeMap::new(),
             now: NOW.parse().unwrap(),
         });
-        Explained {
+        Explanation {
             tree,
             owner: None,
             notes: vec!["ManagedClusters could not be read: forbidden".to_owned()],
@@ -374,38 +378,40 @@ note: ManagedClusters could not be read: forbidden
 "
             .to_owned(),
         ];
-        let shown = text(&explained(), false, NOW.parse().unwrap());
+        let shown = text(&explanation(), false, NOW.parse().unwrap());
         assert_eq!(shown, expected.concat());
-        let wide = text(&explained(), true, NOW.parse().unwrap());
+        let wide = text(&explanation(), true, NOW.parse().unwrap());
         assert!(wide.contains("ManagedCluster c099  ok\n"), "{wide}");
         assert!(!wide.contains("more"), "{wide}");
     }
 
     #[test]
-    fn a_work_is_told_with_the_set_that_made_it() {
-        let mut explained = explained();
-        explained.owner = Some(explained.tree.clone());
-        explained.tree = explain_work_on_cluster(&work("c1", &well(), &json!([])), None, "");
+    fn a_work_summary_names_its_owning_set() {
+        let mut explanation = explanation();
+        explanation.owner = Some(explanation.tree.clone());
+        explanation.tree =
+            explain_work_on_cluster(&work("c1", &healthy_conditions(), &json!([])), None, "");
         let now = NOW.parse().unwrap();
         assert_eq!(
-            summary(&explained, now),
+            summary(&explanation, now),
             "ok: ManifestWork c1/web-1\nowned by ManifestWorkReplicaSet default/web: 100 of 100 \
              clusters updated, 93 available"
         );
-        explained.tree = explain_work_on_cluster(&work("c1", &[], &json!([])), None, "");
+        explanation.tree = explain_work_on_cluster(&work("c1", &[], &json!([])), None, "");
         assert!(
-            summary(&explained, now).starts_with(
+            summary(&explanation, now).starts_with(
                 "waiting: ManifestWork c1/web-1: no agent has processed it (NotSeen)\nowned by"
             ),
             "{}",
-            summary(&explained, now)
+            summary(&explanation, now)
         );
     }
 
     #[test]
     fn a_document_has_the_summary_the_cause_and_the_tree() {
-        let explained = explained();
-        let document = serde_json::to_value(to_document(&explained, NOW.parse().unwrap())).unwrap();
+        let explanation = explanation();
+        let document =
+            serde_json::to_value(to_document(&explanation, NOW.parse().unwrap())).unwrap();
         assert_eq!(
             document["cause"],
             json!({"kind": "ConfigMap", "namespace": "default", "name": "b", "cluster": "c007",

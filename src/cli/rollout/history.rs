@@ -15,18 +15,18 @@ use serde_json::{Value, json};
 use super::args::{HistoryArgs, UndoArgs};
 use super::update::{Change, Write, update_set};
 use crate::cli::error::CommandError;
-use crate::cli::output::say;
+use crate::cli::output::print_line;
 use crate::cli::set::Target;
 use crate::cli::table::{one_line, table};
 
-/// A revision with the object that it is read from.
-type Found = (Revision, ControllerRevision);
+/// A revision and the object that stores it.
+type StoredRevision = (Revision, ControllerRevision);
 
-/// The revisions of a set, the newest last.
+/// Lists the revisions of a set, oldest first.
 async fn revisions(
     target: &Target,
     set: &ManifestWorkReplicaSet,
-) -> Result<Vec<Found>, CommandError> {
+) -> Result<Vec<StoredRevision>, CommandError> {
     let owner = owner_label(&target.access.namespace, &target.name);
     let selector = format!("{}={owner}", names::REPLICA_SET_REVISION_LABEL);
     let api: Api<ControllerRevision> =
@@ -35,7 +35,7 @@ async fn revisions(
     let list = list.map_err(|source| target.failed("list the revisions of", source))?;
     let uid = set.uid().unwrap_or_default();
     let ours = list.items.into_iter();
-    let mut all: Vec<Found> = ours
+    let mut all: Vec<StoredRevision> = ours
         .filter(|object| is_controlled_by(object, &uid))
         .map(|object| (Revision::read(&object), object))
         .collect();
@@ -43,8 +43,8 @@ async fn revisions(
     Ok(all)
 }
 
-/// Hash of the template that a set has.
-fn template_of(target: &Target, set: &ManifestWorkReplicaSet) -> Result<[u8; 32], CommandError> {
+/// Returns the hash of the set's current template.
+fn template_hash(target: &Target, set: &ManifestWorkReplicaSet) -> Result<[u8; 32], CommandError> {
     spec_hash(&set.spec.manifest_work_template).map_err(|error| {
         CommandError::Refused(format!(
             "{target}: failed to parse spec.manifestWorkTemplate: {error}"
@@ -53,7 +53,7 @@ fn template_of(target: &Target, set: &ManifestWorkReplicaSet) -> Result<[u8; 32]
 }
 
 pub(super) async fn show(args: &HistoryArgs) -> Result<(), CommandError> {
-    let target = Target::of(&args.set).await?;
+    let target = Target::open(&args.set).await?;
     let set = target.get().await?;
     let found = revisions(&target, &set).await?;
     if let Some(number) = args.revision {
@@ -69,17 +69,17 @@ pub(super) async fn show(args: &HistoryArgs) -> Result<(), CommandError> {
             what: format!("revision {number} of {target}"),
             source,
         })?;
-        return say(yaml.trim_end());
+        return print_line(yaml.trim_end());
     }
-    let template = template_of(&target, &set)?;
+    let template = template_hash(&target, &set)?;
     if found.is_empty() {
-        return say(format!("{target} has no revisions"));
+        return print_line(format!("{target} has no revisions"));
     }
     let rows = found.iter().map(|(revision, object)| {
         let created = object.metadata.creation_timestamp.as_ref();
         row(revision, created.map(|time| time.0), &template)
     });
-    say(table(
+    print_line(table(
         ["REVISION", "CREATED", "CURRENT", "CHANGE-CAUSE"],
         rows,
     ))
@@ -97,10 +97,10 @@ fn row(revision: &Revision, created: Option<Timestamp>, template: &[u8; 32]) -> 
     ]
 }
 
-pub(super) async fn go_back(args: &UndoArgs) -> Result<(), CommandError> {
-    let target = Target::of(&args.set).await?;
-    let told = update_set(&target, async |set: &ManifestWorkReplicaSet| {
-        let refused = |why: String| CommandError::Refused(format!("{target}: {why}"));
+pub(super) async fn roll_back(args: &UndoArgs) -> Result<(), CommandError> {
+    let target = Target::open(&args.set).await?;
+    let message = update_set(&target, async |set: &ManifestWorkReplicaSet| {
+        let refused = |reason: String| CommandError::Refused(format!("{target}: {reason}"));
         if is_paused(set.metadata.annotations.as_ref()) {
             return Err(refused(format!(
                 "cannot roll back a paused set; resume it first with muster rollout resume {}",
@@ -109,7 +109,7 @@ pub(super) async fn go_back(args: &UndoArgs) -> Result<(), CommandError> {
         }
         let found = revisions(&target, set).await?;
         let known: Vec<Revision> = found.iter().map(|(known, _)| known.clone()).collect();
-        let template = template_of(&target, set)?;
+        let template = template_hash(&target, set)?;
         let undone = undo(&known, &template, args.to_revision);
         let to = match undone.map_err(|error| refused(error.to_string()))? {
             Undo::To(revision) => revision,
@@ -117,7 +117,7 @@ pub(super) async fn go_back(args: &UndoArgs) -> Result<(), CommandError> {
                 let number = revision.number;
                 return Ok(Change {
                     patch: None,
-                    says: format!("{target} already has the template of revision {number}"),
+                    message: format!("{target} already has the template of revision {number}"),
                 });
             }
         };
@@ -125,15 +125,15 @@ pub(super) async fn go_back(args: &UndoArgs) -> Result<(), CommandError> {
         let object = object.and_then(|(_, object)| stored_template(object));
         Ok(Change {
             patch: Some(replace(set, to, object.unwrap_or(&Value::Null))),
-            says: format!("{target} rolled back to revision {}", to.number),
+            message: format!("{target} rolled back to revision {}", to.number),
         })
     })
     .await?;
-    say(told)
+    print_line(message)
 }
 
-/// Gives a set the template of a revision, and its cause: that of the newest is not the reason for
-/// the one of before.
+/// Builds a patch that restores a revision's template and change cause. The current cause would not
+/// describe the older template.
 fn replace(set: &ManifestWorkReplicaSet, to: &Revision, template: &Value) -> Write {
     let path = "/spec/manifestWorkTemplate";
     let mut operations = vec![json!({"op": "add", "path": path, "value": template})];
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cause_goes_back_with_the_template() {
+    fn undo_restores_the_change_cause_with_the_template() {
         let key = "kubernetes.io/change-cause";
         let path = "/metadata/annotations/kubernetes.io~1change-cause";
         let template = json!({"workload": {}});

@@ -1,4 +1,4 @@
-//! `muster rollout`: follow, pause and take back what a ManifestWorkReplicaSet rolls out.
+//! `muster rollout`: follow, pause and undo the rollout of a ManifestWorkReplicaSet.
 
 mod args;
 mod history;
@@ -14,7 +14,7 @@ use self::args::{HistoryArgs, PauseArgs, StatusArgs, UndoArgs};
 use super::error::finish;
 use crate::runtime;
 
-/// What is asked for.
+/// The subcommands of `muster rollout`.
 #[derive(Debug, Subcommand)]
 pub(super) enum RolloutCommand {
     /// Watch a rollout until it finishes, printing a line for each change.
@@ -30,15 +30,15 @@ pub(super) enum RolloutCommand {
 }
 
 impl RolloutCommand {
-    /// Does what was asked for.
+    /// Runs the command.
     pub(super) fn run(self) -> ExitCode {
         runtime::block_on(async {
             let result = match self {
                 Self::Status(args) => progress::run(&args).await,
-                Self::Pause(args) => pause::run(&args, pause::Wish::Pause).await,
-                Self::Resume(args) => pause::run(&args, pause::Wish::Resume).await,
+                Self::Pause(args) => pause::run(&args, pause::Action::Pause).await,
+                Self::Resume(args) => pause::run(&args, pause::Action::Resume).await,
                 Self::History(args) => history::show(&args).await,
-                Self::Undo(args) => history::go_back(&args).await,
+                Self::Undo(args) => history::roll_back(&args).await,
             };
             finish(result)
         })

@@ -13,39 +13,39 @@ use super::args::PauseArgs;
 use super::update::{Change, Write, update_set};
 use crate::cli::access::is_missing;
 use crate::cli::error::CommandError;
-use crate::cli::output::say;
+use crate::cli::output::print_line;
 use crate::cli::set::Target;
 
-/// What is wished.
+/// The requested operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Wish {
+pub(super) enum Action {
     Pause,
     Resume,
 }
 
-pub(super) async fn run(args: &PauseArgs, wish: Wish) -> Result<(), CommandError> {
-    let target = Target::of(&args.set).await?;
+pub(super) async fn run(args: &PauseArgs, action: Action) -> Result<(), CommandError> {
+    let target = Target::open(&args.set).await?;
     let set = target.to_string();
-    let told = update_set(&target, async |object: &ManifestWorkReplicaSet| {
-        if wish == Wish::Pause {
+    let message = update_set(&target, async |object: &ManifestWorkReplicaSet| {
+        if action == Action::Pause {
             clusters_exist(&target, &args.clusters).await?;
         }
         let before = Pause::read(object.metadata.annotations.as_ref());
         if args.clusters.is_empty() {
-            Ok(whole(&before, wish, &set))
+            Ok(plan_for_set(&before, action, &set))
         } else {
-            some(&before, wish, &set, &args.clusters)
+            plan_for_clusters(&before, action, &set, &args.clusters)
         }
     })
     .await?;
-    say(told)
+    print_line(message)
 }
 
-/// A pause of a cluster that does not exist would stop nothing, and look as if it did.
+/// Rejects unknown clusters. Pausing one would appear to succeed but have no effect.
 async fn clusters_exist(target: &Target, clusters: &[String]) -> Result<(), CommandError> {
     let api: Api<ManagedCluster> = Api::all(target.access.client.clone());
     for cluster in clusters {
-        // Who may not read clusters may pause in them all the same.
+        // A user who cannot read clusters may still pause them.
         if let Err(error) = api.get_metadata(cluster).await
             && is_missing(&error, cluster)
         {
@@ -55,73 +55,76 @@ async fn clusters_exist(target: &Target, clusters: &[String]) -> Result<(), Comm
     Ok(())
 }
 
-fn join(clusters: &BTreeSet<String>, by: &str) -> String {
+fn join(clusters: &BTreeSet<String>, separator: &str) -> String {
     let clusters: Vec<&str> = clusters.iter().map(String::as_str).collect();
-    clusters.join(by)
+    clusters.join(separator)
 }
 
-/// What becomes of a set as a whole.
-fn whole(before: &Pause, wish: Wish, set: &str) -> Change {
-    let wanted = wish == Wish::Pause;
-    let mut says = match (wish, before.all) {
-        (Wish::Pause, false) => format!("{set} paused"),
-        (Wish::Pause, true) => format!("{set} is already paused"),
-        (Wish::Resume, true) => format!("{set} resumed"),
-        (Wish::Resume, false) => format!("{set} is not paused"),
+/// Plans pausing or resuming the whole set.
+fn plan_for_set(before: &Pause, action: Action, set: &str) -> Change {
+    let paused = action == Action::Pause;
+    let mut message = match (action, before.all) {
+        (Action::Pause, false) => format!("{set} paused"),
+        (Action::Pause, true) => format!("{set} is already paused"),
+        (Action::Resume, true) => format!("{set} resumed"),
+        (Action::Resume, false) => format!("{set} is not paused"),
     };
-    if wish == Wish::Resume && !before.clusters.is_empty() {
-        says = format!("{says}; still paused in {}", join(&before.clusters, ", "));
+    if action == Action::Resume && !before.clusters.is_empty() {
+        message = format!(
+            "{message}; still paused in {}",
+            join(&before.clusters, ", ")
+        );
     }
-    let value = wanted.then_some("true");
+    let value = paused.then_some("true");
     Change {
-        patch: (before.all != wanted).then(|| annotate(names::PAUSED_ANNOTATION, &json!(value))),
-        says,
+        patch: (before.all != paused).then(|| annotate(names::PAUSED_ANNOTATION, &json!(value))),
+        message,
     }
 }
 
-/// What becomes of some of its clusters.
-fn some(
+/// Plans pausing or resuming individual clusters.
+fn plan_for_clusters(
     before: &Pause,
-    wish: Wish,
+    action: Action,
     set: &str,
     clusters: &[String],
 ) -> Result<Change, CommandError> {
-    let asked: BTreeSet<String> = clusters.iter().cloned().collect();
+    let requested: BTreeSet<String> = clusters.iter().cloned().collect();
     let mut after = before.clusters.clone();
-    let mut says = match wish {
-        Wish::Pause => {
-            after.extend(asked.iter().cloned());
+    let mut message = match action {
+        Action::Pause => {
+            after.extend(requested.iter().cloned());
             let already = if after == before.clusters {
                 " is already"
             } else {
                 ""
             };
-            format!("{set}{already} paused in {}", join(&asked, ", "))
+            format!("{set}{already} paused in {}", join(&requested, ", "))
         }
-        Wish::Resume => {
-            if let Some(other) = asked.difference(&before.clusters).next() {
+        Action::Resume => {
+            if let Some(other) = requested.difference(&before.clusters).next() {
                 return Err(CommandError::NotPaused {
                     set: set.to_owned(),
                     cluster: other.clone(),
                     paused: before.clusters.iter().cloned().collect(),
                 });
             }
-            after.retain(|cluster| !asked.contains(cluster));
-            format!("{set} resumed in {}", join(&asked, ", "))
+            after.retain(|cluster| !requested.contains(cluster));
+            format!("{set} resumed in {}", join(&requested, ", "))
         }
     };
-    if wish == Wish::Resume && before.all {
-        says = format!("{says}; the set as a whole is still paused");
+    if action == Action::Resume && before.all {
+        message = format!("{message}; the set as a whole is still paused");
     }
     let value = (!after.is_empty()).then(|| join(&after, ","));
     Ok(Change {
         patch: (after != before.clusters)
             .then(|| annotate(names::PAUSED_CLUSTERS_ANNOTATION, &json!(value))),
-        says,
+        message,
     })
 }
 
-/// `null` takes an annotation away.
+/// Builds a patch that sets an annotation. `null` removes it.
 fn annotate(name: &str, value: &Value) -> Write {
     Write::Merge(json!({"metadata": {"annotations": {name: value}}}))
 }
@@ -143,35 +146,39 @@ mod tests {
     }
 
     #[track_caller]
-    fn expect(change: &Change, says: &str, patch: Option<&Value>) {
-        assert_eq!(change.says, says);
+    fn expect(change: &Change, message: &str, patch: Option<&Value>) {
+        assert_eq!(change.message, message);
         assert_eq!(writes(change).as_ref(), patch);
     }
 
     #[test]
     fn a_whole_set_is_paused_once_and_resumed_once() {
-        let (runs, paused) = (pauses(&[]), pauses(&[(names::PAUSED_ANNOTATION, "true")]));
+        let (running, paused) = (pauses(&[]), pauses(&[(names::PAUSED_ANNOTATION, "true")]));
         let annotation = |value: Option<&str>| json!({names::PAUSED_ANNOTATION: value});
         expect(
-            &whole(&runs, Wish::Pause, "s"),
+            &plan_for_set(&running, Action::Pause, "s"),
             "s paused",
             Some(&annotation(Some("true"))),
         );
         expect(
-            &whole(&paused, Wish::Pause, "s"),
+            &plan_for_set(&paused, Action::Pause, "s"),
             "s is already paused",
             None,
         );
         expect(
-            &whole(&paused, Wish::Resume, "s"),
+            &plan_for_set(&paused, Action::Resume, "s"),
             "s resumed",
             Some(&annotation(None)),
         );
-        expect(&whole(&runs, Wish::Resume, "s"), "s is not paused", None);
-        // Whatever else it says is no pause, and is overwritten.
-        let odd = pauses(&[(names::PAUSED_ANNOTATION, "yes")]);
         expect(
-            &whole(&odd, Wish::Pause, "s"),
+            &plan_for_set(&running, Action::Resume, "s"),
+            "s is not paused",
+            None,
+        );
+        // Any other value does not pause the set and is overwritten.
+        let invalid = pauses(&[(names::PAUSED_ANNOTATION, "yes")]);
+        expect(
+            &plan_for_set(&invalid, Action::Pause, "s"),
             "s paused",
             Some(&annotation(Some("true"))),
         );
@@ -180,52 +187,53 @@ mod tests {
     #[test]
     fn clusters_are_paused_and_resumed_one_by_one() {
         let list = |value: Option<&str>| json!({names::PAUSED_CLUSTERS_ANNOTATION: value});
-        let some = |before: &Pause, wish, clusters: &[&str]| {
+        let plan_for_clusters = |before: &Pause, action, clusters: &[&str]| {
             let clusters: Vec<String> = clusters.iter().map(|c| (*c).to_owned()).collect();
-            super::some(before, wish, "s", &clusters).map_err(|error| error.to_string())
+            super::plan_for_clusters(before, action, "s", &clusters)
+                .map_err(|error| error.to_string())
         };
         let before = pauses(&[(names::PAUSED_CLUSTERS_ANNOTATION, " c2, ,c1")]);
         expect(
-            &some(&before, Wish::Pause, &["c3", "c1"]).unwrap(),
+            &plan_for_clusters(&before, Action::Pause, &["c3", "c1"]).unwrap(),
             "s paused in c1, c3",
             Some(&list(Some("c1,c2,c3"))),
         );
         expect(
-            &some(&before, Wish::Pause, &["c1"]).unwrap(),
+            &plan_for_clusters(&before, Action::Pause, &["c1"]).unwrap(),
             "s is already paused in c1",
             None,
         );
         expect(
-            &some(&before, Wish::Resume, &["c1"]).unwrap(),
+            &plan_for_clusters(&before, Action::Resume, &["c1"]).unwrap(),
             "s resumed in c1",
             Some(&list(Some("c2"))),
         );
         expect(
-            &some(&before, Wish::Resume, &["c1", "c2"]).unwrap(),
+            &plan_for_clusters(&before, Action::Resume, &["c1", "c2"]).unwrap(),
             "s resumed in c1, c2",
             Some(&list(None)),
         );
         assert_eq!(
-            some(&before, Wish::Resume, &["c1", "c9"]),
+            plan_for_clusters(&before, Action::Resume, &["c1", "c9"]),
             Err("s is not paused in cluster c9; paused clusters: c1, c2".to_owned())
         );
         assert_eq!(
-            some(&pauses(&[]), Wish::Resume, &["c9"]),
+            plan_for_clusters(&pauses(&[]), Action::Resume, &["c9"]),
             Err("s is not paused in cluster c9; no clusters are paused".to_owned())
         );
     }
 
     #[test]
-    fn what_is_still_paused_is_told() {
+    fn resume_reports_remaining_pauses() {
         let both = pauses(&[
             (names::PAUSED_ANNOTATION, "true"),
             (names::PAUSED_CLUSTERS_ANNOTATION, "c1"),
         ]);
-        let change = whole(&both, Wish::Resume, "s");
-        assert_eq!(change.says, "s resumed; still paused in c1");
-        let change = some(&both, Wish::Resume, "s", &["c1".to_owned()]).unwrap();
+        let change = plan_for_set(&both, Action::Resume, "s");
+        assert_eq!(change.message, "s resumed; still paused in c1");
+        let change = plan_for_clusters(&both, Action::Resume, "s", &["c1".to_owned()]).unwrap();
         assert_eq!(
-            change.says,
+            change.message,
             "s resumed in c1; the set as a whole is still paused"
         );
     }

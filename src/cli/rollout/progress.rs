@@ -1,4 +1,4 @@
-//! `muster rollout status`: how far a rollout is, until it is done.
+//! `muster rollout status`: reports progress until the rollout finishes.
 
 use std::pin::pin;
 
@@ -11,38 +11,38 @@ use muster_core::replicaset::{Progress, progress_line};
 use serde::Serialize;
 
 use super::args::StatusArgs;
-use crate::cli::error::{CommandError, watch_error, watch_refusal};
-use crate::cli::output::{self, Output, say};
+use crate::cli::error::{CommandError, permanent_watch_error, watch_message};
+use crate::cli::output::{self, Output, print_line};
 use crate::cli::set::Target;
 use crate::cli::table::table;
 use crate::print;
 
 pub(super) async fn run(args: &StatusArgs) -> Result<(), CommandError> {
-    let target = Target::of(&args.set).await?;
-    let mut board = Board::new(args.output);
-    let followed = follow(&target, args.watch, &mut board);
+    let target = Target::open(&args.set).await?;
+    let mut printer = Printer::new(args.output);
+    let followed = follow(&target, args.watch, &mut printer);
     let result = if args.timeout.is_zero() {
         followed.await
     } else {
         let limited = tokio::time::timeout(args.timeout, followed).await;
         limited.unwrap_or_else(|_| {
-            let seen = board.line.as_deref();
+            let seen = printer.line.as_deref();
             let seen = seen.map_or_else(
                 || format!("{target}: no status received"),
                 ToOwned::to_owned,
             );
             let timeout = args.timeout;
-            Err(CommandError::NotThere(format!(
+            Err(CommandError::Incomplete(format!(
                 "not done after {timeout:?}: {seen}"
             )))
         })
     };
-    let progress = board
+    let progress = printer
         .set
         .as_ref()
         .map_or(Progress::Unseen, Progress::from_set);
     result
-        .and(board.close())
+        .and(printer.close())
         .map_err(|error| keep_verdict(error, progress, args.watch))
 }
 
@@ -59,11 +59,11 @@ fn keep_verdict(error: CommandError, progress: Progress, watch: bool) -> Command
     }
 }
 
-async fn follow(target: &Target, watch: bool, board: &mut Board) -> Result<(), CommandError> {
-    // Whatever is wrong is told at once, which a watch would try again for ever.
+async fn follow(target: &Target, watch: bool, printer: &mut Printer) -> Result<(), CommandError> {
+    // Start with a GET to fail fast. A watch would retry forever.
     let set = target.get().await?;
-    if let Some(end) = end(board.show(set)?, board) {
-        return end;
+    if let Some(outcome) = outcome(printer.show(set)?, printer) {
+        return outcome;
     }
     if !watch {
         return Ok(());
@@ -71,61 +71,63 @@ async fn follow(target: &Target, watch: bool, board: &mut Board) -> Result<(), C
     let config = watcher::Config::default().fields(&format!("metadata.name={}", target.name));
     let events = watcher(target.sets(), config).default_backoff();
     let mut events = pin!(events);
-    let mut trouble = String::new();
-    // Whether the list that is under way has had the set.
+    let mut last_error = String::new();
+    // Whether the current list included the set.
     let mut listed = false;
     while let Some(event) = events.next().await {
-        let gone = match event {
+        let deleted = match event {
             Ok(watcher::Event::Init) => {
                 listed = false;
                 false
             }
             Ok(watcher::Event::InitApply(set) | watcher::Event::Apply(set)) => {
                 listed = true;
-                trouble.clear();
-                if let Some(end) = end(board.show(set)?, board) {
-                    return end;
+                last_error.clear();
+                if let Some(outcome) = outcome(printer.show(set)?, printer) {
+                    return outcome;
                 }
                 false
             }
             Ok(watcher::Event::InitDone) => !listed,
             Ok(watcher::Event::Delete(_)) => true,
             Err(error) => {
-                if let Some(refusal) = watch_refusal(&error) {
+                if let Some(refusal) = permanent_watch_error(&error) {
                     return Err(target.failed("watch", refusal));
                 }
-                let now = watch_error(&error);
-                if now != trouble {
-                    print::note(format_args!("failed to watch {target}, retrying: {now}"));
-                    trouble = now;
+                let message = watch_message(&error);
+                if message != last_error {
+                    print::note(format_args!(
+                        "failed to watch {target}, retrying: {message}"
+                    ));
+                    last_error = message;
                 }
                 false
             }
         };
-        if gone {
+        if deleted {
             return Err(CommandError::Refused(format!("{target} was deleted")));
         }
     }
     Err(CommandError::Refused(format!("{target}: the watch ended")))
 }
 
-/// What following comes to, if this is an end.
-fn end(progress: Progress, board: &Board) -> Option<Result<(), CommandError>> {
+/// Returns the command's result if the rollout has finished.
+fn outcome(progress: Progress, printer: &Printer) -> Option<Result<(), CommandError>> {
     match progress {
         Progress::Ready => Some(Ok(())),
         Progress::Failed => {
-            let line = board.line.clone().unwrap_or_default();
-            Some(Err(CommandError::NotThere(line)))
+            let line = printer.line.clone().unwrap_or_default();
+            Some(Err(CommandError::Incomplete(line)))
         }
         Progress::Unseen | Progress::UnderWay => None,
     }
 }
 
-/// What is shown: a line, or a document, whenever it changes.
-struct Board {
+/// A printer that emits a line or document whenever the status changes.
+struct Printer {
     output: Option<Output>,
     line: Option<String>,
-    /// What was printed last.
+    /// The previous output.
     printed: Option<String>,
     set: Option<ManifestWorkReplicaSet>,
 }
@@ -144,7 +146,7 @@ struct Document<'a> {
     placements: &'a [PlacementSummary],
 }
 
-impl Board {
+impl Printer {
     const fn new(output: Option<Output>) -> Self {
         Self {
             output,
@@ -165,18 +167,18 @@ impl Board {
         self.set = Some(set);
         if self.printed.as_ref() != Some(&printed) {
             if self.output == Some(Output::Yaml) && self.printed.is_some() {
-                say("---")?;
+                print_line("---")?;
             }
-            say(&printed)?;
+            print_line(&printed)?;
             self.printed = Some(printed);
         }
         Ok(progress)
     }
 
-    /// What is shown once, at the end.
+    /// Prints the final table for `-o wide`.
     fn close(&self) -> Result<(), CommandError> {
         match &self.set {
-            Some(set) if self.output == Some(Output::Wide) => say(placements(set)),
+            Some(set) if self.output == Some(Output::Wide) => print_line(placements(set)),
             _ => Ok(()),
         }
     }
@@ -232,7 +234,7 @@ mod tests {
 
     use super::*;
     use crate::cli::error::finish;
-    use crate::exit::NOT_THERE;
+    use crate::exit::INCOMPLETE;
     use serde_json::{Value, json};
 
     fn set() -> ManifestWorkReplicaSet {
@@ -251,10 +253,10 @@ mod tests {
     #[test]
     fn a_closed_pipe_does_not_claim_success() {
         for (progress, watch, code) in [
-            (Progress::Unseen, true, NOT_THERE),
-            (Progress::UnderWay, true, NOT_THERE),
+            (Progress::Unseen, true, INCOMPLETE),
+            (Progress::UnderWay, true, INCOMPLETE),
             (Progress::UnderWay, false, 0),
-            (Progress::Failed, false, NOT_THERE),
+            (Progress::Failed, false, INCOMPLETE),
             (Progress::Ready, true, 0),
         ] {
             let closed = CommandError::Print(ErrorKind::BrokenPipe.into());
@@ -287,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn a_document_has_the_same_in_both_forms() {
+    fn json_and_yaml_have_the_same_content() {
         let json: Value = serde_json::from_str(&document(&set(), Output::Json).unwrap()).unwrap();
         assert_eq!(json["progress"], "Unseen");
         assert_eq!(json["summary"]["desiredTotal"], 4);

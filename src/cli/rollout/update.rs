@@ -8,22 +8,22 @@ use crate::cli::error::CommandError;
 use crate::cli::set::Target;
 
 /// Maximum number of attempts when writes conflict.
-const TRIES: usize = 5;
+const MAX_ATTEMPTS: usize = 5;
 
-/// What is to become of a set.
+/// A planned change to a set.
 #[derive(Debug, PartialEq)]
 pub(super) struct Change {
-    /// `None`: it is as it should be.
+    /// The patch, or `None` if nothing needs to change.
     pub(super) patch: Option<Write>,
-    /// What the user is told once it is so.
-    pub(super) says: String,
+    /// The message to print on success.
+    pub(super) message: String,
 }
 
-/// A patch, which will be bound to the state that it was made for.
+/// A patch. It is applied only to the resource version it was planned for.
 #[derive(Debug, PartialEq)]
 pub(super) enum Write {
     Merge(Value),
-    /// Operations: a merge could not replace a template.
+    /// JSON Patch operations. A merge patch cannot replace a template.
     Json(Vec<Value>),
 }
 
@@ -37,20 +37,20 @@ pub(super) async fn update_set(
         field_manager: Some("muster-rollout".to_owned()),
         ..PatchParams::default()
     };
-    for _ in 0..TRIES {
+    for _ in 0..MAX_ATTEMPTS {
         let set = target.get().await?;
-        let Change { patch, says } = plan(&set).await?;
+        let Change { patch, message } = plan(&set).await?;
         let version = set.metadata.resource_version.unwrap_or_default();
         let patch: Patch<Value> = match patch {
-            None => return Ok(says),
+            None => return Ok(message),
             Some(Write::Merge(mut patch)) => {
                 patch["metadata"]["resourceVersion"] = version.into();
                 Patch::Merge(patch)
             }
             Some(Write::Json(operations)) => {
-                let bound = serde_json::json!(
+                let precondition = serde_json::json!(
                         {"op": "replace", "path": "/metadata/resourceVersion", "value": version});
-                let all = std::iter::once(bound).chain(operations).collect();
+                let all = std::iter::once(precondition).chain(operations).collect();
                 let patch = serde_json::from_value(Value::Array(all));
                 Patch::Json(patch.map_err(|error| {
                     CommandError::Refused(format!("{target}: failed to build the patch: {error}"))
@@ -58,13 +58,13 @@ pub(super) async fn update_set(
             }
         };
         match target.sets().patch(&target.name, &params, &patch).await {
-            Ok(_) => return Ok(says),
+            Ok(_) => return Ok(message),
             Err(kube::Error::Api(status)) if status.is_conflict() => {}
             Err(source) => return Err(target.failed("change", source)),
         }
     }
     Err(CommandError::Refused(format!(
-        "{target}: gave up after {TRIES} update conflicts"
+        "{target}: gave up after {MAX_ATTEMPTS} update conflicts"
     )))
 }
 
@@ -79,7 +79,7 @@ mod tests {
     use super::*;
     use crate::cli::access::Access;
 
-    /// A set on a hub that nobody works for.
+    /// Creates a set on a hub without controllers.
     async fn target(api: &ApiServer) -> Target {
         let target = Target {
             access: Access {
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_write_that_others_were_faster_than_is_planned_anew() {
+    async fn a_conflicting_write_is_replanned() {
         let api = server().await;
         let target = target(&api).await;
         let ours = |json: bool| {
@@ -127,7 +127,7 @@ mod tests {
         };
         for json in [false, true] {
             let plans = Cell::new(0);
-            let says = update_set(&target, async |_: &ManifestWorkReplicaSet| {
+            let message = update_set(&target, async |_: &ManifestWorkReplicaSet| {
                 plans.set(plans.get() + 1);
                 if plans.get() < 3 {
                     let other = Patch::Merge(marked(&format!("other-{json}-{}", plans.get())));
@@ -136,12 +136,12 @@ mod tests {
                 }
                 Ok(Change {
                     patch: Some(ours(json)),
-                    says: format!("plan {}", plans.get()),
+                    message: format!("plan {}", plans.get()),
                 })
             })
             .await
             .unwrap();
-            assert_eq!(says, "plan 3");
+            assert_eq!(message, "plan 3");
         }
         let set = target.get().await.unwrap();
         let annotations: Vec<String> = set.metadata.annotations.unwrap().into_keys().collect();
@@ -160,27 +160,30 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_write_is_given_up_when_others_are_always_faster() {
+    async fn a_write_fails_after_repeated_conflicts() {
         let api = server().await;
         let target = target(&api).await;
         let plans = Cell::new(0);
-        let given_up = update_set(&target, async |_: &ManifestWorkReplicaSet| {
+        let error = update_set(&target, async |_: &ManifestWorkReplicaSet| {
             plans.set(plans.get() + 1);
             let other = Patch::Merge(marked(&format!("other-{}", plans.get())));
             let params = PatchParams::default();
             target.sets().patch("web", &params, &other).await.unwrap();
             Ok(Change {
                 patch: Some(Write::Merge(marked("ours"))),
-                says: String::new(),
+                message: String::new(),
             })
         })
         .await
         .unwrap_err();
         assert_eq!(
-            given_up.to_string(),
+            error.to_string(),
             "mwrs default/web: gave up after 5 update conflicts"
         );
-        assert_eq!((given_up.code(), plans.get()), (crate::exit::FAILED, TRIES));
+        assert_eq!(
+            (error.code(), plans.get()),
+            (crate::exit::FAILED, MAX_ATTEMPTS)
+        );
         api.shutdown().await;
     }
 }

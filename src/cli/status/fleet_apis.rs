@@ -9,29 +9,29 @@ use muster_core::explain::agent_verdict;
 use muster_core::fleet::{Fleet, Id, SetLine, WorkLine};
 
 use crate::cli::error::CommandError;
-use crate::cli::pages::{Notes, each, optional};
+use crate::cli::pagination::{Notes, list_each, optional};
 
-/// Where the parts of a fleet are.
+/// API clients for the resources of the fleet.
 pub(super) struct Apis {
     pub(super) sets: Api<ManifestWorkReplicaSet>,
     pub(super) works: Api<RawManifestWork>,
     pub(super) clusters: Api<ManagedCluster>,
 }
 
-/// A set as a line of the report.
+/// Reduces a set to its line in the report.
 pub(super) fn set_line(set: &ManifestWorkReplicaSet) -> (Id, SetLine) {
     let id = (set.namespace().unwrap_or_default(), set.name_any());
     (id, SetLine::read(set))
 }
 
-/// A work as a line of the report.
+/// Reduces a work to its line in the report.
 pub(super) fn work_line(work: &RawManifestWork) -> (Id, WorkLine) {
     let id = (work.namespace().unwrap_or_default(), work.name_any());
     (id, WorkLine::read(work))
 }
 
 impl Apis {
-    pub(super) fn of(client: Client, namespace: Option<&str>) -> Self {
+    pub(super) fn new(client: Client, namespace: Option<&str>) -> Self {
         Self {
             sets: match namespace {
                 Some(namespace) => Api::namespaced(client.clone(), namespace),
@@ -51,17 +51,17 @@ impl Apis {
             what: format!("list {what}"),
             source,
         };
-        each(&self.sets, &all, |set| {
+        list_each(&self.sets, &all, |set| {
             fleet.sets.extend([set_line(&set)]);
         })
         .await
         .map_err(|source| failed("ManifestWorkReplicaSets", source))?;
-        each(&self.works, &all, |work| {
+        list_each(&self.works, &all, |work| {
             fleet.works.extend([work_line(&work)]);
         })
         .await
         .map_err(|source| failed("ManifestWorks", source))?;
-        let listed = each(&self.clusters, &all, |cluster| {
+        let listed = list_each(&self.clusters, &all, |cluster| {
             let agent = agent_verdict(&cluster);
             fleet.clusters.insert(cluster.name_any(), agent);
         })

@@ -1,4 +1,4 @@
-//! What `muster status` prints.
+//! Renders the output of `muster status`.
 
 use std::io::IsTerminal as _;
 
@@ -8,23 +8,23 @@ use muster_core::explain::State;
 use muster_core::fleet::{ClusterRow, FleetReport, SetRow, WorkRow};
 
 use crate::cli::error::CommandError;
-use crate::cli::output::{Output, document, say};
+use crate::cli::output::{Output, document, print_line};
 use crate::cli::table::{one_line, table};
 use crate::print;
 
-/// Clears a terminal, and goes to its upper left.
+/// The escape sequence that clears the screen and moves the cursor to the top left.
 const CLEAR: &str = "\x1b[2J\x1b[H";
 
-/// Where it is printed, and what was printed last.
-pub(super) struct Board {
+/// A report printer that remembers its previous output.
+pub(super) struct Printer {
     output: Option<Output>,
-    /// The namespace that was asked for.
+    /// The requested namespace.
     namespace: Option<String>,
     terminal: bool,
     shown: Option<(FleetReport, Vec<String>)>,
 }
 
-impl Board {
+impl Printer {
     pub(super) fn new(output: Option<Output>, namespace: Option<String>) -> Self {
         Self {
             output,
@@ -34,8 +34,7 @@ impl Board {
         }
     }
 
-    /// Prints the report, if it is another one than before: on a terminal in its place, else as a
-    /// block of its own.
+    /// Prints the report if it changed. Redraws on a terminal and appends elsewhere.
     pub(super) fn show(
         &mut self,
         report: &FleetReport,
@@ -45,13 +44,13 @@ impl Board {
         if self.shown.as_ref() == Some(&now) {
             return Ok(());
         }
-        let again = self.shown.replace(now).is_some();
+        let is_update = self.shown.replace(now).is_some();
         let text = match self.output {
             Some(output @ (Output::Json | Output::Yaml)) => {
-                if again && output == Output::Yaml {
-                    say("---")?;
+                if is_update && output == Output::Yaml {
+                    print_line("---")?;
                 }
-                return say(document(report, "the status", output)?);
+                return print_line(document(report, "the status", output)?);
             }
             None | Some(Output::Wide) => {
                 let wide = self.output == Some(Output::Wide);
@@ -59,17 +58,17 @@ impl Board {
                 text(report, namespace, notes, wide, Timestamp::now())
             }
         };
-        let before = match (again, self.terminal) {
+        let before = match (is_update, self.terminal) {
             (false, _) => "",
             (true, true) => CLEAR,
             (true, false) => "\n",
         };
         print::bytes(before)?;
-        say(text)
+        print_line(text)
     }
 }
 
-/// The tables, without a line break at the end.
+/// Renders the tables without a trailing newline.
 fn text(
     report: &FleetReport,
     namespace: Option<&str>,
@@ -94,8 +93,8 @@ fn text(
 
 fn sets(rows: &[SetRow], namespace: Option<&str>) -> String {
     if rows.is_empty() {
-        let place = namespace.map_or_else(String::new, |name| format!(" in namespace {name}"));
-        return format!("no ManifestWorkReplicaSets found{place}");
+        let scope = namespace.map_or_else(String::new, |name| format!(" in namespace {name}"));
+        return format!("no ManifestWorkReplicaSets found{scope}");
     }
     let header = [
         "NAMESPACE",
@@ -154,18 +153,18 @@ fn clusters(rows: &[ClusterRow], wide: bool, now: Timestamp) -> String {
     table(header, rows.iter().map(row))
 }
 
-/// Works of no set: those that are fine are only counted, unless all is to be shown.
+/// Renders the works not owned by a set. Healthy ones are only counted, unless `wide` is set.
 fn works(rows: &[WorkRow], wide: bool, now: Timestamp) -> String {
     let shown: Vec<&WorkRow> = rows
         .iter()
         .filter(|row| wide || row.state != State::Ok)
         .collect();
-    let fine = match rows.len() - shown.len() {
+    let healthy = match rows.len() - shown.len() {
         0 => None,
         1 => Some("1 work not owned by a set is fine".to_owned()),
         number => Some(format!("{number} works not owned by a set are fine")),
     };
-    let header = ["CLUSTER", "WORK OF NO SET", "STATE", "SINCE", "MESSAGE"];
+    let header = ["CLUSTER", "STANDALONE WORK", "STATE", "SINCE", "MESSAGE"];
     let row = |row: &WorkRow| {
         [
             row.cluster.clone(),
@@ -176,7 +175,7 @@ fn works(rows: &[WorkRow], wide: bool, now: Timestamp) -> String {
         ]
     };
     let shown = (!shown.is_empty()).then(|| table(header, shown.into_iter().map(row)));
-    let parts: Vec<String> = shown.into_iter().chain(fine).collect();
+    let parts: Vec<String> = shown.into_iter().chain(healthy).collect();
     parts.join("\n\n")
 }
 
@@ -251,7 +250,7 @@ mod tests {
                         CLUSTER STATE WORKS APPLIED AVAILABLE FAILING SINCE
                         c1 failed 4 3 2 1 12m
 
-                        CLUSTER WORK OF NO SET STATE SINCE MESSAGE
+                        CLUSTER STANDALONE WORK STATE SINCE MESSAGE
                         c1 mine waiting 12m no agent
 
                         1 work not owned by a set is fine

@@ -1,4 +1,4 @@
-//! `muster status --watch`: the fleet as it changes.
+//! `muster status --watch`: reprints the fleet status when it changes.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -12,32 +12,32 @@ use muster_core::explain::{Verdict, agent_verdict};
 use muster_core::fleet::{Fleet, Id, SetLine, WorkLine};
 
 use super::fleet_apis::{Apis, set_line, work_line};
-use super::fleet_tables::Board;
-use crate::cli::access::lacks_namespace;
-use crate::cli::error::{CommandError, watch_error, watch_refusal};
-use crate::cli::pages::{Notes, PAGE, optional};
+use super::fleet_tables::Printer;
+use crate::cli::access::missing_namespace_error;
+use crate::cli::error::{CommandError, permanent_watch_error, watch_message};
+use crate::cli::pagination::{Notes, PAGE_SIZE, optional};
 use crate::print;
 
-/// How long changes are gathered before they are shown: as long as an eye takes to see one.
-const GATHER: Duration = Duration::from_millis(200);
+/// The batching window for redraws, roughly the time it takes to notice one.
+const COALESCE_INTERVAL: Duration = Duration::from_millis(200);
 
-/// What a watch says of a part of the fleet.
-enum Seen {
+/// An event from one of the three watches.
+enum FleetEvent {
     Set(watcher::Result<Event<(Id, SetLine)>>),
     Work(watcher::Result<Event<(Id, WorkLine)>>),
     Cluster(watcher::Result<Event<(String, Verdict)>>),
 }
 
-/// Objects of a kind as a watch tells of them, reduced to lines.
-struct Mirror<K, V> {
+/// A cache of watched objects, reduced to report lines.
+struct Cache<K, V> {
     live: BTreeMap<K, V>,
-    /// The list that is under way.
+    /// The items of the list in progress.
     incoming: BTreeMap<K, V>,
-    /// A list has been complete, or there will be none.
+    /// Whether the initial list has completed or failed permanently.
     listed: bool,
 }
 
-impl<K, V> Default for Mirror<K, V> {
+impl<K, V> Default for Cache<K, V> {
     fn default() -> Self {
         Self {
             live: BTreeMap::new(),
@@ -47,8 +47,8 @@ impl<K, V> Default for Mirror<K, V> {
     }
 }
 
-impl<K: Ord, V> Mirror<K, V> {
-    fn take(&mut self, event: Event<(K, V)>) {
+impl<K: Ord, V> Cache<K, V> {
+    fn apply(&mut self, event: Event<(K, V)>) {
         match event {
             Event::Init => self.incoming.clear(),
             Event::InitApply((key, line)) => {
@@ -68,46 +68,46 @@ impl<K: Ord, V> Mirror<K, V> {
     }
 }
 
-/// Shows the fleet whenever it changes. Ends only with an error.
+/// Prints the fleet whenever it changes. Returns only on error.
 pub(super) async fn follow(
     client: Client,
     namespace: Option<&str>,
-    board: &mut Board,
+    printer: &mut Printer,
 ) -> Result<(), CommandError> {
     if let Some(namespace) = namespace
-        && let Some(error) = lacks_namespace(&client, namespace).await
+        && let Some(error) = missing_namespace_error(&client, namespace).await
     {
         return Err(error);
     }
-    let apis = Apis::of(client, namespace);
+    let apis = Apis::new(client, namespace);
     let mut events = pin!(events(&apis));
-    let mut sets = Mirror::default();
-    let mut works = Mirror::default();
-    let mut clusters = Mirror::default();
+    let mut sets = Cache::default();
+    let mut works = Cache::default();
+    let mut clusters = Cache::default();
     let mut notes = Notes::new();
-    let mut trouble = Trouble::default();
-    let mut gathered = pin!(tokio::time::sleep(GATHER));
+    let mut errors = WatchErrors::default();
+    let mut redraw = pin!(tokio::time::sleep(COALESCE_INTERVAL));
     let mut due = false;
     loop {
         tokio::select! {
             event = events.next() => {
                 match event {
                     None => return Err(CommandError::Refused("the watches ended".to_owned())),
-                    Some(Seen::Set(Ok(event))) => sets.take(event),
-                    Some(Seen::Work(Ok(event))) => works.take(event),
-                    Some(Seen::Cluster(Ok(event))) => clusters.take(event),
-                    Some(Seen::Set(Err(error))) => {
-                        trouble.tell("ManifestWorkReplicaSets", &error)?;
+                    Some(FleetEvent::Set(Ok(event))) => sets.apply(event),
+                    Some(FleetEvent::Work(Ok(event))) => works.apply(event),
+                    Some(FleetEvent::Cluster(Ok(event))) => clusters.apply(event),
+                    Some(FleetEvent::Set(Err(error))) => {
+                        errors.report("ManifestWorkReplicaSets", &error)?;
                         continue;
                     }
-                    Some(Seen::Work(Err(error))) => {
-                        trouble.tell("ManifestWorks", &error)?;
+                    Some(FleetEvent::Work(Err(error))) => {
+                        errors.report("ManifestWorks", &error)?;
                         continue;
                     }
-                    // Clusters need not be there to be read.
-                    Some(Seen::Cluster(Err(error))) => {
-                        let Some(refusal) = watch_refusal(&error) else {
-                            trouble.tell("ManagedClusters", &error)?;
+                    // ManagedClusters are optional.
+                    Some(FleetEvent::Cluster(Err(error))) => {
+                        let Some(refusal) = permanent_watch_error(&error) else {
+                            errors.report("ManagedClusters", &error)?;
                             continue;
                         };
                         if std::mem::replace(&mut clusters.listed, true) {
@@ -118,36 +118,37 @@ pub(super) async fn follow(
                 }
                 if !due && sets.listed && works.listed && clusters.listed {
                     due = true;
-                    gathered.as_mut().reset(tokio::time::Instant::now() + GATHER);
+                    redraw.as_mut().reset(tokio::time::Instant::now() + COALESCE_INTERVAL);
                 }
             }
-            () = &mut gathered, if due => {
+            () = &mut redraw, if due => {
                 due = false;
                 let fleet = Fleet {
                     sets: sets.live.clone(),
                     works: works.live.clone(),
                     clusters: clusters.live.clone(),
                 };
-                board.show(&fleet.report(namespace), &notes)?;
+                printer.show(&fleet.report(namespace), &notes)?;
             }
         }
     }
 }
 
-/// What happens to the fleet.
-fn events(apis: &Apis) -> impl Stream<Item = Seen> + use<> {
-    let config = || watcher::Config::default().page_size(PAGE);
+/// Merges the watches of sets, works and clusters.
+fn events(apis: &Apis) -> impl Stream<Item = FleetEvent> + use<> {
+    let config = || watcher::Config::default().page_size(PAGE_SIZE);
     let sets = watch(apis.sets.clone(), config()).default_backoff();
     let works = watch(apis.works.clone(), config()).default_backoff();
     let clusters = watch(apis.clusters.clone(), config()).default_backoff();
-    let sets = sets.map(|event| Seen::Set(event.map(|event| map(event, |set| set_line(&set)))));
+    let sets =
+        sets.map(|event| FleetEvent::Set(event.map(|event| map(event, |set| set_line(&set)))));
     let works =
-        works.map(|event| Seen::Work(event.map(|event| map(event, |work| work_line(&work)))));
+        works.map(|event| FleetEvent::Work(event.map(|event| map(event, |work| work_line(&work)))));
     let clusters = clusters.map(|event| {
         let line = |cluster: muster_api::cluster::ManagedCluster| {
             (cluster.name_any(), agent_verdict(&cluster))
         };
-        Seen::Cluster(event.map(|event| map(event, line)))
+        FleetEvent::Cluster(event.map(|event| map(event, line)))
     });
     stream::select_all([sets.boxed(), works.boxed(), clusters.boxed()])
 }
@@ -162,22 +163,22 @@ fn map<K, L>(event: Event<K>, line: impl FnOnce(K) -> L) -> Event<L> {
     }
 }
 
-/// What is wrong with watches, each told once.
+/// The last error of each watch, kept to avoid repeating it.
 #[derive(Default)]
-struct Trouble(BTreeMap<&'static str, String>);
+struct WatchErrors(BTreeMap<&'static str, String>);
 
-impl Trouble {
-    fn tell(&mut self, what: &'static str, error: &watcher::Error) -> Result<(), CommandError> {
-        if let Some(source) = watch_refusal(error) {
+impl WatchErrors {
+    fn report(&mut self, what: &'static str, error: &watcher::Error) -> Result<(), CommandError> {
+        if let Some(source) = permanent_watch_error(error) {
             return Err(CommandError::Api {
                 what: format!("watch {what}"),
                 source,
             });
         }
-        let now = watch_error(error);
-        if self.0.get(what) != Some(&now) {
-            print::note(format_args!("failed to watch {what}, retrying: {now}"));
-            self.0.insert(what, now);
+        let message = watch_message(error);
+        if self.0.get(what) != Some(&message) {
+            print::note(format_args!("failed to watch {what}, retrying: {message}"));
+            self.0.insert(what, message);
         }
         Ok(())
     }
@@ -190,36 +191,36 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mirror_is_what_the_last_list_had_and_what_changed_since() {
-        let mut mirror = Mirror::default();
-        let keys = |mirror: &Mirror<u8, u8>| mirror.live.keys().copied().collect::<Vec<_>>();
+    fn the_cache_holds_the_last_list_plus_later_changes() {
+        let mut cache = Cache::default();
+        let keys = |cache: &Cache<u8, u8>| cache.live.keys().copied().collect::<Vec<_>>();
         for event in [
             Event::Init,
             Event::InitApply((1, 0)),
             Event::InitApply((2, 0)),
         ] {
-            mirror.take(event);
+            cache.apply(event);
         }
-        assert_eq!((keys(&mirror), mirror.listed), (vec![], false));
-        mirror.take(Event::InitDone);
-        assert_eq!((keys(&mirror), mirror.listed), (vec![1, 2], true));
-        mirror.take(Event::Apply((3, 0)));
-        mirror.take(Event::Delete((1, 0)));
-        assert_eq!(keys(&mirror), [2, 3]);
-        // What went while nobody watched is gone with the next list, and not before.
-        mirror.take(Event::Init);
-        mirror.take(Event::InitApply((3, 1)));
-        assert_eq!(keys(&mirror), [2, 3]);
-        mirror.take(Event::InitDone);
-        assert_eq!(keys(&mirror), [3]);
+        assert_eq!((keys(&cache), cache.listed), (vec![], false));
+        cache.apply(Event::InitDone);
+        assert_eq!((keys(&cache), cache.listed), (vec![1, 2], true));
+        cache.apply(Event::Apply((3, 0)));
+        cache.apply(Event::Delete((1, 0)));
+        assert_eq!(keys(&cache), [2, 3]);
+        // An object deleted between watches disappears only when the relist completes.
+        cache.apply(Event::Init);
+        cache.apply(Event::InitApply((3, 1)));
+        assert_eq!(keys(&cache), [2, 3]);
+        cache.apply(Event::InitDone);
+        assert_eq!(keys(&cache), [3]);
     }
 
     #[tokio::test]
     async fn a_missing_namespace_is_reported() {
         let server = ApiServer::builder().storage(Storage::Memory);
         let server = server.build().await.unwrap();
-        let mut board = Board::new(None, Some("nope".to_owned()));
-        let result = follow(server.client(), Some("nope"), &mut board).await;
+        let mut printer = Printer::new(None, Some("nope".to_owned()));
+        let result = follow(server.client(), Some("nope"), &mut printer).await;
         assert_eq!(result.unwrap_err().to_string(), "namespace nope not found");
         server.shutdown().await;
     }

@@ -1,4 +1,4 @@
-//! `muster status`: how the fleet stands.
+//! `muster status`: the status of the fleet.
 
 mod fleet_apis;
 mod fleet_tables;
@@ -10,13 +10,13 @@ use clap::Args;
 use muster_core::explain::State;
 use muster_core::fleet::FleetReport;
 
-use super::access::{HubArgs, lacks_namespace};
+use super::access::{HubArgs, missing_namespace_error};
 use super::error::{CommandError, finish};
 use super::names::namespace;
 use super::output::Output;
 use crate::runtime;
 use fleet_apis::Apis;
-use fleet_tables::Board;
+use fleet_tables::Printer;
 
 /// `muster status`.
 #[derive(Debug, Args)]
@@ -38,30 +38,30 @@ pub(super) struct StatusArgs {
 }
 
 impl StatusArgs {
-    /// Does what was asked for.
+    /// Runs the command.
     pub(super) fn run(&self) -> ExitCode {
         finish(runtime::block_on(async {
             let (client, namespace) = (self.hub.client().await?, self.namespace.as_deref());
-            let mut board = Board::new(self.output, self.namespace.clone());
+            let mut printer = Printer::new(self.output, self.namespace.clone());
             if self.watch {
-                return follow::follow(client, namespace, &mut board).await;
+                return follow::follow(client, namespace, &mut printer).await;
             }
-            let (fleet, notes) = Apis::of(client.clone(), namespace).read().await?;
+            let (fleet, notes) = Apis::new(client.clone(), namespace).read().await?;
             let report = fleet.report(namespace);
             if let Some(namespace) = namespace
                 && report.sets.is_empty()
-                && let Some(error) = lacks_namespace(&client, namespace).await
+                && let Some(error) = missing_namespace_error(&client, namespace).await
             {
                 return Err(error);
             }
-            let shown = board.show(&report, &notes);
+            let shown = printer.show(&report, &notes);
             // A closed pipe must not hide a failure.
             verdict(&report).and(shown)
         }))
     }
 }
 
-/// What the command comes to.
+/// Returns an error if the report contains a failure.
 fn verdict(report: &FleetReport) -> Result<(), CommandError> {
     if report.state != State::Failed {
         return Ok(());
@@ -75,7 +75,7 @@ fn verdict(report: &FleetReport) -> Result<(), CommandError> {
         let s = if number == 1 { "" } else { "s" };
         format!("{number} {what}{s}")
     };
-    Err(CommandError::NotThere(format!(
+    Err(CommandError::Incomplete(format!(
         "failures in {} and {}; run muster explain for details",
         plural(sets, "set"),
         plural(clusters, "cluster")

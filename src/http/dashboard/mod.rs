@@ -1,13 +1,13 @@
-//! The dashboard: a page that shows what the process knows, live.
+//! The dashboard: a live view of the process.
 //!
-//! | Path | Answer |
+//! | Path | Response |
 //! |---|---|
 //! | `/` | the page |
-//! | `/dashboard/look.css`, `/dashboard/page.js` | what it is made of; it needs nothing from elsewhere |
-//! | `/dashboard/overview` | what it shows, as JSON |
-//! | `/dashboard/events` | the same as server-sent events, one for each change |
+//! | `/dashboard/style.css`, `/dashboard/page.js` | its only assets |
+//! | `/dashboard/overview` | its data as JSON |
+//! | `/dashboard/events` | the same data as server-sent events, one per change |
 //!
-//! However many look, the actors are asked once; while nobody looks, not at all.
+//! All viewers share one polling task, which runs only while a viewer is connected.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -26,41 +26,40 @@ use tokio::time::Instant;
 use tokio_stream::wrappers::WatchStream;
 use tokio_util::sync::CancellationToken;
 
-use super::probes::Look;
+use super::probes::SnapshotFn;
 
-/// Time between two looks at the actors.
-const PERIOD: Duration = Duration::from_secs(1);
+/// Minimum time between snapshots of the actors.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A look may take this share of the time: one that takes 100 ms is followed by 2 s of rest, so that
-/// a page which somebody left open costs a large process little.
-const SHARE: u32 = 20;
+/// The ratio of idle time to snapshot time. A 100 ms snapshot is followed by a 2 s pause, so a page
+/// left open costs a large process little.
+const IDLE_RATIO: u32 = 20;
 
-/// How often something is sent to who looks while nothing changes, so that both sides notice a
-/// connection that is gone.
+/// The keep-alive interval, which lets both sides detect a dead connection.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 
-/// Nothing of the page comes from elsewhere, and no other page may embed it.
+/// The content security policy: no external resources and no embedding in other pages.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src data:; \
                       connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
-/// What all who look share.
+/// State shared by all viewers.
 #[derive(Clone)]
-struct Board {
-    look: Look,
-    /// The last state as text, empty before the first look.
+struct Dashboard {
+    snapshot: SnapshotFn,
+    /// The latest snapshot as JSON. Empty until the first one is taken.
     latest: watch::Sender<Arc<str>>,
-    /// Whether a task looks.
-    looked_at: Arc<AtomicBool>,
+    /// Whether the polling task is running.
+    polling: Arc<AtomicBool>,
     shutdown: CancellationToken,
 }
 
-/// The routes of the dashboard. Open event streams end on `shutdown`, else they would hold up a
-/// graceful end.
-pub(crate) fn router(look: Look, shutdown: CancellationToken) -> Router {
-    let board = Board {
-        look,
+/// Returns the dashboard routes. Event streams end on `shutdown`, so they cannot block a graceful
+/// stop.
+pub(crate) fn router(snapshot: SnapshotFn, shutdown: CancellationToken) -> Router {
+    let dashboard = Dashboard {
+        snapshot,
         latest: watch::Sender::new(Arc::from("")),
-        looked_at: Arc::default(),
+        polling: Arc::default(),
         shutdown,
     };
     Router::new()
@@ -69,8 +68,8 @@ pub(crate) fn router(look: Look, shutdown: CancellationToken) -> Router {
             asset("text/html; charset=utf-8", include_str!("index.html")),
         )
         .route(
-            "/dashboard/look.css",
-            asset("text/css; charset=utf-8", include_str!("look.css")),
+            "/dashboard/style.css",
+            asset("text/css; charset=utf-8", include_str!("style.css")),
         )
         .route(
             "/dashboard/page.js",
@@ -78,28 +77,30 @@ pub(crate) fn router(look: Look, shutdown: CancellationToken) -> Router {
         )
         .route("/dashboard/overview", get(overview))
         .route("/dashboard/events", get(events))
-        .with_state(board)
+        .with_state(dashboard)
 }
 
-fn asset(kind: &'static str, text: &'static str) -> MethodRouter<Board> {
+fn asset(kind: &'static str, text: &'static str) -> MethodRouter<Dashboard> {
     let headers = [
         (header::CONTENT_TYPE, kind),
         (header::CONTENT_SECURITY_POLICY, POLICY),
-        // A newer program has a newer page.
+        // The assets change with each upgrade.
         (header::CACHE_CONTROL, "no-cache"),
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
     ];
     get(move || async move { (headers, text) })
 }
 
-async fn overview(State(board): State<Board>) -> Response {
-    let text = (board.look)().await.to_string();
+async fn overview(State(dashboard): State<Dashboard>) -> Response {
+    let text = (dashboard.snapshot)().await.to_string();
     ([(header::CONTENT_TYPE, "application/json")], text).into_response()
 }
 
-async fn events(State(board): State<Board>) -> Sse<impl Stream<Item = Result<Event, Infallible>>> {
-    let states = board.subscribe();
-    let ended = board.shutdown.cancelled_owned();
+async fn events(
+    State(dashboard): State<Dashboard>,
+) -> Sse<impl Stream<Item = Result<Event, Infallible>>> {
+    let states = dashboard.subscribe();
+    let ended = dashboard.shutdown.cancelled_owned();
     let events = WatchStream::new(states)
         .filter(|state| std::future::ready(!state.is_empty()))
         .map(|state| Ok(Event::default().data(&*state)))
@@ -107,17 +108,17 @@ async fn events(State(board): State<Board>) -> Sse<impl Stream<Item = Result<Eve
     Sse::new(events).keep_alive(KeepAlive::new().interval(KEEP_ALIVE))
 }
 
-impl Board {
-    /// The states from now on. Who comes first begins the looks.
+impl Dashboard {
+    /// Subscribes to snapshots. The first subscriber starts the polling task.
     fn subscribe(&self) -> watch::Receiver<Arc<str>> {
         let receiver = self.latest.subscribe();
-        if !self.looked_at.swap(true, Ordering::AcqRel) {
+        if !self.polling.swap(true, Ordering::AcqRel) {
             tokio::spawn(self.clone().watch());
         }
         receiver
     }
 
-    /// Looks until nobody does any more.
+    /// Takes snapshots until the last subscriber leaves.
     async fn watch(self) {
         loop {
             while self.latest.receiver_count() > 0 {
@@ -126,20 +127,20 @@ impl Board {
                 }
                 self.refresh().await;
             }
-            // What was true then is no answer to who comes later.
+            // A later subscriber must not get a stale snapshot.
             self.latest.send_replace(Arc::from(""));
-            self.looked_at.store(false, Ordering::Release);
-            // Somebody may have come before that, and left the looks to this.
-            if self.latest.receiver_count() == 0 || self.looked_at.swap(true, Ordering::AcqRel) {
+            self.polling.store(false, Ordering::Release);
+            // A subscriber may have arrived before the flag was cleared and relies on this task.
+            if self.latest.receiver_count() == 0 || self.polling.swap(true, Ordering::AcqRel) {
                 return;
             }
         }
     }
 
-    /// Looks once, and rests.
+    /// Publishes one snapshot and waits until the next is due.
     async fn refresh(&self) {
-        let began = Instant::now();
-        let state = (self.look)().await.to_string();
+        let started = Instant::now();
+        let state = (self.snapshot)().await.to_string();
         self.latest.send_if_modified(|latest| {
             let changed = **latest != *state;
             if changed {
@@ -147,9 +148,9 @@ impl Board {
             }
             changed
         });
-        let rest = PERIOD.max(began.elapsed() * SHARE);
+        let delay = POLL_INTERVAL.max(started.elapsed() * IDLE_RATIO);
         tokio::select! {
-            () = tokio::time::sleep(rest) => {}
+            () = tokio::time::sleep(delay) => {}
             () = self.latest.closed() => {}
             () = self.shutdown.cancelled() => {}
         }
@@ -166,13 +167,13 @@ mod tests {
 
     use super::*;
 
-    /// A page whose state is how often it was looked up, or always the same.
-    async fn served(counts: bool) -> (std::net::SocketAddr, Arc<AtomicUsize>, CancellationToken) {
-        let looks = Arc::new(AtomicUsize::new(0));
-        let counted = Arc::clone(&looks);
-        let look: Look = Arc::new(move || {
+    /// Serves a dashboard. Its state is the number of snapshots taken if `counts`, else constant.
+    async fn serve(counts: bool) -> (std::net::SocketAddr, Arc<AtomicUsize>, CancellationToken) {
+        let polls = Arc::new(AtomicUsize::new(0));
+        let counted = Arc::clone(&polls);
+        let snapshot: SnapshotFn = Arc::new(move || {
             let number = counted.fetch_add(1, Ordering::SeqCst) + 1;
-            let state = json!({"look": if counts { number } else { 0 }});
+            let state = json!({"poll": if counts { number } else { 0 }});
             Box::pin(async move { state })
         });
         let shutdown = CancellationToken::new();
@@ -180,22 +181,22 @@ mod tests {
             .await
             .unwrap();
         let address = listener.local_addr().unwrap();
-        let server = axum::serve(listener, router(look, shutdown.clone()))
+        let server = axum::serve(listener, router(snapshot, shutdown.clone()))
             .with_graceful_shutdown(shutdown.clone().cancelled_owned());
         tokio::spawn(server.into_future());
-        (address, looks, shutdown)
+        (address, polls, shutdown)
     }
 
     type Lines = tokio::io::Lines<BufReader<TcpStream>>;
 
-    async fn ask(address: std::net::SocketAddr, path: &str) -> Lines {
+    async fn send_get(address: std::net::SocketAddr, path: &str) -> Lines {
         let mut stream = TcpStream::connect(address).await.unwrap();
         let request = format!("GET {path} HTTP/1.1\r\nHost: muster\r\n\r\n");
         stream.write_all(request.as_bytes()).await.unwrap();
         BufReader::new(stream).lines()
     }
 
-    /// The next event; `None` at the end of the stream.
+    /// Returns the next event, or `None` at the end of the stream.
     async fn event(lines: &mut Lines) -> Option<String> {
         while let Some(line) = lines.next_line().await.unwrap() {
             if let Some(data) = line.strip_prefix("data: ") {
@@ -206,14 +207,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_page_and_its_parts_are_there_and_embed_nothing() {
-        let (address, looks, _shutdown) = served(true).await;
+    async fn assets_are_served_and_load_nothing_external() {
+        let (address, polls, _shutdown) = serve(true).await;
         for (path, kind) in [
             ("/", "text/html"),
-            ("/dashboard/look.css", "text/css"),
+            ("/dashboard/style.css", "text/css"),
             ("/dashboard/page.js", "text/javascript"),
         ] {
-            let mut lines = ask(address, path).await;
+            let mut lines = send_get(address, path).await;
             let mut head = Vec::new();
             while let Some(line) = lines.next_line().await.unwrap() {
                 if line.is_empty() {
@@ -232,9 +233,13 @@ mod tests {
                 "{head}"
             );
         }
-        assert_eq!(looks.load(Ordering::SeqCst), 0, "nobody has looked");
+        assert_eq!(
+            polls.load(Ordering::SeqCst),
+            0,
+            "assets must not trigger a snapshot"
+        );
         let page = include_str!("index.html");
-        let all = [page, include_str!("look.css"), include_str!("page.js")];
+        let all = [page, include_str!("style.css"), include_str!("page.js")];
         for part in all {
             let outside = part.matches("http://").count() + part.matches("https://").count();
             assert_eq!(outside, part.matches("http://www.w3.org/2000/svg").count());
@@ -242,66 +247,69 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn all_who_look_share_the_looks_which_end_with_the_last() {
-        let (address, looks, shutdown) = served(true).await;
+    async fn viewers_share_polling_which_stops_when_the_last_leaves() {
+        let (address, polls, shutdown) = serve(true).await;
         let (mut one, mut other) = (
-            ask(address, "/dashboard/events").await,
-            ask(address, "/dashboard/events").await,
+            send_get(address, "/dashboard/events").await,
+            send_get(address, "/dashboard/events").await,
         );
-        assert!(event(&mut one).await.unwrap().contains("look"));
-        assert!(event(&mut other).await.unwrap().contains("look"));
+        assert!(event(&mut one).await.unwrap().contains("poll"));
+        assert!(event(&mut other).await.unwrap().contains("poll"));
         for _ in 0..5 {
             assert!(event(&mut one).await.is_some());
         }
-        let so_far = looks.load(Ordering::SeqCst);
-        assert!((6..=8).contains(&so_far), "{so_far} looks for two who look");
+        let so_far = polls.load(Ordering::SeqCst);
+        assert!((6..=8).contains(&so_far), "{so_far} polls for two viewers");
         drop((one, other));
-        // Those who have gone are noticed with what is sent next.
+        // The server notices closed connections at its next write.
         tokio::time::sleep(KEEP_ALIVE * 3).await;
-        let at_rest = looks.load(Ordering::SeqCst);
+        let when_idle = polls.load(Ordering::SeqCst);
         tokio::time::sleep(KEEP_ALIVE * 10).await;
-        assert_eq!(looks.load(Ordering::SeqCst), at_rest);
+        assert_eq!(polls.load(Ordering::SeqCst), when_idle);
 
-        let mut late = ask(address, "/dashboard/events").await;
+        let mut late = send_get(address, "/dashboard/events").await;
         let first = event(&mut late).await.unwrap();
         assert_eq!(
             first,
-            json!({"look": at_rest + 1}).to_string(),
-            "nothing old"
+            json!({"poll": when_idle + 1}).to_string(),
+            "the first event must not be stale"
         );
         shutdown.cancel();
         while event(&mut late).await.is_some() {}
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_look_that_takes_long_is_followed_by_a_long_rest() {
+    async fn a_slow_snapshot_delays_the_next_one() {
         let took = Duration::from_millis(200);
-        let look: Look = Arc::new(move || {
+        let snapshot: SnapshotFn = Arc::new(move || {
             Box::pin(async move {
                 tokio::time::sleep(took).await;
                 json!({})
             })
         });
-        let board = Board {
-            look,
+        let dashboard = Dashboard {
+            snapshot,
             latest: watch::Sender::new(Arc::from("")),
-            looked_at: Arc::default(),
+            polling: Arc::default(),
             shutdown: CancellationToken::new(),
         };
-        let _somebody = board.latest.subscribe();
-        let began = Instant::now();
-        board.refresh().await;
-        assert_eq!(began.elapsed().as_secs(), (took + took * SHARE).as_secs());
+        let _subscriber = dashboard.latest.subscribe();
+        let started = Instant::now();
+        dashboard.refresh().await;
+        assert_eq!(
+            started.elapsed().as_secs(),
+            (took + took * IDLE_RATIO).as_secs()
+        );
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_stays_the_same_is_told_once() {
-        let (address, looks, shutdown) = served(false).await;
-        let mut lines = ask(address, "/dashboard/events").await;
+    async fn an_unchanged_state_is_sent_once() {
+        let (address, polls, shutdown) = serve(false).await;
+        let mut lines = send_get(address, "/dashboard/events").await;
         assert!(event(&mut lines).await.is_some());
-        tokio::time::sleep(PERIOD * 30).await;
-        assert!(looks.load(Ordering::SeqCst) >= 20);
+        tokio::time::sleep(POLL_INTERVAL * 30).await;
+        assert!(polls.load(Ordering::SeqCst) >= 20);
         shutdown.cancel();
-        assert_eq!(event(&mut lines).await, None, "nothing but the end");
+        assert_eq!(event(&mut lines).await, None, "unexpected event");
     }
 }

@@ -1,8 +1,8 @@
-// Draws what the process publishes, and draws it anew at each event. Every text goes into the page
-// as text, never as markup: names and messages come from users.
+// Renders the state of the process on each server-sent event. Names and messages come from users,
+// so they are always inserted as text, never as markup.
 
-/** How a cluster can stand, the worst first. */
-const STANDS = {
+/** Cluster phases and their labels, worst first. */
+const PHASES = {
   "timed-out": "timed out",
   failed: "failed",
   "not-applied": "not applied",
@@ -14,18 +14,18 @@ const STANDS = {
   waiting: "waiting",
   succeeded: "succeeded",
 };
-const TROUBLE = ["timed-out", "failed", "not-applied", "away"];
-/** More squares than these say nothing to anybody. */
-const MOST_CELLS = 3000;
-/** Rows of a table before the rest is summed up. */
-const MOST_ROWS = 100;
+const FAILING_PHASES = ["timed-out", "failed", "not-applied", "away"];
+/** Maximum number of squares in the fleet view. More would be unreadable. */
+const MAX_CELLS = 3000;
+/** Maximum number of table rows. The rest are only counted. */
+const MAX_ROWS = 100;
 
 const page = document.getElementById("page");
 const connection = document.getElementById("connection");
 const filter = document.getElementById("filter");
 let state;
 
-/** An element; children that are no elements become text, and empty ones nothing. */
+/** Creates an element. Other values among the children become text, and empty ones are skipped. */
 function make(tag, attributes = {}, ...children) {
   const element = document.createElement(tag);
   for (const [name, value] of Object.entries(attributes)) {
@@ -35,32 +35,31 @@ function make(tag, attributes = {}, ...children) {
   return element;
 }
 
-/** Makes `old` like `made`, and leaves alone what is the same: what is open stays open, and what is
-    selected stays selected. */
-function morph(old, made) {
-  if (old.nodeType !== made.nodeType || old.nodeName !== made.nodeName || old.dataset?.key !== made.dataset?.key) {
-    old.replaceWith(made);
+/** Patches `old` to match `next`. Unchanged nodes keep their open state and selection. */
+function morph(old, next) {
+  if (old.nodeType !== next.nodeType || old.nodeName !== next.nodeName || old.dataset?.key !== next.dataset?.key) {
+    old.replaceWith(next);
     return;
   }
   if (old.nodeType === Node.TEXT_NODE) {
-    if (old.data !== made.data) old.data = made.data;
+    if (old.data !== next.data) old.data = next.data;
     return;
   }
   for (const { name } of [...old.attributes]) {
-    if (name !== "open" && !made.hasAttribute(name)) old.removeAttribute(name);
+    if (name !== "open" && !next.hasAttribute(name)) old.removeAttribute(name);
   }
-  for (const { name, value } of made.attributes) {
+  for (const { name, value } of next.attributes) {
     if (old.getAttribute(name) === value || name === "open") continue;
-    // The page's policy forbids the attribute, and allows a script to set the property.
+    // The content security policy forbids the attribute but allows setting the property.
     if (name === "style") old.style.cssText = value;
     else old.setAttribute(name, value);
   }
-  const [before, after] = [[...old.childNodes], [...made.childNodes]];
+  const [before, after] = [[...old.childNodes], [...next.childNodes]];
   after.forEach((child, index) => (before[index] ? morph(before[index], child) : old.append(child)));
   before.slice(after.length).forEach((child) => child.remove());
 }
 
-function span(milliseconds) {
+function formatDuration(milliseconds) {
   const seconds = Math.max(0, Math.round(milliseconds / 1000));
   const units = [["d", 86400], ["h", 3600], ["m", 60], ["s", 1]];
   const first = units.findIndex(([, size]) => seconds >= size);
@@ -70,33 +69,33 @@ function span(milliseconds) {
   return `${Math.floor(seconds / size)}${large}${rest ? `${rest}${small}` : ""}`;
 }
 
-/** A time, told as how long ago it was. */
+/** Renders a timestamp as an age. */
 function since(time) {
-  return time ? make("time", { datetime: time, title: time }, span(Date.now() - new Date(time))) : "";
+  return time ? make("time", { datetime: time, title: time }, formatDuration(Date.now() - new Date(time))) : "";
 }
 
 const chip = (kind, text = kind) => make("span", { class: `chip ${kind}` }, text);
 const number = (value) => value.toLocaleString("en");
 const byName = new Intl.Collator("en", { numeric: true }).compare;
 
-function count(many, one, more = `${one}s`) {
-  return `${number(many)} ${many === 1 ? one : more}`;
+function count(amount, one, more = `${one}s`) {
+  return `${number(amount)} ${amount === 1 ? one : more}`;
 }
 
-/** A table of rows, of which the first are shown. A head that begins with # is one of numbers. */
-function table(heads, rows, attributes = {}) {
-  const names = heads.map((text) => text.replace("#", ""));
-  // On a narrow screen the heads stand beside the cells.
+/** Renders the first rows of a table. A header that starts with # marks a numeric column. */
+function table(headers, rows, attributes = {}) {
+  const names = headers.map((text) => text.replace("#", ""));
+  // On a narrow screen, each cell shows its column header.
   const named = (cells) => cells.map((cell, index) => {
     if (names[index]) cell.dataset.head = names[index];
     return cell;
   });
-  const shown = rows.slice(0, MOST_ROWS).map((cells) => make("tr", {}, named(cells)));
+  const shown = rows.slice(0, MAX_ROWS).map((cells) => make("tr", {}, named(cells)));
   if (rows.length > shown.length) {
     const text = `and ${number(rows.length - shown.length)} more: filter to see them`;
-    shown.push(make("tr", {}, make("td", { colspan: heads.length, class: "faint" }, text)));
+    shown.push(make("tr", {}, make("td", { colspan: headers.length, class: "faint" }, text)));
   }
-  const head = heads.map((text) => make("th", { scope: "col", class: text.startsWith("#") ? "number" : undefined }, text.replace("#", "")));
+  const head = headers.map((text) => make("th", { scope: "col", class: text.startsWith("#") ? "number" : undefined }, text.replace("#", "")));
   const body = [make("thead", {}, make("tr", {}, head)), make("tbody", {}, shown)];
   return make("div", { class: "scroll" }, make("table", attributes, body));
 }
@@ -105,7 +104,7 @@ const cell = (...content) => make("td", {}, content);
 const nameCell = (text) => make("td", { class: "name" }, text);
 const numberCell = (value) => make("td", { class: "number" }, value === undefined ? "" : number(value));
 
-const wanted = (...names) => {
+const matchesFilter = (...names) => {
   const text = filter.value.trim().toLowerCase();
   return !text || names.some((name) => name.toLowerCase().includes(text));
 };
@@ -114,7 +113,7 @@ function tile(label, value, small, kind = "") {
   return make("div", { class: `tile ${kind}` }, label, make("b", {}, value), make("small", {}, small));
 }
 
-/** What the actors of a role say, each with its name. */
+/** Returns the name and snapshot of each actor with this role. */
 function actors(role) {
   return (state.actors[role] ?? []).filter((actor) => actor.state).map((actor) => ({ actor: actor.name, ...actor.state }));
 }
@@ -123,9 +122,9 @@ function sum(all, key) {
   return all.reduce((total, one) => total + (key(one) ?? 0), 0);
 }
 
-function tiles(seen) {
+function tiles(snapshots) {
   const all = [];
-  const { router, sets, agents, watches, sinks } = seen;
+  const { router, sets, agents, watches, sinks } = snapshots;
   if (router) {
     const away = router.away;
     all.push(tile("Clusters", number(router.clusters), away ? `${number(away)} away` : "with works", away ? "away" : ""));
@@ -138,15 +137,15 @@ function tiles(seen) {
     all.push(tile("Works on the hub", number(router?.works ?? 0), `${number(router?.unowned_works ?? 0)} not owned by a set`));
   }
   if (agents.length) {
-    const troubled = sum(Object.entries(state.works.results), ([result, many]) => (result === "ok" || result === "waiting" ? 0 : many));
-    const small = troubled ? `${number(troubled)} failing` : `on ${count(agents.length, "agent")}`;
-    all.push(tile("Works on agents", number(sum(agents, (agent) => agent.works)), small, troubled ? "bad" : ""));
+    const failingWorks = sum(Object.entries(state.works.results), ([result, amount]) => (result === "ok" || result === "waiting" ? 0 : amount));
+    const small = failingWorks ? `${number(failingWorks)} failing` : `on ${count(agents.length, "agent")}`;
+    all.push(tile("Works on agents", number(sum(agents, (agent) => agent.works)), small, failingWorks ? "bad" : ""));
   }
   if (watches.length) {
-    const [open, most] = [sum(watches, (one) => one.open), sum(watches, (one) => one.max_watches)];
+    const [open, limit] = [sum(watches, (one) => one.open), sum(watches, (one) => one.max_watches)];
     const waiting = sum(watches, (one) => one.waiting.length);
     const small = waiting ? `${number(waiting)} waiting for a slot` : "open / limit";
-    all.push(tile("Watches", `${number(open)}/${number(most)}`, small, waiting ? "away" : ""));
+    all.push(tile("Watches", `${number(open)}/${number(limit)}`, small, waiting ? "away" : ""));
   }
   if (sinks.length) {
     const failing = sinks.filter((sink) => sink.failing).length;
@@ -162,16 +161,16 @@ function tiles(seen) {
   return make("div", { class: "tiles", "data-key": "tiles" }, all);
 }
 
-function bar(stands) {
-  const total = sum(Object.values(stands), (many) => many);
-  const named = Object.keys(STANDS).filter((stand) => stands[stand]).reverse();
-  const parts = named.map((stand) => {
-    const part = make("i", { class: stand });
-    part.style.width = `${(100 * stands[stand]) / total}%`;
+function bar(phases) {
+  const total = sum(Object.values(phases), (amount) => amount);
+  const named = Object.keys(PHASES).filter((phase) => phases[phase]).reverse();
+  const parts = named.map((phase) => {
+    const part = make("i", { class: phase });
+    part.style.width = `${(100 * phases[phase]) / total}%`;
     return part;
   });
-  const legend = named.map((stand) => make("li", {}, make("i", { class: stand }), `${STANDS[stand]} ${number(stands[stand])}`));
-  const text = named.map((stand) => `${stands[stand]} ${STANDS[stand]}`).join(", ");
+  const legend = named.map((phase) => make("li", {}, make("i", { class: phase }), `${PHASES[phase]} ${number(phases[phase])}`));
+  const text = named.map((phase) => `${phases[phase]} ${PHASES[phase]}`).join(", ");
   return [make("div", { class: "bar", role: "img", "aria-label": text }, parts), make("ul", { class: "legend" }, legend)];
 }
 
@@ -182,20 +181,20 @@ function feedback(resources) {
     const object = `${resource.resource}/${resource.namespace ? `${resource.namespace}/` : ""}${resource.name}`;
     return [nameCell(object), cell(value.name), numberCell(value.sum), cell(range), cell(counts), numberCell(value.clusters)];
   }));
-  const heads = ["Object", "Value", "#Sum", "Range", "Values", "#Clusters"];
-  return rows.length ? [make("h4", {}, "Feedback across clusters"), table(heads, rows, { class: "feedback" })] : [];
+  const headers = ["Object", "Value", "#Sum", "Range", "Values", "#Clusters"];
+  return rows.length ? [make("h4", {}, "Feedback across clusters"), table(headers, rows, { class: "feedback" })] : [];
 }
 
 function clusters(set) {
-  const named = set.clusters.filter((cluster) => wanted(cluster.name, set.actor));
+  const named = set.clusters.filter((cluster) => matchesFilter(cluster.name, set.actor));
   const rows = named.map((cluster) => {
     const values = Object.entries(cluster.values).map(([name, value]) => `${name} ${value}`).join(", ");
-    return [nameCell(cluster.name), cell(chip(cluster.stand, STANDS[cluster.stand])), cell(since(cluster.since)), cell(values)];
+    return [nameCell(cluster.name), cell(chip(cluster.stand, PHASES[cluster.stand])), cell(since(cluster.since)), cell(values)];
   });
   if (!rows.length) return [];
   const summary = make("summary", {}, "Clusters (failing first)");
-  const trouble = set.clusters.some((cluster) => TROUBLE.includes(cluster.stand));
-  const attributes = { class: "clusters", open: trouble || set.clusters.length <= 10 ? "" : undefined };
+  const hasFailures = set.clusters.some((cluster) => FAILING_PHASES.includes(cluster.stand));
+  const attributes = { class: "clusters", open: hasFailures || set.clusters.length <= 10 ? "" : undefined };
   return [make("details", attributes, summary, table(["Cluster", "State", "Since", "Values"], rows))];
 }
 
@@ -219,55 +218,55 @@ function rollout(set) {
   return make("article", { class: "card set", "data-key": set.actor }, content.flat());
 }
 
-/** Where a set stands in the list: failed ones first, those that are ready last. */
-function urgency({ status, stands }) {
+/** Returns the sort key of a set: failed first, ready last. */
+function urgency({ status, stands: phases }) {
   if (status.phase === "Failed") return 0;
-  if (TROUBLE.some((stand) => stands[stand])) return 1;
+  if (FAILING_PHASES.some((phase) => phases[phase])) return 1;
   return status.phase === "Ready" ? 3 : 2;
 }
 
 function rollouts(sets) {
-  const shown = sets.filter((set) => wanted(set.actor, ...set.clusters.map((cluster) => cluster.name)));
+  const shown = sets.filter((set) => matchesFilter(set.actor, ...set.clusters.map((cluster) => cluster.name)));
   shown.sort((one, other) => urgency(one) - urgency(other) || byName(one.actor, other.actor));
-  const none = sets.length ? "No replica set matches the filter" : "No replica sets";
-  return section("Rollouts", none, shown.map(rollout));
+  const emptyText = sets.length ? "No replica set matches the filter" : "No replica sets";
+  return section("Rollouts", emptyText, shown.map(rollout));
 }
 
-/** One square a cluster, in the colour of the worst that any set says of it. */
+/** Renders one square per cluster, colored by its worst phase in any set. */
 function fleet(sets, router) {
-  const order = Object.keys(STANDS);
+  const order = Object.keys(PHASES);
   const worst = new Map();
   for (const set of sets) {
-    for (const { name, stand } of set.clusters) {
+    for (const { name, stand: phase } of set.clusters) {
       const known = worst.get(name);
-      if (!known || order.indexOf(stand) < order.indexOf(known.stand)) worst.set(name, { stand, set: set.actor });
+      if (!known || order.indexOf(phase) < order.indexOf(known.phase)) worst.set(name, { phase, set: set.actor });
     }
   }
-  const named = [...worst].filter(([name]) => wanted(name)).sort(([one], [other]) => byName(one, other));
+  const named = [...worst].filter(([name]) => matchesFilter(name)).sort(([one], [other]) => byName(one, other));
   if (!named.length) return [];
-  const cells = named.slice(0, MOST_CELLS).map(([name, { stand, set }]) =>
-    make("i", { class: stand, role: "listitem", title: `${name}: ${STANDS[stand]} (${set})` }));
+  const cells = named.slice(0, MAX_CELLS).map(([name, { phase, set }]) =>
+    make("i", { class: phase, role: "listitem", title: `${name}: ${PHASES[phase]} (${set})` }));
   const paused = router?.first_paused ?? [];
   const notes = [];
   if (named.length > cells.length) notes.push(`The first ${number(cells.length)} are shown.`);
   if (paused.length) notes.push(`Paused: ${paused.slice(0, 10).join(", ")}${router.paused > 10 ? ` and ${number(router.paused - 10)} more` : ""}.`);
   const counts = {};
-  for (const [, { stand }] of named) counts[stand] = (counts[stand] ?? 0) + 1;
+  for (const [, { phase }] of named) counts[phase] = (counts[phase] ?? 0) + 1;
   const card = [make("div", { class: "cells", role: "list" }, cells), bar(counts)[1], notes.length ? make("p", { class: "faint" }, notes.join(" ")) : []];
   return section("Fleet", "", [make("div", { class: "card fleet" }, card.flat())]);
 }
 
-function here({ agents, watches }) {
-  const watchOf = new Map(watches.map((watch) => [watch.actor, watch]));
-  const trouble = ({ cluster, synced }) => {
-    const watch = watchOf.get(cluster);
+function localAgents({ agents, watches }) {
+  const watchesByCluster = new Map(watches.map((watch) => [watch.actor, watch]));
+  const rank = ({ cluster, synced }) => {
+    const watch = watchesByCluster.get(cluster);
     return !synced || watch?.waiting.length || Object.keys(watch?.refused ?? {}).length ? 0 : 1;
   };
-  const shown = agents.filter((agent) => wanted(agent.cluster));
+  const shown = agents.filter((agent) => matchesFilter(agent.cluster));
   if (!shown.length) return [];
-  shown.sort((one, other) => trouble(one) - trouble(other) || byName(one.cluster, other.cluster));
+  shown.sort((one, other) => rank(one) - rank(other) || byName(one.cluster, other.cluster));
   const rows = shown.map((agent) => {
-    const watch = watchOf.get(agent.cluster);
+    const watch = watchesByCluster.get(agent.cluster);
     const refused = Object.keys(watch?.refused ?? {}).length;
     return [
       nameCell(agent.cluster), numberCell(agent.works), numberCell(agent.evictions),
@@ -276,34 +275,34 @@ function here({ agents, watches }) {
     ];
   });
   const content = [make("div", { class: "card" }, table(["Cluster", "#Works", "#Evicting", "#Watches", "#Waiting", "#Refused", ""], rows, { class: "agents" }))];
-  const refusals = watches.flatMap((watch) => Object.entries(watch.refused).map(([key, why]) => [nameCell(watch.actor), cell(key), cell(why)]));
+  const refusals = watches.flatMap((watch) => Object.entries(watch.refused).map(([key, reason]) => [nameCell(watch.actor), cell(key), cell(reason)]));
   if (refusals.length) content.push(make("div", { class: "card" }, make("h4", {}, "Refused watches (their objects are polled)"), table(["Cluster", "Watch", "Reason"], refusals)));
-  const troubled = Object.entries(state.works.troubled).filter(([name]) => wanted(name)).map(([name, error]) => [nameCell(name), cell(error)]);
-  if (troubled.length) content.push(make("div", { class: "card" }, make("h4", {}, "Failing works"), table(["Work", "Reason"], troubled, { class: "troubled" })));
+  const failingWorks = Object.entries(state.works.troubled).filter(([name]) => matchesFilter(name)).map(([name, error]) => [nameCell(name), cell(error)]);
+  if (failingWorks.length) content.push(make("div", { class: "card" }, make("h4", {}, "Failing works"), table(["Work", "Reason"], failingWorks, { class: "troubled" })));
   return section("Agents in this process", "", content);
 }
 
 function rules({ rules, stores, sinks }) {
   const content = [];
-  const outlets = sinks.filter((sink) => wanted(sink.actor)).map((sink) => [
+  const sinkRows = sinks.filter((sink) => matchesFilter(sink.actor)).map((sink) => [
     nameCell(sink.actor), sink.failing ? cell(chip("failing"), " ", sink.failing[0], " ", since(sink.failing[1])) : cell(chip("alive", "ok")),
     numberCell(sink.waiting), numberCell(sink.delivered), numberCell(sink.objects), numberCell(sink.behind),
   ]);
-  if (outlets.length) content.push(make("div", { class: "card" }, table(["Sink", "State", "#Waiting", "#Delivered", "#Objects", "#Areas behind"], outlets, { class: "sinks" })));
-  const troubles = [
-    ...stores.flatMap((store) => Object.entries(store.wrong).map(([rule, why]) => [store.actor, rule, why])),
-    ...rules.flatMap((one) => Object.entries(one.unresolved).map(([rule, why]) => [one.actor, rule, why])),
+  if (sinkRows.length) content.push(make("div", { class: "card" }, table(["Sink", "State", "#Waiting", "#Delivered", "#Objects", "#Areas behind"], sinkRows, { class: "sinks" })));
+  const problems = [
+    ...stores.flatMap((store) => Object.entries(store.wrong).map(([rule, reason]) => [store.actor, rule, reason])),
+    ...rules.flatMap((one) => Object.entries(one.unresolved).map(([rule, reason]) => [one.actor, rule, reason])),
     ...rules.filter((one) => one.discovery).map((one) => [one.actor, "discovery", one.discovery]),
-  ].filter(([cluster, rule]) => wanted(cluster, rule));
-  if (troubles.length) {
-    const rows = troubles.map((texts) => texts.map((text, index) => (index ? cell(text) : nameCell(text))));
+  ].filter(([cluster, rule]) => matchesFilter(cluster, rule));
+  if (problems.length) {
+    const rows = problems.map((texts) => texts.map((text, index) => (index ? cell(text) : nameCell(text))));
     content.push(make("div", { class: "card" }, table(["Cluster", "Rule", "Problem"], rows)));
   }
   return content.length ? section("Watch rules", "", content) : [];
 }
 
 function streams() {
-  const shown = state.streams.filter((stream) => wanted(stream.name));
+  const shown = state.streams.filter((stream) => matchesFilter(stream.name));
   const list = (some) => table(["Stream", "State", "Since", "Reason"], some.map((stream) =>
     [nameCell(stream.name), cell(chip(stream.state)), cell(since(stream.since)), cell(stream.error ?? "")]), { class: "streams" });
   const alive = shown.filter((stream) => stream.state === "alive");
@@ -314,14 +313,14 @@ function streams() {
   return section("Streams", "No streams", content.length ? [make("div", { class: "card" }, content)] : []);
 }
 
-function section(title, none, content) {
-  const body = content.length ? content : [make("p", { class: "faint" }, none)];
+function section(title, emptyText, content) {
+  const body = content.length ? content : [make("p", { class: "faint" }, emptyText)];
   return [make("section", { "data-key": title }, make("h2", {}, title), body)];
 }
 
 function draw() {
   if (!state) return;
-  const seen = {
+  const snapshots = {
     router: actors("ReplicaSets")[0],
     sets: actors("ReplicaSetAggregator"),
     agents: actors("ClusterAgent"),
@@ -334,30 +333,30 @@ function draw() {
   const about = [`${state.version}, ${state.parts}, up `, since(state.started_at)];
   if (lease) about.push(" ", chip(lease.standing === "Leading" ? "Leading" : "Waiting", lease.standing === "Leading" ? "holds the lease" : `standby${lease.holder ? ` (leader: ${lease.holder})` : ""}`));
   morph(document.getElementById("process"), make("span", { id: "process" }, about));
-  const parts = [tiles(seen)];
-  if (seen.router || seen.sets.length) parts.push(rollouts(seen.sets), fleet(seen.sets, seen.router));
-  parts.push(here(seen), rules(seen), streams());
+  const parts = [tiles(snapshots)];
+  if (snapshots.router || snapshots.sets.length) parts.push(rollouts(snapshots.sets), fleet(snapshots.sets, snapshots.router));
+  parts.push(localAgents(snapshots), rules(snapshots), streams());
   morph(page, make("main", { id: "page", class: page.className || undefined }, parts.flat()));
 }
 
 const events = new EventSource("dashboard/events");
-let heard;
+let disconnectedAt;
 events.onmessage = (event) => {
   state = JSON.parse(event.data);
   draw();
 };
 events.onopen = () => {
-  heard = undefined;
+  disconnectedAt = undefined;
   connection.className = page.className = "";
   connection.textContent = "live";
 };
 events.onerror = () => {
-  heard ??= new Date();
+  disconnectedAt ??= new Date();
   connection.className = page.className = "lost";
-  connection.textContent = `disconnected since ${heard.toLocaleTimeString()}`;
+  connection.textContent = `disconnected since ${disconnectedAt.toLocaleTimeString()}`;
 };
 filter.addEventListener("input", draw);
-// Times are told as how long ago they were, which goes on while nothing changes.
+// Relative times must advance even without events.
 setInterval(() => {
-  for (const time of document.querySelectorAll("time")) time.textContent = span(Date.now() - new Date(time.dateTime));
+  for (const time of document.querySelectorAll("time")) time.textContent = formatDuration(Date.now() - new Date(time.dateTime));
 }, 1000);

@@ -4,7 +4,7 @@ use muster_agent::AgentSettings;
 use muster_core::feedback::FeedbackLimits;
 use muster_core::watch_plan::WatchLimits;
 
-use crate::runtime::limits::whole;
+use crate::runtime::limits::to_usize;
 use crate::settings::Settings;
 
 pub(super) fn agent_settings(settings: &Settings) -> AgentSettings {
@@ -13,13 +13,13 @@ pub(super) fn agent_settings(settings: &Settings) -> AgentSettings {
         coalesce: settings.feedback.coalesce,
         feedback: FeedbackLimits {
             raw_json: settings.feedback.raw_json,
-            max_json_raw_bytes: whole(settings.feedback.max_json_raw_bytes.get()),
+            max_json_raw_bytes: to_usize(settings.feedback.max_json_raw_bytes.get()),
         },
         workers: settings.agent.workers.get(),
         eviction_grace: settings.agent.eviction_grace,
         watch: WatchLimits {
-            max_watches: whole(settings.watch.max_watches),
-            widen_after: whole(settings.watch.widen_after.get()),
+            max_watches: to_usize(settings.watch.max_watches),
+            widen_after: to_usize(settings.watch.widen_after.get()),
         },
         stop_when_ready: settings.watch.stop_when_ready,
     }
@@ -33,7 +33,7 @@ mod tests {
     use crate::settings::Sources;
 
     #[test]
-    fn settings_of_an_agent_are_those_of_the_process() {
+    fn agent_settings_follow_the_process_settings() {
         let defaults = Settings::load(&Sources::default()).unwrap();
         assert_eq!(agent_settings(&defaults), AgentSettings::default());
 
@@ -53,7 +53,7 @@ mod tests {
             .fold(Sources::default(), |sources, (key, value)| {
                 sources.with_flag(*key, *value)
             });
-        let wanted = AgentSettings {
+        let expected = AgentSettings {
             poll_interval: Duration::from_secs(7),
             coalesce: Duration::from_millis(8),
             feedback: FeedbackLimits {
@@ -69,6 +69,6 @@ mod tests {
             stop_when_ready: true,
         };
         let settings = Settings::load(&sources).unwrap();
-        assert_eq!(agent_settings(&settings), wanted);
+        assert_eq!(agent_settings(&settings), expected);
     }
 }

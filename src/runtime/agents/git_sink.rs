@@ -11,18 +11,18 @@ use crate::runtime::events::{LinkError, read};
 use crate::settings::{GitSink, Settings};
 
 /// Creates the factory for one sink. All sinks of a process share `branches`.
-pub(super) fn maker(
+pub(super) fn sink_factory(
     git: &GitSink,
     settings: &Settings,
     branches: &Branches,
 ) -> Result<Arc<dyn SinkFactory>, LinkError> {
-    let kept = settings.rules.data_dir.as_ref().map(|dir| dir.join("git"));
-    let work_dir = git.work_dir.clone().or(kept).unwrap_or_default();
+    let default_dir = settings.rules.data_dir.as_ref().map(|dir| dir.join("git"));
+    let work_dir = git.work_dir.clone().or(default_dir).unwrap_or_default();
     let credentials = match &git.login {
         None => Credentials::None,
         Some((user, file)) => Credentials::Basic {
             user: user.clone(),
-            // Editors leave a line end.
+            // Editors add a trailing newline.
             password: read("sinks.password_file", file)?.trim_end().to_owned(),
         },
     };

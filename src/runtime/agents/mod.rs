@@ -24,10 +24,10 @@ use tokio::sync::watch;
 #[cfg(feature = "demo")]
 pub use simulated_cluster::SimulatedCluster;
 pub use spoke_api::ClusterError;
-pub(super) use spoke_api::config_of;
+pub(super) use spoke_api::spoke_config;
 
 use self::agent_settings::agent_settings;
-use self::rule_settings::rules_of;
+use self::rule_settings::rules_deps;
 use self::spoke_api::Cluster;
 use self::work_drivers::{hub_works, mqtt_driver};
 use super::StartError;
@@ -54,9 +54,9 @@ impl Agents {
         links: Option<&Links>,
         context: &Context,
     ) -> Result<(), StartError> {
-        let rules = rules_of(settings, links)?;
+        let rules = rules_deps(settings, links)?;
         let links = links.filter(|_| settings.transport.driver == Driver::Mqtt);
-        // Without events all agents share one.
+        // Without MQTT, all agents share one work client.
         let mut shared: Option<(WorkClient, Client)> = None;
         for cluster in &settings.clusters {
             let spoke = Cluster::start(cluster, settings, &context.shutdown)

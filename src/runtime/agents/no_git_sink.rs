@@ -11,7 +11,7 @@ use crate::settings::{GitSink, Settings};
 #[derive(Debug, Default)]
 pub(super) struct Branches(());
 
-pub(super) fn maker(
+pub(super) fn sink_factory(
     _: &GitSink,
     _: &Settings,
     _: &Branches,

@@ -1,4 +1,4 @@
-//! Watch rules, as settings have them.
+//! Builds the watch rule configuration and sinks from the settings.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,18 +12,18 @@ use muster_workclient::Bus;
 
 use super::git_sink::{self, Branches};
 use crate::runtime::events::{LinkError, Links};
-use crate::runtime::limits::whole;
+use crate::runtime::limits::to_usize;
 use crate::settings::{Restart, Settings, Sink, SinkKind};
 
-/// How long an API server may take to tell what it serves: two requests, or one for each group.
-const DISCOVERY_LIMIT: Duration = Duration::from_secs(15);
+/// Timeout for API discovery, which takes two requests, or one per group.
+const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// What the agents of the process are given; `None` without a sink.
+/// Builds the rule dependencies shared by all agents. Returns `None` if there are no sinks.
 ///
 /// # Errors
 ///
-/// The connection of a sink to its broker cannot be set up.
-pub(super) fn rules_of(
+/// Fails if a sink's broker connection or credentials cannot be set up.
+pub(super) fn rules_deps(
     settings: &Settings,
     links: Option<&Links>,
 ) -> Result<Option<RulesDeps>, LinkError> {
@@ -33,7 +33,10 @@ pub(super) fn rules_of(
     let mut sinks = BTreeMap::new();
     let branches = Branches::default();
     for sink in &settings.sinks {
-        sinks.insert(sink.name.clone(), maker(sink, settings, links, &branches)?);
+        sinks.insert(
+            sink.name.clone(),
+            sink_factory(sink, settings, links, &branches)?,
+        );
     }
     Ok(Some(RulesDeps {
         settings: RuleSettings {
@@ -42,25 +45,25 @@ pub(super) fn rules_of(
             heartbeat: settings.watch.heartbeat,
             wholesale: settings.watch.restart == Restart::Wholesale,
             room: QueueCapacity {
-                events: whole(settings.rules.queue_events.get()),
-                bytes: whole(settings.rules.queue_bytes.get()),
+                events: to_usize(settings.rules.queue_events.get()),
+                bytes: to_usize(settings.rules.queue_bytes.get()),
             },
             data_dir: settings.rules.data_dir.clone(),
             never_watch: never_watch(&settings.rules.never_watch),
-            discovery_limit: DISCOVERY_LIMIT,
+            discovery_limit: DISCOVERY_TIMEOUT,
         },
         sinks,
     }))
 }
 
-fn maker(
+fn sink_factory(
     Sink { name, kind }: &Sink,
     settings: &Settings,
     links: Option<&Links>,
     branches: &Branches,
 ) -> Result<Arc<dyn SinkFactory>, LinkError> {
     Ok(match kind {
-        SinkKind::Git(git) => git_sink::maker(git, settings, branches)?,
+        SinkKind::Git(git) => git_sink::sink_factory(git, settings, branches)?,
         SinkKind::Mqtt {
             topic,
             plain_secrets,
@@ -68,7 +71,7 @@ fn maker(
             let mut buses: BTreeMap<String, Arc<dyn Bus>> = BTreeMap::new();
             for cluster in &settings.clusters {
                 if let Some(links) = links {
-                    let bus = links.sink_of(&cluster.name, name)?;
+                    let bus = links.sink_bus(&cluster.name, name)?;
                     buses.insert(cluster.name.clone(), bus);
                 }
             }
@@ -93,7 +96,7 @@ fn maker(
     })
 }
 
-/// Each `resource` or `resource.group`.
+/// Parses exclusions of the form `resource` or `resource.group`.
 fn never_watch(resources: &[String]) -> Exclusions {
     let split = |text| -> (&str, &str) {
         match str::split_once(text, '.') {
@@ -109,21 +112,21 @@ mod tests {
     use super::*;
     use crate::settings::Sources;
 
-    /// A log, and what else is said.
-    fn settings_of(more: &str) -> RuleSettings {
+    /// Loads the rule settings from a log sink plus the TOML in `more`.
+    fn load_settings(more: &str) -> RuleSettings {
         let file = tempfile::NamedTempFile::with_suffix(".toml").unwrap();
         let sink = "[[sinks]]\nname = \"file\"\nkind = \"log\"\n";
         std::fs::write(file.path(), format!("{sink}{more}")).unwrap();
         let settings = Settings::load(&Sources::default().with_file(file.path())).unwrap();
-        let deps = rules_of(&settings, None).unwrap().unwrap();
+        let deps = rules_deps(&settings, None).unwrap().unwrap();
         assert!(deps.sinks.keys().eq(["file"]));
         deps.settings
     }
 
     #[test]
-    fn settings_of_rules_are_those_of_the_process() {
+    fn rule_settings_follow_the_process_settings() {
         assert!(
-            rules_of(&Settings::load(&Sources::default()).unwrap(), None)
+            rules_deps(&Settings::load(&Sources::default()).unwrap(), None)
                 .unwrap()
                 .is_none()
         );
@@ -135,9 +138,9 @@ mod tests {
             room: QueueCapacity::default(),
             never_watch: Exclusions::default(),
             data_dir: None,
-            discovery_limit: DISCOVERY_LIMIT,
+            discovery_limit: DISCOVERY_TIMEOUT,
         };
-        assert_eq!(settings_of(""), defaults);
+        assert_eq!(load_settings(""), defaults);
 
         let set = r#"
             [rules]
@@ -151,7 +154,7 @@ mod tests {
             heartbeat = "9s"
             restart = "incremental"
         "#;
-        let wanted = RuleSettings {
+        let expected = RuleSettings {
             debounce: Duration::from_secs(7),
             debounce_max: Duration::from_secs(8),
             heartbeat: Duration::from_secs(9),
@@ -162,8 +165,8 @@ mod tests {
             },
             never_watch: Exclusions::new([("", "secrets"), ("events.k8s.io", "events")]),
             data_dir: Some("/var/lib/rules".into()),
-            discovery_limit: DISCOVERY_LIMIT,
+            discovery_limit: DISCOVERY_TIMEOUT,
         };
-        assert_eq!(settings_of(set), wanted);
+        assert_eq!(load_settings(set), expected);
     }
 }

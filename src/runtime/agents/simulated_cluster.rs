@@ -9,7 +9,7 @@ use muster_simulator::{SimulatorOptions, WorkloadSimulator};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-/// A cluster in this process: an API server and what makes workloads progress.
+/// An in-process cluster: an API server and a workload simulator.
 #[derive(Debug)]
 pub struct SimulatedCluster {
     api: ApiServer,
@@ -18,11 +18,11 @@ pub struct SimulatedCluster {
 }
 
 impl SimulatedCluster {
-    /// Starts an empty cluster whose workloads take `pace` for each step of a replica.
+    /// Starts an empty cluster. Each step of a replica takes `pace`.
     ///
     /// # Errors
     ///
-    /// The API server's.
+    /// Fails if the API server cannot start.
     pub async fn start(pace: Duration) -> Result<Self, muster_apiserver::BuildError> {
         Self::with_crds(pace, muster_api::crds::spoke()).await
     }
@@ -50,12 +50,12 @@ impl SimulatedCluster {
         })
     }
 
-    /// A client of the cluster.
+    /// Returns a client for the cluster.
     pub fn client(&self) -> Client {
         self.api.client()
     }
 
-    /// Stops workloads and API server.
+    /// Stops the simulator and the API server.
     pub async fn stop(self) {
         self.stop.cancel();
         let _ = self.workloads.await; // a panic was logged where it happened

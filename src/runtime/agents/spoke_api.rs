@@ -11,23 +11,22 @@ use crate::features::MissingFeature;
 use crate::runtime::crds;
 use crate::settings::{self, ClusterAccess, Settings};
 
-/// Name under which the agent shows at API servers, as OCM's does: objects that it writes carry
-/// it as their field manager.
+/// The same user agent as OCM's. It becomes the field manager of the objects that the agent writes.
 const USER_AGENT: &str = muster_api::constants::DEFAULT_FIELD_MANAGER;
 
-/// Why a cluster's API is not there.
+/// A failure to set up access to a cluster.
 #[derive(Debug, thiserror::Error)]
 pub enum ClusterError {
-    /// The kubeconfig is missing or wrong.
+    /// The kubeconfig is missing or invalid.
     #[error("kubeconfig: {0}")]
     Kubeconfig(#[from] Box<kube::config::KubeconfigError>),
     /// This process does not run in a pod.
     #[error("in_cluster: {0}")]
     InCluster(#[from] kube::config::InClusterError),
-    /// The settings do not make a client.
+    /// The client could not be created.
     #[error("failed to create a client: {0}")]
     Client(#[from] kube::Error),
-    /// It is not clear which cluster has the agents' lease.
+    /// The settings do not identify the cluster that stores the agents' lease.
     #[error(
         "agent.leader_election: cannot choose a cluster for the lease; set agent.lease_kubeconfig"
     )]
@@ -40,8 +39,8 @@ pub enum ClusterError {
     Simulated(#[from] muster_apiserver::BuildError),
 }
 
-/// What an agent with these settings needs on its cluster.
-fn crds_of(settings: &Settings) -> Vec<CustomResourceDefinition> {
+/// Returns the CRDs that an agent needs on its spoke.
+fn required_crds(settings: &Settings) -> Vec<CustomResourceDefinition> {
     let mut crds = muster_api::crds::spoke();
     if !settings.sinks.is_empty() {
         crds.extend(muster_api::crds::rules());
@@ -76,9 +75,10 @@ impl Cluster {
         settings: &Settings,
         shutdown: &CancellationToken,
     ) -> Result<Self, ClusterError> {
-        let Some(config) = config_of(&cluster.access).await? else {
+        let Some(config) = spoke_config(&cluster.access).await? else {
             let simulated =
-                SimulatedCluster::with_crds(settings.simulator.pace, crds_of(settings)).await?;
+                SimulatedCluster::with_crds(settings.simulator.pace, required_crds(settings))
+                    .await?;
             return Ok(Self {
                 name: cluster.name.clone(),
                 api: Api::Simulated(simulated),
@@ -87,10 +87,11 @@ impl Cluster {
         let client = Client::try_from(config)?;
         let agent = &settings.agent;
         let client = throttled(client, agent.spoke_qps, agent.spoke_burst.get());
-        // The agent retries on its own, so that a cluster that is away holds up nobody.
+        // Install in the background, so that an unreachable cluster does not block startup. The
+        // agent retries on its own.
         tokio::spawn(crds::ensure(
             client.clone(),
-            crds_of(settings),
+            required_crds(settings),
             format!("cluster {}", cluster.name),
             shutdown.clone(),
         ));
@@ -118,8 +119,8 @@ impl Cluster {
     }
 }
 
-/// How to reach a real cluster; `None` for a simulated one.
-pub(in crate::runtime) async fn config_of(
+/// Returns the client configuration of a real cluster, or `None` for a simulated one.
+pub(in crate::runtime) async fn spoke_config(
     access: &ClusterAccess,
 ) -> Result<Option<Config>, ClusterError> {
     let mut config = match access {
@@ -140,8 +141,8 @@ pub(in crate::runtime) async fn config_of(
             .map_err(Box::new)?
         }
     };
-    // The agent retries on its own and knows what for. The client would sit on a 503 of one broken
-    // API group for minutes, and the agent take the whole cluster for silent.
+    // The agent does its own retries. The client would retry a 503 from one broken API group for
+    // minutes, and the agent would consider the whole cluster unreachable.
     config.default_retry = false;
     config.headers.push((
         http::header::USER_AGENT,

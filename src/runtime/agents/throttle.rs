@@ -1,8 +1,7 @@
-//! Limits how many requests a client sends: a token bucket, as client-go's QPS and burst.
+//! Client-side rate limiting with a token bucket, like client-go's QPS and burst.
 //!
-//! One bucket a client, so one for the hub and one for each cluster. Requests above the limit wait,
-//! in order; none fails. An own few lines and not a crate, since the known ones count on a clock of
-//! their own, which tests cannot pause.
+//! Each client has its own bucket: one for the hub and one per cluster. Excess requests wait in
+//! order and never fail. The common crates for this use their own clocks, which tests cannot pause.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -16,11 +15,11 @@ use kube::client::Body;
 use tokio::time::{Instant, Sleep};
 use tower::Service;
 
-/// Longest time for one token; a rate below that is as good as none.
-const SLOWEST: Duration = Duration::from_secs(24 * 60 * 60);
+/// Maximum interval between tokens. Any lower rate is effectively zero.
+const MAX_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// `client` with at most `burst` requests at once and `qps` a second on average. A `qps` below 0 is
-/// no limit.
+/// Limits `client` to `qps` requests per second with bursts of `burst`. A negative `qps` disables
+/// the limit.
 pub(super) fn throttled(client: Client, qps: f64, burst: u32) -> Client {
     if qps < 0.0 {
         return client;
@@ -34,39 +33,41 @@ pub(super) fn throttled(client: Client, qps: f64, burst: u32) -> Client {
     Client::new(service, namespace)
 }
 
-/// Tokens that come back one an interval, up to `burst` of them.
+/// A token bucket that gains one token per `interval` and holds up to `burst`.
 #[derive(Debug)]
 struct Bucket {
     interval: Duration,
     burst: u32,
-    /// When all tokens will be there.
-    full: Instant,
+    /// The time at which the bucket will be full.
+    full_at: Instant,
 }
 
 impl Bucket {
     fn new(qps: f64, burst: u32) -> Self {
-        let interval = Duration::try_from_secs_f64(1.0 / qps).unwrap_or(SLOWEST);
+        let interval = Duration::try_from_secs_f64(1.0 / qps).unwrap_or(MAX_INTERVAL);
         Self {
-            interval: interval.min(SLOWEST),
+            interval: interval.min(MAX_INTERVAL),
             burst,
-            full: Instant::now(),
+            full_at: Instant::now(),
         }
     }
 
-    /// Takes a token. Gives when it is there, which may be later than `now`.
+    /// Reserves a token and returns when it becomes available, which may be after `now`.
     fn take(&mut self, now: Instant) -> Instant {
-        self.full = self.full.max(now) + self.interval;
+        self.full_at = self.full_at.max(now) + self.interval;
         let ahead = self.interval.saturating_mul(self.burst);
-        self.full.checked_sub(ahead).map_or(now, |at| at.max(now))
+        self.full_at
+            .checked_sub(ahead)
+            .map_or(now, |at| at.max(now))
     }
 }
 
 enum Slot {
-    /// No token taken.
+    /// No token is reserved.
     None,
-    /// Taken, and there at some time.
+    /// A token is reserved but not yet available.
     Waiting(Pin<Box<Sleep>>),
-    /// There.
+    /// The token is available.
     Ready,
 }
 
@@ -81,8 +82,8 @@ impl Service<Request<Body>> for Throttle {
     type Error = kube::Error;
     type Future = BoxFuture<'static, kube::Result<Response<Body>>>;
 
-    // The buffer in front asks this only with a request in hand, and one after the other: a token
-    // is never taken for nothing, and requests keep their order.
+    // The client's buffer calls this for one pending request at a time, so no token is wasted and
+    // requests stay in order.
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
         loop {
             match &mut self.slot {
@@ -120,14 +121,14 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    /// Sends this many requests at once; gives when each was answered, in order.
-    async fn answered(client: &Client, requests: usize) -> Vec<Duration> {
-        let begin = Instant::now();
+    /// Sends concurrent requests and returns their completion times in order.
+    async fn completion_times(client: &Client, requests: usize) -> Vec<Duration> {
+        let started = Instant::now();
         let requests: FuturesUnordered<_> = (0..requests)
             .map(|_| async move {
                 let request = Request::get("/").body(Body::empty()).unwrap();
                 client.send(request).await.unwrap();
-                begin.elapsed()
+                started.elapsed()
             })
             .collect();
         requests.collect().await
@@ -140,27 +141,27 @@ mod tests {
         Client::new(answer, "here")
     }
 
-    fn near(found: Duration, wanted: Duration) -> bool {
-        found >= wanted && found < wanted + Duration::from_millis(5)
+    fn near(found: Duration, expected: Duration) -> bool {
+        found >= expected && found < expected + Duration::from_millis(5)
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_burst_goes_at_once_and_the_rest_in_time() {
+    async fn requests_beyond_the_burst_are_paced() {
         let client = throttled(server(), 2.0, 3);
         assert_eq!(client.default_namespace(), "here");
-        let times = answered(&client, 5).await;
+        let times = completion_times(&client, 5).await;
         assert!(near(times[2], Duration::ZERO), "{times:?}");
         assert!(near(times[3], SECOND / 2), "{times:?}");
         assert!(near(times[4], SECOND), "{times:?}");
-        // Two tokens come back in a second, and never more than three.
+        // The bucket gains two tokens per second and holds at most three.
         tokio::time::sleep(SECOND).await;
-        let times = answered(&client, 3).await;
+        let times = completion_times(&client, 3).await;
         assert!(
             near(times[1], Duration::ZERO) && near(times[2], SECOND / 2),
             "{times:?}"
         );
         tokio::time::sleep(100 * SECOND).await;
-        let times = answered(&client, 4).await;
+        let times = completion_times(&client, 4).await;
         assert!(
             near(times[2], Duration::ZERO) && near(times[3], SECOND / 2),
             "{times:?}"
@@ -168,20 +169,26 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn requests_that_nobody_waits_for_cost_no_token() {
+    async fn cancelled_requests_use_no_tokens() {
         let client = throttled(server(), 1.0, 1);
-        answered(&client, 1).await;
-        let given_up = tokio::time::timeout(SECOND / 10, answered(&client, 20)).await;
-        assert!(given_up.is_err());
-        let times = answered(&client, 1).await;
+        completion_times(&client, 1).await;
+        let cancelled = tokio::time::timeout(SECOND / 10, completion_times(&client, 20)).await;
+        assert!(cancelled.is_err());
+        let times = completion_times(&client, 1).await;
         assert!(times[0] < SECOND, "{times:?}");
     }
 
     #[tokio::test(start_paused = true)]
-    async fn there_are_limits_to_limits() {
+    async fn negative_and_extreme_rates_are_handled() {
         let client = throttled(server(), -1.0, 1);
-        assert!(near(answered(&client, 500).await[499], Duration::ZERO));
+        assert!(near(
+            completion_times(&client, 500).await[499],
+            Duration::ZERO
+        ));
         let client = throttled(server(), 1e-300, u32::MAX);
-        assert!(near(answered(&client, 500).await[499], Duration::ZERO));
+        assert!(near(
+            completion_times(&client, 500).await[499],
+            Duration::ZERO
+        ));
     }
 }

@@ -20,7 +20,7 @@ pub(in crate::runtime) fn kube_driver(settings: &Settings) -> Driver {
 /// Returns the driver for an agent that receives its works as CloudEvents.
 pub(in crate::runtime) fn mqtt_driver(links: &Links, cluster: &str) -> Result<Driver, LinkError> {
     let mqtt = &links.config.settings.mqtt;
-    // One name for several clients would have them throw each other out.
+    // Clients that share an ID would disconnect each other.
     let single = links.config.settings.clusters.len() == 1;
     let client_id = mqtt.client_id.clone().filter(|_| single);
     let agent = client_id.unwrap_or_else(|| format!("{cluster}-work-agent"));

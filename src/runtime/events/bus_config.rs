@@ -19,7 +19,7 @@ pub(in crate::runtime) struct BusConfig {
     /// The contents of `mqtt.config_file`.
     pub(in crate::runtime) driver_file: Option<DriverConfig>,
     /// The source ID to use if neither settings nor topics name one.
-    own_source: String,
+    default_source: String,
 }
 
 impl BusConfig {
@@ -38,7 +38,7 @@ impl BusConfig {
         Ok(Self {
             settings: settings.clone(),
             driver_file,
-            own_source: SOURCE.to_owned(),
+            default_source: SOURCE.to_owned(),
         })
     }
 
@@ -46,37 +46,37 @@ impl BusConfig {
     /// write to the hub's data directory.
     pub(super) fn choose_source(&mut self) -> Result<(), LinkError> {
         if self.settings.transport.driver == Driver::Mqtt
-            && !self.is_own_broker()
+            && !self.uses_embedded_broker()
             && self.configured_source().is_none()
         {
-            self.own_source = source_id::of(&self.settings)?;
+            self.default_source = source_id::resolve(&self.settings)?;
         }
         Ok(())
     }
 
-    /// Whether the clients of this process are at the broker of this process.
-    pub(in crate::runtime) fn is_own_broker(&self) -> bool {
+    /// Returns whether this process's clients connect to its embedded broker.
+    pub(in crate::runtime) fn uses_embedded_broker(&self) -> bool {
         self.driver_file.is_none() && self.settings.mqtt.broker.is_none()
     }
 
-    /// The id of the hub among sources.
+    /// Returns the hub's source ID.
     pub(in crate::runtime) fn source(&self) -> String {
         self.configured_source()
-            .unwrap_or_else(|| self.own_source.clone())
+            .unwrap_or_else(|| self.default_source.clone())
     }
 
-    /// The source id from `mqtt.source` or from the topics in `mqtt.config_file`.
+    /// Returns the source ID from `mqtt.source` or from the topics in `mqtt.config_file`.
     pub(in crate::runtime) fn configured_source(&self) -> Option<String> {
         let named = self.settings.mqtt.source.clone();
-        let of_topics = || {
+        let from_topics = || {
             let topics = self.driver_file.as_ref()?.topics.clone();
             let dialect = Dialect::SdkGo(topics);
             dialect.only_source().map(ToOwned::to_owned)
         };
-        named.or_else(of_topics)
+        named.or_else(from_topics)
     }
 
-    /// Topics of this source, or of any.
+    /// Returns the dialect with the topics of `source`, or of all sources if `None`.
     pub(in crate::runtime) fn dialect(&self, source: Option<&str>) -> Dialect {
         if self.settings.mqtt.dialect == EventDialect::Enhancement {
             return Dialect::Enhancement;

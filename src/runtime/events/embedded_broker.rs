@@ -9,7 +9,7 @@ use muster_cloudevents::bus::mqtt::MqttOptions;
 use super::bus_config::BusConfig;
 use super::link_error::{LinkError, read};
 use super::users_file;
-use crate::runtime::limits::whole;
+use crate::runtime::limits::to_usize;
 use crate::settings;
 
 /// A running broker.
@@ -39,7 +39,7 @@ impl EmbeddedBroker {
     /// Returns the connection options for a client in this process.
     pub(super) fn login(&self, client_id: &str, principal: &Principal) -> MqttOptions {
         MqttOptions {
-            username: Some(own_user(principal)),
+            username: Some(internal_user(principal)),
             password: Some(self.password.clone()),
             ..MqttOptions::new(self.address().to_string(), client_id)
         }
@@ -74,7 +74,7 @@ fn broker_settings(
     if broker.allow_anonymous {
         identities = identities.allow_anonymous(Principal::Everything);
     }
-    if config.is_own_broker() {
+    if config.uses_embedded_broker() {
         let clusters = config.settings.clusters.iter();
         let mut clients: Vec<_> = clusters
             .map(|cluster| Principal::Agent(cluster.name.clone()))
@@ -91,7 +91,7 @@ fn broker_settings(
             identities = identities.client_id(id, client)?;
         }
         for principal in clients {
-            identities = identities.user(&own_user(&principal), &hash, principal)?;
+            identities = identities.user(&internal_user(&principal), &hash, principal)?;
         }
     }
     let tls = broker.cert_file.as_ref().zip(broker.key_file.as_ref());
@@ -113,18 +113,18 @@ fn broker_settings(
 fn limits(broker: &settings::Broker) -> Limits {
     Limits {
         max_packet_size: broker.max_packet_bytes.get(),
-        max_connections: whole(broker.max_connections.get()),
-        max_connections_of_peer: whole(broker.max_connections_of_address.get()),
-        max_sessions: whole(broker.max_sessions.get()),
-        max_sessions_of_user: whole(broker.max_sessions_of_user.get()),
-        max_queued_messages: whole(broker.max_queued_messages.get()),
+        max_connections: to_usize(broker.max_connections.get()),
+        max_connections_of_peer: to_usize(broker.max_connections_of_address.get()),
+        max_sessions: to_usize(broker.max_sessions.get()),
+        max_sessions_of_user: to_usize(broker.max_sessions_of_user.get()),
+        max_queued_messages: to_usize(broker.max_queued_messages.get()),
         ..Limits::default()
     }
 }
 
-/// The name of one of this process's own clients at its own broker. No line of a file makes one: it
-/// has a space.
-fn own_user(principal: &Principal) -> String {
+/// Returns the user name of an in-process client. Source and agent names contain a space, so they
+/// cannot collide with the users file.
+fn internal_user(principal: &Principal) -> String {
     match principal {
         Principal::Source(source) => format!("own source {source}"),
         Principal::Agent(cluster) => format!("own agent {cluster}"),
@@ -138,7 +138,7 @@ mod tests {
     use crate::runtime::events::tests::settings;
 
     #[test]
-    fn limits_of_the_broker_are_those_of_the_settings() {
+    fn broker_limits_follow_the_settings() {
         assert_eq!(limits(&settings(&[]).broker), Limits::default());
         let set = settings(&[
             ("broker.max_packet_bytes", "1"),
@@ -148,7 +148,7 @@ mod tests {
             ("broker.max_connections_of_address", "5"),
             ("broker.max_sessions_of_user", "6"),
         ]);
-        let wanted = Limits {
+        let expected = Limits {
             max_packet_size: 1,
             max_connections: 2,
             max_sessions: 3,
@@ -157,6 +157,6 @@ mod tests {
             max_sessions_of_user: 6,
             ..Limits::default()
         };
-        assert_eq!(limits(&set.broker), wanted);
+        assert_eq!(limits(&set.broker), expected);
     }
 }

@@ -8,7 +8,7 @@ use muster_workclient::events::EventsError;
 use super::source_id;
 use crate::features::MissingFeature;
 
-/// Why works cannot travel as events.
+/// A failure to set up the broker, a connection or a sink.
 #[derive(Debug, thiserror::Error)]
 pub enum LinkError {
     /// A file cannot be read.
@@ -18,31 +18,31 @@ pub enum LinkError {
         key: &'static str,
         /// The file.
         path: PathBuf,
-        /// What the system says.
+        /// The I/O error.
         source: std::io::Error,
     },
-    /// OCM's file is none.
+    /// OCM's MQTT config file is invalid.
     #[error("mqtt.config_file: {}: {source}", path.display())]
     Config {
         /// The file.
         path: PathBuf,
-        /// What is wrong in it.
+        /// The parse error.
         source: ConfigError,
     },
-    /// The file of users is none.
+    /// The users file is invalid.
     #[cfg(feature = "broker")]
     #[error("broker.users_file: {}: {source}", path.display())]
     Users {
         /// The file.
         path: PathBuf,
-        /// What is wrong in it.
+        /// The parse error.
         source: super::users_file::UsersError,
     },
-    /// A user of the broker is there twice, or its hash is none.
+    /// A broker user is a duplicate or has an invalid password hash.
     #[cfg(feature = "broker")]
     #[error("broker.users_file: {0}")]
     Identity(#[from] muster_broker::IdentityError),
-    /// The hub has no id among sources.
+    /// The hub's source ID cannot be determined.
     #[error(transparent)]
     SourceId(#[from] source_id::SourceIdError),
     /// The broker cannot start.
@@ -52,24 +52,24 @@ pub enum LinkError {
     /// The certificates for the broker cannot be used.
     #[error("mqtt: {0}")]
     Tls(#[from] TlsError),
-    /// Names and topics do not go together.
+    /// The names do not match the topics.
     #[error("mqtt: {0}")]
     Events(#[from] EventsError),
     /// This build lacks the broker or Git sinks.
     #[error(transparent)]
     Feature(#[from] MissingFeature),
-    /// Directory for works cannot be made.
+    /// The data directory cannot be created.
     #[error("mqtt.data_dir: failed to create {}: {source}", path.display())]
     DataDir {
         /// The directory.
         path: PathBuf,
-        /// What the system says.
+        /// The I/O error.
         source: std::io::Error,
     },
 }
 
 impl LinkError {
-    /// The setting, or the section, that it is about.
+    /// Returns the key of the setting at fault.
     pub(in crate::runtime) const fn key(&self) -> &'static str {
         match self {
             Self::Read { key, .. } => key,

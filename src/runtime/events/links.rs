@@ -26,7 +26,7 @@ pub(in crate::runtime) struct Links {
 }
 
 impl Links {
-    /// Whether the settings ask for an MQTT client or a broker.
+    /// Returns whether the settings need an MQTT client or a broker.
     pub(in crate::runtime) fn needed(settings: &Settings) -> bool {
         has_clients(settings) || settings.broker.listen.is_some()
     }
@@ -73,7 +73,7 @@ impl Links {
             config.options(client_id)
         } else if let Some(broker) = &mqtt.broker {
             let password = match &mqtt.password_file {
-                // Editors leave a line end.
+                // Editors add a trailing newline.
                 Some(path) => Some(read("mqtt.password_file", path)?.trim_end().to_owned()),
                 None => None,
             };
@@ -108,8 +108,8 @@ impl Links {
         Ok(Arc::new(Mqtt::new(options)?))
     }
 
-    /// What a sink of rules of a cluster publishes with.
-    pub(in crate::runtime) fn sink_of(
+    /// Creates the bus for one cluster's MQTT sink.
+    pub(in crate::runtime) fn sink_bus(
         &self,
         cluster: &str,
         sink: &str,
@@ -118,7 +118,7 @@ impl Links {
         self.bus(&client_id, &Principal::Everything)
     }
 
-    /// Where the broker of this process listens.
+    /// Returns the address of the embedded broker, if there is one.
     pub(in crate::runtime) fn broker_address(&self) -> Option<SocketAddr> {
         self.broker.as_ref().map(EmbeddedBroker::address)
     }

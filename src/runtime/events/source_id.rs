@@ -1,5 +1,6 @@
-//! The id of a hub among sources, where the settings give it none: another for each hub, and the same
-//! over restarts. A hub that takes over the id of another has its works removed from the clusters.
+//! Chooses a default source ID that is unique per hub and stable across restarts.
+//!
+//! If a hub takes the ID of another, the other's works are removed from the clusters.
 
 use std::fs;
 use std::io::{self, Write};
@@ -10,18 +11,18 @@ use sha2::{Digest, Sha256};
 
 use crate::settings::{HubApi, Settings};
 
-/// What ids begin with, and what hubs were called before there were others.
+/// The prefix of generated IDs, and the whole ID of a legacy hub.
 const NAME: &str = "hub";
-/// File in the hub's data directory that keeps its id.
+/// The file in the hub's data directory that stores its ID.
 const FILE: &str = "source-id";
 /// Empty file that distinguishes a new data directory from one that predates unique ids.
 const MARKER: &str = "unique-source-id";
 /// The hub's objects. A directory with a store and neither file belongs to a legacy hub.
 const STORE: &str = "hub.redb";
-/// What EMQX's rules in `deploy/` put before the names of sources.
+/// The prefix of source logins in the EMQX rules in `deploy/`.
 const LOGIN_PREFIX: &str = "source.";
 
-/// The id of the file cannot be read or kept.
+/// A failure to read or write the ID file.
 #[derive(Debug, thiserror::Error)]
 #[error("mqtt.source is not set, and {} is unusable: {source}", path.display())]
 pub struct SourceIdError {
@@ -29,24 +30,24 @@ pub struct SourceIdError {
     source: io::Error,
 }
 
-/// The id of the hub of these settings at a broker elsewhere.
-pub(super) fn of(settings: &Settings) -> Result<String, SourceIdError> {
-    // The rules of a broker go by the login.
-    let login = settings.mqtt.username.as_deref().and_then(of_login);
+/// Returns the hub's source ID for an external broker.
+pub(super) fn resolve(settings: &Settings) -> Result<String, SourceIdError> {
+    // Broker ACLs are based on the login.
+    let login = settings.mqtt.username.as_deref().and_then(from_login);
     if settings.hub.api == HubApi::Embedded
         && let Some(dir) = &settings.hub.data_dir
     {
-        return kept_in(dir, login);
+        return load_or_create(dir, login);
     }
     if let Some(login) = login {
         return Ok(login.to_owned());
     }
-    let facts = match settings.hub.api {
+    let inputs = match settings.hub.api {
         HubApi::Embedded => vec![
             fs::read_to_string("/etc/hostname").unwrap_or_default(),
             fs::read_to_string("/etc/machine-id").unwrap_or_default(),
             settings.hub.listen.to_string(),
-            shown(std::env::current_dir().ok()),
+            path_text(std::env::current_dir().ok()),
         ],
         HubApi::Kubeconfig => vec![
             // Part of the hash: removing it would change the ids of existing hubs.
@@ -54,19 +55,19 @@ pub(super) fn of(settings: &Settings) -> Result<String, SourceIdError> {
             server(settings, || Kubeconfig::read().ok()).unwrap_or_default(),
         ],
     };
-    Ok(derived(&facts))
+    Ok(derive_id(&inputs))
 }
 
-/// The id that a login stands for: its name, as the rules for mosquitto have it, or what follows
-/// `source.`, as those for EMQX.
-pub(in crate::runtime) fn of_login(user: &str) -> Option<&str> {
+/// Returns the source ID implied by a login: the whole name under the mosquitto rules, or the part
+/// after `source.` under the EMQX rules.
+pub(in crate::runtime) fn from_login(user: &str) -> Option<&str> {
     let name = user.strip_prefix(LOGIN_PREFIX).unwrap_or(user);
     let is_name = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     (!name.is_empty() && name.bytes().all(is_name)).then_some(name)
 }
 
-/// The address of the hub's API server, and the CA that it is known by: in each cluster the address
-/// for pods is the same.
+/// Identifies the hub's API server by its address or, in a pod, by its CA. The in-cluster address
+/// is the same in every cluster.
 fn server(
     settings: &Settings,
     default_kubeconfig: impl FnOnce() -> Option<Kubeconfig>,
@@ -87,15 +88,15 @@ fn server(
     address.or_else(|| fs::read_to_string(CA).ok())
 }
 
-fn shown(path: Option<PathBuf>) -> String {
+fn path_text(path: Option<PathBuf>) -> String {
     path.map_or_else(String::new, |path| path.display().to_string())
 }
 
-fn derived(facts: &[String]) -> String {
+fn derive_id(inputs: &[String]) -> String {
     let mut hasher = Sha256::new();
-    for fact in facts {
-        hasher.update(fact.len().to_le_bytes());
-        hasher.update(fact);
+    for input in inputs {
+        hasher.update(input.len().to_le_bytes());
+        hasher.update(input);
     }
     let hash = hasher.finalize();
     // Ten hexadecimal digits.
@@ -104,8 +105,8 @@ fn derived(facts: &[String]) -> String {
     format!("{NAME}-{number:010x}")
 }
 
-/// The id in a data directory; where there is none, that of the login or a new one.
-fn kept_in(dir: &Path, login: Option<&str>) -> Result<String, SourceIdError> {
+/// Reads the ID from a data directory. If it has none, stores the login's ID or a new one.
+fn load_or_create(dir: &Path, login: Option<&str>) -> Result<String, SourceIdError> {
     let path = dir.join(FILE);
     let failed = |source| SourceIdError {
         path: path.clone(),
@@ -114,7 +115,7 @@ fn kept_in(dir: &Path, login: Option<&str>) -> Result<String, SourceIdError> {
     match fs::read_to_string(&path) {
         Ok(text) => {
             let id = text.trim();
-            return match of_login(id) {
+            return match from_login(id) {
                 Some(id) => Ok(id.to_owned()),
                 None => Err(failed(io::Error::new(
                     io::ErrorKind::InvalidData,
@@ -171,24 +172,27 @@ mod tests {
     }
 
     #[test]
-    fn hubs_with_default_settings_have_ids_of_their_own() {
+    fn hubs_with_default_settings_get_unique_ids() {
         let dirs = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
         let ids = dirs.each_ref().map(|dir| {
             let set = settings(&[("hub.data_dir", dir.path().to_str().unwrap())]);
-            let id = of(&set).unwrap();
-            assert_eq!(of(&set).unwrap(), id, "after a restart");
-            assert_eq!(of_login(&id), Some(&*id));
+            let id = resolve(&set).unwrap();
+            assert_eq!(resolve(&set).unwrap(), id, "after a restart");
+            assert_eq!(from_login(&id), Some(&*id));
             id
         });
         assert_ne!(ids[0], ids[1]);
         let ports = ["127.0.0.1:7001", "127.0.0.1:7002"];
-        let ids = ports.map(|listen| of(&settings(&[("hub.listen", listen)])).unwrap());
+        let ids = ports.map(|listen| resolve(&settings(&[("hub.listen", listen)])).unwrap());
         assert_ne!(ids[0], ids[1]);
-        assert_eq!(of(&settings(&[("hub.listen", ports[0])])).unwrap(), ids[0]);
+        assert_eq!(
+            resolve(&settings(&[("hub.listen", ports[0])])).unwrap(),
+            ids[0]
+        );
     }
 
     #[test]
-    fn hubs_of_different_clusters_have_ids_of_their_own() {
+    fn hubs_on_different_clusters_get_unique_ids() {
         let dir = tempfile::tempdir().unwrap();
         let ids = ["https://one:6443", "https://two:6443"].map(|server| {
             let file = dir.path().join("config");
@@ -197,20 +201,20 @@ mod tests {
             );
             fs::write(&file, text).unwrap();
             let file = file.to_str().unwrap();
-            of(&settings(&[("hub.api", "kubeconfig"), ("hub.kubeconfig", file)])).unwrap()
+            resolve(&settings(&[("hub.api", "kubeconfig"), ("hub.kubeconfig", file)])).unwrap()
         });
         assert_ne!(ids[0], ids[1]);
         assert!(ids[0].starts_with("hub-") && ids[0].len() == 14, "{ids:?}");
     }
 
     #[test]
-    fn a_login_names_its_source_as_the_rules_of_brokers_do() {
+    fn a_login_maps_to_the_id_that_broker_acls_expect() {
         for (user, id) in [
             ("hub1", Some("hub1")),
             ("source.hub1", Some("hub1")),
             ("Hub One", None),
         ] {
-            assert_eq!(of_login(user), id, "{user}");
+            assert_eq!(from_login(user), id, "{user}");
         }
         let dir = tempfile::tempdir().unwrap();
         let dir = ("hub.data_dir", dir.path().to_str().unwrap());
@@ -218,12 +222,12 @@ mod tests {
             &[("mqtt.username", "hub1")][..],
             &[("mqtt.username", "hub1"), dir],
         ] {
-            assert_eq!(of(&settings(set)).unwrap(), "hub1");
+            assert_eq!(resolve(&settings(set)).unwrap(), "hub1");
         }
     }
 
     #[test]
-    fn a_hub_of_before_keeps_its_name() {
+    fn a_legacy_hub_keeps_its_id() {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join(STORE), "").unwrap();
         mark_if_new(dir.path()).unwrap();
@@ -231,9 +235,9 @@ mod tests {
             ("hub.data_dir", dir.path().to_str().unwrap()),
             ("mqtt.username", "operator"),
         ]);
-        assert_eq!(of(&set).unwrap(), "hub");
+        assert_eq!(resolve(&set).unwrap(), "hub");
         fs::write(dir.path().join(FILE), "a/b\n").unwrap();
-        let error = of(&set).unwrap_err().to_string();
+        let error = resolve(&set).unwrap_err().to_string();
         assert!(error.contains("\"a/b\" is not a source id"), "{error}");
     }
 
@@ -258,10 +262,10 @@ mod tests {
         fs::write(file.path(), text).unwrap();
         let api = ("hub.api", "kubeconfig");
         let kubeconfig = ("hub.kubeconfig", file.path().to_str().unwrap());
-        let id = of(&settings(&[api, kubeconfig])).unwrap();
+        let id = resolve(&settings(&[api, kubeconfig])).unwrap();
         for context in ["old", "new"] {
             let set = settings(&[api, kubeconfig, ("hub.context", context)]);
-            assert_eq!(of(&set).unwrap(), id, "{context}");
+            assert_eq!(resolve(&set).unwrap(), id, "{context}");
         }
     }
 
@@ -272,7 +276,7 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let parent = root.path().join("muster");
         let dir = parent.join("hub");
-        kept_in(&dir, None).unwrap();
+        load_or_create(&dir, None).unwrap();
         let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
         assert_eq!((mode(&parent), mode(&dir)), (0o700, 0o700));
     }
@@ -285,7 +289,7 @@ mod tests {
             let alone = settings(&[data_dir, ("hub.listen", "127.0.0.1:0")]);
             let hub = Hub::start(&alone, None, &Context::new()).await.unwrap();
             hub.stop().await;
-            let id = kept_in(dir.path(), login).unwrap();
+            let id = load_or_create(dir.path(), login).unwrap();
             assert!(id.starts_with(prefix), "{id}");
 
             let own_broker = settings(&[

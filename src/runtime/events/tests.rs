@@ -26,7 +26,7 @@ async fn error(set: &[(&str, &str)]) -> String {
 }
 
 #[tokio::test]
-async fn what_is_wrong_is_named_with_its_setting() {
+async fn errors_name_their_setting() {
     let dir = tempfile::tempdir().unwrap();
     let file = |name: &str, text: &str| {
         let path = dir.path().join(name);
@@ -34,7 +34,7 @@ async fn what_is_wrong_is_named_with_its_setting() {
         path.to_str().unwrap().to_owned()
     };
     let junk = file("junk", "junk here");
-    let twice = file(
+    let duplicate = file(
         "twice",
         "user a $argon2id$v=19$m=8,t=1,p=1$c2FsdHNhbHQ$aGFzaGhhc2hoYXNo agent a\nuser a x agent b",
     );
@@ -54,7 +54,7 @@ async fn what_is_wrong_is_named_with_its_setting() {
             "broker.users_file: ",
         ),
         (
-            &[LISTEN, ("broker.users_file", &twice)],
+            &[LISTEN, ("broker.users_file", &duplicate)],
             "broker.users_file: user \"a\"",
         ),
         (
@@ -76,7 +76,7 @@ async fn what_is_wrong_is_named_with_its_setting() {
     }
 }
 
-/// What an agent gets: its name at the broker, what it calls its hub, and what it is told of.
+/// Returns an agent's client ID, hub ID and dialect.
 async fn agent(set: &[(&str, &str)], cluster: &str) -> (String, String, Dialect) {
     let links = Links::start(&settings(set)).await.unwrap();
     match mqtt_driver(&links, cluster).unwrap() {
@@ -86,11 +86,11 @@ async fn agent(set: &[(&str, &str)], cluster: &str) -> (String, String, Dialect)
 }
 
 #[tokio::test]
-async fn an_agent_is_called_after_its_cluster_and_its_hub_after_the_broker() {
+async fn an_agent_is_named_after_its_cluster_and_its_hub_after_the_broker() {
     let (name, hub, dialect) = agent(&[MQTT, BROKER], "edge-a").await;
     assert_eq!((&*name, &*hub), ("edge-a-work-agent", "broker:1883"));
     assert_eq!(dialect.only_source(), None);
-    // One name is for one client.
+    // `mqtt.client_id` applies only if there is exactly one cluster.
     let id = ("mqtt.client_id", "me");
     assert_eq!(
         agent(&[MQTT, BROKER, id], "edge-a").await.0,
@@ -101,7 +101,7 @@ async fn an_agent_is_called_after_its_cluster_and_its_hub_after_the_broker() {
 }
 
 #[tokio::test]
-async fn a_file_of_ocm_says_it_all() {
+async fn an_ocm_config_file_sets_broker_topics_and_source() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("mqtt.yaml");
     let yaml = "brokerHost: ocm:1883\ntopics:\n  sourceEvents: sources/maestro/consumers/+/sourceevents\n  agentEvents: sources/maestro/consumers/+/agentevents\n";
@@ -116,8 +116,7 @@ async fn a_file_of_ocm_says_it_all() {
     assert_eq!(links.config.source(), "maestro");
     let named = settings(&[MQTT, file, ("mqtt.source", "other")]);
     assert_eq!(Links::start(&named).await.unwrap().config.source(), "other");
-    // Without any, hubs at one broker have ids of their own, and at that of its process it is the
-    // only one.
+    // By default, the ID is unique on an external broker and `hub` on the embedded one.
     let links = Links::start(&settings(&[MQTT, BROKER])).await.unwrap();
     assert!(
         links.config.source().starts_with("hub-"),
@@ -128,7 +127,7 @@ async fn a_file_of_ocm_says_it_all() {
     assert_eq!(links.config.source(), "hub");
 }
 
-/// A CA in a directory, and certificates for `localhost` that it has signed.
+/// A CA in a temporary directory that signs certificates for `localhost`.
 struct Ca {
     dir: tempfile::TempDir,
     issuer: rcgen::CertifiedIssuer<'static, rcgen::KeyPair>,
@@ -158,7 +157,7 @@ impl Ca {
         self.dir.path().join(name).to_str().unwrap().to_owned()
     }
 
-    /// Leaves `<name>.crt` and `<name>.key`.
+    /// Writes `<name>.crt` and `<name>.key`.
     fn sign(&self, name: &str) -> (String, String) {
         let names = ["localhost".to_owned()];
         let mut params = rcgen::CertificateParams::new(names).unwrap();
@@ -174,8 +173,8 @@ impl Ca {
     }
 }
 
-/// How the link of an agent with these settings goes, once that is known.
-async fn link_of(set: &[(&str, &str)], cluster: &str) -> String {
+/// Connects an agent and returns its first state after `Connecting`.
+async fn connection_state(set: &[(&str, &str)], cluster: &str) -> String {
     let links = Links::start(&settings(set)).await.unwrap();
     let driver = mqtt_driver(&links, cluster).unwrap();
     let works = muster_workclient::WorkClient::builder(driver).build().await;
@@ -186,7 +185,7 @@ async fn link_of(set: &[(&str, &str)], cluster: &str) -> String {
 }
 
 #[tokio::test]
-async fn clients_come_by_certificate_by_password_and_not_otherwise() {
+async fn clients_need_a_valid_certificate_or_password() {
     let ca = Ca::new();
     let ((broker_cert, broker_key), (cert, key)) = (ca.sign("broker"), ca.sign("edge-a"));
     let ca_file = ca.path("ca.crt");
@@ -202,16 +201,16 @@ async fn clients_come_by_certificate_by_password_and_not_otherwise() {
     ]);
     let broker = Links::start(&broker).await.unwrap();
     let address = format!("localhost:{}", broker.broker_address().unwrap().port());
-    let there = [MQTT, ("mqtt.broker", &*address), ("mqtt.ca_file", &ca_file)];
+    let remote = [MQTT, ("mqtt.broker", &*address), ("mqtt.ca_file", &ca_file)];
 
     let by_certificate = [
         ("mqtt.client_cert_file", &*cert),
         ("mqtt.client_key_file", &*key),
     ];
-    let set = [&there[..], &by_certificate].concat();
-    assert_eq!(link_of(&set, "edge-a").await, "Subscribed");
-    // It is nobody else.
-    let lost = link_of(&set, "edge-c").await;
+    let set = [&remote[..], &by_certificate].concat();
+    assert_eq!(connection_state(&set, "edge-a").await, "Subscribed");
+    // The certificate cannot act as another cluster.
+    let lost = connection_state(&set, "edge-c").await;
     assert!(lost.contains("ClientIdentifierNotValid"), "{lost}");
 
     let password = ca.file("password", "secret\n");
@@ -219,28 +218,28 @@ async fn clients_come_by_certificate_by_password_and_not_otherwise() {
         ("mqtt.username", "b"),
         ("mqtt.password_file", password.as_str()),
     ];
-    let set = [&there[..], &by_password].concat();
-    assert_eq!(link_of(&set, "edge-b").await, "Subscribed");
+    let set = [&remote[..], &by_password].concat();
+    assert_eq!(connection_state(&set, "edge-b").await, "Subscribed");
     ca.file("password", "wrong");
-    let lost = link_of(&set, "edge-b").await;
+    let lost = connection_state(&set, "edge-b").await;
     assert!(lost.contains("BadUsernameOrPassword"), "{lost}");
-    let lost = link_of(&there, "edge-b").await;
+    let lost = connection_state(&remote, "edge-b").await;
     assert!(lost.contains("NotAuthorized"), "{lost}");
-    // Without TLS it does not even get to that.
-    let set = [&there[..], &by_password, &[("mqtt.tls", "false")]].concat();
-    let lost = link_of(&set, "edge-b").await;
+    // Without TLS, the connection fails before authentication.
+    let set = [&remote[..], &by_password, &[("mqtt.tls", "false")]].concat();
+    let lost = connection_state(&set, "edge-b").await;
     assert!(lost.starts_with("Lost"), "{lost}");
     broker.stop().await;
 }
 
 #[tokio::test]
-async fn whoever_says_nothing_is_let_in_if_told_so() {
-    for (allow, begins) in [("true", "Subscribed"), ("false", "Lost")] {
+async fn anonymous_clients_connect_only_if_allowed() {
+    for (allow, prefix) in [("true", "Subscribed"), ("false", "Lost")] {
         let set = settings(&[LISTEN, ("broker.allow_anonymous", allow)]);
         let broker = Links::start(&set).await.unwrap();
         let address = broker.broker_address().unwrap().to_string();
-        let state = link_of(&[MQTT, ("mqtt.broker", &address)], "edge-a").await;
-        assert!(state.starts_with(begins), "{allow}: {state}");
+        let state = connection_state(&[MQTT, ("mqtt.broker", &address)], "edge-a").await;
+        assert!(state.starts_with(prefix), "{allow}: {state}");
         broker.stop().await;
     }
 }

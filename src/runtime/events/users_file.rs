@@ -1,27 +1,27 @@
-//! The file that says who may connect to the broker.
+//! Parses the broker's users file.
 
 use muster_broker::{Identities, IdentityError};
 use muster_cloudevents::access::Principal;
 
-/// What a line looks like.
-const FORM: &str = "expected `user NAME HASH` or `certificate NAME`, then `agent CLUSTER`, \
+/// The line syntax, for error messages.
+const SYNTAX: &str = "expected `user NAME HASH` or `certificate NAME`, then `agent CLUSTER`, \
                     `source ID` or `everything`, and optionally `client-id ID…`";
 
-/// A line is none of the file's.
+/// An invalid line.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("line {line}: {FORM}")]
+#[error("line {line}: {SYNTAX}")]
 pub struct UsersError {
     line: usize,
 }
 
-/// Who may connect.
+/// An identity that may connect.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct User {
     name: String,
-    /// Of a user; a certificate has none.
+    /// The password hash, or `None` for a certificate.
     hash: Option<String>,
     principal: Principal,
-    /// Client ids that it may use beside those derived from its name.
+    /// Client IDs allowed in addition to those derived from the name.
     client_ids: Vec<String>,
 }
 
@@ -39,7 +39,7 @@ impl User {
     }
 }
 
-/// Reads the file. Empty lines and those that begin with `#` mean nothing.
+/// Parses the file. Skips empty lines and lines that start with `#`.
 pub(super) fn read(text: &str) -> Result<Vec<User>, UsersError> {
     let lines = text.lines().map(str::trim).zip(1..);
     let lines = lines.filter(|(line, _)| !line.is_empty() && !line.starts_with('#'));
@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_line_is_somebody() {
+    fn each_line_defines_an_identity() {
         let text = "# who\n\nuser a $argon2id$x agent edge-a\n  certificate c source hub\nuser o h everything\nuser b h agent edge-b client-id factory-7 factory-8\n";
         let users = read(text).unwrap();
         assert_eq!(users.len(), 4);
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_is_nobody_is_named() {
+    fn an_invalid_line_is_reported_by_number() {
         for line in [
             "user a",
             "user a h agent",

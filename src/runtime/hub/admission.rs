@@ -1,4 +1,4 @@
-//! What the embedded hub refuses at the door, as OCM's webhook does.
+//! Admission control for the embedded hub, equivalent to OCM's webhook.
 
 use muster_api::constants as names;
 use muster_api::rollout::RolloutStrategy;
@@ -9,9 +9,11 @@ use muster_core::manifest::{AdmissionError, DEFAULT_MANIFEST_LIMIT_BYTES, valida
 use muster_core::rollout::{Strategy, StrategyError};
 use serde_json::Value;
 
-/// Checks the manifests of ManifestWorks, and the templates and strategies of replica sets, where
-/// upstream ships no webhook and lets the error show up in every cluster or nowhere; and whether the user may name
-/// the executor of a ManifestWork.
+/// The validator for ManifestWorks and replica sets.
+///
+/// It checks a work's manifests and the user's permission to use its executor. It also checks a
+/// set's template and strategies. Upstream has no webhook for sets, so their errors surface in
+/// every cluster or not at all.
 #[derive(Debug)]
 pub(super) struct WorkAdmission;
 
@@ -20,8 +22,8 @@ impl Admission for WorkAdmission {
         "manifestworkvalidators.admission.work.open-cluster-management.io"
     }
 
-    fn admit(&self, request: &AdmissionRequest<'_>) -> Result<(), String> {
-        validate(request).map_err(|error| error.to_string())
+    fn admit(&self, request: &AdmissionRequest<'_>) -> Result<(), muster_apiserver::Denial> {
+        Ok(validate(request)?)
     }
 }
 
@@ -68,13 +70,16 @@ fn validate(request: &AdmissionRequest<'_>) -> Result<(), ValidationError> {
 }
 
 fn check_manifests(request: &AdmissionRequest<'_>, path: &str) -> Result<(), ValidationError> {
-    let wanted = request.object.pointer(path);
-    // A write that leaves the manifests alone, such as a finalizer's, must always pass: an
-    // object that got in under other rules has to be deletable.
-    if request.old.is_some_and(|old| old.pointer(path) == wanted) {
+    let submitted = request.object.pointer(path);
+    // Always allow writes that leave the manifests unchanged, such as removing a finalizer. An
+    // object admitted under other rules must remain deletable.
+    if request
+        .old
+        .is_some_and(|old| old.pointer(path) == submitted)
+    {
         return Ok(());
     }
-    let manifests = wanted
+    let manifests = submitted
         .and_then(Value::as_array)
         .map(Vec::as_slice)
         .unwrap_or_default();
@@ -86,11 +91,11 @@ fn check_manifests(request: &AdmissionRequest<'_>, path: &str) -> Result<(), Val
     validate_manifests(&manifests, DEFAULT_MANIFEST_LIMIT_BYTES).map_err(ValidationError::from)
 }
 
-/// A strategy that does not read would let the whole set wait.
+/// Rejects invalid strategies, which would stall the whole set.
 fn check_strategies(request: &AdmissionRequest<'_>) -> Result<(), ValidationError> {
     const PATH: &str = "/spec/placementRefs";
     let refs = request.object.pointer(PATH);
-    // See above: what is there already has to be deletable.
+    // As above, existing objects must remain deletable.
     if request.old.is_some_and(|old| old.pointer(PATH) == refs) {
         return Ok(());
     }
@@ -110,10 +115,10 @@ fn check_strategies(request: &AdmissionRequest<'_>) -> Result<(), ValidationErro
     Ok(())
 }
 
-/// Asks whether the user may have a work applied as its executor.
+/// Checks that the user may use the work's executor.
 fn check_executor(request: &AdmissionRequest<'_>) -> Result<(), ValidationError> {
     let new = executor(request.object)?;
-    // An old one that does not read is as good as another one.
+    // Treat an unparsable old executor as a different one.
     let old = request.old.and_then(|old| executor(old).ok().flatten());
     let requester = Requester {
         username: request.user.username.clone(),
@@ -147,11 +152,11 @@ mod tests {
     use serde_json::json;
     use std::sync::Mutex;
 
-    /// Allows the user `root` everything, and keeps what it was asked.
+    /// An authorizer that allows only `root` and records all reviews.
     #[derive(Default)]
-    struct Asked(Mutex<Vec<SubjectAccessReviewSpec>>);
+    struct RecordingAuthorizer(Mutex<Vec<SubjectAccessReviewSpec>>);
 
-    impl Authorize for Asked {
+    impl Authorize for RecordingAuthorizer {
         fn review(&self, spec: &SubjectAccessReviewSpec) -> Decision {
             self.0.lock().unwrap().push(spec.clone());
             Decision {
@@ -164,7 +169,7 @@ mod tests {
     fn admit(resource: &str, object: &Value, old: Option<&Value>) -> Result<(), String> {
         admit_as(
             &UserInfo::new("u"),
-            &Asked::default(),
+            &RecordingAuthorizer::default(),
             resource,
             object,
             old,
@@ -173,32 +178,34 @@ mod tests {
 
     fn admit_as(
         user: &UserInfo,
-        authorizer: &Asked,
+        authorizer: &RecordingAuthorizer,
         resource: &str,
         object: &Value,
         old: Option<&Value>,
     ) -> Result<(), String> {
-        WorkAdmission.admit(&AdmissionRequest {
-            operation: if old.is_some() {
-                Operation::Update
-            } else {
-                Operation::Create
-            },
-            group: names::WORK_GROUP_NAME,
-            version: "v1",
-            resource,
-            subresource: None,
-            namespace: Some("c1"),
-            name: "w",
-            object,
-            old,
-            user,
-            authorizer,
-        })
+        WorkAdmission
+            .admit(&AdmissionRequest {
+                operation: if old.is_some() {
+                    Operation::Update
+                } else {
+                    Operation::Create
+                },
+                group: names::WORK_GROUP_NAME,
+                version: "v1",
+                resource,
+                subresource: None,
+                namespace: Some("c1"),
+                name: "w",
+                object,
+                old,
+                user,
+                authorizer,
+            })
+            .map_err(|error| error.to_string())
     }
 
     #[test]
-    fn a_strategy_has_to_read_when_it_is_new() {
+    fn a_new_or_changed_strategy_must_be_valid() {
         let set = |strategy: Value| {
             let manifests = json!([config_map("cm")]);
             json!({"spec": {"manifestWorkTemplate": work(&manifests)["spec"], "placementRefs": [
@@ -208,22 +215,22 @@ mod tests {
         let good = set(json!({"type": "Progressive", "progressive": {"maxConcurrency": "50%"}}));
         assert_eq!(admit(&good, None), Ok(()));
         let bad = set(json!({"type": "Progressive", "progressive": {"maxConcurrency": "5"}}));
-        let why = "spec.placementRefs[1].rolloutStrategy.progressive.maxConcurrency: '5' is an \
+        let expected = "spec.placementRefs[1].rolloutStrategy.progressive.maxConcurrency: '5' is an \
                    invalid maximum threshold value: string is not a percentage";
-        assert_eq!(admit(&bad, None), Err(why.to_owned()));
-        assert_eq!(admit(&bad, Some(&good)), Err(why.to_owned()));
-        assert_eq!(admit(&bad, Some(&bad)), Ok(()), "it has to be deletable");
-        for nothing in [json!(0), json!("0%"), json!(-1)] {
-            let body = json!({"maxConcurrency": nothing});
+        assert_eq!(admit(&bad, None), Err(expected.to_owned()));
+        assert_eq!(admit(&bad, Some(&good)), Err(expected.to_owned()));
+        assert_eq!(admit(&bad, Some(&bad)), Ok(()), "must remain deletable");
+        for limit in [json!(0), json!("0%"), json!(-1)] {
+            let body = json!({"maxConcurrency": limit});
             let none = set(json!({"type": "Progressive", "progressive": body}));
-            let why = "spec.placementRefs[1].rolloutStrategy.progressive.maxConcurrency: must be \
+            let expected = "spec.placementRefs[1].rolloutStrategy.progressive.maxConcurrency: must be \
                        more than 0; leave it out for all clusters at once";
-            assert_eq!(admit(&none, None), Err(why.to_owned()), "{nothing}");
+            assert_eq!(admit(&none, None), Err(expected.to_owned()), "{limit}");
         }
-        let wrong = admit(&set(json!({"type": 5})), None).unwrap_err();
+        let error = admit(&set(json!({"type": 5})), None).unwrap_err();
         assert!(
-            wrong.starts_with("spec.placementRefs[1].rolloutStrategy: "),
-            "{wrong}"
+            error.starts_with("spec.placementRefs[1].rolloutStrategy: "),
+            "{error}"
         );
     }
 
@@ -236,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_manifests_are_refused_with_upstreams_texts() {
+    fn invalid_manifests_are_rejected_with_upstream_messages() {
         let refusal =
             |manifests: Value| admit("manifestworks", &work(&manifests), None).unwrap_err();
         assert_eq!(refusal(json!([])), "manifests should not be empty");
@@ -268,18 +275,18 @@ mod tests {
     }
 
     #[test]
-    fn a_user_needs_a_right_to_name_an_executor() {
+    fn setting_an_executor_requires_permission() {
         let mut user = UserInfo::new("u").group("g");
         user.uid = "x".to_owned();
         user.extra
             .insert("example.io/tenant".to_owned(), vec!["blue".to_owned()]);
-        let asked = Asked::default();
+        let authorizer = RecordingAuthorizer::default();
         let sa = with_executor("sa");
         assert_eq!(
-            admit_as(&user, &asked, "manifestworks", &sa, None).unwrap_err(),
+            admit_as(&user, &authorizer, "manifestworks", &sa, None).unwrap_err(),
             "user u cannot manipulate the Manifestwork with executor ns1/sa in namespace c1"
         );
-        let spec = asked.0.lock().unwrap().pop().unwrap();
+        let spec = authorizer.0.lock().unwrap().pop().unwrap();
         assert_eq!((spec.uid, spec.extra), (Some(user.uid), Some(user.extra)));
         let attributes = spec.resource_attributes.unwrap();
         assert_eq!(attributes.verb.as_deref(), Some("execute-as"));
@@ -289,9 +296,12 @@ mod tests {
         );
 
         let root = UserInfo::new("root");
-        assert_eq!(admit_as(&root, &asked, "manifestworks", &sa, None), Ok(()));
-        // Nobody is asked about what was there before.
-        let unchanged = Asked::default();
+        assert_eq!(
+            admit_as(&root, &authorizer, "manifestworks", &sa, None),
+            Ok(())
+        );
+        // An unchanged executor needs no review.
+        let unchanged = RecordingAuthorizer::default();
         let mut labelled = sa.clone();
         labelled["metadata"] = json!({"labels": {"a": "b"}});
         let same = admit_as(
@@ -307,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn executors_that_name_nobody_are_refused() {
+    fn malformed_executors_are_rejected() {
         let mut work = with_executor("sa");
         work["spec"]["executor"] = json!({"subject": {"type": "ServiceAccount"}});
         assert_eq!(

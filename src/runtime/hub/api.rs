@@ -21,18 +21,18 @@ const STORE: &str = "hub.redb";
 /// Directory in the data directory that holds CA and token.
 const IDENTITY: &str = "pki";
 
-/// A hub's API with what keeps it up.
+/// The hub's API and the resources that keep it running.
 pub(super) enum Api {
     Embedded {
         api: ApiServer,
         serving: Box<Serving>,
-        /// For other commands, where there is no data directory.
+        /// The kubeconfig for other commands if there is no data directory.
         _kubeconfig: Option<RuntimeKubeconfig>,
     },
     Kubernetes(Client),
 }
 
-/// Without the client, which has nothing to show.
+/// Omits the client, which does not implement `Debug`.
 impl std::fmt::Debug for Api {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
@@ -42,10 +42,8 @@ impl std::fmt::Debug for Api {
     }
 }
 
-/// How to reach the hub's API on a Kubernetes cluster.
-pub(in crate::runtime) async fn config_of_hub(
-    settings: &Settings,
-) -> Result<kube::Config, HubError> {
+/// Returns the client configuration for a hub on a Kubernetes cluster.
+pub(in crate::runtime) async fn hub_config(settings: &Settings) -> Result<kube::Config, HubError> {
     let context = KubeConfigOptions {
         context: settings.hub.context.clone(),
         ..Default::default()
@@ -107,14 +105,14 @@ impl Api {
             limits: connection_limits(settings.hub.max_connections),
         };
         let serving = api.serve(options).await?;
-        let mut kept = None;
+        let mut runtime_file = None;
         if let Some(path) = data_dir {
             write_kubeconfig(&path, &serving.kubeconfig())
                 .map_err(|source| HubError::WriteKubeconfig { path, source })?;
         } else if let Some(file) = runtime_kubeconfig(settings.hub.listen) {
             match RuntimeKubeconfig::write(file, &serving.kubeconfig()) {
-                Ok(written) => kept = Some(written),
-                // As on a read-only root, where nobody runs other commands either.
+                Ok(written) => runtime_file = Some(written),
+                // Expected on a read-only root file system, where no other commands run.
                 Err(error) => info!(%error, "failed to write the kubeconfig for other commands"),
             }
         }
@@ -122,13 +120,13 @@ impl Api {
         Ok(Self::Embedded {
             api,
             serving: Box::new(serving),
-            _kubeconfig: kept,
+            _kubeconfig: runtime_file,
         })
     }
 
     async fn kubernetes(settings: &Settings) -> Result<Self, HubError> {
-        let mut config = config_of_hub(settings).await?;
-        // The hub's actors retry on their own, each write at its own pace.
+        let mut config = hub_config(settings).await?;
+        // The hub's actors retry each write with its own backoff.
         config.default_retry = false;
         info!(server = %config.cluster_url, "using the hub API of a Kubernetes cluster");
         let client = Client::try_from(config)?;

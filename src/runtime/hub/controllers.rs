@@ -1,5 +1,5 @@
-//! The hub's actors: PlacementResolver, ReplicaSets, FinishedWorks, Departures and, where works travel as
-//! events, WorkSource.
+//! The hub's actors: PlacementResolver, ReplicaSets, FinishedWorks, Departures and, with the MQTT
+//! driver, WorkSource.
 
 use std::fmt;
 use std::sync::Arc;
@@ -20,17 +20,17 @@ use crate::runtime::context::Context;
 use crate::runtime::events::{LinkError, Links};
 use crate::settings::{Driver, HubApi, Settings};
 
-/// What they start with.
+/// Everything needed to start the controllers.
 pub(super) struct Plan {
-    /// What all of them work with.
+    /// Dependencies shared by all controllers.
     deps: HubDeps,
-    /// Whether this hub decides placements.
+    /// Whether this hub resolves placements.
     resolves_placements: bool,
-    /// The works as a source of events, and the bus, which is joined when the works are known.
+    /// The CloudEvents source, and the bus that it joins once the works are listed.
     source: Option<(SourceSession, Arc<dyn Bus>)>,
 }
 
-/// Without the bus, which has nothing to show.
+/// Omits the bus.
 impl fmt::Debug for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Plan")
@@ -42,7 +42,7 @@ impl fmt::Debug for Plan {
 
 impl Plan {
     /// Captures the current settings. The controllers use them even if they start later, which
-    /// [`Running`](crate::settings::Running) relies on.
+    /// [`ActiveSettings`](crate::settings::ActiveSettings) relies on.
     pub(super) fn new(
         client: Client,
         settings: &Settings,
@@ -63,7 +63,7 @@ impl Plan {
                     client.clone(),
                     Reporter {
                         component: "muster-hub",
-                        // The embedded API server keeps what it gets.
+                        // The embedded API server does not expire events.
                         prunes: settings.hub.api == HubApi::Embedded,
                     },
                 )),
@@ -84,7 +84,7 @@ impl Plan {
         })
     }
 
-    /// Starts them on the current arbiter. Each lists what it needs before it writes.
+    /// Starts the controllers on the current arbiter. Each lists its inputs before it writes.
     pub(super) fn start(self) -> Controllers {
         let Self {
             deps,
@@ -105,7 +105,7 @@ impl Plan {
     }
 }
 
-/// The running ones.
+/// The running controllers.
 #[derive(Debug)]
 pub(super) struct Controllers {
     resolver: Option<Addr<PlacementResolver>>,
@@ -116,7 +116,7 @@ pub(super) struct Controllers {
 }
 
 impl Controllers {
-    /// Stops them one after the other; each gets `limit`.
+    /// Stops the controllers in sequence, giving each `limit`.
     pub(super) async fn stop(&self, limit: Duration) {
         if let Some(source) = &self.source {
             stop(source, limit).await;

@@ -9,19 +9,21 @@ use kube::config::Kubeconfig;
 
 use crate::runtime::kubeconfig_files::{KUBECONFIG, check_private, kubeconfig_file};
 
-/// A kubeconfig that goes when this is dropped.
+/// A kubeconfig file that is removed on drop.
 #[derive(Debug)]
 pub(super) struct RuntimeKubeconfig {
     file: PathBuf,
-    /// Locked for as long as the process lives, so that others can tell that it does.
+    /// A lock that shows other processes that the file's owner is alive.
     _lock: File,
 }
 
-/// Removes what processes have left that were killed.
+/// Removes files left behind by killed processes.
 fn remove_stale(dir: &Path) -> std::io::Result<()> {
     for entry in std::fs::read_dir(dir)? {
         let path = entry?.path();
-        if path.extension().is_some_and(|ending| ending == KUBECONFIG)
+        if path
+            .extension()
+            .is_some_and(|extension| extension == KUBECONFIG)
             && File::open(&path).is_ok_and(|file| file.try_lock().is_ok())
         {
             std::fs::remove_file(path)?;
@@ -49,7 +51,7 @@ impl RuntimeKubeconfig {
 
 impl Drop for RuntimeKubeconfig {
     fn drop(&mut self) {
-        let _ = std::fs::remove_file(&self.file); // it leads nowhere any more
+        let _ = std::fs::remove_file(&self.file); // the hub has stopped
     }
 }
 
@@ -67,7 +69,7 @@ pub(super) fn write_kubeconfig(data_dir: &Path, kubeconfig: &Kubeconfig) -> std:
     Ok(())
 }
 
-/// Writes a kubeconfig to a private temporary file, which goes with the returned handle.
+/// Writes a kubeconfig to a private temporary file, which is removed when the handle is dropped.
 pub fn temporary_kubeconfig(kubeconfig: &Kubeconfig) -> std::io::Result<tempfile::NamedTempFile> {
     let file = tempfile::Builder::new()
         .prefix("muster-")
@@ -85,7 +87,7 @@ mod tests {
     use crate::runtime::read_runtime_kubeconfig;
 
     #[test]
-    fn a_kubeconfig_of_a_running_hub_is_private_and_goes_with_it() {
+    fn the_runtime_kubeconfig_is_private_and_removed_on_drop() {
         let root = tempfile::tempdir().unwrap();
         let dir = root.path().join("muster");
         let file = dir.join("hub.kubeconfig");
@@ -94,7 +96,7 @@ mod tests {
         let mode = |path: &Path| std::fs::metadata(path).unwrap().permissions().mode() & 0o777;
         assert_eq!((mode(&dir), mode(&file)), (0o700, 0o600));
         assert!(!read_runtime_kubeconfig(&file).unwrap().is_empty());
-        // Others might have put it there.
+        // Another user could have planted the file.
         std::fs::set_permissions(&dir, std::fs::Permissions::from_mode(0o770)).unwrap();
         for refused in [
             read_runtime_kubeconfig(&file).unwrap_err(),
@@ -107,11 +109,11 @@ mod tests {
             );
         }
         std::fs::set_permissions(&dir, std::fs::Permissions::from_mode(0o700)).unwrap();
-        // One that was killed leaves its file, until the next one starts.
-        let left = dir.join("left.kubeconfig");
-        std::fs::write(&left, "").unwrap();
+        // The next start removes the file of a killed hub.
+        let stale = dir.join("left.kubeconfig");
+        std::fs::write(&stale, "").unwrap();
         let other = RuntimeKubeconfig::write(dir.join("other.kubeconfig"), &config).unwrap();
-        assert!(!left.exists() && file.exists());
+        assert!(!stale.exists() && file.exists());
         drop((written, other));
         assert!(!file.exists());
     }
@@ -124,7 +126,7 @@ mod tests {
             ..Kubeconfig::default()
         };
         write_kubeconfig(dir.path(), &config).unwrap();
-        write_kubeconfig(dir.path(), &config).unwrap(); // a restart writes over it
+        write_kubeconfig(dir.path(), &config).unwrap(); // a restart overwrites it
         let file = kubeconfig_file(dir.path());
         let mode = std::fs::metadata(&file).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600);

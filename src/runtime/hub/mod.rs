@@ -12,7 +12,7 @@ use std::time::Duration;
 use kube::Client;
 use kube::config::Kubeconfig;
 
-pub(super) use api::config_of_hub;
+pub(super) use api::hub_config;
 pub use kubeconfig_writer::temporary_kubeconfig;
 
 use self::api::Api;

@@ -29,8 +29,8 @@ pub(super) fn prepare(
     );
     async move {
         if crds {
-            let (crds, whose) = (muster_api::crds::hub(), "hub".to_owned());
-            crds::ensure(client.clone(), crds, whose, shutdown.clone()).await;
+            let (crds, api_name) = (muster_api::crds::hub(), "hub".to_owned());
+            crds::ensure(client.clone(), crds, api_name, shutdown.clone()).await;
         }
         let mut backoff = Backoff::new(BackoffPolicy::REQUEST);
         for cluster in clusters {

@@ -41,11 +41,11 @@ fn source_events(links: &Links, source: String) -> SourceEvents {
     }
 }
 
-/// Whether the source id defaulted to the login, which other hubs may share.
+/// Returns whether the source ID defaulted to the login, which other hubs may share.
 fn source_is_login(links: &Links) -> bool {
     let username = links.config.settings.mqtt.username.as_deref();
     links.config.configured_source().is_none()
-        && username.and_then(source_id::of_login) == Some(links.config.source().as_str())
+        && username.and_then(source_id::from_login) == Some(links.config.source().as_str())
 }
 
 #[cfg(test)]

@@ -1,36 +1,35 @@
-//! What of newer settings takes effect while a process runs, and what needs a restart.
+//! Decides which settings changes apply immediately and which need a restart.
 
 use std::time::Duration;
 
 use super::Settings;
 
-/// What a process runs with.
+/// The settings in effect in a running process.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Running {
+pub struct ActiveSettings {
     settings: Settings,
-    /// What its hub runs with of `feedback.coalesce`, which it reads at its start. `None` without a
-    /// hub.
+    /// The value of `feedback.coalesce` that the hub read at startup. `None` without a hub.
     hub_coalesce: Option<Duration>,
 }
 
-/// How newer settings differ from those that a process runs with, by their keys.
+/// The keys in which new settings differ from the active ones.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Changes {
-    /// Take effect now.
+    /// Keys that take effect immediately.
     pub live: Vec<&'static str>,
-    /// Wait for a restart. Told anew at each change, as long as the file has them.
+    /// Keys that need a restart. They are reported at each reload for as long as they differ.
     pub restart: Vec<&'static str>,
 }
 
 impl Changes {
-    /// Whether there are none.
+    /// Returns whether nothing changed.
     pub fn is_empty(&self) -> bool {
         self.live.is_empty() && self.restart.is_empty()
     }
 }
 
-impl Running {
-    /// A process that starts with these settings, with a hub or without.
+impl ActiveSettings {
+    /// Records the startup settings. `hub` is whether the process runs a hub.
     pub fn new(settings: Settings, hub: bool) -> Self {
         let hub_coalesce = hub.then_some(settings.feedback.coalesce);
         Self {
@@ -39,28 +38,31 @@ impl Running {
         }
     }
 
-    /// The settings in effect: those of the start, with what could be taken over since.
+    /// Returns the startup settings with all reloaded changes applied.
     pub const fn settings(&self) -> &Settings {
         &self.settings
     }
 
-    /// Takes over what can change while the process runs.
-    pub fn take_over(&mut self, new: &Settings) -> Changes {
+    /// Applies the reloadable changes and returns all differences.
+    pub fn apply(&mut self, new: &Settings) -> Changes {
         let before = self.settings.clone();
-        // All that `AgentSettings` has, and the filter of the log.
-        let now = &mut self.settings;
-        now.feedback.clone_from(&new.feedback);
-        now.watch.max_watches = new.watch.max_watches;
-        now.watch.widen_after = new.watch.widen_after;
-        now.watch.stop_when_ready = new.watch.stop_when_ready;
-        now.agent.workers = new.agent.workers;
-        now.agent.eviction_grace = new.agent.eviction_grace;
-        now.telemetry.log_level.clone_from(&new.telemetry.log_level);
+        // Everything in `AgentSettings`, plus the log filter.
+        let active = &mut self.settings;
+        active.feedback.clone_from(&new.feedback);
+        active.watch.max_watches = new.watch.max_watches;
+        active.watch.widen_after = new.watch.widen_after;
+        active.watch.stop_when_ready = new.watch.stop_when_ready;
+        active.agent.workers = new.agent.workers;
+        active.agent.eviction_grace = new.agent.eviction_grace;
+        active
+            .telemetry
+            .log_level
+            .clone_from(&new.telemetry.log_level);
 
         let mut restart = differences(&self.settings, new);
         if self
             .hub_coalesce
-            .is_some_and(|own| own != new.feedback.coalesce)
+            .is_some_and(|initial| initial != new.feedback.coalesce)
         {
             restart.push(HUB_COALESCE);
         }
@@ -71,7 +73,7 @@ impl Running {
     }
 }
 
-/// `feedback.coalesce` where it is the hub that keeps the old one.
+/// The name reported for `feedback.coalesce` when the hub keeps the old value.
 const HUB_COALESCE: &str = "feedback.coalesce (of the hub)";
 
 fn differences(one: &Settings, other: &Settings) -> Vec<&'static str> {
@@ -79,7 +81,7 @@ fn differences(one: &Settings, other: &Settings) -> Vec<&'static str> {
     differing.map(|(key, _)| *key).collect()
 }
 
-/// A key, and whether two settings differ in it.
+/// A key, and a function that returns whether two settings differ in it.
 type Key = (&'static str, fn(&Settings, &Settings) -> bool);
 
 macro_rules! keys {
@@ -95,11 +97,8 @@ macro_rules! keys {
     };
 }
 
-/// Every key, once more: a test compares them with those that are read.
-#[allow(
-    clippy::float_cmp,
-    reason = "a rate that was not touched is the same to the bit"
-)]
+/// All keys. A test keeps this list in sync with the table in `check`.
+#[allow(clippy::float_cmp, reason = "an unchanged rate is bit-identical")]
 const KEYS: &[Key] = keys![
     hub.api,
     hub.listen,
@@ -189,7 +188,7 @@ pub(super) mod tests {
     use super::super::{Cluster, ClusterAccess, Sources, check};
     use super::*;
 
-    /// Every key with a value that is not its default, and whether it changes while agents run.
+    /// Every key, a non-default value, and whether the key is reloadable.
     const CHANGED: &[(&str, &str, bool)] = &[
         ("hub.api", "kubeconfig", false),
         ("hub.listen", "127.0.0.1:1", false),
@@ -274,7 +273,7 @@ pub(super) mod tests {
         ("telemetry.log_level", "debug", true),
     ];
 
-    /// Every key, and whether it changes at once.
+    /// Returns every key and whether it is reloadable.
     pub(in super::super) fn live_keys() -> impl Iterator<Item = (&'static str, bool)> {
         CHANGED.iter().map(|(key, _, live)| (*key, *live))
     }
@@ -285,24 +284,24 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn each_key_changes_at_once_or_waits_for_a_restart() {
+    fn each_key_is_reloadable_or_needs_a_restart() {
         let keys: Vec<_> = CHANGED.iter().map(|(key, ..)| *key).collect();
         assert_eq!(keys, check::keys().collect::<Vec<_>>());
         for (key, value, live) in CHANGED {
             let new = settings(&[(key, value)]);
-            let mut running = Running::new(settings(&[]), false);
-            let changes = running.take_over(&new);
-            let (taken, waiting) = if *live {
+            let mut running = ActiveSettings::new(settings(&[]), false);
+            let changes = running.apply(&new);
+            let (applied, waiting) = if *live {
                 (vec![*key], vec![])
             } else {
                 (vec![], vec![*key])
             };
-            assert_eq!(changes.live, taken, "{key}");
+            assert_eq!(changes.live, applied, "{key}");
             assert_eq!(changes.restart, waiting, "{key}");
             assert_eq!(*running.settings() == new, *live, "{key}");
             assert!(!changes.is_empty());
-            // The same again changes nothing, and what waits goes on waiting.
-            let again = running.take_over(&new);
+            // Reapplying changes nothing, and a pending restart stays pending.
+            let again = running.apply(&new);
             assert_eq!((again.live, again.restart), (vec![], waiting), "{key}");
         }
     }
@@ -315,39 +314,42 @@ pub(super) mod tests {
             access: ClusterAccess::Simulated,
             labels: [].into(),
         });
-        let mut running = Running::new(settings(&[]), true);
-        assert_eq!(running.take_over(&new).restart, ["clusters"]);
+        let mut running = ActiveSettings::new(settings(&[]), true);
+        assert_eq!(running.apply(&new).restart, ["clusters"]);
         assert!(running.settings().clusters.is_empty());
     }
 
     #[test]
-    fn a_hub_goes_on_with_the_coalescing_that_it_started_with() {
+    fn a_hub_keeps_its_initial_coalesce_interval() {
         let (old, new) = (settings(&[]), settings(&[("feedback.coalesce", "1s")]));
-        let mut running = Running::new(old.clone(), true);
+        let mut running = ActiveSettings::new(old.clone(), true);
         for live in [&["feedback.coalesce"][..], &[]] {
-            let changes = running.take_over(&new);
+            let changes = running.apply(&new);
             assert_eq!(changes.live, live);
             assert_eq!(changes.restart, [HUB_COALESCE]);
         }
-        let back = running.take_over(&old);
+        let back = running.apply(&old);
         assert_eq!(back.live, ["feedback.coalesce"]);
         assert_eq!(back.restart, [""; 0]);
-        assert!(running.take_over(&old).is_empty());
+        assert!(running.apply(&old).is_empty());
     }
 
     #[test]
-    fn what_can_be_taken_over_is_though_other_keys_wait() {
+    fn reloadable_keys_apply_even_if_others_need_a_restart() {
         let new = settings(&[
             ("hub.context", "c"),
             ("watch.max_watches", "3"),
             ("agent.workers", "4"),
         ]);
-        let mut running = Running::new(settings(&[]), false);
-        let changes = running.take_over(&new);
+        let mut running = ActiveSettings::new(settings(&[]), false);
+        let changes = running.apply(&new);
         assert_eq!(changes.live, ["watch.max_watches", "agent.workers"]);
         assert_eq!(changes.restart, ["hub.context"]);
-        let now = running.settings();
-        assert_eq!((now.watch.max_watches, now.agent.workers.get()), (3, 4));
-        assert_eq!(now.hub.context, None);
+        let active = running.settings();
+        assert_eq!(
+            (active.watch.max_watches, active.agent.workers.get()),
+            (3, 4)
+        );
+        assert_eq!(active.hub.context, None);
     }
 }

@@ -1,32 +1,32 @@
-//! Reading lists that may be long, and what need not be there to be read.
+//! Paginated lists and optional reads.
 
 use std::fmt::Debug;
 
 use kube::api::{Api, ListParams};
 use serde::de::DeserializeOwned;
 
-use super::error::{CommandError, is_out_of_reach, text};
+use super::error::{CommandError, api_message, is_forbidden_or_not_found};
 
-/// Objects in a page: what client-go asks for.
-pub(super) const PAGE: u32 = 500;
+/// Objects per page, as in client-go.
+pub(super) const PAGE_SIZE: u32 = 500;
 
-/// Lists objects, a page at a time, and hands each to `take`.
-pub(super) async fn each<K: Clone + DeserializeOwned + Debug>(
+/// Lists objects page by page and passes each to `visit`.
+pub(super) async fn list_each<K: Clone + DeserializeOwned + Debug>(
     api: &Api<K>,
     params: &ListParams,
-    take: impl FnMut(K),
+    visit: impl FnMut(K),
 ) -> kube::Result<()> {
-    pages(api, params.clone().limit(PAGE), take).await
+    list_pages(api, params.clone().limit(PAGE_SIZE), visit).await
 }
 
-async fn pages<K: Clone + DeserializeOwned + Debug>(
+async fn list_pages<K: Clone + DeserializeOwned + Debug>(
     api: &Api<K>,
     mut params: ListParams,
-    mut take: impl FnMut(K),
+    mut visit: impl FnMut(K),
 ) -> kube::Result<()> {
     loop {
         let page = api.list(&params).await?;
-        page.items.into_iter().for_each(&mut take);
+        page.items.into_iter().for_each(&mut visit);
         match page.metadata.continue_.filter(|token| !token.is_empty()) {
             Some(token) => params = params.continue_token(&token),
             None => return Ok(()),
@@ -34,11 +34,11 @@ async fn pages<K: Clone + DeserializeOwned + Debug>(
     }
 }
 
-/// What was left out, for the end of what is printed.
+/// Notes on omitted data, printed at the end of the output.
 pub(super) type Notes = Vec<String>;
 
-/// What came of reading something that helps and need not be there: where its type does not exist
-/// or the user may not read it, that is noted.
+/// Handles the result of an optional read. If the type is missing or access is forbidden, adds a
+/// note and returns `None`.
 pub(super) fn optional<T>(
     result: kube::Result<T>,
     what: &str,
@@ -46,9 +46,9 @@ pub(super) fn optional<T>(
 ) -> Result<Option<T>, CommandError> {
     match result {
         Ok(value) => Ok(Some(value)),
-        Err(kube::Error::Api(status)) if is_out_of_reach(&status) => {
-            let why = text(&kube::Error::Api(status));
-            notes.push(format!("{what} could not be read: {why}"));
+        Err(kube::Error::Api(status)) if is_forbidden_or_not_found(&status) => {
+            let message = api_message(&kube::Error::Api(status));
+            notes.push(format!("{what} could not be read: {message}"));
             Ok(None)
         }
         Err(source) => Err(CommandError::Api {
@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_long_list_is_read_to_its_end() {
+    async fn all_pages_of_a_list_are_read() {
         let server = ApiServer::builder().storage(Storage::Memory);
         let server = server.build().await.unwrap();
         let api: Api<ConfigMap> = Api::namespaced(server.client(), "default");
@@ -81,7 +81,7 @@ mod tests {
         }
         for page in [1, 2, 5, 6] {
             let mut names = Vec::new();
-            pages(&api, ListParams::default().limit(page), |map| {
+            list_pages(&api, ListParams::default().limit(page), |map| {
                 names.push(map.name_any());
             })
             .await
@@ -93,12 +93,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_need_not_be_there_is_noted_and_other_errors_are_not() {
+    async fn optional_reads_tolerate_only_forbidden_and_not_found() {
         let server = ApiServer::builder().storage(Storage::Memory);
         let server = server.build().await.unwrap();
         let api: Api<ManagedCluster> = Api::all(server.client());
         let mut notes = Notes::new();
-        let listed = each(&api, &ListParams::default(), |_| {}).await;
+        let listed = list_each(&api, &ListParams::default(), |_| {}).await;
         assert_eq!(optional(listed, "clusters", &mut notes).unwrap(), None);
         server.shutdown().await;
         let refused = |code, message: &str| {

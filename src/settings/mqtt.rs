@@ -1,4 +1,4 @@
-//! Works as CloudEvents over MQTT, and the broker for them.
+//! The `[mqtt]` and `[broker]` sections.
 
 use std::net::SocketAddr;
 use std::num::NonZeroU32;
@@ -10,98 +10,98 @@ use serde::Deserialize;
 use super::problem::Conflict;
 use super::{Driver, duration, list};
 
-/// Works as CloudEvents over MQTT.
+/// Settings for sending works as CloudEvents over MQTT.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct Mqtt {
-    /// Host and port of the broker; `None` is the one of this process.
+    /// Host and port of the broker. Defaults to the embedded broker.
     pub broker: Option<String>,
-    /// User at the broker.
+    /// User name for the broker.
     pub username: Option<String>,
-    /// File with its password.
+    /// File that contains the password.
     pub password_file: Option<PathBuf>,
-    /// Whether the connection is TLS; `None`: with a CA or a certificate of its own, or to port 8883.
+    /// Whether to use TLS. On by default with a CA file, a client certificate or port 8883.
     pub tls: Option<bool>,
-    /// A CA beside the system's.
+    /// A CA to trust in addition to the system's.
     pub ca_file: Option<PathBuf>,
-    /// Certificate to show to the broker.
+    /// Client certificate.
     pub client_cert_file: Option<PathBuf>,
-    /// Its key.
+    /// Private key of the client certificate.
     pub client_key_file: Option<PathBuf>,
-    /// OCM's file for its MQTT driver, in place of the above.
+    /// OCM's MQTT config file, used instead of the fields above.
     pub config_file: Option<PathBuf>,
-    /// Form of topics and events.
+    /// The scheme for topics and event types.
     pub dialect: EventDialect,
-    /// The hub's id among sources.
+    /// The hub's source ID.
     pub source: Option<String>,
-    /// Name of the client at the broker.
+    /// MQTT client ID.
     pub client_id: Option<String>,
-    /// Time between two requests for what may have been missed.
+    /// Interval between resync requests.
     #[serde(deserialize_with = "duration::deserialize")]
     pub resync_interval: Duration,
-    /// How long an agent may be away before its cluster counts as unknown.
+    /// How long an agent may be offline before its cluster counts as unknown.
     #[serde(deserialize_with = "duration::deserialize")]
     pub away_after: Duration,
-    /// Whether agents and hubs say that they are there.
+    /// Whether agents and hubs announce their presence.
     pub presence: bool,
-    /// Where agents keep their works.
+    /// Directory in which agents store their works.
     pub data_dir: Option<PathBuf>,
-    /// Clusters that nothing is sent to.
+    /// Clusters to which no works are published.
     #[serde(default, deserialize_with = "list::deserialize")]
     pub except_clusters: Vec<String>,
 }
 
 impl Mqtt {
-    /// [`Mqtt::tls`] with its default.
+    /// Returns [`Mqtt::tls`] or its default.
     pub fn uses_tls(&self) -> bool {
-        let is_usual = |broker: &String| broker.ends_with(":8883");
+        let has_tls_port = |broker: &String| broker.ends_with(":8883");
         self.tls.unwrap_or_else(|| {
             self.ca_file.is_some()
                 || self.client_cert_file.is_some()
-                || self.broker.as_ref().is_some_and(is_usual)
+                || self.broker.as_ref().is_some_and(has_tls_port)
         })
     }
 }
 
-/// Forms of topics and events.
+/// The scheme for topics and event types.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum EventDialect {
-    /// As OCM's `sdk-go` has it.
+    /// The scheme of OCM's `sdk-go`.
     SdkGo,
-    /// As OCM's design proposed it.
+    /// The scheme of OCM's enhancement proposal.
     Enhancement,
 }
 
 /// The MQTT broker of this process.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct Broker {
-    /// Where it listens; `None`: there is none.
+    /// Listen address. `None` disables the broker.
     pub listen: Option<SocketAddr>,
-    /// Who may connect.
+    /// File that lists the accepted identities.
     pub users_file: Option<PathBuf>,
-    /// Its certificate.
+    /// Server certificate.
     pub cert_file: Option<PathBuf>,
-    /// The key of that.
+    /// Private key of the server certificate.
     pub key_file: Option<PathBuf>,
-    /// CA of clients that show certificates.
+    /// CA that verifies client certificates.
     pub client_ca_file: Option<PathBuf>,
-    /// Whether clients may connect that say nothing of themselves.
+    /// Whether anonymous clients may connect.
     pub allow_anonymous: bool,
-    /// Largest packet, in bytes.
+    /// Maximum packet size in bytes.
     pub max_packet_bytes: NonZeroU32,
-    /// Clients at a time.
+    /// Maximum number of connections.
     pub max_connections: NonZeroU32,
-    /// Those of one address.
+    /// Maximum number of connections per address.
     pub max_connections_of_address: NonZeroU32,
-    /// Sessions, also of clients that are away.
+    /// Maximum number of sessions, including those of offline clients.
     pub max_sessions: NonZeroU32,
-    /// Those of one user.
+    /// Maximum number of sessions per user.
     pub max_sessions_of_user: NonZeroU32,
-    /// Messages that wait for a client.
+    /// Maximum number of queued messages per client.
     pub max_queued_messages: NonZeroU32,
 }
 
-fn shown(path: Option<&PathBuf>) -> String {
+fn path_text(path: Option<&PathBuf>) -> String {
     path.map_or_else(String::new, |path| path.display().to_string())
 }
 
@@ -113,7 +113,7 @@ pub(super) fn conflicts(
     has_mqtt_sinks: bool,
 ) -> Vec<Conflict> {
     let mut conflicts = Vec::new();
-    let mut wrong = |key: &'static str, found: String, rule: &str| {
+    let mut reject = |key: &'static str, found: String, rule: &str| {
         conflicts.push(Conflict {
             key,
             found,
@@ -124,11 +124,11 @@ pub(super) fn conflicts(
     if broker.listen.is_some() {
         let both = "needs both broker.cert_file and broker.key_file to be set";
         match (&broker.cert_file, &broker.key_file) {
-            (Some(file), None) => wrong("broker.cert_file", file.display().to_string(), both),
-            (None, Some(file)) => wrong("broker.key_file", file.display().to_string(), both),
-            (None, None) if broker.client_ca_file.is_some() => wrong(
+            (Some(file), None) => reject("broker.cert_file", file.display().to_string(), both),
+            (None, Some(file)) => reject("broker.key_file", file.display().to_string(), both),
+            (None, None) if broker.client_ca_file.is_some() => reject(
                 "broker.client_ca_file",
-                shown(broker.client_ca_file.as_ref()),
+                path_text(broker.client_ca_file.as_ref()),
                 "needs broker.cert_file and broker.key_file",
             ),
             _ => {}
@@ -139,31 +139,31 @@ pub(super) fn conflicts(
     }
     let both = "needs both mqtt.client_cert_file and mqtt.client_key_file to be set";
     match (&mqtt.client_cert_file, &mqtt.client_key_file) {
-        (Some(file), None) => wrong("mqtt.client_cert_file", file.display().to_string(), both),
-        (None, Some(file)) => wrong("mqtt.client_key_file", file.display().to_string(), both),
+        (Some(file), None) => reject("mqtt.client_cert_file", file.display().to_string(), both),
+        (None, Some(file)) => reject("mqtt.client_key_file", file.display().to_string(), both),
         _ => {}
     }
-    let (named, filed) = (mqtt.broker.is_some(), mqtt.config_file.is_some());
-    if named && filed {
-        wrong(
+    let (has_address, has_config_file) = (mqtt.broker.is_some(), mqtt.config_file.is_some());
+    if has_address && has_config_file {
+        reject(
             "mqtt.config_file",
-            shown(mqtt.config_file.as_ref()),
+            path_text(mqtt.config_file.as_ref()),
             "conflicts with mqtt.broker: set only one of them",
         );
     }
-    if !named && !filed && broker.listen.is_none() {
+    if !has_address && !has_config_file && broker.listen.is_none() {
         let key = if driver == Driver::Mqtt {
             "transport.driver"
         } else {
             "sinks"
         };
         let rule = "needs mqtt.broker, mqtt.config_file or broker.listen";
-        wrong(key, "\"mqtt\"".to_owned(), rule);
+        reject(key, "\"mqtt\"".to_owned(), rule);
     }
-    if !named && !filed && broker.listen.is_some() && broker.cert_file.is_some() {
-        wrong(
+    if !has_address && !has_config_file && broker.listen.is_some() && broker.cert_file.is_some() {
+        reject(
             "broker.cert_file",
-            shown(broker.cert_file.as_ref()),
+            path_text(broker.cert_file.as_ref()),
             "needs mqtt.broker set to the address in the certificate",
         );
     }
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn tls_is_used_where_it_is_usual_unless_told_otherwise() {
+    fn tls_is_inferred_unless_set_explicitly() {
         for (set, expected) in [
             (&[("mqtt.broker", "b:1883")][..], false),
             (&[("mqtt.broker", "b:8883")], true),
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_go_together_is_told() {
+    fn conflicting_settings_are_reported() {
         const MQTT: (&str, &str) = ("transport.driver", "mqtt");
         const LISTEN: (&str, &str) = ("broker.listen", "127.0.0.1:0");
         for (set, rule) in [

@@ -2,13 +2,13 @@
 
 use muster_core::explain::Node;
 
-use crate::cli::pages::Notes;
+use crate::cli::pagination::Notes;
 
 /// An explanation, with notes on anything that could not be read.
 #[derive(Debug)]
-pub(super) struct Explained {
+pub(super) struct Explanation {
     pub(super) tree: Node,
-    /// The set that made the work which is explained.
+    /// The set that owns the explained work.
     pub(super) owner: Option<Node>,
     pub(super) notes: Notes,
 }

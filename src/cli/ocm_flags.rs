@@ -1,19 +1,19 @@
-//! The flags that OCM's work agent takes, and what each means here.
+//! The flags of OCM's work agent and their mapping to settings.
 //!
-//! One table says it all: clap's definition, `--help` and the settings come from it.
+//! The clap definitions, `--help` and the settings all derive from one table.
 
 use std::collections::BTreeMap;
 
 use clap::error::Error;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 
-/// What a flag does.
+/// The mapping of a flag to settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Meaning {
+pub(super) enum Mapping {
     /// Sets this key.
     Setting(&'static str),
-    /// More than one key, or only parts of one: see `agent.rs`.
-    Several,
+    /// Sets several keys, or part of one. See `agent.rs`.
+    Custom,
 }
 
 /// A flag of OCM's work agent.
@@ -21,14 +21,14 @@ pub(super) enum Meaning {
 pub(super) struct Flag {
     /// Name without dashes.
     pub(super) name: &'static str,
-    /// Other names for it.
+    /// Alternative names.
     aliases: &'static [&'static str],
-    /// What its value is; none for a switch.
+    /// The value placeholder, or `None` for a boolean flag.
     value: Option<&'static str>,
     /// Default of upstream's flag, as upstream spells it.
     pub(super) upstream_default: &'static str,
     help: &'static str,
-    pub(super) meaning: Meaning,
+    pub(super) mapping: Mapping,
 }
 
 const fn flag(
@@ -36,7 +36,7 @@ const fn flag(
     value: &'static str,
     upstream_default: &'static str,
     help: &'static str,
-    meaning: Meaning,
+    mapping: Mapping,
 ) -> Flag {
     Flag {
         name,
@@ -44,27 +44,27 @@ const fn flag(
         value: Some(value),
         upstream_default,
         help,
-        meaning,
+        mapping,
     }
 }
 
-use Meaning::{Setting, Several};
+use Mapping::{Custom, Setting};
 
-/// All of them. Upstream has them in its `pkg/work/spoke/options.go`, `pkg/common/options` and in
-/// the controller command of library-go.
+/// All flags. Upstream defines them in `pkg/work/spoke/options.go`, `pkg/common/options` and
+/// library-go's controller command.
 #[rustfmt::skip] // a table
 pub(super) const FLAGS: &[Flag] = &[
     Flag {
         aliases: &["cluster-name"],
-        ..flag("spoke-cluster-name", "NAME", "", "Name of the spoke cluster, and its namespace on the hub. Overrides the clusters in the settings", Several)
+        ..flag("spoke-cluster-name", "NAME", "", "Name of the spoke cluster, and its namespace on the hub. Overrides the clusters in the settings", Custom)
     },
-    flag("spoke-kubeconfig", "FILE", "", "Kubeconfig of the spoke. Defaults to --kubeconfig, then the pod's service account", Several),
-    flag("kubeconfig", "FILE", "", "Kubeconfig of the cluster that stores the lease. Also used for the spoke unless --spoke-kubeconfig is set", Several),
+    flag("spoke-kubeconfig", "FILE", "", "Kubeconfig of the spoke. Defaults to --kubeconfig, then the pod's service account", Custom),
+    flag("kubeconfig", "FILE", "", "Kubeconfig of the cluster that stores the lease. Also used for the spoke unless --spoke-kubeconfig is set", Custom),
     flag("namespace", "NAMESPACE", "", "Namespace of the lease. Defaults to the pod's namespace, then open-cluster-management-agent", Setting("agent.lease_namespace")),
-    flag("workload-source-driver", "DRIVER", "kube", "Transport for works: kube, or mqtt (CloudEvents)", Several),
-    flag("workload-source-config", "FILE", "/spoke/hub-kubeconfig/kubeconfig", "Kubeconfig of the hub or, with the mqtt driver, OCM's MQTT config file", Several),
-    flag("hub-kubeconfig", "FILE", "", "Kubeconfig of the hub, used if --workload-source-config is not set", Several),
-    flag("hub-kubeconfig-dir", "DIR", "/spoke/hub-kubeconfig", "Directory that contains the hub's kubeconfig, used if neither --workload-source-config nor --hub-kubeconfig is set", Several),
+    flag("workload-source-driver", "DRIVER", "kube", "Transport for works: kube, or mqtt (CloudEvents)", Custom),
+    flag("workload-source-config", "FILE", "/spoke/hub-kubeconfig/kubeconfig", "Kubeconfig of the hub or, with the mqtt driver, OCM's MQTT config file", Custom),
+    flag("hub-kubeconfig", "FILE", "", "Kubeconfig of the hub, used if --workload-source-config is not set", Custom),
+    flag("hub-kubeconfig-dir", "DIR", "/spoke/hub-kubeconfig", "Directory that contains the hub's kubeconfig, used if neither --workload-source-config nor --hub-kubeconfig is set", Custom),
     flag("agent-id", "ID", "", "ID that marks this agent's AppliedManifestWorks. Defaults to a hash of the hub's address", Setting("agent.agent_id")),
     Flag {
         aliases: &["status-update-frequency"],
@@ -73,7 +73,7 @@ pub(super) const FLAGS: &[Flag] = &[
     flag("max-json-raw-length", "BYTES", "1024", "Maximum size of a list or object in a feedback value, in bytes of JSON", Setting("feedback.max_json_raw_bytes")),
     flag("max-feedback-watch", "COUNT", "50", "Maximum number of feedback watches", Setting("watch.max_watches")),
     flag("appliedmanifestwork-eviction-grace-period", "DURATION", "1h0m0s", "How long to keep objects after their work disappears from the hub; 100 years disables eviction", Setting("agent.eviction_grace")),
-    flag("workload-agent-workers", "COUNT", "10", "Number of works to apply concurrently", Several),
+    flag("workload-agent-workers", "COUNT", "10", "Number of works to apply concurrently", Custom),
     flag("kube-api-qps", "RATE", "50", "Maximum requests per second to the spoke; a negative \
                                         value disables the limit", Setting("agent.spoke_qps")),
     flag("kube-api-burst", "COUNT", "100", "Maximum burst of requests to the spoke", Setting("agent.spoke_burst")),
@@ -82,33 +82,33 @@ pub(super) const FLAGS: &[Flag] = &[
     flag("hub-kube-api-burst", "COUNT", "100", "Maximum burst of requests to the hub", Setting("agent.hub_burst")),
     Flag {
         value: None,
-        ..flag("disable-leader-election", "", "false", "Run without leader election", Several)
+        ..flag("disable-leader-election", "", "false", "Run without leader election", Custom)
     },
     flag("leader-election-lease-duration", "DURATION", "2m17s", "How long candidates wait before taking over a lease that has not been renewed", Setting("agent.lease_duration")),
     flag("leader-election-renew-deadline", "DURATION", "1m47s", "How long the leader keeps trying to renew the lease before it steps down", Setting("agent.lease_renew_deadline")),
     flag("leader-election-retry-period", "DURATION", "26s", "Interval between attempts to acquire or renew the lease", Setting("agent.lease_retry_period")),
-    flag("listen", "ADDRESS", "", "Address to serve metrics and probes on over HTTPS. Defaults to 0.0.0.0:8443 in a pod", Several),
-    flag("health-port", "PORT", "0", "HTTPS port for metrics and probes on 0.0.0.0, used if --listen is not set; 0 means 8443", Several),
+    flag("listen", "ADDRESS", "", "Address to serve metrics and probes on over HTTPS. Defaults to 0.0.0.0:8443 in a pod", Custom),
+    flag("health-port", "PORT", "0", "HTTPS port for metrics and probes on 0.0.0.0, used if --listen is not set; 0 means 8443", Custom),
     flag("tls-min-version", "VERSION", "", "Minimum TLS version for metrics and probes: VersionTLS12 or VersionTLS13", Setting("telemetry.tls_min_version")),
     flag("tls-cipher-suites", "NAMES", "", "Comma-separated TLS 1.2 cipher suites for metrics and probes", Setting("telemetry.tls_cipher_suites")),
-    flag("terminate-on-files", "FILES", "[]", "Exit when one of these files changes (repeatable)", Several),
-    flag("feature-gates", "GATES", "", "Feature gates. RawFeedbackJsonString=true reports lists and objects (same as feedback.raw_json); ExecutorValidatingCaches is accepted and has no effect", Several),
+    flag("terminate-on-files", "FILES", "[]", "Exit when one of these files changes (repeatable)", Custom),
+    flag("feature-gates", "GATES", "", "Feature gates. RawFeedbackJsonString=true reports lists and objects (same as feedback.raw_json); ExecutorValidatingCaches is accepted and has no effect", Custom),
     flag("cloudevents-client-id", "ID", "", "MQTT client ID", Setting("mqtt.client_id")),
-    flag("cloudevents-client-codecs", "NAMES", "[]", "CloudEvents codecs; only manifestbundle is used", Several),
-    flag("v", "LEVEL", "0", "klog verbosity: 4 or higher is debug, 8 or higher is trace", Several),
+    flag("cloudevents-client-codecs", "NAMES", "[]", "CloudEvents codecs; only manifestbundle is used", Custom),
+    flag("v", "LEVEL", "0", "klog verbosity: 4 or higher is debug, 8 or higher is trace", Custom),
 ];
 
 impl Flag {
     fn arg(&self) -> Arg {
-        let meaning = match self.meaning {
+        let mapping = match self.mapping {
             Setting(key) => format!(" [setting: {key}]"),
-            Several => String::new(),
+            Custom => String::new(),
         };
         let default = match self.upstream_default {
             "" | "[]" => String::new(),
             default => format!(" [OCM's default: {default}]"),
         };
-        let help = format!("{}{meaning}{default}", self.help);
+        let help = format!("{}{mapping}{default}", self.help);
         let arg = Arg::new(self.name)
             .long(self.name)
             .visible_aliases(self.aliases.iter().copied())
@@ -118,7 +118,7 @@ impl Flag {
             .help(help);
         let arg = match self.value {
             Some(value) => arg.value_name(value),
-            // As pflag: `--switch`, `--switch=false`, never `--switch false`.
+            // As in pflag: `--switch` or `--switch=false`, never `--switch false`.
             None => arg
                 .num_args(0..=1)
                 .require_equals(true)
@@ -133,19 +133,19 @@ impl Flag {
     }
 }
 
-/// The flags that a command line has, as texts.
+/// The raw values of the flags that were passed.
 #[derive(Debug, Clone, Default)]
 pub(super) struct OcmFlags(BTreeMap<&'static str, Vec<String>>);
 
 impl OcmFlags {
-    /// Every flag given, in the order of the table, with its values.
+    /// Returns the passed flags and their values, in table order.
     pub(super) fn given(&self) -> impl Iterator<Item = (&'static Flag, &[String])> {
         FLAGS
             .iter()
             .filter_map(|flag| Some((flag, self.0.get(flag.name)?.as_slice())))
     }
 
-    /// The value of a flag: the last, as in pflag. An empty one is none.
+    /// Returns the last value of a flag, as pflag does. An empty value counts as unset.
     pub(super) fn value(&self, name: &str) -> Option<&str> {
         let last = self.0.get(name)?.last()?;
         Some(last.as_str()).filter(|value| !value.is_empty())
