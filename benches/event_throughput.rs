@@ -13,6 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use muster_api::ClusterName;
 use muster_api::work::ManifestWork;
 use muster_cloudevents::bus::Bus;
 use muster_cloudevents::client::{
@@ -61,8 +62,8 @@ impl Works {
 
 fn known(work: &ManifestWork) -> SourceEntry {
     SourceEntry {
-        uid: work.uid().to_owned(),
-        cluster: work.metadata.namespace.clone().unwrap_or_default(),
+        uid: work.uid().into(),
+        cluster: work.metadata.namespace.clone().unwrap_or_default().into(),
         version: work.version(),
         deleting: false,
         last_sequence_id: None,
@@ -87,7 +88,7 @@ impl SourceStore for Works {
         Ok(self.lock().get(uid).cloned())
     }
 
-    fn clusters(&self) -> BTreeSet<String> {
+    fn clusters(&self) -> BTreeSet<ClusterName> {
         BTreeSet::new()
     }
 
@@ -125,8 +126,8 @@ impl Versions {
 
 fn held(uid: &str, version: i64) -> AgentEntry {
     AgentEntry {
-        uid: uid.to_owned(),
-        source: SOURCE.to_owned(),
+        uid: uid.into(),
+        source: SOURCE.into(),
         version,
         deleting: false,
     }

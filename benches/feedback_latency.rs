@@ -90,7 +90,7 @@ impl System {
             let spoke = servers::spoke_api().await?.client();
             deployments.push(Api::namespaced(spoke.clone(), "default"));
             agents.push(muster_agent::start(AgentDeps {
-                cluster: cluster(index),
+                cluster: cluster(index).into(),
                 hub: hub.client.clone(),
                 hub_link: None,
                 hub_id: "loopback".to_owned(),

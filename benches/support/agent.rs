@@ -88,7 +88,7 @@ async fn serve_commands(
     }
     let registry = Registry::new();
     let agent = muster_agent::start(AgentDeps {
-        cluster: CLUSTER.to_owned(),
+        cluster: CLUSTER.into(),
         hub,
         hub_link: None,
         hub_id: hub_id.context("the kubeconfig names a server")?,

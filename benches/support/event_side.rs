@@ -173,7 +173,7 @@ async fn serve_commands(
 
 fn source_session(client: Client) -> Result<SourceSession> {
     let source = SourceEvents {
-        source: SOURCE.to_owned(),
+        source: SOURCE.into(),
         dialect: dialect(),
         form: CODEC.0,
         others: BTreeSet::new(),
@@ -258,7 +258,7 @@ async fn agent(broker: &str) -> Result<()> {
     let (meter, tally) = (Arc::new(Meter::default()), Arc::new(Tally::default()));
     let bus = Counted::new(mqtt(broker, &agent_of(CLUSTER))?, Arc::clone(&meter));
     let agent = AgentEvents {
-        cluster: CLUSTER.to_owned(),
+        cluster: CLUSTER.into(),
         agent: agent_of(CLUSTER),
         dialect: dialect(),
         form: CODEC.0,

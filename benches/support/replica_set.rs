@@ -116,8 +116,8 @@ impl Subject {
         };
         (
             WorkKey {
-                cluster: cluster(index),
-                name: self.work.clone(),
+                cluster: cluster(index).into(),
+                name: self.work.as_str().into(),
             },
             facts,
         )

@@ -195,7 +195,7 @@ impl RuleAgent {
         let (client, registry) = (api.client(), Registry::new());
         let (ear, delivered) = unbounded_channel();
         let agent = muster_agent::start(AgentDeps {
-            cluster: CLUSTER.to_owned(),
+            cluster: CLUSTER.into(),
             hub: hub.client(),
             hub_link: None,
             hub_id: "loopback".to_owned(),

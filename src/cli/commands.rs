@@ -91,7 +91,7 @@ pub(super) fn serve_with(
             ExitReason::Signal(_) => {}
             ExitReason::Failed(RunError::Lost { grace, .. }) => runtime::exit_after(*grace),
             ExitReason::Changed(_) | ExitReason::Failed(_) => {
-                runtime::exit_after(runtime::EXIT_TIMEOUT)
+                runtime::exit_after(runtime::EXIT_TIMEOUT);
             }
         }
         let stopping = running.stop();

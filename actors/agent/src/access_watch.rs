@@ -18,6 +18,7 @@ use actix::{
 use k8s_openapi::api::rbac::v1::{ClusterRole, ClusterRoleBinding, Role, RoleBinding};
 use kube::runtime::watcher;
 use kube::{Api, Client, Resource};
+use muster_api::ClusterName;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -55,7 +56,7 @@ struct Step {
 /// The actor that watches RBAC on one cluster.
 pub struct AccessWatch {
     env: Arc<Env>,
-    cluster: String,
+    cluster: ClusterName,
     client: Client,
     io: Io,
     health: Health,

@@ -18,6 +18,7 @@ use jiff::Timestamp;
 use kube::Api;
 use kube::runtime::watcher;
 use muster_api::work::RawManifestWork;
+use muster_api::{ClusterName, WorkName};
 use muster_workclient::events::ConnectionState;
 use serde::Serialize;
 use tokio_stream::wrappers::WatchStream;
@@ -61,7 +62,7 @@ pub struct ChangeSettings(pub AgentSettings);
 #[derive(Debug, Clone, Serialize)]
 pub struct ClusterAgentState {
     /// Name of the cluster.
-    pub cluster: String,
+    pub cluster: ClusterName,
     /// Works that have an actor.
     pub works: usize,
     /// Whether the works on the hub have been listed.
@@ -89,9 +90,9 @@ pub struct ClusterAgent {
     env: Arc<Env>,
     /// Records on the cluster.
     book: RecordBook,
-    children: HashMap<Arc<str>, Child>,
+    children: HashMap<WorkName, Child>,
     /// Updates that a full mailbox refused.
-    outbox: Outbox<Arc<str>, WorkChanged>,
+    outbox: Outbox<WorkName, WorkChanged>,
     flushing: bool,
     works: Option<SpawnHandle>,
     /// The streams that follow the bus connection.
@@ -100,7 +101,7 @@ pub struct ClusterAgent {
     watches: Option<Addr<WatchSupervisor>>,
     rules: Option<RuleActors>,
     /// The works seen in the running list.
-    listing: Option<HashSet<Arc<str>>>,
+    listing: Option<HashSet<WorkName>>,
     synced: bool,
     /// Set while stopping, because a cancelled stream may still deliver buffered events.
     stopping: bool,
@@ -127,7 +128,7 @@ impl ClusterAgent {
         }
     }
 
-    pub(crate) fn child(&self, name: &Arc<str>) -> Option<&Addr<ManifestWork>> {
+    pub(crate) fn child(&self, name: &WorkName) -> Option<&Addr<ManifestWork>> {
         match self.children.get(name) {
             Some(Child::Running(addr)) => Some(addr),
             _ => None,
@@ -161,9 +162,9 @@ impl ClusterAgent {
     }
 
     fn work_seen(&mut self, work: Work, ctx: &mut Context<Self>) {
-        let name = Arc::clone(&work.name);
+        let name = work.name.clone();
         if let Some(listed) = &mut self.listing {
-            listed.insert(Arc::clone(&name));
+            listed.insert(name.clone());
         }
         match self.children.get_mut(&name) {
             Some(Child::Running(addr)) => {
@@ -176,7 +177,7 @@ impl ClusterAgent {
     }
 
     fn start_child(&mut self, work: Work, ctx: &mut Context<Self>) {
-        let name = Arc::clone(&work.name);
+        let name = work.name.clone();
         self.env.claims.expect(&work);
         let (env, io) = (Arc::clone(&self.env), self.deps.io.clone());
         let owner = ctx.address().recipient();
@@ -184,37 +185,36 @@ impl ClusterAgent {
         let label = format!("{}/{name}", self.deps.cluster);
         let addr =
             spans::work(&name).in_scope(|| self.deps.registry.start("ManifestWork", label, actor));
-        self.children
-            .insert(Arc::clone(&name), Child::Running(addr));
+        self.children.insert(name.clone(), Child::Running(addr));
         metrics::works(&self.deps.cluster, self.children.len());
         self.sync_eviction_of(&name, ctx);
     }
 
-    fn stop_child(&mut self, name: Arc<str>, ctx: &mut Context<Self>) {
+    fn stop_child(&mut self, name: WorkName, ctx: &mut Context<Self>) {
         self.outbox.forget(&name);
         if let Some(addr) = self.child(&name).cloned() {
             let stopping = Child::Stopping {
                 addr: addr.clone(),
                 next: None,
             };
-            self.children.insert(Arc::clone(&name), stopping);
+            self.children.insert(name.clone(), stopping);
             Self::await_stop(name, addr, ctx);
         }
     }
 
-    fn await_stop(name: Arc<str>, addr: Addr<ManifestWork>, ctx: &mut Context<Self>) {
+    fn await_stop(name: WorkName, addr: Addr<ManifestWork>, ctx: &mut Context<Self>) {
         let stopped = async move { stop(&addr, STOP_LIMIT).await };
         ctx.spawn(
             wrap_future::<_, Self>(stopped).map(move |in_time, actor, ctx| {
                 if !in_time {
-                    warn!(cluster = actor.deps.cluster, work = %name, "work did not stop in time");
+                    warn!(cluster = actor.deps.cluster.as_str(), work = %name, "work did not stop in time");
                 }
                 actor.child_stopped(&name, ctx);
             }),
         );
     }
 
-    fn child_stopped(&mut self, name: &Arc<str>, ctx: &mut Context<Self>) {
+    fn child_stopped(&mut self, name: &WorkName, ctx: &mut Context<Self>) {
         if let Some(Child::Stopping {
             next: Some(work), ..
         }) = self.children.remove(name)
@@ -244,7 +244,7 @@ impl ClusterAgent {
         }
         if !self.synced {
             info!(
-                cluster = self.deps.cluster,
+                cluster = self.deps.cluster.as_str(),
                 works = listed.len(),
                 "works listed"
             );
@@ -275,7 +275,7 @@ impl Actor for ClusterAgent {
         // A restart cancels the futures that wait for stopping children.
         for (name, child) in &self.children {
             if let Child::Stopping { addr, .. } = child {
-                Self::await_stop(Arc::clone(name), addr.clone(), ctx);
+                Self::await_stop(name.clone(), addr.clone(), ctx);
             }
         }
         metrics::works(&self.deps.cluster, self.children.len());
@@ -495,7 +495,7 @@ impl ClusterAgent {
             .evictions
             .iter()
             .filter_map(|(name, end)| match end {
-                EvictionChild::Stopping(addr) => Some((Arc::clone(name), addr.clone())),
+                EvictionChild::Stopping(addr) => Some((name.clone(), addr.clone())),
                 EvictionChild::Running(_) => None,
             });
         for (name, addr) in stopping.collect::<Vec<_>>() {
@@ -524,7 +524,7 @@ impl ClusterAgent {
             version,
         } = record;
         if let Some(listed) = &mut self.book.listing {
-            listed.insert(Arc::clone(&name));
+            listed.insert(name.clone());
         }
         if !own {
             // Another agent has taken it over, or it never was ours.
@@ -532,7 +532,7 @@ impl ClusterAgent {
             return;
         }
         self.env.records.seen(&name, version);
-        self.book.works.insert(Arc::clone(&name), Arc::clone(&work));
+        self.book.works.insert(name.clone(), work.clone());
         if self.is_wanted(&name, &work) {
             self.notify_work(&work, Some(version));
         } else if let Some(EvictionChild::Running(addr)) = self.book.evictions.get(&name) {
@@ -554,7 +554,7 @@ impl ClusterAgent {
 
     /// Notifies a work of its record's version. If the message is refused, the next poll catches
     /// up.
-    fn notify_work(&self, work: &Arc<str>, version: Option<u64>) {
+    fn notify_work(&self, work: &WorkName, version: Option<u64>) {
         if let Some(addr) = self.child(work) {
             let _ = tell(addr, RecordSeen(version));
         }
@@ -616,7 +616,7 @@ impl ClusterAgent {
             wrap_future::<_, Self>(stopped).map(move |in_time, actor, ctx| {
                 if !in_time {
                     let cluster = &actor.deps.cluster;
-                    warn!(cluster, %record, "eviction did not stop in time");
+                    warn!(cluster = cluster.as_str(), %record, "eviction did not stop in time");
                 }
                 actor.book.evictions.remove(&record);
                 metrics::evicting(&actor.deps.cluster, actor.book.evictions.len());

@@ -1,6 +1,7 @@
 //! The dependencies of an agent.
 
 use crate::AgentSettings;
+use muster_api::ClusterName;
 use muster_workclient::events::HubLink;
 
 use muster_rules::RulesDeps;
@@ -10,7 +11,7 @@ use muster_runtime::supervision::{Health, Io, Registry};
 #[derive(Clone)]
 pub struct AgentDeps {
     /// Name of the cluster, which is the namespace of its works on the hub.
-    pub cluster: String,
+    pub cluster: ClusterName,
     /// The client for its works, from `muster-workclient`.
     pub hub: kube::Client,
     /// The state of the bus connection. `None` if works come from the hub's API.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use jiff::Timestamp;
+use muster_api::ClusterName;
 use tokio::sync::{Semaphore, watch};
 
 use crate::cache::access::Access;
@@ -16,7 +17,7 @@ use crate::{AgentDeps, AgentSettings};
 /// The shared environment of a cluster's works.
 #[derive(Debug)]
 pub(crate) struct Env {
-    pub(crate) cluster: String,
+    pub(crate) cluster: ClusterName,
     pub(crate) hub: Hub,
     pub(crate) spoke: Spoke,
     pub(crate) identity: Identity,

@@ -113,7 +113,7 @@ impl Eviction {
         let (wait, waits_for) = match next {
             Ok(Ok(Next::Gone)) => {
                 info!(
-                    cluster = self.env.cluster, record = %self.record,
+                    cluster = self.env.cluster.as_str(), record = %self.record,
                     "evicted AppliedManifestWork"
                 );
                 again = false;
@@ -135,7 +135,7 @@ impl Eviction {
             && self.waits_for.as_ref() != Some(waits_for)
         {
             let (cluster, record) = (&self.env.cluster, &self.record);
-            warn!(cluster, %record, waits_for, "eviction of an AppliedManifestWork is blocked");
+            warn!(cluster = cluster.as_str(), %record, waits_for, "eviction of an AppliedManifestWork is blocked");
         }
         self.waits_for = waits_for;
         if again {
@@ -165,7 +165,7 @@ async fn step(env: &Env, name: &str) -> Result<Next, ApiError> {
             Plan::Stays => return Ok(Next::Stays),
             Plan::Begin(due) => {
                 info!(
-                    cluster = env.cluster,
+                    cluster = env.cluster.as_str(),
                     record = name,
                     "work not found on the hub, evicting after the grace period"
                 );

@@ -8,6 +8,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use actix::{Addr, SpawnHandle};
+use muster_api::WorkName;
 
 use crate::access_watch::AccessWatch;
 use crate::eviction::Eviction;
@@ -16,7 +17,7 @@ use crate::eviction::Eviction;
 #[derive(Debug)]
 pub(crate) struct Record {
     pub(crate) name: Arc<str>,
-    pub(crate) work: Arc<str>,
+    pub(crate) work: WorkName,
     /// Whether this agent made it.
     pub(crate) own: bool,
     pub(crate) version: u64,
@@ -41,7 +42,7 @@ impl EvictionChild {
 #[derive(Debug, Default)]
 pub(crate) struct RecordBook {
     /// The work of each record.
-    pub(crate) works: HashMap<Arc<str>, Arc<str>>,
+    pub(crate) works: HashMap<Arc<str>, WorkName>,
     pub(crate) evictions: HashMap<Arc<str>, EvictionChild>,
     /// The records seen in the running list.
     pub(crate) listing: Option<HashSet<Arc<str>>>,

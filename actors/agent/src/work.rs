@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use muster_api::WorkName;
 use muster_api::constants::MANIFEST_WORK_FINALIZER;
 use muster_api::work::{ManifestWorkSpec, ManifestWorkStatus, RawManifestWork};
 use muster_cloudevents::work::{SOURCE_LABEL, check_size, is_single_manifest};
@@ -16,7 +17,7 @@ use serde_json::value::RawValue;
 #[derive(Clone)]
 pub struct Work {
     /// Name on the hub.
-    pub name: Arc<str>,
+    pub name: WorkName,
     /// The UID, which changes if the work is recreated.
     pub uid: Arc<str>,
     /// Counts the changes of the spec.

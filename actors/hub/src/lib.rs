@@ -30,6 +30,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
+use muster_api::ClusterName;
 use muster_workclient::events::AgentPresence;
 use tokio::sync::watch;
 
@@ -66,7 +67,7 @@ pub struct HubDeps {
 }
 
 /// Agent presence by cluster.
-pub type Agents = BTreeMap<String, AgentPresence>;
+pub type Agents = BTreeMap<ClusterName, AgentPresence>;
 
 impl fmt::Debug for HubDeps {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -5,6 +5,7 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::runtime::watcher;
 use kube::{Api, ResourceExt};
+use muster_api::ClusterName;
 use muster_api::cluster::ManagedCluster;
 use muster_api::{conditions, constants as names};
 use muster_core::departures::AbandonReason;
@@ -17,7 +18,7 @@ use crate::HubDeps;
 /// The parts of a ManagedCluster that the hub's actors use.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct ClusterView {
-    pub(super) name: String,
+    pub(super) name: ClusterName,
     /// Whether writes to the cluster are paused.
     pub(super) paused: bool,
     /// The time its agent went offline, according to its conditions.
@@ -42,7 +43,7 @@ impl ClusterView {
         let all = status.map_or(&[][..], |status| &status.conditions);
         let available = conditions::find(all, names::MANAGED_CLUSTER_CONDITION_AVAILABLE);
         Self {
-            name: cluster.name_any(),
+            name: cluster.name_any().into(),
             paused: is_paused(annotations),
             offline_since: (!agent.is_ok()).then(|| agent.since.unwrap_or(Timestamp::UNIX_EPOCH)),
             abandoned: if deleted {

@@ -8,6 +8,7 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 
 use actix::Message;
+use muster_api::{ClusterName, WorkName};
 
 /// Requests the clusters that have pending deletions.
 #[derive(Debug, Clone, Copy, Message)]
@@ -18,20 +19,20 @@ pub struct ListPendingDeletions;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PendingDeletions {
     /// Clusters with at least one deleted work that no agent has responded to.
-    pub clusters: BTreeSet<String>,
+    pub clusters: BTreeSet<ClusterName>,
 }
 
 /// The pending deletions seen by one watch: work names by cluster.
 #[derive(Debug, Default)]
-pub(super) struct DeletionTracker(HashMap<String, HashSet<String>>);
+pub(super) struct DeletionTracker(HashMap<ClusterName, HashSet<WorkName>>);
 
 impl DeletionTracker {
     /// Records whether the deletion of a work is pending. Runs for every status update, so it
     /// allocates only if `pending` is true.
     pub(super) fn update(&mut self, cluster: &str, name: &str, pending: bool) {
         if pending {
-            let works = self.0.entry(cluster.to_owned()).or_default();
-            works.insert(name.to_owned());
+            let works = self.0.entry(cluster.into()).or_default();
+            works.insert(name.into());
         } else if let Some(works) = self.0.get_mut(cluster) {
             works.remove(name);
             if works.is_empty() {

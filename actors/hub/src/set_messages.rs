@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use actix::Message;
 use jiff::Timestamp;
+use muster_api::ClusterName;
 use muster_core::replicaset::{PlacementFacts, WorkFacts, WorkKey};
 
 use crate::views::{ObjectName, SetView, SpecHash};
@@ -20,9 +21,9 @@ pub(super) enum SetUpdate {
     /// One of the set's works. `None` if it was deleted.
     Work(WorkKey, Option<Box<WorkFacts>>),
     /// Clusters whose agents are offline, and since when.
-    OfflineClusters(Arc<BTreeMap<String, Timestamp>>),
+    OfflineClusters(Arc<BTreeMap<ClusterName, Timestamp>>),
     /// Clusters to which writes are paused.
-    PausedClusters(Arc<BTreeSet<String>>),
+    PausedClusters(Arc<BTreeSet<ClusterName>>),
     /// The initial state has been sent. From now on, an unknown object does not exist.
     Synced,
 }

@@ -189,7 +189,10 @@ impl WorkReducer {
             namespace: cluster,
             name,
         } = ObjectName::from_meta(&work.metadata);
-        let key = WorkKey { cluster, name };
+        let key = WorkKey {
+            cluster: cluster.into(),
+            name: name.into(),
+        };
         let version = parse_version(&work.metadata);
         let deletion_pending = is_unanswered(&work.metadata, &work.status.conditions);
         let labels = work.metadata.labels.unwrap_or_default();

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use actix::Addr;
 use kube::Client;
+use muster_api::ClusterName;
 use muster_core::rule_events::QueueCapacity;
 use muster_core::watch_rules::Exclusions;
 use muster_informers::WatchSupervisor;
@@ -49,7 +50,7 @@ pub struct RulesDeps {
 #[expect(missing_debug_implementations, reason = "kube::Client has none")]
 pub struct ClusterDeps {
     /// Name of the cluster.
-    pub cluster: String,
+    pub cluster: ClusterName,
     /// Client of the cluster.
     pub client: Client,
     /// Runs requests on the worker threads.

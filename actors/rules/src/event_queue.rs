@@ -17,6 +17,7 @@ use actix::{
     MessageResult, Recipient, ResponseActFuture, Supervised, WrapFuture,
 };
 use jiff::Timestamp;
+use muster_api::ClusterName;
 use muster_core::rule_events::QueueCapacity;
 use muster_runtime::supervision::{
     Backoff, BackoffPolicy, Health, Io, Refused, Registry, Snapshot, Stop, StreamHealth, tell,
@@ -92,7 +93,7 @@ pub struct EventQueueState {
 /// The dependencies that all queues of a cluster share.
 #[derive(Clone)]
 pub(crate) struct QueueDeps {
-    pub(crate) cluster: Arc<str>,
+    pub(crate) cluster: ClusterName,
     pub(crate) room: QueueCapacity,
     pub(crate) reader: Arc<dyn ClusterReader>,
     pub(crate) io: Io,

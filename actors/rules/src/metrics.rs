@@ -162,9 +162,9 @@ pub const METRICS: &[Metric] = &[
 pub(crate) struct SinkMetrics([Pair; 2]);
 
 impl SinkMetrics {
-    pub(crate) fn new(cluster: &Arc<str>, sink: &Arc<str>) -> Self {
+    pub(crate) fn new(cluster: &str, sink: &Arc<str>) -> Self {
         Self([
-            Pair::new("cluster", Arc::clone(cluster)),
+            Pair::new("cluster", Arc::<str>::from(cluster)),
             Pair::new("sink", Arc::clone(sink)),
         ])
     }

@@ -26,7 +26,7 @@ impl RuleActors {
         let (registry, cluster) = (deps.registry.clone(), deps.cluster.clone());
         let (publisher, receiver) = rule_slot();
         let supervisor = RuleSupervisor::new(deps.clone(), rules, receiver);
-        let supervisor = registry.start("RuleSupervisor", &cluster, supervisor);
+        let supervisor = registry.start("RuleSupervisor", cluster.to_string(), supervisor);
         let store = RuleStore::new(deps, publisher, supervisor.clone().recipient());
         let store = registry.start("RuleStore", cluster, store);
         Self { store, supervisor }

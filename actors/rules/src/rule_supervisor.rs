@@ -253,7 +253,7 @@ impl RuleSupervisor {
         metrics::update(result, trigger.label());
         if change != Change::None {
             info!(
-                cluster = self.deps.cluster,
+                cluster = self.deps.cluster.as_str(),
                 revision,
                 areas = self.subscriptions.len(),
                 trigger = trigger.label(),
@@ -300,7 +300,10 @@ impl RuleSupervisor {
     fn send_commands(&mut self) {
         let accepted = [self.sinks.flush(), self.informers.flush()];
         if accepted.contains(&false) {
-            debug!(cluster = self.deps.cluster, "command refused, retrying");
+            debug!(
+                cluster = self.deps.cluster.as_str(),
+                "command refused, retrying"
+            );
         }
     }
 
@@ -324,7 +327,7 @@ impl RuleSupervisor {
 
     fn heartbeat(&mut self, ctx: &mut Context<Self>) {
         debug!(
-            cluster = self.deps.cluster,
+            cluster = self.deps.cluster.as_str(),
             areas = self.subscriptions.len(),
             revision = self.planned_revision(),
             "rule watch heartbeat"

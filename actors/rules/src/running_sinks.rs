@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use actix::Addr;
 use futures::future::join_all;
+use muster_api::ClusterName;
 use muster_runtime::supervision::{Refused, Registry, stop, tell};
 use tracing::warn;
 
@@ -56,7 +57,7 @@ impl Sinks {
     pub(crate) fn restore(
         &self,
         data_dir: Option<PathBuf>,
-        cluster: String,
+        cluster: ClusterName,
     ) -> impl Future<Output = Vec<(String, Restored)>> + use<> {
         let mut names = self.names();
         names.retain(|name| self.mailbox(name).is_none());

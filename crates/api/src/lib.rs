@@ -47,6 +47,7 @@ pub mod cluster;
 pub mod conditions;
 pub mod constants;
 pub mod crds;
+pub mod identity;
 pub mod placement;
 pub mod replicaset;
 pub mod rollout;
@@ -54,6 +55,7 @@ pub mod rules;
 mod schema;
 pub mod work;
 
+pub use identity::{ClusterName, ResourceId, SourceId, WorkName};
 pub use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, LabelSelector, Time};
 
 /// Reads JSON `null` as the type's default.

@@ -344,7 +344,7 @@ mod tests {
         let back = codec.decode_status(&event.unwrap()).unwrap();
         assert!(codec.is_deleted(&back));
         let orphan = ResourceVersion {
-            id: "b".to_owned(),
+            id: "b".into(),
             version: 3,
         };
         let event = codec.encode_orphan(Stamp::now(), "hub", "edge", &orphan);

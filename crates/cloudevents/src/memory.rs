@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use jiff::Timestamp;
+use muster_api::ClusterName;
 use tokio::sync::watch;
 
 use crate::client::{
@@ -153,8 +154,8 @@ impl<S: Data, T: Data> MemoryStore<S, T> {
 
     fn source_entry(document: &Document<S, T>) -> SourceEntry {
         SourceEntry {
-            uid: document.uid.clone(),
-            cluster: document.cluster.clone(),
+            uid: document.uid.as_str().into(),
+            cluster: document.cluster.as_str().into(),
             version: document.version,
             deleting: document.is_deleting(),
             last_sequence_id: document.last_sequence_id.clone(),
@@ -163,8 +164,8 @@ impl<S: Data, T: Data> MemoryStore<S, T> {
 
     fn agent_entry(document: &Document<S, T>) -> AgentEntry {
         AgentEntry {
-            uid: document.uid.clone(),
-            source: document.source.clone().unwrap_or_default(),
+            uid: document.uid.as_str().into(),
+            source: document.source.clone().unwrap_or_default().into(),
             version: document.version,
             deleting: document.is_deleting(),
         }
@@ -191,11 +192,11 @@ impl<S: Data, T: Data> SourceStore for MemoryStore<S, T> {
         Ok(self.document(uid))
     }
 
-    fn clusters(&self) -> BTreeSet<String> {
+    fn clusters(&self) -> BTreeSet<ClusterName> {
         let state = self.state();
         let documents = state.documents.values();
         documents
-            .map(|entry| entry.document.cluster.clone())
+            .map(|entry| entry.document.cluster.as_str().into())
             .collect()
     }
 
@@ -207,7 +208,7 @@ impl<S: Data, T: Data> SourceStore for MemoryStore<S, T> {
             .map(|(uid, entry)| {
                 let hash = entry.hash.clone();
                 StatusHash {
-                    id: uid.clone(),
+                    id: uid.as_str().into(),
                     hash: hash.unwrap_or_else(|| self.codec.status_hash(&entry.document)),
                 }
             });
@@ -241,7 +242,9 @@ impl<S: Data, T: Data> SourceStore for MemoryStore<S, T> {
 
     async fn presence(&self, presence: Presence) {
         let Presence { cluster, connected } = presence;
-        self.state().connected.insert(cluster, connected);
+        self.state()
+            .connected
+            .insert(cluster.to_string(), connected);
         self.bump();
     }
 }

@@ -4,6 +4,8 @@
 //! This is a muster extension, and other implementations drop these events. The message is
 //! retained, so that later subscribers also receive it.
 
+use muster_api::ClusterName;
+
 use crate::event::extension::{CLUSTER_NAME, ORIGINAL_SOURCE};
 use crate::{Action, DataType, Event, EventType, ExtensionError, Stamp, SubResource, TypeError};
 
@@ -11,7 +13,7 @@ use crate::{Action, DataType, Event, EventType, ExtensionError, Stamp, SubResour
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Presence {
     /// The cluster.
-    pub cluster: String,
+    pub cluster: ClusterName,
     /// Whether its agent is online.
     pub connected: bool,
 }
@@ -92,7 +94,10 @@ impl Presence {
         }
         let cluster = event.require(CLUSTER_NAME)?.to_owned();
         let connected = is_connected(event);
-        Ok(Some(Self { cluster, connected }))
+        Ok(Some(Self {
+            cluster: cluster.into(),
+            connected,
+        }))
     }
 }
 
@@ -115,7 +120,7 @@ mod tests {
     fn agent_presence_round_trips() {
         for connected in [true, false] {
             let sent = Presence {
-                cluster: "edge-a".to_owned(),
+                cluster: "edge-a".into(),
                 connected,
             };
             let event = sent.event(Stamp::now(), "edge-a-work-agent");
@@ -141,7 +146,7 @@ mod tests {
     #[test]
     fn other_events_are_not_decoded_as_presence() {
         let presence = Presence {
-            cluster: "edge-a".to_owned(),
+            cluster: "edge-a".into(),
             connected: true,
         };
         let event = presence.event(Stamp::now(), "a");

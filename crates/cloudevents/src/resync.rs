@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use muster_api::ResourceId;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
@@ -26,7 +27,7 @@ pub trait Resource {
 pub struct ResourceVersion {
     /// The resource UID.
     #[serde(rename = "resourceID")]
-    pub id: String,
+    pub id: ResourceId,
     /// The version.
     #[serde(rename = "resourceVersion")]
     pub version: i64,
@@ -45,7 +46,7 @@ pub struct ResourceVersions {
 pub struct StatusHash {
     /// The UID of the resource.
     #[serde(rename = "resourceID")]
-    pub id: String,
+    pub id: ResourceId,
     /// The hash.
     #[serde(rename = "statusHash")]
     pub hash: String,
@@ -110,7 +111,7 @@ impl<'de> Deserialize<'de> for ResourceVersions {
                     other => other.as_i64(),
                 });
                 Ok(ResourceVersion {
-                    id: text(item, "resourceID")?,
+                    id: text(item, "resourceID")?.into(),
                     version: version.ok_or(ParseError::MissingVersion)?,
                 })
             };
@@ -130,7 +131,7 @@ impl<'de> Deserialize<'de> for StatusHashes {
         let read = |value: &Value| -> Result<Self, ParseError> {
             let parse_item = |item: &Value| {
                 Ok(StatusHash {
-                    id: text(item, "resourceID")?,
+                    id: text(item, "resourceID")?.into(),
                     hash: text(item, "statusHash")?,
                 })
             };
@@ -381,7 +382,7 @@ mod tests {
 
     fn reported(versions: &[(&str, i64)]) -> ResourceVersions {
         let versions = versions.iter().map(|(id, version)| ResourceVersion {
-            id: (*id).to_owned(),
+            id: (*id).into(),
             version: *version,
         });
         ResourceVersions {
@@ -391,7 +392,7 @@ mod tests {
 
     fn request(hashes: &[(&str, &str)]) -> StatusHashes {
         let hashes = hashes.iter().map(|(id, hash)| StatusHash {
-            id: (*id).to_owned(),
+            id: (*id).into(),
             hash: (*hash).to_owned(),
         });
         StatusHashes {

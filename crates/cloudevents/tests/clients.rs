@@ -774,14 +774,14 @@ async fn orphans_are_deleted_from_their_cluster() {
     let (bus, desired) = (Loopback::new(), store());
     let client = source("hub", &desired);
     let one = ResourceVersion {
-        id: "one".to_owned(),
+        id: "one".into(),
         version: 3,
     };
     client.forget("edge-a", &one);
     desired.put(thing("two", "edge-a"));
     // This resource is in the store, so it must not be deleted.
     let two = ResourceVersion {
-        id: "two".to_owned(),
+        id: "two".into(),
         ..one.clone()
     };
     client.forget("edge-a", &two);

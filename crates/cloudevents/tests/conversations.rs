@@ -201,7 +201,7 @@ fn resync_requests_match_sdk_go() {
     let mut without_status = work_of_source("specresync-response-newer.json");
     without_status.status = Some(ManifestWorkStatus::default());
     let hash = StatusHash {
-        id: without_status.metadata.uid.clone().unwrap(),
+        id: without_status.metadata.uid.clone().unwrap().into(),
         hash: CODEC.status_hash(&without_status),
     };
     let hashes = vec![hash];

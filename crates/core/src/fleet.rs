@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use muster_api::ClusterName;
 use muster_api::conditions;
 use muster_api::constants as names;
 use muster_api::replicaset::{ManifestWorkReplicaSet, ReplicaSetPhase};
@@ -169,7 +170,7 @@ pub struct ClusterRow {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct WorkRow {
     /// The target cluster.
-    pub cluster: String,
+    pub cluster: ClusterName,
     /// The name.
     pub name: String,
     /// The overall state.
@@ -267,7 +268,7 @@ impl Fleet {
             if owner.is_none() {
                 let verdict = work.verdict.clone();
                 works.push(WorkRow {
-                    cluster: cluster.clone(),
+                    cluster: cluster.as_str().into(),
                     name: name.clone(),
                     state: verdict.state,
                     reason: verdict.reason,

@@ -4,9 +4,9 @@
 #![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use jiff::{SignedDuration, Timestamp};
+use muster_api::ClusterName;
 use muster_core::rollout::{
     ClusterState, Group, Groups, Report, Rollout, RolloutPhase, Strategy as RolloutStrategy, Tally,
 };
@@ -77,7 +77,7 @@ impl Plan {
                 index: i32::try_from(index).unwrap(),
                 name: String::new(),
             };
-            let clusters = clusters.iter().map(|cluster| Arc::from(&**cluster));
+            let clusters = clusters.iter().map(|cluster| ClusterName::from(&**cluster));
             (group, clusters.collect())
         });
         groups.collect()

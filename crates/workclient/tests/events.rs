@@ -88,7 +88,7 @@ struct Hub {
 impl Hub {
     async fn start(bus: &dyn Bus, client: Client) -> Self {
         let source = SourceEvents {
-            source: "hub".to_owned(),
+            source: "hub".into(),
             dialect: dialect(),
             form: Form::Bundles,
             others: BTreeSet::new(),
@@ -137,7 +137,7 @@ impl Edge {
         dialect: Dialect,
     ) -> Self {
         let agent = AgentEvents {
-            cluster: cluster.to_owned(),
+            cluster: cluster.into(),
             agent: format!("{cluster}-work-agent"),
             dialect,
             form: Form::Bundles,
@@ -469,7 +469,7 @@ async fn names_do_not_collide() {
         topics.agent_events = format!("sources/{id}/clusters/+/agentevents");
         topics.source_broadcast = Some(format!("sources/{id}/sourcebroadcast"));
         let source = SourceEvents {
-            source: id.to_owned(),
+            source: id.into(),
             dialect: Dialect::SdkGo(topics),
             form: Form::Bundles,
             others: BTreeSet::from(["edge-b".to_owned()]),
@@ -807,7 +807,7 @@ async fn a_bundle_with_a_manifest_that_cannot_be_applied_arrives() {
 async fn a_manifest_event_is_answered_with_the_status_of_its_object() {
     let bus = Loopback::new();
     let agent = AgentEvents {
-        cluster: "edge-a".to_owned(),
+        cluster: "edge-a".into(),
         agent: "edge-a-work-agent".to_owned(),
         dialect: Dialect::Enhancement,
         form: Form::Bundle,

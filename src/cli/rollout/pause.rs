@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use kube::api::Api;
+use muster_api::ClusterName;
 use muster_api::cluster::ManagedCluster;
 use muster_api::constants as names;
 use muster_api::replicaset::ManifestWorkReplicaSet;
@@ -55,8 +56,8 @@ async fn clusters_exist(target: &Target, clusters: &[String]) -> Result<(), Comm
     Ok(())
 }
 
-fn join(clusters: &BTreeSet<String>, separator: &str) -> String {
-    let clusters: Vec<&str> = clusters.iter().map(String::as_str).collect();
+fn join(clusters: &BTreeSet<ClusterName>, separator: &str) -> String {
+    let clusters: Vec<&str> = clusters.iter().map(ClusterName::as_str).collect();
     clusters.join(separator)
 }
 
@@ -89,7 +90,7 @@ fn plan_for_clusters(
     set: &str,
     clusters: &[String],
 ) -> Result<Change, CommandError> {
-    let requested: BTreeSet<String> = clusters.iter().cloned().collect();
+    let requested: BTreeSet<ClusterName> = clusters.iter().map(ClusterName::from).collect();
     let mut after = before.clusters.clone();
     let mut message = match action {
         Action::Pause => {
@@ -105,8 +106,8 @@ fn plan_for_clusters(
             if let Some(other) = requested.difference(&before.clusters).next() {
                 return Err(CommandError::NotPaused {
                     set: set.to_owned(),
-                    cluster: other.clone(),
-                    paused: before.clusters.iter().cloned().collect(),
+                    cluster: other.to_string(),
+                    paused: before.clusters.iter().map(ToString::to_string).collect(),
                 });
             }
             after.retain(|cluster| !requested.contains(cluster));

@@ -167,7 +167,7 @@ fn works(rows: &[WorkRow], wide: bool, now: Timestamp) -> String {
     let header = ["CLUSTER", "STANDALONE WORK", "STATE", "SINCE", "MESSAGE"];
     let row = |row: &WorkRow| {
         [
-            row.cluster.clone(),
+            row.cluster.to_string(),
             row.name.clone(),
             row.state.to_string(),
             since(row.since, now),
@@ -215,7 +215,7 @@ mod tests {
             }],
             works: vec![
                 WorkRow {
-                    cluster: "c1".to_owned(),
+                    cluster: "c1".into(),
                     name: "fine".to_owned(),
                     state: State::Ok,
                     reason: String::new(),
@@ -223,7 +223,7 @@ mod tests {
                     since: None,
                 },
                 WorkRow {
-                    cluster: "c1".to_owned(),
+                    cluster: "c1".into(),
                     name: "mine".to_owned(),
                     state: State::Waiting,
                     reason: "NotSeen".to_owned(),

@@ -81,7 +81,7 @@ impl Agents {
                 shared.insert(hub_works(settings, local_hub).await?).clone()
             };
             let agent = muster_agent::start(AgentDeps {
-                cluster: cluster.name.clone(),
+                cluster: cluster.name.as_str().into(),
                 hub,
                 hub_link: works.link(),
                 hub_id: works.hub_id().to_owned(),

@@ -42,7 +42,7 @@ pub(in crate::runtime) fn mqtt_driver(links: &Links, cluster: &str) -> Result<Dr
     };
     Ok(Driver::Events {
         agent: Box::new(AgentEvents {
-            cluster: cluster.to_owned(),
+            cluster: cluster.into(),
             agent,
             dialect: links.config.dialect(None),
             form: links.config.form(),

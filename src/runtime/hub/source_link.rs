@@ -34,7 +34,7 @@ fn source_events(links: &Links, source: String) -> SourceEvents {
     let except = links.config.settings.mqtt.except_clusters.iter().cloned();
     SourceEvents {
         dialect: links.config.dialect(Some(&source)),
-        source,
+        source: source.into(),
         form: links.config.form(),
         others: except.collect::<BTreeSet<_>>(),
         options: links.config.client_options(),

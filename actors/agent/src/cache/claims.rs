@@ -7,6 +7,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use muster_api::WorkName;
 use muster_api::work::{AppliedManifestResourceMeta, ManifestResourceMeta};
 
 use crate::client::spoke::Target;
@@ -23,10 +24,10 @@ struct Claim {
 
 /// The claims of all works of a cluster.
 #[derive(Debug, Default)]
-pub(crate) struct Claims(Mutex<HashMap<Arc<str>, Claim>>);
+pub(crate) struct Claims(Mutex<HashMap<WorkName, Claim>>);
 
 impl Claims {
-    fn lock(&self) -> MutexGuard<'_, HashMap<Arc<str>, Claim>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<WorkName, Claim>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -37,7 +38,7 @@ impl Claims {
             generation: work.generation,
             unsettled: None,
         };
-        self.lock().insert(Arc::clone(&work.name), claim);
+        self.lock().insert(work.name.clone(), claim);
     }
 
     /// Narrows the claim to the objects that could not be applied, unless the spec has changed since.

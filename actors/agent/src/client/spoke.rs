@@ -11,6 +11,7 @@ use http::HeaderValue;
 use k8s_openapi::api::authorization::v1::SubjectAccessReview;
 use kube::api::{DeleteParams, GetParams, Patch, PatchParams, PostParams, Preconditions};
 use kube::core::Request;
+use muster_api::ClusterName;
 use muster_api::constants::DEFAULT_FIELD_MANAGER;
 use muster_api::work::{AppliedManifestResourceMeta, ManifestResourceMeta};
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -132,7 +133,7 @@ pub(crate) struct Spoke {
 /// cluster is not probed.
 #[derive(Debug)]
 struct Reachability {
-    cluster: String,
+    cluster: ClusterName,
     health: Health,
     failing: Mutex<Option<StreamHealth>>,
     /// Whether the gauge has been set. It is absent until the first request.
@@ -180,7 +181,7 @@ impl Spoke {
             mapper: RestMapper::new(calls.clone()),
             calls,
             reachability: Arc::new(Reachability {
-                cluster: cluster.to_owned(),
+                cluster: cluster.into(),
                 health,
                 failing: Mutex::default(),
                 reported: AtomicBool::new(false),

@@ -200,7 +200,7 @@ impl ManifestWork {
             Ok(outcome) => self.settle(outcome),
             Err(error) => {
                 let (cluster, work) = (&self.env.cluster, &self.work.name);
-                warn!(cluster, %work, %error, "reconcile ended early, retrying");
+                warn!(cluster = cluster.as_str(), %work, %error, "reconcile ended early, retrying");
                 metrics::reconciled(ReconcileResult::Panicked, Duration::ZERO);
                 self.last_result = Some(ReconcileResult::Panicked);
                 self.last_error = Some(error.to_string());
@@ -291,7 +291,7 @@ impl ManifestWork {
         };
         if let Some(error) = error {
             let (cluster, work) = (&self.env.cluster, &self.work.name);
-            warn!(cluster, %work, error, "failed to report watched values, retrying");
+            warn!(cluster = cluster.as_str(), %work, error, "failed to report watched values, retrying");
             // A pass reads the values again.
             let delay = self.backoff.requests.failed();
             self.arm(Timer::Requeue, delay, ctx);
@@ -344,9 +344,11 @@ impl ManifestWork {
         let (cluster, work) = (&self.env.cluster, &self.work.name);
         match &outcome.error {
             Some(error) if self.last_error.as_ref() != Some(error) => {
-                warn!(cluster, %work, error, "reconcile failed, retrying");
+                warn!(cluster = cluster.as_str(), %work, error, "reconcile failed, retrying");
             }
-            None if self.last_error.is_some() => info!(cluster, %work, "work reconciled"),
+            None if self.last_error.is_some() => {
+                info!(cluster = cluster.as_str(), %work, "work reconciled")
+            }
             Some(_) | None => {}
         }
     }
@@ -522,7 +524,7 @@ mod tests {
         let config = kube::Config::new("http://127.0.0.1:9".parse().unwrap());
         let client = kube::Client::try_from(config).unwrap();
         let deps = AgentDeps {
-            cluster: "c1".to_owned(),
+            cluster: "c1".into(),
             hub: client.clone(),
             hub_link: None,
             hub_id: "hub".to_owned(),

@@ -245,7 +245,7 @@ impl<'a> Pass<'a> {
                 Ok(object) => return subscriptions.insert(object),
                 Err(error) => {
                     let (cluster, work) = (&self.env.cluster, &self.work.name);
-                    warn!(cluster, %work, %error, "failed to subscribe, retrying");
+                    warn!(cluster = cluster.as_str(), %work, %error, "failed to subscribe, retrying");
                     self.informers = None;
                     self.requeue.requests = true;
                 }

@@ -112,7 +112,7 @@ impl AgentFixture {
         };
         adjust(&mut settings);
         let deps = AgentDeps {
-            cluster: CLUSTER.to_owned(),
+            cluster: CLUSTER.into(),
             hub: hub.gated_client(),
             hub_link,
             hub_id: HUB_ID.to_owned(),

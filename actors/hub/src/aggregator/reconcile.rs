@@ -133,7 +133,7 @@ impl ReplicaSetAggregator {
         };
         self.in_flight.insert(key.clone());
         debug!(
-            replica_set = %self.id, cluster = key.cluster, work = key.name, kind,
+            replica_set = %self.id, cluster = key.cluster.as_str(), work = key.name.as_str(), kind,
             "writing work"
         );
         let owner = owner_label(&self.id.namespace, &self.id.name);
@@ -185,7 +185,7 @@ impl ReplicaSetAggregator {
     fn recovered(&mut self, key: &WorkKey) {
         if self.failing.remove(key).is_some() {
             info!(
-                replica_set = %self.id, cluster = key.cluster,
+                replica_set = %self.id, cluster = key.cluster.as_str(),
                 "work write succeeded after earlier failures"
             );
         }
@@ -209,7 +209,7 @@ impl ReplicaSetAggregator {
         last.clone_from(&text);
         let delay = backoff.failed();
         warn!(
-            replica_set = %self.id, cluster = key.cluster, work = key.name, kind, ?delay,
+            replica_set = %self.id, cluster = key.cluster.as_str(), work = key.name.as_str(), kind, ?delay,
             error = text, "failed to write a work, retrying"
         );
         self.status_schedule.dirty = true;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use actix::{Recipient, SpawnHandle};
 use jiff::Timestamp;
+use muster_api::ClusterName;
 use muster_api::constants as names;
 use muster_api::replicaset::ManifestWorkReplicaSetStatus;
 use muster_core::replicaset::{
@@ -82,7 +83,7 @@ pub struct ReplicaSetAggregator {
     pub(super) finalizer: FinalizerState,
     pub(super) revisions: Revisions,
     /// Clusters that are paused for all sets.
-    pub(super) paused: Arc<BTreeSet<String>>,
+    pub(super) paused: Arc<BTreeSet<ClusterName>>,
     /// The end of the next soak or deadline, and its timer.
     pub(super) requeue: Option<(Timestamp, SpawnHandle)>,
     /// Works whose deletion was accepted but not yet observed.
@@ -220,7 +221,7 @@ impl ReplicaSetAggregator {
         self.set.set_hub_state(HubState {
             deleting: self.deleting(),
             refused: self.failing.len(),
-            first_refused: first.map(|(key, (_, text))| (key.cluster.clone(), text.clone())),
+            first_refused: first.map(|(key, (_, text))| (key.cluster.to_string(), text.clone())),
             revisions: self.revisions.warnings(self.view.as_deref()),
         });
         self.set.status()

@@ -100,8 +100,8 @@ impl ReplicaSetAggregator {
         for meta in listed {
             let ObjectName { namespace, name } = ObjectName::from_meta(meta);
             let key = WorkKey {
-                cluster: namespace,
-                name,
+                cluster: namespace.into(),
+                name: name.into(),
             };
             let known = self.set.work(&key);
             let version = parse_version(meta);
@@ -142,7 +142,7 @@ impl ReplicaSetAggregator {
                 return; // an update arrived in the meantime
             }
             warn!(
-                replica_set = %actor.id, cluster = key.cluster, work = key.name,
+                replica_set = %actor.id, cluster = key.cluster.as_str(), work = key.name.as_str(),
                 "sweep found a stale work in the cache"
             );
             metrics::stale_work_found();

@@ -24,6 +24,7 @@ use futures::future::join_all;
 use jiff::Timestamp;
 use kube::Api;
 use kube::runtime::watcher;
+use muster_api::ClusterName;
 use muster_api::constants as names;
 use muster_core::departures::{AbandonReason, Departure, availability};
 use muster_runtime::supervision::{Snapshot, Stop};
@@ -73,16 +74,16 @@ pub struct Departures {
     /// The actors that watch works.
     work_watchers: Vec<Recipient<ListPendingDeletions>>,
     /// Clusters with pending deletions, as of the last round.
-    pending_deletions: BTreeSet<String>,
-    known_clusters: KnownKeys<String>,
-    clusters: HashMap<String, ClusterView>,
+    pending_deletions: BTreeSet<ClusterName>,
+    known_clusters: KnownKeys<ClusterName>,
+    clusters: HashMap<ClusterName, ClusterView>,
     /// Clusters whose ManagedCluster was deleted: seen by this process, or recorded on a work.
-    deleted_clusters: BTreeSet<String>,
+    deleted_clusters: BTreeSet<ClusterName>,
     /// Terminating works that a user labelled as abandoned.
     known_works: KnownKeys<ObjectName>,
     round_in_flight: bool,
     /// The last cluster of the previous round. The next round continues after it.
-    cursor: String,
+    cursor: ClusterName,
 }
 
 impl Departures {
@@ -102,13 +103,13 @@ impl Departures {
             deleted_clusters: BTreeSet::new(),
             known_works: KnownKeys::default(),
             round_in_flight: false,
-            cursor: String::new(),
+            cursor: ClusterName::default(),
         }
     }
 
     /// Returns whether each agent is connected, and since when. Omits agents that disconnected less
     /// than `away_after` ago.
-    fn agents(&self) -> BTreeMap<String, (bool, Timestamp)> {
+    fn agents(&self) -> BTreeMap<ClusterName, (bool, Timestamp)> {
         let now = Timestamp::now();
         let grace = self.deps.settings.away_after;
         let Some(agents) = &self.deps.agents else {
@@ -127,7 +128,7 @@ impl Departures {
     }
 
     /// Returns the clusters whose agents may never clean up their works.
-    fn departures(&self) -> BTreeMap<String, Departure> {
+    fn departures(&self) -> BTreeMap<ClusterName, Departure> {
         let agents = self.agents();
         let connected = |cluster: &str| agents.get(cluster).is_some_and(|(online, _)| *online);
         let mut all = BTreeMap::new();
@@ -214,7 +215,7 @@ impl Departures {
         }
         self.cursor = clusters
             .last()
-            .map_or_else(String::new, |(name, _)| name.clone());
+            .map_or_else(ClusterName::default, |(name, _)| name.clone());
         self.round_in_flight = true;
         let task = self.deps.io.run(run_round(Round {
             client: self.deps.client.clone(),
@@ -266,19 +267,24 @@ impl Departures {
             return;
         }
         self.known_works.remove(&work);
-        if cause == Some(AbandonReason::Deleted) && !self.clusters.contains_key(&work.namespace) {
-            remember(&mut self.deleted_clusters, work.namespace);
+        if cause == Some(AbandonReason::Deleted)
+            && !self.clusters.contains_key(work.namespace.as_str())
+        {
+            remember(&mut self.deleted_clusters, work.namespace.into());
         }
     }
 
-    fn cluster_deleted(&mut self, name: String) {
+    fn cluster_deleted(&mut self, name: ClusterName) {
         self.clusters.remove(&name);
         remember(&mut self.deleted_clusters, name);
     }
 }
 
 /// Returns the next clusters after `cursor`, wrapping around at the end.
-fn next_round(all: &BTreeMap<String, Departure>, cursor: &str) -> Vec<(String, Departure)> {
+fn next_round(
+    all: &BTreeMap<ClusterName, Departure>,
+    cursor: &str,
+) -> Vec<(ClusterName, Departure)> {
     let (before, after): (Vec<_>, Vec<_>) =
         all.iter().partition(|(name, _)| name.as_str() <= cursor);
     let round = after.into_iter().chain(before).take(CLUSTERS_PER_ROUND);
@@ -287,7 +293,7 @@ fn next_round(all: &BTreeMap<String, Departure>, cursor: &str) -> Vec<(String, D
         .collect()
 }
 
-fn remember(deleted_clusters: &mut BTreeSet<String>, name: String) {
+fn remember(deleted_clusters: &mut BTreeSet<ClusterName>, name: ClusterName) {
     deleted_clusters.insert(name);
     if deleted_clusters.len() > MAX_DELETED_CLUSTERS {
         deleted_clusters.pop_first();
@@ -373,20 +379,21 @@ mod tests {
     #[test]
     fn rounds_cycle_through_all_offline_clusters() {
         let away = Departure::Offline(Timestamp::UNIX_EPOCH);
-        let all: BTreeMap<String, Departure> =
-            (0..250).map(|n| (format!("c{n:03}"), away)).collect();
+        let all: BTreeMap<ClusterName, Departure> = (0..250)
+            .map(|n| (format!("c{n:03}").into(), away))
+            .collect();
         let mut cursor = String::new();
         let mut seen = Vec::new();
         for _ in 0..5 {
             let round = next_round(&all, &cursor);
             assert_eq!(round.len(), CLUSTERS_PER_ROUND);
-            cursor = round.last().unwrap().0.clone();
+            cursor = round.last().unwrap().0.to_string();
             seen.extend(round.into_iter().map(|(name, _)| name));
         }
-        let first: BTreeSet<&String> = seen[..250].iter().collect();
+        let first: BTreeSet<&ClusterName> = seen[..250].iter().collect();
         assert_eq!(first.len(), 250, "no cluster repeats within a cycle");
         assert_eq!(seen[..250], seen[250..]);
-        let few: BTreeMap<String, Departure> = [("c1".to_owned(), away)].into();
+        let few: BTreeMap<ClusterName, Departure> = [("c1".into(), away)].into();
         assert_eq!(next_round(&few, "c1").len(), 1);
     }
 
@@ -394,7 +401,7 @@ mod tests {
     fn the_set_of_deleted_clusters_is_bounded() {
         let mut deleted_clusters = BTreeSet::new();
         for n in 0..MAX_DELETED_CLUSTERS + 7 {
-            remember(&mut deleted_clusters, format!("c{n:06}"));
+            remember(&mut deleted_clusters, format!("c{n:06}").into());
         }
         assert_eq!(
             (deleted_clusters.len(), deleted_clusters.contains("c000006")),

@@ -7,6 +7,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::api::{ListParams, Patch, PatchParams};
 use kube::core::Resource;
 use kube::{Api, Client};
+use muster_api::ClusterName;
 use muster_api::cluster::ManagedCluster;
 use muster_api::constants as names;
 use muster_api::work::ManifestWork;
@@ -27,7 +28,7 @@ const PAGE_SIZE: u32 = 500;
 /// The desired `Available` condition of a ManagedCluster.
 #[derive(Debug)]
 pub(super) struct AvailabilityUpdate {
-    pub(super) cluster: String,
+    pub(super) cluster: ClusterName,
     pub(super) condition: Condition,
 }
 
@@ -36,17 +37,17 @@ pub(super) struct Round {
     pub(super) client: Client,
     pub(super) events: Option<Recorder>,
     pub(super) grace: Duration,
-    pub(super) clusters: Vec<(String, Departure)>,
+    pub(super) clusters: Vec<(ClusterName, Departure)>,
     pub(super) labelled: Vec<ObjectName>,
     pub(super) availability_updates: Vec<AvailabilityUpdate>,
 }
 
 /// Runs the round and returns the clusters that have no works. A later round retries failures.
-pub(super) async fn run_round(round: Round) -> Vec<String> {
+pub(super) async fn run_round(round: Round) -> Vec<ClusterName> {
     for update in &round.availability_updates {
         if let Err(error) = round.update_availability(update).await {
             warn!(
-                cluster = update.cluster,
+                cluster = update.cluster.as_str(),
                 error = text(&error),
                 "failed to update cluster availability, retrying"
             );
@@ -71,7 +72,7 @@ pub(super) async fn run_round(round: Round) -> Vec<String> {
             Ok(0) => empty.push(cluster.clone()),
             Ok(_) => {}
             Err(error) => warn!(
-                cluster,
+                cluster = cluster.as_str(),
                 error = text(&error),
                 "failed to list works, retrying"
             ),

@@ -17,6 +17,7 @@ use actix::{
 };
 use futures::future::join_all;
 use jiff::Timestamp;
+use muster_api::ClusterName;
 use muster_core::replicaset::{WorkFacts, WorkKey, owner_label};
 use muster_runtime::supervision::{Outbox, Snapshot, Stop, stop};
 use muster_runtime::watching::WatchEvent;
@@ -85,16 +86,16 @@ pub struct ReplicaSets {
     known_sets: KnownKeys<ObjectName>,
     known_works: KnownKeys<WorkKey>,
     /// Clusters that are paused or offline.
-    known_clusters: KnownKeys<String>,
-    clusters: HashMap<String, ClusterView>,
+    known_clusters: KnownKeys<ClusterName>,
+    clusters: HashMap<ClusterName, ClusterView>,
     /// The error that prevents reading ManagedClusters.
     cluster_error: Option<String>,
     /// Clusters to which writes are paused.
-    paused: Arc<BTreeSet<String>>,
+    paused: Arc<BTreeSet<ClusterName>>,
     /// Clusters whose agents are offline, and since when.
-    offline: Arc<BTreeMap<String, Timestamp>>,
+    offline: Arc<BTreeMap<ClusterName, Timestamp>>,
     /// The subset of `offline` that is known from presence on the bus.
-    offline_agents: BTreeMap<String, Timestamp>,
+    offline_agents: BTreeMap<ClusterName, Timestamp>,
     /// Fires when the next disconnected agent starts to count as offline.
     offline_timer: Option<SpawnHandle>,
     outbox: Outbox<(ObjectName, UpdateKey), SetUpdate>,
@@ -249,7 +250,7 @@ impl ReplicaSets {
 
     fn send_paused(&mut self) {
         let paused = self.clusters.values().filter(|cluster| cluster.paused);
-        let paused: BTreeSet<String> = paused.map(|cluster| cluster.name.clone()).collect();
+        let paused: BTreeSet<ClusterName> = paused.map(|cluster| cluster.name.clone()).collect();
         if paused != *self.paused {
             self.paused = Arc::new(paused);
             self.broadcast(&SetUpdate::PausedClusters(Arc::clone(&self.paused)));

@@ -15,6 +15,7 @@ use actix::{
 };
 use kube::Client;
 use kube::api::WatchParams;
+use muster_api::ClusterName;
 use muster_core::watch_plan::WatchKey;
 use muster_runtime::supervision::{Health, Io, Refused, Running, Snapshot, Stop, tell};
 use muster_runtime::watching::WATCH_TIMEOUT_SECONDS;
@@ -47,7 +48,7 @@ pub struct WatchedResourceState {
 /// Dependencies shared by the informers of a cluster.
 #[derive(Clone)]
 pub(crate) struct InformerDeps {
-    pub(crate) cluster: String,
+    pub(crate) cluster: ClusterName,
     pub(crate) client: Client,
     pub(crate) io: Io,
     pub(crate) health: Health,

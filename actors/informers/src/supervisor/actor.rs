@@ -103,7 +103,7 @@ impl WatchSupervisor {
     ) -> Self {
         Self {
             deps: InformerDeps {
-                cluster: cluster.into(),
+                cluster: cluster.into().into(),
                 client,
                 io,
                 health,
@@ -217,7 +217,7 @@ impl WatchSupervisor {
                 && !in_time
             {
                 let cluster = &actor.deps.cluster;
-                warn!(cluster, watch = %informer.key, "watch did not stop in time");
+                warn!(cluster = cluster.as_str(), watch = %informer.key, "watch did not stop in time");
             }
             actor.dispatch(Event::PoolChanged, ctx);
         }));
@@ -262,7 +262,7 @@ impl WatchSupervisor {
         informer.step(InformerEvent::Synced);
         if let Some(recovered) = self.refusals.remove(&informer.key) {
             let cluster = &self.deps.cluster;
-            info!(cluster, watch = %informer.key, "refused watch recovered");
+            info!(cluster = cluster.as_str(), watch = %informer.key, "refused watch recovered");
             // Wake the others only once, or a partial grant would retry every watch that is still
             // refused for each one that recovers.
             if !recovered.woken {
@@ -281,7 +281,7 @@ impl WatchSupervisor {
         };
         if self.refusals.get(key).is_none() {
             let cluster = &self.deps.cluster;
-            warn!(cluster, watch = %key, ?denial, error, "watch refused, polling instead");
+            warn!(cluster = cluster.as_str(), watch = %key, ?denial, error, "watch refused, polling instead");
         }
         self.refusals
             .record(key, denial, error.into(), state.has_synced());
@@ -295,12 +295,15 @@ impl WatchSupervisor {
             RestartScope::All => {
                 self.generation += 1;
                 let watches = self.pool.replace(|_| true);
-                info!(cluster, watches, "restarting watches");
+                info!(cluster = cluster.as_str(), watches, "restarting watches");
             }
             RestartScope::Areas => {
                 let serves_area = |key: &WatchKey| !self.subscriptions.areas_in(key).is_empty();
                 let watches = self.pool.replace(serves_area);
-                info!(cluster, watches, "restarting rule watches");
+                info!(
+                    cluster = cluster.as_str(),
+                    watches, "restarting rule watches"
+                );
             }
         }
         metrics::restarted();
@@ -387,7 +390,7 @@ impl Handler<ChangeMissed> for WatchSupervisor {
         for informer in self.pool.covering(&path) {
             if informer.state.is_current() && informer.state.has_synced() {
                 warn!(
-                    cluster = self.deps.cluster, watch = %informer.key,
+                    cluster = self.deps.cluster.as_str(), watch = %informer.key,
                     "poll found a change the watch missed, restarting the watch"
                 );
                 informer.step(InformerEvent::Replace);
@@ -435,7 +438,11 @@ impl Handler<ChangeLimits> for WatchSupervisor {
         if previous == limits {
             return;
         }
-        info!(cluster = self.deps.cluster, ?limits, "watch limits changed");
+        info!(
+            cluster = self.deps.cluster.as_str(),
+            ?limits,
+            "watch limits changed"
+        );
         if limits.widen_after == previous.widen_after {
             self.dispatch(Event::PlanInvalidated, ctx);
         } else {

@@ -11,10 +11,10 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use muster_api::ClusterName;
 use muster_core::rule_events::Event;
 use muster_runtime::supervision::{IoError, panic_text};
 use serde::Serialize;
@@ -44,7 +44,7 @@ pub enum LogTarget {
 /// Encodes the events of one cluster and sends them to the writer.
 #[derive(Debug)]
 struct LogSink {
-    cluster: Arc<str>,
+    cluster: ClusterName,
     writer: mpsc::Sender<Job>,
 }
 

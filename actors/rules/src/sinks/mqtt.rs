@@ -16,6 +16,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
+use muster_api::ClusterName;
 use muster_cloudevents::bus::{Bus, Connection, Publisher, Session};
 use muster_cloudevents::{Message, Outgoing};
 use muster_core::rule_events::{Event, Operation};
@@ -30,7 +31,7 @@ const IN_FLIGHT: usize = 64;
 
 /// Publishes the events of one cluster.
 struct MqttSink {
-    cluster: Arc<str>,
+    cluster: ClusterName,
     /// Keeps event IDs unique across restarts.
     run_id: uuid::Uuid,
     topic: String,
@@ -105,7 +106,7 @@ impl std::fmt::Debug for MqttSink {
 
 impl MqttSink {
     /// Creates a sink. It connects on the first delivery.
-    fn new(cluster: impl Into<Arc<str>>, topic: &str, bus: Option<Arc<dyn Bus>>) -> Self {
+    fn new(cluster: impl Into<ClusterName>, topic: &str, bus: Option<Arc<dyn Bus>>) -> Self {
         let cluster = cluster.into();
         Self {
             topic: topic.replace("{cluster}", &cluster),

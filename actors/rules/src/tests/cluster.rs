@@ -157,7 +157,7 @@ impl RulesFixture {
         );
         let supervisor = registry.start("WatchSupervisor", "c1", supervisor);
         let of = ClusterDeps {
-            cluster: "c1".to_owned(),
+            cluster: "c1".into(),
             client,
             io: world.io.clone(),
             registry,

@@ -130,7 +130,7 @@ fn an_empty_list_deletes_only_the_objects_of_its_area() {
         namespace: namespace.map(Into::into),
     };
     let lists_nothing = |area: &Area| {
-        let metrics = SinkMetrics::new(&"c1".into(), &"log".into());
+        let metrics = SinkMetrics::new("c1", &"log".into());
         let mut restored = delivered(&maps, &[("a", "x"), ("b", "y")]);
         restored.extend(delivered(&secrets, &[("a", "s")]));
         let mut buffer = SinkBuffer::new(

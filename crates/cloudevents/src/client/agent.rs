@@ -6,6 +6,7 @@ use std::future::Future;
 use std::sync::Arc;
 
 use jiff::Timestamp;
+use muster_api::{ResourceId, SourceId};
 use tokio::sync::watch;
 use tracing::debug;
 
@@ -25,9 +26,9 @@ use crate::{Action, Agent, Outgoing, ToAgent, TopicError};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AgentEntry {
     /// The resource UID.
-    pub uid: String,
+    pub uid: ResourceId,
     /// The source that it came from.
-    pub source: String,
+    pub source: SourceId,
     /// The spec version.
     pub version: i64,
     /// Whether it is being deleted.
@@ -272,7 +273,7 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> AgentSide<C, S> {
                     debug!(
                         uid,
                         source,
-                        of = owner,
+                        owner = owner.as_str(),
                         "ignored a deletion of another source's resource"
                     );
                 } else {

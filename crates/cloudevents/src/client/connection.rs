@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use jiff::Timestamp;
+use muster_api::ResourceId;
 use muster_watchdog::{Task, working_on};
 use muster_workqueue::Retry;
 use rand::Rng;
@@ -46,7 +47,7 @@ pub(super) struct Core<S> {
     /// Counts received events that could not be stored.
     store_failures: watch::Sender<u64>,
     /// Times and UIDs of recent successful sends.
-    recent: Mutex<VecDeque<(Instant, String)>>,
+    recent: Mutex<VecDeque<(Instant, ResourceId)>>,
 }
 
 /// A guard that keeps a client connected until it is dropped.
@@ -203,13 +204,13 @@ impl<S: Side> Core<S> {
         }
     }
 
-    fn recent(&self) -> MutexGuard<'_, VecDeque<(Instant, String)>> {
+    fn recent(&self) -> MutexGuard<'_, VecDeque<(Instant, ResourceId)>> {
         self.recent.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn remember(&self, uid: &str) {
         let mut recent = self.recent();
-        recent.push_back((Instant::now(), uid.to_owned()));
+        recent.push_back((Instant::now(), uid.into()));
         while recent.len() > MAX_RECENT
             || recent
                 .front()
@@ -423,7 +424,7 @@ impl<S: Side> Core<S> {
     async fn send(
         &self,
         publisher: Publisher,
-        uid: String,
+        uid: ResourceId,
         entry: OutboxEntry,
         refusal: Option<String>,
     ) -> SendOutcome {
@@ -434,7 +435,7 @@ impl<S: Side> Core<S> {
             Encoded::Nothing => return SendOutcome::Done(uid),
             Encoded::Unsendable(error) => {
                 warn!(
-                    uid,
+                    uid = uid.as_str(),
                     error, "failed to send resource, not retrying until it changes"
                 );
                 self.meter.sent("other", "unsendable");
@@ -442,7 +443,10 @@ impl<S: Side> Core<S> {
                 return SendOutcome::Done(uid);
             }
             Encoded::Unavailable(error) => {
-                warn!(uid, error, "failed to send resource, retrying");
+                warn!(
+                    uid = uid.as_str(),
+                    error, "failed to send resource, retrying"
+                );
                 return SendOutcome::Refused(uid, entry);
             }
         };
@@ -458,7 +462,7 @@ impl<S: Side> Core<S> {
             Err(error) => {
                 self.meter.sent(event, error.reason());
                 if error.retry() == Retry::Never {
-                    warn!(uid, %error, "failed to send resource, not retrying until it changes");
+                    warn!(uid = uid.as_str(), %error, "failed to send resource, not retrying until it changes");
                     if refusal.is_some() {
                         // Even the reduced message was refused. The resource stays parked.
                         return SendOutcome::Done(uid);
@@ -468,10 +472,10 @@ impl<S: Side> Core<S> {
                     return SendOutcome::Unsendable(uid, entry, reason);
                 }
                 if error.is_connection_error() {
-                    debug!(uid, %error, "failed to send resource, retrying");
+                    debug!(uid = uid.as_str(), %error, "failed to send resource, retrying");
                     return SendOutcome::NotConnected(uid, entry);
                 }
-                warn!(uid, %error, "failed to send resource, retrying");
+                warn!(uid = uid.as_str(), %error, "failed to send resource, retrying");
                 SendOutcome::Refused(uid, entry)
             }
         }
@@ -487,13 +491,13 @@ struct Signals {
 /// The outcome of sending an outbox entry.
 enum SendOutcome {
     /// The entry was sent or discarded.
-    Done(String),
+    Done(ResourceId),
     /// The broker permanently refused the message, for the given reason.
-    Unsendable(String, OutboxEntry, String),
+    Unsendable(ResourceId, OutboxEntry, String),
     /// The connection failed.
-    NotConnected(String, OutboxEntry),
+    NotConnected(ResourceId, OutboxEntry),
     /// The send failed temporarily for another reason.
-    Refused(String, OutboxEntry),
+    Refused(ResourceId, OutboxEntry),
 }
 
 /// Adds ±10% jitter.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use muster_api::{ClusterName, ResourceId};
 use muster_workqueue::Coalescer;
 use tokio::sync::Notify;
 
@@ -16,7 +17,7 @@ pub(super) enum OutboxEntry {
     /// The deletion of a resource that the source does not have.
     Forget {
         /// The destination cluster.
-        cluster: String,
+        cluster: ClusterName,
         /// The version that the agent has.
         version: i64,
     },
@@ -55,11 +56,11 @@ pub(super) struct Outbox {
 
 #[derive(Debug, Default)]
 struct State {
-    changes: Coalescer<String, OutboxEntry>,
+    changes: Coalescer<ResourceId, OutboxEntry>,
     /// Resync responses, which are sent after all changes.
-    responses: Coalescer<String, OutboxEntry>,
+    responses: Coalescer<ResourceId, OutboxEntry>,
     /// Resources being sent. A newer entry is held here, so that it cannot overtake the send.
-    in_flight: HashMap<String, Option<OutboxEntry>>,
+    in_flight: HashMap<ResourceId, Option<OutboxEntry>>,
 }
 
 impl State {
@@ -78,10 +79,10 @@ impl State {
             *held = Some(entry);
         } else if entry.is_resync_response() {
             self.changes.remove(uid);
-            self.responses.push(uid.to_owned(), entry);
+            self.responses.push(uid.into(), entry);
         } else {
             self.responses.remove(uid);
-            self.changes.push(uid.to_owned(), entry);
+            self.changes.push(uid.into(), entry);
         }
     }
 }
@@ -126,7 +127,7 @@ impl Outbox {
     }
 
     /// Removes the next entry and marks its resource as in flight.
-    pub(super) fn pop(&self) -> Option<(String, OutboxEntry)> {
+    pub(super) fn pop(&self) -> Option<(ResourceId, OutboxEntry)> {
         let mut state = self.state();
         let (uid, entry) = state.changes.pop().or_else(|| state.responses.pop())?;
         state.in_flight.insert(uid.clone(), None);
@@ -172,12 +173,12 @@ mod tests {
     const UPDATE: OutboxEntry = OutboxEntry::Change(Action::UpdateRequest);
     const RESPONSE: OutboxEntry = OutboxEntry::Change(Action::ResyncResponse);
 
-    fn drained(outbox: &Outbox) -> Vec<(String, OutboxEntry)> {
+    fn drained(outbox: &Outbox) -> Vec<(ResourceId, OutboxEntry)> {
         std::iter::from_fn(|| outbox.pop()).collect()
     }
 
-    fn pair(uid: &str, entry: OutboxEntry) -> (String, OutboxEntry) {
-        (uid.to_owned(), entry)
+    fn pair(uid: &str, entry: OutboxEntry) -> (ResourceId, OutboxEntry) {
+        (uid.into(), entry)
     }
 
     #[test]
@@ -198,7 +199,7 @@ mod tests {
     fn changes_are_sent_before_resync_responses() {
         let outbox = Outbox::default();
         let forget = OutboxEntry::Forget {
-            cluster: "c".to_owned(),
+            cluster: "c".into(),
             version: 7,
         };
         outbox.add("a", RESPONSE);

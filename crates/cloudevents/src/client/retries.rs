@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
+use muster_api::ResourceId;
 use muster_workqueue::{Backoff, BackoffPolicy};
 use tokio::time::Instant;
 
@@ -22,12 +23,12 @@ const PARKED_RETRY_DELAY: Duration = Duration::from_secs(30 * 60);
 /// Resources that failed temporarily. Each has its own backoff, so that it does not block others.
 #[derive(Default)]
 pub(super) struct RetryQueue {
-    waiting: FuturesUnordered<BoxFuture<'static, (String, OutboxEntry)>>,
-    backoffs: HashMap<String, Backoff>,
+    waiting: FuturesUnordered<BoxFuture<'static, (ResourceId, OutboxEntry)>>,
+    backoffs: HashMap<ResourceId, Backoff>,
 }
 
 impl RetryQueue {
-    pub(super) fn add(&mut self, uid: String, entry: OutboxEntry) {
+    pub(super) fn add(&mut self, uid: ResourceId, entry: OutboxEntry) {
         let backoff = self.backoffs.entry(uid.clone()).or_insert_with(backoff);
         let pause = backoff.failed_without_jitter();
         let later = async move {
@@ -42,7 +43,7 @@ impl RetryQueue {
     }
 
     /// Waits for the next entry that is due. Returns `None` if there are no entries.
-    pub(super) async fn next(&mut self) -> Option<(String, OutboxEntry)> {
+    pub(super) async fn next(&mut self) -> Option<(ResourceId, OutboxEntry)> {
         self.waiting.next().await
     }
 }
@@ -50,7 +51,7 @@ impl RetryQueue {
 /// Permanently refused resources. Each is retried when it changes, or after [`PARKED_RETRY_DELAY`].
 #[derive(Default)]
 pub(super) struct Parked {
-    waiting: HashMap<String, (Instant, OutboxEntry, String)>,
+    waiting: HashMap<ResourceId, (Instant, OutboxEntry, String)>,
     /// The earliest retry time.
     pub(super) next: Option<Instant>,
 }
@@ -58,7 +59,7 @@ pub(super) struct Parked {
 impl Parked {
     pub(super) fn add(&mut self, uid: &str, entry: OutboxEntry, reason: String) {
         let due = Instant::now() + PARKED_RETRY_DELAY;
-        self.waiting.insert(uid.to_owned(), (due, entry, reason));
+        self.waiting.insert(uid.into(), (due, entry, reason));
         self.next.get_or_insert(due);
     }
 
@@ -72,7 +73,7 @@ impl Parked {
     }
 
     /// Removes and returns the entries that are due.
-    pub(super) fn take_due(&mut self) -> Vec<(String, OutboxEntry)> {
+    pub(super) fn take_due(&mut self) -> Vec<(ResourceId, OutboxEntry)> {
         let now = Instant::now();
         let due: Vec<_> = self
             .waiting

@@ -5,6 +5,7 @@ use std::fmt;
 use std::future::Future;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use muster_api::{ClusterName, ResourceId};
 use tokio::sync::watch;
 use tracing::{debug, warn};
 
@@ -25,9 +26,9 @@ use crate::{Action, Outgoing, Source, ToSource, TopicError};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SourceEntry {
     /// The resource UID.
-    pub uid: String,
+    pub uid: ResourceId,
     /// The destination cluster.
-    pub cluster: String,
+    pub cluster: ClusterName,
     /// The spec version.
     pub version: i64,
     /// Whether it is being deleted.
@@ -95,7 +96,7 @@ pub trait SourceStore: Send + Sync + 'static {
         async { Ok(Some(resource)) }
     }
     /// Returns the clusters that have resources.
-    fn clusters(&self) -> BTreeSet<String>;
+    fn clusters(&self) -> BTreeSet<ClusterName>;
     /// Returns the hashes of all statuses of a cluster.
     fn status_hashes(&self, cluster: &str) -> StatusHashes;
     /// Stores a new status.
@@ -219,7 +220,13 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceClient<C, S> {
     pub fn forget(&self, cluster: &str, resource: &ResourceVersion) {
         let cluster = cluster.to_owned();
         let version = resource.version;
-        self.enqueue(&resource.id, OutboxEntry::Forget { cluster, version });
+        self.enqueue(
+            &resource.id,
+            OutboxEntry::Forget {
+                cluster: cluster.into(),
+                version,
+            },
+        );
     }
 
     fn enqueue(&self, uid: &str, entry: OutboxEntry) {
@@ -266,18 +273,18 @@ pub(super) struct SourceSide<C, S> {
     source: Source<C>,
     store: Arc<S>,
     /// Clusters whose agents have announced their presence on this connection.
-    online: Mutex<BTreeSet<String>>,
+    online: Mutex<BTreeSet<ClusterName>>,
     /// The latest out-of-order sequence ID, by resource UID.
-    out_of_order: Mutex<HashMap<String, String>>,
+    out_of_order: Mutex<HashMap<ResourceId, String>>,
     drop_log: DropLog,
 }
 
 impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceSide<C, S> {
-    fn online(&self) -> MutexGuard<'_, BTreeSet<String>> {
+    fn online(&self) -> MutexGuard<'_, BTreeSet<ClusterName>> {
         self.online.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn out_of_order(&self) -> MutexGuard<'_, HashMap<String, String>> {
+    fn out_of_order(&self) -> MutexGuard<'_, HashMap<ResourceId, String>> {
         self.out_of_order
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
@@ -308,7 +315,7 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceSide<C, S> {
             // Request only once. The next resync covers any later statuses.
             None => outbox.request_resync(cluster),
         }
-        out_of_order.insert(uid.to_owned(), incoming.to_owned());
+        out_of_order.insert(uid.into(), incoming.to_owned());
         false
     }
 
@@ -324,11 +331,17 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceSide<C, S> {
         let cluster = codec.cluster_of(&resource).to_owned();
         let gone = codec.is_deleted(&resource);
         let Some(known) = self.store.find(&uid) else {
-            self.out_of_order().remove(&uid);
+            self.out_of_order().remove(uid.as_str());
             // The agent either has an orphan or is confirming that it deleted one.
             if !gone && self.store.is_complete() && !cluster.is_empty() {
                 let version = resource.version();
-                outbox.add(&uid, OutboxEntry::Forget { cluster, version });
+                outbox.add(
+                    &uid,
+                    OutboxEntry::Forget {
+                        cluster: cluster.into(),
+                        version,
+                    },
+                );
             }
             return Ok("unknown");
         };
@@ -347,7 +360,7 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceSide<C, S> {
             None => Ok(gone || is_known_version),
         };
         if accepted == Ok(true) {
-            self.out_of_order().remove(&uid);
+            self.out_of_order().remove(uid.as_str());
         } else {
             let sequence_restarted = is_known_version
                 && incoming.is_some_and(|id| {
@@ -429,7 +442,10 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> Side for SourceSide<C, S>
         &self,
         peers: Option<&BTreeSet<String>>,
     ) -> Result<Vec<Outgoing>, TopicError> {
-        let clusters = peers.map_or_else(|| self.store.clusters(), Clone::clone);
+        let clusters = peers.map_or_else(
+            || self.store.clusters(),
+            |peers| peers.iter().map(ClusterName::from).collect(),
+        );
         if clusters.is_empty() {
             // Broadcast, so that a source that lost its state learns what the agents have. Without
             // a broadcast topic, no request is sent.
@@ -446,7 +462,7 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> Side for SourceSide<C, S>
             {
                 Ok(more) => requests.extend(more),
                 Err(error) => {
-                    warn!(cluster, %error, "failed to build a resync request, skipping the cluster");
+                    warn!(cluster = cluster.as_str(), %error, "failed to build a resync request, skipping the cluster");
                 }
             }
         }
@@ -519,10 +535,13 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> Side for SourceSide<C, S>
                     return Encoded::Nothing;
                 }
                 let (id, version) = (uid.to_owned(), *version);
-                match self
-                    .source
-                    .forget(cluster, &ResourceVersion { id, version })
-                {
+                match self.source.forget(
+                    cluster,
+                    &ResourceVersion {
+                        id: id.into(),
+                        version,
+                    },
+                ) {
                     Ok(outgoing) => Encoded::Message(outgoing, "spec.delete_request", None),
                     Err(error) => Encoded::Unsendable(error.to_string()),
                 }

@@ -2,6 +2,8 @@
 
 use std::sync::{Mutex, PoisonError};
 
+use muster_api::{ClusterName, SourceId};
+
 use super::{Codec, Dropped, Outgoing, SendError, StampFn, accepted_type, parse_request};
 use crate::event::extension::{CLUSTER_NAME, ORIGINAL_SOURCE, RESYNC_ID, RESYNC_PART};
 use crate::presence::{Presence, SourcePresence};
@@ -26,7 +28,7 @@ const MAX_REQUEST_BYTES: usize = 480_000;
 /// ```
 pub struct Agent<C> {
     id: String,
-    cluster: String,
+    cluster: ClusterName,
     dialect: Dialect,
     codec: C,
     stamps: StampFn,
@@ -59,7 +61,7 @@ pub enum ToAgent<T> {
     /// A status resync request. See [`answer_statuses`](crate::resync::answer_statuses).
     ResyncRequest {
         /// The requesting source. The response must only contain its own resources.
-        source: String,
+        source: SourceId,
         /// The status hashes that the source has.
         known: StatusHashes,
     },
@@ -75,7 +77,7 @@ impl<C: Codec> Agent<C> {
     /// Fails if the cluster name is not valid in a topic.
     pub fn new(
         id: impl Into<String>,
-        cluster: impl Into<String>,
+        cluster: impl Into<ClusterName>,
         dialect: Dialect,
         codec: C,
     ) -> Result<Self, TopicError> {
@@ -282,14 +284,14 @@ impl<C: Codec> Agent<C> {
                 // Our subscription only matches this cluster's topic.
                 if self.dialect == Dialect::Enhancement {
                     let extensions = &mut event.extensions;
-                    extensions.insert(CLUSTER_NAME.to_owned(), self.cluster.clone());
+                    extensions.insert(CLUSTER_NAME.to_owned(), self.cluster.to_string());
                 }
                 let resource = self.codec.decode_spec(&event).map_err(Dropped::Codec)?;
                 Ok(ToAgent::Spec(Box::new(resource)))
             }
             (SubResource::Status, true) => Ok(ToAgent::ResyncRequest {
                 known: parse_request(&event)?,
-                source: event.source,
+                source: event.source.into(),
             }),
             (sub_resource, _) => Err(Dropped::SubResource(sub_resource)),
         }

@@ -2,6 +2,8 @@
 
 use std::sync::{Mutex, PoisonError};
 
+use muster_api::{ClusterName, SourceId};
+
 use super::{Codec, Dropped, Outgoing, SendError, StampFn, accepted_type, parse_request};
 use crate::event::extension::{
     CLUSTER_NAME, ORIGINAL_SOURCE, RESYNC_ID, RESYNC_PART, SEQUENCE_ID, STATUS_HASH,
@@ -26,7 +28,7 @@ const MAX_REQUEST_BYTES: usize = 120 * 1024;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 pub struct Source<C> {
-    id: String,
+    id: SourceId,
     dialect: Dialect,
     codec: C,
     stamps: StampFn,
@@ -67,7 +69,7 @@ pub enum ToSource<T> {
     /// A spec resync request. See [`answer_specs`](crate::resync::answer_specs).
     ResyncRequest {
         /// The cluster of the agent.
-        cluster: String,
+        cluster: ClusterName,
         /// The versions that the agent has.
         reported: ResourceVersions,
     },
@@ -83,7 +85,7 @@ impl<C: Codec> Source<C> {
     /// # Errors
     ///
     /// Fails if the ID is not valid in a topic, or the topics name another source.
-    pub fn new(id: impl Into<String>, dialect: Dialect, codec: C) -> Result<Self, TopicError> {
+    pub fn new(id: impl Into<SourceId>, dialect: Dialect, codec: C) -> Result<Self, TopicError> {
         let id = id.into();
         dialect.source_filters(&id)?;
         Ok(Self {
@@ -267,12 +269,18 @@ impl<C: Codec> Source<C> {
         let cluster = event.require(CLUSTER_NAME)?.to_owned();
         let reported = parse_request(event)?;
         let Some(part) = event.get(RESYNC_PART) else {
-            return Ok(ToSource::ResyncRequest { cluster, reported });
+            return Ok(ToSource::ResyncRequest {
+                cluster: cluster.into(),
+                reported,
+            });
         };
         let id = event.require(RESYNC_ID)?;
         let mut parts = self.parts.lock().unwrap_or_else(PoisonError::into_inner);
         match parts.add(&cluster, id, part, reported) {
-            Ok(Some(reported)) => Ok(ToSource::ResyncRequest { cluster, reported }),
+            Ok(Some(reported)) => Ok(ToSource::ResyncRequest {
+                cluster: cluster.into(),
+                reported,
+            }),
             Ok(None) => Ok(ToSource::Part),
             Err(error) => Err(Dropped::Extension(error)),
         }

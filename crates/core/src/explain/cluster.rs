@@ -1,9 +1,9 @@
 //! Explains the state of one cluster of a placement.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use jiff::Timestamp;
+use muster_api::ClusterName;
 use muster_api::cluster::ManagedCluster;
 use muster_api::conditions::{self, TRUE};
 use muster_api::constants as names;
@@ -43,7 +43,7 @@ pub(super) struct Blockers<'a> {
 }
 
 impl<'a> Blockers<'a> {
-    pub(super) fn new(set: &ReplicaSet, clusters: &'a BTreeSet<Arc<str>>) -> Self {
+    pub(super) fn new(set: &ReplicaSet, clusters: &'a BTreeSet<ClusterName>) -> Self {
         let mut blockers = Self {
             stopped: set.stop_reason(),
             ..Self::default()
@@ -79,7 +79,7 @@ pub(super) struct PlacementContext<'a> {
     /// `status.message` of the set.
     pub(super) message: &'a str,
     /// The clusters that the placement selects.
-    pub(super) selected: &'a BTreeSet<Arc<str>>,
+    pub(super) selected: &'a BTreeSet<ClusterName>,
     /// The selected clusters that block the others.
     pub(super) blockers: Blockers<'a>,
 }

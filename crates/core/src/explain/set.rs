@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use jiff::Timestamp;
+use muster_api::ClusterName;
 use muster_api::cluster::ManagedCluster;
 use muster_api::conditions::{self, FALSE, TRUE};
 use muster_api::constants as names;
@@ -116,7 +117,7 @@ impl FetchedSet {
             // The annotation is the same on both kinds.
             is_paused(cluster.metadata.annotations.as_ref())
         });
-        pause.clusters.extend(paused.map(|(name, _)| name.clone()));
+        pause.clusters.extend(paused.map(|(name, _)| name.into()));
         pause
     }
 
@@ -141,8 +142,8 @@ impl FetchedSet {
         }
         for work in &self.works {
             let key = WorkKey {
-                cluster: work.cluster().to_owned(),
-                name: work.metadata.name.clone().unwrap_or_default(),
+                cluster: work.cluster().into(),
+                name: work.metadata.name.clone().unwrap_or_default().into(),
             };
             let placement = names::MANIFEST_WORK_REPLICA_SET_PLACEMENT_NAME_LABEL_KEY;
             let facts = WorkFacts {
@@ -321,7 +322,7 @@ pub fn explain_set(fetched: &FetchedSet) -> Node {
         .as_ref()
         .map_or("", |status| &*status.message);
     let verdict = set_verdict(&fetched.set);
-    let clusters_of = |works: &BTreeMap<&str, &FetchedWork>, selected: &BTreeSet<Arc<str>>| {
+    let clusters_of = |works: &BTreeMap<&str, &FetchedWork>, selected: &BTreeSet<ClusterName>| {
         let context = PlacementContext {
             set: &set,
             template: set.template_hash(),

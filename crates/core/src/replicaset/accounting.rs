@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use muster_api::ClusterName;
+
 use super::counts::{Counts, PackedCounts};
 use super::inputs::{PlacementFacts, Template, WorkFacts};
 use super::problems::WorkProblem;
@@ -53,7 +55,7 @@ impl ReplicaSet {
             .as_ref()
             .map_or(&empty, |facts| &facts.clusters);
         let changed = old.symmetric_difference(new);
-        let mut changed: BTreeSet<String> = changed.map(ToString::to_string).collect();
+        let mut changed: BTreeSet<ClusterName> = changed.cloned().collect();
         if before.is_some() != placement.facts.is_some() {
             // While a placement is missing, all its works count, even those of deselected clusters.
             changed.extend(placement.works.keys().cloned());
@@ -226,7 +228,7 @@ impl ReplicaSet {
             let mut progress = None;
             for name in placement.works.get(cluster).into_iter().flatten() {
                 let key = WorkKey {
-                    cluster: cluster.to_owned(),
+                    cluster: cluster.into(),
                     name: name.clone(),
                 };
                 let Some(work) = self.works.get_mut(&key) else {
@@ -308,16 +310,16 @@ impl ReplicaSet {
             }
             self.dirty.insert((name, key.cluster));
         }
-        let mut clusters: BTreeSet<(String, String)> = self.dirty.clone();
+        let mut clusters: BTreeSet<(String, ClusterName)> = self.dirty.clone();
         for (name, placement) in &self.placements {
             let selected = placement.facts.iter().flat_map(|facts| &facts.clusters);
-            clusters.extend(selected.map(|cluster| (name.clone(), cluster.to_string())));
+            clusters.extend(selected.map(|cluster| (name.clone(), cluster.clone())));
         }
         if spec_changed {
             self.replan = Some(Replan::Template);
         }
         self.replan.get_or_insert(Replan::Clusters);
-        let names: BTreeSet<&String> = clusters.iter().map(|(_, cluster)| cluster).collect();
+        let names: BTreeSet<&ClusterName> = clusters.iter().map(|(_, cluster)| cluster).collect();
         for cluster in names {
             self.recount_cluster(cluster);
         }
@@ -331,7 +333,7 @@ impl ReplicaSet {
             let names = placement.works.get(cluster).into_iter().flatten();
             let mut works = names.filter_map(|name| {
                 let key = WorkKey {
-                    cluster: cluster.to_owned(),
+                    cluster: cluster.into(),
                     name: name.clone(),
                 };
                 self.works.get(&key)
@@ -367,7 +369,7 @@ impl ReplicaSet {
             facts().map(|facts| facts.clusters.len()).sum()
         } else {
             let clusters = facts().flat_map(|facts| &facts.clusters);
-            clusters.collect::<BTreeSet<&Arc<str>>>().len()
+            clusters.collect::<BTreeSet<&ClusterName>>().len()
         };
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use muster_api::WorkName;
 use muster_api::constants as names;
 
 use super::naming::{owner_label, placement_label, work_name};
@@ -50,7 +51,7 @@ impl ReplicaSet {
         let placement = match self.works.get(key) {
             Some(work) => self.placement_of(&work.facts.placement).unwrap_or_default(),
             None => match self.placements.iter().find(|(placement, _)| {
-                work_name(&self.namespace, &self.name, placement) == key.name
+                key.name == work_name(&self.namespace, &self.name, placement)
             }) {
                 Some((placement, _)) => placement.clone(),
                 None => return,
@@ -141,10 +142,10 @@ impl ReplicaSet {
             return;
         };
         let key_of = |name: &str| WorkKey {
-            cluster: cluster.to_owned(),
-            name: name.to_owned(),
+            cluster: cluster.into(),
+            name: name.into(),
         };
-        let live: Vec<&String> = placement
+        let live: Vec<&WorkName> = placement
             .works
             .get(cluster)
             .into_iter()

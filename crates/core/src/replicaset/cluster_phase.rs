@@ -90,7 +90,7 @@ impl ReplicaSet {
                 let names = placement.works.get(&**cluster).into_iter().flatten();
                 let work = names.filter_map(|name| {
                     let key = WorkKey {
-                        cluster: cluster.to_string(),
+                        cluster: cluster.clone(),
                         name: name.clone(),
                     };
                     self.work(&key).filter(|work| !work.deleting)

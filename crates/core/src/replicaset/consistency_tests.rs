@@ -143,8 +143,8 @@ fn a_cluster_of_two_placements_counts_once() {
     set.set_placement("q", Some(selects(&["c1"])));
     let work_for = |placement: &str, letters: &str| {
         let key = WorkKey {
-            cluster: "c1".to_owned(),
-            name: work_name("default", "web", placement),
+            cluster: "c1".into(),
+            name: work_name("default", "web", placement).into(),
         };
         let resource = ResourceKey {
             group: String::new(),
@@ -245,7 +245,7 @@ fn deletion_blockers_appear_in_the_message_and_conditions() {
             format!("Ready=false Deleting {text}")
         ]
     );
-    let offline = BTreeMap::from([("c2".to_owned(), Timestamp::from_second(90).unwrap())]);
+    let offline = BTreeMap::from([("c2".into(), Timestamp::from_second(90).unwrap())]);
     set.set_offline(Arc::new(offline));
     let since = format!("{text}, the agent of c2 has been offline since 1970-01-01T00:01:30Z");
     assert_eq!(checked_status(&set).2, since);
@@ -262,7 +262,7 @@ fn a_deselected_offline_cluster_does_not_affect_readiness() {
     set.set_work(key("c2"), terminating);
     set.set_placement("p", Some(selects(&["c1"])));
     set.set_offline(Arc::new(BTreeMap::from([(
-        "c2".to_owned(),
+        "c2".into(),
         Timestamp::UNIX_EPOCH,
     )])));
     assert_eq!(checked_status(&set).1, Some(ReplicaSetPhase::Ready));
@@ -292,7 +292,7 @@ fn refused_writes_appear_in_the_conditions() {
 fn progressing_names_an_agent_that_goes_offline_mid_rollout() {
     let mut set = set(&["c1"], &RolloutPlan::default());
     set.set_work(key("c1"), work(NEW, "A"));
-    let offline = BTreeMap::from([("c1".to_owned(), Timestamp::UNIX_EPOCH)]);
+    let offline = BTreeMap::from([("c1".into(), Timestamp::UNIX_EPOCH)]);
     set.set_offline(Arc::new(offline));
     assert_eq!(
         checked_status(&set).0[3],
@@ -542,8 +542,8 @@ proptest! {
         set.tick(now);
         set.set_template(template(&[("p", &strategy), ("q", &RolloutPlan::default())]));
         let work_key = |placement: &str, cluster: usize| WorkKey {
-            cluster: CLUSTERS[cluster].to_owned(),
-            name: work_name("default", "web", placement),
+            cluster: CLUSTERS[cluster].into(),
+            name: work_name("default", "web", placement).into(),
         };
         let subset = |mask: usize| -> Vec<&str> {
             let all = CLUSTERS.iter().enumerate();
@@ -563,11 +563,11 @@ proptest! {
                 Event::Pause(bits) => set.set_pause(Pause {
                     all: bits & 7 < 1,
                     clusters: subset(usize::from(bits >> 4 & 7))
-                        .into_iter().map(ToOwned::to_owned).collect(),
+                        .into_iter().map(Into::into).collect(),
                 }),
                 Event::Offline(bits) => {
                     let offline = subset(usize::from(bits & 7)).into_iter();
-                    set.set_offline(Arc::new(offline.map(|c| (c.to_owned(), now)).collect()));
+                    set.set_offline(Arc::new(offline.map(|c| (c.into(), now)).collect()));
                 }
                 Event::Hub(deleting, refused) => set.set_hub_state(HubState {
                     deleting,

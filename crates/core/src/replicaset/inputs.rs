@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use jiff::Timestamp;
+use muster_api::ClusterName;
 use muster_api::constants as names;
 use muster_api::placement::PlacementDecision;
 use muster_api::replicaset::LocalPlacementReference;
@@ -105,7 +106,7 @@ pub struct PlacementFacts {
     /// Number of entries in `status.decisionGroups`.
     pub decision_groups: usize,
     /// Clusters in its PlacementDecisions.
-    pub clusters: BTreeSet<Arc<str>>,
+    pub clusters: BTreeSet<ClusterName>,
     /// The clusters by group, or an error for the first invalid group index.
     pub groups: Result<Groups, PlanError>,
 }
@@ -134,12 +135,12 @@ impl PlacementFacts {
             ..Self::default()
         };
         for decision in decisions {
-            let clusters: Vec<Arc<str>> = decision
+            let clusters: Vec<ClusterName> = decision
                 .clusters
                 .iter()
                 .map(|cluster| match facts.clusters.get(cluster.as_str()) {
-                    Some(known) => Arc::clone(known),
-                    None => Arc::from(cluster.as_str()),
+                    Some(known) => known.clone(),
+                    None => ClusterName::from(cluster.as_str()),
                 })
                 .collect();
             facts.clusters.extend(clusters.iter().cloned());
@@ -227,7 +228,7 @@ pub struct Pause {
     /// The whole set is paused.
     pub all: bool,
     /// Individually paused clusters.
-    pub clusters: BTreeSet<String>,
+    pub clusters: BTreeSet<ClusterName>,
 }
 
 /// Returns whether the annotations pause a replica set or cluster.
@@ -247,7 +248,7 @@ impl Pause {
                 .split(',')
                 .map(str::trim)
                 .filter(|cluster| !cluster.is_empty())
-                .map(ToOwned::to_owned)
+                .map(Into::into)
                 .collect(),
         }
     }

@@ -2,12 +2,14 @@
 
 use std::collections::HashMap;
 
+use muster_api::ClusterName;
+
 use super::counts::Counts;
 
 /// The amount by which the sum of all placements overcounts. Empty for sets with one placement.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Overlap {
-    clusters: HashMap<String, Counts>,
+    clusters: HashMap<ClusterName, Counts>,
     pub(super) total: Counts,
 }
 
@@ -22,7 +24,7 @@ impl Overlap {
         }
         if excess != Counts::default() {
             self.total.add(excess);
-            self.clusters.insert(cluster.to_owned(), excess);
+            self.clusters.insert(cluster.into(), excess);
         }
     }
 }

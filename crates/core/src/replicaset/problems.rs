@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use muster_api::{ClusterName, WorkName};
+
 use super::work_key::WorkKey;
 
 /// Maximum length of a problem message, in bytes. It fits a cause and an object name, and keeps
@@ -113,8 +115,8 @@ impl ProblemIndex {
     /// Returns the first cluster with this kind of problem, and the problem.
     pub(super) fn first(&self, kind: ProblemKind) -> Option<(&str, &WorkProblem)> {
         let lowest = WorkKey {
-            cluster: String::new(),
-            name: String::new(),
+            cluster: ClusterName::default(),
+            name: WorkName::default(),
         };
         let (found, problem) = self.works.range((kind, lowest)..).next()?;
         (found.0 == kind).then_some((&*found.1.cluster, &**problem))
@@ -149,8 +151,8 @@ mod tests {
     #[test]
     fn the_first_cluster_of_each_kind_is_named() {
         let key = |cluster: &str| WorkKey {
-            cluster: cluster.to_owned(),
-            name: "w".to_owned(),
+            cluster: cluster.into(),
+            name: "w".into(),
         };
         let problem = |kind, text| Some(Arc::new(WorkProblem::new(kind, "R", text)));
         let mut problems = ProblemIndex::default();

@@ -464,7 +464,7 @@ mod tests {
             let mut hub = Hub::new(&["c1", "c2"], strategy);
             hub.report("c1", letters);
             hub.report("c2", "AVp");
-            let offline = BTreeMap::from([("c2".to_owned(), hub.now)]);
+            let offline = BTreeMap::from([("c2".into(), hub.now)]);
             hub.set.set_offline(Arc::new(offline));
             hub.advance(29);
             assert_eq!(

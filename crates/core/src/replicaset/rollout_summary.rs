@@ -1,6 +1,7 @@
 //! Describes the progress of a rollout and what blocks it.
 
 use jiff::Timestamp;
+use muster_api::ClusterName;
 use muster_api::constants as names;
 
 use super::ReplicaSet;
@@ -191,7 +192,7 @@ impl ReplicaSet {
     /// Summarizes all rollouts. Costs O(placements + paused clusters).
     pub(super) fn rollout_summary(&self) -> RolloutSummary<'_> {
         let rollouts = || self.placements.values().filter_map(|p| p.rollout());
-        let held = self.pause.clusters.iter().map(String::as_str);
+        let held = self.pause.clusters.iter().map(ClusterName::as_str);
         RolloutSummary {
             tally: self.tally(),
             paused: self.pause.all,

@@ -398,7 +398,7 @@ fn a_paused_cluster_is_skipped_without_blocking_others() {
     let strategy = progressive(&json!({"maxConcurrency": 1}));
     let mut fixture = Fixture::new(&strategy, selects(&["c1", "c2"]));
     let pause = Pause {
-        clusters: ["c1".to_owned(), "elsewhere".to_owned()].into(),
+        clusters: ["c1".into(), "elsewhere".into()].into(),
         ..Pause::default()
     };
     fixture.set.set_pause(pause.clone());
@@ -656,12 +656,9 @@ fn clusters_are_sorted_worst_phase_first() {
     assert_eq!(fixture.actions(), started);
     fixture.set.set_pause(Pause {
         all: false,
-        clusters: BTreeSet::from(["c6".to_owned()]),
+        clusters: BTreeSet::from(["c6".into()]),
     });
-    let offline = BTreeMap::from([
-        ("c4".to_owned(), fixture.now),
-        ("c7".to_owned(), fixture.now),
-    ]);
+    let offline = BTreeMap::from([("c4".into(), fixture.now), ("c7".into(), fixture.now)]);
     fixture.set.set_offline(Arc::new(offline));
     fixture.report("c1", V1, "AV");
     fixture.advance(10);

@@ -1,9 +1,9 @@
 //! Drives the rollouts of all placements of a set.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use jiff::Timestamp;
+use muster_api::ClusterName;
 
 use super::inputs::{Pause, PlanError, WorkFacts};
 use super::state::{Placement, Replan, ReplicaSet};
@@ -16,7 +16,7 @@ impl ReplicaSet {
     /// Pauses or resumes the set and individual clusters.
     pub fn set_pause(&mut self, pause: Pause) {
         let before = std::mem::replace(&mut self.pause, pause);
-        let changed: Vec<String> = before
+        let changed: Vec<ClusterName> = before
             .clusters
             .symmetric_difference(&self.pause.clusters)
             .cloned()
@@ -105,7 +105,7 @@ impl ReplicaSet {
         for cluster in started {
             for (name, placement) in &self.placements {
                 if placement.selects(&cluster) {
-                    self.dirty.insert((name.clone(), cluster.to_string()));
+                    self.dirty.insert((name.clone(), cluster.clone()));
                 }
             }
         }
@@ -117,7 +117,7 @@ impl ReplicaSet {
             return;
         };
         self.replan = None;
-        let mut taken: BTreeSet<Arc<str>> = BTreeSet::new();
+        let mut taken: BTreeSet<ClusterName> = BTreeSet::new();
         for reference in &current.placements {
             let Some(placement) = self.placements.get_mut(&reference.name) else {
                 continue;

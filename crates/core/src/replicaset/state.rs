@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use jiff::Timestamp;
+use muster_api::{ClusterName, WorkName};
 
 use super::counts::{Counts, PackedCounts};
 use super::feedback_report::Shapes;
@@ -48,7 +49,7 @@ pub(super) struct Placement {
     pub(super) rollout: Option<Result<Rollout, PlanError>>,
     pub(super) count: Counts,
     /// Work names by cluster. The first one that is not being deleted represents the cluster.
-    pub(super) works: BTreeMap<String, BTreeSet<String>>,
+    pub(super) works: BTreeMap<ClusterName, BTreeSet<WorkName>>,
 }
 
 /// The state of one replica set. See the module documentation.
@@ -73,7 +74,7 @@ pub struct ReplicaSet {
     pub(super) desired: usize,
     pub(super) hub_state: HubState,
     /// Clusters with offline agents, and when each went offline.
-    pub(super) offline: Arc<BTreeMap<String, Timestamp>>,
+    pub(super) offline: Arc<BTreeMap<ClusterName, Timestamp>>,
     pub(super) pause: Pause,
     /// Set when the rollouts must be rebuilt.
     pub(super) replan: Option<Replan>,
@@ -81,7 +82,7 @@ pub struct ReplicaSet {
     pub(super) now: Timestamp,
     /// Placement and cluster pairs to reconcile. An empty placement name stands for any
     /// unreferenced placement.
-    pub(super) dirty: BTreeSet<(String, String)>,
+    pub(super) dirty: BTreeSet<(String, ClusterName)>,
 }
 
 impl Placement {
@@ -127,7 +128,7 @@ impl ReplicaSet {
 
     /// Records which agents are offline and when they went offline. Their clusters count as
     /// unknown.
-    pub fn set_offline(&mut self, offline: Arc<BTreeMap<String, Timestamp>>) {
+    pub fn set_offline(&mut self, offline: Arc<BTreeMap<ClusterName, Timestamp>>) {
         self.offline = offline;
     }
 

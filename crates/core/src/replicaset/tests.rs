@@ -59,8 +59,8 @@ pub(super) fn in_groups(groups: &[(&str, &str, &[&str])]) -> Arc<PlacementFacts>
 
 pub(super) fn key(cluster: &str) -> WorkKey {
     WorkKey {
-        cluster: cluster.to_owned(),
-        name: work_name("default", "web", "p"),
+        cluster: cluster.into(),
+        name: work_name("default", "web", "p").into(),
     }
 }
 
@@ -376,7 +376,7 @@ fn an_offline_cluster_is_reported_as_unknown_with_a_timestamp() {
         let offline = clusters.iter();
         Arc::new(
             offline
-                .map(|(cluster, since)| ((*cluster).to_owned(), at(*since)))
+                .map(|(cluster, since)| ((*cluster).into(), at(*since)))
                 .collect(),
         )
     };

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::ops::Range;
-use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
+use muster_api::ClusterName;
 
 use super::cluster::ClusterState;
 use super::stages::{Group, Groups, Plan, Stage, plan};
@@ -146,7 +146,7 @@ pub struct Rollout {
     deadline: Option<Duration>,
     stages: Vec<Stage>,
     mandatory: usize,
-    members: HashMap<Arc<str>, Member>,
+    members: HashMap<ClusterName, Member>,
     /// Stages with waiting, just started or failing clusters. Scheduling skips the others.
     busy: BTreeSet<usize>,
     /// Number of active clusters in the mandatory stages and in the remaining stages.
@@ -157,8 +157,8 @@ pub struct Rollout {
     /// Number of clusters in any phase that failed to apply the template.
     apply_failures: u32,
     /// Clusters in flight, oldest first.
-    in_flight: BTreeSet<(Timestamp, Arc<str>)>,
-    timers: BTreeSet<(Timestamp, Arc<str>)>,
+    in_flight: BTreeSet<(Timestamp, ClusterName)>,
+    timers: BTreeSet<(Timestamp, ClusterName)>,
 }
 
 /// The result of scanning stages for the next cluster.
@@ -199,7 +199,7 @@ impl Rollout {
             timers: BTreeSet::new(),
         };
         for (cluster, stage) in members {
-            rollout.stages[stage].waiting.insert(Arc::clone(&cluster));
+            rollout.stages[stage].waiting.insert(cluster.clone());
             rollout.busy.insert(stage);
             rollout.tally.waiting += 1;
             let member = Member {
@@ -314,7 +314,7 @@ impl Rollout {
     }
 
     /// Starts and returns the next cluster, if the strategy allows one.
-    pub fn next(&mut self, now: Timestamp) -> Option<Arc<str>> {
+    pub fn next(&mut self, now: Timestamp) -> Option<ClusterName> {
         let mandatory = self.open_stage(0..self.mandatory, self.active[0]);
         let stage = match mandatory {
             Scan::Open(stage) => stage,
@@ -347,7 +347,7 @@ impl Rollout {
         while let Some((at, cluster)) = self.timers.first()
             && *at <= now
         {
-            let cluster = Arc::clone(cluster);
+            let cluster = cluster.clone();
             let Some(member) = self.members.get(&cluster) else {
                 return; // every timer belongs to a member
             };
@@ -513,7 +513,7 @@ impl Rollout {
         let Some((cluster, _)) = self.members.get_key_value(cluster) else {
             return;
         };
-        let cluster = Arc::clone(cluster);
+        let cluster = cluster.clone();
         let Some(member) = self.members.get_mut(&cluster) else {
             return;
         };
@@ -522,21 +522,21 @@ impl Rollout {
         self.stuck += u32::from(member.is_stuck());
         self.stuck -= u32::from(was_stuck);
         if let Some(at) = member.wake.take() {
-            self.timers.remove(&(at, Arc::clone(&cluster)));
+            self.timers.remove(&(at, cluster.clone()));
         }
         if before.is_in_flight()
             && let Some(since) = member.since
         {
-            self.in_flight.remove(&(since, Arc::clone(&cluster)));
+            self.in_flight.remove(&(since, cluster.clone()));
         }
         (member.since, member.wake) = (since, wake);
         if let Some(at) = wake {
-            self.timers.insert((at, Arc::clone(&cluster)));
+            self.timers.insert((at, cluster.clone()));
         }
         if phase.is_in_flight()
             && let Some(since) = since
         {
-            self.in_flight.insert((since, Arc::clone(&cluster)));
+            self.in_flight.insert((since, cluster.clone()));
         }
         *self.tally.slot(before) -= 1;
         *self.tally.slot(phase) += 1;
@@ -554,7 +554,7 @@ impl Rollout {
         let failed = |phase| phase == RolloutPhase::Failed;
         count(&mut stage.recoverable, failed(before), failed(phase));
         match (before.is_failing(), phase.is_failing()) {
-            (false, true) => drop(stage.failing.insert(Arc::clone(&cluster))),
+            (false, true) => drop(stage.failing.insert(cluster.clone())),
             (true, false) => drop(stage.failing.remove(&cluster)),
             _ => {}
         }

@@ -1,7 +1,8 @@
 //! Orders the decision groups of a placement into stages.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+
+use muster_api::ClusterName;
 
 use super::strategy::{Order, Strategy};
 
@@ -18,7 +19,7 @@ pub struct Group {
 }
 
 /// The groups of a placement with their clusters.
-pub type Groups = BTreeMap<Group, BTreeSet<Arc<str>>>;
+pub type Groups = BTreeMap<Group, BTreeSet<ClusterName>>;
 
 /// Clusters that roll out together, and their counters.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,9 +30,9 @@ pub(super) struct Stage {
     pub(super) concurrency: Option<u32>,
     pub(super) max_failures: u32,
     /// Clusters that are neither started nor held.
-    pub(super) waiting: BTreeSet<Arc<str>>,
+    pub(super) waiting: BTreeSet<ClusterName>,
     /// Clusters that failed or timed out.
-    pub(super) failing: BTreeSet<Arc<str>>,
+    pub(super) failing: BTreeSet<ClusterName>,
     /// Number of failing clusters that have not timed out.
     pub(super) recoverable: u32,
     /// Number of started clusters that have not applied the work yet.
@@ -64,7 +65,7 @@ impl Stage {
 pub(super) struct Plan {
     pub(super) stages: Vec<Stage>,
     pub(super) mandatory: usize,
-    pub(super) members: Vec<(Arc<str>, usize)>,
+    pub(super) members: Vec<(ClusterName, usize)>,
 }
 
 fn size(clusters: usize) -> u32 {
@@ -93,10 +94,10 @@ pub(super) fn plan(strategy: &Strategy, groups: &Groups) -> Plan {
     };
     let mut placed = BTreeSet::new();
     // A cluster that is in several groups belongs to the first.
-    let mut claim = |clusters: &BTreeSet<Arc<str>>| -> Vec<Arc<str>> {
+    let mut claim = |clusters: &BTreeSet<ClusterName>| -> Vec<ClusterName> {
         let new = clusters
             .iter()
-            .filter(|cluster| placed.insert(Arc::clone(cluster)));
+            .filter(|cluster| placed.insert((*cluster).clone()));
         new.cloned().collect()
     };
     for (group, clusters) in groups.iter().filter(|(group, _)| is_mandatory(group)) {
@@ -109,7 +110,7 @@ pub(super) fn plan(strategy: &Strategy, groups: &Groups) -> Plan {
     let others = groups.iter().filter(|(group, _)| !is_mandatory(group));
     match strategy.order {
         Order::All | Order::Progressive(_) => {
-            let rest: Vec<Arc<str>> = others.flat_map(|(_, clusters)| claim(clusters)).collect();
+            let rest: Vec<ClusterName> = others.flat_map(|(_, clusters)| claim(clusters)).collect();
             let count = size(rest.len());
             let concurrency = match strategy.order {
                 Order::Progressive(Some(concurrency)) => concurrency.concurrency(count),

@@ -4,10 +4,10 @@
 //! therefore compare outcomes: which clusters start, and the phases of the others.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use anyhow::anyhow;
 use jiff::{SignedDuration, Timestamp};
+use muster_api::ClusterName;
 use muster_api::rollout::RolloutStrategy;
 use muster_core::rollout::{ClusterState, Group, Groups, Report, Rollout, RolloutPhase, Strategy};
 use serde_json::Value;
@@ -20,7 +20,7 @@ fn groups(record: &Value) -> Option<Groups> {
         let index = text(group, "index").parse().ok()?;
         let name = text(group, "name").to_owned();
         let clusters = section(group, "clusters").iter();
-        let clusters = clusters.map(|cluster| Arc::from(cluster.as_str().unwrap()));
+        let clusters = clusters.map(|cluster| ClusterName::from(cluster.as_str().unwrap()));
         groups
             .entry(Group { index, name })
             .or_default()
@@ -297,7 +297,10 @@ fn upstream_engine_vectors_pass() {
                     index: index.try_into().unwrap(),
                     name: name.to_owned(),
                 };
-                (group, clusters.split_whitespace().map(Arc::from).collect())
+                (
+                    group,
+                    clusters.split_whitespace().map(ClusterName::from).collect(),
+                )
             })
             .collect();
         let statuses: Vec<Status<'_>> = known

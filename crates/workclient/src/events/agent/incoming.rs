@@ -1,6 +1,7 @@
 //! Merges a received work into the stored one.
 
 use jiff::Timestamp;
+use muster_api::ResourceId;
 use muster_api::constants::MANIFEST_WORK_FINALIZER;
 use muster_api::work::ManifestWork;
 use muster_cloudevents::resync::Resource;
@@ -11,7 +12,7 @@ use super::naming::NAME_ANNOTATION;
 /// A received work, prepared for storage.
 pub(super) struct Incoming {
     object: Value,
-    uid: String,
+    uid: ResourceId,
     deleting: bool,
     version: i64,
 }
@@ -31,7 +32,7 @@ impl Incoming {
         let object = serde_json::to_value(&work)?;
         Ok(Self {
             object,
-            uid,
+            uid: uid.into(),
             deleting,
             version,
         })

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use muster_api::work::{ManifestWork, ManifestWorkSpec};
+use muster_api::{ClusterName, ResourceId, SourceId, WorkName};
 use muster_cloudevents::client::AgentEntry;
 use muster_cloudevents::resync::Resource;
 use muster_cloudevents::work::{SOURCE_LABEL, deleted_condition};
@@ -14,17 +15,17 @@ use super::naming::{is_name, name_of, restore_source_identity, with_uid};
 
 #[derive(Debug, Default)]
 pub(super) struct AgentIndex {
-    cluster: String,
-    held: HashMap<String, Entry>,
+    cluster: ClusterName,
+    held: HashMap<ResourceId, Entry>,
     /// UIDs by local name.
-    names: HashMap<String, String>,
+    names: HashMap<WorkName, ResourceId>,
 }
 
 /// The indexed fields of a work.
 #[derive(Debug, Clone)]
 pub struct Entry {
-    pub(super) name: String,
-    pub(super) source: String,
+    pub(super) name: WorkName,
+    pub(super) source: SourceId,
     pub(super) version: i64,
     pub(super) deleting: bool,
     /// The tombstone of a deleted work, kept until it has been sent.
@@ -38,13 +39,13 @@ pub struct Entry {
 /// The local name for a received work.
 enum LocalName {
     /// Use this name.
-    Name(String),
+    Name(WorkName),
     /// Use this name, and remove the work with this UID, which the source has replaced.
-    Replacing(String, String),
+    Replacing(WorkName, ResourceId),
     /// It has been replaced already.
     Replaced,
     /// The name is in use until another work is deleted.
-    Taken(String),
+    Taken(ResourceId),
 }
 
 /// The decision on a received work.
@@ -52,18 +53,18 @@ enum LocalName {
 pub enum Admission {
     /// Store it under `name`. If that fails, restore the `previous` entry.
     Store {
-        name: String,
+        name: WorkName,
         previous: Option<Entry>,
     },
     /// It is already deleted. Report that to its source.
     Deleted,
     /// The work with this UID has the same name and is still being deleted.
-    Blocked(String),
+    Blocked(ResourceId),
 }
 
 impl AgentIndex {
     /// Indexes the works that survived a restart.
-    pub(super) fn new(cluster: String, works: impl Iterator<Item = ManifestWork>) -> Self {
+    pub(super) fn new(cluster: ClusterName, works: impl Iterator<Item = ManifestWork>) -> Self {
         let mut index = Self {
             cluster,
             ..Self::default()
@@ -82,7 +83,7 @@ impl AgentIndex {
         self.held.get(uid)
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&String, &Entry)> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&ResourceId, &Entry)> {
         self.held.iter()
     }
 
@@ -163,7 +164,7 @@ impl AgentIndex {
     }
 
     /// Returns the UIDs of the works that should be in the local API.
-    pub(super) fn expected(&self) -> Vec<String> {
+    pub(super) fn expected(&self) -> Vec<ResourceId> {
         let held = self.held.iter();
         held.filter(|(_, entry)| entry.gone.is_none())
             .map(|(uid, _)| uid.clone())
@@ -179,18 +180,18 @@ impl AgentIndex {
         let name = if is_name(&name) { name } else { name_of(uid) };
         let Some((holder, other)) = self
             .names
-            .get(&name)
+            .get(name.as_str())
             .and_then(|holder| Some((holder, self.held.get(holder)?)))
         else {
-            return LocalName::Name(name);
+            return LocalName::Name(name.into());
         };
         if other.source != source {
-            return LocalName::Name(with_uid(&name, uid));
+            return LocalName::Name(with_uid(&name, uid).into());
         }
         match (work.is_deleting(), other.deleting) {
             (true, _) => LocalName::Replaced,
             (false, true) => LocalName::Taken(holder.clone()),
-            (false, false) => LocalName::Replacing(name, holder.clone()),
+            (false, false) => LocalName::Replacing(name.into(), holder.clone()),
         }
     }
 
@@ -201,9 +202,9 @@ impl AgentIndex {
             work.metadata = meta.clone();
         }
         work.metadata.uid = Some(uid.to_owned());
-        work.metadata.namespace = Some(self.cluster.clone());
+        work.metadata.namespace = Some(self.cluster.to_string());
         let labels = work.metadata.labels.get_or_insert_default();
-        labels.insert(SOURCE_LABEL.to_owned(), entry.source.clone());
+        labels.insert(SOURCE_LABEL.to_owned(), entry.source.to_string());
         let condition = deleted_condition(&self.cluster, Timestamp::now());
         work.status.get_or_insert_default().conditions = vec![condition];
         restore_source_identity(&mut work, entry.version);
@@ -219,9 +220,9 @@ impl AgentIndex {
 
     fn insert(&mut self, uid: &str, entry: Entry) {
         if entry.gone.is_none() {
-            self.names.insert(entry.name.clone(), uid.to_owned());
+            self.names.insert(entry.name.clone(), uid.into());
         }
-        self.held.insert(uid.to_owned(), entry);
+        self.held.insert(uid.into(), entry);
     }
 
     pub(super) fn remove(&mut self, uid: &str) -> Option<Entry> {
@@ -242,7 +243,7 @@ impl Entry {
     /// Creates the entry of a work whose status has not been seen yet.
     fn of(work: &ManifestWork) -> Self {
         Self {
-            name: work.metadata.name.clone().unwrap_or_default(),
+            name: work.metadata.name.clone().unwrap_or_default().into(),
             source: source_of(work),
             version: work.version(),
             deleting: work.is_deleting(),
@@ -254,7 +255,7 @@ impl Entry {
 
     pub(super) fn held(&self, uid: &str) -> AgentEntry {
         AgentEntry {
-            uid: uid.to_owned(),
+            uid: uid.into(),
             source: self.source.clone(),
             version: self.version,
             deleting: self.deleting,
@@ -262,8 +263,8 @@ impl Entry {
     }
 }
 
-fn source_of(work: &ManifestWork) -> String {
+fn source_of(work: &ManifestWork) -> SourceId {
     let labels = work.metadata.labels.as_ref();
     let source = labels.and_then(|labels| labels.get(SOURCE_LABEL));
-    source.cloned().unwrap_or_default()
+    source.cloned().unwrap_or_default().into()
 }

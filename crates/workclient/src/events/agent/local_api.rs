@@ -8,6 +8,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     CustomResourceDefinition, JSONSchemaProps, JSONSchemaPropsOrArray,
 };
 use kube::Client;
+use muster_api::ClusterName;
 use muster_api::work::ManifestWork;
 use muster_apiserver::{ApiServer, Storage};
 use muster_cloudevents::bus::Bus;
@@ -26,7 +27,7 @@ use crate::events::{EventLink, EventsError, HubLink};
 #[derive(Debug, Clone)]
 pub struct AgentEvents {
     /// The cluster.
-    pub cluster: String,
+    pub cluster: ClusterName,
     /// The agent's id in its events.
     pub agent: String,
     /// The topic scheme.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use muster_api::ResourceId;
 use muster_api::work::ManifestWork;
 use tokio::sync::oneshot;
 
@@ -21,21 +22,21 @@ pub enum AgentMessage {
     /// An admitted work could not be stored.
     StoreFailed {
         /// The work's UID.
-        uid: String,
+        uid: ResourceId,
         /// The index entry to restore.
         previous: Option<Entry>,
     },
     /// A work in the local API was listed or changed.
     StatusObserved {
         /// The work's UID.
-        uid: String,
+        uid: ResourceId,
         /// The digest of its status.
         digest: u64,
     },
     /// A status was hashed for a resync.
     StatusHashed {
         /// The work's UID.
-        uid: String,
+        uid: ResourceId,
         /// The digest of its status.
         digest: u64,
         /// The hash that resyncs compare.
@@ -44,12 +45,12 @@ pub enum AgentMessage {
     /// A work is no longer in the local API.
     WorkRemoved {
         /// The work's UID.
-        uid: String,
+        uid: ResourceId,
         /// Its last metadata, unless the watch missed the deletion.
         metadata: Option<Box<ObjectMeta>>,
     },
     /// The broker acknowledged the `Deleted` status of the work with this UID.
-    DeletionSent(String),
+    DeletionSent(ResourceId),
     /// Answered once all earlier messages have been handled.
     Barrier(oneshot::Sender<()>),
 }

@@ -58,12 +58,12 @@ impl AgentSession {
             .list::<WithoutSpec>(&cluster)
             .into_iter()
             .map(ManifestWork::from);
-        let index = watch::Sender::new(AgentIndex::new(cluster.clone(), stored));
+        let index = watch::Sender::new(AgentIndex::new(cluster.as_str().into(), stored));
         let (session, receiver) = Mailbox::new();
         let store = Arc::new(LocalWorks {
             mirror,
             api: Api::namespaced(server.uncounted_client(), &cluster),
-            cluster,
+            cluster: cluster.into(),
             codec: *agent.codec(),
             index: index.subscribe(),
             session,

@@ -9,6 +9,7 @@ use kube::Api;
 use kube::api::ListParams;
 use kube::runtime::{WatchStreamExt, watcher};
 use muster_api::work::{ManifestWork, ManifestWorkSpec, ManifestWorkStatus, RawManifestWork};
+use muster_api::{ClusterName, ResourceId};
 use muster_apiserver::{Mirror, MirrorError};
 use muster_cloudevents::client::{AgentEntry, AgentStore, ReadError, SpecOutcome, WriteError};
 use muster_cloudevents::protocol::Codec;
@@ -65,7 +66,7 @@ enum ReceiveError {
 pub(super) struct LocalWorks {
     pub(super) mirror: Mirror,
     pub(super) api: Api<RawManifestWork>,
-    pub(super) cluster: String,
+    pub(super) cluster: ClusterName,
     pub(super) codec: WorkCodec,
     pub(super) index: watch::Receiver<AgentIndex>,
     pub(super) session: Mailbox<AgentMessage>,
@@ -74,7 +75,7 @@ pub(super) struct LocalWorks {
 impl LocalWorks {
     /// Reports the statuses and deletions in the local API to the session.
     pub(super) async fn watch(self: Arc<Self>) {
-        let mut missing: HashSet<String> = HashSet::new();
+        let mut missing: HashSet<ResourceId> = HashSet::new();
         let mut events = watcher(self.api.clone(), watcher::Config::default())
             .default_backoff()
             .boxed();
@@ -89,14 +90,14 @@ impl LocalWorks {
                 }
                 Ok(watcher::Event::InitDone) => {
                     for uid in missing.drain() {
-                        debug!(uid, "relist found that a work was deleted");
+                        debug!(uid = uid.as_str(), "relist found that a work was deleted");
                         self.report_removal(uid, None).await;
                     }
                 }
                 Ok(watcher::Event::Apply(work)) => self.report_status(work).await,
                 Ok(watcher::Event::Delete(work)) => {
                     let uid = work.metadata.uid.clone().unwrap_or_default();
-                    self.report_removal(uid, Some(Box::new(work.metadata)))
+                    self.report_removal(uid.into(), Some(Box::new(work.metadata)))
                         .await;
                 }
                 Err(error) => warn!(%error, "work store watch failed, retrying"),
@@ -118,11 +119,14 @@ impl LocalWorks {
         let uid = work.metadata.uid.unwrap_or_default();
         let digest = status_digest(work.status.as_deref());
         self.session
-            .send(AgentMessage::StatusObserved { uid, digest })
+            .send(AgentMessage::StatusObserved {
+                uid: uid.into(),
+                digest,
+            })
             .await;
     }
 
-    async fn report_removal(&self, uid: String, metadata: Option<Box<ObjectMeta>>) {
+    async fn report_removal(&self, uid: ResourceId, metadata: Option<Box<ObjectMeta>>) {
         self.session
             .send(AgentMessage::WorkRemoved { uid, metadata })
             .await;
@@ -143,13 +147,20 @@ impl LocalWorks {
             Admission::Deleted => Ok(SpecOutcome::SendStatus),
             Admission::Blocked(other) => {
                 let name = work.metadata.name.clone().unwrap_or_default();
-                Err(ReceiveError::NameInUse { name, uid, other })
+                Err(ReceiveError::NameInUse {
+                    name,
+                    uid,
+                    other: other.to_string(),
+                })
             }
             Admission::Store { name, previous } => {
                 let result = self.write(Arc::unwrap_or_clone(work), &name).await;
                 if result.is_err() {
                     self.session
-                        .send(AgentMessage::StoreFailed { uid, previous })
+                        .send(AgentMessage::StoreFailed {
+                            uid: uid.into(),
+                            previous,
+                        })
                         .await;
                     self.barrier().await;
                 }
@@ -234,7 +245,9 @@ impl AgentStore for LocalWorks {
     async fn sent(&self, work: &ManifestWork) {
         if self.codec.is_deleted(work) {
             let uid = work.uid().to_owned();
-            self.session.send(AgentMessage::DeletionSent(uid)).await;
+            self.session
+                .send(AgentMessage::DeletionSent(uid.into()))
+                .await;
             self.barrier().await;
         }
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use muster_api::work::{ManifestWork, ManifestWorkSpec, ManifestWorkStatus};
+use muster_api::{ClusterName, ResourceId, WorkName};
 use muster_cloudevents::client::{SourceEntry, StatusOutcome};
 use muster_cloudevents::resync::{StatusHash, StatusHashes};
 use tracing::warn;
@@ -28,17 +29,17 @@ pub(super) enum Change {
 
 #[derive(Default)]
 pub(super) struct SourceIndex {
-    works: HashMap<String, Entry>,
-    clusters: HashMap<Arc<str>, HashSet<String>>,
+    works: HashMap<ResourceId, Entry>,
+    clusters: HashMap<ClusterName, HashSet<ResourceId>>,
     complete: bool,
     /// The UIDs seen in the running list.
-    listing: Option<HashSet<String>>,
+    listing: Option<HashSet<ResourceId>>,
 }
 
 /// The indexed fields of a work.
 struct Entry {
-    cluster: Arc<str>,
-    name: String,
+    cluster: ClusterName,
+    name: WorkName,
     version: i64,
     deleting: bool,
     has_status: bool,
@@ -90,10 +91,10 @@ impl SourceIndex {
         Some(entry)
     }
 
-    fn cluster(&self, name: &str) -> Arc<str> {
+    fn cluster(&self, name: &str) -> ClusterName {
         match self.clusters.get_key_value(name) {
-            Some((known, _)) => Arc::clone(known),
-            None => Arc::from(name),
+            Some((known, _)) => known.clone(),
+            None => ClusterName::from(name),
         }
     }
 
@@ -116,8 +117,8 @@ impl SourceIndex {
         self.works.get(uid).map(|entry| entry.known(uid))
     }
 
-    pub(super) fn clusters(&self) -> BTreeSet<String> {
-        self.clusters.keys().map(ToString::to_string).collect()
+    pub(super) fn clusters(&self) -> BTreeSet<ClusterName> {
+        self.clusters.keys().cloned().collect()
     }
 
     pub(super) fn status_hashes(&self, cluster: &str) -> StatusHashes {
@@ -146,9 +147,9 @@ impl SourceIndex {
     }
 
     /// Returns a work's cluster and name.
-    pub(super) fn location(&self, uid: &str) -> Option<(Arc<str>, String)> {
+    pub(super) fn location(&self, uid: &str) -> Option<(ClusterName, WorkName)> {
         let entry = self.works.get(uid)?;
-        Some((Arc::clone(&entry.cluster), entry.name.clone()))
+        Some((entry.cluster.clone(), entry.name.clone()))
     }
 
     /// Whether [`observe`](Self::observe) would need the work's decoded status.
@@ -164,7 +165,7 @@ impl SourceIndex {
     }
 
     /// Finishes a list. Returns the works that disappeared without their agent's confirmation.
-    pub(super) fn finish_list(&mut self) -> Vec<String> {
+    pub(super) fn finish_list(&mut self) -> Vec<ResourceId> {
         self.complete = true;
         let Some(named) = self.listing.take() else {
             return Vec::new();
@@ -189,7 +190,7 @@ impl SourceIndex {
         let uid = work.uid.as_str();
         let listing = self.listing.is_some();
         if let Some(named) = &mut self.listing {
-            named.insert(uid.to_owned());
+            named.insert(uid.into());
         }
         if let Some(entry) = self.works.get_mut(uid) {
             if entry.needs_status(work) {
@@ -213,7 +214,7 @@ impl SourceIndex {
         let cluster = self.cluster(&work.cluster);
         let status = work.decode_status();
         let entry = Entry {
-            cluster: Arc::clone(&cluster),
+            cluster: cluster.clone(),
             name: work.name.clone(),
             version,
             deleting,
@@ -228,9 +229,9 @@ impl SourceIndex {
             pending: None,
             send_failure: None,
         };
-        self.works.insert(uid.to_owned(), entry);
+        self.works.insert(uid.into(), entry);
         let uids = self.clusters.entry(cluster).or_default();
-        uids.insert(uid.to_owned());
+        uids.insert(uid.into());
         if listing {
             Change::Listed
         } else {
@@ -267,8 +268,8 @@ impl SourceIndex {
             Deletion::Written => return None,
         };
         Some(StatusPatch {
-            uid: uid.to_owned(),
-            cluster: Arc::clone(&entry.cluster),
+            uid: uid.into(),
+            cluster: entry.cluster.clone(),
             name: entry.name.clone(),
             update,
         })
@@ -371,7 +372,7 @@ impl SourceIndex {
 
     pub(super) fn record_unsendable(&mut self, uid: &str, why: &str) {
         if let Some(entry) = self.works.get_mut(uid) {
-            warn!(cluster = %entry.cluster, name = entry.name, why, "work cannot be sent");
+            warn!(cluster = %entry.cluster, name = entry.name.as_str(), why, "work cannot be sent");
             entry.unsendable = Some((entry.version, Arc::from(why)));
             let previous = entry.send_failure.take();
             entry.send_failure = Some(SendFailure {
@@ -391,8 +392,8 @@ impl Entry {
 
     fn known(&self, uid: &str) -> SourceEntry {
         SourceEntry {
-            uid: uid.to_owned(),
-            cluster: self.cluster.to_string(),
+            uid: uid.into(),
+            cluster: self.cluster.clone(),
             version: self.version,
             deleting: self.deleting,
             last_sequence_id: self.last_sequence_id.clone(),

@@ -1,5 +1,6 @@
 //! The messages that drive a source session.
 
+use muster_api::ResourceId;
 use muster_api::work::ManifestWorkStatus;
 use muster_cloudevents::client::StatusOutcome;
 use muster_cloudevents::presence::Presence;
@@ -18,11 +19,11 @@ pub enum SourceMessage {
     /// A work was listed, created or changed.
     WorkObserved(WorkSummary),
     /// The work with this UID is no longer in the hub API.
-    WorkRemoved(String),
+    WorkRemoved(ResourceId),
     /// The broker acknowledged a work.
     SpecSent {
         /// The work's UID.
-        uid: String,
+        uid: ResourceId,
         /// Whether the event was a deletion.
         deleting: bool,
         /// Receives whether the work's cluster needs a status resync.
@@ -31,14 +32,14 @@ pub enum SourceMessage {
     /// A work cannot be sent until it changes.
     SpecRejected {
         /// The work's UID.
-        uid: String,
+        uid: ResourceId,
         /// The text for its `Applied` condition.
         reason: String,
     },
     /// An agent sent a newer status.
     StatusReceived {
         /// The work's UID.
-        uid: String,
+        uid: ResourceId,
         /// The decoded status.
         status: ManifestWorkStatus,
         /// The hash that resyncs compare.
@@ -51,7 +52,7 @@ pub enum SourceMessage {
     /// An agent has deleted a work.
     DeletionReceived {
         /// The work's UID.
-        uid: String,
+        uid: ResourceId,
         /// Receives whether the work must be sent again.
         reply: oneshot::Sender<StatusOutcome>,
     },
@@ -65,11 +66,11 @@ pub enum SourceMessage {
         stored: Option<u64>,
     },
     /// The write for the work with this UID failed. `RetryDue` follows.
-    WriteFailed(String),
+    WriteFailed(ResourceId),
     /// A failed write can be retried.
     RetryDue {
         /// The work's UID.
-        uid: String,
+        uid: ResourceId,
         /// The number of consecutive failures.
         failures: u32,
     },

@@ -9,6 +9,7 @@ use futures::{Stream, StreamExt};
 use jiff::Timestamp;
 use kube::runtime::watcher::Event;
 use muster_api::work::RawManifestWork;
+use muster_api::{ClusterName, ResourceId, SourceId};
 use muster_cloudevents::bus::Bus;
 use muster_cloudevents::client::{ClientOptions, SourceClient, StatusOutcome, Subscription};
 use muster_cloudevents::presence::Presence;
@@ -30,7 +31,7 @@ use crate::events::{EventLink, EventsError};
 #[derive(Debug, Clone)]
 pub struct SourceEvents {
     /// The source id of the hub.
-    pub source: String,
+    pub source: SourceId,
     /// The topic scheme.
     pub dialect: Dialect,
     /// The payload format.
@@ -55,7 +56,7 @@ pub struct AgentPresence {
 /// Without an actor, call [`load`](Self::load), [`join`](Self::join) and [`run`](Self::run).
 pub struct SourceSession {
     index: watch::Sender<SourceIndex>,
-    presence: watch::Sender<BTreeMap<String, AgentPresence>>,
+    presence: watch::Sender<BTreeMap<ClusterName, AgentPresence>>,
     writes: WriteQueue,
     receiver: mpsc::Receiver<SourceMessage>,
     store: Arc<HubWorks>,
@@ -120,7 +121,7 @@ impl SourceSession {
     }
 
     /// Follows which agents are connected.
-    pub fn agents(&self) -> watch::Receiver<BTreeMap<String, AgentPresence>> {
+    pub fn agents(&self) -> watch::Receiver<BTreeMap<ClusterName, AgentPresence>> {
         self.presence.subscribe()
     }
 
@@ -238,7 +239,7 @@ impl SourceSession {
         }
     }
 
-    fn queue_write(&mut self, index: &SourceIndex, uid: String) {
+    fn queue_write(&mut self, index: &SourceIndex, uid: ResourceId) {
         if index.pending(&uid).is_some() {
             self.writes.push(uid);
         }

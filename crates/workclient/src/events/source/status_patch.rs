@@ -9,6 +9,7 @@ use kube::api::{Patch, PatchParams};
 use muster_api::conditions::FALSE;
 use muster_api::constants::WORK_APPLIED;
 use muster_api::work::{ManifestWorkStatus, RawManifestWork};
+use muster_api::{ClusterName, ResourceId, WorkName};
 use serde_json::json;
 use serde_json::value::RawValue;
 
@@ -21,9 +22,9 @@ pub(super) const NOT_SENDABLE: &str = "NotSendable";
 /// A pending write to a work in the hub API.
 #[derive(Debug)]
 pub struct StatusPatch {
-    pub(super) uid: String,
-    pub(super) cluster: Arc<str>,
-    pub(super) name: String,
+    pub(super) uid: ResourceId,
+    pub(super) cluster: ClusterName,
+    pub(super) name: WorkName,
     pub(super) update: Update,
 }
 
@@ -51,7 +52,7 @@ impl StatusPatch {
             }
             Update::Ended => {
                 if let Some(work) = api.get_opt(name).await?
-                    && work.metadata.uid.as_ref() == Some(uid)
+                    && work.metadata.uid.as_deref() == Some(uid.as_str())
                     && finalizer::needs_patch(&work.metadata, false)
                 {
                     finalizer::set(api, work.metadata, false).await?;

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use kube::runtime::watcher::Event;
 use kube::{Api, Client};
+use muster_api::ClusterName;
 use muster_api::work::{ManifestWork, ManifestWorkSpec, RawManifestWork};
 use muster_cloudevents::client::{ReadError, SourceEntry, SourceStore, StatusOutcome, WriteError};
 use muster_cloudevents::presence::Presence;
@@ -68,10 +69,13 @@ impl HubWorks {
         match event {
             Event::Init => Some(SourceMessage::ListStarted),
             Event::InitDone => Some(SourceMessage::ListFinished),
-            Event::Delete(work) => work.metadata.uid.map(SourceMessage::WorkRemoved),
+            Event::Delete(work) => work
+                .metadata
+                .uid
+                .map(|uid| SourceMessage::WorkRemoved(uid.into())),
             Event::InitApply(work) | Event::Apply(work) => {
                 let work = WorkSummary::new(work);
-                if work.uid.is_empty() || self.others.contains(&work.cluster) {
+                if work.uid.is_empty() || self.others.contains(work.cluster.as_str()) {
                     return None;
                 }
                 if self.index.borrow().needs_status(&work) {
@@ -93,7 +97,7 @@ impl HubWorks {
                     uid, cluster, name, ..
                 } = patch;
                 let error = crate::api_text::text(&error);
-                warn!(%cluster, name, error, pause = ?delay, "failed to write work status, retrying");
+                warn!(%cluster, name = name.as_str(), error, pause = ?delay, "failed to write work status, retrying");
                 metrics::counter!(FAILED.name).increment(1);
                 self.session
                     .send(SourceMessage::WriteFailed(uid.clone()))
@@ -149,7 +153,7 @@ impl SourceStore for HubWorks {
         self.index.borrow().find(uid)
     }
 
-    fn clusters(&self) -> BTreeSet<String> {
+    fn clusters(&self) -> BTreeSet<ClusterName> {
         self.index.borrow().clusters()
     }
 
@@ -198,12 +202,15 @@ impl SourceStore for HubWorks {
         let uid = work.uid().to_owned();
         let message = |reply| {
             if self.codec.is_deleted(&work) {
-                return SourceMessage::DeletionReceived { uid, reply };
+                return SourceMessage::DeletionReceived {
+                    uid: uid.into(),
+                    reply,
+                };
             }
             let status = work.status.unwrap_or_default();
             let hash = mark.hash.unwrap_or_else(|| status_hash(&status));
             SourceMessage::StatusReceived {
-                uid,
+                uid: uid.into(),
                 status,
                 hash,
                 sequence_id: mark.sequence_id,
@@ -215,7 +222,7 @@ impl SourceStore for HubWorks {
 
     async fn sent(&self, work: &ManifestWork) -> bool {
         let message = |reply| SourceMessage::SpecSent {
-            uid: work.uid().to_owned(),
+            uid: work.uid().into(),
             deleting: work.is_deleting(),
             reply,
         };
@@ -225,7 +232,10 @@ impl SourceStore for HubWorks {
     async fn unsendable(&self, uid: &str, why: &str) {
         let (uid, reason) = (uid.to_owned(), why.to_owned());
         self.session
-            .send(SourceMessage::SpecRejected { uid, reason })
+            .send(SourceMessage::SpecRejected {
+                uid: uid.into(),
+                reason,
+            })
             .await;
     }
 

@@ -4,6 +4,7 @@ use std::cell::OnceCell;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use muster_api::work::{ManifestWorkStatus, RawManifestWork};
+use muster_api::{ClusterName, ResourceId, WorkName};
 use muster_cloudevents::work::status_hash;
 use serde_json::value::RawValue;
 
@@ -13,9 +14,9 @@ use crate::events::digest::status_digest;
 /// A work without its spec.
 #[derive(Debug)]
 pub struct WorkSummary {
-    pub(super) uid: String,
-    pub(super) cluster: String,
-    pub(super) name: String,
+    pub(super) uid: ResourceId,
+    pub(super) cluster: ClusterName,
+    pub(super) name: WorkName,
     pub(super) version: i64,
     pub(super) deleting: bool,
     /// Digest of the labels and annotations, which change without a new version.
@@ -37,9 +38,9 @@ impl WorkSummary {
         let mut hasher = DefaultHasher::new();
         (meta.labels, meta.annotations).hash(&mut hasher);
         Self {
-            uid: meta.uid.unwrap_or_default(),
-            cluster: meta.namespace.unwrap_or_default(),
-            name: meta.name.unwrap_or_default(),
+            uid: meta.uid.unwrap_or_default().into(),
+            cluster: meta.namespace.unwrap_or_default().into(),
+            name: meta.name.unwrap_or_default().into(),
             version: meta.generation.unwrap_or_default(),
             deleting: meta.deletion_timestamp.is_some(),
             metadata_digest: hasher.finish(),

@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use muster_api::ResourceId;
 use muster_workqueue::Coalescer;
 
 /// Maximum number of concurrent writes. Each takes a few milliseconds.
@@ -11,21 +12,21 @@ const MAX_IN_FLIGHT: usize = 16;
 #[derive(Debug, Default)]
 pub(super) struct WriteQueue {
     /// Each with its number of consecutive failures.
-    ready: Coalescer<String, u32>,
-    in_flight: HashSet<String>,
-    backing_off: HashSet<String>,
+    ready: Coalescer<ResourceId, u32>,
+    in_flight: HashSet<ResourceId>,
+    backing_off: HashSet<ResourceId>,
 }
 
 impl WriteQueue {
     /// Queues a work, unless it is already queued, being written or waiting for a retry.
-    pub(super) fn push(&mut self, uid: String) {
+    pub(super) fn push(&mut self, uid: ResourceId) {
         if !self.in_flight.contains(&uid) && !self.backing_off.contains(&uid) {
             self.ready.merge(uid, 0, |_, _| {});
         }
     }
 
     /// Takes the next work and its number of consecutive failures, if a slot is free.
-    pub(super) fn pop(&mut self) -> Option<(String, u32)> {
+    pub(super) fn pop(&mut self) -> Option<(ResourceId, u32)> {
         if self.in_flight.len() >= MAX_IN_FLIGHT {
             return None;
         }
@@ -40,12 +41,12 @@ impl WriteQueue {
     }
 
     /// Frees the work's slot and holds the work back until [`retry`](Self::retry).
-    pub(super) fn fail(&mut self, uid: String) {
+    pub(super) fn fail(&mut self, uid: ResourceId) {
         self.finish(&uid);
         self.backing_off.insert(uid);
     }
 
-    pub(super) fn retry(&mut self, uid: String, failures: u32) {
+    pub(super) fn retry(&mut self, uid: ResourceId, failures: u32) {
         self.backing_off.remove(&uid);
         self.ready.push(uid, failures);
     }
@@ -79,7 +80,7 @@ mod tests {
     fn a_failed_write_frees_its_slot() {
         let mut queue = WriteQueue::default();
         for uid in 0..=MAX_IN_FLIGHT {
-            queue.push(uid.to_string());
+            queue.push(uid.to_string().into());
         }
         assert_eq!(std::iter::from_fn(|| queue.pop()).count(), MAX_IN_FLIGHT);
         queue.fail("0".into());
