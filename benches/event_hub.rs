@@ -117,7 +117,7 @@ async fn restart(report: &mut Report) -> Result<()> {
             .met(took <= MAX_SECONDS)
             .params(params.clone()),
     );
-    let name = format!("start of a hub with {WORKS} works, until all are told once");
+    let name = format!("start of a hub with {WORKS} works, until all are published once");
     report.add(
         Figure::new("P14", name, median(&seconds(&sent)), "s")
             .below(

@@ -159,8 +159,8 @@ impl AgentStore for Versions {
     async fn store_spec(&self, work: ManifestWork) -> Result<SpecOutcome, WriteError> {
         let version = work.version();
         let before = self.lock().insert(work.uid().to_owned(), version);
-        let is_news = before != Some(version);
-        if is_news && self.missing.count.fetch_sub(1, Ordering::SeqCst) == 1 {
+        let is_new = before != Some(version);
+        if is_new && self.missing.count.fetch_sub(1, Ordering::SeqCst) == 1 {
             self.missing.none.notify_one();
         }
         Ok(SpecOutcome::Stored)

@@ -191,7 +191,7 @@ pub(crate) fn run() -> Result<()> {
         Figure::new("P3", name, growth, "")
             .below(
                 exponents(&controls),
-                "computed anew for each manifest, same rounds",
+                "recomputed for each manifest, same rounds",
             )
             .met_in_full(growth <= MAX_EXPONENT)
             .params(json!({"manifests": SIZES, "rounds": ROUNDS})),

@@ -101,7 +101,7 @@ impl Bare {
         let delivered = tokio::time::timeout(WAIT_TIMEOUT, self.delivered.all.notified());
         delivered.await.with_context(|| {
             let missing = self.delivered.missing.load(Ordering::SeqCst);
-            format!("{missing} of {count} bare messages were not heard within {WAIT_TIMEOUT:?}")
+            format!("{missing} of {count} bare messages were not received within {WAIT_TIMEOUT:?}")
         })?;
         Ok(begin.elapsed().as_secs_f64())
     }

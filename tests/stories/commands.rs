@@ -320,7 +320,7 @@ async fn agents_alone_need_a_hub_elsewhere(_: Arc<Servers>) -> Result<()> {
 async fn a_corrupt_store_is_never_started_over(_: Arc<Servers>) -> Result<()> {
     let dir = tempfile::tempdir()?;
     let store = dir.path().join("hub.redb");
-    let damaged = b"not a database, but somebody's only copy".repeat(200);
+    let damaged = b"not a database, but the user's only copy".repeat(200);
     std::fs::write(&store, &damaged)?;
     let data_dir = format!("hub.data_dir={}", dir.path().display());
     let args = [

@@ -60,7 +60,7 @@ const SECTIONS: &[(&str, &str, Tried)] = &[
     (
         "docs/benchmarks.md",
         "Benchmarks",
-        By("benches, in a rehearsal"),
+        By("benches, in a dry run"),
     ),
     (
         "docs/features.md",
@@ -141,7 +141,7 @@ async fn every_command_is_tried(_: Arc<Servers>) -> Result<()> {
     ensure!(new.is_empty(), "commands that no test tries: {new:?}");
     for (document, heading, tried) in SECTIONS {
         let there = found.iter().any(|(d, h)| d == document && h == heading);
-        ensure!(there, "{document} has no commands at {heading:?} any more");
+        ensure!(there, "{document} has no commands at {heading:?}");
         if let By(tests) = tried {
             ensure!(!tests.is_empty());
         }

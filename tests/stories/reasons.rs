@@ -103,8 +103,8 @@ async fn what_fails_on_every_cluster_is_reported_in_one_line_and_in_events(
         .await?;
     // The recovery is reported too.
     let manifests = "/spec/manifestWorkTemplate/workload/manifests";
-    let mend = json!([{"op": "replace", "path": manifests, "value": [config_map("app")]}]);
-    fleet.patch("web", &mend).await?;
+    let repair = json!([{"op": "replace", "path": manifests, "value": [config_map("app")]}]);
+    fleet.patch("web", &repair).await?;
     fleet
         .line("web AsExpected True AsExpected True Ready ManifestWorks available in 2/2 clusters")
         .await?;

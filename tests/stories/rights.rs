@@ -312,7 +312,7 @@ impl Site {
         let go_on = json!({"metadata": {"annotations": {PAUSED_ANNOTATION: null}}});
         rest.merge_patch(&web, &go_on).await?.ok()?;
         let (work, revision) = (format!("{WORKS}/{work}"), format!("{REVISIONS}/{revision}"));
-        eventually(LIMIT, "what is in the way to be told", || async {
+        eventually(LIMIT, "the blocker to be reported", || async {
             let status = self.status().await?.to_string();
             for object in [
                 "ManifestWork edge-1/web-",

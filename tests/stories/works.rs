@@ -153,7 +153,7 @@ async fn a_record_of_the_hub_before_stays_until_the_new_owner_is_on_its_objects(
     agent.settled("work").await?;
     agent.record_named(&old).disappears().await?;
     let live = agent.cm("cm1").get().await?;
-    ensure!(live["metadata"]["uid"] == uid, "made anew: {live}");
+    ensure!(live["metadata"]["uid"] == uid, "recreated: {live}");
     ensure!(owners(&live) == [agent.record_name("work")], "{live}");
     Ok(())
 }

@@ -63,7 +63,7 @@ impl Systemd {
     }
 }
 
-/// The process that `unshare` made in the namespaces; what waits for its end is older.
+/// The process that `unshare` made in the namespaces; its waiting parent is older.
 fn newest_child(dir: &Path) -> Result<String> {
     let outside = std::fs::read_to_string(dir.join("outside"))?;
     let outside = outside.trim();

@@ -52,8 +52,8 @@ impl Actor for WorkReceiver {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
-        let inbox = OwnedStream::<Self, _>(|actor, task| actor.session.poll_message(task));
-        ctx.spawn(inbox);
+        let messages = OwnedStream::<Self, _>(|actor, task| actor.session.poll_message(task));
+        ctx.spawn(messages);
     }
 }
 

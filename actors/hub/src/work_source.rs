@@ -107,8 +107,8 @@ impl Actor for WorkSource {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
-        let inbox = OwnedStream::<Self, _>(|actor, task| actor.session.poll_message(task));
-        self.streams.push(ctx.spawn(inbox));
+        let messages = OwnedStream::<Self, _>(|actor, task| actor.session.poll_message(task));
+        self.streams.push(ctx.spawn(messages));
         self.watch_works(ctx);
         self.follow_link(ctx);
     }

@@ -125,7 +125,7 @@ impl SinkBuffer {
     /// Types that a failing API group leaves undecided are kept for a later call.
     pub(crate) fn prune_restored(&mut self, catalog: &Catalog, rules: &BTreeSet<String>) {
         let failing: Vec<&str> = catalog.degraded().map(|(of, _)| &*of.group).collect();
-        // A group may fail for good, and says nothing about the types of other groups.
+        // A group may fail permanently, and says nothing about the types of other groups.
         let unclaimed = self.restored.extract_if(|ObjectKey { resource, .. }, _| {
             failing.is_empty() || !(catalog.has(resource) || failing.contains(&resource.group()))
         });

@@ -119,7 +119,7 @@ pub fn decide(
         Departure::Offline(since) => report(
             names::REASON_AGENT_AWAY,
             format!(
-                "the agent of cluster {cluster} has been offline since {}; if it is gone for good, \
+                "the agent of cluster {cluster} has been offline since {}; if it is permanently gone, \
                  delete ManagedCluster {cluster} or label this work with {}=true",
                 format_time(since),
                 names::ABANDONED
@@ -138,7 +138,7 @@ pub fn decide(
             }
             let message = format!(
                 "no agent has responded and the hub sees no ManagedCluster {cluster}; if the \
-                 cluster is gone for good, label this work with {}=true",
+                 cluster is permanently gone, label this work with {}=true",
                 names::ABANDONED
             );
             report(names::REASON_AGENT_AWAY, message, now)
@@ -248,7 +248,7 @@ mod tests {
             (
                 "AgentAway",
                 "ManifestWork is being deleted: the agent of cluster edge-1 has been offline since \
-                 1970-01-12T13:46:40Z; if it is gone for good, delete ManagedCluster edge-1 or \
+                 1970-01-12T13:46:40Z; if it is permanently gone, delete ManagedCluster edge-1 or \
                  label this work with muster.dev/abandoned=true"
             )
         );

@@ -281,7 +281,7 @@ async fn a_work_is_created_updated_and_deleted_over_a_bus() {
     assert_eq!(local.metadata.generation, Some(1));
 
     change(&there, "one", json!({"spec": spec("second")})).await;
-    let at = until(&there, "applied anew", |works| is_done(&works["one"])).await;
+    let at = until(&there, "applied again", |works| is_done(&works["one"])).await;
     let condition = &at["one"].status.as_ref().unwrap().conditions[0];
     assert_eq!(condition.observed_generation, Some(2));
     change(&there, "one", json!({"metadata": {"labels": {"b": null}}})).await;
@@ -498,9 +498,9 @@ async fn names_do_not_collide() {
     // The first is recreated while the other stays.
     delete(&theirs[0], "one").await;
     until(&theirs[0], "gone", BTreeMap::is_empty).await;
-    let anew = create(&theirs[0], "one", "second").await;
+    let recreated = create(&theirs[0], "one", "second").await;
     until(&theirs[0], "applied", |works| is_done(&works["one"])).await;
-    assert_eq!(here.get("one").await.unwrap().uid(), anew.uid());
+    assert_eq!(here.get("one").await.unwrap().uid(), recreated.uid());
     let elsewhere = on_hub(&apis[0], "edge-b").get("elsewhere").await.unwrap();
     assert_eq!(elsewhere.finalizers(), &[] as &[String]);
     // Then it is force-deleted and recreated while the agent is disconnected from its hub.
@@ -598,7 +598,7 @@ async fn a_work_that_cannot_be_sent_says_so() {
     change(&there, "good", json!({"spec": spec("second")})).await;
     until(&there, "the other", |works| is_done(&works["good"])).await;
     change(&there, "bad", json!({"spec": spec("third")})).await;
-    until(&there, "mended", |works| works.values().all(is_done)).await;
+    until(&there, "repaired", |works| works.values().all(is_done)).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -80,7 +80,7 @@ async fn an_unchanged_job_is_left_alone_and_a_changed_one_is_reported(world: Wor
     agent.reconciles_again("work", 1).await?;
     ensure!(
         state(&job.get().await?) == state(&before),
-        "neither changed nor made anew"
+        "neither changed nor recreated"
     );
 
     // Mutable fields of a Job are updated.

@@ -76,7 +76,7 @@ async fn what_happens_while_the_hub_is_away_is_caught_up_with(world: World) -> R
     agent.cm("changes").disappears().await?;
     agent.settled("new").await?;
     let now = agent.cm("stays").get().await?;
-    ensure!(state(&stays) != state(&now), "it was made anew");
+    ensure!(state(&stays) != state(&now), "it was recreated");
     Ok(())
 }
 

@@ -322,7 +322,7 @@ async fn another_clusters_login_gives_no_access(world: World) -> Result<()> {
     let config = site.agent_config(EDGE, SIMULATED)?;
     let dir = site.dir().join("imposter");
     let imposter = Muster::start_unready(&dir, "agent", &config).await?;
-    eventually(LIMIT, "the imposter to be told", || async {
+    eventually(LIMIT, "the imposter to be reported", || async {
         let (code, body) = imposter.get("/readyz").await?;
         ensure!(
             code != 200 && body.contains(&format!("{EDGE} events: ")),

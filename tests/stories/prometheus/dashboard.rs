@@ -15,7 +15,7 @@ const QUIET: [(&str, &str); 5] = [
     ("muster_watch_restarts_total", "nobody asks for a restart"),
     (
         "muster_broker_refused_total",
-        "anybody may do everything there",
+        "every user may do everything there",
     ),
     ("muster_rule_git_left_out_total", "there is no git sink"),
     (

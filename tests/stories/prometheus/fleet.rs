@@ -135,7 +135,7 @@ impl Fleet {
     ) -> Result<T> {
         tokio::select! {
             end = end => end,
-            failed = self.change_for_ever() => {
+            failed = self.change_forever() => {
                 let Err(error) = failed;
                 Err(error)
             }
@@ -146,7 +146,7 @@ impl Fleet {
         }
     }
 
-    async fn change_for_ever(&self) -> Result<Infallible> {
+    async fn change_forever(&self) -> Result<Infallible> {
         let mut pace = interval(PACE);
         pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -187,7 +187,7 @@ impl Fleet {
 
     /// Changes an object until the sink records another delivery with this result.
     async fn sink_delivers(&self, result: &str) -> Result<()> {
-        let label = format!("sink=\"now-and-then\",result=\"{result}\"");
+        let label = format!("sink=\"flaky\",result=\"{result}\"");
         let count = || self.rules.metric("muster_rule_deliveries_total", &label);
         let before = count().await?;
         let what = format!("the sink to say {result}");
@@ -272,12 +272,12 @@ async fn prepare_hub(hub: &Cluster) -> Result<()> {
         let status = json!({ "status": status });
         hub.rest().merge_patch(&path, &status).await?.ok()?;
     }
-    let somebody = json!({"apiVersion": "coordination.k8s.io/v1", "kind": "Lease",
+    let rival = json!({"apiVersion": "coordination.k8s.io/v1", "kind": "Lease",
         "metadata": {"namespace": "standby", "name": "work-manager-lock"},
-        "spec": {"holderIdentity": "somebody", "leaseDurationSeconds": 3600,
+        "spec": {"holderIdentity": "rival", "leaseDurationSeconds": 3600,
             "leaseTransitions": 0, "acquireTime": "2026-01-01T00:00:00.000000Z",
             "renewTime": "2026-01-01T00:00:00.000000Z"}});
-    create(hub, &somebody).await?;
+    create(hub, &rival).await?;
     let hopeless = json!({"apiVersion": format!("{WORK}/v1alpha1"), "kind": "ManifestWorkReplicaSet",
         "metadata": {"namespace": "default", "name": "hopeless"},
         "spec": {
@@ -418,11 +418,11 @@ async fn start_rules(dir: &Path, spoke: &Cluster) -> Result<Muster> {
          leader_election = false\n[feedback]\npoll_interval = \"1s\"\n[[clusters]]\n\
          name = \"rules\"\n{}{}{}",
         access(spoke.kubeconfig()),
-        sink("now-and-then", "sink"),
+        sink("flaky", "sink"),
         sink("never", "full"),
     );
     let rules = Muster::start_unready(&dir.join("rules"), "agent", &settings).await?;
-    for sink in ["now-and-then", "never"] {
+    for sink in ["flaky", "never"] {
         let rule = json!({"apiVersion": "rules.muster.dev/v1alpha1", "kind": "WatchRule",
             "metadata": {"namespace": "default", "name": sink},
             "spec": {"destination": sink, "rules": [{"resources": ["configmaps"]},

@@ -114,7 +114,7 @@ impl RuleFixture {
     }
 
     pub(super) async fn reports_that(&self, of: &str, expected: &[&str]) -> Result<()> {
-        eventually(LIMIT, &format!("{expected:?} to be told"), || async {
+        eventually(LIMIT, &format!("{expected:?} to be reported"), || async {
             let reported = self.reported(of)?;
             ensure!(reported == expected, "{reported:?}");
             Ok(())

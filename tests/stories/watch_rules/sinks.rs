@@ -57,11 +57,15 @@ async fn secrets_are_written_in_plain_only_where_that_is_allowed(world: World) -
     let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "hush"},
         "data": {"token": "aHVzaC1odXNo"}});
     ruled.apply(&secret).await?;
-    eventually(LIMIT, "the Secret to be told where it may", || async {
-        let text = std::fs::read_to_string(&open)?;
-        ensure!(text.contains("aHVzaC1odXNo"), "{text}");
-        Ok(())
-    })
+    eventually(
+        LIMIT,
+        "the Secret to reach the sink that allows it",
+        || async {
+            let text = std::fs::read_to_string(&open)?;
+            ensure!(text.contains("aHVzaC1odXNo"), "{text}");
+            Ok(())
+        },
+    )
     .await?;
     // An event for the Secret would arrive before this one.
     ruled.apply(&config_map("after", "1")).await?;
@@ -211,7 +215,7 @@ async fn objects_are_kept_in_a_repository_and_published(world: World) -> Result<
         .kill_on_drop(true)
         .spawn()?;
     let out = listening.stdout.take().context("no output")?;
-    let mut heard = BufReader::new(out).lines();
+    let mut received = BufReader::new(out).lines();
     for sink in ["record", "bus"] {
         let mut rule = rule(sink, &["configmaps"]);
         rule["spec"]["destination"] = json!(sink);
@@ -232,7 +236,7 @@ async fn objects_are_kept_in_a_repository_and_published(world: World) -> Result<
         Ok(())
     })
     .await?;
-    let line = timeout(LIMIT, heard.next_line()).await??;
+    let line = timeout(LIMIT, received.next_line()).await??;
     let event: Value = serde_json::from_str(&line.context("the listener ended")?)?;
     ensure!(
         event["operation"] == "CREATE" && event["name"] == "kept",
@@ -246,7 +250,7 @@ async fn objects_are_kept_in_a_repository_and_published(world: World) -> Result<
         Ok(())
     })
     .await?;
-    let line = timeout(LIMIT, heard.next_line()).await??;
+    let line = timeout(LIMIT, received.next_line()).await??;
     let event: Value = serde_json::from_str(&line.context("the listener ended")?)?;
     ensure!(
         event["operation"] == "DELETE" && event["name"] == "kept",

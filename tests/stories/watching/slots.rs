@@ -16,7 +16,7 @@ use crate::support::{OwnCluster, Story, World, eventually};
 pub(super) fn stories() -> Vec<Story> {
     on_each_backend![
         c048_what_does_not_fit_is_polled_until_a_slot_is_free,
-        c048_what_waits_for_a_slot_is_up_to_date_at_each_poll,
+        c048_an_object_without_a_slot_is_up_to_date_at_each_poll,
         c049_two_works_share_a_watch_that_ends_with_the_second,
         c050_a_watch_ends_with_its_reason,
         a_thousand_objects_take_one_watch,
@@ -171,7 +171,7 @@ async fn c048_what_does_not_fit_is_polled_until_a_slot_is_free(world: World) -> 
     Ok(())
 }
 
-async fn c048_what_waits_for_a_slot_is_up_to_date_at_each_poll(world: World) -> Result<()> {
+async fn c048_an_object_without_a_slot_is_up_to_date_at_each_poll(world: World) -> Result<()> {
     let counted = Counted::new(&world).await?;
     let flags = ["--status-sync-interval=1s", "--max-feedback-watch=1"];
     let agent = counted.agent(&world, &flags).await?;

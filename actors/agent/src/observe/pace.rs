@@ -11,7 +11,7 @@ use tokio::time::Instant;
 /// collected.
 const BURST: f64 = 10.0;
 
-/// Time in which one more report comes to be allowed.
+/// The time it takes to earn one more report.
 const EARNED_IN: Duration = Duration::from_millis(500);
 
 /// The reports that a work may make.

@@ -141,7 +141,7 @@ impl AreaSubscriber {
     }
 }
 
-/// C129: neither events nor requests reach beyond the namespace.
+/// Neither events nor requests reach beyond the namespace.
 #[actix::test]
 async fn an_area_receives_only_its_own_objects() {
     let world = WatchFixture::start(5).await;

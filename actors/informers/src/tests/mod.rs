@@ -166,7 +166,7 @@ fn of_object(collection: &str, name: &str) -> String {
     format!("{collection}?{name}")
 }
 
-/// C146: an object that is missing at the start is reported as absent at once.
+/// An object that is missing at the start is reported as absent at once.
 #[actix::test]
 async fn creation_changes_and_deletion_are_delivered() {
     let world = WatchFixture::start(5).await;

@@ -377,7 +377,7 @@ async fn a_burst_of_changes_causes_one_update() {
     let (before, started) = (world.updates().await, Instant::now());
     for n in 0..20 {
         let resources = [&["secrets"], &["services"], &["limitranges"]][n % 3];
-        world.put("restless", "one", json!([item(resources)])).await;
+        world.put("flapping", "one", json!([item(resources)])).await;
         sleep(Duration::from_millis(1_900)).await;
     }
     let most = started.elapsed().as_secs() / 3 + 1;

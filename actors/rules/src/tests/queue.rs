@@ -195,7 +195,7 @@ async fn a_failing_relist_is_retried_and_does_not_block_others() {
     world.cluster.refused.lock().unwrap().take();
     eventually(listed, |lists| *lists == [first.clone()]).await;
     tokio::time::sleep(Duration::from_secs(120)).await;
-    assert!(listed().is_empty(), "it is not behind any more");
+    assert!(listed().is_empty(), "it is no longer behind");
     world.end().await;
 }
 

@@ -246,8 +246,8 @@ async fn an_agent_cannot_access_another_cluster(place: TestBroker) {
             let message = outgoing(topic, "secret");
             operator.publisher.publish(message).await.unwrap();
         }
-        let heard = delivery(&mut thief).await;
-        assert_eq!(heard.topic, "/sources/hub/clusters/statusresync");
+        let received = delivery(&mut thief).await;
+        assert_eq!(received.topic, "/sources/hub/clusters/statusresync");
     }
 }
 
@@ -402,8 +402,8 @@ async fn a_missing_acknowledgement_causes_a_reconnect(place: TestBroker) {
         _ => PacketFault::Passes,
     });
     let failed = writer.publisher.publish(outgoing("things", "one")).await;
-    let patience = Duration::from_millis(200);
-    assert_eq!(failed, Err(PublishError::TimedOut(patience)));
+    let limit = Duration::from_millis(200);
+    assert_eq!(failed, Err(PublishError::TimedOut(limit)));
     let (reason, _) = lost(&mut writer).await;
     assert_eq!(
         reason,

@@ -269,20 +269,20 @@ impl Client {
     }
 
     async fn leave_with(mut self, reason: DisconnectReasonCode) {
-        let goodbye = Disconnect::new(reason);
-        self.send(&Packet::Disconnect(goodbye)).await;
+        let disconnect = Disconnect::new(reason);
+        self.send(&Packet::Disconnect(disconnect)).await;
         assert!(self.answer().await.is_none(), "the broker should hang up");
     }
 
     /// Waits until the broker hangs up; the reason that it gives, if any.
     pub(crate) async fn closed(mut self) -> Option<DisconnectReasonCode> {
         match self.answer().await? {
-            Packet::Disconnect(goodbye) => {
+            Packet::Disconnect(disconnect) => {
                 assert!(
                     self.answer().await.is_none(),
                     "nothing comes after DISCONNECT"
                 );
-                Some(goodbye.reason_code)
+                Some(disconnect.reason_code)
             }
             other => panic!("the broker should hang up, but sent {other:?}"),
         }

@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn oversized_completions_are_reduced_but_never_taken_back() {
+    fn oversized_completions_are_reduced_but_never_reverted() {
         let completed = |status: &ManifestWorkStatus| -> Vec<String> {
             let manifests = status.resource_status.manifests.iter();
             manifests

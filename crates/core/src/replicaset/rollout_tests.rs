@@ -453,7 +453,7 @@ fn the_first_placement_schedules_a_shared_cluster() {
         ["c2 of p", "c2 of q"],
         "both at once"
     );
-    assert!(placements(&mut fixture.set).is_empty(), "and no more");
+    assert!(placements(&mut fixture.set).is_empty(), "and no others");
 }
 
 #[test]

@@ -8,7 +8,7 @@ use super::{Operation, RuleNames};
 /// Ids from here on belong to one-off relists, not to watches.
 pub const FIRST_RELIST: u64 = 1 << 63;
 
-/// Maximum number of tracked lists. Two overlap while a watch is replaced, and any more were
+/// Maximum number of tracked lists. Two overlap while a watch is replaced, and any others were
 /// abandoned.
 const MAX_LISTS: usize = 4;
 

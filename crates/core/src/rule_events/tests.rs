@@ -265,7 +265,6 @@ fn room(events: usize, bytes: usize) -> Pending {
     Pending::new(QueueCapacity { events, bytes })
 }
 
-/// S88, S89.
 #[test]
 fn events_leave_in_order_each_with_its_sequence() {
     let mut pending = Pending::new(QueueCapacity::default());

@@ -285,11 +285,11 @@ fn damaged_objects_are_reported() {
     for transport in [Transport::Daemon, Transport::Http] {
         // The server notices by itself, and cannot send it.
         let error = fails(&lab.open(transport, "r.git"));
-        let is_told = matches!(
+        let is_reported = matches!(
             error.kind,
             GitErrorKind::Broken { .. } | GitErrorKind::Protocol { .. }
         );
-        assert!(is_told, "{transport:?}: {error}");
+        assert!(is_reported, "{transport:?}: {error}");
     }
     fs::remove_file(&object).unwrap();
     let error = fails(&lab.open(Transport::Path, "r.git"));

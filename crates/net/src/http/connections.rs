@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn whoever_has_a_request_keeps_the_place() {
+    async fn a_connection_with_a_request_keeps_its_slot() {
         let connections = connections(2, 2);
         let visitors = [connections.admit(HERE), connections.admit(HERE)];
         let visitors = visitors.map(Option::unwrap);
@@ -369,7 +369,7 @@ mod tests {
         assert_eq!(connections.counts().open, 3);
         assert!(!is_displaced(&other));
         assert_eq!(crowd.iter().filter(|v| !is_displaced(v)).count(), 2);
-        // Whoever asks from this host shares its address with all others here.
+        // All local clients share one address.
         let local: Vec<_> = (0..5).map(|_| connections.admit(HERE).unwrap()).collect();
         assert!(local.iter().all(|visitor| !is_displaced(visitor)));
     }

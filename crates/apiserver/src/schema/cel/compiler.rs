@@ -113,7 +113,7 @@ pub(crate) fn rule_problems(document: &Json, path: &str) -> Vec<FieldError> {
 
 /// In the words of kube-apiserver.
 fn too_expensive(what: &str, cost: u64, limit: u64) -> String {
-    #[allow(clippy::cast_precision_loss, reason = "a factor for people")]
+    #[allow(clippy::cast_precision_loss, reason = "the factor is only displayed")]
     let factor = cost as f64 / limit as f64;
     let factor = if factor > 100.0 {
         "more than 100x".to_owned()

@@ -236,8 +236,8 @@ impl Check<'_> {
         };
         // A value with fields or items is left out, and so is that of another field.
         let is_plain = !seen.json.is_object() && !seen.json.is_array();
-        let is_told = reason == "FieldValueInvalid" && is_plain && rule.field_path.is_none();
-        let value = if is_told {
+        let is_reported = reason == "FieldValueInvalid" && is_plain && rule.field_path.is_none();
+        let value = if is_reported {
             format!(" {}:", go_value(seen.json))
         } else {
             String::new()

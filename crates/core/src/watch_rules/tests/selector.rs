@@ -18,7 +18,7 @@ fn resources_are_named_in_any_case_and_by_two_wildcards() {
     for (pattern, resource, expected) in [
         ("*", "pods", true),
         ("pods", "Pods", true),
-        ("  Pods ", "pods", true), // S3, S37
+        ("  Pods ", "pods", true),
         ("pods", "services", false),
         ("pods/*", "pods/log", true),
         ("pods/*", "pods/status", true),
