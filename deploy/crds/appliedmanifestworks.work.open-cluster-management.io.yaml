@@ -38,7 +38,7 @@ spec:
           are owned by it, so deleting it removes them.
         properties:
           spec:
-            description: Which work of which hub is recorded here.
+            description: Identifies the work and its hub.
             properties:
               agentID:
                 description: The agent that handles this record.
@@ -56,7 +56,7 @@ spec:
             - manifestWorkName
             type: object
           status:
-            description: What has been put on the managed cluster.
+            description: The objects that have been applied.
             properties:
               appliedResources:
                 description: >-
@@ -74,10 +74,10 @@ spec:
                       description: Name of the object.
                       type: string
                     namespace:
-                      description: Namespace of the object; empty for objects without one.
+                      description: Namespace of the object; empty for cluster-scoped objects.
                       type: string
                     resource:
-                      description: Resource name in plural.
+                      description: Plural resource name.
                       type: string
                     uid:
                       description: >-

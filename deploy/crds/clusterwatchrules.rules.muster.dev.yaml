@@ -53,9 +53,9 @@ spec:
                 minLength: 1
                 type: string
               rules:
-                description: What to watch; an event goes to the sink if one of them selects it.
+                description: The resources to watch. An event goes to the sink if any item matches.
                 items:
-                  description: Selects events in the whole cluster; all of its fields have to match.
+                  description: Selects events in the whole cluster; all of its fields must match.
                   properties:
                     apiGroups:
                       description: >-
@@ -69,8 +69,8 @@ spec:
                       x-kubernetes-list-type: atomic
                     apiVersions:
                       description: >-
-                        API versions; "*" is every version that is served. If it is empty, the version
-                        that the API server prefers is taken.
+                        API versions; "*" is every served version. If empty, the preferred version is
+                        used.
                       items:
                         maxLength: 63
                         minLength: 1
@@ -79,10 +79,10 @@ spec:
                       type: array
                       x-kubernetes-list-type: atomic
                     labelSelector:
-                      description: Labels that the object has to have.
+                      description: Selects objects by label.
                       properties:
                         matchExpressions:
-                          description: Requirements on labels; all of them have to hold.
+                          description: Requirements on labels; all must match.
                           items:
                             description: A requirement on one key.
                             properties:
@@ -112,7 +112,7 @@ spec:
                       type: object
                       x-kubernetes-map-type: atomic
                     operations:
-                      description: Kinds of change; all if it is empty.
+                      description: The operations to report. If empty, all are reported.
                       items:
                         enum:
                         - CREATE
@@ -124,7 +124,7 @@ spec:
                       type: array
                       x-kubernetes-list-type: atomic
                     resources:
-                      description: Resource names in plural; "*" is every resource that can be watched.
+                      description: Plural resource names; "*" is every resource that can be watched.
                       items:
                         maxLength: 253
                         minLength: 1
@@ -138,8 +138,8 @@ spec:
                       x-kubernetes-list-type: atomic
                     scope:
                       description: >-
-                        Cluster selects objects without a namespace, Namespaced those of every
-                        namespace.
+                        Cluster selects cluster-scoped objects. Namespaced selects objects in all
+                        namespaces.
                       enum:
                       - Cluster
                       - Namespaced
@@ -157,7 +157,7 @@ spec:
             - rules
             type: object
           status:
-            description: What the agent makes of a rule, of either kind.
+            description: The observed state of a WatchRule or ClusterWatchRule.
             properties:
               conditions:
                 description: "Conditions: Ready."
@@ -169,7 +169,7 @@ spec:
                       format: date-time
                       type: string
                     message:
-                      description: Why, for people. May be empty.
+                      description: A human-readable message. May be empty.
                       maxLength: 32768
                       type: string
                     observedGeneration:
@@ -178,7 +178,7 @@ spec:
                       minimum: 0.0
                       type: integer
                     reason:
-                      description: Why, as a word for programs.
+                      description: The machine-readable reason.
                       maxLength: 1024
                       minLength: 1
                       pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
@@ -212,11 +212,11 @@ spec:
                 format: int64
                 type: integer
               lastEventTime:
-                description: When the last of them was.
+                description: The time of the last event.
                 format: date-time
                 type: string
               observedGeneration:
-                description: Generation of the rule that this status is of.
+                description: The generation of the rule that this status describes.
                 format: int64
                 type: integer
               types:
@@ -224,15 +224,15 @@ spec:
                 format: int64
                 type: integer
               unresolved:
-                description: What the rule names and cannot be watched, the first ten.
+                description: The first ten resources of the rule that cannot be watched.
                 items:
                   description: A resource of a rule that is not watched.
                   properties:
                     message:
-                      description: Why, for people, and what to do about it.
+                      description: A human-readable explanation with a hint.
                       type: string
                     reason:
-                      description: Why, as a word for programs.
+                      description: The machine-readable reason.
                       type: string
                     resource:
                       description: The resource as the rule names it.
@@ -248,7 +248,7 @@ spec:
                 description: The watches that serve the rule.
                 properties:
                   synced:
-                    description: Those that have delivered their first list.
+                    description: Watches that have completed their first list.
                     format: int64
                     type: integer
                   total:

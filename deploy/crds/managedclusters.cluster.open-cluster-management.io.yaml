@@ -42,7 +42,7 @@ spec:
           that holds the cluster's works.
         properties:
           spec:
-            description: How the hub knows a cluster.
+            description: The registration of a cluster on the hub.
             properties:
               hubAcceptsClient:
                 description: Whether the hub lets the cluster join.
@@ -58,7 +58,7 @@ spec:
                   description: An address of a cluster's API server.
                   properties:
                     caBundle:
-                      description: Certificate authorities to trust, as PEM. Absent trusts the system's.
+                      description: Trusted certificate authorities, as PEM. If unset, the system's roots are used.
                       format: byte
                       type: string
                     url:
@@ -69,12 +69,12 @@ spec:
                   type: object
                 type: array
               taints:
-                description: Marks that keep placements without a matching toleration away.
+                description: Taints that repel placements without a matching toleration.
                 items:
-                  description: A mark that keeps placements away.
+                  description: Repels placements that do not tolerate it.
                   properties:
                     effect:
-                      description: What it does to placements that do not tolerate it.
+                      description: The effect on placements that do not tolerate it.
                       enum:
                       - NoSelect
                       - PreferNoSelect
@@ -102,7 +102,7 @@ spec:
                 type: array
             type: object
           status:
-            description: What is known of a cluster.
+            description: The observed state of a cluster.
             properties:
               allocatable:
                 additionalProperties:
@@ -112,7 +112,7 @@ spec:
                   pattern: >-
                     ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                   x-kubernetes-int-or-string: true
-                description: Resources of all nodes together that workloads can use.
+                description: Total resources that are available to workloads.
                 type: object
               capacity:
                 additionalProperties:
@@ -122,12 +122,12 @@ spec:
                   pattern: >-
                     ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                   x-kubernetes-int-or-string: true
-                description: Resources of all nodes together.
+                description: Total resources of all nodes.
                 type: object
               clusterClaims:
-                description: What the cluster says about itself, for placements to select by.
+                description: Properties that the cluster reports, for use in placements.
                 items:
-                  description: Something a cluster says about itself.
+                  description: A property that a cluster reports.
                   properties:
                     name:
                       description: Name of the claim.
@@ -153,7 +153,7 @@ spec:
                       format: date-time
                       type: string
                     message:
-                      description: Why, for people. May be empty.
+                      description: A human-readable message. May be empty.
                       maxLength: 32768
                       type: string
                     observedGeneration:
@@ -162,7 +162,7 @@ spec:
                       minimum: 0.0
                       type: integer
                     reason:
-                      description: Why, as a word for programs.
+                      description: The machine-readable reason.
                       maxLength: 1024
                       minLength: 1
                       pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
@@ -209,7 +209,7 @@ spec:
                             format: date-time
                             type: string
                           message:
-                            description: Why, for people. May be empty.
+                            description: A human-readable message. May be empty.
                             maxLength: 32768
                             type: string
                           observedGeneration:
@@ -218,7 +218,7 @@ spec:
                             minimum: 0.0
                             type: integer
                           reason:
-                            description: Why, as a word for programs.
+                            description: The machine-readable reason.
                             maxLength: 1024
                             minLength: 1
                             pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$

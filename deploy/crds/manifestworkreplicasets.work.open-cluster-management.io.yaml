@@ -87,8 +87,8 @@ spec:
                 properties:
                   deleteOption:
                     description: >-
-                      What happens to the objects when the work, or a manifest in it, goes away.
-                      Absent means Foreground deletion of all of them.
+                      What happens to the objects when the work or one of its manifests is deleted.
+                      Defaults to Foreground deletion.
                     properties:
                       propagationPolicy:
                         default: Foreground
@@ -104,7 +104,7 @@ spec:
                         description: The objects to leave in place under SelectivelyOrphan.
                         properties:
                           orphaningRules:
-                            description: One rule an object. Matches are exact, without wildcards.
+                            description: One rule per object. Matches are exact, without wildcards.
                             items:
                               description: Names an object of the workload by resource type and name.
                               properties:
@@ -115,10 +115,10 @@ spec:
                                   description: Name of the object.
                                   type: string
                                 namespace:
-                                  description: Namespace of the object; empty for objects without one.
+                                  description: Namespace of the object; empty for cluster-scoped objects.
                                   type: string
                                 resource:
-                                  description: Resource name in plural, for example `deployments`.
+                                  description: Plural resource name, for example `deployments`.
                                   type: string
                               required:
                               - resource
@@ -128,15 +128,15 @@ spec:
                         type: object
                       ttlSecondsAfterFinished:
                         description: >-
-                          Seconds for which the work is kept after its Complete condition became True; 0
-                          deletes it at once. Absent keeps it.
+                          How many seconds the work is kept after its Complete condition becomes True. If
+                          unset, it is kept.
                         format: int64
                         type: integer
                     type: object
                   executor:
                     description: >-
-                      Who the agent acts as on the managed cluster. Absent means the agent itself,
-                      with no permission check before it applies.
+                      The identity whose permissions limit the work. If unset, the agent's own
+                      permissions apply without a prior check.
                     properties:
                       subject:
                         description: The identity.
@@ -172,7 +172,7 @@ spec:
                     - subject
                     type: object
                   manifestConfigs:
-                    description: Options for single objects of the workload.
+                    description: Options for individual objects of the workload.
                     items:
                       description: Options for the objects that one identifier matches.
                       properties:
@@ -182,7 +182,7 @@ spec:
                             description: Derives a condition from the live object.
                             properties:
                               celExpressions:
-                                description: Expressions that all have to be true. The live object is `object`.
+                                description: Expressions that all must be true. The live object is `object`.
                                 items:
                                   type: string
                                 type: array
@@ -194,8 +194,8 @@ spec:
                                 type: string
                               messageExpression:
                                 description: >-
-                                  CEL expression that gives the message, from `object` and `result`; used in
-                                  place of `message` unless it gives an empty string.
+                                  CEL expression that computes the message from `object` and `result`. It
+                                  overrides `message` unless the result is empty.
                                 type: string
                               type:
                                 description: >-
@@ -217,9 +217,9 @@ spec:
                           - condition
                           x-kubernetes-list-type: map
                         feedbackRules:
-                          description: Which values of the live object are reported back. Empty reports none.
+                          description: The values of the live object to report.
                           items:
-                            description: One rule on which values to report.
+                            description: Selects values to report.
                             properties:
                               jsonPaths:
                                 description: The values to report under JSONPaths.
@@ -232,7 +232,7 @@ spec:
                                     path:
                                       description: >-
                                         Kubernetes JSONPath from the root of the object, for example
-                                        `.status.replicas`. It has to lead to a single integer, string or boolean.
+                                        `.status.replicas`. It must select a single integer, string or boolean.
                                       type: string
                                     version:
                                       description: API version of the object that the path is meant for. Empty means any.
@@ -260,7 +260,7 @@ spec:
                           x-kubernetes-list-type: atomic
                         feedbackScrapeType:
                           default: Poll
-                          description: "How changes of the live object are noticed: Watch reports them as they happen, Poll at the agent's interval."
+                          description: "How changes of the live object are detected: Watch reports them immediately, Poll at the agent's poll interval."
                           enum:
                           - Poll
                           - POLL
@@ -269,8 +269,8 @@ spec:
                           type: string
                         resourceIdentifier:
                           description: >-
-                            The objects meant. Name and namespace may hold `*` as a wildcard; an identifier
-                            that matches no object of the workload has no effect.
+                            The objects to configure. Name and namespace may contain `*` as a wildcard. An
+                            identifier that matches nothing has no effect.
                           properties:
                             group:
                               description: API group; empty for the core group.
@@ -279,24 +279,24 @@ spec:
                               description: Name of the object.
                               type: string
                             namespace:
-                              description: Namespace of the object; empty for objects without one.
+                              description: Namespace of the object; empty for cluster-scoped objects.
                               type: string
                             resource:
-                              description: Resource name in plural, for example `deployments`.
+                              description: Plural resource name, for example `deployments`.
                               type: string
                           required:
                           - resource
                           - name
                           type: object
                         updateStrategy:
-                          description: How the live object is brought to the wanted state. Absent means Update.
+                          description: How the live object is updated. Defaults to Update.
                           properties:
                             serverSideApply:
                               description: Settings for ServerSideApply; without effect under other types.
                               properties:
                                 fieldManager:
                                   default: work-agent
-                                  description: Field manager to apply as. It has to start with `work-agent`.
+                                  description: Field manager to apply as. It must start with `work-agent`.
                                   pattern: ^work-agent
                                   type: string
                                 force:
@@ -340,9 +340,9 @@ spec:
                             type:
                               default: Update
                               description: >-
-                                Update writes the wanted state, CreateOnly leaves an existing object alone,
-                                ServerSideApply owns the fields of the manifest and no others, ReadOnly never writes
-                                and only reports.
+                                Update writes the desired state, CreateOnly leaves an existing object alone,
+                                ServerSideApply owns the fields of the manifest and no others, ReadOnly never
+                                writes and only reports.
                               enum:
                               - Update
                               - CreateOnly
@@ -404,14 +404,14 @@ spec:
                             minSuccessTime:
                               default: "0"
                               description: >-
-                                How long a cluster has to stay successful before the rollout goes on, as a
-                                duration such as `5m`.
+                                How long a cluster must stay successful before the rollout continues, such as
+                                `5m`.
                               type: string
                             progressDeadline:
                               default: None
                               description: >-
-                                How long a cluster may take to become successful, as a number with `h`, `m` or
-                                `s`; beyond it counts as failed. None waits for ever.
+                                How long a cluster may take to succeed before it counts as failed, as a number
+                                with `h`, `m` or `s`. None waits forever.
                               pattern: ^(([0-9])+[h|m|s])|None$
                               type: string
                           type: object
@@ -419,7 +419,7 @@ spec:
                           description: Settings for Progressive.
                           properties:
                             mandatoryDecisionGroups:
-                              description: Groups that have to succeed completely, in this order, before the rest.
+                              description: Groups that must succeed completely, in this order, before the rest.
                               items:
                                 description: Names a decision group of the placement.
                                 properties:
@@ -428,7 +428,7 @@ spec:
                                     format: int32
                                     type: integer
                                   groupName:
-                                    description: Name of the group. Wins over the index.
+                                    description: Name of the group. Takes precedence over the index.
                                     type: string
                                 type: object
                               type: array
@@ -438,7 +438,7 @@ spec:
                               - type: string
                               description: >-
                                 How many clusters may be in progress at a time, as a number or a percentage.
-                                Absent means the placement's clusters per decision group.
+                                Defaults to the placement's clusters per decision group.
                               pattern: ^((100|[0-9]{1,2})%|[0-9]+)$
                               x-kubernetes-int-or-string: true
                             maxFailures:
@@ -454,14 +454,14 @@ spec:
                             minSuccessTime:
                               default: "0"
                               description: >-
-                                How long a cluster has to stay successful before the rollout goes on, as a
-                                duration such as `5m`.
+                                How long a cluster must stay successful before the rollout continues, such as
+                                `5m`.
                               type: string
                             progressDeadline:
                               default: None
                               description: >-
-                                How long a cluster may take to become successful, as a number with `h`, `m` or
-                                `s`; beyond it counts as failed. None waits for ever.
+                                How long a cluster may take to succeed before it counts as failed, as a number
+                                with `h`, `m` or `s`. None waits forever.
                               pattern: ^(([0-9])+[h|m|s])|None$
                               type: string
                           type: object
@@ -469,7 +469,7 @@ spec:
                           description: Settings for ProgressivePerGroup.
                           properties:
                             mandatoryDecisionGroups:
-                              description: Groups that have to succeed completely, in this order, before the rest.
+                              description: Groups that must succeed completely, in this order, before the rest.
                               items:
                                 description: Names a decision group of the placement.
                                 properties:
@@ -478,7 +478,7 @@ spec:
                                     format: int32
                                     type: integer
                                   groupName:
-                                    description: Name of the group. Wins over the index.
+                                    description: Name of the group. Takes precedence over the index.
                                     type: string
                                 type: object
                               type: array
@@ -495,14 +495,14 @@ spec:
                             minSuccessTime:
                               default: "0"
                               description: >-
-                                How long a cluster has to stay successful before the rollout goes on, as a
-                                duration such as `5m`.
+                                How long a cluster must stay successful before the rollout continues, such as
+                                `5m`.
                               type: string
                             progressDeadline:
                               default: None
                               description: >-
-                                How long a cluster may take to become successful, as a number with `h`, `m` or
-                                `s`; beyond it counts as failed. None waits for ever.
+                                How long a cluster may take to succeed before it counts as failed, as a number
+                                with `h`, `m` or `s`. None waits forever.
                               pattern: ^(([0-9])+[h|m|s])|None$
                               type: string
                           type: object
@@ -529,7 +529,7 @@ spec:
             - cascadeDeletionPolicy
             type: object
           status:
-            description: Where the works of the set stand.
+            description: The aggregated status of the set's works.
             properties:
               conditions:
                 description: "Conditions: PlacementVerified, PlacementRolledOut, ManifestworkApplied, Progressing, Ready."
@@ -541,7 +541,7 @@ spec:
                       format: date-time
                       type: string
                     message:
-                      description: Why, for people. May be empty.
+                      description: A human-readable message. May be empty.
                       maxLength: 32768
                       type: string
                     observedGeneration:
@@ -550,7 +550,7 @@ spec:
                       minimum: 0.0
                       type: integer
                     reason:
-                      description: Why, as a word for programs.
+                      description: The machine-readable reason.
                       maxLength: 1024
                       minLength: 1
                       pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
@@ -580,9 +580,7 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               feedback:
-                description: >-
-                  Feedback values of the works, summed up over the clusters. An addition of
-                  muster.
+                description: Feedback values of the works, summed up over the clusters. Not in upstream.
                 items:
                   description: Feedback values of one object of the template, over all clusters.
                   properties:
@@ -593,10 +591,10 @@ spec:
                       description: Name of the object.
                       type: string
                     namespace:
-                      description: Namespace of the object; empty for objects without one.
+                      description: Namespace of the object; empty for cluster-scoped objects.
                       type: string
                     resource:
-                      description: Resource name in plural.
+                      description: Plural resource name.
                       type: string
                     values:
                       description: The values, by name.
@@ -642,9 +640,7 @@ spec:
                             format: int64
                             type: integer
                           sum:
-                            description: >-
-                              Sum, for integers. Stays at the bounds of a 64-bit integer instead of
-                              overflowing.
+                            description: Sum, for integers. Saturates at the limits of a 64-bit integer.
                             format: int64
                             type: integer
                         required:
@@ -662,7 +658,7 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               message:
-                description: One line for people on where the rollout stands. An addition of muster.
+                description: A human-readable summary of the rollout. Not in upstream.
                 type: string
               phase:
                 description: "Phase of the rollout: Progressing, Ready or Failed. Absent while no cluster is selected. An addition of muster."
@@ -677,7 +673,7 @@ spec:
                   description: Counts of the works of one placement.
                   properties:
                     availableDecisionGroups:
-                      description: Progress by decision group, for people.
+                      description: Human-readable progress by decision group.
                       type: string
                     name:
                       description: Name of the placement.
@@ -698,11 +694,13 @@ spec:
                           format: int64
                           type: integer
                         desiredTotal:
-                          description: Works there will be once the rollout is over.
+                          description: The number of works once the rollout has finished.
                           format: int64
                           type: integer
                         progressing:
-                          description: "Works on their way: their Progressing condition is True, or they have none and are not yet available."
+                          description: >-
+                            Works whose Progressing condition is True, or that have none and are not yet
+                            available.
                           format: int64
                           type: integer
                         total:
@@ -732,11 +730,13 @@ spec:
                     format: int64
                     type: integer
                   desiredTotal:
-                    description: Works there will be once the rollout is over.
+                    description: The number of works once the rollout has finished.
                     format: int64
                     type: integer
                   progressing:
-                    description: "Works on their way: their Progressing condition is True, or they have none and are not yet available."
+                    description: >-
+                      Works whose Progressing condition is True, or that have none and are not yet
+                      available.
                     format: int64
                     type: integer
                   total:

@@ -46,8 +46,8 @@ spec:
             properties:
               deleteOption:
                 description: >-
-                  What happens to the objects when the work, or a manifest in it, goes away.
-                  Absent means Foreground deletion of all of them.
+                  What happens to the objects when the work or one of its manifests is deleted.
+                  Defaults to Foreground deletion.
                 properties:
                   propagationPolicy:
                     default: Foreground
@@ -63,7 +63,7 @@ spec:
                     description: The objects to leave in place under SelectivelyOrphan.
                     properties:
                       orphaningRules:
-                        description: One rule an object. Matches are exact, without wildcards.
+                        description: One rule per object. Matches are exact, without wildcards.
                         items:
                           description: Names an object of the workload by resource type and name.
                           properties:
@@ -74,10 +74,10 @@ spec:
                               description: Name of the object.
                               type: string
                             namespace:
-                              description: Namespace of the object; empty for objects without one.
+                              description: Namespace of the object; empty for cluster-scoped objects.
                               type: string
                             resource:
-                              description: Resource name in plural, for example `deployments`.
+                              description: Plural resource name, for example `deployments`.
                               type: string
                           required:
                           - resource
@@ -87,15 +87,15 @@ spec:
                     type: object
                   ttlSecondsAfterFinished:
                     description: >-
-                      Seconds for which the work is kept after its Complete condition became True; 0
-                      deletes it at once. Absent keeps it.
+                      How many seconds the work is kept after its Complete condition becomes True. If
+                      unset, it is kept.
                     format: int64
                     type: integer
                 type: object
               executor:
                 description: >-
-                  Who the agent acts as on the managed cluster. Absent means the agent itself,
-                  with no permission check before it applies.
+                  The identity whose permissions limit the work. If unset, the agent's own
+                  permissions apply without a prior check.
                 properties:
                   subject:
                     description: The identity.
@@ -131,7 +131,7 @@ spec:
                 - subject
                 type: object
               manifestConfigs:
-                description: Options for single objects of the workload.
+                description: Options for individual objects of the workload.
                 items:
                   description: Options for the objects that one identifier matches.
                   properties:
@@ -141,7 +141,7 @@ spec:
                         description: Derives a condition from the live object.
                         properties:
                           celExpressions:
-                            description: Expressions that all have to be true. The live object is `object`.
+                            description: Expressions that all must be true. The live object is `object`.
                             items:
                               type: string
                             type: array
@@ -153,8 +153,8 @@ spec:
                             type: string
                           messageExpression:
                             description: >-
-                              CEL expression that gives the message, from `object` and `result`; used in
-                              place of `message` unless it gives an empty string.
+                              CEL expression that computes the message from `object` and `result`. It
+                              overrides `message` unless the result is empty.
                             type: string
                           type:
                             description: >-
@@ -176,9 +176,9 @@ spec:
                       - condition
                       x-kubernetes-list-type: map
                     feedbackRules:
-                      description: Which values of the live object are reported back. Empty reports none.
+                      description: The values of the live object to report.
                       items:
-                        description: One rule on which values to report.
+                        description: Selects values to report.
                         properties:
                           jsonPaths:
                             description: The values to report under JSONPaths.
@@ -191,7 +191,7 @@ spec:
                                 path:
                                   description: >-
                                     Kubernetes JSONPath from the root of the object, for example
-                                    `.status.replicas`. It has to lead to a single integer, string or boolean.
+                                    `.status.replicas`. It must select a single integer, string or boolean.
                                   type: string
                                 version:
                                   description: API version of the object that the path is meant for. Empty means any.
@@ -219,7 +219,7 @@ spec:
                       x-kubernetes-list-type: atomic
                     feedbackScrapeType:
                       default: Poll
-                      description: "How changes of the live object are noticed: Watch reports them as they happen, Poll at the agent's interval."
+                      description: "How changes of the live object are detected: Watch reports them immediately, Poll at the agent's poll interval."
                       enum:
                       - Poll
                       - POLL
@@ -228,8 +228,8 @@ spec:
                       type: string
                     resourceIdentifier:
                       description: >-
-                        The objects meant. Name and namespace may hold `*` as a wildcard; an identifier
-                        that matches no object of the workload has no effect.
+                        The objects to configure. Name and namespace may contain `*` as a wildcard. An
+                        identifier that matches nothing has no effect.
                       properties:
                         group:
                           description: API group; empty for the core group.
@@ -238,24 +238,24 @@ spec:
                           description: Name of the object.
                           type: string
                         namespace:
-                          description: Namespace of the object; empty for objects without one.
+                          description: Namespace of the object; empty for cluster-scoped objects.
                           type: string
                         resource:
-                          description: Resource name in plural, for example `deployments`.
+                          description: Plural resource name, for example `deployments`.
                           type: string
                       required:
                       - resource
                       - name
                       type: object
                     updateStrategy:
-                      description: How the live object is brought to the wanted state. Absent means Update.
+                      description: How the live object is updated. Defaults to Update.
                       properties:
                         serverSideApply:
                           description: Settings for ServerSideApply; without effect under other types.
                           properties:
                             fieldManager:
                               default: work-agent
-                              description: Field manager to apply as. It has to start with `work-agent`.
+                              description: Field manager to apply as. It must start with `work-agent`.
                               pattern: ^work-agent
                               type: string
                             force:
@@ -299,9 +299,9 @@ spec:
                         type:
                           default: Update
                           description: >-
-                            Update writes the wanted state, CreateOnly leaves an existing object alone,
-                            ServerSideApply owns the fields of the manifest and no others, ReadOnly never writes
-                            and only reports.
+                            Update writes the desired state, CreateOnly leaves an existing object alone,
+                            ServerSideApply owns the fields of the manifest and no others, ReadOnly never
+                            writes and only reports.
                           enum:
                           - Update
                           - CreateOnly
@@ -332,7 +332,7 @@ spec:
                 type: object
             type: object
           status:
-            description: What the agent of the managed cluster reports about a work.
+            description: The status of a work, as reported by its agent.
             properties:
               conditions:
                 description: "Conditions of the work as a whole: Applied, Available, and those that condition rules add."
@@ -344,7 +344,7 @@ spec:
                       format: date-time
                       type: string
                     message:
-                      description: Why, for people. May be empty.
+                      description: A human-readable message. May be empty.
                       maxLength: 32768
                       type: string
                     observedGeneration:
@@ -353,7 +353,7 @@ spec:
                       minimum: 0.0
                       type: integer
                     reason:
-                      description: Why, as a word for programs.
+                      description: The machine-readable reason.
                       maxLength: 1024
                       minLength: 1
                       pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
@@ -386,7 +386,7 @@ spec:
                 description: State of each manifest.
                 properties:
                   manifests:
-                    description: One entry a manifest, in the order of the spec.
+                    description: One entry per manifest, in the order of the spec.
                     items:
                       description: State of one manifest.
                       properties:
@@ -400,7 +400,7 @@ spec:
                                 format: date-time
                                 type: string
                               message:
-                                description: Why, for people. May be empty.
+                                description: A human-readable message. May be empty.
                                 maxLength: 32768
                                 type: string
                               observedGeneration:
@@ -409,7 +409,7 @@ spec:
                                 minimum: 0.0
                                 type: integer
                               reason:
-                                description: Why, as a word for programs.
+                                description: The machine-readable reason.
                                 maxLength: 1024
                                 minLength: 1
                                 pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
@@ -439,7 +439,7 @@ spec:
                           - type
                           x-kubernetes-list-type: map
                         resourceMeta:
-                          description: Which object this is.
+                          description: Identifies the object.
                           properties:
                             group:
                               description: API group; empty for the core group.
@@ -451,14 +451,14 @@ spec:
                               description: Name of the object.
                               type: string
                             namespace:
-                              description: Namespace of the object; empty for objects without one.
+                              description: Namespace of the object; empty for cluster-scoped objects.
                               type: string
                             ordinal:
                               description: Index of the manifest in the spec.
                               format: int32
                               type: integer
                             resource:
-                              description: Resource name in plural; empty while the type is unknown on the managed cluster.
+                              description: Plural resource name; empty while the type is unknown on the managed cluster.
                               type: string
                             version:
                               description: API version.

@@ -33,7 +33,7 @@ spec:
           name as a label.
         properties:
           spec:
-            description: Which clusters are wanted.
+            description: The clusters to select.
             properties:
               clusterSets:
                 description: Cluster sets to choose from. Empty means all sets bound to the namespace.
@@ -52,8 +52,8 @@ spec:
                         - type: string
                         default: 100%
                         description: >-
-                          Most clusters that a group may have, as a number or a percentage of those
-                          selected. A group with more is divided.
+                          Maximum size of a group, as a number or a percentage of the selected clusters.
+                          Larger groups are split.
                         pattern: ^((100|[1-9][0-9]{0,1})%|[1-9][0-9]*)$
                         x-kubernetes-int-or-string: true
                       decisionGroups:
@@ -68,7 +68,7 @@ spec:
                                   description: By cluster claim.
                                   properties:
                                     matchExpressions:
-                                      description: Requirements on claims; all of them have to hold.
+                                      description: Requirements on claims; all must match.
                                       items:
                                         description: A requirement on one key.
                                         properties:
@@ -94,7 +94,7 @@ spec:
                                   description: By label.
                                   properties:
                                     matchExpressions:
-                                      description: Requirements on labels; all of them have to hold.
+                                      description: Requirements on labels; all must match.
                                       items:
                                         description: A requirement on one key.
                                         properties:
@@ -136,24 +136,24 @@ spec:
                     type: object
                 type: object
               numberOfClusters:
-                description: How many clusters to select. Absent selects every cluster that qualifies.
+                description: How many clusters to select. If unset, all matching clusters are selected.
                 format: int32
                 type: integer
               predicates:
                 description: >-
-                  Requirements; a cluster qualifies if it meets at least one of them. Empty lets
-                  every cluster qualify.
+                  A cluster matches if it meets at least one of these. If empty, all clusters
+                  match.
                 items:
                   description: A requirement on clusters.
                   properties:
                     requiredClusterSelector:
-                      description: What a cluster has to match.
+                      description: The selector that a cluster must match.
                       properties:
                         celSelector:
                           description: By CEL expression.
                           properties:
                             celExpressions:
-                              description: Expressions over `managedCluster`; all of them have to be true.
+                              description: Expressions over `managedCluster`; all of them must be true.
                               items:
                                 type: string
                               type: array
@@ -162,7 +162,7 @@ spec:
                           description: By cluster claim.
                           properties:
                             matchExpressions:
-                              description: Requirements on claims; all of them have to hold.
+                              description: Requirements on claims; all must match.
                               items:
                                 description: A requirement on one key.
                                 properties:
@@ -188,7 +188,7 @@ spec:
                           description: By label.
                           properties:
                             matchExpressions:
-                              description: Requirements on labels; all of them have to hold.
+                              description: Requirements on labels; all must match.
                               items:
                                 description: A requirement on one key.
                                 properties:
@@ -221,7 +221,7 @@ spec:
                   type: object
                 type: array
               prioritizerPolicy:
-                description: How qualifying clusters are ranked when fewer are wanted.
+                description: How matching clusters are ranked when there are more than needed.
                 properties:
                   configurations:
                     description: The prioritizers and their weights.
@@ -259,7 +259,7 @@ spec:
                           type: object
                         weight:
                           default: 1
-                          description: Factor from -10 to 10 by which the score counts. 0 switches the prioritizer off.
+                          description: Weight of the score, from -10 to 10. 0 disables the prioritizer.
                           format: int32
                           maximum: 10.0
                           minimum: -10.0
@@ -278,8 +278,8 @@ spec:
               scoreRateLimit:
                 default: 1m
                 description: >-
-                  Least time between two updates caused by changed scores, as a number with `h`,
-                  `m` or `s`.
+                  Minimum time between updates caused by score changes, as a number with `h`, `m`
+                  or `s`.
                 pattern: ^[0-9]+[hms]$
                 type: string
               sortBy:
@@ -330,12 +330,12 @@ spec:
                     type: array
                 type: object
               tolerations:
-                description: Taints of clusters that do not stand in the way.
+                description: The cluster taints that this placement tolerates.
                 items:
                   description: Lets clusters with a matching taint be selected.
                   properties:
                     effect:
-                      description: Effect of the taint. Absent matches every effect.
+                      description: Effect of the taint. If unset, all effects match.
                       enum:
                       - NoSelect
                       - PreferNoSelect
@@ -352,9 +352,7 @@ spec:
                       description: Equal compares the value, Exists matches any value.
                       type: string
                     tolerationSeconds:
-                      description: >-
-                        Seconds after the taint was added for which it is tolerated. Absent tolerates
-                        it for ever.
+                      description: How many seconds the taint is tolerated after it was added. If unset, forever.
                       format: int64
                       type: integer
                     value:
@@ -365,7 +363,7 @@ spec:
                 type: array
             type: object
           status:
-            description: What a placement has selected.
+            description: The result of a placement.
             properties:
               conditions:
                 description: "Conditions: PlacementSatisfied and PlacementMisconfigured."
@@ -377,7 +375,7 @@ spec:
                       format: date-time
                       type: string
                     message:
-                      description: Why, for people. May be empty.
+                      description: A human-readable message. May be empty.
                       maxLength: 32768
                       type: string
                     observedGeneration:
@@ -386,7 +384,7 @@ spec:
                       minimum: 0.0
                       type: integer
                     reason:
-                      description: Why, as a word for programs.
+                      description: The machine-readable reason.
                       maxLength: 1024
                       minLength: 1
                       pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
@@ -418,7 +416,7 @@ spec:
               decisionGroups:
                 description: The decision groups, by index.
                 items:
-                  description: A decision group as it came out.
+                  description: The status of a decision group.
                   properties:
                     clusterCount:
                       default: 0
@@ -430,7 +428,7 @@ spec:
                       format: int32
                       type: integer
                     decisionGroupName:
-                      description: Name of the group; empty for groups formed from what no named group matched.
+                      description: Name of the group. Empty for groups of clusters that no named group matched.
                       type: string
                     decisions:
                       description: Names of the PlacementDecisions that hold the group.

@@ -51,9 +51,9 @@ spec:
                 minLength: 1
                 type: string
               rules:
-                description: What to watch; an event goes to the sink if one of them selects it.
+                description: The resources to watch. An event goes to the sink if any item matches.
                 items:
-                  description: Selects events; all of its fields have to match.
+                  description: Selects events; all of its fields must match.
                   properties:
                     apiGroups:
                       description: >-
@@ -67,8 +67,8 @@ spec:
                       x-kubernetes-list-type: atomic
                     apiVersions:
                       description: >-
-                        API versions; "*" is every version that is served. If it is empty, the version
-                        that the API server prefers is taken.
+                        API versions; "*" is every served version. If empty, the preferred version is
+                        used.
                       items:
                         maxLength: 63
                         minLength: 1
@@ -77,10 +77,10 @@ spec:
                       type: array
                       x-kubernetes-list-type: atomic
                     labelSelector:
-                      description: Labels that the object has to have.
+                      description: Selects objects by label.
                       properties:
                         matchExpressions:
-                          description: Requirements on labels; all of them have to hold.
+                          description: Requirements on labels; all must match.
                           items:
                             description: A requirement on one key.
                             properties:
@@ -110,7 +110,7 @@ spec:
                       type: object
                       x-kubernetes-map-type: atomic
                     operations:
-                      description: Kinds of change; all if it is empty.
+                      description: The operations to report. If empty, all are reported.
                       items:
                         enum:
                         - CREATE
@@ -122,7 +122,7 @@ spec:
                       type: array
                       x-kubernetes-list-type: atomic
                     resources:
-                      description: Resource names in plural; "*" is every resource that can be watched.
+                      description: Plural resource names; "*" is every resource that can be watched.
                       items:
                         maxLength: 253
                         minLength: 1
@@ -146,7 +146,7 @@ spec:
             - rules
             type: object
           status:
-            description: What the agent makes of a rule, of either kind.
+            description: The observed state of a WatchRule or ClusterWatchRule.
             properties:
               conditions:
                 description: "Conditions: Ready."
@@ -158,7 +158,7 @@ spec:
                       format: date-time
                       type: string
                     message:
-                      description: Why, for people. May be empty.
+                      description: A human-readable message. May be empty.
                       maxLength: 32768
                       type: string
                     observedGeneration:
@@ -167,7 +167,7 @@ spec:
                       minimum: 0.0
                       type: integer
                     reason:
-                      description: Why, as a word for programs.
+                      description: The machine-readable reason.
                       maxLength: 1024
                       minLength: 1
                       pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
@@ -201,11 +201,11 @@ spec:
                 format: int64
                 type: integer
               lastEventTime:
-                description: When the last of them was.
+                description: The time of the last event.
                 format: date-time
                 type: string
               observedGeneration:
-                description: Generation of the rule that this status is of.
+                description: The generation of the rule that this status describes.
                 format: int64
                 type: integer
               types:
@@ -213,15 +213,15 @@ spec:
                 format: int64
                 type: integer
               unresolved:
-                description: What the rule names and cannot be watched, the first ten.
+                description: The first ten resources of the rule that cannot be watched.
                 items:
                   description: A resource of a rule that is not watched.
                   properties:
                     message:
-                      description: Why, for people, and what to do about it.
+                      description: A human-readable explanation with a hint.
                       type: string
                     reason:
-                      description: Why, as a word for programs.
+                      description: The machine-readable reason.
                       type: string
                     resource:
                       description: The resource as the rule names it.
@@ -237,7 +237,7 @@ spec:
                 description: The watches that serve the rule.
                 properties:
                   synced:
-                    description: Those that have delivered their first list.
+                    description: Watches that have completed their first list.
                     format: int64
                     type: integer
                   total:
