@@ -1,10 +1,9 @@
-# The image of muster: one static program, the CAs that it trusts, and nothing else.
+# The muster image: a static binary and CA certificates.
 #
 #   docker build -f deploy/Dockerfile -t muster .
 #
-# Without a build stage, from a program that is built outside: deploy/static puts it, and the CAs, into a
-# folder as they are to lie in the image. That folder gets the name of the build stage, and so takes its
-# place: the stage is then not built, and nothing is pulled for it.
+# To use a prebuilt binary, run deploy/static and pass its output directory as a build context
+# named after the build stage. That stage is then skipped and no base image is pulled.
 #
 #   deploy/static out --release
 #   buildah bud -f deploy/Dockerfile --target image --build-context build=out -t muster .
@@ -21,8 +20,8 @@ WORKDIR /src
 COPY . .
 # Comma-separated Cargo features; empty for the edge agent. See docs/features.md.
 ARG FEATURES=default
-# Programs for musl are static. TARGET_CC is for what is compiled for the image, not for build
-# scripts, which run here. The caches stay out of the image; they make the next build a short one.
+# musl binaries are static. TARGET_CC does not affect build scripts. The caches speed up
+# rebuilds and are not part of the image.
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
     target=$(uname -m)-unknown-linux-musl \
@@ -33,9 +32,8 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
 
 FROM scratch AS image
 COPY --from=build /muster /muster
-# Where Rust's TLS looks for the system's roots: brokers, Git servers and hubs with a public
-# certificate need them.
+# The system roots, for brokers, Git servers and hubs with public certificates.
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
-# By number, since there is no /etc/passwd: a pod with runAsNonRoot does not take a name.
+# Numeric, because there is no /etc/passwd and runAsNonRoot requires it.
 USER 65532:65532
 ENTRYPOINT ["/muster"]

@@ -1,8 +1,8 @@
-# Alerts for muster. Each has a runbook: a section of docs/troubleshooting.md. Prometheus loads this file
-# as it is (rule_files); the Prometheus operator gets it as a PrometheusRule, from kustomize or the chart.
-# The label job has to be muster-hub or muster-agent.
+# Alerts for muster. Each has a runbook in docs/troubleshooting.md. Load this file with
+# rule_files, or as a PrometheusRule from kustomize or the chart. The job label must be
+# muster-hub or muster-agent.
 groups:
-  # Whether the processes are there and do what they are for.
+  # Process health.
   - name: muster-process
     rules:
       - alert: MusterDown
@@ -14,8 +14,8 @@ groups:
           summary: "muster is not scraped"
           description: "{{ $labels.job }} at {{ $labels.instance }} has not answered Prometheus for 5 minutes."
           runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#musterdown
-      # Of several processes one has to have the lease. The slowest change of holder takes 168 s: a
-      # lease of 137 s and 1.2 times 26 s.
+      # One process must hold the lease. A failover takes up to 168 s: the 137 s lease plus 1.2
+      # times 26 s.
       - alert: MusterNoLeaseHolder
         expr: max by (namespace, job) (muster_lease_held) == 0
         for: 5m
@@ -25,7 +25,7 @@ groups:
           summary: "nobody holds the lease of {{ $labels.job }}"
           description: "Every process of {{ $labels.job }} in {{ $labels.namespace }} stands by, and none works."
           runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#musternoleaseholder
-      # What fails now and then is alive again within seconds.
+      # Transient failures recover within seconds.
       - alert: MusterStreamsFailing
         expr: muster_streams_not_ready > 0
         for: 10m
@@ -35,7 +35,7 @@ groups:
           summary: "{{ $labels.job }} has not been ready for 10 minutes"
           description: "{{ $value }} streams are dead at {{ $labels.instance }}. Its /readyz names them, and why."
           runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#musterstreamsfailing
-      # A counter that begins with its first count has no increase: the second half sees that one.
+      # A new counter shows no increase. The second clause catches its first count.
       - alert: MusterActorRestarts
         expr: |
           increase(muster_actor_restarts_total[15m]) > 0
@@ -46,8 +46,8 @@ groups:
           summary: "an actor of {{ $labels.job }} panicked and was restarted"
           description: "Actors of the role {{ $labels.role }} at {{ $labels.instance }} were restarted. They go on; the cause is a defect of muster."
           runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#musteractorrestarts
-      # The hub counts clusters up and down, and counts anew now and then to compare; the second half sees
-      # the first difference.
+      # The hub periodically checks its incremental counters against a full recount. The second
+      # clause catches the first mismatch.
       - alert: MusterCountersWrong
         expr: |
           increase(muster_mwrs_recount_differences_total[15m]) > 0
@@ -70,7 +70,7 @@ groups:
           summary: "a watch has missed a change"
           description: "A poll at {{ $labels.instance }} found a change that the watch had not shown: a defect of muster or of the network. The value has been reported."
           runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#musterwatchmissed
-      # All results are there from the start, so the first is an increase.
+      # All results are initialized to zero, so the first one shows as an increase.
       - alert: MusterSettingsRefused
         expr: increase(muster_config_reloads_total{result="failed"}[10m]) > 0
         labels:
@@ -79,7 +79,7 @@ groups:
           summary: "changed settings of {{ $labels.job }} are wrong"
           description: "{{ $labels.instance }} goes on with the settings that it had. Its log names every mistake."
           runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#mustersettingsrefused
-  # Whether works get through, and their status back.
+  # Delivery of works and their status.
   - name: muster-works
     rules:
       - alert: MusterClusterUnreachable
@@ -91,7 +91,7 @@ groups:
           summary: "cluster {{ $labels.cluster }} does not answer its agent"
           description: "The API server of {{ $labels.cluster }} has not answered for 10 minutes. Nothing is applied there."
           runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#musterclusterunreachable
-      # A deadline that is over counts, too. It lasts until the clusters are there, or have another template.
+      # Includes missed deadlines. It fires until the clusters finish or get a new template.
       - alert: MusterRolloutFailed
         expr: sum by (namespace, job) (muster_mwrs_sets{phase="Failed"}) > 0
         for: 15m
@@ -101,7 +101,7 @@ groups:
           summary: "rollouts have failed"
           description: "In {{ $value }} replica sets clusters have failed, or were not there in time. status.message of the sets says where."
           runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#musterrolloutfailed
-      # The half hour is in the metric; pauses and soaks do not count.
+      # The metric includes the 30-minute threshold, and excludes pauses and soaks.
       - alert: MusterRolloutStalled
         expr: sum by (namespace, job) (muster_mwrs_sets{phase="Stalled"}) > 0
         labels:
@@ -119,8 +119,8 @@ groups:
           summary: "the hub cannot write works"
           description: "For 15 minutes the API of the hub has been refusing works of replica sets. status.message of the sets has the first refusal."
           runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#musterworkwritesfailing
-      # Three writers: of the sets at the hub, of works at the agent, and of works at a hub over MQTT. A
-      # conflict is tried again at once and counts apart.
+      # Covers the hub's set statuses, the agent's work statuses, and work statuses relayed over
+      # MQTT. Conflicts are retried at once and counted separately.
       - alert: MusterStatusWritesFailing
         expr: |
           sum by (namespace, job) (rate(muster_mwrs_status_patches_total{result="error"}[5m])) > 0
@@ -151,7 +151,7 @@ groups:
           summary: "the agent of {{ $labels.cluster }} polls what it should watch"
           description: "{{ $value }} watches wait for room below watch.max_watches; their objects are polled."
           runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#musterwatchcapreached
-      # While one is tried again, which is every half a minute at the most, it is not refused.
+      # A watch does not count as refused during a retry, which happens at least every 30 s.
       - alert: MusterWatchRefused
         expr: max_over_time(muster_watches_refused[5m]) > 0
         for: 30m
@@ -182,7 +182,7 @@ groups:
           summary: "changes of {{ $labels.client }} do not get to the broker"
           description: "{{ $value }} works have changed, and are not at the broker though there is a connection."
           runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#mustereventswaiting
-      # Events that somebody sent in another name, or that cannot be read.
+      # Spoofed or malformed events.
       - alert: MusterEventsDropped
         expr: |
           increase(muster_events_received_total{result=~"imposter|payload"}[15m]) > 0
@@ -224,7 +224,7 @@ groups:
           summary: "the sink {{ $labels.sink }} of {{ $labels.cluster }} does not take events"
           description: "For 15 minutes deliveries have been failing. Events wait, and none is lost."
           runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#mustersinkfailing
-      # The age counts from the state being seen, so it grows while nothing is delivered.
+      # The age is measured from the observation, so it grows while nothing is delivered.
       - alert: MusterSinkBehind
         expr: muster_rule_queue_age_seconds > 600
         for: 5m
@@ -234,7 +234,7 @@ groups:
           summary: "the sink {{ $labels.sink }} of {{ $labels.cluster }} is behind"
           description: "Its oldest event has been waiting for {{ $value | humanizeDuration }}."
           runbook_url: https://github.com/muster-dev/muster/blob/main/docs/troubleshooting.md#mustersinkbehind
-      # A type that is not installed yet, and one that is excluded on purpose, are not.
+      # Ignores types that are not installed yet or are deliberately excluded.
       - alert: MusterRulesUnresolved
         expr: muster_watch_manager_unresolved{reason!~"TypeUnknown|Excluded"} > 0
         for: 15m

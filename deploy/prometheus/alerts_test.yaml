@@ -1,4 +1,4 @@
-# Each alert fires once here, and not before its time: promtool test rules alerts_test.yaml
+# Checks that each alert fires, and not too early: promtool test rules alerts_test.yaml
 rule_files: [alerts.yaml]
 evaluation_interval: 1m
 tests:

@@ -1,13 +1,12 @@
 #!/usr/bin/env bash
-# systemd.sh SYSTEMD DIR [--net]: runs systemd as the first process of namespaces of its own, over a copy of this
-# machine's root that is gone afterwards. What DIR/files holds lies in its root; DIR/root is where that
-# is put together; DIR/outside gets the id of the process whose child it is. With --net it has a network
-# of its own, which is nothing but loopback. Needs root. It ends, with all that it has started, when that
-# process does.
+# systemd.sh SYSTEMD DIR [--net]: runs systemd as PID 1 in new namespaces, on a temporary copy
+# of the root file system. DIR/files is added to that root, which is assembled in DIR/root.
+# DIR/outside receives the parent's PID; everything stops when that process exits. --net
+# isolates the network. Needs root.
 set -euo pipefail
 
 if [ "${3:-}" != inside ]; then
-  # A cgroup, which gets to be the root of those inside, and is removed when nobody is left in it.
+  # The root cgroup of the new namespace. It is removed once empty.
   cgroup=$(findmnt -n -t cgroup2 -o TARGET | head -n 1)/muster-test-$$
   mkdir "$cgroup"
   {
@@ -38,7 +37,7 @@ mount -t cgroup2 cgroup2 sys/fs/cgroup
 mount -t tmpfs tmpfs run
 mount -t tmpfs tmpfs tmp
 
-# Nothing that belongs to the machine starts: no devices, no file systems, no services of packages.
+# Do not start the host's devices, mounts or services.
 rm -rf etc/systemd/system usr/lib/systemd/system/{sysinit,local-fs,sockets,timers,basic}.target.wants \
   usr/lib/systemd/system/systemd-journald-audit.socket
 mkdir -p etc/systemd/{system,journald.conf.d}
@@ -52,6 +51,6 @@ UNIT
 
 pivot_root . mnt
 umount -l /mnt
-# As on a machine: secrets of services are mounted by a process that lets systemd see the mount.
+# Service credentials need mount propagation, as on a real host.
 mount --make-rshared /
 exec env -i container=muster-test "$systemd" --system --unit=test.target --show-status=no

@@ -2,10 +2,10 @@ apiVersion: v2
 name: muster
 description: Delivers Kubernetes manifests to many clusters and musters their live status back
 type: application
-# The chart changes with the program, and has its version.
+# The chart is versioned with the program.
 version: 0.1.0
 appVersion: 0.1.0
-# controllerrevisions, leases and budgets as they are used; unhealthyPodEvictionPolicy came with 1.27.
+# unhealthyPodEvictionPolicy requires Kubernetes 1.27.
 kubeVersion: ">=1.27.0-0"
 home: https://github.com/muster-dev/muster
 sources:

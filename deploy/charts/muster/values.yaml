@@ -1,28 +1,28 @@
-# Each value with its default. What they do is the same as in ../../kustomize, name for name.
+# Default values. The options match the components in ../../kustomize.
 
 image:
-  # With the registry that the image is in.
+  # The image name, including its registry.
   repository: muster
-  # Empty: the version of the chart.
+  # Defaults to the chart's version.
   tag: ""
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
 hub:
-  # On the cluster that has, or is to have, the hub's objects.
+  # Enable this on the hub cluster.
   enabled: true
-  # One works under a lease, the others stand by.
+  # One replica is the leader and the others are standbys.
   replicas: 2
-  # The settings, as TOML. Empty: files/hub.toml of the chart. Most changes take effect without a
-  # restart; which do not, is in the log.
+  # Settings as TOML. Defaults to files/hub.toml. Most changes apply without a restart; the log
+  # names those that do not.
   config: ""
-  # Whether missing definitions are created, and the right to do so is given. False: somebody else
-  # installs them (muster crds hub).
+  # Create missing CRDs and grant the permission to do so. If false, install them with `muster
+  # crds hub`.
   installCRDs: true
-  # Whether this hub decides placements, and the rights for it. Not beside Open Cluster Management's
+  # Resolve placements in this hub. Do not enable this alongside Open Cluster Management's
   # placement controller.
   resolvePlacements: false
-  # The rights for works over MQTT. The driver itself is in the settings.
+  # Grant the permissions for works over MQTT. Select the driver in the settings.
   mqttRights: false
   podDisruptionBudget: true
   resources:
@@ -31,10 +31,10 @@ hub:
       memory: 80Mi
     limits:
       memory: 512Mi
-  # Certificates and passwords that the settings name.
+  # Certificates and passwords that the settings refer to.
   extraVolumes: []
   extraVolumeMounts: []
-  # Settings over those of the file: MUSTER__FEEDBACK__COALESCE and the like.
+  # Environment overrides, such as MUSTER__FEEDBACK__COALESCE.
   extraEnv: []
   podAnnotations: {}
   nodeSelector: {}
@@ -42,31 +42,31 @@ hub:
   affinity: {}
 
 agent:
-  # On a managed cluster.
+  # Enable this on each managed cluster.
   enabled: false
   # The name of this cluster: its namespace on the hub. Must be set.
   clusterName: ""
-  # The Secret with the key kubeconfig: the agent's access to the hub. Empty: none, as with works over
+  # A Secret whose `kubeconfig` key grants access to the hub. Leave it empty for works over
   # MQTT.
   hubKubeconfigSecret: muster-hub-kubeconfig
-  # As hub.config; empty: files/agent.toml.
+  # Like hub.config. Defaults to files/agent.toml.
   config: ""
-  # As hub.installCRDs, for the definitions of the agent (muster crds spoke).
+  # Like hub.installCRDs, for the agent's CRDs (`muster crds spoke`).
   installCRDs: true
   works:
-    # Whether works may hold everything: the agent is then an administrator of this cluster.
+    # Make the agent a cluster administrator, so that works may contain any resource.
     clusterAdmin: false
-    # Else what they may hold, as rules of a ClusterRole. Rules of ClusterRoles with the label
-    # muster.dev/aggregate-to-works: "true" come on top.
+    # Otherwise, RBAC rules for the resources in works. ClusterRoles labelled
+    # muster.dev/aggregate-to-works: "true" add to these.
     rules: []
-  # The rights for works with an executor.
+  # Grant the permissions for works with an executor.
   executors:
     enabled: false
-  # The rights for watch rules, which the first of [[sinks]] in the settings switches on.
+  # Grant the permissions for watch rules. Configuring [[sinks]] enables the feature.
   watchRules:
     enabled: false
-    # What rules may name, as rules of a ClusterRole: get, list and watch. Those of ClusterRoles with the
-    # label muster.dev/aggregate-to-watched: "true" come on top.
+    # RBAC rules (get, list and watch) for the resources that watch rules select. ClusterRoles
+    # labelled muster.dev/aggregate-to-watched: "true" add to these.
     rules: []
   resources:
     requests:
@@ -84,7 +84,7 @@ agent:
 
 networkPolicy:
   enabled: true
-  # Who may scrape: peers of an ingress rule.
+  # Ingress peers that may scrape metrics.
   scrapeFrom:
     - namespaceSelector:
         matchLabels:

@@ -3,14 +3,14 @@ kind: Deployment
 metadata:
   name: muster-agent
 spec:
-  # One: the lease lets another work only when this one has gone. While there is none, nothing is
-  # applied, and all that runs goes on.
+  # One replica is enough: only the lease holder is active. Workloads keep running while the
+  # agent is down.
   replicas: 1
   template:
     spec:
       serviceAccountName: muster-agent
-      # Stopping takes at most three groups of actors of 8 s each: docs/commands.md, "Signals and
-      # exit codes".
+      # Shutdown has three stages of up to 8 s each. See "Signals and exit codes" in
+      # docs/commands.md.
       terminationGracePeriodSeconds: 30
       securityContext:
         runAsNonRoot: true
@@ -36,7 +36,7 @@ spec:
           ports:
             - name: telemetry
               containerPort: 9090
-          # The process answers at all.
+          # The process responds.
           livenessProbe:
             httpGet:
               path: /healthz
@@ -44,7 +44,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          # Every stream is alive. An agent that waits for the lease is ready.
+          # All streams are healthy. A standby agent counts as ready.
           readinessProbe:
             httpGet:
               path: /readyz
@@ -52,7 +52,7 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 5
           resources:
-            # See "Sizes" in deploy/README.md. No limit of CPU: a burst is over soonest without.
+            # See "Sizes" in deploy/README.md. A CPU limit would only prolong bursts.
             requests:
               cpu: 20m
               memory: 64Mi
@@ -64,7 +64,7 @@ spec:
             capabilities:
               drop: [ALL]
           volumeMounts:
-            # A folder, not subPath: only so do changes of the ConfigMap arrive.
+            # Do not use subPath: it would not receive ConfigMap updates.
             - name: config
               mountPath: /etc/muster
               readOnly: true
@@ -75,7 +75,7 @@ spec:
         - name: config
           configMap:
             name: muster-agent
-        # The agent's access to the hub, with the key `kubeconfig`. The pod waits until it is there.
+        # Its `kubeconfig` key grants access to the hub. The pod waits until the Secret exists.
         - name: hub-kubeconfig
           secret:
             secretName: muster-hub-kubeconfig

@@ -26,6 +26,5 @@ configMapGenerator:
       # The name of this cluster: its namespace on the hub.
       - cluster-name=cluster1
 generatorOptions:
-  # A name that stays: muster takes a changed file over while it runs, and logs which of the changed
-  # keys need a restart.
+  # Keep the name stable: muster reloads the file and logs any keys that need a restart.
   disableNameSuffixHash: true

@@ -1,6 +1,5 @@
-# The agent talks to the API servers of hub and cluster, and is scraped. The telemetry port has no
-# authentication, and shows names and error texts of works. Probes come from the node, which network
-# policies let through.
+# Allows API server traffic and scraping. The telemetry port is unauthenticated and exposes
+# work names and errors. Network policies do not block kubelet probes.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -13,19 +12,19 @@ spec:
   policyTypes: [Ingress, Egress]
   ingress:
     - from:
-        # Where Prometheus runs; another namespace is a patch away.
+        # Patch this if Prometheus runs in another namespace.
         - namespaceSelector:
             matchLabels:
               kubernetes.io/metadata.name: monitoring
       ports:
         - {port: telemetry, protocol: TCP}
   egress:
-    # Names.
+    # DNS.
     - ports:
         - {port: 53, protocol: UDP}
         - {port: 53, protocol: TCP}
-    # API servers: by port, since theirs are addresses that no selector knows. Add the broker's (8883)
-    # for works over MQTT.
+    # API servers are matched by port, because no selector matches them. Add 8883 for works over
+    # MQTT.
     - ports:
         - {port: 443, protocol: TCP}
         - {port: 6443, protocol: TCP}

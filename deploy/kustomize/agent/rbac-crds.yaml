@@ -1,6 +1,6 @@
-# The definition of its records, which the agent creates at its start if it is missing, and never
-# changes. src/runtime/crds.rs, create_missing: get, also until it is served, and create. Where somebody
-# else installs it, components/crds-by-hand takes the creating away.
+# At startup the agent creates the AppliedManifestWork CRD if it is missing, and waits until
+# it is served (src/runtime/crds.rs, create_missing). components/crds-by-hand removes the
+# create permission.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

@@ -1,13 +1,13 @@
-# What works may hold. This role is empty by itself: Kubernetes fills it with the rules of every
-# ClusterRole that carries one of these labels. The agent needs, for each type that works hold,
+# The resources that works may contain, aggregated from ClusterRoles with one of these labels.
+# For each type, the agent needs
 #
 #   get, create, update, patch, delete   to apply and to clean up, and to read feedback:
 #                                        actors/agent/src/client/spoke.rs, with apply.rs and applied_work.rs
 #   list, watch                          for feedbackScrapeType: Watch only:
 #                                        actors/informers/src/informer/actor.rs
 #
-# and, for Roles and bindings in works, either all that they give, or escalate and bind. Whoever may
-# write works on the hub has all of this on the cluster.
+# and, for Roles and bindings, either every permission they grant, or escalate and bind. Any
+# user who can write works on the hub effectively has these permissions.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -16,7 +16,7 @@ aggregationRule:
   clusterRoleSelectors:
     - matchLabels:
         muster.dev/aggregate-to-works: "true"
-    # What Open Cluster Management's agent was given goes on to count.
+    # Keep the permissions granted to Open Cluster Management's agent.
     - matchLabels:
         open-cluster-management.io/aggregate-to-work: "true"
 ---

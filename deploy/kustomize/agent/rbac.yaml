@@ -1,17 +1,17 @@
-# What the agent may do for itself; each rule with the code that needs it. What it may do with the
-# objects of works is in rbac-works.yaml, and what it may do at the hub in hub-agent-access. Discovery
-# is open to every account.
+# The agent's own permissions, each with the code that needs it. See rbac-works.yaml for the
+# resources in works, and hub-agent-access for the hub. Discovery needs no rule.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: muster-agent
 rules:
-  # Its records of what it has applied. list, watch: actors/agent/src/cluster_agent.rs. The others:
+  # AppliedManifestWorks. list, watch: actors/agent/src/cluster_agent.rs. The others:
   # actors/agent/src/client/applied_work.rs, ensure, delete and release.
   - apiGroups: [work.open-cluster-management.io]
     resources: [appliedmanifestworks]
     verbs: [get, list, watch, create, patch, delete]
-  # What is in them: actors/agent/src/client/applied_work.rs, record_resources and set_eviction_start.
+  # Their status: actors/agent/src/client/applied_work.rs, record_resources and
+  # set_eviction_start.
   - apiGroups: [work.open-cluster-management.io]
     resources: [appliedmanifestworks/status]
     verbs: [patch]
@@ -29,8 +29,7 @@ subjects:
     name: muster-agent
     namespace: muster-agent
 ---
-# The lease under which one agent works while another takes its place, in their own namespace:
-# actors/src/lease/record.rs.
+# Leader election in the agent's namespace: actors/src/lease/record.rs.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -40,7 +39,7 @@ rules:
     resources: [leases]
     resourceNames: [work-agent-lock]
     verbs: [get, update]
-  # A create has no name yet that a rule could be for.
+  # RBAC cannot restrict create by name.
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     verbs: [create]

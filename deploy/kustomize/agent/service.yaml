@@ -1,11 +1,11 @@
-# Metrics, for Prometheus. Without an address of its own: each process is scraped by itself.
+# A headless Service, so that Prometheus scrapes each pod.
 apiVersion: v1
 kind: Service
 metadata:
   name: muster-agent
 spec:
   clusterIP: None
-  # A process that is not ready is the one whose metrics are wanted.
+  # Unready pods must be scraped too.
   publishNotReadyAddresses: true
   ports:
     - name: telemetry

@@ -9,12 +9,12 @@ kind: Role
 metadata:
   name: muster-agent
 rules:
-  # Its works. list, watch: actors/agent/src/cluster_agent.rs. get, patch: the finalizer, and once more
-  # after a conflict, actors/agent/src/client/hub_works.rs, set_finalizers and get.
+  # ManifestWorks. list, watch: actors/agent/src/cluster_agent.rs. get, patch: the finalizer,
+  # actors/agent/src/client/hub_works.rs, set_finalizers and get.
   - apiGroups: [work.open-cluster-management.io]
     resources: [manifestworks]
     verbs: [get, list, watch, patch]
-  # What became of them: actors/agent/src/client/hub_works.rs, patch_status.
+  # Their status: actors/agent/src/client/hub_works.rs, patch_status.
   - apiGroups: [work.open-cluster-management.io]
     resources: [manifestworks/status]
     verbs: [patch]
@@ -31,7 +31,7 @@ subjects:
   - kind: ServiceAccount
     name: muster-agent
 ---
-# A token that lasts until this is deleted, for the agent's kubeconfig. Kubernetes fills it in.
+# A long-lived token for the agent's kubeconfig. Kubernetes fills it in.
 apiVersion: v1
 kind: Secret
 metadata:

@@ -1,5 +1,5 @@
-# On the hub: an account for the agent of one cluster, which reaches the works of that cluster and
-# nothing else. One overlay a cluster:
+# A hub service account that can access only one cluster's works. Create one overlay per
+# cluster:
 #
 #   namespace: edge-1
 #   resources: [../hub-agent-access]

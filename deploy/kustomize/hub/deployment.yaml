@@ -3,13 +3,13 @@ kind: Deployment
 metadata:
   name: muster-hub
 spec:
-  # One works under the lease, the other stands by, ready.
+  # A leader and a standby.
   replicas: 2
   template:
     spec:
       serviceAccountName: muster-hub
-      # Stopping takes at most three groups of actors of 8 s each: docs/commands.md, "Signals and
-      # exit codes".
+      # Shutdown has three stages of up to 8 s each. See "Signals and exit codes" in
+      # docs/commands.md.
       terminationGracePeriodSeconds: 30
       securityContext:
         runAsNonRoot: true
@@ -18,7 +18,7 @@ spec:
         fsGroup: 65532
         seccompProfile:
           type: RuntimeDefault
-      # Not both on one machine, where there is another.
+      # Prefer separate nodes.
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
@@ -34,7 +34,7 @@ spec:
           ports:
             - name: telemetry
               containerPort: 9090
-          # The process answers at all.
+          # The process responds.
           livenessProbe:
             httpGet:
               path: /healthz
@@ -42,7 +42,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          # Every stream is alive. A hub that stands by is ready.
+          # All streams are healthy. A standby hub counts as ready.
           readinessProbe:
             httpGet:
               path: /readyz
@@ -50,7 +50,7 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 5
           resources:
-            # See "Sizes" in deploy/README.md. No limit of CPU: a burst is over soonest without.
+            # See "Sizes" in deploy/README.md. A CPU limit would only prolong bursts.
             requests:
               cpu: 50m
               memory: 80Mi
@@ -62,7 +62,7 @@ spec:
             capabilities:
               drop: [ALL]
           volumeMounts:
-            # A folder, not subPath: only so do changes of the ConfigMap arrive.
+            # Do not use subPath: it would not receive ConfigMap updates.
             - name: config
               mountPath: /etc/muster
               readOnly: true

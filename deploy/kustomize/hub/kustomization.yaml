@@ -23,6 +23,5 @@ configMapGenerator:
     files:
       - muster.toml
 generatorOptions:
-  # A name that stays: muster takes a changed file over while it runs, and logs which of the changed
-  # keys need a restart.
+  # Keep the name stable: muster reloads the file and logs any keys that need a restart.
   disableNameSuffixHash: true

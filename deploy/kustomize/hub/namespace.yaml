@@ -3,5 +3,5 @@ kind: Namespace
 metadata:
   name: muster-hub
   labels:
-    # muster needs nothing that the strictest profile forbids.
+    # muster runs under the restricted Pod Security profile.
     pod-security.kubernetes.io/enforce: restricted

@@ -1,10 +1,10 @@
-# A drain takes one hub at a time, so that another has the lease before the next goes.
+# Evict one hub at a time, so that another can take over the lease.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: muster-hub
 spec:
-  # Not minAvailable: with a single replica that would hold up every drain.
+  # minAvailable would block every drain with a single replica.
   maxUnavailable: 1
   unhealthyPodEvictionPolicy: AlwaysAllow
   selector:

@@ -1,6 +1,5 @@
-# For hub.install_crds: the definitions that are missing are created at the start, none is changed.
-# src/runtime/crds.rs, create_missing: get, also until they are served, and create. Where somebody else
-# installs them, components/crds-by-hand takes this away.
+# With hub.install_crds, the hub creates missing CRDs at startup and waits until they are
+# served (src/runtime/crds.rs, create_missing). components/crds-by-hand removes this role.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

@@ -1,4 +1,4 @@
-# What the hub may do; each rule with the code that needs it. Discovery is open to every account.
+# The hub's permissions, each with the code that needs it. Discovery needs no rule.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -13,30 +13,30 @@ rules:
   - apiGroups: [work.open-cluster-management.io]
     resources: [manifestworkreplicasets/status]
     verbs: [patch]
-  # ManifestWorks, in the namespaces of all clusters. list, watch: actors/hub/src/router/watches.rs and
-  # finished_works/mod.rs. get, create, patch, delete: actors/hub/src/aggregator/work_requests.rs, send and adopt;
-  # get also for what a look every ten minutes finds changed, aggregator/sweep.rs. delete
-  # also of finished works, finished_works/mod.rs.
+  # ManifestWorks in all cluster namespaces. list, watch: actors/hub/src/router/watches.rs and
+  # finished_works/mod.rs. get, create, patch, delete:
+  # actors/hub/src/aggregator/work_requests.rs, send and adopt. aggregator/sweep.rs also needs
+  # get, and finished_works/mod.rs needs delete.
   - apiGroups: [work.open-cluster-management.io]
     resources: [manifestworks]
     verbs: [get, list, watch, create, patch, delete]
-  # What works that are being deleted wait for where their agent is away:
-  # actors/hub/src/departures/round.rs, set_condition. Over MQTT also what agents report:
+  # Reports deletions blocked by an offline agent: actors/hub/src/departures/round.rs,
+  # set_condition. Also relays statuses from MQTT:
   # crates/workclient/src/events/source/status_patch.rs, write_status.
   - apiGroups: [work.open-cluster-management.io]
     resources: [manifestworks/status]
     verbs: [patch]
-  # Which clusters are selected, paused and away: actors/hub/src/router/watches.rs, open_watches, and
+  # Selected, paused and offline clusters: actors/hub/src/router/watches.rs, open_watches, and
   # managed_clusters.rs.
   - apiGroups: [cluster.open-cluster-management.io]
     resources: [placements, placementdecisions, managedclusters]
     verbs: [list, watch]
-  # Revisions of replica sets: actors/hub/src/aggregator/revisions.rs. Without them
-  # rollouts go on, and nothing can be undone. get: where a create finds that it was done before.
+  # Revision history: actors/hub/src/aggregator/revisions.rs. Without it, rollouts work but
+  # cannot be undone. get is used when a revision already exists.
   - apiGroups: [apps]
     resources: [controllerrevisions]
     verbs: [get, list, create, patch, delete]
-  # Events of replica sets and works: actors/src/events/mod.rs. Without them nothing else is missing.
+  # Optional. Records Events for replica sets and works: actors/src/events/mod.rs.
   - apiGroups: [""]
     resources: [events]
     verbs: [create, patch]
@@ -54,7 +54,7 @@ subjects:
     name: muster-hub
     namespace: muster-hub
 ---
-# The lease under which one of several hubs works, in their own namespace: actors/src/lease/record.rs.
+# Leader election in the hub's namespace: actors/src/lease/record.rs.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -64,7 +64,7 @@ rules:
     resources: [leases]
     resourceNames: [work-manager-lock]
     verbs: [get, update]
-  # A create has no name yet that a rule could be for.
+  # RBAC cannot restrict create by name.
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     verbs: [create]

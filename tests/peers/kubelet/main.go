@@ -1,10 +1,10 @@
-// Command kubelet answers what `kubectl port-forward` asks of a node's kubelet, with the code that
-// container runtimes do it with. It has no pods: a port of any pod is one of this machine.
+// Command kubelet serves `kubectl port-forward` using the streaming code of container
+// runtimes. It has no pods and forwards to local ports.
 //
 //	kubelet ADDRESS PORT=LOCAL...
 //
-// listens at ADDRESS (127.0.0.1:10250), with TLS and a certificate of its own, and takes PORT of a pod to
-// be LOCAL of 127.0.0.1.
+// listens on ADDRESS (127.0.0.1:10250) with a self-signed certificate, and forwards a pod's
+// PORT to 127.0.0.1:LOCAL.
 package main
 
 import (
@@ -28,7 +28,7 @@ import (
 	"k8s.io/cri-streaming/pkg/streaming/portforward"
 )
 
-// ports has local ports by those of pods.
+// ports maps pod ports to local ports.
 type ports map[int32]string
 
 // PortForward carries one connection.
@@ -66,7 +66,7 @@ func (p ports) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		4*time.Hour, 30*time.Second, []string{portforward.ProtocolV1Name})
 }
 
-// certificate is one that nobody can check; kube-apiserver does not unless it is told to.
+// certificate is self-signed. kube-apiserver does not verify it by default.
 func certificate() (tls.Certificate, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -101,7 +101,7 @@ func run(address string, pairs []string) error {
 	server := http.Server{
 		Addr:    address,
 		Handler: mux,
-		// SPDY takes a connection over, which HTTP/2 has no way for.
+		// SPDY needs a connection upgrade, which HTTP/2 does not support.
 		TLSConfig:    &tls.Config{Certificates: []tls.Certificate{own}, NextProtos: []string{"http/1.1"}},
 		TLSNextProto: map[string]func(*http.Server, *tls.Conn, http.Handler){},
 	}

@@ -1,4 +1,4 @@
-# A custom type of a story's own; its group and name are filled in (mod.rs).
+# A per-story CRD. mod.rs fills in its group and name.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata: {}

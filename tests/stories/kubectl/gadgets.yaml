@@ -1,4 +1,4 @@
-# A custom type of a story's own; GROUP is filled in.
+# A per-story CRD. GROUP is filled in.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:

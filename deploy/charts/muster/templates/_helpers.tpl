@@ -59,7 +59,7 @@ rules:
     resources: [leases]
     resourceNames: [{{ index . 3 }}]
     verbs: [get, update]
-  # A create has no name yet that a rule could be for.
+  # RBAC cannot restrict create by name.
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     verbs: [create]
@@ -142,7 +142,7 @@ metadata:
   labels:
     {{- include "muster.labels" . | nindent 4 }}
 ---
-# Metrics, for Prometheus. Without an address of its own: each process is scraped by itself.
+# A headless Service, so that Prometheus scrapes each pod.
 apiVersion: v1
 kind: Service
 metadata:
@@ -151,7 +151,7 @@ metadata:
     {{- include "muster.labels" . | nindent 4 }}
 spec:
   clusterIP: None
-  # A process that is not ready is the one whose metrics are wanted.
+  # Unready pods must be scraped too.
   publishNotReadyAddresses: true
   selector:
     {{- include "muster.selector" . | nindent 4 }}
@@ -182,7 +182,7 @@ spec:
         - {port: telemetry, protocol: TCP}
   {{- end }}
   egress:
-    # Names.
+    # DNS.
     - ports:
         - {port: 53, protocol: UDP}
         - {port: 53, protocol: TCP}

@@ -41,7 +41,7 @@ rules:
 ---
 {{ include "muster.binding" (list . "agent" (printf "%s-crds" $name) $name) }}
 ---
-# What works may hold: filled by Kubernetes with the rules of every ClusterRole with one of the labels.
+# The resources that works may contain, aggregated from ClusterRoles with one of these labels.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -134,7 +134,7 @@ rules:
 ---
 {{ include "muster.binding" (list . "agent" (printf "%s-watch-rules" $name) $name) }}
 ---
-# What rules may name: filled by Kubernetes with the rules of every ClusterRole with the label.
+# The resources that watch rules may select, aggregated from ClusterRoles with this label.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

@@ -22,7 +22,7 @@ metadata:
   labels:
     {{- $labels | nindent 4 }}
 spec:
-  # One: the lease lets another work only when this one has gone.
+  # One replica is enough: only the lease holder is active.
   replicas: 1
   selector:
     matchLabels:
@@ -41,7 +41,7 @@ spec:
       imagePullSecrets:
         {{- toYaml . | nindent 8 }}
       {{- end }}
-      # Stopping takes at most three groups of actors of 8 s each.
+      # Shutdown has three stages of up to 8 s each.
       terminationGracePeriodSeconds: 30
       securityContext:
         {{- include "muster.podSecurity" . | nindent 8 }}
@@ -67,7 +67,7 @@ spec:
           securityContext:
             {{- include "muster.containerSecurity" . | nindent 12 }}
           volumeMounts:
-            # A folder, not subPath: only so do changes of the ConfigMap arrive.
+            # Do not use subPath: it would not receive ConfigMap updates.
             - name: config
               mountPath: /etc/muster
               readOnly: true
@@ -84,7 +84,7 @@ spec:
           configMap:
             name: {{ $name }}
         {{- with .Values.agent.hubKubeconfigSecret }}
-        # The pod waits until it is there.
+        # The pod waits until the Secret exists.
         - name: hub-kubeconfig
           secret:
             secretName: {{ . }}

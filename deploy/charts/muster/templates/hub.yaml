@@ -39,7 +39,7 @@ spec:
       imagePullSecrets:
         {{- toYaml . | nindent 8 }}
       {{- end }}
-      # Stopping takes at most three groups of actors of 8 s each.
+      # Shutdown has three stages of up to 8 s each.
       terminationGracePeriodSeconds: 30
       securityContext:
         {{- include "muster.podSecurity" . | nindent 8 }}
@@ -79,7 +79,7 @@ spec:
           securityContext:
             {{- include "muster.containerSecurity" . | nindent 12 }}
           volumeMounts:
-            # A folder, not subPath: only so do changes of the ConfigMap arrive.
+            # Do not use subPath: it would not receive ConfigMap updates.
             - name: config
               mountPath: /etc/muster
               readOnly: true
@@ -102,7 +102,7 @@ metadata:
   labels:
     {{- $labels | nindent 4 }}
 spec:
-  # Not minAvailable: with a single replica that would hold up every drain.
+  # minAvailable would block every drain with a single replica.
   maxUnavailable: 1
   unhealthyPodEvictionPolicy: AlwaysAllow
   selector:

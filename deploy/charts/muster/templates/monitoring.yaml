@@ -19,7 +19,8 @@ spec:
     - port: telemetry
       interval: {{ .interval }}
       relabelings:
-        # muster-hub, muster-agent: what alerts and dashboard go by, however the release is called.
+        # Alerts and the dashboard expect the jobs muster-hub and muster-agent, regardless of the
+        # release name.
         - sourceLabels: [__meta_kubernetes_service_label_app_kubernetes_io_component]
           targetLabel: job
           replacement: muster-$1
@@ -28,7 +29,7 @@ spec:
 {{- with .Values.prometheusRule }}
 {{- if .enabled }}
 ---
-# files/alerts.yaml is prometheus/alerts.yaml.
+# files/alerts.yaml is a copy of prometheus/alerts.yaml.
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:

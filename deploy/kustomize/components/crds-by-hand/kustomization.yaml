@@ -1,4 +1,4 @@
-# For clusters whose definitions somebody else installs: hub and agent lose the right to create any.
+# Removes the permission to create CRDs, for clusters where they are installed separately.
 #
 #   muster crds hub | kubectl apply --server-side -f -      # on the hub
 #   muster crds spoke | kubectl apply --server-side -f -    # on a managed cluster
@@ -19,7 +19,7 @@ patches:
       metadata:
         name: muster-hub-crds
       $patch: delete
-  # So that the hub does not try.
+  # Stop the hub from trying to create them.
   - target: {kind: Deployment, name: muster-hub}
     patch: |
       apiVersion: apps/v1
@@ -34,7 +34,7 @@ patches:
                 env:
                   - name: MUSTER__HUB__INSTALL_CRDS
                     value: "false"
-  # The agent goes on to look whether its definition is there: rule 0 stays.
+  # Keep rule 0: the agent still checks that its CRD exists.
   - target: {kind: ClusterRole, name: muster-agent-crds}
     patch: |
       - op: test

@@ -1,5 +1,4 @@
-# Rights of the agent for works with an executor (spec.executor). Without them such works are not
-# applied; others are not concerned.
+# Permissions for works with spec.executor. Without them, only those works fail to apply.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:

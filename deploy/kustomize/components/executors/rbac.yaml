@@ -4,17 +4,17 @@ kind: ClusterRole
 metadata:
   name: muster-agent-executors
 rules:
-  # Whether the executor could do it: actors/agent/src/cache/access.rs, may.
+  # Checks the executor's permissions: actors/agent/src/cache/access.rs, may.
   - apiGroups: [authorization.k8s.io]
     resources: [subjectaccessreviews]
     verbs: [create]
-  # When that may have changed: actors/agent/src/access_watch.rs. Without it the cluster is asked at
-  # every pass, and the agent is not ready.
+  # Invalidates cached checks: actors/agent/src/access_watch.rs. Without this, every reconcile
+  # repeats the checks and the agent is unready.
   - apiGroups: [rbac.authorization.k8s.io]
     resources: [roles, rolebindings, clusterroles, clusterrolebindings]
     verbs: [list, watch]
-  # Whether the executor could give the rights that a Role or a binding in a work gives: a dry run in
-  # its name, actors/agent/src/client/spoke.rs, try_create_as.
+  # Detects privilege escalation with an impersonated dry run: actors/agent/src/client/spoke.rs,
+  # try_create_as.
   - apiGroups: [""]
     resources: [serviceaccounts]
     verbs: [impersonate]

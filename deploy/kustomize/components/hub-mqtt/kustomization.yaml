@@ -1,5 +1,5 @@
-# Rights of a hub whose works travel over MQTT (transport.driver = "mqtt"): the hub writes what agents
-# report, since they do not reach its API.
+# Permissions for transport.driver = "mqtt". The hub writes statuses on behalf of agents,
+# which cannot reach its API.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:

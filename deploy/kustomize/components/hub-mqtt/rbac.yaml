@@ -1,4 +1,4 @@
-# What the hub reads and patches of works for this, it may read and patch already.
+# The base role already covers works.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

@@ -1,6 +1,5 @@
-# For clusters with the Prometheus operator: scraping, and the alerts of prometheus/alerts.yaml. For
-# Grafana's sidecar the dashboard, as a ConfigMap. Prometheus has to run in the namespace that the
-# network policies name (monitoring).
+# Adds a ServiceMonitor, a PrometheusRule and a dashboard ConfigMap for Grafana's sidecar. The
+# network policies expect Prometheus in the monitoring namespace.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:
@@ -14,7 +13,7 @@ configMapGenerator:
       disableNameSuffixHash: true
       labels:
         grafana_dashboard: "1"
-# Into the namespace of the base: a ServiceMonitor finds what is in its own.
+# Use the base's namespace, because a ServiceMonitor selects Services in its own.
 replacements:
   - source: {kind: Namespace, fieldPath: metadata.name}
     targets:

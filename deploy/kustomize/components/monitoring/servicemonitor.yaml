@@ -1,4 +1,4 @@
-# Hub and agent alike: every service of muster in this namespace.
+# Selects the hub and agent Services in this namespace.
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
@@ -11,7 +11,8 @@ spec:
     - port: telemetry
       interval: 30s
       relabelings:
-        # muster-hub, muster-agent: what alerts and dashboard go by, also where names have a prefix.
+        # Alerts and the dashboard expect the jobs muster-hub and muster-agent, regardless of name
+        # prefixes.
         - sourceLabels: [__meta_kubernetes_service_label_app_kubernetes_io_component]
           targetLabel: job
           replacement: muster-$1

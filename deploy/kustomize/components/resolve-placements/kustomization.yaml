@@ -1,5 +1,5 @@
-# The hub decides placements itself, and has the rights for it. Not beside Open Cluster Management's
-# placement controller.
+# Lets the hub resolve placements. Do not use it alongside Open Cluster Management's placement
+# controller.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:

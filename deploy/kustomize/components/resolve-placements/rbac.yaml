@@ -1,4 +1,4 @@
-# Each rule with the code that needs it. What the hub reads for this, it may read already.
+# Each rule names the code that needs it. The base role covers the reads.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -11,7 +11,7 @@ rules:
   - apiGroups: [cluster.open-cluster-management.io]
     resources: [placementdecisions/status, placements/status]
     verbs: [patch]
-  # The clusters of its settings, and their namespaces: actors/hub/src/registration.rs,
+  # Registers the configured clusters and their namespaces: actors/hub/src/registration.rs,
   # register_cluster.
   - apiGroups: [cluster.open-cluster-management.io]
     resources: [managedclusters]
@@ -19,8 +19,8 @@ rules:
   - apiGroups: [""]
     resources: [namespaces]
     verbs: [create]
-  # Decisions are owned by their placement, and hold up its deletion. Needed where the API server has
-  # the admission plugin OwnerReferencesPermissionEnforcement.
+  # Decisions set blockOwnerDeletion on their placement. The
+  # OwnerReferencesPermissionEnforcement admission plugin then requires this.
   - apiGroups: [cluster.open-cluster-management.io]
     resources: [placements/finalizers]
     verbs: [update]

@@ -1,5 +1,5 @@
-# Rights of the agent for watch rules. What rules name, it has to be allowed to read besides: see
-# rbac.yaml. Watch rules are on with the first of [[sinks]] in muster.toml.
+# Permissions for watch rules. The agent also needs read access to the selected resources; see
+# rbac.yaml. Configuring [[sinks]] in muster.toml enables the feature.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:

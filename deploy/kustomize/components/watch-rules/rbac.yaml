@@ -12,18 +12,17 @@ rules:
   - apiGroups: [rules.muster.dev]
     resources: [watchrules/status, clusterwatchrules/status]
     verbs: [patch]
-  # What becomes of rules, as Events: actors/rules/src/status_writer.rs, write. Without them nothing else is
-  # missing.
+  # Optional. Records Events for rules: actors/rules/src/status_writer.rs, write.
   - apiGroups: [""]
     resources: [events]
     verbs: [create, patch]
-  # Types that come and go: actors/rules/src/rule_supervisor.rs, watch_crds. Without it they are found
-  # within watch.heartbeat.
+  # Detects new and removed types: actors/rules/src/rule_supervisor.rs, watch_crds. Without
+  # this, detection takes up to watch.heartbeat.
   - apiGroups: [apiextensions.k8s.io]
     resources: [customresourcedefinitions]
     verbs: [list, watch]
-  # The definitions of rules, which the agent creates if they are missing: src/runtime/crds.rs,
-  # create_missing. The create itself is in muster-agent-crds.
+  # Checks for the rule CRDs: src/runtime/crds.rs, create_missing. muster-agent-crds grants
+  # create.
   - apiGroups: [apiextensions.k8s.io]
     resources: [customresourcedefinitions]
     resourceNames:
@@ -44,10 +43,10 @@ subjects:
     name: muster-agent
     namespace: muster-agent
 ---
-# What rules may name. This role is empty by itself: Kubernetes fills it with the rules of every
-# ClusterRole that carries the label. The agent needs, for each type that rules name, get, list and
-# watch: actors/rules/src/cluster_reader.rs and actors/informers/src/informer/worker.rs. Whoever may write rules sees
-# all of this at their sinks.
+# The resources that watch rules may select, aggregated from ClusterRoles with this label. The
+# agent needs get, list and watch: actors/rules/src/cluster_reader.rs and
+# actors/informers/src/informer/worker.rs. Any user who can write rules can send these
+# resources to a sink.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

@@ -1,5 +1,5 @@
-# Works may hold everything: the agent is an administrator of its cluster, as Open Cluster Management's
-# is by default. So is, then, whoever may write works on the hub.
+# Makes the agent a cluster administrator, as Open Cluster Management does by default. Any
+# user who can write works on the hub then has the same power.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:
