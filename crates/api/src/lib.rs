@@ -35,6 +35,7 @@
 //! controller that needs the value reports an error for that object. The CRD schema lists only the
 //! known values.
 
+#![warn(clippy::missing_errors_doc)]
 #![allow(
     clippy::doc_markdown,
     reason = "field docs become CRD descriptions, where OCM's names carry no backticks"

@@ -28,6 +28,8 @@
 //! model       JSON objects, metadata validation, selectors, errors
 //! ```
 
+#![warn(clippy::missing_errors_doc)]
+
 mod authz;
 mod http;
 mod model;

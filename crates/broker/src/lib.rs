@@ -41,6 +41,8 @@
 //! # }
 //! ```
 
+#![warn(clippy::missing_errors_doc)]
+
 mod accept_loop;
 pub mod broker;
 mod client_auth;

@@ -25,6 +25,8 @@
 //! Two wire formats are supported: that of Open Cluster Management's `sdk-go`, checked against
 //! captures (`tests/wire`), and that of the OCM enhancement proposal on which it is based.
 
+#![warn(clippy::missing_errors_doc)]
+
 pub mod access;
 pub mod binding;
 pub mod bus;
