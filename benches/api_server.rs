@@ -223,7 +223,7 @@ impl Subject {
         Ok(CREATED as f64 / begin.elapsed().as_secs_f64())
     }
 
-    /// Milliseconds until the last byte of the list is there. Not decoded, which would cost the
+    /// Milliseconds until the last byte of the list arrives. Not decoded, which would cost the
     /// same on both sides.
     async fn list(&mut self) -> Result<f64> {
         let request = kube::core::Request::new("/api/v1/namespaces/listed/configmaps")

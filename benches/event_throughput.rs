@@ -41,7 +41,7 @@ const AGENTS: usize = sized(100, 10);
 const WORKS_EACH: usize = sized(20, 4);
 const WORKS: usize = AGENTS * WORKS_EACH;
 const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
-/// The goal: at least this part of what the broker does bare.
+/// The goal, as a fraction of the broker's raw throughput.
 const MIN_RATIO: f64 = 0.7;
 
 /// The works of the source, which nobody but the bench changes.

@@ -230,7 +230,7 @@ struct Progress {
     total: u64,
     /// Changes that works show, with the total at that time, and the replica set may not.
     waiting: VecDeque<(u64, usize, u64)>,
-    /// What the replica set has shown, and when; it may be seen there first.
+    /// The values seen on the replica set, with their times. A change may appear there first.
     sums: VecDeque<(u64, Instant)>,
 }
 

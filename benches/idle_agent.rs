@@ -1,4 +1,4 @@
-//! P9, P12, P13: what an agent costs that has nothing to do.
+//! P9, P12, P13: the cost of an idle agent.
 //!
 //! A polling agent runs in its own process and reaches embedded API servers in this one over HTTPS.
 //! Works are loaded in five steps, and resident memory is read after each. CPU and requests are

@@ -33,7 +33,7 @@ const LOAD: Load = Load {
     // Some 450 reads a second, beside the writes: a shorter one would keep the server busy.
     poll: IDLE_POLL,
 };
-/// What the manifests are.
+/// The kinds of the manifests.
 const POLLED: [&str; 2] = ["configmaps", "deployments"];
 
 const HOUR: Duration = Duration::from_secs(60 * 60);

@@ -175,7 +175,7 @@ fn publishing(bus: impl Bus + 'static) -> Box<dyn Sink> {
     MqttSinks::new(TOPIC, buses).create(CLUSTER, false)
 }
 
-/// What the sink publishes for these.
+/// Returns the messages that the sink publishes for these events.
 async fn messages(events: &[Event]) -> Result<Vec<Outgoing>> {
     let bus = Loopback::new();
     let mut listening = bus.open(Session {
@@ -254,7 +254,7 @@ fn git(folder: &Path, arguments: &[&str]) -> Result<()> {
     Ok(())
 }
 
-/// The file that an event makes, and what is in it.
+/// Returns the path and contents of an event's file.
 fn file_of(event: &Event) -> Result<(PathBuf, String)> {
     let object = event.object.as_deref().context("no object")?;
     let object: Value = serde_json::from_str(object)?;

@@ -63,10 +63,10 @@ const STEPS: usize = 10;
 /// Objects that change once in each round.
 const CHANGED: usize = sized(1_000, 50);
 const CONCURRENCY: usize = 16;
-/// Watches of an agent, unless a bench says otherwise.
+/// The default watch limit in these benchmarks.
 const WATCHES: usize = 50;
 const NEVER: Duration = Duration::from_secs(30 * 24 * 60 * 60);
-/// What a watch that is closed takes until its slot is free.
+/// The time for a closed watch to free its slot.
 const CLOSE_DELAY: Duration = Duration::from_millis(600);
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 const LIMIT: Duration = Duration::from_secs(900);

@@ -50,7 +50,7 @@ pub async fn start(clusters: usize) -> Result<Client> {
     Ok(client)
 }
 
-/// What an agent reports of a work whose Deployment has this many ready replicas.
+/// Returns the status of a work whose Deployment has this many ready replicas.
 pub fn work_status(ready: u64) -> Value {
     let condition = |kind: &str| {
         json!({"type": kind, "status": "True", "observedGeneration": 1, "reason": "Bench",

@@ -57,7 +57,7 @@ fn status_kib(name: &str) -> std::io::Result<u64> {
         .ok_or_else(|| std::io::Error::other(format!("no {name} in /proc/self/status")))
 }
 
-/// Resident memory of this process in KiB, as Linux tells it.
+/// Returns the resident memory of this process in KiB. Linux only.
 pub fn resident_kib() -> std::io::Result<u64> {
     status_kib("VmRSS:")
 }
@@ -101,7 +101,7 @@ impl Calibration {
         }
     }
 
-    /// What a recorded CPU time would be now.
+    /// Scales a recorded CPU time to this machine.
     pub fn scaled(self, recorded: f64) -> f64 {
         recorded * self.now / CALIBRATION_RECORDED
     }

@@ -20,7 +20,7 @@ const WAKE_EARLY: Duration = Duration::from_micros(150);
 pub struct Change {
     /// The key that reflects the change.
     pub key: usize,
-    /// It is there once `key` shows at least this number.
+    /// The change has arrived once `key` shows at least this number.
     pub number: u64,
     /// Makes it.
     pub make: BoxFuture<'static, Result<()>>,

@@ -44,7 +44,7 @@ impl Kind {
 pub struct Requests(BTreeMap<Kind, u64>);
 
 impl Requests {
-    /// What an embedded server has answered since it started.
+    /// Returns the request counts of an embedded server.
     pub fn of_embedded(server: &'static str, api: &ApiServer) -> Self {
         let requests = api.stats().requests.into_iter();
         Self(
@@ -62,7 +62,7 @@ impl Requests {
         )
     }
 
-    /// What a kube-apiserver has answered to others since it started.
+    /// Returns the request counts of a kube-apiserver, excluding its own requests.
     pub async fn of_real(client: &Client) -> Result<Self> {
         let request = Request::get("/metrics").body(Vec::new())?;
         let metrics = client.request_text(request).await?;

@@ -22,7 +22,7 @@ fn text(selector: &str) -> String {
     format!("return document.querySelector({selector:?})?.innerText ?? ''")
 }
 
-/// As a text, since that is what the browser gives.
+/// A string, because the browser returns one.
 fn count(selector: &str) -> String {
     format!("return String(document.querySelectorAll({selector:?}).length)")
 }

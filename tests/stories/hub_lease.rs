@@ -31,7 +31,7 @@ const WORKS: &str = "/apis/work.open-cluster-management.io/v1/manifestworks";
 const SET: &str =
     "/apis/work.open-cluster-management.io/v1alpha1/namespaces/default/manifestworkreplicasets/web";
 const PLACEMENTS: &str = "/apis/cluster.open-cluster-management.io/v1beta1/namespaces/default";
-/// Where the lease is unless the settings say otherwise, outside of pods.
+/// The default namespace of the lease outside a pod.
 const NAMESPACE: &str = "open-cluster-management-hub";
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/open-cluster-management-hub/leases";
 
@@ -505,7 +505,7 @@ async fn agents_beside_a_hub_that_waits_work_and_follow_the_settings(world: Worl
         Ok(())
     })
     .await?;
-    // Agents go on following the settings.
+    // Agents still reload their settings.
     write(5)?;
     cap_is(5).await?;
     is_ready(&run).await

@@ -93,7 +93,7 @@ async fn the_page_makes_a_broker_that_knows_its_users(servers: Arc<Servers>) -> 
         PASSWORD,
         "-t sources/hub1/clusters/+/sourceevents -C 1 -i agent -c -x 600",
     );
-    // Once for a subscription that lasts, then for what has come meanwhile.
+    // Connect once to create a persistent subscription, then again for the queued messages.
     types(&subscribe.replace("-C 1", "-E")).await?;
     types(&publish("cluster2", PASSWORD)).await?;
     types(&publish("cluster1", PASSWORD)).await?;

@@ -86,7 +86,7 @@ struct Plan<'a> {
     over_api: bool,
 }
 
-/// The hub registers its clusters. One of them is there already, and gets a label.
+/// The hub registers its clusters. One already exists and gets a label.
 const CLUSTERS: &str = "[[clusters]]\nname = \"edge-1\"\nsimulated = true\n\
                         [[clusters]]\nname = \"edge-2\"\nsimulated = true\nlabels = { a = \"b\" }\n";
 

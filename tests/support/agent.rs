@@ -358,7 +358,7 @@ impl Agent {
         .await
     }
 
-    /// Waits until the process says that it is ready, or that it is not; so does its metric.
+    /// Waits until the probe and the metric report the expected readiness.
     pub(crate) async fn says_ready(&self, ready: bool) -> Result<()> {
         let muster = self.muster.as_ref().context("the agent does not run")?;
         let code = if ready { 200 } else { 503 };

@@ -1,4 +1,4 @@
-//! Turns stories into tests: names them, runs them side by side, tells skipped from passed.
+//! Runs stories as concurrent tests, and reports skipped ones as ignored.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -89,7 +89,7 @@ impl Story {
     }
 }
 
-/// A missing part skips a story, except where CI promises that every part is there.
+/// A missing part skips a story, except in CI, where it is a failure.
 fn verdict(reported: Result<()>) -> Result<Completion, Failed> {
     match reported {
         Ok(()) => Ok(Completion::Completed),

@@ -47,7 +47,7 @@ impl Container {
         let name = format!("{}-{}", unique_name(name), std::process::id());
         let args: Vec<String> = serde_json::from_value(container["args"].clone())?;
         Ok(Self {
-            // As a kubelet has it; it also tells the container from others.
+            // As a kubelet sets it. It also identifies the container.
             env: vec![("HOSTNAME".to_owned(), name.clone())],
             name,
             root: root.to_owned(),

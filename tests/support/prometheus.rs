@@ -64,7 +64,7 @@ impl Prometheus {
         list(self.data(&format!("series?match[]={encoded}")).await?)
     }
 
-    /// Type and help text by name of the metric, as the processes tell them.
+    /// Returns the type and help text of each exposed metric.
     pub(crate) async fn metadata(&self) -> Result<Value> {
         self.data("metadata").await
     }

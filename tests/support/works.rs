@@ -1,4 +1,4 @@
-//! Works and their status, as JSON: what is on the wire counts.
+//! Works and statuses as JSON, so that stories test the wire format.
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};

@@ -108,7 +108,7 @@ impl Work {
             .unwrap_or_default()
     }
 
-    /// Whether the agent's finalizer is there, without which nothing is applied.
+    /// Whether the work has the agent's finalizer. Nothing is applied without it.
     pub fn has_finalizer(&self) -> bool {
         self.finalizers
             .iter()

@@ -31,7 +31,7 @@ use muster_runtime::event_link::{OwnedStream, report_connection};
 use muster_runtime::supervision::{Snapshot, Stop, StreamHealth};
 use muster_runtime::watching::{WATCH_TIMEOUT_SECONDS, watch_some};
 
-/// What the source shows of itself.
+/// The snapshot of a [`WorkSource`].
 #[derive(Debug, Serialize)]
 pub struct WorkSourceState {
     /// Works that it has.

@@ -329,7 +329,7 @@ impl EventQueue {
         }));
     }
 
-    /// Handles the result of a write to the state file. Delivery goes on either way.
+    /// Handles the result of a write to the state file. Delivery continues either way.
     fn saved(&mut self, result: Result<(), StateFileError>, ctx: &mut Context<Self>) {
         let (sink, was_failing) = (&self.sink, self.save != Save::Normal);
         let Err(error) = result else {

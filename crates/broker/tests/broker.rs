@@ -394,7 +394,7 @@ async fn the_client_of_mqtt5_learns_what_is_refused_and_comes_back() {
         ..settings()
     });
     let broker = broker.await.unwrap();
-    // Whether the agent is there already or not yet.
+    // The agent may or may not be connected yet.
     let mut hub = connect(&broker, user("hub1")).await;
     hub.publish_retained(spec, "two").await;
     let arrival = timeout(SOON, arrivals.recv()).await.unwrap();

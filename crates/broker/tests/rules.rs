@@ -232,7 +232,7 @@ impl TestBroker {
     /// Subscribes to each filter, has messages sent to all topics, and looks which arrive.
     async fn check_subscribe(&self, name: &str) {
         let mut operator = self.connect(OPERATOR).await;
-        // What the client may read, and gets as the last message.
+        // The client may read this topic, and receives it last.
         let end = match (&self.rules[0].dialect, name) {
             (Dialect::SdkGo(_), SOURCE) => "clusters/c77/agentbroadcast",
             (Dialect::SdkGo(_), _) => "sources/hub77/sourcebroadcast",

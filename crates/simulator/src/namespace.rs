@@ -74,7 +74,7 @@ async fn finish(client: &Client, name: &str) {
     }
 }
 
-/// Deletes what is in the namespace; true when nothing was left.
+/// Deletes the namespace's contents. Returns true if it was already empty.
 async fn empty(client: &Client, name: &str) -> kube::Result<bool> {
     let discovery = Discovery::new(client.clone()).run_aggregated().await?;
     let mut clean = true;

@@ -65,7 +65,7 @@ async fn w30_w31_a_held_object_that_left_the_spec_goes_when_it_is_let_go(
             .await?;
         agent.cm("cm1").is_terminating().await?;
         agent.settled(work).await?;
-        // As long as it is there, it is on record.
+        // The record lists the object for as long as it exists.
         let all = ["configmaps cm1", "configmaps cm2", "configmaps cm3"];
         agent.reconciles_again(work, 1).await?;
         agent.records(work, &all).await?;

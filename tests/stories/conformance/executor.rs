@@ -150,7 +150,7 @@ fn self_granting(agent: &Agent) -> Value {
     executed(agent, "sa", objects)
 }
 
-/// The role is there before the work, with fewer permissions.
+/// The role already exists, with fewer permissions.
 async fn small_role(agent: &Agent) -> Result<()> {
     let rules = json!([{"apiGroups": [""], "resources": ["configmaps"], "verbs": ["get"]}]);
     let role = agent.role("role-cm-creator", rules);

@@ -1,4 +1,4 @@
-//! Jobs: the server completes them, and most of what is in them cannot be changed.
+//! Jobs, which the server defaults and which are mostly immutable.
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};

@@ -57,7 +57,7 @@ impl Record {
         self.git(&["log", "--format=%s", &format!("{tip}..main")])
     }
 
-    /// Waits until a file is there and satisfies `wanted` and returns its text.
+    /// Waits until a file exists and satisfies `wanted`, and returns its text.
     async fn file_is(&self, file: &str, wanted: impl Fn(&str) -> bool) -> Result<String> {
         eventually(LIMIT, &format!("{file} to be there"), || async {
             let text = self.git(&["show", &format!("main:{file}")])?;

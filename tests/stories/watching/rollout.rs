@@ -111,7 +111,7 @@ impl Fleet {
         Ok(())
     }
 
-    /// A controller tells how many replicas are ready.
+    /// Reports the number of ready replicas, as a controller would.
     async fn ready(&self, at: usize, count: i64) -> Result<()> {
         let status = json!({"replicas": STEPS, "readyReplicas": count});
         self.deployment(at).set_status(status).await?;

@@ -147,7 +147,7 @@ async fn c048_what_does_not_fit_is_polled_until_a_slot_is_free(world: World) -> 
         "{why}"
     );
     agent.metric_is("muster_watches_waiting", 1.0).await?;
-    // The two go on.
+    // Both keep working.
     let zone = json!({"metadata": {"labels": {"zone": "z1"}}});
     agent
         .object("limitranges", "lr1")
@@ -219,7 +219,7 @@ async fn c050_a_watch_ends_with_its_reason(world: World) -> Result<()> {
         .await?;
     agent.applied("work", map(&agent, "cm1", "1")).await?;
     counted.are(&agent, 1).await?;
-    // a) values go on by poll
+    // a) Polling keeps the values current.
     let mut polled = map(&agent, "cm1", "1");
     polled["manifestConfigs"][0]["feedbackScrapeType"] = "Poll".into();
     polled["manifestConfigs"][0]["updateStrategy"] = json!({"type": "CreateOnly"});

@@ -281,7 +281,7 @@ where
 /// The result of a get.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Lookup<T> {
-    /// It is there.
+    /// The object exists.
     Found(T),
     /// It does not exist.
     NoObject,

@@ -4,7 +4,7 @@ use actix::Message;
 
 use crate::work::Work;
 
-/// The work has a new state. Older states than the one known are ignored.
+/// The work has changed. Stale versions are ignored.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct WorkChanged(pub Work);
@@ -14,7 +14,7 @@ pub struct WorkChanged(pub Work);
 #[rtype(result = "()")]
 pub struct SettingsChanged;
 
-/// The record of the work is at this version now, or gone.
+/// The current version of the work's record, or `None` if it was deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Message)]
 #[rtype(result = "()")]
 pub struct RecordSeen(pub Option<u64>);

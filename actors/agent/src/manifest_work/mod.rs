@@ -179,7 +179,7 @@ impl ManifestWork {
         let connect = || SubscriptionClient::new(self.supervisor.clone(), ctx.address());
         let informers = self.informers.get_or_insert_with(connect).clone();
         let pass = self.io.run(async move {
-            // Never closed; without a permit the pass would only be unbounded.
+            // The semaphore is never closed.
             let workers = env.workers();
             let _permit = workers.acquire().await;
             let begin = Instant::now();
@@ -281,7 +281,7 @@ impl ManifestWork {
                 let version = outcome.work.as_ref().map(|work| &*work.resource_version);
                 if outcome.error.is_none() {
                     if version == Some(version_before) {
-                        self.pace.not_needed();
+                        self.pace.refund();
                     }
                     self.take_written(outcome.work);
                 }
@@ -347,7 +347,7 @@ impl ManifestWork {
                 warn!(cluster = cluster.as_str(), %work, error, "reconcile failed, retrying");
             }
             None if self.last_error.is_some() => {
-                info!(cluster = cluster.as_str(), %work, "work reconciled")
+                info!(cluster = cluster.as_str(), %work, "work reconciled");
             }
             Some(_) | None => {}
         }

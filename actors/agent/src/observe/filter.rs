@@ -130,7 +130,7 @@ struct Parts<'a> {
 /// Metadata that changes with each write, or records the writer.
 const BOOKKEEPING: [&str; 3] = ["resourceVersion", "managedFields", "generation"];
 
-/// Takes an object apart, and picks the fields that are asked for.
+/// Hashes the parts of an object and extracts the requested fields.
 fn parts_of<'a>(json: &'a str, picks: &dyn Fn(&str) -> bool) -> Parts<'a> {
     let mut deserializer = serde_json::Deserializer::from_str(json);
     // The text was already parsed as an object once.

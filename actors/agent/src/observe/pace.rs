@@ -1,20 +1,19 @@
-//! How often a work reports what watches show.
+//! Limits the rate of a work's status reports with a token bucket.
 //!
-//! The first changes go out at once; an object that never rests may cost the hub no more than a
-//! steady trickle, of which the last value is always part.
+//! The first changes are reported immediately. An object that changes constantly is throttled, but
+//! its final value is always reported.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Reports that may follow each other without a pause, save for the time that changes are
-/// collected.
+/// The number of reports allowed in a burst, one coalescing interval apart.
 const BURST: f64 = 10.0;
 
 /// The time it takes to earn one more report.
-const EARNED_IN: Duration = Duration::from_millis(500);
+const REFILL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The reports that a work may make.
+/// The token bucket of one work.
 #[derive(Debug)]
 pub(crate) struct Pace {
     allowed: f64,
@@ -33,27 +32,26 @@ impl Default for Pace {
 }
 
 impl Pace {
-    /// How long the next report has to wait; counts it as made then. Reports are at least
-    /// `coalesce` apart.
+    /// Reserves the next report and returns its delay. Reports are at least `coalesce` apart.
     pub(crate) fn pause(&mut self, coalesce: Duration) -> Duration {
         let now = Instant::now();
-        let earned = self
-            .counted_at
-            .map_or(0.0, |at| (now - at).as_secs_f64() / EARNED_IN.as_secs_f64());
+        let earned = self.counted_at.map_or(0.0, |at| {
+            (now - at).as_secs_f64() / REFILL_INTERVAL.as_secs_f64()
+        });
         self.allowed = (self.allowed + earned).min(BURST);
         self.counted_at = Some(now);
         let lacking = (1.0 - self.allowed).max(0.0);
         let apart = self.last.map_or(Duration::ZERO, |last| {
             (last + coalesce).saturating_duration_since(now)
         });
-        let pause = EARNED_IN.mul_f64(lacking).max(apart);
+        let pause = REFILL_INTERVAL.mul_f64(lacking).max(apart);
         self.allowed -= 1.0;
         self.last = Some(now + pause);
         pause
     }
 
-    /// The report turned out to have nothing to say.
-    pub(crate) fn not_needed(&mut self) {
+    /// Returns the token of a report that had nothing to write.
+    pub(crate) fn refund(&mut self) {
         self.allowed = (self.allowed + 1.0).min(BURST);
     }
 }
@@ -64,7 +62,7 @@ mod tests {
 
     const COALESCE: Duration = Duration::from_millis(20);
 
-    /// Reports within a time in which something changes every 20 ms.
+    /// Counts the reports for an object that changes every 20 ms.
     async fn reports(pace: &mut Pace, seconds: u64) -> usize {
         let end = Instant::now() + Duration::from_secs(seconds);
         let mut reports = 0;
@@ -99,11 +97,11 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_was_not_needed_is_given_back() {
+    async fn an_unused_token_is_refunded() {
         let mut pace = Pace::default();
         for _ in 0..50 {
             assert!(pace.pause(COALESCE) <= COALESCE);
-            pace.not_needed();
+            pace.refund();
             tokio::time::advance(COALESCE).await;
         }
     }

@@ -1,4 +1,4 @@
-//! Subscribed objects without a work around them, so that benches can measure watching alone.
+//! Subscriptions without a work, so that benchmarks can measure watching alone.
 
 use std::sync::Arc;
 

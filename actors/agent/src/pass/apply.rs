@@ -240,7 +240,7 @@ async fn update(
             Ok(replaced)
         }
         (UpdatePlan::Recreate(object), live) => {
-            // A finalizer may hold the old object: the server then says so, and later passes try again.
+            // If a finalizer holds the old object, this fails and a later pass retries.
             let uid = live
                 .as_ref()
                 .and_then(|live| live["metadata"]["uid"].as_str());

@@ -393,7 +393,7 @@ impl<'a> Pass<'a> {
         }
     }
 
-    /// Decides whether the manifest is to be written, and how.
+    /// Decides whether and how to write the manifest.
     async fn wanted(
         &mut self,
         meta: &ManifestResourceMeta,

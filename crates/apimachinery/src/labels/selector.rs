@@ -14,7 +14,7 @@ use super::requirement::{Requirement, RequirementError};
 pub struct SelectorError {
     /// Path of the requirement.
     pub field: String,
-    /// What is wrong with it.
+    /// The cause.
     pub reason: RequirementError,
 }
 

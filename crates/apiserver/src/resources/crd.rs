@@ -365,7 +365,7 @@ pub(crate) fn served(types: &Types, crd: &Value) -> Option<Value> {
     (new != *crd).then_some(new)
 }
 
-/// Returns whether the CRD's type is to be served.
+/// Returns whether the CRD's type should be served.
 pub(crate) fn is_established(crd: &Value) -> bool {
     crd.pointer("/status/conditions")
         .and_then(Value::as_array)

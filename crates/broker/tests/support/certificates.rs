@@ -48,7 +48,7 @@ impl Ca {
         }
     }
 
-    /// What a client needs to trust this CA, with a certificate of its own or without.
+    /// Returns client TLS settings that trust this CA, with an optional client certificate.
     pub(crate) fn client(&self, own: Option<&Signed>) -> Arc<ClientConfig> {
         let mut roots = RootCertStore::empty();
         roots.add(self.issuer.der().clone()).unwrap();

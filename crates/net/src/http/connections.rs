@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn one_that_says_nothing_gives_way_and_the_known_go_last() {
+    async fn anonymous_connections_are_evicted_first() {
         let connections = connections(3, 3);
         let first = connections.admit(HERE).unwrap();
         first.mark_authenticated();

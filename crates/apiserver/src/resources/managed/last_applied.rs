@@ -39,7 +39,7 @@ pub(super) fn not_its_own(
         .collect()
 }
 
-/// Keeps the annotation up to date where there is one, for clients that go on with it.
+/// Updates the annotation if it exists, for clients that still use it.
 pub(super) fn renew(object: &mut Value, applied: &Value) {
     let mut applied = applied.clone();
     if let Some(annotations) = applied

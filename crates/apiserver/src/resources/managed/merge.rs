@@ -250,7 +250,7 @@ mod tests {
                     {"name": "a", "count": 2, "kind": "plain"}, {"name": "a", "kind": "odd"},
                 ]}),
             ),
-            // The applied order holds for what is applied; the rest stays around it.
+            // Applied items take the applied order. Other items keep their positions.
             (
                 parts(&["a", "b", "c"]),
                 parts(&["c", "a"]),

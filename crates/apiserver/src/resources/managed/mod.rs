@@ -285,7 +285,7 @@ pub(crate) fn put(object: &mut Value, fields: Value) {
     object::set_meta(object, MANAGED_FIELDS, fields);
 }
 
-/// Gives an update the old times where it has changed nothing else, so that it is no change.
+/// Restores the old timestamps if nothing else changed, so that the update is a no-op.
 pub(crate) fn keep_times(old: &Value, new: &mut Value) {
     let list = |object: &Value| -> Vec<Value> {
         let list = object.pointer("/metadata/managedFields");

@@ -8,7 +8,7 @@ use super::job;
 use crate::model::object;
 use crate::resources::registry::ResourceDef;
 
-/// Sets a field unless it is there.
+/// Sets a field if it is absent.
 fn default(fields: &mut Map<String, Value>, name: &str, value: Value) {
     fields.entry(name).or_insert(value);
 }
@@ -334,7 +334,7 @@ fn service(object: &mut Value) {
     }
 }
 
-/// Sets what the server itself decides on, which therefore belongs to no field manager.
+/// Sets the server-assigned fields, which no field manager owns.
 pub(super) fn set_late(def: &ResourceDef, object: &mut Value) {
     if def.kind == "Job" {
         job::default_labels(object);

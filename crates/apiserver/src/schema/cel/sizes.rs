@@ -41,7 +41,7 @@ fn is_true(document: &Value, name: &str) -> bool {
     document.get(name) == Some(&Value::Bool(true))
 }
 
-/// Longest text without a limit of its own: a request without the quotes.
+/// The maximum length of an unbounded string: the request size minus the quotes.
 fn longest_text() -> Sizes {
     Sizes::new(Kind::Text, MAX_REQUEST_BYTES - 2, 2)
 }
