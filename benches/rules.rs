@@ -125,7 +125,7 @@ fn changes(report: &mut Report, rules: usize) -> Result<()> {
     let (mut publisher, mut receiver) = rule_slot();
     publisher.change(|rules| {
         let names = all.iter().map(|rule| rule.name.clone());
-        rules.observed = names.map(|name| (name, seen(&status))).collect();
+        rules.observed = names.map(|name| (name, Arc::new(seen(&status)))).collect();
         rules.compiled.replace_all(RuleKind::WatchRule, all);
         rules.compiled.replace_all(RuleKind::ClusterWatchRule, [])
     });
@@ -136,7 +136,9 @@ fn changes(report: &mut Report, rules: usize) -> Result<()> {
         turn += 1;
         if let Ok(rule) = compile_watch_rule(&turns[turn % 2]) {
             publisher.change(|rules| {
-                rules.observed.insert(rule.name.clone(), seen(&status));
+                rules
+                    .observed
+                    .insert(rule.name.clone(), Arc::new(seen(&status)));
                 rules.compiled.put(rule)
             });
         }

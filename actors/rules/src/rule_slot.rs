@@ -39,8 +39,8 @@ pub struct ObservedRule {
 pub struct Rules {
     /// The valid rules.
     pub compiled: RuleStoreState,
-    /// All rules, including invalid ones.
-    pub observed: BTreeMap<RuleName, ObservedRule>,
+    /// All rules, including invalid ones. Snapshots share the entries.
+    pub observed: BTreeMap<RuleName, Arc<ObservedRule>>,
 }
 
 impl Rules {
@@ -164,7 +164,7 @@ mod tests {
             error: None,
         };
         publisher.change(|rules| {
-            rules.observed.insert(rule.name.clone(), observed);
+            rules.observed.insert(rule.name.clone(), observed.into());
             rules.compiled.put(rule)
         })
     }

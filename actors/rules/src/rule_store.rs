@@ -85,7 +85,7 @@ fn observe(cluster: &str, rules: &mut Rules, rule: ParsedRule) -> Option<Compile
             warn!(cluster, %error, "failed to parse rule");
         }
     }
-    rules.observed.insert(rule.name, rule.observed);
+    rules.observed.insert(rule.name, rule.observed.into());
     rule.compiled.ok()
 }
 
