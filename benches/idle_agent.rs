@@ -56,8 +56,8 @@ pub(crate) fn run() -> Result<()> {
         }
         let backend = Backend::Embedded { hub, spoke };
         let measured = measure(&backend, dir.path(), LOAD).await?;
-        tell_memory(&mut report, &measured);
-        tell_idle(&mut report, &measured, calibration);
+        report_memory(&mut report, &measured);
+        report_idle(&mut report, &measured, calibration);
         Ok(())
     })
 }
@@ -66,7 +66,7 @@ pub(crate) fn run() -> Result<()> {
     clippy::cast_precision_loss,
     reason = "bytes of memory are far below 2^52"
 )]
-fn tell_memory(report: &mut Report, measured: &Measured) {
+fn report_memory(report: &mut Report, measured: &Measured) {
     let Measured { resident, .. } = measured;
     let params = json!({"allocator": "system", "works": LOAD.steps,
         "poll_interval_s": LOAD.poll.as_secs()});
@@ -111,7 +111,7 @@ fn tell_memory(report: &mut Report, measured: &Measured) {
     clippy::cast_precision_loss,
     reason = "requests of a minute are far below 2^52"
 )]
-fn tell_idle(report: &mut Report, measured: &Measured, calibration: Calibration) {
+fn report_idle(report: &mut Report, measured: &Measured, calibration: Calibration) {
     let params = json!({"poll_interval_s": IDLE_POLL.as_secs(), "mode": "poll",
         "window_s": WINDOW.as_secs(), "requests_in_window": measured.requests.params()});
     report.add(

@@ -64,8 +64,8 @@ pub(crate) fn run() -> Result<()> {
         shared.stop(false).await?;
         if let Some(measured) = measured? {
             let calibration = Calibration::measure();
-            tell_use(&mut report, &measured, calibration);
-            tell_requests(&mut report, &measured)?;
+            report_use(&mut report, &measured, calibration);
+            report_requests(&mut report, &measured)?;
         }
         Ok(())
     })
@@ -86,7 +86,7 @@ async fn on(real: &RealApiServer) -> Result<Measured> {
     clippy::cast_precision_loss,
     reason = "bytes of memory are far below 2^52"
 )]
-fn tell_use(report: &mut Report, measured: &Measured, calibration: Calibration) {
+fn report_use(report: &mut Report, measured: &Measured, calibration: Calibration) {
     let params = json!({"manifests_a_work": LOAD.manifests, "server": "kube-apiserver",
         "poll_interval_s": IDLE_POLL.as_secs()});
     let peer = "OCM work agent, poll mode, 1,000 works of one manifest, recorded";
@@ -136,7 +136,7 @@ fn of_a_poll(kind: &Kind) -> bool {
     clippy::cast_precision_loss,
     reason = "requests of an hour are far below 2^52"
 )]
-fn tell_requests(report: &mut Report, measured: &Measured) -> Result<()> {
+fn report_requests(report: &mut Report, measured: &Measured) -> Result<()> {
     let Measured {
         requests, passes, ..
     } = measured;

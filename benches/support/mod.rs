@@ -3,7 +3,7 @@
 #![allow(
     dead_code,
     unreachable_pub,
-    reason = "each bench is a program of its own and uses a part of this"
+    reason = "each of the two bench binaries uses only part of this"
 )]
 
 pub mod agent;
