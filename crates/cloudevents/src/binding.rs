@@ -3,6 +3,15 @@
 //! Events are sent in binary mode. The payload is the data, and attributes are user properties with
 //! the prefix `ce-`, except for the content type, which has its own property. Structured mode (one
 //! JSON document) is also accepted. Property order is ignored, because Go's maps are unordered.
+//!
+//! ```
+//! use muster_cloudevents::presence::SourcePresence;
+//! use muster_cloudevents::{Message, Stamp};
+//!
+//! let event = SourcePresence { connected: true }.event(Stamp::now(), "hub");
+//! let message = Message::from(&event);
+//! assert!(message.properties.contains(&("ce-source".into(), "hub".into())));
+//! ```
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,12 @@
 //! JSON as Go's encoder writes a map: compact, with keys in byte order and HTML escaped. Status
 //! hashes are computed from this text, so it must match byte for byte.
+//!
+//! ```
+//! use muster_cloudevents::canonical::canonical_json;
+//!
+//! let value = serde_json::json!({"b": "<", "a": 1});
+//! assert_eq!(canonical_json(&value), r#"{"a":1,"b":"\u003c"}"#);
+//! ```
 
 use std::fmt::Write;
 

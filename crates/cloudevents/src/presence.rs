@@ -3,6 +3,16 @@
 //!
 //! This is a muster extension, and other implementations drop these events. The message is
 //! retained, so that later subscribers also receive it.
+//!
+//! ```
+//! use muster_cloudevents::Stamp;
+//! use muster_cloudevents::presence::Presence;
+//!
+//! let offline = Presence { cluster: "edge-1".into(), connected: false };
+//! let event = offline.event(Stamp::now(), "edge-1-agent");
+//! assert_eq!(Presence::read(&event)?, Some(offline));
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
 
 use muster_api::ClusterName;
 

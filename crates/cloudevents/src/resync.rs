@@ -2,6 +2,15 @@
 //!
 //! An agent sends its resource versions, and a source sends its status hashes. An empty list
 //! requests everything. The responses are ordinary events.
+//!
+//! ```
+//! use muster_cloudevents::resync::ResourceVersions;
+//!
+//! let payload = r#"{"resourceVersions": [{"resourceID": "a", "resourceVersion": 3}]}"#;
+//! let request: ResourceVersions = serde_json::from_str(payload)?;
+//! assert_eq!(request.versions[0].version, 3);
+//! # Ok::<(), serde_json::Error>(())
+//! ```
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -6,6 +6,14 @@
 //! | statuses to a source | `agentEvents` | `/sources/<source>/clusters/<cluster>/status` |
 //! | spec resync with all sources | `agentBroadcast`, else `agentEvents` | `/sources/clusters/<cluster>/specresync` |
 //! | status resync with all agents | `sourceBroadcast` | `/sources/<source>/clusters/statusresync` |
+//!
+//! ```
+//! use muster_cloudevents::Dialect;
+//!
+//! let filters = Dialect::Enhancement.agent_filters("edge-1")?;
+//! assert!(filters.contains(&"/sources/+/clusters/edge-1/spec".to_owned()));
+//! # Ok::<(), muster_cloudevents::TopicError>(())
+//! ```
 
 use serde::Deserialize;
 

@@ -16,6 +16,16 @@ use serde_json::value::RawValue;
 /// `serde_json` without buffering in between. Inside `#[serde(flatten)]`, `#[serde(untagged)]` or
 /// an internally tagged enum decoding fails. `kube`'s `WatchEvent` works as long as `type` comes
 /// before `object`, which is how API servers write it. YAML must be read into a [`Value`] first.
+///
+/// # Examples
+///
+/// ```
+/// use muster_api::work::Manifest;
+///
+/// let manifest = Manifest::from_value(&serde_json::json!({"kind": "ConfigMap"}))?;
+/// assert_eq!(manifest.as_json(), r#"{"kind":"ConfigMap"}"#);
+/// # Ok::<(), serde_json::Error>(())
+/// ```
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Manifest(Box<RawValue>);

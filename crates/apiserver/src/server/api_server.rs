@@ -289,6 +289,22 @@ impl ApiServer {
     /// # Errors
     ///
     /// Returns [`MirrorError::Unknown`] if the type is not served.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// use k8s_openapi::api::core::v1::Node;
+    ///
+    /// let server = muster_apiserver::ApiServer::builder().build().await?;
+    /// let original = serde_json::json!({"metadata": {"name": "a", "uid": "from-the-hub"}});
+    /// server.mirror::<Node>()?.update("", "a", |_| Some(original.clone())).await?;
+    /// let copy = kube::Api::<Node>::all(server.client()).get("a").await?;
+    /// assert_eq!(copy.metadata.uid.as_deref(), Some("from-the-hub"));
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn mirror<K: Resource<DynamicType = ()>>(&self) -> Result<Mirror, MirrorError> {
         let resource = resource_key(&K::group(&()), &K::plural(&()));
         Mirror::new(self.inner.clone(), resource)
