@@ -227,7 +227,7 @@ pub(crate) fn run() -> Result<()> {
         command(&mut report, "the agent has nothing", &empty, false);
         unchanged.extend(changed);
         unchanged.extend(empty);
-        tell_memory(&mut report, &unchanged);
+        report_memory(&mut report, &unchanged);
         Ok(())
     })
 }
@@ -281,7 +281,7 @@ fn command(report: &mut Report, case: &str, rounds: &[Converged], goal: bool) {
 }
 
 #[allow(clippy::cast_precision_loss, reason = "no bench counts to 2^52")]
-fn tell_memory(report: &mut Report, rounds: &[Converged]) {
+fn report_memory(report: &mut Report, rounds: &[Converged]) {
     const KIB_IN_MIB: f64 = 1024.0;
     for (side, of) in [
         ("hub", (|both| both.hub) as fn(&Both) -> State),

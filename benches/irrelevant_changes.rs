@@ -69,7 +69,7 @@ pub(crate) fn run() -> Result<()> {
         };
         // The bench's own requests do not count.
         let works = Api::namespaced(hub.uncounted_client(), CLUSTER);
-        let mut world = World {
+        let mut world = Fixture {
             works,
             spoke: spoke.uncounted_client(),
             agent: Agent::start(dir.path(), NEVER)?,
@@ -83,18 +83,18 @@ pub(crate) fn run() -> Result<()> {
         let before = requests();
         let irrelevant = world.irrelevant().await?;
         let asked = requests().since(&before);
-        tell_irrelevant(&mut report, &irrelevant, &asked);
+        report_irrelevant(&mut report, &irrelevant, &asked);
 
         let before = requests();
         let reported = world.reported().await?;
         let asked = requests().since(&before);
-        tell_reported(&mut report, &reported, &asked, calibration);
+        report_reported(&mut report, &reported, &asked, calibration);
         Ok(())
     })
 }
 
 /// The agent, the floor, and what changes around them.
-struct World {
+struct Fixture {
     works: Api<ManifestWork>,
     spoke: Client,
     agent: Agent,
@@ -120,7 +120,7 @@ fn millis_for_1000(nanos: f64, count: usize) -> f64 {
     nanos / 1e6 / (count as f64 / 1_000.0)
 }
 
-impl World {
+impl Fixture {
     async fn patch(&self, number: usize, status: &Value) -> Result<()> {
         let deployments: Api<Deployment> = Api::namespaced(self.spoke.clone(), NAMESPACE);
         let patch = Patch::Merge(json!({"status": status}));
@@ -264,7 +264,7 @@ fn params(asked: &Requests) -> Value {
 }
 
 #[allow(clippy::cast_precision_loss, reason = "requests of some seconds")]
-fn tell_irrelevant(report: &mut Report, measured: &Irrelevant, asked: &Requests) {
+fn report_irrelevant(report: &mut Report, measured: &Irrelevant, asked: &Requests) {
     let params = params(asked);
     let more = json!({"changes": measured.changes, "changes_per_s": median(&measured.rates),
         "states_shown_to_the_agent": measured.shown});
@@ -310,7 +310,12 @@ fn tell_irrelevant(report: &mut Report, measured: &Irrelevant, asked: &Requests)
     );
 }
 
-fn tell_reported(report: &mut Report, rounds: &[f64], asked: &Requests, calibration: Calibration) {
+fn report_reported(
+    report: &mut Report,
+    rounds: &[f64],
+    asked: &Requests,
+    calibration: Calibration,
+) {
     let value = median(rounds);
     report.add(
         Figure::new("P3", "agent's CPU for 1,000 reported changes", value, "ms")

@@ -57,9 +57,9 @@ pub(crate) fn run() {
     let events = if slow::injected() { 3 } else { EVENTS };
     let costs = Costs::measure(events);
     for (index, clusters) in SIZES.iter().copied().enumerate() {
-        costs.tell_size(&mut report, index, clusters, events, calibration);
+        costs.report_size(&mut report, index, clusters, events, calibration);
     }
-    costs.tell_slopes(&mut report);
+    costs.report_slopes(&mut report);
     report.add(wave());
 }
 
@@ -97,7 +97,7 @@ impl Costs {
         }
     }
 
-    fn tell_size(
+    fn report_size(
         &self,
         report: &mut Report,
         index: usize,
@@ -140,7 +140,7 @@ impl Costs {
         }
     }
 
-    fn tell_slopes(&self, report: &mut Report) {
+    fn report_slopes(&self, report: &mut Report) {
         let slope = slope_of(&self.ours);
         let named = |name| {
             let params = json!({"clusters": SIZES, "rounds": ROUNDS});

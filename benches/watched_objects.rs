@@ -323,10 +323,10 @@ fn command(report: &mut Report, [muster, reflector]: &[Cost; 2], object_bytes: u
             .params(params.clone())
             .params(json!({"ocm_recorded": 2.2})),
     );
-    tell_changes(report, [muster, reflector], baseline, &params);
+    report_changes(report, [muster, reflector], baseline, &params);
 }
 
-fn tell_changes(report: &mut Report, costs: [&Cost; 2], baseline: &str, params: &Value) {
+fn report_changes(report: &mut Report, costs: [&Cost; 2], baseline: &str, params: &Value) {
     let [muster, reflector] = costs;
     let baseline = format!("{baseline}, the same changes");
     for ((objects, ours), (_, theirs)) in muster.changes.iter().zip(&reflector.changes) {

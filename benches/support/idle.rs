@@ -106,14 +106,14 @@ pub struct Measured {
 }
 
 /// The agent's surroundings.
-struct World {
+struct Fixture {
     works: Api<ManifestWork>,
     load: Load,
     /// Works that have reported that their Deployment is ready.
     reported: watch::Receiver<usize>,
 }
 
-impl World {
+impl Fixture {
     /// Loads works up to `count` and waits until each reports that its Deployment is ready.
     async fn load(&mut self, from: usize, count: usize) -> Result<()> {
         let (works, manifests) = (&self.works, self.load.manifests);
@@ -201,7 +201,7 @@ async fn make_ready(client: Client) -> Result<()> {
 pub async fn measure(backend: &Backend, dir: &Path, load: Load) -> Result<Measured> {
     let works: Api<ManifestWork> = Api::namespaced(backend.hub(), CLUSTER);
     let (counted, reported) = watch::channel(0);
-    let mut world = World {
+    let mut world = Fixture {
         works: works.clone(),
         load,
         reported,
@@ -220,7 +220,7 @@ pub async fn measure(backend: &Backend, dir: &Path, load: Load) -> Result<Measur
     }
 }
 
-async fn steps(backend: &Backend, world: &mut World, mut agent: Agent) -> Result<Measured> {
+async fn steps(backend: &Backend, world: &mut Fixture, mut agent: Agent) -> Result<Measured> {
     let mut resident = Vec::new();
     let mut cpu_alone = f64::NAN;
     let mut loaded = 0;

@@ -29,32 +29,32 @@ type StoryFn = Pin<Box<dyn Future<Output = Result<()>> + Send>>;
 pub(crate) struct Story {
     name: String,
     limit: Duration,
-    tell: Box<dyn FnOnce(Arc<Servers>) -> StoryFn + Send>,
+    body: Box<dyn FnOnce(Arc<Servers>) -> StoryFn + Send>,
 }
 
 impl Story {
     /// A story about a cluster: one test for each backend, `real::NAME` and so on.
-    pub(crate) fn on_each_backend<Fut>(name: &str, tell: fn(World) -> Fut) -> Vec<Self>
+    pub(crate) fn on_each_backend<Fut>(name: &str, body: fn(World) -> Fut) -> Vec<Self>
     where
         Fut: Future<Output = Result<()>> + Send + 'static,
     {
         let on = |backend: Backend| Self {
             name: format!("{}::{name}", backend.name()),
             limit: STORY_LIMIT,
-            tell: Box::new(move |servers| Box::pin(tell(World::new(backend, servers)))),
+            body: Box::new(move |servers| Box::pin(body(World::new(backend, servers)))),
         };
         Backend::ALL.map(on).into()
     }
 
     /// A story about a part itself.
-    pub(crate) fn once<Fut>(name: &str, tell: fn(Arc<Servers>) -> Fut) -> Vec<Self>
+    pub(crate) fn once<Fut>(name: &str, body: fn(Arc<Servers>) -> Fut) -> Vec<Self>
     where
         Fut: Future<Output = Result<()>> + Send + 'static,
     {
         vec![Self {
             name: name.to_owned(),
             limit: STORY_LIMIT,
-            tell: Box::new(move |servers| Box::pin(tell(servers))),
+            body: Box::new(move |servers| Box::pin(body(servers))),
         }]
     }
 
@@ -71,7 +71,7 @@ impl Story {
             let started = Instant::now();
             // Spawned, not only waited for: a client's pooled connections live on the
             // runtime that first polls them, and stories share clients.
-            let reported = async move { timeout(limit, (self.tell)(servers)).await };
+            let reported = async move { timeout(limit, (self.body)(servers)).await };
             let reported = runtime.spawn(reported);
             let reported = runtime.block_on(reported);
             if std::env::var_os("MUSTER_STORY_TIMES").is_some() {

@@ -20,6 +20,7 @@ use actix::{
 };
 use futures::future::join_all;
 use kube::Client;
+use muster_api::ClusterName;
 use muster_core::watch_plan::{WatchKey, WatchLimits, WatchPlan, plan};
 use muster_runtime::supervision::{Health, Io, Registry, Snapshot, Stop, stop};
 use serde::Serialize;
@@ -94,7 +95,7 @@ pub struct WatchSupervisor {
 impl WatchSupervisor {
     /// Creates the supervisor of `cluster`, with no subscriptions.
     pub fn new(
-        cluster: impl Into<String>,
+        cluster: impl Into<ClusterName>,
         client: Client,
         limits: WatchLimits,
         io: Io,
@@ -103,7 +104,7 @@ impl WatchSupervisor {
     ) -> Self {
         Self {
             deps: InformerDeps {
-                cluster: cluster.into().into(),
+                cluster: cluster.into(),
                 client,
                 io,
                 health,

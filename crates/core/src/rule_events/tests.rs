@@ -418,12 +418,12 @@ fn bytes_count_and_one_event_always_has_room() {
 }
 
 /// A store of objects with a history, and watches that list it and follow it with a delay.
-struct World {
+struct Fixture {
     /// Each change as name and content, with `None` for a deletion. Its version is its index + 1.
     history: Vec<(usize, Option<u8>)>,
 }
 
-impl World {
+impl Fixture {
     fn at(&self, version: usize) -> BTreeMap<usize, (u64, u8)> {
         let mut objects = BTreeMap::new();
         for (index, (name, content)) in self.history[..version].iter().enumerate() {
@@ -469,7 +469,7 @@ proptest! {
         steps in prop::collection::vec((0_u8..5, 0_usize..6), 0..80),
         (last, late) in (0_usize..60, 0_usize..20),
     ) {
-        let world = World { history };
+        let world = Fixture { history };
         let names: Vec<Arc<str>> = (0..4).map(|n| text(&n.to_string())).collect();
         let ns = text("ns");
         let (mut mirror, mut sink) = (Mirror::new(), Sink::default());

@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn tells_errors_apart() {
+    fn distinguishes_errors() {
         let refused = read(&["ERR access denied: /x\n"]).unwrap_err();
         assert!(
             matches!(refused, GitErrorKind::NotARepository { .. }),
