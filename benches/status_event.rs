@@ -206,7 +206,7 @@ fn micros_of(subject: &mut Subject, events: Vec<Event>, slow_step: usize) -> f64
 /// One event of every cluster: the whole must grow no faster than the number of clusters.
 #[allow(clippy::cast_precision_loss, reason = "at most 100,000 clusters")]
 fn wave() -> Figure {
-    // With a recount forevery tenth event, 100,000 clusters would take an hour.
+    // With a recount for every tenth event, 100,000 clusters would take an hour.
     let sizes = if slow::injected() {
         &[100, 300, 1_000, 2_000, 3_000][..sized(5, 2)]
     } else {

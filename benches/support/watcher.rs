@@ -33,7 +33,7 @@ pub const ARGUMENT: &str = "watcher";
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The injected slowdown of muster's watches: bytes for each object, and busy time for each report of
-/// an object, forevery object that is watched.
+/// an object, for every object that is watched.
 const BALLAST: usize = 8 << 10;
 const RECOUNT: Duration = if cfg!(debug_assertions) {
     Duration::from_micros(1)

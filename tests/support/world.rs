@@ -278,7 +278,7 @@ impl SharedCluster {
 }
 
 /// A server that stories share: started by the first that asks, and once only, since one that
-/// fails to start would fail again forevery story, at the price of its time limit.
+/// fails to start would fail again for every story, at the price of its time limit.
 #[derive(Debug)]
 struct Shared<T>(OnceCell<Result<T, String>>);
 

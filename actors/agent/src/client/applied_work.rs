@@ -231,7 +231,7 @@ pub(crate) async fn remove(
 ) -> Removed {
     let mut removed = Removed::default();
     for resource in resources {
-        // Do not retry an unreachable cluster forevery object.
+        // Do not retry an unreachable cluster for every object.
         let lost = removed.error.as_ref().is_some_and(ApiError::is_unreachable);
         let outcome = if lost {
             Ok(Some(None))

@@ -181,7 +181,7 @@ impl Evaluation {
     }
 
     fn step<'a>(&mut self, input: Matches<'a>, step: &'a Step) -> Result<Matches<'a>, EvalError> {
-        // A step without input takes time too, and a filter repeats it forevery element.
+        // A step without input takes time too, and a filter repeats it for every element.
         self.charge(input.len().max(1))?;
         match step {
             Step::Text(text) => Ok(Matches::One(Found::Literal(text))),

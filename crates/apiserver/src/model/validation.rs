@@ -1,4 +1,4 @@
-//! Rules for names, labels and other metadata, the same forevery type.
+//! Rules for names, labels and other metadata, the same for every type.
 
 use muster_apimachinery::validation::{
     MAX_DNS_LABEL, MAX_DNS_SUBDOMAIN, MAX_LABEL_VALUE, is_dns_label, is_dns_subdomain,

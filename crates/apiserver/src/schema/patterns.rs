@@ -22,7 +22,7 @@ pub(crate) struct Pattern {
 }
 
 impl Pattern {
-    /// The cost of a search, which at worst visits every state forevery byte of the text.
+    /// The cost of a search, which at worst visits every state for every byte of the text.
     pub(super) fn steps(&self, text: &str) -> usize {
         (text.len() + 1).saturating_mul(self.size / PATTERN_BYTES_PER_STEP)
     }

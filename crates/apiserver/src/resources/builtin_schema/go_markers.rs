@@ -33,7 +33,7 @@ fn parse(text: &'static str) -> HashMap<&'static str, Facts> {
     all
 }
 
-/// Calls `change` forevery definition in a document that has markers.
+/// Calls `change` for every definition in a document that has markers.
 fn for_each(document: &mut Value, mut change: impl FnMut(&mut Map<String, Value>, &Facts)) {
     // The root carries its name as its title.
     let root = document["title"].as_str().and_then(|t| FACTS.get(t));

@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn excessive_nesting_is_rejected_forevery_operation() {
+    fn excessive_nesting_is_rejected_for_every_operation() {
         let nested = |levels: usize| {
             let mut value = json!({});
             for _ in 0..levels {

@@ -7,7 +7,7 @@ use serde_json::Value;
 const ROW_STEPS: usize = 16 << 10;
 const STEPS_PER_OBJECT_BYTE: usize = 4;
 /// The work per visited value grows with the length of the path, so each visit costs one more step
-/// forevery so many bytes. Ordinary paths are shorter than this.
+/// for every so many bytes. Ordinary paths are shorter than this.
 const PATH_BYTES_PER_STEP: usize = 128;
 
 /// A row has used up its budget.
