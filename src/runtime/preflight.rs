@@ -98,7 +98,7 @@ impl Findings {
         if uses_hub_kubeconfig
             && let Err(error) = WorkClient::builder(kube_driver(settings)).build().await
         {
-            let message = format_args!("hub.kubeconfig: {}", error_chain(&error));
+            let message = format!("hub.kubeconfig: {}", error_chain(&error));
             self.add("hub.kubeconfig", &message);
         }
         if let Some(file) = &settings.agent.lease_kubeconfig {

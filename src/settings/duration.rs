@@ -29,9 +29,9 @@ mod tests {
     #[test]
     fn durations_have_units_and_are_not_negative() {
         assert_eq!(parse("20ms"), Some(Duration::from_millis(20)));
-        assert_eq!(parse("60s"), Some(Duration::from_mins(1)));
-        assert_eq!(parse("1h30m"), Some(Duration::from_mins(90)));
-        assert_eq!(parse("PT10M"), Some(Duration::from_mins(10)));
+        assert_eq!(parse("60s"), Some(Duration::from_secs(60)));
+        assert_eq!(parse("1h30m"), Some(Duration::from_secs(90 * 60)));
+        assert_eq!(parse("PT10M"), Some(Duration::from_secs(10 * 60)));
         assert_eq!(parse("0s"), Some(Duration::ZERO));
         for (go, seconds) in [
             ("1h0m0s", 3600),

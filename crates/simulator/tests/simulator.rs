@@ -225,7 +225,7 @@ async fn a_settled_cluster_makes_no_writes() {
         .await
         .unwrap()
         .unwrap();
-    tokio::time::sleep(Duration::from_mins(10)).await;
+    tokio::time::sleep(Duration::from_secs(10 * 60)).await;
     assert_eq!(
         api.get("web").await.unwrap().resource_version(),
         before.resource_version()
