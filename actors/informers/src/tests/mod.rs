@@ -511,6 +511,8 @@ async fn a_watch_that_keeps_failing_falls_back_to_polling() {
     tokio::time::sleep(EVENTUALLY).await;
     assert_eq!(x.recorder.received().coverage_changes, 1);
     world.gate.allow();
+    // The backoff alone can take this long, and the recovery period follows it.
+    tokio::time::sleep(EVENTUALLY).await;
     x.watched().await;
     assert_eq!(x.recorder.received().coverage_changes, 2);
     assert_eq!(world.state().await["connected"], 1);
