@@ -2,9 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use muster_api::LabelSelector;
 use muster_api::cluster::{ManagedClusterClaim, Taint, TaintEffect};
 use muster_api::placement::{
-    ClusterPredicate, PlacementDecisionStatus, PlacementSpec, Toleration, TolerationOperator,
+    ClusterClaimSelector, ClusterPredicate, PlacementDecisionStatus, PlacementSpec, Toleration,
+    TolerationOperator,
 };
 use muster_apimachinery::labels::{Selector, SelectorError};
 
@@ -47,6 +50,11 @@ pub enum PlacementError {
         /// Number of clusters.
         clusters: usize,
     },
+    /// The size of decision groups is invalid.
+    #[error(
+        "spec.decisionStrategy.groupStrategy.clustersPerDecisionGroup: expected a positive number or a percentage"
+    )]
+    GroupSize,
     /// A field that this hub does not evaluate. Ignoring it would select the wrong clusters.
     #[error("{field}: not evaluated by the embedded hub")]
     NotSupported {
@@ -75,9 +83,6 @@ pub fn select(
     };
     if spec.spread_policy.is_some() {
         return Err(unsupported("spec.spreadPolicy"));
-    }
-    if spec.decision_strategy.is_some() {
-        return Err(unsupported("spec.decisionStrategy"));
     }
     let predicates = spec
         .predicates
@@ -139,6 +144,77 @@ pub fn select(
     Ok(names)
 }
 
+/// Clusters that a rollout can update together.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Group {
+    /// Empty for the clusters that no named group selects.
+    pub name: String,
+    /// Its clusters, sorted by name.
+    pub clusters: Vec<String>,
+}
+
+/// Divides a selection into decision groups. A cluster joins the first group that selects it.
+/// Groups over `clustersPerDecisionGroup` are split, and empty ones are left out.
+///
+/// # Errors
+///
+/// Fails if a selector or the size is invalid, or the division could exceed [`MAX_COMPARISONS`].
+pub fn decision_groups(
+    spec: &PlacementSpec,
+    clusters: &BTreeMap<String, ClusterFacts>,
+    mut selected: Vec<String>,
+) -> Result<Vec<Group>, PlacementError> {
+    let strategy = spec
+        .decision_strategy
+        .clone()
+        .and_then(|s| s.group_strategy)
+        .unwrap_or_default();
+    let size = match &strategy.clusters_per_decision_group {
+        IntOrString::Int(size) => usize::try_from(*size).ok().filter(|size| *size > 0),
+        IntOrString::String(text) => match text.strip_suffix('%') {
+            Some(percent) => percent
+                .parse::<u8>()
+                .ok()
+                .map(|p| (selected.len() * usize::from(p)).div_ceil(100)),
+            None => text.parse().ok(),
+        },
+    };
+    let size = size.ok_or(PlacementError::GroupSize)?.max(1);
+    let (mut groups, mut comparisons) = (Vec::new(), 0);
+    let mut add = |name: &str, members: &[String]| {
+        groups.extend(members.chunks(size).map(|chunk| Group {
+            name: name.to_owned(),
+            clusters: chunk.to_vec(),
+        }));
+    };
+    let claims: usize = clusters.values().map(|cluster| cluster.claims.len()).sum();
+    for (index, group) in strategy.decision_groups.iter().enumerate() {
+        let base = format!(
+            "spec.decisionStrategy.groupStrategy.decisionGroups[{index}].groupClusterSelector"
+        );
+        let selector = &group.group_cluster_selector;
+        let predicate = Predicate::of_selectors(
+            &base,
+            selector.label_selector.as_ref(),
+            selector.claim_selector.as_ref(),
+        )?;
+        comparisons +=
+            claims + selected.len() * (1 + predicate.labels.len() + predicate.claims.len());
+        if comparisons > MAX_COMPARISONS {
+            return Err(PlacementError::TooLarge {
+                comparisons,
+                clusters: clusters.len(),
+            });
+        }
+        let members = selected.extract_if(.., |name| {
+            clusters.get(name).is_some_and(|c| predicate.matches(c))
+        });
+        add(&group.group_name, &members.collect::<Vec<_>>());
+    }
+    add("", &selected);
+    Ok(groups)
+}
+
 /// Splits a selection into PlacementDecisions of at most 100 clusters. An empty selection yields
 /// one empty list, as with OCM's scheduler.
 pub fn decision_chunks(selected: &[String]) -> Vec<&[String]> {
@@ -191,6 +267,7 @@ fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
 }
 
 /// The parts of a predicate, all of which must hold.
+#[derive(Default)]
 struct Predicate {
     labels: Selector,
     claims: Selector,
@@ -199,12 +276,8 @@ struct Predicate {
 impl Predicate {
     fn compile(index: usize, predicate: &ClusterPredicate) -> Result<Self, PlacementError> {
         let base = format!("spec.predicates[{index}].requiredClusterSelector");
-        let mut compiled = Self {
-            labels: Selector::default(),
-            claims: Selector::default(),
-        };
         let Some(selector) = &predicate.required_cluster_selector else {
-            return Ok(compiled);
+            return Ok(Self::default());
         };
         if selector
             .cel_selector
@@ -215,11 +288,24 @@ impl Predicate {
                 field: format!("{base}.celSelector"),
             });
         }
-        if let Some(labels) = &selector.label_selector {
+        Self::of_selectors(
+            &base,
+            selector.label_selector.as_ref(),
+            selector.claim_selector.as_ref(),
+        )
+    }
+
+    fn of_selectors(
+        base: &str,
+        labels: Option<&LabelSelector>,
+        claims: Option<&ClusterClaimSelector>,
+    ) -> Result<Self, PlacementError> {
+        let mut compiled = Self::default();
+        if let Some(labels) = labels {
             let field = format!("{base}.labelSelector");
             compiled.labels = Selector::compile(&field, labels)?;
         }
-        if let Some(claims) = &selector.claim_selector {
+        if let Some(claims) = claims {
             let field = format!("{base}.claimSelector.matchExpressions");
             compiled.claims = Selector::compile_expressions(&field, &claims.match_expressions)?;
         }
@@ -432,5 +518,33 @@ mod tests {
             .collect();
         assert_eq!(lengths, [100, 100, 50]);
         assert_eq!(decision_chunks(&[]).len(), 1);
+    }
+
+    #[test]
+    fn groups_are_named_first_then_split_by_size() {
+        let facts = |name: &str| ClusterFacts {
+            labels: [("name".into(), name.into())].into(),
+            ..ClusterFacts::default()
+        };
+        let clusters =
+            BTreeMap::from(["a", "b", "c", "d"].map(|name| (name.to_owned(), facts(name))));
+        let groups = |size| {
+            let selector = json!({"labelSelector": {"matchLabels": {"name": "c"}}});
+            let named = ["canary", "shadowed"]
+                .map(|name| json!({"groupName": name, "groupClusterSelector": selector}));
+            let strategy = json!({"decisionGroups": named, "clustersPerDecisionGroup": size});
+            let spec =
+                serde_json::from_value(json!({"decisionStrategy": {"groupStrategy": strategy}}))
+                    .unwrap();
+            let groups = decision_groups(&spec, &clusters, clusters.keys().cloned().collect());
+            groups.map(|all| {
+                all.iter()
+                    .map(|g| format!("{}={}", g.name, g.clusters.join(",")))
+                    .collect::<Vec<_>>()
+            })
+        };
+        assert_eq!(groups(json!("30%")).unwrap(), ["canary=c", "=a,b", "=d"]);
+        assert_eq!(groups(json!(3)).unwrap(), ["canary=c", "=a,b,d"]);
+        assert_eq!(groups(json!(0)), Err(PlacementError::GroupSize));
     }
 }

@@ -4,21 +4,26 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, OwnerReference, Time};
-use kube::api::{DeleteParams, ObjectMeta, Patch, PatchParams, PostParams};
+use kube::api::{DeleteParams, ListParams, ObjectMeta, Patch, PatchParams, PostParams};
 use kube::core::Resource;
-use kube::{Api, Client};
+use kube::{Api, Client, ResourceExt};
 use muster_api::conditions::{self, FALSE, TRUE};
 use muster_api::constants as names;
 use muster_api::placement::{
     ClusterDecision, DecisionGroupStatus, Placement, PlacementDecision, PlacementDecisionStatus,
     PlacementStatus,
 };
-use muster_core::placement::{ClusterFacts, PlacementError, decision_chunks, select};
+use muster_core::placement::{
+    ClusterFacts, Group, PlacementError, decision_chunks, decision_groups, select,
+};
 use serde_json::json;
+
+use crate::views::ObjectName;
 
 /// Writes that a placement needs.
 #[derive(Debug, Default)]
 pub(super) struct DecisionPlan {
+    /// Decisions that are new, or belong to another group now.
     pub(super) creates: Vec<PlacementDecision>,
     /// Status patches by decision name, including those of new decisions.
     pub(super) decisions: Vec<(String, PlacementDecisionStatus)>,
@@ -34,13 +39,97 @@ impl DecisionPlan {
             && self.status.is_none()
     }
 
+    /// Plans the decisions of all groups, and returns the groups' status.
+    fn add_groups(
+        &mut self,
+        placement: &Placement,
+        mut groups: Vec<Group>,
+        existing: &BTreeMap<String, PlacementDecision>,
+        previous: &BTreeSet<String>,
+    ) -> Vec<DecisionGroupStatus> {
+        if groups.is_empty() {
+            groups.push(Group::default());
+        }
+        let (mut statuses, mut kept) = (Vec::new(), BTreeSet::new());
+        for (index, group) in (0..).zip(groups) {
+            let mut status = DecisionGroupStatus {
+                decision_group_index: index,
+                decision_group_name: group.name,
+                decisions: Vec::new(),
+                clusters_count: i32::try_from(group.clusters.len()).unwrap_or(i32::MAX),
+            };
+            for chunk in decision_chunks(&group.clusters) {
+                let name = format!("{}-decision-{}", placement.name_any(), kept.len() + 1);
+                self.add_decision(
+                    decision_object(placement, &name, &status),
+                    chunk,
+                    existing.get(&name),
+                    previous,
+                );
+                kept.insert(name.clone());
+                status.decisions.push(name);
+            }
+            statuses.extend((status.clusters_count > 0).then_some(status));
+        }
+        self.deletes = existing
+            .keys()
+            .filter(|name| !kept.contains(*name))
+            .cloned()
+            .collect();
+        statuses
+    }
+
+    fn add_decision(
+        &mut self,
+        object: PlacementDecision,
+        clusters: &[String],
+        existing: Option<&PlacementDecision>,
+        previous: &BTreeSet<String>,
+    ) {
+        let entry = |cluster: &String| ClusterDecision {
+            cluster_name: cluster.clone(),
+            ..ClusterDecision::default()
+        };
+        let desired = PlacementDecisionStatus {
+            decisions: clusters.iter().map(entry).collect(),
+        };
+        let current = existing.and_then(|decision| decision.status.as_ref());
+        if current != Some(&desired) {
+            // A cluster joins its new decision before it leaves the old one. In between, it would
+            // lose its works.
+            let mut both = current.cloned().unwrap_or_default();
+            let moved = clusters.iter().filter(|c| previous.contains(*c)).map(entry);
+            let moved: Vec<_> = moved
+                .filter(|entry| !both.decisions.contains(entry))
+                .collect();
+            if !moved.is_empty() {
+                both.decisions.extend(moved);
+                self.decisions.insert(0, (object.name_any(), both));
+            }
+            self.decisions.push((object.name_any(), desired));
+        }
+        if existing.is_none_or(|old| {
+            object
+                .labels()
+                .iter()
+                .any(|(key, value)| old.labels().get(key) != Some(value))
+        }) {
+            self.creates.push(object);
+        }
+    }
+
     /// Writes the decisions, then the placement's status, so that its count is never ahead.
     pub(super) async fn apply(self, client: Client, namespace: String) -> kube::Result<()> {
         let decisions: Api<PlacementDecision> = Api::namespaced(client.clone(), &namespace);
         let placements: Api<Placement> = Api::namespaced(client, &namespace);
         for decision in &self.creates {
             match decisions.create(&PostParams::default(), decision).await {
-                Err(kube::Error::Api(status)) if status.is_already_exists() => {}
+                Err(kube::Error::Api(status)) if status.is_already_exists() => {
+                    let patch = Patch::Merge(json!({"metadata": {"labels": decision.labels()}}));
+                    decisions
+                        .patch(&decision.name_any(), &PatchParams::default(), &patch)
+                        .await?;
+                }
                 result => drop(result?),
             }
         }
@@ -66,6 +155,22 @@ impl DecisionPlan {
     }
 }
 
+/// Returns whether the cached decisions of a placement are the current ones. A plan for stale ones
+/// could drop a cluster that is moving between two decisions.
+pub(super) async fn is_current(
+    client: Client,
+    placement: &ObjectName,
+    cached: &BTreeMap<String, PlacementDecision>,
+) -> kube::Result<bool> {
+    let api: Api<PlacementDecision> = Api::namespaced(client, &placement.namespace);
+    let selector = format!("{}={}", names::PLACEMENT_LABEL, placement.name);
+    let live = api
+        .list_metadata(&ListParams::default().labels(&selector))
+        .await?;
+    let live: BTreeSet<_> = live.iter().map(ResourceExt::resource_version).collect();
+    Ok(live == cached.values().map(ResourceExt::resource_version).collect())
+}
+
 /// Selects clusters for a placement and compares the result with its existing decisions.
 pub(super) fn decide(
     placement: &Placement,
@@ -81,55 +186,20 @@ pub(super) fn decide(
         .flat_map(decided)
         .map(|decision| decision.cluster_name)
         .collect();
-    let selected = select(&placement.spec, clusters, &previous);
+    let groups = select(&placement.spec, clusters, &previous)
+        .and_then(|selected| decision_groups(&placement.spec, clusters, selected));
     let before = placement.status.clone().unwrap_or_default();
-
     let mut plan = DecisionPlan::default();
-    let mut decision_names = Vec::new();
-    // An invalid placement keeps its clusters: a typo must not remove their workloads.
-    let (chosen, error) = match selected {
-        Ok(chosen) => (chosen, None),
-        Err(error) => (previous.into_iter().collect(), Some(error)),
+    let (count, groups, error) = match groups {
+        Ok(groups) => (
+            groups.iter().map(|group| group.clusters.len()).sum(),
+            plan.add_groups(placement, groups, existing, &previous),
+            None,
+        ),
+        // An invalid placement keeps its decisions: a typo must not remove their workloads.
+        Err(error) => (previous.len(), before.decision_groups.clone(), Some(error)),
     };
-    for (index, chunk) in decision_chunks(&chosen).into_iter().enumerate() {
-        let decision_name = format!("{name}-decision-{}", index + 1);
-        let desired = PlacementDecisionStatus {
-            decisions: chunk
-                .iter()
-                .map(|cluster| ClusterDecision {
-                    cluster_name: cluster.clone(),
-                    ..ClusterDecision::default()
-                })
-                .collect(),
-        };
-        match existing.get(&decision_name) {
-            Some(decision) if decision.status.as_ref() == Some(&desired) => {}
-            Some(_) => plan.decisions.push((decision_name.clone(), desired)),
-            None => {
-                plan.creates
-                    .push(decision_object(placement, &decision_name));
-                plan.decisions.push((decision_name.clone(), desired));
-            }
-        }
-        decision_names.push(decision_name);
-    }
-    plan.deletes = existing
-        .keys()
-        .filter(|name| !decision_names.contains(name))
-        .cloned()
-        .collect();
-
-    let count = i32::try_from(chosen.len()).unwrap_or(i32::MAX);
-    let groups = if chosen.is_empty() {
-        Vec::new()
-    } else {
-        vec![DecisionGroupStatus {
-            decision_group_index: 0,
-            decision_group_name: String::new(),
-            decisions: decision_names,
-            clusters_count: count,
-        }]
-    };
+    let count = i32::try_from(count).unwrap_or(i32::MAX);
     let status = PlacementStatus {
         number_of_selected_clusters: count,
         decision_groups: groups,
@@ -197,15 +267,25 @@ fn placement_conditions(
     ]
 }
 
-fn decision_object(placement: &Placement, name: &str) -> PlacementDecision {
+fn decision_object(
+    placement: &Placement,
+    name: &str,
+    group: &DecisionGroupStatus,
+) -> PlacementDecision {
     let metadata = &placement.metadata;
     let labels = [
         (
             names::PLACEMENT_LABEL,
             metadata.name.clone().unwrap_or_default(),
         ),
-        (names::DECISION_GROUP_INDEX_LABEL, "0".to_owned()),
-        (names::DECISION_GROUP_NAME_LABEL, String::new()),
+        (
+            names::DECISION_GROUP_INDEX_LABEL,
+            group.decision_group_index.to_string(),
+        ),
+        (
+            names::DECISION_GROUP_NAME_LABEL,
+            group.decision_group_name.clone(),
+        ),
     ];
     PlacementDecision {
         metadata: ObjectMeta {

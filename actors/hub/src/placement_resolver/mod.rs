@@ -27,7 +27,7 @@ use muster_workclient::api_text;
 use serde::Serialize;
 use tracing::warn;
 
-use self::decision_plan::{DecisionPlan, decide};
+use self::decision_plan::{DecisionPlan, decide, is_current};
 use crate::HubDeps;
 use crate::views::ObjectName;
 
@@ -141,6 +141,8 @@ impl PlacementResolver {
     }
 
     fn decision_changed(&mut self, decision: PlacementDecision) {
+        self.decision_deleted(&decision); // it may belong to another placement now
+
         let id = ObjectName::from_meta(&decision.metadata);
         let labels = decision.metadata.labels.as_ref();
         let Some(placement) = labels.and_then(|labels| labels.get(names::PLACEMENT_LABEL)) else {
@@ -193,8 +195,15 @@ impl PlacementResolver {
             };
             self.in_flight.insert(id.clone());
             let client = self.deps.client.clone();
-            let namespace = id.namespace.clone();
-            let task = self.deps.io.run(plan.apply(client, namespace));
+            let placement = id.clone();
+            let task = self.deps.io.run(async move {
+                if !existing.is_empty()
+                    && !is_current(client.clone(), &placement, &existing).await?
+                {
+                    return Ok(()); // the event that is on its way requeues the placement
+                }
+                plan.apply(client, placement.namespace).await
+            });
             let done = async move {
                 task.await??;
                 Ok::<_, ResolveError>(())
