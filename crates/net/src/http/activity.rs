@@ -23,6 +23,8 @@ struct State {
     authenticated: bool,
     /// When the last response ended, or else when the connection was accepted.
     since: Instant,
+    /// For each response that waits for the client to read, since when.
+    unread: Vec<Instant>,
 }
 
 impl Activity {
@@ -32,6 +34,7 @@ impl Activity {
             served: false,
             authenticated: false,
             since: Instant::now(),
+            unread: Vec::new(),
         })))
     }
 
@@ -43,16 +46,19 @@ impl Activity {
         let mut state = self.lock();
         state.requests += 1;
         state.served = true;
-        RequestGuard(self.clone())
+        RequestGuard {
+            activity: self.clone(),
+            unread: None,
+        }
     }
 
-    /// When the connection times out; `None` while a request is in flight.
+    /// When the connection times out; `None` while a request is in flight and its client reads.
     pub(super) fn deadline(&self, limits: &ConnectionLimits) -> Option<Instant> {
         let state = self.lock();
         match (state.requests, state.served) {
             (0, false) => Some(state.since + limits.first_request),
             (0, true) => Some(state.since + limits.idle),
-            _ => None,
+            _ => state.unread.iter().min().map(|since| *since + limits.idle),
         }
     }
 
@@ -71,17 +77,30 @@ impl Activity {
 }
 
 /// Counts a request as in flight until dropped.
-pub(super) struct RequestGuard(Activity);
+pub(super) struct RequestGuard {
+    activity: Activity,
+    unread: Option<Instant>,
+}
 
 impl RequestGuard {
+    fn set_unread(&mut self, since: Option<Instant>) {
+        let unread = &mut self.activity.lock().unread;
+        if let Some(at) = unread.iter().position(|known| Some(*known) == self.unread) {
+            unread.swap_remove(at);
+        }
+        unread.extend(since);
+        self.unread = since;
+    }
+
     pub(super) fn attach<B>(self, body: B) -> GuardedBody<B> {
-        GuardedBody { body, _guard: self }
+        GuardedBody { body, guard: self }
     }
 }
 
 impl Drop for RequestGuard {
     fn drop(&mut self) {
-        let mut state = self.0.lock();
+        self.set_unread(None);
+        let mut state = self.activity.lock();
         state.requests -= 1;
         state.since = Instant::now();
     }
@@ -90,7 +109,7 @@ impl Drop for RequestGuard {
 /// A response body that keeps its request in flight.
 pub(super) struct GuardedBody<B> {
     body: B,
-    _guard: RequestGuard,
+    guard: RequestGuard,
 }
 
 impl<B: Body<Data = Bytes> + Unpin> Body for GuardedBody<B> {
@@ -101,7 +120,10 @@ impl<B: Body<Data = Bytes> + Unpin> Body for GuardedBody<B> {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
-        Pin::new(&mut self.body).poll_frame(cx)
+        let frame = Pin::new(&mut self.body).poll_frame(cx);
+        // hyper asks for the next frame as soon as the client has made room for this one.
+        self.guard.set_unread(frame.is_ready().then(Instant::now));
+        frame
     }
 
     fn is_end_stream(&self) -> bool {

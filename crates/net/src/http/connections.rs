@@ -35,6 +35,9 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 const PING_INTERVAL: Duration = Duration::from_secs(30);
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// Bounds the unprocessed input of a connection, and thereby the size of request headers.
+const BUFFER_BYTES: u32 = 256 << 10;
+
 /// Connection statistics of one port.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ConnectionCounts {
@@ -234,10 +237,12 @@ impl Connections {
         builder
             .http1()
             .timer(TokioTimer::new())
+            .max_buf_size(BUFFER_BYTES as usize)
             .header_read_timeout(None);
         builder
             .http2()
             .timer(TokioTimer::new())
+            .initial_connection_window_size(BUFFER_BYTES)
             .keep_alive_interval(PING_INTERVAL)
             .keep_alive_timeout(PING_TIMEOUT);
         let serving = builder.serve_connection(TokioIo::new(stream), counted);

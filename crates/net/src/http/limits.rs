@@ -18,7 +18,7 @@ pub struct ConnectionLimits {
     pub handshake: Duration,
     /// Timeout for the headers of the first request, as in kube-apiserver.
     pub first_request: Duration,
-    /// Timeout between requests, as in kube-apiserver.
+    /// Timeout between requests, as in kube-apiserver, and for a client that has stopped reading.
     pub idle: Duration,
 }
 
