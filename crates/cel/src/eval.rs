@@ -62,6 +62,15 @@ impl<'a> Evaluation<'a> {
         self.meter.used()
     }
 
+    /// Evaluates an expression of any type.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the evaluation fails.
+    pub fn value(&mut self, program: &Program) -> Result<Value, Failure> {
+        self.eval(program.node())
+    }
+
     /// Evaluates a rule to a boolean.
     ///
     /// # Errors

@@ -61,7 +61,7 @@ impl Element {
     /// The step as a key of `FieldsV1`.
     pub fn text(&self) -> String {
         match self {
-            Self::Field(name) => format!("f:{name}"),
+            Self::Field(name) => ["f:", name].concat(),
             Self::Key(fields) => {
                 let fields: Vec<String> = fields
                     .iter()

@@ -1,6 +1,7 @@
 //! Sets of field paths: what a manager owns. `FieldsV1` is their JSON form.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use serde_json::{Map, Value, json};
 
@@ -12,8 +13,8 @@ use super::error::ParseError;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FieldSet {
     members: BTreeSet<Element>,
-    /// No child is empty.
-    children: BTreeMap<Element, Self>,
+    /// No child is empty. Sets share the children that an operation leaves unchanged.
+    children: BTreeMap<Element, Arc<Self>>,
 }
 
 impl FieldSet {
@@ -39,14 +40,17 @@ impl FieldSet {
             [last] => {
                 self.members.insert(last.clone());
             }
-            [first, rest @ ..] => self.children.entry(first.clone()).or_default().insert(rest),
+            [first, rest @ ..] => match self.children.get_mut(first) {
+                Some(child) => Arc::make_mut(child).insert(rest),
+                None => Arc::make_mut(self.children.entry(first.clone()).or_default()).insert(rest),
+            },
         }
     }
 
     /// Adds a step as a member, and all paths below it.
     pub fn put(&mut self, step: Element, member: bool, below: Self) {
         if !below.is_empty() {
-            self.children.insert(step.clone(), below);
+            self.children.insert(step.clone(), below.into());
         }
         if member {
             self.members.insert(step);
@@ -69,7 +73,7 @@ impl FieldSet {
 
     /// Returns the paths below `step`, if there are any.
     pub fn child(&self, step: &Element) -> Option<&Self> {
-        self.children.get(step)
+        self.children.get(step).map(Arc::as_ref)
     }
 
     /// Returns the paths that have a single element.
@@ -79,7 +83,7 @@ impl FieldSet {
 
     /// Returns each element that has paths below it, with those paths.
     pub fn children(&self) -> impl Iterator<Item = (&Element, &Self)> {
-        self.children.iter()
+        self.children.iter().map(|(step, child)| (step, &**child))
     }
 
     /// Every path: at each level the members first, then what is below.
@@ -107,8 +111,10 @@ impl FieldSet {
     pub fn union(&self, other: &Self) -> Self {
         let mut children = self.children.clone();
         for (step, theirs) in &other.children {
-            let ours = children.entry(step.clone()).or_default();
-            *ours = ours.union(theirs);
+            children
+                .entry(step.clone())
+                .and_modify(|ours| *ours = ours.union(theirs).into())
+                .or_insert_with(|| theirs.clone());
         }
         Self {
             members: self.members.union(&other.members).cloned().collect(),
@@ -121,7 +127,7 @@ impl FieldSet {
     pub fn intersection(&self, other: &Self) -> Self {
         let children = self.children.iter().filter_map(|(step, ours)| {
             let both = ours.intersection(other.child(step)?);
-            (!both.is_empty()).then(|| (step.clone(), both))
+            (!both.is_empty()).then(|| (step.clone(), both.into()))
         });
         Self {
             members: self.members.intersection(&other.members).cloned().collect(),
@@ -147,7 +153,7 @@ impl FieldSet {
                 return None;
             }
             let left = match other.child(step) {
-                Some(theirs) => ours.without(theirs, recursive),
+                Some(theirs) => Arc::new(ours.without(theirs, recursive)),
                 None => ours.clone(),
             };
             (!left.is_empty()).then(|| (step.clone(), left))
@@ -161,7 +167,11 @@ impl FieldSet {
     /// The set as `FieldsV1`.
     pub fn to_json(&self) -> Value {
         let mut fields = Map::new();
-        for member in &self.members {
+        for member in self
+            .members
+            .iter()
+            .filter(|m| !self.children.contains_key(m))
+        {
             fields.insert(member.text(), json!({}));
         }
         for (step, child) in &self.children {

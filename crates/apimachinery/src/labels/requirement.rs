@@ -1,6 +1,6 @@
 //! A condition on one label.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelectorRequirement;
 use thiserror::Error;
@@ -51,13 +51,13 @@ impl Requirement {
         }
     }
 
-    pub(super) fn matches(&self, labels: &BTreeMap<String, String>) -> bool {
-        let integer = |key: &str| labels.get(key).and_then(|v| v.parse::<i64>().ok());
+    pub(super) fn matches<'a>(&self, label: impl Fn(&str) -> Option<&'a str>) -> bool {
+        let integer = |key: &str| label(key).and_then(|v| v.parse::<i64>().ok());
         match self {
-            Self::In(key, values) => labels.get(key).is_some_and(|v| values.contains(v)),
-            Self::NotIn(key, values) => labels.get(key).is_none_or(|v| !values.contains(v)),
-            Self::Exists(key) => labels.contains_key(key),
-            Self::DoesNotExist(key) => !labels.contains_key(key),
+            Self::In(key, values) => label(key).is_some_and(|v| values.contains(v)),
+            Self::NotIn(key, values) => label(key).is_none_or(|v| !values.contains(v)),
+            Self::Exists(key) => label(key).is_some(),
+            Self::DoesNotExist(key) => label(key).is_none(),
             Self::GreaterThan(key, bound) => integer(key).is_some_and(|v| v > *bound),
             Self::LessThan(key, bound) => integer(key).is_some_and(|v| v < *bound),
         }

@@ -83,7 +83,12 @@ impl Selector {
     /// Returns whether `labels` meet every requirement.
     #[inline]
     pub fn matches(&self, labels: &BTreeMap<String, String>) -> bool {
-        self.0.iter().all(|requirement| requirement.matches(labels))
+        self.matches_with(|key| labels.get(key).map(String::as_str))
+    }
+
+    /// Like [`Self::matches`], but calls `label` to look up the value of a key.
+    pub fn matches_with<'a>(&self, label: impl Fn(&str) -> Option<&'a str>) -> bool {
+        self.0.iter().all(|requirement| requirement.matches(&label))
     }
 }
 
