@@ -24,6 +24,8 @@ pub const METRICS: &[(&str, &[&[Metric]])] = &[
         &[
             #[cfg(feature = "hub")]
             muster_hub::METRICS,
+            #[cfg(feature = "hub")]
+            crate::runtime::MEMORY_METRICS,
             muster_runtime::events::METRICS,
         ],
     ),

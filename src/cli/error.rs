@@ -76,6 +76,12 @@ pub(super) enum CommandError {
     /// The operation is not possible in the current state.
     #[error("{0}")]
     Refused(String),
+    /// A backup could not be downloaded or written.
+    #[error("failed to back up to {}: {source}", file.display())]
+    Backup {
+        file: PathBuf,
+        source: std::io::Error,
+    },
     /// A cluster to resume is not paused.
     #[error("{set} is not paused in cluster {cluster}; {}", paused_clusters(.paused))]
     NotPaused {

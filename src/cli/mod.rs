@@ -2,6 +2,7 @@
 
 mod access;
 mod agent;
+mod backup;
 mod commands;
 mod config_args;
 mod error;
@@ -62,6 +63,10 @@ enum Command {
     },
     /// Print a kubeconfig for an embedded hub, which must have a data directory or be running.
     Kubeconfig(ConfigArgs),
+    /// Save all objects of a running embedded hub to a file.
+    Backup(backup::BackupArgs),
+    /// Restore a backup into the data directory of a stopped embedded hub.
+    Restore(backup::RestoreArgs),
     /// Read a password from standard input and print its hash for the broker's users file.
     HashPassword,
     /// Follow, pause and undo rollouts of a ManifestWorkReplicaSet.
@@ -98,6 +103,7 @@ impl Command {
         let (name, feature) = match self {
             Self::Run(_) => ("muster run", Feature::Hub),
             Self::Hub(_) => ("muster hub", Feature::Hub),
+            Self::Restore(_) => ("muster restore", Feature::Hub),
             Self::Demo(_) => ("muster demo", Feature::Demo),
             Self::HashPassword => ("muster hash-password", Feature::Broker),
             Self::Config(ConfigCommand::Check(args)) if args.command.roles().hub() => {
@@ -181,6 +187,10 @@ struct DemoArgs {
     /// How long a simulated replica takes to become ready.
     #[arg(long, default_value = "300ms", value_parser = duration)]
     pace: Duration,
+    /// Make the last cluster fail: image-pull (default), never-ready, crash-after-N, flapping or
+    /// node-lost.
+    #[arg(long, value_name = "FAILURE", num_args = 0..=1, default_missing_value = "image-pull")]
+    fail: Option<String>,
 }
 
 impl Cli {
@@ -202,7 +212,13 @@ impl Cli {
                 once: demo.once,
                 timeout: demo.timeout,
                 pace: demo.pace,
+                fail: demo.fail,
             }),
+            Command::Backup(args) => args.run(),
+            #[cfg(not(feature = "hub"))]
+            Command::Restore(_) => unreachable!("restore is rejected above"),
+            #[cfg(feature = "hub")]
+            Command::Restore(args) => args.run(),
             Command::Crds { set } => commands::crds(set),
             Command::Kubeconfig(config) => commands::kubeconfig(&config.sources()),
             #[cfg(not(feature = "broker"))]

@@ -40,10 +40,19 @@ pub struct DemoOptions {
     pub timeout: Duration,
     /// How long a simulated replica takes to become ready.
     pub pace: Duration,
+    /// How the workloads of the last cluster fail, if they do.
+    pub fail: Option<String>,
 }
 
 /// Runs the demo until Ctrl-C or, with `once`, until the rollout finishes or times out.
 pub fn run(options: DemoOptions) -> ExitCode {
+    if let Some(Err(error)) = options
+        .fail
+        .as_deref()
+        .map(str::parse::<muster_simulator::Failure>)
+    {
+        return fail(USAGE_ERROR, &format!("--fail: {error}"));
+    }
     let documents = match documents::read(options.file.as_deref()) {
         Ok(documents) => documents,
         Err(error) => return fail(USAGE_ERROR, &error),
@@ -115,6 +124,11 @@ fn settings(options: &DemoOptions) -> Result<Settings, crate::settings::Settings
         sources.with_flag(key, value)
     });
     let mut settings = Settings::load(&sources)?;
+    let failing = options
+        .fail
+        .iter()
+        .map(|how| format!("cluster{}/*={how}", options.clusters));
+    settings.simulator.failures.extend(failing);
     settings.clusters = (1..=options.clusters)
         .map(|n| Cluster {
             name: format!("cluster{n}"),
@@ -203,6 +217,9 @@ async fn show(
     // This fails in an image without a temporary directory, which has no kubectl either.
     let kubeconfig = runtime::temporary_kubeconfig(&kubeconfig);
     print_banner(running, options.clusters, &kubeconfig)?;
+    if let Some(how) = &options.fail {
+        print::line(format_args!("cluster{} will fail: {how}", options.clusters))?;
+    }
     let missing = documents::missing_placements(&documents);
     for placement in &missing {
         let name = placement.metadata.name.as_deref().unwrap_or_default();

@@ -10,8 +10,8 @@
 //! | `lease` | leader election |
 //! | `preflight`, `reload` | checking settings before a start, and applying changes after it |
 //!
-//! If a Cargo feature is off, a `no_*.rs` stub with the same interface replaces its module. The stub
-//! fails to start, so callers need no `cfg`.
+//! If a Cargo feature is off, a `no_*.rs` stub with the same interface replaces its module. The
+//! stub fails to start, so callers need no `cfg`.
 
 mod agents;
 mod context;
@@ -42,7 +42,7 @@ pub use agents::SimulatedCluster;
 pub use events::LinkError;
 pub use file_changes::wait_for_change;
 #[cfg(feature = "hub")]
-pub use hub::temporary_kubeconfig;
+pub use hub::{MEMORY_METRICS, restore, temporary_kubeconfig};
 pub use kubeconfig_files::{kubeconfig_file, read_runtime_kubeconfig, runtime_kubeconfig};
 pub use lifecycle::{RunError, Runtime};
 pub use preflight::preflight;

@@ -47,6 +47,15 @@ async fn unusable(settings: &Settings, roles: Roles) -> Vec<Unusable> {
     {
         findings.add(setting_key(&error, settings), &error);
     }
+    #[cfg(feature = "demo")]
+    for rule in &settings.simulator.failures {
+        if let Err(error) = muster_simulator::FailureRule::parse(rule) {
+            findings.add(
+                "simulator.failures",
+                &format!("simulator.failures: {error}"),
+            );
+        }
+    }
     if roles.agents() {
         findings.check_agents(settings).await;
     }

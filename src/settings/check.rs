@@ -52,6 +52,9 @@ const KEYS: &[(&str, ValueType)] = &[
     ("hub.api", ValueType::OneOf(&["embedded", "kubeconfig"])),
     ("hub.listen", ValueType::Address),
     ("hub.max_connections", ValueType::Count),
+    ("hub.max_objects_mib", ValueType::Count),
+    ("hub.max_history_mib", ValueType::Count),
+    ("hub.max_requests_mib", ValueType::Count),
     ("hub.data_dir", ValueType::Text),
     ("hub.kubeconfig", ValueType::Text),
     ("hub.context", ValueType::Text),
@@ -129,6 +132,7 @@ const KEYS: &[(&str, ValueType)] = &[
     ("agent.lease_retry_period", LEASE_INTERVAL),
     ("agent.terminate_on_files", ValueType::Strings),
     ("simulator.pace", ANY_DURATION),
+    ("simulator.failures", ValueType::Strings),
     ("telemetry.listen", ValueType::Address),
     ("telemetry.https_listen", ValueType::Address),
     (

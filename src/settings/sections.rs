@@ -20,6 +20,12 @@ pub struct Hub {
     /// Connection limit of the embedded API server. By default, derived from the file descriptor
     /// limit.
     pub max_connections: Option<NonZeroUsize>,
+    /// Memory of the embedded API for stored objects, in MiB.
+    pub max_objects_mib: NonZeroU32,
+    /// Memory of the embedded API for old versions of objects, in MiB.
+    pub max_history_mib: NonZeroU32,
+    /// Memory of the embedded API for requests and responses, in MiB.
+    pub max_requests_mib: NonZeroU32,
     /// Data directory of the embedded API server. `None` keeps objects in memory.
     pub data_dir: Option<PathBuf>,
     /// Kubeconfig of the hub's cluster. `None` infers it as kubectl does.
@@ -209,6 +215,9 @@ pub struct Simulator {
     /// How long a replica takes to become ready.
     #[serde(deserialize_with = "duration::deserialize")]
     pub pace: Duration,
+    /// Workloads that fail, as `[CLUSTER/]WORKLOAD=FAILURE`.
+    #[serde(default, deserialize_with = "list::deserialize")]
+    pub failures: Vec<String>,
 }
 
 /// Logs, metrics and probes.

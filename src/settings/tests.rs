@@ -61,6 +61,9 @@ fn defaults_match_the_design() {
                 api: HubApi::Embedded,
                 listen: "127.0.0.1:6443".parse().unwrap(),
                 max_connections: None,
+                max_objects_mib: 2048.try_into().unwrap(),
+                max_history_mib: 128.try_into().unwrap(),
+                max_requests_mib: 512.try_into().unwrap(),
                 data_dir: None,
                 kubeconfig: None,
                 context: None,
@@ -143,6 +146,7 @@ fn defaults_match_the_design() {
                 terminate_on_files: Vec::new(),
             },
             simulator: Simulator {
+                failures: Vec::new(),
                 pace: Duration::from_millis(300),
             },
             telemetry: Telemetry {

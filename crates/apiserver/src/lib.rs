@@ -1,8 +1,8 @@
 //! An embedded Kubernetes API server.
 //!
 //! Controllers, `kube` and kubectl work against it unchanged. It runs in process behind a
-//! [`kube::Client`], and optionally over HTTPS. It runs no controllers; `muster-simulator` provides
-//! some.
+//! [`kube::Client`], and optionally over HTTPS. It can collect garbage and terminate namespaces;
+//! `muster-simulator` adds workload controllers.
 //!
 //! # Layers
 //!
@@ -12,6 +12,8 @@
 //! server      the public handle and its builder, the HTTPS listener, mirrors
 //!   ↓
 //! http        routing, discovery, OpenAPI, responses
+//!   ↓
+//! controllers garbage collection, namespace termination
 //!   ↓
 //! verbs       get, list, watch, create, update, patch, apply, delete; their shared state
 //!   ↓
@@ -23,14 +25,15 @@
 //!   ↓
 //! schema      structural schemas and their CEL rules
 //!   ↓
-//! wire        paths, query parameters, media types, response bodies
+//! wire        paths, query parameters, media types; JSON, YAML, protobuf and gzip
 //!   ↓
-//! model       JSON objects, metadata validation, selectors, errors
+//! model       JSON objects, Go types, metadata validation, selectors, budgets, errors
 //! ```
 
 #![warn(clippy::missing_errors_doc)]
 
 mod authz;
+mod controllers;
 mod http;
 mod model;
 mod resources;
@@ -42,12 +45,15 @@ mod wire;
 
 pub use authz::admission::{Admission, AdmissionRequest, Denial, Operation};
 pub use authz::{Authorization, Authorize, Decision, UserInfo};
+pub use controllers::GarbageCollection;
 pub use muster_net::http::ConnectionLimits;
 pub use server::api_server::{ApiServer, ApiServerBuilder, BuildError, Storage};
 pub use server::https::{ServeError, ServeOptions, Serving};
+pub use server::memory::Memory;
 pub use server::mirror::{Mirror, MirrorError};
 pub use server::tls::IdentityError;
 pub use store::durable::OpenError;
+pub use verbs::backup::{BACKUP_PATH, RestoreError, restore};
 pub use verbs::stats::Stats;
 pub use verbs::table::age;
 

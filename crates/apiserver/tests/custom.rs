@@ -85,6 +85,7 @@ async fn a_type_is_served_as_soon_as_its_definition_is_created() {
     let client = support::server().await.client();
     let crds: Api<CustomResourceDefinition> = Api::all(client.clone());
     let created = crds.create(&PostParams::default(), &crd()).await.unwrap();
+    let created = crds.get(&created.metadata.name.unwrap()).await.unwrap();
     let status = created.status.unwrap();
     let conditions: Vec<(String, String)> = status
         .conditions

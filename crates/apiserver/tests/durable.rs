@@ -196,3 +196,72 @@ async fn writes_after_shutdown_are_refused() {
     );
     assert_eq!(status.code, 503);
 }
+
+#[tokio::test]
+async fn a_damaged_page_is_reported_with_the_way_out() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("hub.redb");
+    let server = open(&path).await;
+    maps(&server)
+        .create(&PostParams::default(), &config_map("a", "needle"))
+        .await
+        .unwrap();
+    server.shutdown().await;
+    let mut bytes = std::fs::read(&path).unwrap();
+    for at in memchr::memmem::find_iter(&bytes.clone(), "needle") {
+        bytes[at] = b'N';
+    }
+    std::fs::write(&path, bytes).unwrap();
+    let error = ApiServer::builder()
+        .storage(Storage::Redb(path))
+        .build()
+        .await
+        .unwrap_err()
+        .to_string();
+    assert!(
+        error.contains("damaged") && error.contains("restore a backup"),
+        "{error}"
+    );
+}
+
+#[tokio::test]
+async fn the_file_shrinks_after_a_purge() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("hub.redb");
+    let server = open(&path).await;
+    let maps = maps(&server);
+    for number in 0..20 {
+        maps.create(
+            &PostParams::default(),
+            &config_map(&format!("m{number}"), &"x".repeat(500_000)),
+        )
+        .await
+        .unwrap();
+    }
+    let full = path.metadata().unwrap().len();
+    // The last one stays, so the end of the file is in use.
+    for number in 0..19 {
+        maps.delete(&format!("m{number}"), &kube::api::DeleteParams::default())
+            .await
+            .unwrap();
+    }
+    server.shutdown().await;
+    assert!(path.metadata().unwrap().len() < full / 3);
+}
+
+#[tokio::test]
+async fn concurrent_patches_of_one_object_all_succeed() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = open(&dir.path().join("hub.redb")).await;
+    let maps = maps(&server);
+    maps.create(&PostParams::default(), &config_map("a", ""))
+        .await
+        .unwrap();
+    let patches = (0..30).map(async |number: u8| {
+        let patch = kube::api::Patch::Merge(serde_json::json!({"data": {number.to_string(): ""}}));
+        maps.patch("a", &kube::api::PatchParams::default(), &patch)
+            .await
+    });
+    futures::future::try_join_all(patches).await.unwrap();
+    assert_eq!(maps.get("a").await.unwrap().data.unwrap().len(), 31);
+}

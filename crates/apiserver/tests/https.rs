@@ -236,3 +236,126 @@ fn rustls_client(serving: &Serving) -> tokio_rustls::TlsConnector {
         .with_no_client_auth();
     Arc::new(config).into()
 }
+
+/// Sends the head of a request, in which `TOKEN` stands for the token.
+async fn raw(serving: &Serving, head: &str) -> impl AsyncReadExt + Unpin + use<> {
+    let socket = TcpStream::connect(serving.addr()).await.unwrap();
+    let mut stream = rustls_client(serving)
+        .connect("localhost".try_into().unwrap(), socket)
+        .await
+        .unwrap();
+    stream
+        .write_all(head.replace("TOKEN", serving.token()).as_bytes())
+        .await
+        .unwrap();
+    stream
+}
+
+#[tokio::test]
+async fn request_heads_are_read_as_in_kube_apiserver() {
+    let serving = serve(&server().await).await;
+    for (headers, code) in [
+        ("Host: a\r\nAuthorization: bearer TOKEN\r\n\r\n", "200"),
+        ("Host: a\nAuthorization: Bearer TOKEN\n\n", "200"),
+        ("Authorization: Bearer TOKEN\r\n\r\n", "400"),
+    ] {
+        let mut line = [0; 12];
+        raw(&serving, &format!("GET /api HTTP/1.1\r\n{headers}"))
+            .await
+            .read_exact(&mut line)
+            .await
+            .unwrap();
+        assert!(line.ends_with(code.as_bytes()), "{headers}");
+    }
+}
+
+#[tokio::test]
+async fn a_client_that_stops_reading_is_disconnected_and_its_memory_freed() {
+    let (server, serving) = narrow(ConnectionLimits {
+        idle: Duration::from_millis(200),
+        first_request: Duration::from_secs(2),
+        ..ConnectionLimits::default()
+    })
+    .await;
+    for number in 0..16 {
+        let map = config_map(&format!("m{number}"), &"x".repeat(1_000_000));
+        Api::default_namespaced(server.client())
+            .create(&PostParams::default(), &map)
+            .await
+            .unwrap();
+    }
+    let mut unread = raw(
+        &serving,
+        "GET /api/v1/configmaps?watch=1 HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer TOKEN\r\n\r\n",
+    )
+    .await;
+    unread.read_u8().await.unwrap();
+    assert!(server.memory().requests > 0);
+    until("its memory is freed", || server.memory().requests == 0).await;
+}
+
+#[tokio::test]
+async fn a_token_review_knows_the_listeners_tokens() {
+    use k8s_openapi::api::authentication::v1::TokenReview;
+    let server = server().await;
+    let serving = serve(&server).await;
+    let review =
+        serde_json::from_value(serde_json::json!({"spec": {"token": serving.token()}})).unwrap();
+    let review: TokenReview = Api::all(server.client())
+        .create(&PostParams::default(), &review)
+        .await
+        .unwrap();
+    assert_eq!(
+        review.status.unwrap().user.unwrap().username.unwrap(),
+        "system:admin"
+    );
+}
+
+#[tokio::test]
+async fn an_identity_that_was_left_unfinished_is_replaced() {
+    let dir = tempfile::tempdir().unwrap();
+    for name in ["unfinished", "ca.key"] {
+        std::fs::write(dir.path().join(name), "").unwrap();
+    }
+    let server = server().await;
+    let token = async || {
+        server
+            .serve(options(Some(dir.path())))
+            .await
+            .unwrap()
+            .token()
+            .to_owned()
+    };
+    assert_eq!(token().await, token().await);
+}
+
+#[tokio::test]
+async fn a_protobuf_list_may_exceed_the_request_budget() {
+    use muster_apiserver::Memory;
+    let server = ApiServer::builder()
+        .memory_limits(Memory {
+            requests: 500_000,
+            ..Memory::DEFAULT_LIMITS
+        })
+        .build()
+        .await
+        .unwrap();
+    for number in 0..20 {
+        let map = config_map(&format!("m{number}"), &"x".repeat(100_000));
+        Api::default_namespaced(server.client())
+            .create(&PostParams::default(), &map)
+            .await
+            .unwrap();
+    }
+    let list = async |client: Client| {
+        let request = http::Request::get("/api/v1/configmaps")
+            .header("accept", "application/vnd.kubernetes.protobuf");
+        let response = client
+            .send(request.body(Vec::new().into()).unwrap())
+            .await
+            .unwrap();
+        response.into_body().collect_bytes().await.unwrap()
+    };
+    let limited = list(connect(serve(&server).await.kubeconfig()).await).await;
+    assert!(limited.len() > 2_000_000 && limited == list(server.client()).await);
+}

@@ -607,3 +607,43 @@ async fn tokens_tell_users_apart() {
         json!({"username": "u", "uid": "7", "groups": ["g", "system:authenticated"]})
     );
 }
+
+#[tokio::test]
+async fn a_policy_author_must_be_able_to_read_the_parameters() {
+    let (server, group) = (server().await, "admissionregistration.k8s.io");
+    let (admin, user) = (server.client(), server.client_as(UserInfo::new("u")));
+    let rules = [
+        json!({"apiGroups": [group], "resources": ["*"], "verbs": ["create"]}),
+        rule("configmaps", &["get"]),
+    ];
+    send(&admin, "POST", &path("clusterroles"), role("r", &rules))
+        .await
+        .unwrap();
+    send(
+        &admin,
+        "POST",
+        &path("clusterrolebindings"),
+        binding("r", "ClusterRole", "r", "u"),
+    )
+    .await
+    .unwrap();
+    for (kind, expected) in [("ConfigMap", None), ("Secret", Some(403))] {
+        let name = kind.to_lowercase();
+        let policy = json!({"paramKind": {"apiVersion": "v1", "kind": kind},
+            "matchConstraints": {"resourceRules": [{"apiGroups": [""], "apiVersions": ["v1"],
+                "resources": ["pods"], "operations": ["CREATE"]}]},
+            "validations": [{"expression": "false"}]});
+        let bound = json!({"policyName": name, "validationActions": ["Deny"],
+            "paramRef": {"name": "a", "namespace": NAMESPACE, "parameterNotFoundAction": "Deny"}});
+        for (plural, spec) in [("policies", policy), ("policybindings", bound)] {
+            let path = format!("/apis/{group}/v1/validatingadmission{plural}");
+            let object = json!({"metadata": {"name": name}, "spec": spec});
+            let result = send(&user, "POST", &path, object).await;
+            assert_eq!(
+                result.is_err().then(|| refused(result).code),
+                expected,
+                "{kind} {plural}"
+            );
+        }
+    }
+}

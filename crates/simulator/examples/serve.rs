@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use muster_apiserver::{ApiServer, ServeOptions};
+use muster_apiserver::{ApiServer, GarbageCollection, ServeOptions};
 use muster_simulator::{SimulatorOptions, WorkloadSimulator};
 use tokio_util::sync::CancellationToken;
 
@@ -14,7 +14,10 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let file = std::env::args()
         .nth(1)
         .ok_or("usage: serve KUBECONFIG_FILE")?;
-    let server = ApiServer::builder().build().await?;
+    let server = ApiServer::builder()
+        .garbage_collection(GarbageCollection::default())
+        .build()
+        .await?;
     let listen = SocketAddr::from(([127, 0, 0, 1], 0));
     let serving = server
         .serve(ServeOptions {

@@ -1,6 +1,6 @@
 //! `DaemonSet`s: one pod, as if the cluster had one node.
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::driver::{Next, StepInput};
 use crate::status_fields::{number, set_number};
@@ -35,6 +35,16 @@ pub(crate) fn step(input: &StepInput<'_>) -> Next {
     set_number(&mut status, "numberAvailable", ready + 1);
     set_number(&mut status, "numberUnavailable", NODES - ready - 1);
     Next::Paced(status)
+}
+
+/// Returns the status after one ready replica is lost, if there is one.
+pub(crate) fn lose_replica(object: &Value) -> Option<Value> {
+    let mut status = object["status"].clone();
+    let left = number(&status, "numberReady") - 1;
+    status["numberReady"] = json!(left);
+    set_number(&mut status, "numberAvailable", left);
+    set_number(&mut status, "numberUnavailable", NODES - left);
+    (left >= 0).then_some(status)
 }
 
 #[cfg(test)]

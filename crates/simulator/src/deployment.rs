@@ -190,6 +190,15 @@ fn stuck(object: &Value, mut status: Value, before: &Value, set_name: &str) -> N
     Next::After(Duration::from_secs(deadline), status)
 }
 
+/// Returns the status after one ready replica is lost, if there is one.
+pub(crate) fn lose_replica(object: &Value) -> Option<Value> {
+    let mut status = object["status"].clone();
+    let wanted = number(&status, "readyReplicas");
+    counts(&mut status, wanted, wanted, wanted - 1, wanted);
+    availability(object, &mut status, wanted);
+    (wanted > 0).then_some(status)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -8,15 +8,24 @@ use futures::{StreamExt, TryStreamExt};
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind, Patch, PatchParams};
 use kube::runtime::{WatchStreamExt, watcher};
 use kube::{Api, Client, ResourceExt};
+use muster_apimachinery::go_duration;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use crate::failing_pod::FailingPod;
 use crate::failure::{self, Failure};
 use crate::options::SimulatorOptions;
 
 /// Pause before a failed status write is tried again.
 const RETRY: Duration = Duration::from_millis(500);
+
+/// Annotations on a workload or its pod template. They take precedence over the options.
+const FAILURE: &str = "simulator.muster.dev/failure";
+const PACE: &str = "simulator.muster.dev/pace";
+
+/// How many paces a workload stays ready before it loses a replica.
+const PACES_UNTIL_LOSS: u32 = 5;
 
 /// The next step of a workload.
 #[derive(Clone, Debug, PartialEq)]
@@ -48,6 +57,7 @@ pub(crate) struct Kind {
     pub(crate) name: &'static str,
     pub(crate) plural: &'static str,
     pub(crate) step: fn(&StepInput<'_>) -> Next,
+    pub(crate) lose_replica: fn(&Value) -> Option<Value>,
 }
 
 /// A controller for one kind.
@@ -136,11 +146,16 @@ async fn drive(
 ) {
     let mut current = objects.borrow_and_update().clone();
     let name = current.name_any();
-    let failure = failure::of(&options.failures, &name);
-    let pace = spread(&options, &name);
+    let mut pod = FailingPod::new(api.clone().into_client(), &current);
+    // The generation that has lost a node.
+    let mut lost = None;
     let mut template: Option<u64> = None;
     loop {
         let object = serde_json::to_value(&current).expect("Kubernetes objects serialise");
+        let failure = annotation(&object, FAILURE, str::parse)
+            .or_else(|| failure::of(&options.failures, &name));
+        let pace = annotation(&object, PACE, go_duration::parse)
+            .unwrap_or_else(|| spread(&options, &name));
         let hash = hash(&object["spec"]["template"]);
         let settled_before =
             object["status"]["observedGeneration"] == object["metadata"]["generation"];
@@ -151,7 +166,24 @@ async fn drive(
             template_hash: &format!("{:010x}", hash & 0xff_ffff_ffff),
             failure,
         };
-        let (delay, status) = match (kind.step)(&input) {
+        let has_lost_node =
+            failure == Some(Failure::NodeLost) && lost == current.metadata.generation;
+        let mut next = if has_lost_node {
+            Next::Settled
+        } else {
+            (kind.step)(&input)
+        };
+        let loses = next == Next::Settled
+            && !has_lost_node
+            && matches!(failure, Some(Failure::Flapping | Failure::NodeLost));
+        if loses && let Some(status) = (kind.lose_replica)(&object) {
+            next = Next::After(RETRY.max(pace * PACES_UNTIL_LOSS), status);
+        }
+        if matches!(next, Next::Settled | Next::After(..)) {
+            pod.show(kind.name, &object, failure.filter(|_| !loses))
+                .await;
+        }
+        let (delay, status) = match next {
             Next::Settled => {
                 template = Some(hash);
                 if objects.changed().await.is_err() {
@@ -186,6 +218,7 @@ async fn drive(
         match write(&api, &current, status).await {
             Ok(written) => {
                 template = Some(hash);
+                lost = written.metadata.generation.filter(|_| loses);
                 current = written;
             }
             Err(kube::Error::Api(status)) if status.is_not_found() => return,
@@ -203,6 +236,20 @@ async fn drive(
             }
         }
     }
+}
+
+fn annotation<T, E: std::fmt::Display>(
+    object: &Value,
+    key: &str,
+    parse: impl Fn(&str) -> Result<T, E>,
+) -> Option<T> {
+    let text = [object, &object["spec"]["template"]]
+        .into_iter()
+        .find_map(|of| of["metadata"]["annotations"][key].as_str())?;
+    let workload = object["metadata"]["name"].as_str();
+    parse(text)
+        .inspect_err(|error| tracing::warn!(workload, key, %error, "ignored an invalid annotation"))
+        .ok()
 }
 
 /// Adopts the watched object if it is newer than our last write.

@@ -7,13 +7,45 @@ pub enum Failure {
     NeverReady,
     /// This many replicas become ready, every further one crashes.
     CrashAfter(u32),
+    /// The image cannot be pulled. Unlike with the other failures, a Job then never ends.
+    ImagePull,
+    /// One replica keeps losing and regaining its readiness.
+    Flapping,
+    /// All replicas become ready, then one is lost with its node.
+    NodeLost,
+}
+
+/// A text does not name a [`Failure`].
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "invalid failure {0:?} (expected never-ready, crash-after-N, image-pull, flapping or node-lost)"
+)]
+pub struct InvalidFailure(String);
+
+impl std::str::FromStr for Failure {
+    type Err = InvalidFailure;
+
+    fn from_str(text: &str) -> Result<Self, InvalidFailure> {
+        match text {
+            "never-ready" => Ok(Self::NeverReady),
+            "image-pull" => Ok(Self::ImagePull),
+            "flapping" => Ok(Self::Flapping),
+            "node-lost" => Ok(Self::NodeLost),
+            _ => text
+                .strip_prefix("crash-after-")
+                .and_then(|count| count.parse().ok())
+                .map(Self::CrashAfter)
+                .ok_or_else(|| InvalidFailure(text.to_owned())),
+        }
+    }
 }
 
 impl Failure {
     /// Returns the maximum number of ready replicas.
     pub(crate) fn ready_at_most(self) -> i32 {
         match self {
-            Self::NeverReady => 0,
+            Self::NeverReady | Self::ImagePull => 0,
+            Self::Flapping | Self::NodeLost => i32::MAX,
             Self::CrashAfter(replicas) => i32::try_from(replicas).unwrap_or(i32::MAX),
         }
     }
@@ -29,6 +61,26 @@ pub struct FailureRule {
 }
 
 impl FailureRule {
+    /// Parses `[CLUSTER/]WORKLOAD=FAILURE`, or a bare failure for all workloads. Also returns the
+    /// cluster.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the failure is unknown.
+    pub fn parse(text: &str) -> Result<(Option<&str>, Self), InvalidFailure> {
+        let (target, failure) = text.split_once('=').unwrap_or(("*", text));
+        let (cluster, name) = target
+            .split_once('/')
+            .map_or((None, target), |(cluster, name)| (Some(cluster), name));
+        Ok((
+            cluster,
+            Self {
+                name: name.to_owned(),
+                failure: failure.parse()?,
+            },
+        ))
+    }
+
     fn fits(&self, name: &str) -> bool {
         let mut parts = self.name.split('*');
         let Some(rest) = parts.next().and_then(|first| name.strip_prefix(first)) else {

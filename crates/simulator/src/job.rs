@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::driver::{Next, StepInput};
+use crate::failure::Failure;
 use crate::status_fields::{now, number, set, set_number};
 
 /// The next status of a Job.
@@ -34,6 +35,9 @@ pub(crate) fn step(input: &StepInput<'_>) -> Next {
         status["startTime"] = json!(now());
         active(&mut status, parallel.min(wanted));
         return Next::Now(status);
+    }
+    if input.failure == Some(Failure::ImagePull) {
+        return Next::Settled;
     }
     if succeeded >= wanted {
         set_with_probe(

@@ -1,11 +1,10 @@
-//! Makes a bare API server behave like a cluster: workloads progress, namespaces finish their
-//! deletion, and orphans are collected.
+//! Makes the workloads on a bare API server progress, or fail on request.
 //!
-//! The simulator creates no Pods or ReplicaSets. It only writes the status they would lead to.
+//! The simulator writes the status that Pods and ReplicaSets would lead to. It creates a Pod only
+//! to show why a workload fails.
 //!
 //! Its whole interface to the server is a [`kube::Client`], so it works with `muster-apiserver` and
-//! with a kube-apiserver that has no controllers. Besides the standard verbs it needs aggregated
-//! discovery, metadata-only watches, and the `status` and `finalize` subresources.
+//! with a kube-apiserver that has no controllers.
 //!
 //! ```no_run
 //! use muster_apiserver::ApiServer;
@@ -24,15 +23,14 @@
 mod daemon_set;
 mod deployment;
 mod driver;
+mod failing_pod;
 mod failure;
-mod garbage_collector;
 mod job;
-mod namespace;
 mod options;
 mod simulator;
 mod stateful_set;
 mod status_fields;
 
-pub use failure::{Failure, FailureRule};
+pub use failure::{Failure, FailureRule, InvalidFailure};
 pub use options::SimulatorOptions;
 pub use simulator::WorkloadSimulator;

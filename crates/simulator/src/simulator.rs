@@ -5,7 +5,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::driver::{Driver, Kind};
 use crate::options::SimulatorOptions;
-use crate::{daemon_set, deployment, garbage_collector, job, namespace, stateful_set};
+use crate::{daemon_set, deployment, job, stateful_set};
 
 /// Controllers for a cluster that has none.
 #[derive(Clone)]
@@ -37,24 +37,28 @@ impl WorkloadSimulator {
                 name: "Deployment",
                 plural: "deployments",
                 step: deployment::step,
+                lose_replica: deployment::lose_replica,
             },
             Kind {
                 group: "apps",
                 name: "StatefulSet",
                 plural: "statefulsets",
                 step: stateful_set::step,
+                lose_replica: stateful_set::lose_replica,
             },
             Kind {
                 group: "apps",
                 name: "DaemonSet",
                 plural: "daemonsets",
                 step: daemon_set::step,
+                lose_replica: daemon_set::lose_replica,
             },
             Kind {
                 group: "batch",
                 name: "Job",
                 plural: "jobs",
                 step: job::step,
+                lose_replica: |_| None,
             },
         ];
         let drivers = kinds.map(|kind| {
@@ -68,8 +72,6 @@ impl WorkloadSimulator {
         tokio::select! {
             () = stop.cancelled() => {}
             _ = futures::future::join_all(drivers) => {}
-            () = namespace::run(self.client.clone()) => {}
-            () = garbage_collector::run(self.client) => {}
         }
     }
 }

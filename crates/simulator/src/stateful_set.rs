@@ -1,6 +1,6 @@
 //! `StatefulSet`s: one replica after the other.
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::driver::{Next, StepInput};
 use crate::status_fields::{number, set_number};
@@ -68,6 +68,14 @@ fn counts(status: &mut serde_json::Value, ready: i32, updated: i32) {
         "currentReplicas",
         if same { updated } else { ready - updated },
     );
+}
+
+/// Returns the status after one ready replica is lost, if there is one.
+pub(crate) fn lose_replica(object: &Value) -> Option<Value> {
+    let mut status = object["status"].clone();
+    let left = number(&status, "readyReplicas") - 1;
+    counts(&mut status, left, left);
+    (left >= 0).then_some(status)
 }
 
 #[cfg(test)]

@@ -13,11 +13,10 @@ use std::time::Duration;
 use futures::TryStreamExt;
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
 use k8s_openapi::api::batch::v1::Job;
-use k8s_openapi::api::core::v1::{ConfigMap, Namespace};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
-use kube::api::{DeleteParams, Patch, PatchParams, PostParams, WatchEvent, WatchParams};
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::{ListParams, Patch, PatchParams, PostParams, WatchEvent, WatchParams};
 use kube::runtime::wait::await_condition;
-use kube::{Api, Resource, ResourceExt};
+use kube::{Api, ResourceExt};
 use muster_apiserver::ApiServer;
 use muster_simulator::{Failure, FailureRule, SimulatorOptions, WorkloadSimulator};
 use serde::de::DeserializeOwned;
@@ -26,18 +25,6 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 async fn server() -> ApiServer {
     ApiServer::builder().build().await.unwrap()
-}
-
-fn config_map(name: &str, value: &str) -> ConfigMap {
-    serde_json::from_value(json!({"metadata": {"name": name}, "data": {"k": value}})).unwrap()
-}
-
-async fn create_namespace(client: &kube::Client, name: &str) {
-    let namespace = serde_json::from_value(json!({"metadata": {"name": name}})).unwrap();
-    Api::<Namespace>::all(client.clone())
-        .create(&PostParams::default(), &namespace)
-        .await
-        .unwrap();
 }
 
 fn simulate(server: &ApiServer, failures: Vec<FailureRule>) -> DropGuard {
@@ -234,79 +221,59 @@ async fn a_settled_cluster_makes_no_writes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_deleted_namespace_is_emptied_and_removed() {
-    let server = server().await;
-    let _simulator = simulate(&server, Vec::new());
-    let client = server.client();
-    create_namespace(&client, "doomed").await;
-    let maps: Api<ConfigMap> = Api::namespaced(client.clone(), "doomed");
-    maps.create(&PostParams::default(), &config_map("a", "1"))
-        .await
-        .unwrap();
-    let namespaces: Api<Namespace> = Api::all(client);
-    let waiting = namespaces
-        .delete("doomed", &DeleteParams::default())
-        .await
-        .unwrap();
-    let waiting = waiting.left().expect("a namespace waits for its content");
-    assert_eq!(
-        waiting.status.unwrap().phase.as_deref(),
-        Some("Terminating")
-    );
-    let gone = |n: Option<&Namespace>| n.is_none();
-    await_condition(namespaces, "doomed", gone).await.unwrap();
-    assert!(maps.get_opt("a").await.unwrap().is_none());
-}
-
-fn owned(name: &str, owner: &ConfigMap) -> ConfigMap {
-    let mut map = config_map(name, "1");
-    map.metadata.owner_references = Some(vec![OwnerReference {
-        block_owner_deletion: Some(true),
-        ..owner.owner_ref(&()).unwrap()
-    }]);
-    map
-}
-
-#[tokio::test(start_paused = true)]
-async fn dependents_follow_their_owner_in_each_way() {
-    let server = server().await;
-    let _simulator = simulate(&server, Vec::new());
-    let maps: Api<ConfigMap> = Api::namespaced(server.client(), "default");
-    let params = PostParams::default();
-    for (name, deletion, survives) in [
-        ("background", DeleteParams::background(), false),
-        ("foreground", DeleteParams::foreground(), false),
-        ("orphan", DeleteParams::orphan(), true),
+async fn annotations_choose_the_pace_and_the_failure() {
+    for (failure, expected, reason) in [
+        ("never-ready", &[0][..], r#""running""#),
+        ("image-pull", &[0], "ImagePullBackOff"),
+        ("crash-after-1", &[0, 1], "CrashLoopBackOff"),
+        ("node-lost", &[0, 1, 2, 1], "NodeLost"),
+        ("flapping", &[0, 1, 2, 1, 2, 1, 2], "[]"),
+        ("nonsense", &[0, 1, 2], "[]"),
     ] {
-        let owner = maps.create(&params, &config_map(name, "1")).await.unwrap();
-        let child = format!("{name}-child");
-        maps.create(&params, &owned(&child, &owner)).await.unwrap();
-        maps.delete(name, &deletion).await.unwrap();
-        let gone = |m: Option<&ConfigMap>| m.is_none();
-        await_condition(maps.clone(), name, gone).await.unwrap();
-        if survives {
-            assert_eq!(maps.get(&child).await.unwrap().owner_references(), []);
-        } else {
-            await_condition(maps.clone(), &child, gone).await.unwrap();
+        let server = server().await;
+        let _simulator = simulate(&server, Vec::new());
+        let api: Api<Deployment> = Api::default_namespaced(server.client());
+        let pods = async || {
+            json!(
+                Api::<Pod>::all(server.client())
+                    .list(&ListParams::default())
+                    .await
+                    .unwrap()
+                    .items
+            )
+            .to_string()
+        };
+        let events = api
+            .watch(&WatchParams::default().timeout(150), "0")
+            .await
+            .unwrap();
+        let mut web: Deployment = workload("web", json!({"replicas": 2}));
+        for (key, value) in [("failure", failure), ("pace", "10s")] {
+            web.annotations_mut()
+                .insert(format!("simulator.muster.dev/{key}"), value.to_owned());
         }
-    }
-}
+        api.create(&PostParams::default(), &web).await.unwrap();
+        let ready = events.try_filter_map(async |event| {
+            Ok(match event {
+                WatchEvent::Modified(web) => web.status.map(|s| s.ready_replicas.unwrap_or(0)),
+                _ => None,
+            })
+        });
+        let mut ready: Vec<_> = ready.try_collect().await.unwrap();
+        ready.dedup();
+        assert_eq!(ready, expected, "{failure}");
+        assert!(pods().await.contains(reason), "{failure}: {}", pods().await);
 
-#[tokio::test(start_paused = true)]
-async fn an_object_with_a_missing_owner_is_collected() {
-    let server = server().await;
-    let maps: Api<ConfigMap> = Api::namespaced(server.client(), "default");
-    let mut ghost = maps
-        .create(&PostParams::default(), &config_map("ghost", "1"))
-        .await
-        .unwrap();
-    ghost.metadata.uid = Some("never-was".to_owned());
-    maps.create(&PostParams::default(), &owned("child", &ghost))
-        .await
-        .unwrap();
-    let _simulator = simulate(&server, Vec::new());
-    await_condition(maps.clone(), "child", |m: Option<&ConfigMap>| m.is_none())
-        .await
-        .unwrap();
-    maps.get("ghost").await.unwrap();
+        let repair = Patch::Merge(json!({"metadata": {"annotations": null}}));
+        api.patch("web", &PatchParams::default(), &repair)
+            .await
+            .unwrap();
+        tokio::time::sleep(Duration::from_secs(60)).await;
+        assert_eq!(
+            api.get("web").await.unwrap().status.unwrap().ready_replicas,
+            Some(2),
+            "{failure}"
+        );
+        assert_eq!(pods().await, "[]", "{failure}");
+    }
 }

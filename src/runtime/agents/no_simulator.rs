@@ -2,7 +2,6 @@
 
 use std::convert::Infallible;
 use std::future::{Ready, ready};
-use std::time::Duration;
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::Client;
@@ -15,7 +14,8 @@ pub(super) struct SimulatedCluster(Infallible);
 
 impl SimulatedCluster {
     pub(super) fn with_crds(
-        _: Duration,
+        _: &str,
+        _: &crate::settings::Simulator,
         _: Vec<CustomResourceDefinition>,
     ) -> Ready<Result<Self, MissingFeature>> {
         ready(Err(Feature::Demo.missing("clusters.simulated")))

@@ -4,10 +4,12 @@ use std::time::Duration;
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::Client;
-use muster_apiserver::{ApiServer, Storage};
-use muster_simulator::{SimulatorOptions, WorkloadSimulator};
+use muster_apiserver::{ApiServer, Authorization, GarbageCollection};
+use muster_simulator::{FailureRule, SimulatorOptions, WorkloadSimulator};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
+
+use crate::settings::Simulator;
 
 /// An in-process cluster: an API server and a workload simulator.
 #[derive(Debug)]
@@ -24,21 +26,38 @@ impl SimulatedCluster {
     ///
     /// Fails if the API server cannot start.
     pub async fn start(pace: Duration) -> Result<Self, muster_apiserver::BuildError> {
-        Self::with_crds(pace, muster_api::crds::spoke()).await
+        let settings = Simulator {
+            pace,
+            failures: Vec::new(),
+        };
+        Self::with_crds("", &settings, muster_api::crds::spoke()).await
     }
 
     pub(super) async fn with_crds(
-        pace: Duration,
+        name: &str,
+        settings: &Simulator,
         crds: Vec<CustomResourceDefinition>,
     ) -> Result<Self, muster_apiserver::BuildError> {
-        let mut builder = ApiServer::builder().storage(Storage::Memory);
+        let mut builder = ApiServer::builder()
+            .authorization(Authorization::Rbac)
+            .garbage_collection(GarbageCollection::default());
         for crd in crds {
             builder = builder.crd(crd);
         }
         let api = builder.build().await?;
         let stop = CancellationToken::new();
+        // The preflight check has rejected invalid rules.
+        let rules = settings
+            .failures
+            .iter()
+            .flat_map(|rule| FailureRule::parse(rule));
         let options = SimulatorOptions {
-            pace,
+            pace: settings.pace,
+            failures: rules
+                .filter_map(|(cluster, rule)| {
+                    cluster.is_none_or(|only| only == name).then_some(rule)
+                })
+                .collect(),
             ..SimulatorOptions::default()
         };
         let simulator = WorkloadSimulator::new(api.uncounted_client(), options);

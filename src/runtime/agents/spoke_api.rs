@@ -76,9 +76,12 @@ impl Cluster {
         shutdown: &CancellationToken,
     ) -> Result<Self, ClusterError> {
         let Some(config) = spoke_config(&cluster.access).await? else {
-            let simulated =
-                SimulatedCluster::with_crds(settings.simulator.pace, required_crds(settings))
-                    .await?;
+            let simulated = SimulatedCluster::with_crds(
+                &cluster.name,
+                &settings.simulator,
+                required_crds(settings),
+            )
+            .await?;
             return Ok(Self {
                 name: cluster.name.clone(),
                 api: Api::Simulated(simulated),

@@ -1,11 +1,15 @@
 //! The hub's API: embedded in this process, or a Kubernetes cluster.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 
 use kube::Client;
 use kube::config::{KubeConfigOptions, Kubeconfig};
-use muster_apiserver::{ApiServer, ServeOptions, Serving, Storage};
+use muster_api::constants::MANIFEST_WORK_REPLICA_SET_FINALIZER;
+use muster_apiserver::{
+    ApiServer, Authorization, GarbageCollection, RestoreError, ServeOptions, Serving, Storage,
+};
 use tokio::sync::watch;
 use tracing::info;
 
@@ -62,6 +66,20 @@ pub(in crate::runtime) async fn hub_config(settings: &Settings) -> Result<kube::
     })
 }
 
+/// Restores a backup into a data directory that has no objects yet, and returns their number.
+///
+/// # Errors
+///
+/// Fails if the backup is unreadable or invalid, or if the store exists or cannot be written.
+pub fn restore(backup: &Path, data_dir: &Path) -> Result<usize, RestoreError> {
+    let backup = std::io::BufReader::new(std::fs::File::open(backup)?);
+    source_id::mark_if_new(data_dir).map_err(|error| muster_apiserver::OpenError::Io {
+        path: data_dir.to_owned(),
+        why: error.to_string(),
+    })?;
+    muster_apiserver::restore(backup, &data_dir.join(STORE))
+}
+
 impl Api {
     /// See [`ApiServer::storage_failure`].
     pub(super) fn storage_failure(&self) -> Option<watch::Receiver<Option<String>>> {
@@ -93,6 +111,13 @@ impl Api {
             .map_or(Storage::Memory, |dir| Storage::Redb(dir.join(STORE)));
         let mut builder = ApiServer::builder()
             .storage(storage)
+            .authorization(Authorization::Rbac)
+            .anonymous(false)
+            .memory_limits(super::memory::limits(&settings.hub))
+            // Works are in other namespaces than their set, so they have no owner reference.
+            .garbage_collection(GarbageCollection {
+                orphan_after: vec![MANIFEST_WORK_REPLICA_SET_FINALIZER.to_owned()],
+            })
             .admission(Arc::new(WorkAdmission));
         for crd in muster_api::crds::hub() {
             builder = builder.crd(crd);

@@ -4,6 +4,7 @@ mod admission;
 mod api;
 mod controllers;
 mod kubeconfig_writer;
+mod memory;
 mod registration;
 mod source_link;
 
@@ -13,7 +14,9 @@ use kube::Client;
 use kube::config::Kubeconfig;
 
 pub(super) use api::hub_config;
+pub use api::restore;
 pub use kubeconfig_writer::temporary_kubeconfig;
+pub use memory::METRICS as MEMORY_METRICS;
 
 use self::api::Api;
 use self::controllers::{Controllers, Plan};
@@ -41,7 +44,11 @@ impl Hub {
     ) -> Result<Self, StartError> {
         let api = Api::start(settings).await?;
         context.report_storage("hub".to_owned(), api.storage_failure());
-        if let Api::Embedded { serving, .. } = &api {
+        if let Api::Embedded { api, serving, .. } = &api {
+            let report = memory::report(api.clone(), memory::limits(&settings.hub));
+            context
+                .tasks
+                .spawn(context.shutdown.clone().run_until_cancelled_owned(report));
             context.ports.register("hub", serving.connections());
         }
         let plan = match Plan::new(api.client(), settings, links, context) {

@@ -91,6 +91,12 @@ impl ReplicaSetAggregator {
     }
 
     fn reconcile_deletion(&mut self, ctx: &mut Context<Self>) {
+        if self.orphans_works {
+            if self.has_finalizer() {
+                self.write_finalizer(false, ctx);
+            }
+            return;
+        }
         let foreground = self.view.as_ref().is_some_and(|view| {
             view.spec.cascade_deletion_policy == CascadeDeletionPolicy::Foreground
         });

@@ -94,6 +94,8 @@ pub struct ReplicaSetAggregator {
     pub(super) phase_gauge: PhaseGauge,
     /// Set while stopping. No new writes start.
     pub(super) stopping: bool,
+    /// The set was deleted with `--cascade=orphan`. A garbage collector may remove that mark first.
+    pub(super) orphans_works: bool,
 }
 
 impl ReplicaSetAggregator {
@@ -128,6 +130,7 @@ impl ReplicaSetAggregator {
             status_schedule: StatusSchedule::default(),
             phase_gauge: PhaseGauge::default(),
             stopping: false,
+            orphans_works: false,
         }
     }
 
@@ -172,6 +175,9 @@ impl ReplicaSetAggregator {
             // The input changed, so retry failed writes immediately.
             self.failing.clear();
         }
+        let mut finalizers = view.metadata.finalizers.iter().flatten();
+        self.orphans_works = view.metadata.deletion_timestamp.is_some()
+            && (self.orphans_works || finalizers.any(|name| name == "orphan"));
         self.view = Some(view);
         self.revisions.dirty = true;
         self.update_pause();

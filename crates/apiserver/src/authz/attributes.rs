@@ -41,7 +41,7 @@ impl Attributes {
         let name = target.name.clone().unwrap_or_default();
         let reads = matches!(*method, Method::GET | Method::HEAD);
         let verb = match (method, name.is_empty()) {
-            (_, true) if reads && query.flag("watch") => "watch",
+            _ if reads && target.is_watch(query) => "watch",
             (_, true) if reads => "list",
             (_, false) if reads => "get",
             (&Method::POST, _) => "create",
@@ -57,7 +57,7 @@ impl Attributes {
             selector.exact("metadata.name").map(str::to_owned)
         };
         let name = match verb {
-            "list" | "watch" => selected().unwrap_or_default(),
+            "list" | "watch" if name.is_empty() => selected().unwrap_or_default(),
             _ => name,
         };
         // For authorization, a Namespace object is inside itself.

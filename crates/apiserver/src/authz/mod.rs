@@ -8,6 +8,7 @@ mod impersonation;
 pub(crate) mod policy;
 mod request;
 pub(crate) mod rule;
+pub(crate) mod tokens;
 mod user;
 
 pub(crate) use authorizer::Authorizer;

@@ -89,6 +89,10 @@ fn served<'a>(
 fn verbs(def: &ResourceDef) -> Vec<&'static str> {
     match def.builtin {
         Some(builtin) if builtin.review => vec!["create"],
+        Some(builtin) if builtin.kind == "Namespace" => VERBS
+            .into_iter()
+            .filter(|verb| *verb != "deletecollection")
+            .collect(),
         Some(_) => VERBS.to_vec(),
         None => CUSTOM_VERBS.to_vec(),
     }
@@ -97,10 +101,12 @@ fn verbs(def: &ResourceDef) -> Vec<&'static str> {
 /// Returns each subresource with its kind.
 fn subresources(def: &ResourceDef, version: &VersionDef) -> Vec<(&'static str, Value)> {
     let own = |kind: &str| json!({"group": def.group, "version": version.name, "kind": kind});
-    let mut found = Vec::new();
-    if &*def.key == crate::resources::builtin::NAMESPACES {
-        found.push(("finalize", own("Namespace")));
-    }
+    let mut found: Vec<_> = def
+        .builtin
+        .iter()
+        .flat_map(|b| b.other_subresources())
+        .map(|(name, _)| (*name, own(&def.kind)))
+        .collect();
     if version.scale.is_some() {
         found.push((
             "scale",
@@ -113,12 +119,11 @@ fn subresources(def: &ResourceDef, version: &VersionDef) -> Vec<(&'static str, V
     found
 }
 
-fn subresource_verbs(name: &str) -> Vec<&'static str> {
-    if name == "finalize" {
-        vec!["update"]
-    } else {
-        vec!["get", "patch", "update"]
-    }
+fn subresource_verbs(def: &ResourceDef, name: &str) -> &'static [&'static str] {
+    let mut others = def.builtin.iter().flat_map(|b| b.other_subresources());
+    others
+        .find(|(other, _)| *other == name)
+        .map_or(&["get", "patch", "update"], |(_, verbs)| verbs)
 }
 
 /// `/api/v1` and `/apis/<group>/<version>`
@@ -140,7 +145,7 @@ pub(crate) fn resources(types: &Types, group: &str, version: &str) -> Option<Val
             let mut resource = json!({
                 "name": format!("{}/{name}", def.plural), "singularName": "",
                 "namespaced": def.namespaced, "kind": kind["kind"],
-                "verbs": subresource_verbs(name),
+                "verbs": subresource_verbs(def, name),
             });
             if name == "scale" {
                 resource["group"] = kind["group"].clone();
@@ -211,7 +216,7 @@ fn aggregated_resource(def: &ResourceDef, version: &VersionDef) -> Value {
     let subresources: Vec<Value> = subresources(def, version)
         .into_iter()
         .map(|(name, kind)| {
-            json!({"subresource": name, "responseKind": kind, "verbs": subresource_verbs(name)})
+            json!({"subresource": name, "responseKind": kind, "verbs": subresource_verbs(def, name)})
         })
         .collect();
     if !subresources.is_empty() {

@@ -1,16 +1,20 @@
 //! Selects the verb of a resource request and runs it.
 
-use http::header::WARNING;
-use http::{HeaderValue, Method, Response, StatusCode};
+use std::sync::Arc;
+
+use http::{Method, Response, StatusCode};
 use serde_json::json;
 
-use super::response::{json_response, lines_response, value_response};
+use super::response::{response, value_response};
 use crate::model::api_error::{ApiError, ApiResult};
 use crate::resources::builtin::{CRDS, NAMESPACES};
 use crate::resources::strategy::Part;
 use crate::verbs::call::{Answer, Call};
-use crate::verbs::{delete, field_manager, patch, read, scale, table, watch, write};
+use crate::verbs::policies::{POLICIES, Policies};
+use crate::verbs::table::Table;
+use crate::verbs::{delete, field_manager, patch, read, scale, watch, write};
 use crate::wire::body::ApiBody;
+use crate::wire::encoding::Encoding;
 use crate::wire::negotiate::Form;
 use crate::wire::path::ResourcePath;
 
@@ -45,7 +49,11 @@ fn expensive_write_bytes(call: &Call) -> Option<usize> {
         let schema = call.version().schema.get();
         schema.is_some_and(|schema| schema.rules.is_some())
     };
-    (bytes > MAX_INLINE_BYTES || &*call.def.key == CRDS || has_rules()).then_some(bytes)
+    (bytes > MAX_INLINE_BYTES
+        || matches!(&*call.def.key, CRDS | POLICIES)
+        || has_rules()
+        || Policies::in_use(&call.server.store))
+    .then_some(bytes)
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,14 +74,21 @@ impl Verb {
             name, subresource, ..
         } = &call.path;
         let verb = match (method.as_str(), name.is_some()) {
-            ("GET" | "HEAD", _) if call.query.flag("watch") => Self::Watch,
+            ("GET" | "HEAD", _) if call.path.is_watch(&call.query) => Self::Watch,
             ("GET" | "HEAD", true) => Self::Get,
             ("GET" | "HEAD", false) => Self::List,
+            ("POST", true) if needs_kubelet(call) => Self::Get,
+            ("POST", true) if subresource.is_some() => Self::Create,
             ("POST", false) => Self::Create,
             ("PUT", true) => Self::Update,
             ("PATCH", true) => Self::Patch,
             ("DELETE", true) => Self::Delete,
-            ("DELETE", false) => Self::DeleteCollection,
+            ("DELETE", false)
+                if &*call.def.key != NAMESPACES
+                    && call.def.namespaced == call.path.namespace.is_some() =>
+            {
+                Self::DeleteCollection
+            }
             _ => return Err(not_allowed()),
         };
         let review = call.def.builtin.is_some_and(|b| b.review);
@@ -81,11 +96,12 @@ impl Verb {
             return Err(not_allowed());
         }
         let version = call.version();
+        let others = call.def.builtin.map_or(&[][..], |b| b.other_subresources());
         match subresource.as_deref() {
             None => {}
             Some("status") if version.status => {}
             Some("scale") if version.scale.is_some() => {}
-            Some("finalize") if &*call.def.key == NAMESPACES => {}
+            Some(name) if others.iter().any(|(other, _)| *other == name) => {}
             Some(_) if call.def.builtin.is_none() => {
                 return Err(ApiError::not_found(&call.subject(call.name())));
             }
@@ -98,9 +114,9 @@ impl Verb {
         Ok(verb)
     }
 
-    /// Whether an object in the request is checked and stored.
+    /// Whether the verb changes objects.
     fn is_write(self) -> bool {
-        matches!(self, Self::Create | Self::Update | Self::Patch)
+        !matches!(self, Self::Get | Self::List | Self::Watch)
     }
 
     /// The kind of the verb's options, for errors about them.
@@ -132,57 +148,92 @@ fn not_allowed() -> ApiError {
     ApiError::method_not_allowed("the server does not allow this method on the requested resource")
 }
 
+fn needs_kubelet(call: &Call) -> bool {
+    call.builtin_kind() == "Pod"
+        && matches!(
+            call.subresource(),
+            Some("attach" | "exec" | "log" | "portforward")
+        )
+}
+
+/// Responds as for a pod that has not been scheduled, because none ever runs.
+fn without_kubelet(call: &Call) -> ApiResult<Answer> {
+    call.stored()?;
+    if call.subresource() == Some("log") {
+        return Ok(Answer::NoContent);
+    }
+    Err(ApiError::bad_request(format!(
+        "pod {} does not have a host assigned",
+        call.name()
+    )))
+}
+
 async fn dispatch(verb: Verb, call: Call) -> ApiResult<Response<ApiBody>> {
-    if verb == Verb::Watch {
-        let outcome = watch::watch(call)?;
-        return Ok(lines_response(outcome));
+    let call = Arc::new(call);
+    if let Some(warning) = &call.version().deprecation_warning {
+        call.warnings.add(warning);
+    }
+    if verb.is_write()
+        && let Some(stored) = call.server.store.get(&call.def.key, &call.key())
+    {
+        // Capped, so that an object that is stored can always be deleted.
+        call.reserve_for(stored.bytes(), call.budget.limit() / 2)?;
     }
     let part = match call.subresource() {
         Some("status") => Part::Status,
         Some("finalize") => Part::Finalize,
+        Some("approval") => Part::Approval,
+        Some("ephemeralcontainers") => Part::EphemeralContainers,
         _ => Part::Main,
     };
     let is_scale = call.subresource() == Some("scale");
-    let outcome = match verb {
+    let answer = match verb {
+        _ if needs_kubelet(&call) => without_kubelet(&call)?,
         Verb::Get if is_scale => scale::get(&call)?,
         Verb::Update | Verb::Patch if is_scale => {
             Box::pin(scale::change(&call, verb == Verb::Patch)).await?
         }
         Verb::Get => read::get(&call)?,
-        Verb::List => read::list(&call)?,
+        Verb::List => Box::pin(read::list(&call)).await?,
+        Verb::Watch => watch::watch(call.clone())?,
         Verb::Create => Box::pin(write::create(&call)).await?,
         Verb::Update => Box::pin(write::update(&call, part)).await?,
         Verb::Patch => Box::pin(patch::patch(&call, part)).await?,
         Verb::Delete => Box::pin(delete::delete(&call)).await?,
         Verb::DeleteCollection => Box::pin(delete::delete_collection(&call)).await?,
-        Verb::Watch => unreachable!("answered above"),
     };
-    let warnings = match &call.version().deprecation_warning {
-        Some(text) => outcome.warnings.iter().chain([text]).cloned().collect(),
-        None => outcome.warnings,
-    };
-    let mut response = match outcome.answer {
-        Answer::Json(bytes) => json_response(StatusCode::OK, bytes),
-        Answer::Value(code, value) => value_response(code, &value),
-        Answer::Object(code, stored) => {
-            let bytes = match call.form {
-                Form::Table => {
-                    let metadata = json!({"resourceVersion": stored.revision.to_string()});
-                    let table = table::render(&call, &metadata, &[stored], true);
-                    return Ok(value_response(code, &table));
-                }
-                Form::Metadata => stored.metadata_bytes(),
-                _ => stored.bytes_as(&call.def.kind, &call.api_version()),
-            };
-            json_response(code, bytes)
+    Ok(encode(verb, &call, answer))
+}
+
+fn encode(verb: Verb, call: &Call, answer: Answer) -> Response<ApiBody> {
+    let encoding = call.media.encoding;
+    match (answer, call.media.form) {
+        (Answer::Object(code, stored), Form::Table) => {
+            value_response(code, encoding, &Table::of_one(call, &stored, true))
         }
-        Answer::Lines(_) => unreachable!("only watches stream"),
-    };
-    for text in warnings {
-        let text = text.replace('\\', "\\\\").replace('"', "\\\"");
-        if let Ok(value) = HeaderValue::from_str(&format!("299 - \"{text}\"")) {
-            response.headers_mut().append(WARNING, value);
+        (Answer::Object(code, stored), _) => response(
+            code,
+            encoding.media_type(),
+            ApiBody::whole(encoding.transcode(call.json(&stored))),
+        ),
+        (Answer::Value(code, value), Form::Metadata) if value["kind"] != "Status" => {
+            let metadata = json!({"kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1",
+                "metadata": value["metadata"]});
+            value_response(code, encoding, &metadata)
+        }
+        (Answer::Value(code, value), _) => value_response(code, encoding, &value),
+        (Answer::Stream(body), _) if verb == Verb::Watch && encoding == Encoding::Protobuf => {
+            response(
+                StatusCode::OK,
+                "application/vnd.kubernetes.protobuf;stream=watch",
+                body,
+            )
+        }
+        (Answer::Stream(body), _) => response(StatusCode::OK, encoding.media_type(), body),
+        (Answer::NoContent, _) => {
+            let mut response = Response::new(ApiBody::Whole(None));
+            *response.status_mut() = StatusCode::NO_CONTENT;
+            response
         }
     }
-    Ok(response)
 }

@@ -1,55 +1,49 @@
 //! Builds HTTP responses.
 
-use bytes::Bytes;
 use http::header::{ALLOW, CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderValue, Response, StatusCode};
 use serde_json::Value;
 
 use crate::model::api_error::{ApiError, NO_SUCH_PAGE};
-use crate::verbs::call::{Answer, Outcome};
+use crate::wire::encoding::Encoding;
+
 use crate::wire::body::ApiBody;
 
-pub(super) fn json_response(code: StatusCode, bytes: Bytes) -> Response<ApiBody> {
-    let mut response = Response::new(ApiBody::Whole(Some(bytes)));
+pub(super) fn response(
+    code: StatusCode,
+    media_type: &'static str,
+    body: ApiBody,
+) -> Response<ApiBody> {
+    let mut response = Response::new(body);
     *response.status_mut() = code;
     response
         .headers_mut()
-        .insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        .insert(CONTENT_TYPE, HeaderValue::from_static(media_type));
     response
 }
 
-pub(super) fn value_response(code: StatusCode, value: &Value) -> Response<ApiBody> {
-    json_response(code, Bytes::from(value.to_string()))
+pub(super) fn value_response(
+    code: StatusCode,
+    encoding: Encoding,
+    value: &Value,
+) -> Response<ApiBody> {
+    response(
+        code,
+        encoding.media_type(),
+        ApiBody::whole(encoding.encode(value)),
+    )
 }
 
-pub(super) fn text_response(text: &'static str) -> Response<ApiBody> {
-    let mut response = Response::new(ApiBody::Whole(Some(Bytes::from_static(text.as_bytes()))));
-    response.headers_mut().insert(
-        CONTENT_TYPE,
-        HeaderValue::from_static("text/plain; charset=utf-8"),
-    );
-    response
-}
-
-pub(super) fn lines_response(outcome: Outcome) -> Response<ApiBody> {
-    let Answer::Lines(lines) = outcome.answer else {
-        unreachable!("watches stream")
-    };
-    let mut response = Response::new(ApiBody::Lines(lines));
-    response
-        .headers_mut()
-        .insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    response
+pub(crate) fn text_response(code: StatusCode, text: &'static str) -> Response<ApiBody> {
+    response(code, "text/plain; charset=utf-8", ApiBody::whole(text))
 }
 
 /// Encodes an error as a `Status` response.
-pub(crate) fn error_response(error: &ApiError) -> Response<ApiBody> {
+pub(crate) fn error_response(error: &ApiError, encoding: Encoding) -> Response<ApiBody> {
     if error.reason == NO_SUCH_PAGE {
-        let mut response = text_response("404 page not found\n");
-        *response.status_mut() = error.code;
-        return response;
+        return text_response(error.code, "404 page not found\n");
     }
-    let mut response = value_response(error.code, &error.to_value());
+    let mut response = value_response(error.code, encoding, &error.to_value());
     let retry = error
         .details
         .as_ref()

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use bytes::Bytes;
-use http::{Method, Request, Response};
+use bytes::{Buf, BufMut, Bytes};
+use http::{HeaderMap, Method, Request, Response, request};
 use http_body::Body;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use muster_watchdog::Task;
@@ -16,20 +16,29 @@ use super::response::error_response;
 use super::{dispatch, non_resource};
 use crate::authz::{self, UserInfo};
 use crate::model::api_error::{ApiError, ApiResult};
-use crate::resources::registry::Types;
+use crate::model::budget::{Budget, Lease};
+use crate::model::warnings::Warnings;
+use crate::resources::registry::{ResourceDef, Types, api_version};
 use crate::verbs::call::Call;
 use crate::verbs::field_manager;
 use crate::verbs::state::ServerState;
 use crate::wire::body::ApiBody;
-use crate::wire::negotiate;
+use crate::wire::encoding::Encoding;
+use crate::wire::gzip;
+use crate::wire::negotiate::{self, Form, Media};
 use crate::wire::path::{self, Target};
 use crate::wire::query::Query;
 
 /// The maximum request body size, as in kube-apiserver.
 const MAX_BODY_BYTES: usize = 3 * 1024 * 1024;
 
-/// The time allowed for reading a body. It equals kube-apiserver's request timeout.
-const BODY_TIMEOUT: Duration = Duration::from_secs(60);
+/// The time until the response has to begin, as in kube-apiserver.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The memory of any request.
+const REQUEST_BYTES: usize = 8 << 10;
+/// What an open watch adds to that, with a full queue.
+const WATCH_BYTES: usize = 32 << 10;
 
 /// The server behind [`kube::Client`]s and connections.
 #[derive(Clone)]
@@ -39,6 +48,8 @@ pub(crate) struct ApiService {
     pub(crate) counted: bool,
     /// The authenticated user.
     pub(crate) user: Arc<UserInfo>,
+    /// The client is in another process, so its requests have a memory budget and a timeout.
+    pub(crate) remote: bool,
 }
 
 impl<B> tower::Service<Request<B>> for ApiService
@@ -59,39 +70,74 @@ where
         let service = self.clone();
         let name = format!("{} {}", request.method(), request.uri().path());
         Box::pin(Task::new("Request", name).watch(async move {
-            Ok(match service.handle(request).await {
-                Ok(response) => response,
-                Err(error) => error_response(&error),
-            })
+            let (parts, body) = request.into_parts();
+            let warnings = Warnings::default();
+            let handling = service.handle(&parts, body, &warnings);
+            let handled = if service.remote {
+                tokio::time::timeout(REQUEST_TIMEOUT, handling).await
+            } else {
+                Ok(handling.await)
+            };
+            let mut response = handled
+                .unwrap_or_else(|_| {
+                    Err(ApiError::timed_out(
+                        "request did not complete within the allotted timeout",
+                    ))
+                })
+                .unwrap_or_else(|error| {
+                    error_response(&error, negotiate::encoding(&parts.headers))
+                });
+            warnings.write_to(response.headers_mut());
+            if let ApiBody::Whole(Some(bytes)) = response.body_mut() {
+                *bytes = service.budget().track(std::mem::take(bytes));
+            }
+            Ok(gzip::compress(response, &parts.headers, service.budget()))
         }))
     }
 }
 
 impl ApiService {
-    async fn handle<B>(self, request: Request<B>) -> ApiResult<Response<ApiBody>>
+    fn budget(&self) -> &Arc<Budget> {
+        if self.remote {
+            &self.server.remote_budget
+        } else {
+            &self.server.local_budget
+        }
+    }
+
+    async fn handle<B>(
+        &self,
+        parts: &request::Parts,
+        body: B,
+        warnings: &Warnings,
+    ) -> ApiResult<Response<ApiBody>>
     where
         B: Body + Send + 'static,
         B::Data: Send,
         B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
     {
-        let Self {
-            server, counted, ..
-        } = self;
+        let server = &self.server;
         if server.stopping.is_cancelled() {
             return Err(ApiError::shutting_down());
         }
-        let (parts, body) = request.into_parts();
         let target = path::parse(parts.uri.path());
         let query = Query::parse(parts.uri.query());
         let user =
-            authz::authorize_request(&server.authorizer, &self.user, &parts, &target, &query)?;
+            authz::authorize_request(&server.authorizer, &self.user, parts, &target, &query)?;
         let path = match target {
             Target::Resource(path) => path,
             other => {
                 if parts.method != Method::GET && parts.method != Method::HEAD {
                     return Err(ApiError::no_such_path());
                 }
-                return non_resource::get(&server, &other, &parts.headers);
+                return Box::pin(non_resource::get(
+                    server,
+                    &user,
+                    self.budget(),
+                    &other,
+                    &parts.headers,
+                ))
+                .await;
             }
         };
         let types = server.registry.types();
@@ -101,19 +147,30 @@ impl ApiService {
             .filter(|d| d.namespaced || path.namespace.is_none())
             .cloned()
             .ok_or_else(|| no_such_resource(&types, &path.group))?;
-        let form = negotiate::accepted(&parts.headers)?;
-        let body = collect(body).await?;
+        let media = media(&parts.headers, &def, path.is_watch(&query))?;
+        // Parsed selectors are much larger than their text.
+        let mut memory = self
+            .budget()
+            .reserve(REQUEST_BYTES + 100 * parts.uri.query().map_or(0, str::len))?;
+        if path.is_watch(&query) {
+            memory.grow(WATCH_BYTES)?;
+        }
+        let body = collect(body, &mut memory).await?;
         let call = Call {
-            server,
+            server: server.clone(),
             def,
+            api_version: api_version(&path.group, &path.version),
+            warnings: warnings.clone(),
+            budget: self.budget().clone(),
+            memory: memory.into(),
             manager: field_manager::of(&parts.headers, &query),
             query,
-            form,
+            media,
             content_type: negotiate::content_type(&parts.headers).to_owned(),
             path,
             body,
             user,
-            counted,
+            counted: self.counted,
         };
         dispatch::run(&parts.method, call).await
     }
@@ -132,24 +189,49 @@ fn no_such_resource(types: &Types, group: &str) -> ApiError {
     }
 }
 
-async fn collect<B>(body: B) -> ApiResult<Bytes>
+/// Picks the media type of the response. Custom resources and tables have no protobuf form.
+fn media(headers: &HeaderMap, def: &ResourceDef, watch: bool) -> ApiResult<Media> {
+    let offered = |media: Media| match (media.form, media.encoding) {
+        (Form::AggregatedDiscovery, _) | (Form::Table, Encoding::Protobuf) => false,
+        (Form::Object, Encoding::Protobuf) => def.builtin.is_some(),
+        (_, encoding) => !(watch && encoding == Encoding::Yaml),
+    };
+    negotiate::accepted(headers, offered).ok_or_else(|| {
+        ApiError::not_acceptable(&Encoding::ALL.map(Encoding::media_type).join(", "))
+    })
+}
+
+/// Reads a body. One that exceeds the budget is read and dropped, or the client might see a broken
+/// connection instead of the response.
+async fn collect<B>(body: B, memory: &mut Lease) -> ApiResult<Bytes>
 where
     B: Body,
     B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
 {
-    let all = Limited::new(body, MAX_BODY_BYTES).collect();
-    let Ok(all) = tokio::time::timeout(BODY_TIMEOUT, all).await else {
-        return Err(ApiError::timed_out(
-            "request did not complete within the allotted timeout",
-        ));
-    };
-    match all {
-        Ok(collected) => Ok(collected.to_bytes()),
-        Err(e) if e.is::<LengthLimitError>() => Err(ApiError::too_large(MAX_BODY_BYTES)),
-        Err(e) => Err(ApiError::bad_request(format!(
-            "failed to read the request's body: {e}"
-        ))),
+    let mut body = std::pin::pin!(Limited::new(body, MAX_BODY_BYTES));
+    let mut collected = Ok(Vec::new());
+    while let Some(frame) = body.frame().await {
+        match frame.map(http_body::Frame::into_data) {
+            Ok(Ok(data)) => {
+                collected = collected.and_then(|mut all| {
+                    memory.grow(data.remaining()).map(|()| {
+                        all.put(data);
+                        all
+                    })
+                });
+            }
+            Ok(Err(_trailers)) => {}
+            Err(e) if e.is::<LengthLimitError>() => {
+                return Err(ApiError::too_large(MAX_BODY_BYTES));
+            }
+            Err(e) => {
+                return Err(ApiError::bad_request(format!(
+                    "failed to read the request's body: {e}"
+                )));
+            }
+        }
     }
+    collected.map(Bytes::from)
 }
 
 #[cfg(test)]
@@ -180,17 +262,29 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_stalled_body_times_out() {
         let began = tokio::time::Instant::now();
-        let refused = collect(Silent).await.unwrap_err();
-        assert_eq!(refused.code, StatusCode::GATEWAY_TIMEOUT);
-        assert_eq!(began.elapsed(), BODY_TIMEOUT);
+        let server = crate::ApiServer::builder().build().await.unwrap().inner;
+        let mut service = ApiService {
+            remote: true,
+            server,
+            counted: false,
+            user: Arc::new(UserInfo::admin()),
+        };
+        let request = Request::post("/api/v1/namespaces").body(Silent).unwrap();
+        let response = tower::Service::call(&mut service, request).await.unwrap();
+        assert_eq!(response.status(), StatusCode::GATEWAY_TIMEOUT);
+        assert_eq!(began.elapsed(), REQUEST_TIMEOUT);
     }
 
     #[tokio::test]
     async fn a_body_that_is_too_long_is_refused() {
+        let memory = &mut Budget::new(usize::MAX).charge(0);
         let longest = http_body_util::Full::new(Bytes::from(vec![b' '; MAX_BODY_BYTES]));
-        assert_eq!(collect(longest).await.unwrap().len(), MAX_BODY_BYTES);
+        assert_eq!(
+            collect(longest, memory).await.unwrap().len(),
+            MAX_BODY_BYTES
+        );
         let longer = http_body_util::Full::new(Bytes::from(vec![b' '; MAX_BODY_BYTES + 1]));
-        let refused = collect(longer).await.unwrap_err();
+        let refused = collect(longer, memory).await.unwrap_err();
         assert_eq!(refused.code, StatusCode::PAYLOAD_TOO_LARGE);
     }
 }

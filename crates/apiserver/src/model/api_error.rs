@@ -6,7 +6,7 @@
 use http::StatusCode;
 use serde_json::{Value, json};
 
-use super::field_error::FieldError;
+use super::field_error::{FieldError, MAX_ERRORS};
 
 /// The resource and object that an error is about.
 #[derive(Clone, Debug, Default)]
@@ -144,6 +144,7 @@ impl ApiError {
 
     /// Validation failed; `subject.resource` is the kind here.
     pub(crate) fn invalid(subject: &Subject, errors: &[FieldError]) -> Self {
+        let errors = &errors[..errors.len().min(2 * MAX_ERRORS)];
         // The same problem found twice is two causes and one text.
         let mut texts: Vec<String> = Vec::new();
         for text in errors.iter().map(ToString::to_string) {
@@ -243,11 +244,11 @@ impl ApiError {
         )
     }
 
-    pub(crate) fn not_acceptable() -> Self {
+    pub(crate) fn not_acceptable(offered: &str) -> Self {
         Self::new(
             StatusCode::NOT_ACCEPTABLE,
             "NotAcceptable",
-            "only the following media types are accepted: application/json",
+            format!("only the following media types are accepted: {offered}"),
             None,
         )
     }
@@ -315,11 +316,11 @@ impl ApiError {
         )
     }
 
-    pub(crate) fn too_many_requests() -> Self {
+    pub(crate) fn too_many_requests(why: &str) -> Self {
         Self::new(
             StatusCode::TOO_MANY_REQUESTS,
             "TooManyRequests",
-            "the storage's write queue is full, please try again later",
+            format!("{why}, please try again later"),
             Some(json!({"retryAfterSeconds": 1})),
         )
     }

@@ -1,4 +1,5 @@
-//! Validation errors of single fields, worded as in `k8s.io/apimachinery/pkg/util/validation/field`.
+//! Validation errors of single fields, worded as in
+//! `k8s.io/apimachinery/pkg/util/validation/field`.
 
 use serde_json::Value;
 
@@ -81,6 +82,14 @@ impl FieldError {
         Self {
             reason: "FieldValueForbidden",
             message,
+            field: field.into(),
+        }
+    }
+
+    pub(crate) fn not_found(field: impl Into<String>, value: &Value) -> Self {
+        Self {
+            reason: "FieldValueNotFound",
+            message: format!("Not found: {}", go_value(value)),
             field: field.into(),
         }
     }

@@ -1,7 +1,12 @@
 //! Basics shared by all resource types: JSON objects, metadata validation, selectors and errors.
 
 pub(crate) mod api_error;
+pub(crate) mod budget;
 pub(crate) mod field_error;
+pub(crate) mod go_types;
 pub(crate) mod object;
+pub(crate) mod path;
+pub(crate) mod quantity;
 pub(crate) mod selector;
 pub(crate) mod validation;
+pub(crate) mod warnings;

@@ -7,6 +7,105 @@ use serde_json::{Map, Value};
 /// around it.
 pub(crate) const MAX_DEPTH: usize = 100;
 
+/// The size as JSON up to which clients can grow an object. It leaves room for a mirrored work of
+/// 4 MiB, a status as large as a request, and metadata.
+pub(crate) const MAX_BYTES: usize = 8 << 20;
+
+/// The finalizer that holds an owner until its dependents no longer refer to it.
+pub(crate) const ORPHAN: &str = "orphan";
+/// The finalizer that holds an owner until its blocking dependents are deleted.
+pub(crate) const FOREGROUND: &str = "foregroundDeletion";
+
+/// Reads JSON as Go does: an absent value is the zero value of its type.
+pub(crate) trait Json {
+    fn text(&self) -> &str;
+    fn integer(&self) -> i64;
+    fn items(&self) -> &[Value];
+    fn entries(&self) -> impl Iterator<Item = (&String, &Value)>;
+    /// Follows a path such as `spec.replicas`.
+    fn at(&self, path: &str) -> &Value;
+    /// Returns the items of a field, for modification.
+    fn items_mut(&mut self, field: &str) -> &mut [Value];
+    /// Removes a field and returns its value.
+    fn remove(&mut self, field: &str) -> Value;
+    /// Sets a field, or removes it if `value` is null.
+    fn set(&mut self, field: &str, value: impl Into<Value>);
+    /// Sets a field unless it has a value.
+    fn set_default(&mut self, field: &str, value: impl Into<Value>);
+    /// Appends to the list in a field, unless it has the item.
+    fn add_item(&mut self, field: &str, item: impl Into<Value>);
+    /// Filters the list in a field, and removes the field if nothing is left.
+    fn retain_items(&mut self, field: &str, keep: impl FnMut(&Value) -> bool);
+}
+
+impl Json for Value {
+    fn text(&self) -> &str {
+        self.as_str().unwrap_or_default()
+    }
+
+    fn integer(&self) -> i64 {
+        self.as_i64().unwrap_or_default()
+    }
+
+    fn items(&self) -> &[Value] {
+        self.as_array().map_or(&[], Vec::as_slice)
+    }
+
+    fn entries(&self) -> impl Iterator<Item = (&String, &Self)> {
+        self.as_object().into_iter().flatten()
+    }
+
+    fn at(&self, path: &str) -> &Value {
+        path.split('.').fold(self, |value, field| &value[field])
+    }
+
+    fn items_mut(&mut self, field: &str) -> &mut [Value] {
+        self.get_mut(field)
+            .and_then(Self::as_array_mut)
+            .map_or(&mut [], Vec::as_mut_slice)
+    }
+
+    fn remove(&mut self, field: &str) -> Value {
+        self.as_object_mut()
+            .and_then(|fields| fields.remove(field))
+            .unwrap_or_default()
+    }
+
+    fn set(&mut self, field: &str, value: impl Into<Self>) {
+        match value.into() {
+            Self::Null => drop(self.remove(field)),
+            value => drop(as_object_mut(self).insert(field.to_owned(), value)),
+        }
+    }
+
+    fn set_default(&mut self, field: &str, value: impl Into<Self>) {
+        if self[field].is_null() {
+            self.set(field, value);
+        }
+    }
+
+    fn add_item(&mut self, field: &str, item: impl Into<Self>) {
+        let item = item.into();
+        match self.get_mut(field) {
+            Some(Self::Array(items)) if items.contains(&item) => {}
+            Some(Self::Array(items)) => items.push(item),
+            _ => self.set(field, vec![item]),
+        }
+    }
+
+    fn retain_items(&mut self, field: &str, keep: impl FnMut(&Self) -> bool) {
+        if let Self::Array(mut items) = self.remove(field) {
+            items.retain(keep);
+            self.set(field, Some(items).filter(|items| !items.is_empty()));
+        }
+    }
+}
+
+/// Returns whether a value is null, false, 0 or the empty string.
+pub(crate) fn is_zero(value: &Value) -> bool {
+    value.is_null() || value == false || value == 0 || value == ""
+}
+
 /// How many levels of lists and maps a value has, which the parser or [`MAX_DEPTH`] bounds.
 pub(crate) fn depth(value: &Value) -> usize {
     match value {
@@ -81,26 +180,21 @@ pub(crate) fn set_meta(object: &mut Value, field: &str, value: Value) {
 
 /// `metadata.generation`, 0 when absent.
 pub(crate) fn generation(object: &Value) -> i64 {
-    object
-        .pointer("/metadata/generation")
-        .and_then(Value::as_i64)
-        .unwrap_or_default()
+    object["metadata"]["generation"].integer()
 }
 
 /// `metadata.finalizers`, empty when absent.
 pub(crate) fn finalizers(object: &Value) -> Vec<&str> {
-    object
-        .pointer("/metadata/finalizers")
-        .and_then(Value::as_array)
-        .map(|list| list.iter().filter_map(Value::as_str).collect())
-        .unwrap_or_default()
+    object["metadata"]["finalizers"]
+        .items()
+        .iter()
+        .map(Json::text)
+        .collect()
 }
 
 /// Returns whether a deletion was asked for.
 pub(crate) fn is_deleting(object: &Value) -> bool {
-    object
-        .pointer("/metadata/deletionTimestamp")
-        .is_some_and(|t| !t.is_null())
+    !object["metadata"]["deletionTimestamp"].is_null()
 }
 
 /// Now, as `metav1.Time` spells it: RFC 3339 in whole seconds.
@@ -110,7 +204,7 @@ pub(crate) fn now() -> String {
 
 /// A time as `metav1.Time` spells it.
 pub(crate) fn time_text(time: Timestamp) -> String {
-    time.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
+    format!("{time:.0}")
 }
 
 /// A random UUID (version 4), as object uids are.
@@ -156,18 +250,6 @@ pub(crate) fn generate_name(prefix: &str) -> String {
         cut -= 1;
     }
     format!("{}{}", &prefix[..cut], name_suffix())
-}
-
-/// Removes nulls, which Go's `omitempty` never writes, from objects at any depth.
-pub(crate) fn drop_nulls(value: &mut Value) {
-    match value {
-        Value::Object(map) => {
-            map.retain(|_, v| !v.is_null());
-            map.values_mut().for_each(drop_nulls);
-        }
-        Value::Array(items) => items.iter_mut().for_each(drop_nulls),
-        _ => {}
-    }
 }
 
 #[cfg(test)]

@@ -41,6 +41,15 @@ impl FieldSelector {
         self.0.is_empty()
     }
 
+    /// Replaces a prefix of the field names.
+    pub(crate) fn rename(&mut self, from: &str, to: &str) {
+        for (field, ..) in &mut self.0 {
+            if let Some(rest) = field.strip_prefix(from) {
+                *field = format!("{to}{rest}");
+            }
+        }
+    }
+
     /// The fields that the selector asks about.
     pub(crate) fn fields(&self) -> impl Iterator<Item = &str> {
         self.0.iter().map(|(field, _, _)| field.as_str())

@@ -7,6 +7,7 @@ use muster_apimachinery::validation::{
 use serde_json::Value;
 
 use super::field_error::FieldError;
+use super::object::{FOREGROUND, Json, ORPHAN};
 
 /// Which rule an object's name obeys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -149,17 +150,19 @@ fn validate_string_map(
 }
 
 fn validate_finalizers(metadata: &Value, errors: &mut Vec<FieldError>) {
-    for (at, finalizer) in metadata
-        .get("finalizers")
-        .and_then(Value::as_array)
-        .into_iter()
-        .flatten()
-        .enumerate()
+    let finalizers = &metadata["finalizers"];
+    if [ORPHAN, FOREGROUND]
+        .iter()
+        .all(|name| finalizers.items().iter().any(|f| f == name))
     {
+        let why = format!("finalizer {ORPHAN} and {FOREGROUND} cannot be both set");
+        errors.push(FieldError::invalid("metadata.finalizers", finalizers, &why));
+    }
+    for finalizer in finalizers.items() {
         let name = finalizer.as_str().unwrap_or_default();
         if !is_qualified_name(name) {
             errors.push(FieldError::invalid_text(
-                format!("metadata.finalizers[{at}]"),
+                "metadata.finalizers",
                 &format!("{name:?}"),
                 QUALIFIED_NAME,
             ));
@@ -168,13 +171,7 @@ fn validate_finalizers(metadata: &Value, errors: &mut Vec<FieldError>) {
 }
 
 fn validate_owner_references(metadata: &Value, errors: &mut Vec<FieldError>) {
-    for (at, owner) in metadata
-        .get("ownerReferences")
-        .and_then(Value::as_array)
-        .into_iter()
-        .flatten()
-        .enumerate()
-    {
+    for owner in metadata["ownerReferences"].items() {
         for (field, text) in [
             ("apiVersion", "version must not be empty"),
             ("kind", "must not be empty"),
@@ -187,7 +184,7 @@ fn validate_owner_references(metadata: &Value, errors: &mut Vec<FieldError>) {
                 .unwrap_or_default()
                 .is_empty()
             {
-                let path = format!("metadata.ownerReferences[{at}].{field}");
+                let path = format!("metadata.ownerReferences.{field}");
                 errors.push(FieldError::invalid_text(path, "\"\"", text));
             }
         }
@@ -215,56 +212,6 @@ pub(crate) fn validate_metadata_update(old: &Value, new: &Value, errors: &mut Ve
             ),
         ));
     }
-}
-
-/// Describes the first value in `metadata` that has the wrong JSON type, if any.
-pub(crate) fn metadata_type_problem(metadata: &Value) -> Option<String> {
-    let Some(map) = metadata.as_object() else {
-        return Some(format!(
-            "json: cannot unmarshal {} into Go struct field .metadata of type v1.ObjectMeta",
-            go_kind(metadata)
-        ));
-    };
-    for (field, value) in map {
-        let (ok, wanted) = match field.as_str() {
-            "name" | "namespace" | "generateName" | "uid" | "resourceVersion" | "selfLink" => {
-                (value.is_string(), "string")
-            }
-            "labels" | "annotations" => (
-                value
-                    .as_object()
-                    .is_some_and(|m| m.values().all(Value::is_string)),
-                "map[string]string",
-            ),
-            "finalizers" => (
-                value
-                    .as_array()
-                    .is_some_and(|l| l.iter().all(Value::is_string)),
-                "[]string",
-            ),
-            "ownerReferences" => (
-                value
-                    .as_array()
-                    .is_some_and(|l| l.iter().all(Value::is_object)),
-                "[]v1.OwnerReference",
-            ),
-            "generation" | "deletionGracePeriodSeconds" => (value.is_i64(), "int64"),
-            "creationTimestamp" | "deletionTimestamp" => (
-                value
-                    .as_str()
-                    .is_some_and(|t| t.parse::<jiff::Timestamp>().is_ok()),
-                "v1.Time",
-            ),
-            _ => (true, ""),
-        };
-        if !ok && !value.is_null() {
-            return Some(format!(
-                "json: cannot unmarshal {} into Go struct field ObjectMeta.metadata.{field} of type {wanted}",
-                go_kind(value)
-            ));
-        }
-    }
-    None
 }
 
 /// A JSON value's kind as Go's decoder names it.
@@ -346,11 +293,11 @@ mod tests {
             ),
             (
                 json!({"metadata": {"name": "a", "finalizers": ["%"]}}),
-                "metadata.finalizers[0]: Invalid value",
+                "metadata.finalizers: Invalid value",
             ),
             (
                 json!({"metadata": {"name": "a", "ownerReferences": [{"kind": "A", "name": "b", "apiVersion": "v1"}]}}),
-                "metadata.ownerReferences[0].uid: Invalid value",
+                "metadata.ownerReferences.uid: Invalid value",
             ),
         ];
         for (object, want) in cases {

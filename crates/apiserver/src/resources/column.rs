@@ -1,6 +1,6 @@
 //! Printer columns, as a CRD declares them.
 
-use super::builtin_schema;
+use super::descriptions;
 
 /// One column beside the name.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,7 +22,7 @@ impl Column {
             name: "Age".to_owned(),
             kind: "date".to_owned(),
             format: String::new(),
-            description: builtin_schema::metadata_description("creationTimestamp"),
+            description: descriptions::of_metadata("creationTimestamp"),
             priority: 0,
             path: ".metadata.creationTimestamp".to_owned(),
         }

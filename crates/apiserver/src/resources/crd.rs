@@ -6,9 +6,11 @@ use muster_apimachinery::validation::{is_dns_label, is_dns_subdomain};
 use serde_json::{Value, json};
 
 use super::column::Column;
-use super::registry::{ResourceDef, Scale, SchemaSource, Types, VersionDef, resource_key};
+use super::registry::{
+    ResourceDef, Scale, SchemaSource, Types, VersionDef, api_version, resource_key,
+};
 use crate::model::field_error::FieldError;
-use crate::model::object;
+use crate::model::object::{self, Json};
 use crate::model::validation::NameRule;
 use crate::schema;
 
@@ -74,9 +76,6 @@ pub(crate) fn set_defaults(crd: &mut Value) {
     if let Some(spec) = crd.get_mut("spec").and_then(Value::as_object_mut) {
         spec.entry("conversion")
             .or_insert_with(|| json!({"strategy": "None"}));
-        if spec.get("preserveUnknownFields") == Some(&Value::Bool(false)) {
-            spec.remove("preserveUnknownFields");
-        }
     }
 }
 
@@ -117,6 +116,23 @@ pub(crate) fn validate(crd: &Value, old: Option<&Value>, errors: &mut Vec<FieldE
             "a DNS-1035 label must consist of lower case alphanumeric characters or '-', start with an alphabetic character, and end with an alphanumeric character",
         ));
     }
+    if super::builtin::BUILTINS
+        .iter()
+        .any(|b| b.group == group && b.plural == plural)
+    {
+        errors.push(FieldError::forbidden(
+            "metadata.name",
+            "a built-in resource has this name",
+        ));
+    }
+    for field in ["spec.names.kind", "spec.names.listKind"] {
+        let kind = crd.at(field);
+        for problem in NameRule::ServiceLabel.check(&kind.text().to_lowercase()) {
+            let why = format!("may have mixed case, but should otherwise match: {problem}");
+            errors
+                .extend((!kind.text().is_empty()).then(|| FieldError::invalid(field, kind, &why)));
+        }
+    }
     let scope = text(crd, "/spec/scope");
     if !matches!(scope, "" | "Cluster" | "Namespaced") {
         let supported = ["Cluster", "Namespaced"].map(str::to_owned);
@@ -124,12 +140,6 @@ pub(crate) fn validate(crd: &Value, old: Option<&Value>, errors: &mut Vec<FieldE
             "spec.scope",
             &json!(scope),
             &supported,
-        ));
-    }
-    if text(crd, "/spec/conversion/strategy") == "Webhook" {
-        errors.push(FieldError::forbidden(
-            "spec.conversion.strategy",
-            "this server converts versions without webhooks only",
         ));
     }
     validate_versions(crd, old, errors);
@@ -287,7 +297,7 @@ pub(crate) fn definition(crd: &Value) -> Result<ResourceDef, schema::CompileErro
         categories: texts(crd, "/spec/names/categories"),
         namespaced: text(crd, "/spec/scope") == "Namespaced",
         versions: defs,
-        storage_version,
+        storage_api_version: api_version(group, &storage_version),
         selectable,
         name_rule: NameRule::Subdomain,
         builtin: None,
@@ -338,7 +348,7 @@ pub(crate) fn served(types: &Types, crd: &Value) -> Option<Value> {
             "the initial names have been accepted",
         );
         new["status"]["acceptedNames"] = names;
-    } else if new.pointer("/status/acceptedNames").is_none() {
+    } else if !is_established(crd) {
         set_condition(
             &mut new,
             "Established",
@@ -348,21 +358,18 @@ pub(crate) fn served(types: &Types, crd: &Value) -> Option<Value> {
         );
         new["status"]["acceptedNames"] = json!({"plural": "", "kind": ""});
     }
-    let storage = versions(crd)
-        .find(|v| v["storage"] == json!(true))
-        .map_or("", |v| text(v, "/name"));
-    let mut stored = texts(&new, "/status/storedVersions");
-    if !stored.iter().any(|v| v == storage) {
-        stored.push(storage.to_owned());
-    }
-    new["status"]["storedVersions"] = json!(stored);
-    if !object::finalizers(&new).contains(&CLEANUP_FINALIZER) {
-        let mut finalizers = object::finalizers(&new);
-        finalizers.push(CLEANUP_FINALIZER);
-        let finalizers = json!(finalizers);
-        object::set_meta(&mut new, "finalizers", finalizers);
-    }
+    record_storage_version(&mut new);
     (new != *crd).then_some(new)
+}
+
+/// Adds the storage version to `status.storedVersions`.
+pub(crate) fn record_storage_version(crd: &mut Value) {
+    let storage = versions(crd)
+        .find(|v| v["storage"] == true)
+        .map(|v| v["name"].clone());
+    if let Some(name) = storage {
+        crd["status"].add_item("storedVersions", name);
+    }
 }
 
 /// Returns whether the CRD's type should be served.

@@ -5,7 +5,9 @@
 pub(crate) mod builtin;
 pub(crate) mod builtin_schema;
 pub(crate) mod column;
+pub(crate) mod conversion;
 pub(crate) mod crd;
+pub(crate) mod descriptions;
 pub(crate) mod managed;
 pub(crate) mod patch;
 pub(crate) mod registry;

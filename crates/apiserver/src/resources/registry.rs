@@ -5,8 +5,12 @@ use std::sync::{Arc, LazyLock, OnceLock, PoisonError, RwLock};
 
 use super::builtin::{BUILTINS, Builtin};
 use super::column::Column;
+use crate::model::go_types::Struct;
 use crate::model::validation::NameRule;
 use crate::schema::Schema;
+
+const ENDPOINTS_WARNING: &str =
+    "v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointSlice";
 
 /// The `scale` subresource's paths, without the leading dot.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,14 +28,14 @@ pub(crate) enum SchemaSource {
     /// A CRD.
     Custom(Schema),
     /// A built-in type; compiled when it is first needed.
-    Builtin(&'static Builtin, OnceLock<Option<Schema>>),
+    Builtin(&'static Struct, OnceLock<Schema>),
 }
 
 impl SchemaSource {
-    /// The schema that objects are brought into shape by. CRDs have rules of their own.
+    /// The schema that prunes, defaults and validates a custom type.
     pub(crate) fn get(&self) -> Option<&Schema> {
         match self {
-            Self::Builtin(builtin, _) if is_crd(builtin) => None,
+            Self::Builtin(..) => None,
             _ => self.merging(),
         }
     }
@@ -41,22 +45,18 @@ impl SchemaSource {
         match self {
             Self::Anything => None,
             Self::Custom(schema) => Some(schema),
-            Self::Builtin(builtin, cell) => cell
-                .get_or_init(|| crate::resources::builtin_schema::compiled(builtin))
-                .as_ref(),
+            Self::Builtin(ty, cell) => {
+                Some(cell.get_or_init(|| super::builtin_schema::compiled(ty)))
+            }
         }
     }
-}
-
-fn is_crd(builtin: &Builtin) -> bool {
-    builtin.kind == "CustomResourceDefinition"
 }
 
 /// The built-in types, shared by all servers of a process.
 static BUILTIN_DEFS: LazyLock<Vec<Arc<ResourceDef>>> = LazyLock::new(|| {
     BUILTINS
-        .iter()
-        .map(|b| Arc::new(ResourceDef::from_builtin(b)))
+        .chunk_by(|a, b| (a.group, a.kind) == (b.group, b.kind))
+        .map(|versions| Arc::new(ResourceDef::from_builtin(versions)))
         .collect()
 });
 
@@ -73,10 +73,20 @@ pub(crate) struct VersionDef {
     pub(crate) deprecation_warning: Option<String>,
 }
 
+impl VersionDef {
+    /// Returns the struct of a built-in type.
+    pub(crate) fn go_type(&self) -> Option<&'static Struct> {
+        match self.schema {
+            SchemaSource::Builtin(ty, _) => Some(ty),
+            _ => None,
+        }
+    }
+}
+
 /// A type of objects.
 #[derive(Debug)]
 pub(crate) struct ResourceDef {
-    /// `deployments.apps`, `pods`.
+    /// The name in the store: `deployments.apps`, `pods`. Both Event kinds have `events`.
     pub(crate) key: Arc<str>,
     pub(crate) group: String,
     pub(crate) plural: String,
@@ -87,7 +97,8 @@ pub(crate) struct ResourceDef {
     pub(crate) categories: Vec<String>,
     pub(crate) namespaced: bool,
     pub(crate) versions: Vec<VersionDef>,
-    pub(crate) storage_version: String,
+    /// The group and version under which objects are stored.
+    pub(crate) storage_api_version: String,
     pub(crate) selectable: Vec<Arc<str>>,
     pub(crate) name_rule: NameRule,
     /// Absent for custom types.
@@ -115,7 +126,14 @@ pub(crate) fn resource_key(group: &str, plural: &str) -> Arc<str> {
 }
 
 impl ResourceDef {
-    fn from_builtin(builtin: &'static Builtin) -> Self {
+    /// The first of the `versions` is the storage version.
+    fn from_builtin(versions: &'static [Builtin]) -> Self {
+        let builtin = &versions[0];
+        let storage_group = if builtin.kind == "Event" {
+            ""
+        } else {
+            builtin.group
+        };
         let scale = builtin.scale.then(|| Scale {
             spec_replicas: "spec.replicas".to_owned(),
             status_replicas: "status.replicas".to_owned(),
@@ -123,25 +141,29 @@ impl ResourceDef {
         });
         let owned = |list: &[&str]| list.iter().map(|s| (*s).to_owned()).collect();
         Self {
-            key: resource_key(builtin.group, builtin.plural),
+            key: resource_key(storage_group, builtin.plural),
             group: builtin.group.to_owned(),
             plural: builtin.plural.to_owned(),
-            singular: builtin.singular.to_owned(),
+            singular: builtin.kind.to_lowercase(),
             kind: builtin.kind.to_owned(),
             list_kind: format!("{}List", builtin.kind),
             short_names: owned(builtin.short_names),
             categories: owned(builtin.categories),
             namespaced: builtin.namespaced,
-            versions: vec![VersionDef {
-                name: builtin.version.to_owned(),
-                served: true,
-                status: builtin.status,
-                scale,
-                schema: SchemaSource::Builtin(builtin, OnceLock::new()),
-                columns: Vec::new(),
-                deprecation_warning: None,
-            }],
-            storage_version: builtin.version.to_owned(),
+            versions: versions
+                .iter()
+                .map(|builtin| VersionDef {
+                    name: builtin.version.to_owned(),
+                    served: true,
+                    status: builtin.status,
+                    scale: scale.clone(),
+                    schema: SchemaSource::Builtin(builtin.go_type(), OnceLock::new()),
+                    columns: Vec::new(),
+                    deprecation_warning: (builtin.kind == "Endpoints")
+                        .then(|| ENDPOINTS_WARNING.to_owned()),
+                })
+                .collect(),
+            storage_api_version: api_version(storage_group, builtin.version),
             selectable: builtin.fields.iter().map(|f| Arc::from(*f)).collect(),
             name_rule: builtin.name_rule,
             builtin: Some(builtin),
@@ -153,16 +175,13 @@ impl ResourceDef {
         self.versions.iter().find(|v| v.name == name && v.served)
     }
 
-    /// The group and version under which objects are stored.
-    pub(crate) fn storage_api_version(&self) -> String {
-        api_version(&self.group, &self.storage_version)
-    }
-
     /// Custom types count generations always, built-in ones where Kubernetes does.
     pub(crate) fn counts_generation(&self) -> bool {
         self.builtin.is_none_or(|b| b.generation)
     }
 }
+
+type Documents = HashMap<(String, &'static str), bytes::Bytes>;
 
 /// The types at one moment.
 #[derive(Debug, Default)]
@@ -171,6 +190,8 @@ pub(crate) struct Types {
     pub(crate) all: Vec<Arc<ResourceDef>>,
     by_path: HashMap<(String, String), Arc<ResourceDef>>,
     by_key: HashMap<Arc<str>, Arc<ResourceDef>>,
+    /// Encoded OpenAPI documents, by path and media type.
+    pub(crate) openapi: Arc<tokio::sync::Mutex<Documents>>,
 }
 
 impl Types {
@@ -179,16 +200,29 @@ impl Types {
             .iter()
             .map(|d| ((d.group.clone(), d.plural.clone()), d.clone()))
             .collect();
-        let by_key = all.iter().map(|d| (d.key.clone(), d.clone())).collect();
+        let by_key = all
+            .iter()
+            .rev()
+            .map(|d| (d.key.clone(), d.clone()))
+            .collect();
         Self {
             all,
             by_path,
             by_key,
+            ..Self::default()
         }
     }
 
     pub(crate) fn find(&self, group: &str, plural: &str) -> Option<&Arc<ResourceDef>> {
         self.by_path.get(&(group.to_owned(), plural.to_owned()))
+    }
+
+    /// Finds a type as references name it. The version does not matter.
+    pub(crate) fn by_kind(&self, api_version: &str, kind: &str) -> Option<&Arc<ResourceDef>> {
+        let group = api_version.split_once('/').unwrap_or_default().0;
+        self.all
+            .iter()
+            .find(|def| def.kind == kind && def.group == group)
     }
 
     pub(crate) fn by_key(&self, key: &str) -> Option<&Arc<ResourceDef>> {

@@ -6,11 +6,11 @@ use std::sync::{Arc, OnceLock};
 use serde_json::{Map, Value};
 
 use super::cel::Rules;
-use super::path::child_path;
 use super::patterns::Patterns;
 use super::structural::{
     Additional, Bounds, Child, Counts, ListType, MapType, PatchMerge, Schema, Type,
 };
+use crate::model::path::child_path;
 
 /// A schema that cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -23,9 +23,6 @@ pub(crate) struct CompileError {
 
 /// How an object merges, in a schema document.
 pub(crate) const MAP_TYPE: &str = "x-kubernetes-map-type";
-
-/// The empty values of fields that are always written, in a document of a built-in type.
-pub(crate) const ZEROS: &str = "x-go-zeros";
 
 /// Compiles a schema on its own.
 #[cfg(test)]
@@ -157,7 +154,7 @@ impl Compiler<'_> {
             list_type,
             map_type: map_type(fields.get(MAP_TYPE)),
             patch_merge: patch_merge(fields),
-            zeros: zeros(fields),
+
             all_of: self.list(fields, "allOf", path)?,
             any_of: self.list(fields, "anyOf", path)?,
             one_of: self.list(fields, "oneOf", path)?,
@@ -303,15 +300,6 @@ fn map_type(text: Option<&Value>) -> MapType {
         Some("atomic") => MapType::Atomic,
         _ => MapType::Granular,
     }
-}
-
-fn zeros(fields: &Map<String, Value>) -> Vec<(String, Value)> {
-    let zeros = fields.get(ZEROS).and_then(Value::as_object);
-    zeros
-        .into_iter()
-        .flatten()
-        .map(|(name, value)| (name.clone(), value.clone()))
-        .collect()
 }
 
 fn patch_merge(fields: &Map<String, Value>) -> Option<PatchMerge> {

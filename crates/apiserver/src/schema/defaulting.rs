@@ -3,6 +3,8 @@
 use serde_json::Value;
 
 use super::structural::{Additional, Schema};
+use crate::model::api_error::{ApiError, ApiResult};
+use crate::model::budget::Reserve;
 
 /// How to handle a null in a non-nullable field without a default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -13,16 +15,11 @@ pub(crate) enum Nulls {
     Keep,
 }
 
-/// Maximum number of values that defaults add to one object. Each of a million empty items of a list can have a
-/// default of any size.
+/// Maximum number of values that defaults add to one object. Each of a million empty items of a
+/// list can have a default of any size.
 const MAX_ADDED: usize = 1_000_000;
 /// Characters of a text that count as one value.
 const TEXT_UNIT: usize = 32;
-
-/// Defaults would make an object too large.
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error("defaults would add more than {MAX_ADDED} values")]
-pub(crate) struct DefaultsTooLarge;
 
 /// Sets absent fields to their defaults, at any depth, inside defaults too.
 ///
@@ -33,30 +30,36 @@ pub(crate) fn apply_defaults(
     schema: &Schema,
     value: &mut Value,
     nulls: Nulls,
-) -> Result<(), DefaultsTooLarge> {
-    fill(schema, value, nulls, &mut { MAX_ADDED })
+    reserve: Reserve<'_>,
+) -> ApiResult<()> {
+    let mut added = 0;
+    fill(schema, value, nulls, &mut |name, default| {
+        added += weight(default);
+        if added > MAX_ADDED {
+            return Err(ApiError::too_large_because(&format!(
+                "defaults would add more than {MAX_ADDED} values"
+            )));
+        }
+        reserve(&format!(",{name:?}:{default}"))?;
+        Ok(default.clone())
+    })
 }
 
-/// Clones a default and charges for it.
-fn added(default: &Value, left: &mut usize) -> Result<Value, DefaultsTooLarge> {
-    fn weight(value: &Value) -> usize {
-        1 + match value {
-            Value::Array(items) => items.iter().map(weight).sum(),
-            Value::Object(fields) => fields.values().map(weight).sum(),
-            Value::String(text) => text.len() / TEXT_UNIT,
-            _ => 0,
-        }
+fn weight(value: &Value) -> usize {
+    1 + match value {
+        Value::Array(items) => items.iter().map(weight).sum(),
+        Value::Object(fields) => fields.values().map(weight).sum(),
+        Value::String(text) => text.len() / TEXT_UNIT,
+        _ => 0,
     }
-    *left = left.checked_sub(weight(default)).ok_or(DefaultsTooLarge)?;
-    Ok(default.clone())
 }
 
 fn fill(
     schema: &Schema,
     value: &mut Value,
     nulls: Nulls,
-    left: &mut usize,
-) -> Result<(), DefaultsTooLarge> {
+    copy: &mut impl FnMut(&str, &Value) -> ApiResult<Value>,
+) -> ApiResult<()> {
     match value {
         Value::Object(fields) => {
             for (name, property) in &schema.properties {
@@ -67,7 +70,7 @@ fn fill(
                 if absent {
                     match &property.default {
                         Some(default) => {
-                            fields.insert(name.clone(), added(default, left)?);
+                            fields.insert(name.clone(), copy(name, default)?);
                         }
                         None if nulls == Nulls::Keep => {}
                         None => {
@@ -76,7 +79,7 @@ fn fill(
                     }
                 }
                 if let Some(field) = fields.get_mut(name) {
-                    fill(property, field, nulls, left)?;
+                    fill(property, field, nulls, copy)?;
                 }
             }
             if let Additional::Schema(additional) = &schema.additional {
@@ -93,9 +96,9 @@ fn fill(
                             && !additional.nullable
                             && let Some(default) = &additional.default
                         {
-                            *field = added(default, left)?;
+                            *field = copy(name, default)?;
                         }
-                        fill(additional, field, nulls, left)?;
+                        fill(additional, field, nulls, copy)?;
                     }
                 }
             }
@@ -103,7 +106,7 @@ fn fill(
         Value::Array(items) => {
             if let Some(schema) = &schema.items {
                 for item in items {
-                    fill(schema, item, nulls, left)?;
+                    fill(schema, item, nulls, copy)?;
                 }
             }
         }
@@ -130,7 +133,7 @@ mod tests {
         }}))
         .unwrap();
         let mut value = json!({"a": null, "n": null, "list": [{}, {"d": false}], "map": {"k": {}, "gone": null}, "absent": null});
-        apply_defaults(&schema, &mut value, Nulls::Drop).unwrap();
+        apply_defaults(&schema, &mut value, Nulls::Drop, &|_| Ok(())).unwrap();
         assert_eq!(
             value,
             json!({
@@ -149,9 +152,12 @@ mod tests {
         let schema = compile(&schema).unwrap();
         let fill = |count: usize| {
             let mut value = json!({"l": vec![json!({}); count]});
-            apply_defaults(&schema, &mut value, Nulls::Drop)
+            apply_defaults(&schema, &mut value, Nulls::Drop, &|_| Ok(()))
         };
-        assert_eq!(fill(900), Ok(()));
-        assert_eq!(fill(1100), Err(DefaultsTooLarge));
+        fill(900).unwrap();
+        assert_eq!(fill(1100).unwrap_err().code, 413);
+        let refuse = |_: &str| Err(ApiError::too_many_requests("full"));
+        let result = apply_defaults(&schema, &mut json!({"l": [{}]}), Nulls::Drop, &refuse);
+        assert_eq!(result.unwrap_err().code, 429);
     }
 }

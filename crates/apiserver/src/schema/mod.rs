@@ -2,13 +2,12 @@
 //! validate objects.
 //!
 //! The same engine serves custom types (the schema is in the CRD) and built-in ones (derived
-//! from the Rust types), so it knows `$ref`s beside the structural subset.
+//! from the Go types), so it knows `$ref`s beside the structural subset.
 
 mod cel;
 mod compile;
 mod defaulting;
 mod format;
-mod path;
 mod patterns;
 mod pruning;
 mod structural;
@@ -18,11 +17,9 @@ mod validate;
 pub(crate) use cel::{rule_problems, validate_rules};
 #[cfg(test)]
 pub(crate) use compile::compile;
-pub(crate) use compile::{CompileError, MAP_TYPE, ZEROS, compile_builtin, compile_version};
+pub(crate) use compile::{CompileError, compile_builtin, compile_version};
 pub(crate) use defaulting::{Nulls, apply_defaults};
-pub(crate) use path::Path;
 pub(crate) use patterns::Patterns;
-pub(crate) use pruning::{add_nulls, drop_empty, prune};
+pub(crate) use pruning::prune;
 pub(crate) use structural::{Additional, ListType, MapType, PatchMerge, Schema, Type};
-pub(crate) use type_check::type_problem;
 pub(crate) use validate::validate;

@@ -129,8 +129,6 @@ pub(crate) struct Schema {
     pub(crate) list_type: ListType,
     pub(crate) map_type: MapType,
     pub(crate) patch_merge: Option<PatchMerge>,
-    /// Fields that Go writes even when they are empty, with their empty values.
-    pub(crate) zeros: Vec<(String, Value)>,
     pub(crate) all_of: Vec<Child>,
     pub(crate) any_of: Vec<Child>,
     pub(crate) one_of: Vec<Child>,

@@ -2,10 +2,9 @@
 
 use serde_json::Value;
 
-use super::Path;
-use super::path::child_path;
-use super::structural::{Additional, Schema, Type};
+use super::structural::{Schema, Type};
 use crate::model::field_error::FieldError;
+use crate::model::path::Path;
 
 pub(super) fn type_fits(kind: Type, value: &Value) -> bool {
     match kind {
@@ -61,51 +60,4 @@ pub(super) fn wrong_type(schema: &Schema, value: &Value, path: Path<'_>) -> Fiel
         found,
         &format!("{name}must be of type {wanted}: {found:?}"),
     )
-}
-
-/// The first value of a wrong type, in the words of Go's decoder. Built-in types refuse such
-/// values while decoding, before any validation.
-pub(crate) fn type_problem(schema: &Schema, value: &Value, path: &str) -> Option<String> {
-    find_wrong_type(schema, value, path, "")
-}
-
-fn find_wrong_type(schema: &Schema, value: &Value, path: &str, owner: &str) -> Option<String> {
-    if value.is_null() {
-        return None;
-    }
-    if !type_fits(schema.kind, value) {
-        let wanted = match (schema.kind, schema.format.as_deref()) {
-            (Type::Integer, Some(format)) => format,
-            (Type::Boolean, _) => "bool",
-            (Type::Object, _) => schema.name.as_deref().unwrap_or("map[string]string"),
-            (Type::Array, _) => "[]",
-            (kind, _) => type_name(kind),
-        };
-        return Some(format!(
-            "json: cannot unmarshal {} into Go struct field {owner}.{path} of type {wanted}",
-            crate::model::validation::go_kind(value)
-        ));
-    }
-    let owner = schema.name.as_deref().unwrap_or(owner);
-    match value {
-        Value::Object(fields) => fields.iter().find_map(|(name, value)| {
-            match (schema.property(name), &schema.additional) {
-                (Some(property), _) => {
-                    find_wrong_type(property, value, &child_path(path, name), owner)
-                }
-                // Go's decoder names the map, not its key.
-                (None, Additional::Schema(additional)) => {
-                    find_wrong_type(additional, value, path, owner)
-                }
-                _ => None,
-            }
-        }),
-        Value::Array(items) => {
-            let schema = schema.items.as_ref()?;
-            items
-                .iter()
-                .find_map(|item| find_wrong_type(schema, item, path, owner))
-        }
-        _ => None,
-    }
 }

@@ -2,16 +2,18 @@
 
 use serde_json::{Value, json};
 
+use super::format;
 use super::structural::{Additional, ListType, Schema};
 use super::type_check::{type_fits, wrong_type};
-use super::{Path, format};
 use crate::model::field_error::{FieldError, MAX_ERRORS};
+use crate::model::path::Path;
 
 /// Fields of an object that are checked elsewhere.
 const OBJECT_FIELDS: [&str; 3] = ["apiVersion", "kind", "metadata"];
 
-/// Maximum number of values and alternatives that are looked at for one object. An object and a schema that fit
-/// into requests can have a million values and as many alternatives for each of them.
+/// Maximum number of values and alternatives that are looked at for one object. An object and a
+/// schema that fit into requests can have a million values and as many alternatives for each of
+/// them.
 const MAX_STEPS: usize = 20_000_000;
 /// Characters of a text that count as one step.
 const STEP_BYTES: usize = 64;

@@ -10,9 +10,11 @@ use kube::{Api, Resource};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
+use super::memory::Memory;
 use super::mirror::{Mirror, MirrorError};
 use crate::authz::admission::Admission;
 use crate::authz::{self, Authorization, UserInfo};
+use crate::controllers::{self, GarbageCollection};
 use crate::http::service::ApiService;
 use crate::model::object;
 use crate::resources::builtin::NAMESPACES;
@@ -75,8 +77,12 @@ pub struct ApiServerBuilder {
     storage: Storage,
     admission: Option<Arc<dyn Admission>>,
     authorization: Authorization,
+    anonymous: bool,
     crds: Vec<CustomResourceDefinition>,
-    limits: Limits,
+    history_events: usize,
+    watcher_queue_events: usize,
+    memory: Memory,
+    garbage_collection: Option<GarbageCollection>,
 }
 
 impl ApiServerBuilder {
@@ -98,6 +104,12 @@ impl ApiServerBuilder {
         self
     }
 
+    /// Sets whether requests without a token reach RBAC as `system:anonymous`. By default they do.
+    pub fn anonymous(mut self, allowed: bool) -> Self {
+        self.anonymous = allowed;
+        self
+    }
+
     /// Installs a CRD at startup, replacing a stored one of the same name.
     pub fn crd(mut self, crd: CustomResourceDefinition) -> Self {
         self.crds.push(crd);
@@ -106,13 +118,26 @@ impl ApiServerBuilder {
 
     /// Sets how many past events per resource a watch can resume from.
     pub fn watch_history(mut self, events: usize) -> Self {
-        self.limits.history_events = events;
+        self.history_events = events;
         self
     }
 
     /// Sets how many events may wait for one watch before it is closed as too slow.
     pub fn watch_queue(mut self, events: usize) -> Self {
-        self.limits.watcher_queue_events = events.max(1);
+        self.watcher_queue_events = events.max(1);
+        self
+    }
+
+    /// Sets the memory limits. The default is [`Memory::DEFAULT_LIMITS`].
+    pub fn memory_limits(mut self, limits: Memory) -> Self {
+        self.memory = limits;
+        self
+    }
+
+    /// Deletes the dependents of deleted owners and the contents of deleted namespaces, as
+    /// kube-controller-manager does. By default neither happens, as on a bare kube-apiserver.
+    pub fn garbage_collection(mut self, options: GarbageCollection) -> Self {
+        self.garbage_collection = Some(options);
         self
     }
 
@@ -140,21 +165,25 @@ impl ApiServerBuilder {
     /// ```
     pub async fn build(self) -> Result<ApiServer, BuildError> {
         let registry = Registry::new();
-        let store = match &self.storage {
-            Storage::Memory => Store::in_memory(self.limits),
-            Storage::Redb(path) => Store::durable(self.limits, path, |resource| {
-                registry
-                    .types()
-                    .by_key(resource)
-                    .map(|d| d.selectable.clone())
-                    .unwrap_or_default()
-            })?,
+        let limits = Limits {
+            history_events: self.history_events,
+            watcher_queue_events: self.watcher_queue_events,
+            object_bytes: self.memory.objects,
+            history_bytes: self.memory.history,
         };
+        let store = match &self.storage {
+            Storage::Memory => Store::in_memory(limits),
+            Storage::Redb(path) => Store::durable(limits, path)?,
+        };
+        for def in &registry.types().all {
+            store.reindex(&def.key, &def.selectable);
+        }
         let inner = Arc::new(ServerState::new(
             store,
             registry,
             self.admission,
             self.authorization,
+            self.memory.requests,
         ));
         crd_lifecycle::load_crds(&inner)
             .await
@@ -163,9 +192,14 @@ impl ApiServerBuilder {
                 why: e.message,
             })?;
         create_default_objects(&inner).await?;
-        let server = ApiServer { inner };
+        // As in kube-apiserver, `AlwaysAllow` disables anonymous access.
+        let anonymous = self.anonymous && self.authorization == Authorization::Rbac;
+        let server = ApiServer { inner, anonymous };
         for crd in self.crds {
             install(&server, crd).await?;
+        }
+        if let Some(options) = self.garbage_collection {
+            controllers::spawn(&server.inner, options);
         }
         Ok(server)
     }
@@ -202,13 +236,14 @@ async fn install(server: &ApiServer, mut crd: CustomResourceDefinition) -> Resul
 #[derive(Clone)]
 pub struct ApiServer {
     pub(crate) inner: Arc<ServerState>,
+    pub(super) anonymous: bool,
 }
 
 impl fmt::Debug for ApiServer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ApiServer")
             .field("revision", &self.inner.store.revision())
-            .finish()
+            .finish_non_exhaustive()
     }
 }
 
@@ -219,11 +254,12 @@ impl ApiServer {
             storage: Storage::Memory,
             admission: None,
             authorization: Authorization::default(),
+            anonymous: true,
             crds: Vec::new(),
-            limits: Limits {
-                history_events: HISTORY_EVENTS,
-                watcher_queue_events: WATCHER_QUEUE_EVENTS,
-            },
+            history_events: HISTORY_EVENTS,
+            watcher_queue_events: WATCHER_QUEUE_EVENTS,
+            memory: Memory::DEFAULT_LIMITS,
+            garbage_collection: None,
         }
     }
 
@@ -277,6 +313,7 @@ impl ApiServer {
         kube::Client::new(
             ApiService {
                 server: self.inner.clone(),
+                remote: false,
                 counted,
                 user: Arc::new(user),
             },
@@ -313,6 +350,16 @@ impl ApiServer {
     /// Returns the request and watch counters.
     pub fn stats(&self) -> Stats {
         self.inner.meter.snapshot()
+    }
+
+    /// Returns how much of each memory budget is in use.
+    pub fn memory(&self) -> Memory {
+        let (objects, history) = self.inner.store.memory();
+        Memory {
+            objects,
+            history,
+            requests: self.inner.remote_budget.used(),
+        }
     }
 
     /// Follows the error for which writes are being rejected, such as a full disk. The server keeps

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use http::header::AUTHORIZATION;
-use http::{HeaderMap, Request, Response};
+use http::header::{AUTHORIZATION, HOST};
+use http::{HeaderMap, Request, Response, StatusCode, Version};
 use hyper::body::Incoming;
 use kube::config::Kubeconfig;
 use muster_net::http::{ConnectionLimits, Connections, Visitor};
@@ -26,11 +26,13 @@ use tower::Service;
 
 use super::api_server::ApiServer;
 use super::tls::{Identity, IdentityError};
-use crate::authz::{Authorization, UserInfo};
-use crate::http::response::error_response;
+use crate::authz::UserInfo;
+use crate::authz::tokens::Tokens;
+use crate::http::response::{error_response, text_response};
 use crate::http::service::ApiService;
 use crate::model::api_error::ApiError;
 use crate::wire::body::ApiBody;
+use crate::wire::negotiate;
 
 /// Configuration of the HTTPS listener.
 #[derive(Clone, Debug)]
@@ -159,7 +161,12 @@ impl ApiServer {
             .map_err(listen_error)?;
         let addr = listener.local_addr().map_err(listen_error)?;
         let stop = self.inner.stopping.child_token();
-        let users = Users::new(&identity.token, options.tokens, self.inner.authorizer.mode);
+        let users = Users::new(&identity.token, options.tokens, self.anonymous);
+        self.inner
+            .tokens
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .push(Arc::downgrade(&users.tokens));
         let shared = Arc::new(Shared {
             server: self.clone(),
             users,
@@ -250,13 +257,23 @@ impl Service<Request<Incoming>> for ConnectionService {
     }
 
     fn call(&mut self, request: Request<Incoming>) -> Self::Future {
+        if request.version() == Version::HTTP_11 && !request.headers().contains_key(HOST) {
+            let refused = text_response(
+                StatusCode::BAD_REQUEST,
+                "400 Bad Request: missing required Host header",
+            );
+            return Box::pin(std::future::ready(Ok(refused)));
+        }
         let Some(user) = self.shared.users.of(request.headers()) else {
             self.visitor.count_unauthorized();
             if let Some(count) = self.shared.auth_failures.record(self.peer.ip()) {
                 let peer = self.peer;
                 tracing::warn!(%peer, count, "refused requests without a valid token");
             }
-            let refused = error_response(&ApiError::unauthorized());
+            let refused = error_response(
+                &ApiError::unauthorized(),
+                negotiate::encoding(request.headers()),
+            );
             return Box::pin(std::future::ready(Ok(refused)));
         };
         if request.headers().contains_key(AUTHORIZATION) {
@@ -264,6 +281,7 @@ impl Service<Request<Incoming>> for ConnectionService {
         }
         let mut service = ApiService {
             server: self.shared.server.inner.clone(),
+            remote: true,
             counted: true,
             user,
         };
@@ -273,21 +291,20 @@ impl Service<Request<Incoming>> for ConnectionService {
 
 /// Maps tokens to users.
 struct Users {
-    tokens: Vec<(String, Arc<UserInfo>)>,
+    tokens: Arc<Tokens>,
     /// The user for requests without a token, if those are accepted.
     anonymous: Option<Arc<UserInfo>>,
 }
 
 impl Users {
-    fn new(admin: &str, tokens: BTreeMap<String, UserInfo>, mode: Authorization) -> Self {
+    fn new(admin: &str, tokens: BTreeMap<String, UserInfo>, anonymous: bool) -> Self {
         let listed = tokens
             .into_iter()
             .map(|(token, user)| (token, Arc::new(user.authenticated())));
         let admin = (admin.to_owned(), Arc::new(UserInfo::admin()));
-        // As in kube-apiserver, `AlwaysAllow` disables anonymous access.
-        let anonymous = (mode == Authorization::Rbac).then(|| Arc::new(UserInfo::anonymous()));
+        let anonymous = anonymous.then(|| Arc::new(UserInfo::anonymous()));
         Self {
-            tokens: std::iter::once(admin).chain(listed).collect(),
+            tokens: Arc::new(Tokens(std::iter::once(admin).chain(listed).collect())),
             anonymous,
         }
     }
@@ -297,22 +314,15 @@ impl Users {
         let token = headers
             .get(AUTHORIZATION)
             .and_then(|v| v.to_str().ok())
-            .and_then(|v| v.strip_prefix("Bearer "))
-            .map(str::trim)
+            .and_then(|v| v.split_once(' '))
+            .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"))
+            .map(|(_, token)| token.trim())
             .filter(|token| !token.is_empty());
         let Some(token) = token else {
             return self.anonymous.clone();
         };
-        self.tokens
-            .iter()
-            .find(|(known, _)| same(token.as_bytes(), known.as_bytes()))
-            .map(|(_, user)| user.clone())
+        self.tokens.user(token)
     }
-}
-
-/// Compares in constant time.
-fn same(a: &[u8], b: &[u8]) -> bool {
-    a.len() == b.len() && a.iter().zip(b).fold(0, |all, (x, y)| all | (x ^ y)) == 0
 }
 
 #[cfg(test)]
@@ -334,14 +344,6 @@ mod tests {
             auth_failures.record(IpAddr::from(at.to_be_bytes()));
         }
         assert!(auth_failures.0.lock().unwrap().len() <= MAX_TRACKED_PEERS);
-    }
-
-    #[test]
-    fn only_equal_tokens_are_the_same() {
-        assert!(same(b"abc", b"abc"));
-        assert!(!same(b"abc", b"abz"));
-        assert!(!same(b"abc", b"ab"));
-        assert!(!same(b"", b"a"));
     }
 
     #[tokio::test(start_paused = true)]

@@ -77,7 +77,7 @@ impl Mirror {
 
     /// Lists the objects in a namespace, skipping those that fail to decode.
     pub fn list<K: DeserializeOwned>(&self, namespace: &str) -> Vec<K> {
-        let scope = Scope::Namespace(namespace.to_owned());
+        let scope = Scope::Namespace(namespace.into());
         let (objects, _) = self.server.store.list(&self.resource, &scope);
         let decoded = objects.iter();
         decoded
@@ -266,8 +266,8 @@ mod tests {
         let error = error.unwrap_err().to_string();
         assert_eq!(error, "the object is far/one, expected far/two");
         assert!(server.mirror::<Secret>().is_ok());
-        let unknown = server.mirror::<k8s_openapi::api::storage::v1::VolumeAttachment>();
+        let unknown = server.mirror::<k8s_openapi::api::core::v1::ComponentStatus>();
         let error = unknown.unwrap_err().to_string();
-        assert_eq!(error, "volumeattachments.storage.k8s.io is not served");
+        assert_eq!(error, "componentstatuses is not served");
     }
 }

@@ -2,5 +2,6 @@
 
 pub(crate) mod api_server;
 pub(crate) mod https;
+pub(crate) mod memory;
 pub(crate) mod mirror;
 pub(crate) mod tls;

@@ -17,6 +17,8 @@ use rustls::pki_types::PrivatePkcs8KeyDer;
 const CA_CERTIFICATE: &str = "ca.crt";
 const CA_KEY: &str = "ca.key";
 const TOKEN: &str = "token";
+/// Present while the others are written, so that a killed first start can be repeated.
+const UNFINISHED: &str = "unfinished";
 
 /// The identity could not be created or loaded.
 #[derive(Debug, thiserror::Error)]
@@ -60,7 +62,7 @@ impl Identity {
             return Self::generate();
         };
         let found = [CA_CERTIFICATE, CA_KEY, TOKEN].map(|name| dir.join(name));
-        if found.iter().all(|path| !path.exists()) {
+        if dir.join(UNFINISHED).exists() || found.iter().all(|path| !path.exists()) {
             let identity = Self::generate()?;
             identity.save(dir)?;
             return Ok(identity);
@@ -93,6 +95,13 @@ impl Identity {
                 why: "it is empty".to_owned(),
             });
         }
+        if !text.bytes().all(|byte| byte.is_ascii_graphic()) {
+            return Err(IdentityError::Read {
+                path: token,
+                why: "it must hold one token: a single line of printable ASCII without spaces"
+                    .to_owned(),
+            });
+        }
         Ok(Self {
             ca_pem,
             token: text,
@@ -113,13 +122,19 @@ impl Identity {
     }
 
     fn save(&self, dir: &Path) -> Result<(), IdentityError> {
-        muster_privatefiles::create_dir_all(dir).map_err(|e| IdentityError::Write {
+        let unfinished = dir.join(UNFINISHED);
+        let failed = |e: std::io::Error| IdentityError::Write {
             path: dir.to_owned(),
             why: e.to_string(),
-        })?;
+        };
+        muster_privatefiles::create_dir_all(dir).map_err(failed)?;
+        write(&unfinished, "")?;
         write(&dir.join(CA_KEY), &self.ca_key.serialize_pem())?;
         write(&dir.join(TOKEN), &self.token)?;
-        write(&dir.join(CA_CERTIFICATE), &self.ca_pem)
+        write(&dir.join(CA_CERTIFICATE), &self.ca_pem)?;
+        std::fs::remove_file(unfinished)
+            .and_then(|()| std::fs::File::open(dir)?.sync_all())
+            .map_err(failed)
     }
 
     /// Builds a TLS configuration with a new server certificate for the address.
@@ -142,6 +157,8 @@ impl Identity {
         params
             .distinguished_name
             .push(DnType::CommonName, "muster-apiserver");
+        // Python 3.13 and later reject a certificate without it.
+        params.use_authority_key_identifier_extension = true;
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
         let key = KeyPair::generate().map_err(made)?;
         let certificate = params.signed_by(&key, &issuer).map_err(made)?;
@@ -181,8 +198,11 @@ fn read(path: &Path) -> Result<String, IdentityError> {
 
 fn write(path: &Path, text: &str) -> Result<(), IdentityError> {
     let mut options = std::fs::OpenOptions::new();
-    muster_privatefiles::open(path, options.write(true).create_new(true))
-        .and_then(|mut file| file.write_all(text.as_bytes()))
+    muster_privatefiles::open(path, options.write(true).create(true).truncate(true))
+        .and_then(|mut file| {
+            file.write_all(text.as_bytes())
+                .and_then(|()| file.sync_all())
+        })
         .map_err(|e| IdentityError::Write {
             path: path.to_owned(),
             why: e.to_string(),

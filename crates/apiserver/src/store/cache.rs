@@ -1,18 +1,17 @@
-//! The in-memory state: current objects, event history and watchers.
+//! The in-memory state: committed objects, event history and watchers.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::Notify;
 
-use super::change::{Change, Record};
-use super::stored::{Event, EventKind, ObjectKey, Stored};
-
-/// The maximum total [`Event::size`] of a resource's history, and of a watcher's queue.
-pub(super) const MAX_EVENT_BYTES: usize = 64 << 20;
-
-/// An event in a watcher's queue, with its share of the queue's byte budget.
-pub(crate) type QueuedEvent = (Arc<Event>, OwnedSemaphorePermit);
+use super::change::{Change, ObjectId, Record};
+use super::event::{Event, EventQueue};
+use super::owners::Owners;
+use super::snapshot::Snapshot;
+use super::stored::{ObjectKey, Stored};
+use crate::model::budget::Budget;
+use crate::resources::builtin::NAMESPACES;
 
 /// Sizes that bound the store's memory.
 #[derive(Clone, Copy, Debug)]
@@ -21,13 +20,17 @@ pub(crate) struct Limits {
     pub(crate) history_events: usize,
     /// Events queued per watch before it is closed as too slow.
     pub(crate) watcher_queue_events: usize,
+    /// The memory of the current objects.
+    pub(crate) object_bytes: usize,
+    /// The memory of everything that histories, watches and snapshots hold beyond that.
+    pub(crate) history_bytes: usize,
 }
 
 /// The subset of a resource's objects to read.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Scope {
     All,
-    Namespace(String),
+    Namespace(Arc<str>),
     Object(ObjectKey),
 }
 
@@ -44,41 +47,53 @@ impl Scope {
 pub(super) struct Watcher {
     /// Events up to this revision are skipped.
     pub(super) after: u64,
-    pub(super) events: mpsc::Sender<QueuedEvent>,
-    /// One permit for each byte that still fits into the queue.
-    pub(super) budget: Arc<Semaphore>,
-}
-
-impl Watcher {
-    /// Queues an event. Returns false if the queue is full or closed.
-    fn offer(&self, event: &Arc<Event>) -> bool {
-        let bytes = u32::try_from(event.size()).unwrap_or(u32::MAX);
-        let permit = self.budget.clone().try_acquire_many_owned(bytes);
-        permit.is_ok_and(|permit| self.events.try_send((event.clone(), permit)).is_ok())
-    }
+    pub(super) capacity: usize,
+    pub(super) queue: Arc<EventQueue>,
 }
 
 #[derive(Default)]
 pub(super) struct Collection {
     pub(super) objects: BTreeMap<ObjectKey, Arc<Stored>>,
     pub(super) history: VecDeque<Arc<Event>>,
-    /// The total size of the events in `history`.
-    pub(super) history_bytes: usize,
     /// Events up to this revision are no longer in the history.
     pub(super) floor: u64,
-    /// Counts changes to `objects`, including rollbacks.
+    /// Counts changes to `objects`.
     pub(super) changes: u64,
     pub(super) watchers: HashMap<Scope, Vec<Watcher>>,
 }
 
+impl Collection {
+    pub(super) fn queues(&self) -> impl Iterator<Item = &EventQueue> {
+        self.watchers
+            .values()
+            .flatten()
+            .map(|watcher| &*watcher.queue)
+    }
+
+    fn forget_oldest(&mut self) {
+        if let Some(event) = self.history.pop_front() {
+            self.floor = event.revision();
+        }
+    }
+}
+
 pub(super) struct State {
-    /// The revision of the last write.
+    pub(super) limits: Limits,
+    /// The revision of the last commit. Readers see nothing newer.
     pub(super) revision: u64,
-    /// The last revision published to watches. It lags `revision` during a commit.
-    pub(super) published: u64,
+    /// The last revision that was given to a write.
+    pub(super) assigned: u64,
     /// The revision at startup. There is no history before it.
-    pub(super) base: u64,
+    base: u64,
     pub(super) collections: HashMap<Arc<str>, Collection>,
+    /// Objects whose write is waiting for its commit, with the size of the new version.
+    pub(super) pending: HashMap<ObjectId, usize>,
+    pub(super) pending_bytes: usize,
+    pub(super) object_bytes: usize,
+    pub(super) history_budget: Arc<Budget>,
+    snapshots: Vec<Weak<Snapshot>>,
+    /// Present while garbage is collected.
+    pub(super) owners: Option<Owners>,
 }
 
 impl State {
@@ -92,6 +107,21 @@ impl State {
             })
     }
 
+    pub(super) fn get(&self, resource: &str, key: &ObjectKey) -> Option<&Arc<Stored>> {
+        self.collections.get(resource)?.objects.get(key)
+    }
+
+    /// Returns the namespace that an object is in.
+    pub(super) fn namespace_of(&self, key: &ObjectKey) -> Option<&Arc<Stored>> {
+        self.get(
+            NAMESPACES,
+            &ObjectKey {
+                namespace: Arc::default(),
+                name: key.namespace.clone(),
+            },
+        )
+    }
+
     pub(super) fn select(&self, resource: &str, scope: &Scope) -> Vec<Arc<Stored>> {
         let Some(collection) = self.collections.get(resource) else {
             return Vec::new();
@@ -99,117 +129,156 @@ impl State {
         match scope {
             Scope::All => collection.objects.values().cloned().collect(),
             Scope::Object(key) => collection.objects.get(key).cloned().into_iter().collect(),
-            Scope::Namespace(namespace) => {
-                let first = ObjectKey {
-                    namespace: namespace.clone(),
-                    name: String::new(),
-                };
-                collection
-                    .objects
-                    .range(first..)
-                    .take_while(|(key, _)| key.namespace == *namespace)
-                    .map(|(_, object)| object.clone())
-                    .collect()
-            }
+            Scope::Namespace(namespace) => collection
+                .objects
+                .range(ObjectKey::new(namespace, "")..)
+                .take_while(|(key, _)| key.namespace == *namespace)
+                .map(|(_, object)| object.clone())
+                .collect(),
         }
     }
 
-    pub(super) fn apply(&mut self, change: &Change) {
-        let collection = self.collection_mut(&change.resource);
-        collection.changes += 1;
-        let objects = &mut collection.objects;
-        if change.removed {
-            objects.remove(&change.object.key);
-        } else {
-            objects.insert(change.object.key.clone(), change.object.clone());
+    pub(super) fn snapshot(&mut self, revision: u64, objects: Vec<Arc<Stored>>) -> Arc<Snapshot> {
+        let snapshot = Arc::new(Snapshot::new(revision, objects, &self.history_budget));
+        self.shed();
+        self.snapshots
+            .retain(|snapshot| snapshot.strong_count() > 0);
+        self.snapshots.push(Arc::downgrade(&snapshot));
+        snapshot
+    }
+
+    /// Applies a committed change, adds it to the history and sends it to the matching watches.
+    pub(super) fn publish(&mut self, change: Change) {
+        let (resource, key) = (change.resource.clone(), change.object.key.clone());
+        let in_deleting_namespace = self.namespace_of(&key).is_some_and(|n| n.deleting);
+        if let Some(owners) = &mut self.owners {
+            owners.record(&change, in_deleting_namespace);
         }
-    }
-
-    fn undo(&mut self, change: &Change) {
-        let collection = self.collection_mut(&change.resource);
+        let event = Arc::new(Event::new(change, &self.history_budget));
+        self.revision = event.revision();
+        let history_events = self.limits.history_events;
+        let collection = self.collection_mut(&resource);
         collection.changes += 1;
-        let objects = &mut collection.objects;
-        match &change.previous {
-            Some(previous) => objects.insert(previous.key.clone(), previous.clone()),
-            None => objects.remove(&change.object.key),
-        };
-    }
-
-    /// Adds the change to the history and sends it to the matching watches.
-    pub(super) fn publish(&mut self, change: Change, limits: Limits) {
-        let kind = match (&change.previous, change.removed) {
-            (_, true) => EventKind::Deleted,
-            (None, false) => EventKind::Added,
-            (Some(_), false) => EventKind::Modified,
-        };
-        let event = Arc::new(Event::new(kind, change.object, change.previous));
-        self.published = event.revision();
-        let collection = self.collection_mut(&change.resource);
         collection.history.push_back(event.clone());
-        collection.history_bytes += event.size();
-        while (collection.history.len() > limits.history_events
-            || collection.history_bytes > MAX_EVENT_BYTES)
-            && let Some(dropped) = collection.history.pop_front()
-        {
-            collection.history_bytes -= dropped.size();
-            collection.floor = dropped.revision();
+        if collection.history.len() > history_events {
+            collection.forget_oldest();
         }
-        let key = &event.object.key;
-        let scopes = [
+        for scope in [
             Scope::All,
             Scope::Namespace(key.namespace.clone()),
             Scope::Object(key.clone()),
-        ];
-        for scope in scopes {
-            let Some(watchers) = collection.watchers.get_mut(&scope) else {
-                continue;
-            };
-            // Like kube-apiserver, close a watch whose queue is full. Its client then relists.
-            watchers.retain(|watcher| event.revision() <= watcher.after || watcher.offer(&event));
-            if watchers.is_empty() {
-                collection.watchers.remove(&scope);
+        ] {
+            let watchers = collection.watchers.get(&scope).into_iter().flatten();
+            for watcher in watchers.filter(|watcher| event.revision() > watcher.after) {
+                watcher.queue.push(&event, watcher.capacity);
             }
         }
+        let (added, replaced) = if event.removed {
+            (0, collection.objects.remove(&key))
+        } else {
+            (
+                event.object.size(),
+                collection.objects.insert(key, event.object.clone()),
+            )
+        };
+        self.object_bytes = self.object_bytes + added - replaced.map_or(0, |old| old.size());
+        drop(event);
+        self.shed();
+    }
+
+    /// Drops the oldest history, and the watches and snapshots that need it, until the rest fits
+    /// the budget. Their clients list again.
+    fn shed(&mut self) {
+        while self.history_budget.is_exceeded()
+            && let Some(oldest) = self.oldest_retained()
+        {
+            // A step visits every watcher, so it drops more than one event.
+            let cutoff = oldest + (self.revision - oldest) / 8;
+            for collection in self.collections.values_mut() {
+                while collection
+                    .history
+                    .front()
+                    .is_some_and(|e| e.revision() <= cutoff)
+                {
+                    collection.forget_oldest();
+                }
+                let behind = |queue: &&EventQueue| queue.oldest().is_some_and(|r| r <= cutoff);
+                collection
+                    .queues()
+                    .filter(behind)
+                    .for_each(EventQueue::revoke);
+            }
+            self.snapshots.retain(|snapshot| {
+                let old = snapshot.upgrade().filter(|s| s.revision <= cutoff);
+                old.inspect(|snapshot| snapshot.revoke()).is_none()
+            });
+        }
+    }
+
+    fn oldest_retained(&self) -> Option<u64> {
+        let events = self.collections.values().flat_map(|collection| {
+            let queued = collection.queues().filter_map(EventQueue::oldest);
+            queued.chain(collection.history.front().map(|event| event.revision()))
+        });
+        events
+            .chain(
+                self.snapshots
+                    .iter()
+                    .filter_map(|s| Some(s.upgrade()?.revision)),
+            )
+            .min()
     }
 }
 
-/// Lets the writer thread publish or roll back changes.
-#[derive(Clone)]
-pub(crate) struct Publisher {
-    pub(super) state: Arc<Mutex<State>>,
-    pub(super) limits: Limits,
+/// The state, shared by requests and the writer thread.
+pub(super) struct Cache {
+    state: Mutex<State>,
+    /// Signals that pending writes have been committed or rejected.
+    pub(super) settled: Notify,
 }
 
-impl Publisher {
-    /// Makes committed changes visible to watches.
-    pub(crate) fn committed(&self, changes: impl IntoIterator<Item = Change>) {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+impl Cache {
+    pub(super) fn new(limits: Limits, revision: u64) -> Arc<Self> {
+        let state = State {
+            limits,
+            revision,
+            assigned: revision,
+            base: revision,
+            collections: HashMap::new(),
+            pending: HashMap::new(),
+            pending_bytes: 0,
+            object_bytes: 0,
+            history_budget: Budget::new(limits.history_bytes),
+            snapshots: Vec::new(),
+            owners: None,
+        };
+        Arc::new(Self {
+            state: Mutex::new(state),
+            settled: Notify::new(),
+        })
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Makes committed changes visible.
+    pub(super) fn committed(&self, changes: Vec<Change>) {
+        let mut state = self.lock();
         for change in changes {
-            state.publish(change, self.limits);
+            state.pending_bytes -= state.pending.remove(&change.id()).unwrap_or_default();
+            state.publish(change);
         }
+        drop(state);
+        self.settled.notify_waiters();
     }
 
-    /// Rolls back the failed changes and those queued after them. `queued` runs while no further
-    /// change can be queued.
-    pub(crate) fn failed(
-        &self,
-        mut batch: Vec<Record>,
-        queued: impl FnOnce() -> Vec<Record>,
-    ) -> Vec<Record> {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        batch.extend(queued());
-        let revision = state.revision;
-        for record in batch.iter().rev() {
-            state.undo(&record.change);
-            // Lists may have shown the rolled-back changes, so force clients to relist.
-            if let Some(collection) = state.collections.get_mut(&record.change.resource) {
-                collection.watchers.clear();
-                collection.history.clear();
-                collection.history_bytes = 0;
-                collection.floor = revision;
-            }
-        }
-        state.published = revision;
-        batch
+    /// Discards all pending writes. `drain` empties the queue while nothing can be added to it.
+    pub(super) fn failed(&self, drain: impl FnOnce() -> Vec<Record>) -> Vec<Record> {
+        let mut state = self.lock();
+        state.pending.clear();
+        state.pending_bytes = 0;
+        self.settled.notify_waiters();
+        drain()
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::sync::oneshot;
 
-use super::Stored;
+use super::stored::{ObjectKey, Stored};
 
 /// Why a write was refused.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -15,10 +15,21 @@ pub(crate) enum WriteError {
     Missing,
     #[error("object is at another revision")]
     Modified,
-    #[error("write queue is full")]
+    #[error("namespace is being deleted")]
+    NamespaceTerminating,
+    #[error("the memory budget for objects ({0} bytes) is used up; delete objects or raise it")]
+    Full(usize),
+    #[error("the storage's write queue is full")]
     Busy,
     #[error("storage failed: {0}")]
     Failed(String),
+}
+
+/// Identifies an object among those of all resources.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct ObjectId {
+    pub(crate) resource: Arc<str>,
+    pub(crate) key: ObjectKey,
 }
 
 /// One write, as applied to memory and disk.
@@ -31,6 +42,13 @@ pub(crate) struct Change {
 }
 
 impl Change {
+    pub(super) fn id(&self) -> ObjectId {
+        ObjectId {
+            resource: self.resource.clone(),
+            key: self.object.key.clone(),
+        }
+    }
+
     /// Returns the object's database key.
     pub(super) fn row(&self) -> (&str, &str, &str) {
         let key = &self.object.key;
@@ -38,14 +56,8 @@ impl Change {
     }
 }
 
-/// A write that is waiting for its commit.
-pub(crate) struct Record {
-    pub(crate) change: Change,
-    pub(super) done: Option<oneshot::Sender<Result<(), WriteError>>>,
-}
+/// Receives the outcome of a commit.
+pub(super) type Reply = oneshot::Sender<Result<(), WriteError>>;
 
-impl Record {
-    pub(super) fn new(change: Change) -> Self {
-        Self { change, done: None }
-    }
-}
+/// A write that is waiting for its commit.
+pub(super) type Record = (Change, Reply);

@@ -1,46 +1,70 @@
 //! Objects, their revisions and the history that watches resume from.
 //!
 //! As in etcd, one counter assigns every write a revision. Objects stay serialised: lists and
-//! watches return the stored bytes, and only the fields that selectors need are kept parsed.
-//!
-//! With durable storage, a write is published and acknowledged after its commit. If the commit
-//! fails, the write is rolled back.
+//! watches return the stored bytes. With durable storage, a write is neither visible nor
+//! acknowledged before its commit.
 
 mod cache;
 mod change;
 pub(crate) mod durable;
+mod event;
+mod owners;
+mod snapshot;
 mod stored;
+#[cfg(test)]
+mod tests;
 
-use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use tokio::sync::{Semaphore, mpsc, oneshot, watch};
+use tokio::sync::{Notify, watch};
 
-use cache::{MAX_EVENT_BYTES, Publisher, State, Watcher};
-use change::{Change, Record};
+use cache::{Cache, State, Watcher};
+use change::Change;
 use durable::DurableHandle;
+use owners::Owners;
 
-pub(crate) use cache::{Limits, QueuedEvent, Scope};
-pub(crate) use change::WriteError;
-pub(crate) use stored::{Event, EventKind, ObjectKey, Stored, watch_line};
+pub(crate) use cache::{Limits, Scope};
+pub(crate) use change::{ObjectId, WriteError};
+pub(crate) use event::{Event, EventQueue};
+pub(crate) use snapshot::Snapshot;
+pub(crate) use stored::{ObjectKey, Stored, head};
+
+/// The size of the writes that may wait for the disk.
+const MAX_PENDING_BYTES: usize = 32 << 20;
 
 /// The precondition of a write.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Expect {
     /// No object of that name.
     Absent,
+    /// Like `Absent`, and the namespace exists and is not being deleted.
+    AbsentInActiveNamespace,
     /// The object at exactly this revision.
     Revision(u64),
 }
 
-/// A newly started watch.
+/// A registered watch. Dropping it unregisters the watch.
 pub(crate) struct Subscription {
-    /// Events between the requested revision and now, oldest first.
-    pub(crate) backlog: Vec<Arc<Event>>,
-    /// Live events. The channel closes if the watcher is too slow or its resource is removed.
-    pub(crate) events: mpsc::Receiver<QueuedEvent>,
-    /// The store's revision when the watch started.
-    pub(crate) revision: u64,
+    /// The objects to send before the events.
+    pub(crate) initial: Option<Arc<Snapshot>>,
+    pub(crate) events: Arc<EventQueue>,
+    cache: Arc<Cache>,
+    resource: Arc<str>,
+    scope: Scope,
+}
+
+impl Drop for Subscription {
+    fn drop(&mut self) {
+        let mut state = self.cache.lock();
+        let by_scope = &mut state.collection_mut(&self.resource).watchers;
+        if let Some(watchers) = by_scope.get_mut(&self.scope) {
+            watchers.retain(|watcher| !Arc::ptr_eq(&watcher.queue, &self.events));
+            if watchers.is_empty() {
+                by_scope.remove(&self.scope);
+            }
+        }
+    }
 }
 
 /// The requested revision is older than the history.
@@ -51,63 +75,44 @@ pub(crate) struct TooOld {
 
 /// The revisioned state of one server.
 pub(crate) struct Store {
-    state: Arc<Mutex<State>>,
-    limits: Limits,
+    cache: Arc<Cache>,
     durable: Option<DurableHandle>,
 }
 
 impl Store {
     /// Creates an in-memory store.
     pub(crate) fn in_memory(limits: Limits) -> Self {
-        let state = State {
-            revision: 1,
-            published: 1,
-            base: 1,
-            collections: HashMap::new(),
-        };
         Self {
-            state: Arc::new(Mutex::new(state)),
-            limits,
+            cache: Cache::new(limits, 1),
             durable: None,
         }
     }
 
-    /// Opens a store backed by a database file. `selectable` returns a resource's selectable
-    /// fields.
+    /// Opens a store backed by a database file. Selectable fields need a [`Self::reindex`].
     pub(crate) fn durable(
         limits: Limits,
         path: &std::path::Path,
-        selectable: impl Fn(&str) -> Vec<Arc<str>>,
     ) -> Result<Self, durable::OpenError> {
         let opened = durable::open(path)?;
-        let mut state = State {
-            revision: opened.revision,
-            published: opened.revision,
-            base: opened.revision,
-            collections: HashMap::new(),
-        };
-        for (resource, mut stored) in opened.objects {
-            stored.index(&selectable(&resource));
-            let objects = &mut state.collection_mut(&resource).objects;
-            objects.insert(stored.key.clone(), Arc::new(stored));
+        let cache = Cache::new(limits, opened.revision);
+        for rows in opened.objects.chunk_by(|a, b| a.0 == b.0) {
+            let mut state = cache.lock();
+            state.object_bytes += rows.iter().map(|(_, object)| object.size()).sum::<usize>();
+            let objects = rows
+                .iter()
+                .map(|(_, object)| (object.key.clone(), object.clone()));
+            state.collection_mut(&rows[0].0).objects = objects.collect();
         }
-        let state = Arc::new(Mutex::new(state));
-        let publisher = Publisher {
-            state: state.clone(),
-            limits,
-        };
-        let durable = durable::spawn_writer(opened.database, path.to_owned(), publisher, |path| {
-            redb::Database::open(path)
-        });
+        let durable = durable::spawn_writer(
+            opened.database,
+            path.to_owned(),
+            cache.clone(),
+            durable::reopen,
+        );
         Ok(Self {
-            state,
-            limits,
+            cache,
             durable: Some(durable),
         })
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Watches the error for which writes are being rejected. Returns `None` for an in-memory
@@ -116,127 +121,113 @@ impl Store {
         self.durable.as_ref().map(|durable| durable.failure.clone())
     }
 
-    /// The revision of the last write.
+    /// The revision of the last committed write.
     pub(crate) fn revision(&self) -> u64 {
-        self.lock().revision
+        self.cache.lock().revision
     }
 
-    /// Returns the last revision published to watches.
-    pub(crate) fn published(&self) -> u64 {
-        self.lock().published
+    /// Returns the bytes that the objects and the history take.
+    pub(crate) fn memory(&self) -> (usize, usize) {
+        let state = self.cache.lock();
+        (state.object_bytes, state.history_budget.used())
     }
 
     pub(crate) fn get(&self, resource: &str, key: &ObjectKey) -> Option<Arc<Stored>> {
-        self.lock()
-            .collections
-            .get(resource)?
-            .objects
-            .get(key)
-            .cloned()
+        self.cache.lock().get(resource, key).cloned()
     }
 
     /// Returns each resource's change counter. Equal counters mean unchanged objects.
     pub(crate) fn changes<const N: usize>(&self, resources: [&str; N]) -> [u64; N] {
-        let state = self.lock();
+        let state = self.cache.lock();
         resources.map(|resource| state.collections.get(resource).map_or(0, |c| c.changes))
     }
 
     /// Returns the objects in scope, ordered by namespace and name, and the current revision.
     pub(crate) fn list(&self, resource: &str, scope: &Scope) -> (Vec<Arc<Stored>>, u64) {
-        let state = self.lock();
+        let state = self.cache.lock();
         (state.select(resource, scope), state.revision)
     }
 
     /// Returns the objects in scope at an earlier revision, if the history covers it.
     pub(crate) fn list_at(
         &self,
-        resource: &str,
+        resource: &Arc<str>,
         scope: &Scope,
         revision: u64,
     ) -> Result<Vec<Arc<Stored>>, TooOld> {
-        let state = self.lock();
-        let Some(collection) = state.collections.get(resource) else {
-            return Ok(Vec::new());
-        };
-        if revision < collection.floor {
-            return Err(TooOld {
-                oldest: collection.floor,
-            });
-        }
-        let mut objects: BTreeMap<ObjectKey, Arc<Stored>> = collection
-            .objects
-            .iter()
-            .map(|(k, v)| (k.clone(), v.clone()))
-            .collect();
-        for event in collection
-            .history
-            .iter()
-            .rev()
-            .take_while(|e| e.revision() > revision)
-        {
+        let mut state = self.cache.lock();
+        let current = state.select(resource, scope).into_iter();
+        let mut objects: BTreeMap<_, _> = current.map(|o| (o.key.clone(), o)).collect();
+        for event in events_after(&mut state, resource, scope, revision)?.rev() {
             match &event.previous {
                 Some(previous) => objects.insert(previous.key.clone(), previous.clone()),
                 None => objects.remove(&event.object.key),
             };
         }
-        Ok(objects
-            .into_values()
-            .filter(|o| scope.contains(&o.key))
-            .collect())
+        Ok(objects.into_values().collect())
     }
 
-    /// Starts a watch for events after `after`, or with the present state as its backlog.
+    /// Holds listed objects for a client, within the history's budget.
+    pub(crate) fn snapshot(&self, revision: u64, objects: Vec<Arc<Stored>>) -> Arc<Snapshot> {
+        self.cache.lock().snapshot(revision, objects)
+    }
+
+    /// Holds all objects, ordered by the `rank` of their resource. Also returns each resource's
+    /// count.
+    pub(crate) fn snapshot_all(
+        &self,
+        rank: impl Fn(&str) -> u8,
+    ) -> (Arc<Snapshot>, Vec<(Arc<str>, usize)>) {
+        let mut state = self.cache.lock();
+        let mut resources: Vec<_> = state
+            .collections
+            .iter()
+            .map(|(name, c)| (name.clone(), c.objects.len()))
+            .collect();
+        resources.sort_by_key(|(name, _)| (rank(name), name.clone()));
+        let objects = resources
+            .iter()
+            .flat_map(|(name, _)| state.select(name, &Scope::All))
+            .collect();
+        let revision = state.revision;
+        (state.snapshot(revision, objects), resources)
+    }
+
+    /// Starts a watch for the events after a revision, or else with the current objects.
     pub(crate) fn watch(
         &self,
         resource: &Arc<str>,
         scope: Scope,
         after: Option<u64>,
     ) -> Result<Subscription, TooOld> {
-        let mut state = self.lock();
+        let mut state = self.cache.lock();
         let revision = state.revision;
-        let initial = match after {
-            Some(_) => Vec::new(),
-            None => state.select(resource, &scope),
-        };
-        let collection = state.collection_mut(resource);
-        let (backlog, after) = match after {
-            Some(after) if after < collection.floor => {
-                return Err(TooOld {
-                    oldest: collection.floor,
-                });
-            }
-            Some(after) => {
-                let newer = collection
-                    .history
-                    .partition_point(|e| e.revision() <= after);
-                let events: Vec<_> = collection
-                    .history
-                    .range(newer..)
-                    .filter(|e| scope.contains(&e.object.key))
-                    .cloned()
-                    .collect();
-                let seen = collection.history.back().map_or(0, |e| e.revision());
-                (events, after.max(seen))
-            }
-            None => {
-                let events = initial
-                    .into_iter()
-                    .map(|o| Arc::new(Event::new(EventKind::Added, o, None)));
-                (events.collect(), revision)
-            }
-        };
-        let (sender, events) = mpsc::channel(self.limits.watcher_queue_events);
-        let watchers = collection.watchers.entry(scope).or_default();
-        watchers.retain(|w| !w.events.is_closed());
-        watchers.push(Watcher {
-            after,
-            events: sender,
-            budget: Arc::new(Semaphore::new(MAX_EVENT_BYTES)),
+        let initial = after.is_none().then(|| {
+            let objects = state.select(resource, &scope);
+            state.snapshot(revision, objects)
         });
+        let mut watcher = Watcher {
+            after: after.unwrap_or(revision),
+            capacity: state.limits.watcher_queue_events,
+            queue: Arc::default(),
+        };
+        for event in events_after(&mut state, resource, &scope, watcher.after)? {
+            watcher.capacity += 1;
+            watcher.queue.push(event, watcher.capacity);
+        }
+        let events = watcher.queue.clone();
+        state
+            .collection_mut(resource)
+            .watchers
+            .entry(scope.clone())
+            .or_default()
+            .push(watcher);
         Ok(Subscription {
-            backlog,
+            initial,
             events,
-            revision,
+            cache: self.cache.clone(),
+            resource: resource.clone(),
+            scope,
         })
     }
 
@@ -269,78 +260,131 @@ impl Store {
         key: &ObjectKey,
         expect: Expect,
         build: impl FnOnce(u64) -> Stored,
-        remove: bool,
+        removed: bool,
     ) -> Result<Arc<Stored>, WriteError> {
-        let (stored, committed) = {
-            let mut state = self.lock();
-            let current = state
-                .collections
-                .get(&**resource)
-                .and_then(|c| c.objects.get(key))
-                .cloned();
-            match (expect, &current) {
-                (Expect::Absent, Some(_)) => return Err(WriteError::Exists),
-                (Expect::Revision(_), None) => return Err(WriteError::Missing),
-                (Expect::Revision(wanted), Some(found)) if found.revision != wanted => {
-                    return Err(WriteError::Modified);
-                }
-                _ => {}
-            }
-            let revision = state.revision + 1;
-            let stored = Arc::new(build(revision));
-            let change = Change {
-                resource: resource.clone(),
-                previous: current,
-                object: stored.clone(),
-                removed: remove,
-            };
-            let committed = match &self.durable {
-                Some(durable) => Some(durable.submit(Record::new(change.clone()))?),
-                None => None,
-            };
-            state.revision = revision;
-            state.apply(&change);
-            if committed.is_none() {
-                state.publish(change, self.limits);
-            }
-            (stored, committed)
+        let id = ObjectId {
+            resource: resource.clone(),
+            key: key.clone(),
         };
-        if let Some(committed) = committed {
-            wait_for_commit(committed).await?;
-        }
-        Ok(stored)
+        let (object, commit) = loop {
+            let settled = self.cache.settled.notified();
+            {
+                let mut state = self.cache.lock();
+                // The outcome of an earlier write to this object decides the precondition.
+                if !state.pending.contains_key(&id) && state.pending_bytes < MAX_PENDING_BYTES {
+                    let previous = check_precondition(&state, &id, expect)?;
+                    let object = Arc::new(build(state.assigned + 1));
+                    let change = Change {
+                        resource: resource.clone(),
+                        previous,
+                        object: object.clone(),
+                        removed,
+                    };
+                    check_capacity(&state, &change)?;
+                    state.assigned += 1;
+                    let Some(durable) = &self.durable else {
+                        state.publish(change);
+                        return Ok(object);
+                    };
+                    let commit = durable.submit(change)?;
+                    state.pending.insert(id, object.size());
+                    state.pending_bytes += object.size();
+                    break (object, commit);
+                }
+            }
+            settled.await;
+        };
+        let stopped = |_| WriteError::Failed("the writer has stopped".to_owned());
+        commit.await.map_err(stopped)?.map(|()| object)
     }
 
-    /// Recomputes the selectable fields of a resource's objects after its type has changed.
+    /// Returns whether a write in this namespace is waiting for its commit.
+    pub(crate) fn has_pending(&self, namespace: &str) -> bool {
+        self.cache
+            .lock()
+            .pending
+            .keys()
+            .any(|id| *id.key.namespace == *namespace)
+    }
+
+    /// Starts indexing owners. The result is notified when [`Self::next_to_collect`] has work.
+    pub(crate) fn index_owners(&self) -> Arc<Notify> {
+        let (mut state, mut owners) = (self.cache.lock(), Owners::default());
+        for (resource, collection) in &state.collections {
+            for object in collection
+                .objects
+                .values()
+                .filter(|o| o.deleting || !o.owners_json().is_empty())
+                .cloned()
+            {
+                owners.record(
+                    &Change {
+                        resource: resource.clone(),
+                        previous: None,
+                        object,
+                        removed: false,
+                    },
+                    false,
+                );
+            }
+        }
+        state.owners.insert(owners).queued.clone()
+    }
+
+    /// Returns the next object to check, and the UIDs of its owners that are known to be removed.
+    pub(crate) fn next_to_collect(&self) -> Option<(ObjectId, Vec<String>)> {
+        self.cache.lock().owners.as_mut()?.queue.pop()
+    }
+
+    /// Queues an object for [`Self::next_to_collect`].
+    pub(crate) fn collect_later(&self, id: ObjectId, removed_owners: Vec<String>) {
+        if let Some(owners) = &mut self.cache.lock().owners {
+            owners.enqueue(id, removed_owners);
+        }
+    }
+
+    /// Returns the objects that name `uid` as an owner.
+    pub(crate) fn dependents(&self, uid: &str) -> Vec<(ObjectId, Arc<Stored>)> {
+        let state = self.cache.lock();
+        let ids = state
+            .owners
+            .as_ref()
+            .and_then(|owners| owners.dependents.get(uid));
+        ids.into_iter()
+            .flatten()
+            .filter_map(|id| Some((id.clone(), state.get(&id.resource, &id.key)?.clone())))
+            .collect()
+    }
+
+    /// Recomputes the selectable fields of a resource's objects.
     pub(crate) fn reindex(&self, resource: &str, selectable: &[Arc<str>]) {
-        let mut state = self.lock();
-        let Some(collection) = state.collections.get_mut(resource) else {
-            return;
-        };
-        for object in collection.objects.values_mut() {
-            let mut stored = Stored::from_bytes(object.bytes().clone(), &[])
-                .expect("stored bytes were read before");
-            stored.index(selectable);
-            *object = Arc::new(stored);
+        let state = &mut *self.cache.lock();
+        let collection = state
+            .collections
+            .get_mut(resource)
+            .filter(|_| !selectable.is_empty());
+        for object in collection.into_iter().flat_map(|c| c.objects.values_mut()) {
+            let indexed = Stored::new(object.value(), selectable);
+            state.object_bytes = state.object_bytes + indexed.size() - object.size();
+            object.supersede(&state.history_budget);
+            *object = Arc::new(indexed);
         }
     }
 
     /// Closes a resource's watches and drops its history. Its objects must already be deleted.
     pub(crate) fn close_resource(&self, resource: &str) {
-        let mut state = self.lock();
-        let revision = state.revision;
+        let state = &mut *self.cache.lock();
         if let Some(collection) = state.collections.get_mut(resource) {
-            collection.watchers.clear();
+            collection.queues().for_each(EventQueue::close);
             collection.history.clear();
-            collection.history_bytes = 0;
-            collection.floor = revision;
+            collection.floor = state.revision;
         }
     }
 
     /// Closes every watch and waits until all accepted writes are on disk.
     pub(crate) async fn close(&self) {
-        for collection in self.lock().collections.values_mut() {
-            collection.watchers.clear();
+        for collection in self.cache.lock().collections.values() {
+            collection.queues().for_each(EventQueue::revoke);
         }
         if let Some(durable) = &self.durable {
             durable.close().await;
@@ -348,54 +392,60 @@ impl Store {
     }
 }
 
-async fn wait_for_commit(
-    committed: oneshot::Receiver<Result<(), WriteError>>,
-) -> Result<(), WriteError> {
-    committed
-        .await
-        .unwrap_or_else(|_| Err(WriteError::Failed("the writer has stopped".to_owned())))
+fn events_after<'a>(
+    state: &'a mut State,
+    resource: &Arc<str>,
+    scope: &Scope,
+    revision: u64,
+) -> Result<impl DoubleEndedIterator<Item = &'a Arc<Event>>, TooOld> {
+    let collection = state.collection_mut(resource);
+    if revision < collection.floor {
+        return Err(TooOld {
+            oldest: collection.floor,
+        });
+    }
+    let newer = collection
+        .history
+        .partition_point(|e| e.revision() <= revision);
+    Ok(collection
+        .history
+        .range(newer..)
+        .filter(|e| scope.contains(&e.object.key)))
 }
 
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn history_and_watcher_queues_are_bounded_in_bytes() {
-        let store = Store::in_memory(Limits {
-            history_events: 4096,
-            watcher_queue_events: 4096,
-        });
-        let maps: Arc<str> = Arc::from("configmaps");
-        let large = Arc::new(Stored::new(json!({"data": "x".repeat(1 << 20)}), &[]));
-        let publish = |revision: u64| {
-            let object = json!({"metadata": {"resourceVersion": revision.to_string()}});
-            let change = Change {
-                resource: maps.clone(),
-                previous: Some(large.clone()),
-                object: Arc::new(Stored::new(object, &[])),
-                removed: false,
-            };
-            store.lock().publish(change, store.limits);
-        };
-        let watch_from = |revision| store.watch(&maps, Scope::All, Some(revision));
-        let stalled = watch_from(1).unwrap();
-        let mut reading = watch_from(1).unwrap();
-        for revision in 2..=100 {
-            publish(revision);
-            assert_eq!(reading.events.try_recv().unwrap().0.revision(), revision);
+/// Returns the object that the write replaces.
+fn check_precondition(
+    state: &State,
+    id: &ObjectId,
+    expect: Expect,
+) -> Result<Option<Arc<Stored>>, WriteError> {
+    match (expect, state.get(&id.resource, &id.key)) {
+        (Expect::Revision(wanted), Some(found)) if found.revision == wanted => {
+            Ok(Some(found.clone()))
         }
-        // Each event is just over 1 MiB, so 63 of them fit.
-        assert!(stalled.events.is_closed());
-        assert_eq!(stalled.events.len(), 63);
-        assert_eq!(watch_from(37).unwrap().backlog.len(), 63);
-        assert!(watch_from(36).is_err());
-
-        // Clearing the history frees its budget.
-        store.close_resource(&maps);
-        publish(101);
-        assert_eq!(watch_from(100).unwrap().backlog.len(), 1);
+        (Expect::Revision(_), Some(_)) => Err(WriteError::Modified),
+        (Expect::Revision(_), None) => Err(WriteError::Missing),
+        (_, Some(_)) => Err(WriteError::Exists),
+        (Expect::AbsentInActiveNamespace, None)
+            if state.namespace_of(&id.key).is_none_or(|n| n.deleting) =>
+        {
+            Err(WriteError::NamespaceTerminating)
+        }
+        (_, None) => Ok(None),
     }
+}
+
+/// Rejects growth beyond the limit. Creates stop short of it, so that statuses can still be
+/// written. Deleting always works, because it is the way out.
+fn check_capacity(state: &State, change: &Change) -> Result<(), WriteError> {
+    let (limit, new) = (state.limits.object_bytes, &change.object);
+    let (usable, growth) = match &change.previous {
+        Some(old) if change.removed || new.deleting && !old.deleting => return Ok(()),
+        Some(old) => (limit, new.size().saturating_sub(old.size())),
+        None => (limit - limit / 16, new.size()),
+    };
+    if growth > 0 && state.object_bytes + growth > usable {
+        return Err(WriteError::Full(limit));
+    }
+    Ok(())
 }

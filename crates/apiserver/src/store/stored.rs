@@ -1,25 +1,33 @@
-//! Serialised objects and events, with the fields that selectors need.
+//! A stored object: its JSON, and where in it the fields are that the server looks up.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
+use crate::model::budget::{Budget, Lease};
+use crate::model::object::Json;
+
+/// The memory that an object takes beside its JSON and labels, including its entry in the store.
+const OVERHEAD_BYTES: usize = 512;
+const METADATA_KEY: &str = r#""metadata":"#;
+
 /// Namespace (empty for cluster-wide objects) and name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct ObjectKey {
-    pub(crate) namespace: String,
-    pub(crate) name: String,
+    pub(crate) namespace: Arc<str>,
+    pub(crate) name: Arc<str>,
 }
 
 impl ObjectKey {
     pub(crate) fn new(namespace: &str, name: &str) -> Self {
         Self {
-            namespace: namespace.to_owned(),
-            name: name.to_owned(),
+            namespace: namespace.into(),
+            name: name.into(),
         }
     }
 }
@@ -35,123 +43,138 @@ pub(crate) enum CorruptObject {
     NoKind,
 }
 
+/// A range of an object's JSON.
+#[derive(Clone, Copy, Debug, Default)]
+struct Span(u32, u32);
+
 /// One object at one revision.
 #[derive(Debug)]
 pub(crate) struct Stored {
     pub(crate) key: ObjectKey,
     pub(crate) revision: u64,
-    pub(crate) uid: String,
-    pub(crate) labels: BTreeMap<String, String>,
-    /// Values of the type's selectable fields, in the order of its table.
-    pub(crate) fields: Vec<(Arc<str>, String)>,
-    /// The whole object as JSON, `kind` and `apiVersion` first.
+    pub(crate) deleting: bool,
+    /// The JSON, which starts with `kind`, `apiVersion` and `metadata`.
     bytes: Bytes,
-    /// The offset of the members after `kind` and `apiVersion`.
-    rest_at: usize,
+    metadata: Span,
+    uid: Span,
+    owners: Span,
+    /// Keys and values, ordered by key.
+    labels: Box<[(Span, Span)]>,
+    /// The values of the type's selectable fields.
+    fields: Box<[(Arc<str>, String)]>,
+    superseded: OnceLock<Lease>,
 }
 
-/// The fields common to all objects, parsed without building a tree.
-#[derive(Deserialize)]
-struct Head {
-    #[serde(default)]
-    metadata: Meta,
-}
-
+/// The metadata that the store indexes. Raw values accept any type, which a mirror may store.
 #[derive(Default, Deserialize)]
-struct Meta {
-    #[serde(default)]
-    name: String,
-    #[serde(default)]
-    namespace: String,
-    #[serde(default)]
-    uid: String,
-    #[serde(default, rename = "resourceVersion")]
-    resource_version: String,
-    #[serde(default)]
-    labels: BTreeMap<String, String>,
-}
-
-#[derive(Deserialize)]
-struct RawMeta<'a> {
+#[serde(rename_all = "camelCase")]
+struct Metadata<'a> {
+    name: Option<Value>,
+    namespace: Option<Value>,
     #[serde(borrow)]
-    metadata: &'a RawValue,
+    uid: Option<&'a RawValue>,
+    resource_version: Option<&'a RawValue>,
+    labels: Option<&'a RawValue>,
+    owner_references: Option<&'a RawValue>,
+    deletion_timestamp: Option<&'a RawValue>,
 }
 
 impl Stored {
     /// Serialises an object. Its metadata must be complete, including the resource version.
     pub(crate) fn new(mut object: Value, selectable: &[Arc<str>]) -> Self {
-        let fields = selectable
-            .iter()
-            .map(|f| (f.clone(), field_text(&object, f)))
-            .collect();
-        let text = |v: Option<Value>| v.and_then(|v| v.as_str().map(str::to_owned));
-        let root = crate::model::object::as_object_mut(&mut object);
-        let kind = text(root.remove("kind")).unwrap_or_default();
-        let api_version = text(root.remove("apiVersion")).unwrap_or_default();
-        let labels = root
-            .get("metadata")
-            .and_then(|m| m.get("labels"))
-            .and_then(Value::as_object)
-            .into_iter()
-            .flatten()
-            .map(|(k, v)| (k.clone(), v.as_str().unwrap_or_default().to_owned()))
-            .collect();
-        let key = ObjectKey::new(
-            crate::model::object::meta_str(&object, "namespace"),
-            crate::model::object::meta_str(&object, "name"),
-        );
-        let revision = crate::model::object::meta_str(&object, "resourceVersion")
-            .parse()
-            .unwrap_or_default();
-        let uid = crate::model::object::meta_str(&object, "uid").to_owned();
-        let mut bytes = head(&kind, &api_version);
-        let rest_at = bytes.len();
-        let rest = serde_json::to_vec(&object).expect("a JSON tree serialises");
-        bytes.put_slice(&rest[1..]);
+        crate::model::object::metadata_mut(&mut object);
+        Self::encode(&object, selectable)
+    }
+
+    /// Like [`Self::new`], for an object whose `metadata` is known to be a map.
+    pub(crate) fn encode(object: &Value, selectable: &[Arc<str>]) -> Self {
+        fn write(json: &mut Vec<u8>, prefix: &str, value: &impl serde::Serialize) {
+            json.extend(prefix.as_bytes());
+            serde_json::to_writer(json, value).expect("a JSON tree serialises");
+        }
+        let head = head(object["kind"].text(), object["apiVersion"].text()) + METADATA_KEY;
+        let mut json = Vec::with_capacity(4096);
+        write(&mut json, &head, &object["metadata"]);
+        for (name, value) in object.entries() {
+            if !matches!(name.as_str(), "kind" | "apiVersion" | "metadata") {
+                write(&mut json, ",", name);
+                write(&mut json, ":", value);
+            }
+        }
+        json.push(b'}');
+        let stored =
+            Self::index(Bytes::copy_from_slice(&json), head.len()).expect("it was just written");
         Self {
-            key,
-            revision,
-            uid,
-            labels,
-            fields,
-            bytes: bytes.freeze(),
-            rest_at,
+            fields: select(object, selectable),
+            ..stored
         }
     }
 
-    /// Parses the output of [`Self::bytes`].
+    /// Reads the output of [`Self::bytes`]. Parses only the metadata, unless fields are selectable.
     pub(crate) fn from_bytes(bytes: Bytes, selectable: &[Arc<str>]) -> Result<Self, CorruptObject> {
-        let Head { metadata } = serde_json::from_slice(&bytes)?;
-        let revision = metadata
-            .resource_version
-            .parse()
-            .map_err(|_| CorruptObject::NoVersion)?;
-        let rest_at = rest_start(&bytes).ok_or(CorruptObject::NoKind)?;
-        let mut stored = Self {
-            key: ObjectKey {
-                namespace: metadata.namespace,
-                name: metadata.name,
-            },
-            revision,
-            uid: metadata.uid,
-            labels: metadata.labels,
-            fields: Vec::new(),
-            bytes,
-            rest_at,
+        let end_of_head = memchr::memchr_iter(b',', &bytes).nth(1);
+        let start = end_of_head
+            .filter(|_| bytes.starts_with(br#"{"kind":"#))
+            .ok_or(CorruptObject::NoKind)?
+            + 1;
+        // Earlier releases sorted `metadata` among the other fields.
+        let stored = if selectable.is_empty() && bytes[start..].starts_with(METADATA_KEY.as_bytes())
+        {
+            Self::index(bytes, start + METADATA_KEY.len())?
+        } else {
+            Self::new(serde_json::from_slice(&bytes)?, selectable)
         };
-        stored.index(selectable);
+        if stored.revision == 0 {
+            return Err(CorruptObject::NoVersion);
+        }
         Ok(stored)
     }
 
-    /// Recomputes the selectable fields, for types registered after loading.
-    pub(crate) fn index(&mut self, selectable: &[Arc<str>]) {
-        if !selectable.is_empty() {
-            let value = self.value();
-            self.fields = selectable
-                .iter()
-                .map(|f| (f.clone(), field_text(&value, f)))
-                .collect();
+    /// Indexes the metadata, which begins at `start`.
+    fn index(bytes: Bytes, start: usize) -> serde_json::Result<Self> {
+        fn unquoted(raw: &RawValue) -> &str {
+            raw.get().trim_matches('"')
         }
+        let mut parser = serde_json::Deserializer::from_slice(&bytes[start..]).into_iter();
+        let metadata: Metadata<'_> = parser.next().transpose()?.unwrap_or_default();
+        let range = |start: usize, length: usize| {
+            let [start, end] =
+                [start, start + length].map(|at| u32::try_from(at).unwrap_or(u32::MAX));
+            Span(start, end)
+        };
+        let span = |part: &str| range(part.as_ptr().addr() - bytes.as_ptr().addr(), part.len());
+        let labels: Option<BTreeMap<&str, &RawValue>> = metadata
+            .labels
+            .and_then(|raw| serde_json::from_str(raw.get()).ok());
+        let labels = labels.unwrap_or_default().into_iter();
+        Ok(Self {
+            key: ObjectKey::new(
+                metadata.namespace.unwrap_or_default().text(),
+                metadata.name.unwrap_or_default().text(),
+            ),
+            revision: metadata
+                .resource_version
+                .and_then(|raw| unquoted(raw).parse().ok())
+                .unwrap_or_default(),
+            deleting: metadata.deletion_timestamp.is_some(),
+            metadata: range(start, parser.byte_offset()),
+            uid: metadata.uid.map(unquoted).map(span).unwrap_or_default(),
+            owners: metadata
+                .owner_references
+                .map(RawValue::get)
+                .map(span)
+                .unwrap_or_default(),
+            labels: labels
+                .map(|(key, value)| (span(key), span(unquoted(value))))
+                .collect(),
+            fields: Box::default(),
+            superseded: OnceLock::new(),
+            bytes,
+        })
+    }
+
+    fn slice(&self, Span(start, end): Span) -> &[u8] {
+        &self.bytes[start as usize..end as usize]
     }
 
     /// The object as JSON.
@@ -161,18 +184,7 @@ impl Stored {
 
     /// The JSON after `{"kind":…,"apiVersion":…,`.
     pub(crate) fn rest(&self) -> &[u8] {
-        &self.bytes[self.rest_at..]
-    }
-
-    /// The object as JSON under another API version.
-    pub(crate) fn bytes_as(&self, kind: &str, api_version: &str) -> Bytes {
-        let head = head(kind, api_version);
-        if self.bytes.starts_with(&head) {
-            return self.bytes.clone();
-        }
-        let mut bytes = head;
-        bytes.put_slice(self.rest());
-        bytes.freeze()
+        &self.bytes[self.metadata.0 as usize - METADATA_KEY.len()..]
     }
 
     /// The object as a tree.
@@ -180,15 +192,31 @@ impl Stored {
         serde_json::from_slice(&self.bytes).expect("stored bytes are JSON")
     }
 
-    /// The object as `PartialObjectMetadata`.
-    pub(crate) fn metadata_bytes(&self) -> Bytes {
-        let raw: RawMeta<'_> =
-            serde_json::from_slice(&self.bytes).expect("stored objects have metadata");
-        let mut bytes = head("PartialObjectMetadata", "meta.k8s.io/v1");
-        bytes.put_slice(b"\"metadata\":");
-        bytes.put_slice(raw.metadata.get().as_bytes());
-        bytes.put_u8(b'}');
-        bytes.freeze()
+    /// `metadata` as JSON.
+    pub(crate) fn metadata(&self) -> &[u8] {
+        self.slice(self.metadata)
+    }
+
+    pub(crate) fn uid(&self) -> &str {
+        str::from_utf8(self.slice(self.uid)).unwrap_or_default()
+    }
+
+    pub(crate) fn owners(&self) -> Vec<OwnerReference> {
+        match self.owners_json() {
+            [] => Vec::new(),
+            json => serde_json::from_slice(json).unwrap_or_default(),
+        }
+    }
+
+    pub(super) fn owners_json(&self) -> &[u8] {
+        self.slice(self.owners)
+    }
+
+    pub(crate) fn label(&self, key: &str) -> Option<&str> {
+        let at = self
+            .labels
+            .binary_search_by_key(&key.as_bytes(), |(key, _)| self.slice(*key));
+        str::from_utf8(self.slice(self.labels[at.ok()?].1)).ok()
     }
 
     /// The value of a selectable field.
@@ -203,158 +231,77 @@ impl Stored {
                 .map_or("", |(_, value)| value.as_str()),
         }
     }
-}
 
-fn head(kind: &str, api_version: &str) -> BytesMut {
-    let mut bytes = BytesMut::with_capacity(1024);
-    bytes.put_slice(b"{\"kind\":\"");
-    bytes.put_slice(kind.as_bytes());
-    bytes.put_slice(b"\",\"apiVersion\":\"");
-    bytes.put_slice(api_version.as_bytes());
-    bytes.put_slice(b"\",");
-    bytes
-}
-
-/// Returns the offset of the members after `kind` and `apiVersion`.
-fn rest_start(bytes: &[u8]) -> Option<usize> {
-    let text = std::str::from_utf8(bytes).ok()?;
-    let after_kind = text
-        .strip_prefix("{\"kind\":\"")?
-        .split_once("\",\"apiVersion\":\"")?
-        .1;
-    let rest = after_kind.split_once("\",")?.1;
-    Some(text.len() - rest.len())
-}
-
-/// Returns the value at a path such as `spec.nodeName`. Booleans and numbers are formatted as JSON.
-fn field_text(object: &Value, path: &str) -> String {
-    let mut value = object;
-    for part in path.split('.') {
-        match value.get(part) {
-            Some(next) => value = next,
-            None => return default_field_text(path),
-        }
+    /// The memory that the object takes, in bytes. Owner references are also indexed.
+    pub(super) fn size(&self) -> usize {
+        let fields = self
+            .fields
+            .iter()
+            .map(|field| size_of_val(field) + field.1.len());
+        OVERHEAD_BYTES
+            + self.bytes.len()
+            + size_of_val(&*self.labels)
+            + fields.sum::<usize>()
+            + 4 * self.owners_json().len()
     }
-    match value {
-        Value::String(text) => text.clone(),
-        Value::Null => String::new(),
-        other => other.to_string(),
+
+    /// Counts the object against `budget` for as long as a list or a watch still refers to it.
+    pub(super) fn supersede(&self, budget: &Arc<Budget>) {
+        self.superseded.get_or_init(|| budget.charge(self.size()));
     }
 }
 
-/// Counters and flags select as Go's zero value when absent.
-fn default_field_text(path: &str) -> String {
-    match path {
-        "status.replicas" | "status.successful" => "0".to_owned(),
-        "spec.unschedulable" | "spec.hostNetwork" => "false".to_owned(),
-        _ => String::new(),
-    }
+/// Returns the start of an object's JSON, up to [`Stored::rest`].
+pub(crate) fn head(kind: &str, api_version: &str) -> String {
+    [
+        r#"{"kind":""#,
+        kind,
+        r#"","apiVersion":""#,
+        api_version,
+        r#"","#,
+    ]
+    .concat()
 }
 
-/// The type of a change.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum EventKind {
-    Added,
-    Modified,
-    Deleted,
-}
-
-impl EventKind {
-    pub(crate) fn as_str(self) -> &'static str {
-        match self {
-            Self::Added => "ADDED",
-            Self::Modified => "MODIFIED",
-            Self::Deleted => "DELETED",
-        }
-    }
-}
-
-/// One change, shared by the history and by all watches.
-#[derive(Debug)]
-pub(crate) struct Event {
-    pub(crate) kind: EventKind,
-    /// The object after the change; for a deletion its last state at the deletion's revision.
-    pub(crate) object: Arc<Stored>,
-    pub(crate) previous: Option<Arc<Stored>>,
-    /// Watch lines by kind, whole object and metadata only, serialised on first use.
-    lines: [[OnceLock<Bytes>; 3]; 2],
-}
-
-impl Event {
-    pub(crate) fn new(kind: EventKind, object: Arc<Stored>, previous: Option<Arc<Stored>>) -> Self {
-        Self {
-            kind,
-            object,
-            previous,
-            lines: Default::default(),
-        }
-    }
-
-    pub(crate) fn revision(&self) -> u64 {
-        self.object.revision
-    }
-
-    /// The bytes of JSON that this event keeps alive: the object before and after the change.
-    pub(crate) fn size(&self) -> usize {
-        self.object.bytes.len() + self.previous.as_ref().map_or(0, |old| old.bytes.len())
-    }
-
-    /// Returns the watch line for this event with the given `kind`. Watches that need no conversion
-    /// share the bytes.
-    pub(crate) fn line(&self, kind: EventKind, metadata_only: bool) -> Bytes {
-        self.lines[usize::from(metadata_only)][kind as usize]
-            .get_or_init(|| {
-                if metadata_only {
-                    watch_line(kind.as_str(), &self.object.metadata_bytes())
-                } else {
-                    watch_line(kind.as_str(), self.object.bytes())
-                }
-            })
-            .clone()
-    }
-}
-
-/// `{"type":…,"object":…}` and a line feed.
-pub(crate) fn watch_line(kind: &str, object: &[u8]) -> Bytes {
-    let mut line = BytesMut::with_capacity(object.len() + 40);
-    line.put_slice(b"{\"type\":\"");
-    line.put_slice(kind.as_bytes());
-    line.put_slice(b"\",\"object\":");
-    line.put_slice(object);
-    line.put_slice(b"}\n");
-    line.freeze()
+fn select(object: &Value, selectable: &[Arc<str>]) -> Box<[(Arc<str>, String)]> {
+    let text = |path: &str| match (path, object.at(path)) {
+        (_, Value::String(text)) => text.clone(),
+        ("source", Value::Object(source)) => source
+            .get("component")
+            .unwrap_or(&object["reportingComponent"])
+            .text()
+            .to_owned(),
+        ("status.successful", Value::Null) => object.at("status.succeeded").integer().to_string(),
+        ("spec.unschedulable" | "spec.hostNetwork", Value::Null) => "false".to_owned(),
+        (_, Value::Null) => String::new(),
+        (_, other) => other.to_string(),
+    };
+    selectable
+        .iter()
+        .map(|path| (path.clone(), text(path)))
+        .collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
-    fn sample() -> Value {
-        json!({
-            "apiVersion": "apps/v1", "kind": "Deployment", "data": 1,
-            "metadata": {"name": "web", "namespace": "a", "uid": "u", "resourceVersion": "7",
-                "labels": {"app": "web"}},
-            "status": {"phase": "Running"},
-        })
-    }
+    /// An object in the field order of earlier releases.
+    const SAMPLE: &str = r#"{"kind":"Pod","apiVersion":"v1","data":1,"metadata":{"name":"web",
+        "uid":"u","resourceVersion":"7","labels":{"app":"web","e":""}},"status":{"phase":"Up"}}"#;
 
     #[test]
     fn stored_objects_survive_a_round_trip_through_bytes() {
-        let fields = [Arc::from("status.phase")];
-        let stored = Stored::new(sample(), &fields);
-        assert!(
-            stored
-                .bytes()
-                .starts_with(br#"{"kind":"Deployment","apiVersion":"apps/v1","#)
+        let old = Stored::from_bytes(SAMPLE.into(), &[]).unwrap();
+        let stored = Stored::from_bytes(old.bytes().clone(), &[]).unwrap();
+        assert_eq!(stored.value(), SAMPLE.parse::<Value>().unwrap());
+        assert_eq!((stored.revision, stored.uid()), (7, "u"));
+        assert_eq!(
+            ["app", "e", "x"].map(|key| stored.label(key)),
+            [Some("web"), Some(""), None]
         );
-        assert_eq!(stored.value(), sample());
-        let back = Stored::from_bytes(stored.bytes().clone(), &fields).unwrap();
-        assert_eq!(back.rest(), stored.rest());
-        assert_eq!((back.revision, back.uid.as_str()), (7, "u"));
-        assert_eq!(back.field("status.phase"), "Running");
-        assert_eq!(back.field("metadata.namespace"), "a");
-        assert_eq!(back.labels["app"], "web");
+        let indexed = Stored::from_bytes(SAMPLE.into(), &["status.phase".into()]).unwrap();
+        assert_eq!(indexed.field("status.phase"), "Up");
     }
 
     #[test]
@@ -362,35 +309,13 @@ mod tests {
         for text in [
             "",
             "{}",
-            "{\"kind\":\"A\"",
-            r#"{"metadata":{"resourceVersion":"1"}}"#,
+            &SAMPLE[..50],
+            r#"{"kind":"A","apiVersion":"v1","metadata":{}}"#,
         ] {
             assert!(
                 Stored::from_bytes(Bytes::from(text), &[]).is_err(),
                 "{text}"
             );
         }
-    }
-
-    #[test]
-    fn another_version_changes_only_the_head() {
-        let stored = Stored::new(sample(), &[]);
-        let other: Value =
-            serde_json::from_slice(&stored.bytes_as("Deployment", "apps/v2")).unwrap();
-        assert_eq!(other["apiVersion"], "apps/v2");
-        assert_eq!(other["metadata"]["name"], "web");
-        let meta: Value = serde_json::from_slice(&stored.metadata_bytes()).unwrap();
-        assert_eq!(meta["kind"], "PartialObjectMetadata");
-        assert_eq!(meta["metadata"], sample()["metadata"]);
-    }
-
-    #[test]
-    fn watchers_share_one_serialised_line() {
-        let event = Event::new(EventKind::Added, Arc::new(Stored::new(sample(), &[])), None);
-        let (a, b) = (
-            event.line(EventKind::Added, false),
-            event.line(EventKind::Added, false),
-        );
-        assert_eq!(a.as_ptr(), b.as_ptr());
     }
 }

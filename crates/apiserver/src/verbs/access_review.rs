@@ -1,4 +1,4 @@
-//! Access reviews, which are evaluated but never stored.
+//! Access and token reviews, which are evaluated but never stored.
 
 use http::StatusCode;
 use k8s_openapi::api::authorization::v1::{SelfSubjectRulesReviewSpec, SubjectAccessReviewSpec};
@@ -16,13 +16,12 @@ use crate::model::object;
 
 /// Returns the review with its status filled in.
 pub(crate) fn answer(call: &Call, mut review: Value) -> ApiResult<Answer> {
-    object::metadata_mut(&mut review);
-    object::drop_nulls(&mut review["metadata"]);
     match call.def.kind.as_str() {
         "SelfSubjectReview" => {
             object::set_meta(&mut review, "creationTimestamp", json!(object::now()));
             review["status"] = json!({"userInfo": &*call.user});
         }
+        "TokenReview" => review["status"] = authenticate(call, review["spec"]["token"].as_str())?,
         "SelfSubjectRulesReview" => {
             review["status"] = rules(call, &spec(call, &review)?)?;
             // kube-apiserver does not echo the spec.
@@ -44,6 +43,26 @@ pub(crate) fn answer(call: &Call, mut review: Value) -> ApiResult<Answer> {
         }
     }
     Ok(Answer::Value(StatusCode::CREATED, review))
+}
+
+fn authenticate(call: &Call, token: Option<&str>) -> ApiResult<Value> {
+    let token = token.ok_or_else(|| {
+        ApiError::bad_request("token is required for TokenReview in authentication")
+    })?;
+    let listeners = call
+        .server
+        .tokens
+        .lock()
+        .unwrap_or_else(std::sync::PoisonError::into_inner);
+    Ok(
+        match listeners
+            .iter()
+            .find_map(|tokens| tokens.upgrade()?.user(token))
+        {
+            Some(user) => json!({"authenticated": true, "user": user}),
+            None => json!({"user": {}, "error": "invalid bearer token"}),
+        },
+    )
 }
 
 fn set_namespace(call: &Call, review: &mut Value) -> ApiResult<()> {

@@ -1,6 +1,6 @@
 //! The input and output of a verb.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use http::StatusCode;
@@ -10,14 +10,21 @@ use super::state::ServerState;
 use crate::authz::UserInfo;
 use crate::authz::admission::{AdmissionRequest, Operation};
 use crate::model::api_error::{ApiError, ApiResult, Subject};
+use crate::model::budget::{Budget, Lease};
 use crate::model::field_error::FieldError;
+use crate::model::warnings::Warnings;
+use crate::resources::conversion;
 use crate::resources::managed::Tracker;
-use crate::resources::registry::{ResourceDef, VersionDef, api_version};
-use crate::store::{ObjectKey, Scope, Stored, WriteError};
-use crate::wire::body::Lines;
-use crate::wire::negotiate::Form;
+use crate::resources::registry::{ResourceDef, VersionDef};
+use crate::store::{self, ObjectKey, Scope, Stored, WriteError};
+use crate::wire::body::ApiBody;
+use crate::wire::json::tree_bytes;
+use crate::wire::negotiate::{Form, Media};
 use crate::wire::path::ResourcePath;
 use crate::wire::query::Query;
+
+/// How many parsed copies of an object a write holds, including its managed fields.
+const COPIES: usize = 3;
 
 /// A parsed and authorized resource request.
 pub(crate) struct Call {
@@ -25,7 +32,15 @@ pub(crate) struct Call {
     pub(crate) def: Arc<ResourceDef>,
     pub(crate) path: ResourcePath,
     pub(crate) query: Query,
-    pub(crate) form: Form,
+    /// The group and version in the path.
+    pub(crate) api_version: String,
+    /// The media type of the response.
+    pub(crate) media: Media,
+    pub(crate) warnings: Warnings,
+    /// The budget for this request and its response.
+    pub(crate) budget: Arc<Budget>,
+    /// The memory that the request holds.
+    pub(crate) memory: Mutex<Lease>,
     pub(crate) content_type: String,
     pub(crate) body: Bytes,
     /// The field manager.
@@ -42,28 +57,104 @@ pub(crate) enum Answer {
     Object(StatusCode, Arc<Stored>),
     /// An object that is not stored as such (dry runs, Scale, Status).
     Value(StatusCode, Value),
-    /// Encoded JSON.
-    Json(Bytes),
-    /// A watch stream.
-    Lines(Lines),
-}
-
-/// A successful response and its warnings.
-pub(crate) struct Outcome {
-    pub(crate) answer: Answer,
-    pub(crate) warnings: Vec<String>,
-}
-
-impl From<Answer> for Outcome {
-    fn from(answer: Answer) -> Self {
-        Self {
-            answer,
-            warnings: Vec::new(),
-        }
-    }
+    /// A list or a watch, already encoded.
+    Stream(ApiBody),
+    NoContent,
 }
 
 impl Call {
+    /// Returns a request that the server makes to itself.
+    pub(super) fn of_server(
+        server: &Arc<ServerState>,
+        resource: &str,
+        key: &ObjectKey,
+    ) -> ApiResult<Self> {
+        let def = server
+            .registry
+            .types()
+            .by_key(resource)
+            .cloned()
+            .ok_or_else(ApiError::no_such_path)?;
+        Ok(Self {
+            server: server.clone(),
+            path: ResourcePath {
+                group: def.group.clone(),
+                version: def
+                    .storage_api_version
+                    .rsplit('/')
+                    .next()
+                    .unwrap_or_default()
+                    .to_owned(),
+                namespace: def.namespaced.then(|| key.namespace.to_string()),
+                plural: def.plural.clone(),
+                name: Some(key.name.to_string()),
+                ..ResourcePath::default()
+            },
+            api_version: def.storage_api_version.clone(),
+            def,
+            query: Query::default(),
+            media: Media::default(),
+            warnings: Warnings::default(),
+            budget: server.local_budget.clone(),
+            memory: Mutex::new(server.local_budget.charge(0)),
+            content_type: String::new(),
+            body: Bytes::new(),
+            manager: String::new(),
+            user: Arc::new(UserInfo::server()),
+            counted: false,
+        })
+    }
+
+    /// Returns the kind of a built-in type, or else the empty string.
+    pub(crate) fn builtin_kind(&self) -> &'static str {
+        self.def.builtin.map_or("", |builtin| builtin.kind)
+    }
+
+    /// Reserves the memory for working on a document, but no more than `at_most` bytes.
+    pub(crate) fn reserve_for(&self, json: &[u8], at_most: usize) -> ApiResult<()> {
+        let bytes = at_most.min(COPIES * tree_bytes(json));
+        self.memory
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .grow(bytes)
+    }
+
+    /// Reserves the memory for a value that a patch or a default adds.
+    pub(crate) fn reserve_added(&self, json: &str) -> ApiResult<()> {
+        self.reserve_for(json.as_bytes(), usize::MAX)
+    }
+
+    /// Returns a stored object in the request's version.
+    pub(crate) fn load(&self, stored: &Stored) -> Value {
+        let mut object = stored.value();
+        conversion::convert(&mut object, &self.api_version);
+        object
+    }
+
+    /// Returns a stored object as JSON in the request's version, or its metadata if that is asked
+    /// for.
+    pub(crate) fn json(&self, stored: &Stored) -> Bytes {
+        if self.media.form == Form::Metadata {
+            let head =
+                br#"{"kind":"PartialObjectMetadata","apiVersion":"meta.k8s.io/v1","metadata":"#;
+            return [head, stored.metadata(), b"}"].concat().into();
+        }
+        let head = store::head(&self.def.kind, &self.api_version);
+        if stored.bytes().starts_with(head.as_bytes()) {
+            stored.bytes().clone()
+        } else if self.def.builtin.is_some() {
+            Stored::new(self.load(stored), &[]).bytes().clone()
+        } else {
+            [head.as_bytes(), stored.rest()].concat().into()
+        }
+    }
+
+    /// Returns whether a write that was based on `read` failed because another write came first.
+    pub(super) fn lost_race(&self, error: &ApiError, read: Option<&Arc<Stored>>) -> bool {
+        matches!(error.reason, "Conflict" | "AlreadyExists" | "NotFound")
+            && self.stored().ok().map(|now| now.revision) != read.map(|read| read.revision)
+    }
+
     pub(crate) fn namespace(&self) -> &str {
         self.path.namespace.as_deref().unwrap_or_default()
     }
@@ -86,11 +177,6 @@ impl Call {
             .expect("the service routes served versions only")
     }
 
-    /// Returns the request's group and version.
-    pub(crate) fn api_version(&self) -> String {
-        api_version(&self.path.group, &self.path.version)
-    }
-
     /// Whether the body is an object for server-side apply.
     pub(crate) fn is_apply(&self) -> bool {
         self.content_type == "application/apply-patch+yaml"
@@ -100,7 +186,7 @@ impl Call {
     pub(crate) fn tracker(&self) -> Tracker<'_> {
         Tracker {
             def: &self.def,
-            api_version: self.api_version(),
+            api_version: self.api_version.clone(),
             manager: &self.manager,
             subresource: self.subresource().unwrap_or_default(),
         }
@@ -132,12 +218,14 @@ impl Call {
 
     /// Identifies the object in validation errors, by kind.
     pub(crate) fn kind_subject(&self, name: &str) -> Subject {
-        Subject::new(&self.def.group, &self.def.kind, name)
+        let storage_group = self.def.key.split_once('.').unwrap_or_default().1;
+        Subject::new(storage_group, &self.def.kind, name)
     }
 
     pub(crate) fn scope(&self) -> Scope {
         match &self.path.namespace {
-            Some(namespace) => Scope::Namespace(namespace.clone()),
+            _ if self.path.name.is_some() => Scope::Object(self.key()),
+            Some(namespace) => Scope::Namespace(namespace.as_str().into()),
             None => Scope::All,
         }
     }
@@ -149,7 +237,7 @@ impl Call {
             .ok_or_else(|| ApiError::not_found(&self.subject(self.name())))
     }
 
-    /// Calls the admission hook.
+    /// Evaluates the admission policies, then calls the admission hook.
     pub(crate) fn admit(
         &self,
         operation: Operation,
@@ -157,9 +245,6 @@ impl Call {
         object: &Value,
         old: Option<&Value>,
     ) -> ApiResult<()> {
-        let Some(admission) = &self.server.admission else {
-            return Ok(());
-        };
         let request = AdmissionRequest {
             operation,
             group: &self.path.group,
@@ -172,6 +257,17 @@ impl Call {
             old,
             user: &self.user,
             authorizer: &self.server.authorizer,
+        };
+        let server = &self.server;
+        server.policies.admit(
+            &server.store,
+            &server.registry.types(),
+            &request,
+            self.dry_run(),
+            &self.warnings,
+        )?;
+        let Some(admission) = &server.admission else {
+            return Ok(());
         };
         admission.admit(&request).map_err(|why| {
             ApiError::bad_request(format!(
@@ -188,7 +284,11 @@ impl Call {
             WriteError::Exists => ApiError::already_exists(&subject),
             WriteError::Missing => ApiError::not_found(&subject),
             WriteError::Modified => ApiError::modified(&subject),
-            WriteError::Busy => ApiError::too_many_requests(),
+            WriteError::Busy => ApiError::too_many_requests(&error.to_string()),
+            WriteError::NamespaceTerminating => {
+                ApiError::namespace_terminating(&subject, self.namespace())
+            }
+            WriteError::Full(_) => ApiError::too_large_because(&error.to_string()),
             WriteError::Failed(why) => ApiError::internal(why),
         }
     }

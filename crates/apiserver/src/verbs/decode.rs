@@ -5,9 +5,15 @@ use serde_json::Value;
 use super::call::Call;
 use crate::model::api_error::{ApiError, ApiResult, Subject};
 use crate::model::field_error::FieldError;
-use crate::model::{object, validation};
+use crate::model::object::{self, Json};
+use crate::model::validation;
 use crate::resources::strategy;
 use crate::schema::Nulls;
+use crate::wire::encoding::Encoding;
+use crate::wire::{json, protobuf, yaml};
+
+/// The memory that decoding takes for each byte of protobuf, at worst.
+const PROTOBUF_EXPANSION: usize = 24;
 
 /// What to do about unknown fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,41 +42,73 @@ impl FieldValidation {
     }
 }
 
-/// A decoded object and the warnings for the client.
-pub(crate) struct Decoded {
-    pub(crate) object: Value,
-    pub(crate) warnings: Vec<String>,
-}
+/// A parsed body, and a message for each of its duplicate keys.
+pub(super) type Parsed = (Value, Vec<String>);
 
-/// Parses the body as JSON.
-pub(crate) fn body(call: &Call) -> ApiResult<Value> {
-    match call.content_type.as_str() {
-        "" | "application/json" => serde_json::from_slice(&call.body).map_err(|e| {
-            let text: String = String::from_utf8_lossy(&call.body).chars().take(30).collect();
-            ApiError::bad_request(format!(
-                "the object provided is unrecognized (must be of type {}): couldn't get version/kind; json parse error: {e} ({text})",
-                call.def.kind
+/// Parses the body according to its content type.
+pub(super) fn body(call: &Call) -> ApiResult<Parsed> {
+    let is_builtin = call.def.builtin.is_some();
+    let unrecognized = |why: &dyn std::fmt::Display| {
+        let start = &call.body[..call.body.len().min(30)];
+        ApiError::bad_request(format!(
+            "the object provided is unrecognized (must be of type {}): {why} ({})",
+            call.def.kind,
+            String::from_utf8_lossy(start)
+        ))
+    };
+    let parse_json = |text: &[u8]| {
+        call.reserve_for(text, usize::MAX)?;
+        json::parse(text)
+            .map_err(|e| unrecognized(&format!("couldn't get version/kind; json parse error: {e}")))
+    };
+    match Encoding::of(&call.content_type)
+        .or(call.content_type.is_empty().then_some(Encoding::Json))
+    {
+        Some(Encoding::Json) => parse_json(&call.body),
+        Some(Encoding::Yaml) => yaml_body(call, |e| unrecognized(&e)),
+        Some(Encoding::Protobuf) if is_builtin => {
+            let decoder = call.budget.reserve(PROTOBUF_EXPANSION * call.body.len())?;
+            let text = protobuf::to_json(&call.body, call.version().go_type())
+                .map_err(|e| unrecognized(&e))?;
+            drop(decoder);
+            parse_json(&text)
+        }
+        other => {
+            let all = Encoding::ALL.map(Encoding::media_type);
+            Err(ApiError::unsupported_media_type(
+                &all[..if other.is_none() { 3 } else { 2 }].join(", "),
             ))
-        }),
-        // The message matches kube-apiserver's, although only JSON is accepted here.
-        _ if call.def.builtin.is_some() => Err(ApiError::unsupported_media_type(
-            "application/json, application/yaml, application/vnd.kubernetes.protobuf",
-        )),
-        _ => Err(ApiError::unsupported_media_type("application/json, application/yaml")),
+        }
     }
 }
 
+/// Parses the body as YAML. Most clients send JSON, which has a much faster parser.
+pub(super) fn yaml_body(
+    call: &Call,
+    invalid: impl Fn(yaml::YamlError) -> ApiError,
+) -> ApiResult<Parsed> {
+    if call.body.starts_with(b"{") {
+        call.reserve_for(&call.body, usize::MAX)?;
+        if let Ok(parsed) = json::parse(&call.body)
+            && parsed.1.is_empty()
+        {
+            return Ok(parsed);
+        }
+    }
+    let _parser = call.budget.reserve(yaml::parser_bytes(&call.body))?;
+    let (value, duplicate) = yaml::parse(&call.body).map_err(invalid)?;
+    call.reserve_for(value.to_string().as_bytes(), usize::MAX)?;
+    Ok((value, Vec::from_iter(duplicate)))
+}
+
 /// Checks that a value has the request's type, prunes unknown fields and applies defaults.
-pub(crate) fn object(call: &Call, mut value: Value, mode: FieldValidation) -> ApiResult<Decoded> {
+pub(crate) fn object(
+    call: &Call,
+    (mut value, duplicates): Parsed,
+    mode: FieldValidation,
+) -> ApiResult<Value> {
     let kind = call.def.kind.as_str();
-    let api_version = call.api_version();
-    let text = |value: &Value, field: &str| -> String {
-        value
-            .get(field)
-            .and_then(Value::as_str)
-            .unwrap_or_default()
-            .to_owned()
-    };
+    let api_version = call.api_version.clone();
     if !value.is_object() {
         return Err(cannot_be_handled(
             call,
@@ -84,7 +122,7 @@ pub(crate) fn object(call: &Call, mut value: Value, mode: FieldValidation) -> Ap
         let why = format!("json: exceeded max depth of {}", object::MAX_DEPTH);
         return Err(cannot_be_handled(call, &why));
     }
-    let (given_kind, given_version) = (text(&value, "kind"), text(&value, "apiVersion"));
+    let (given_kind, given_version) = (value["kind"].text(), value["apiVersion"].text());
     // Custom types have no fallback for a missing value.
     if call.def.builtin.is_none() && given_kind.is_empty() {
         return Err(ApiError::bad_request(format!(
@@ -105,40 +143,51 @@ pub(crate) fn object(call: &Call, mut value: Value, mode: FieldValidation) -> Ap
     }
     value["kind"] = kind.into();
     value["apiVersion"] = api_version.into();
-    if let Some(metadata) = value.get("metadata").filter(|m| !m.is_null())
-        && let Some(problem) = validation::metadata_type_problem(metadata)
-    {
-        return Err(cannot_be_handled(call, &problem));
-    }
-    object::metadata_mut(&mut value);
     let nulls = if call.is_apply() {
         Nulls::Keep
     } else {
         Nulls::Drop
     };
-    let unknown = strategy::shape(&call.def, call.version(), nulls, &mut value)?;
-    let warnings = match mode {
-        FieldValidation::Ignore => Vec::new(),
-        FieldValidation::Warn => unknown
-            .iter()
-            .map(|f| format!("unknown field {f:?}"))
-            .collect(),
-        FieldValidation::Strict if unknown.is_empty() => Vec::new(),
-        FieldValidation::Strict => {
-            let list: Vec<String> = unknown
-                .iter()
-                .map(|f| format!("unknown field {f:?}"))
-                .collect();
+    let unknown = strategy::shape(
+        &call.def,
+        call.version(),
+        nulls,
+        &|json| call.reserve_added(json),
+        &mut value,
+    )?;
+    let unknown = unknown
+        .iter()
+        .map(|field| format!("unknown field {field:?}"));
+    let problems: Vec<_> = duplicates.into_iter().chain(unknown).collect();
+    match mode {
+        FieldValidation::Strict if !problems.is_empty() => {
             return Err(cannot_be_handled(
                 call,
-                &format!("strict decoding error: {}", list.join(", ")),
+                &format!("strict decoding error: {}", problems.join(", ")),
             ));
         }
-    };
-    Ok(Decoded {
-        object: value,
-        warnings,
-    })
+        FieldValidation::Warn => problems
+            .iter()
+            .for_each(|problem| call.warnings.add(problem)),
+        _ => {}
+    }
+    drop_duplicate_owners(call, &mut value["metadata"]);
+    Ok(value)
+}
+
+fn drop_duplicate_owners(call: &Call, metadata: &mut Value) {
+    let (mut seen, mut uids) = (std::collections::HashSet::new(), Vec::new());
+    metadata.retain_items("ownerReferences", |owner| {
+        let is_new = seen.insert(owner.to_string());
+        uids.extend((!is_new).then(|| owner["uid"].text().to_owned()));
+        is_new
+    });
+    if !uids.is_empty() {
+        call.warnings.add(&format!(
+            ".metadata.ownerReferences contains duplicate entries; API server dedups owner references in 1.20+, and may reject such requests as early as 1.24; please fix your requests; duplicate UID(s) observed: {}",
+            uids.join(", ")
+        ));
+    }
 }
 
 fn shorten(value: &Value) -> String {

@@ -1,17 +1,19 @@
-//! Prevents privilege escalation through roles and bindings.
+//! Prevents privilege escalation through roles, admission policies and their bindings.
 
 use k8s_openapi::api::rbac::v1::{PolicyRule, RoleRef};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::call::Call;
+use super::policies;
 use crate::authz::attributes::{Attributes, ResourceAccess};
 use crate::authz::policy::{
     BINDINGS, CLUSTER_BINDINGS, CLUSTER_ROLES, Policy, ROLES, RoleError, joined,
 };
 use crate::authz::{Authorization, UserInfo, rule};
 use crate::model::api_error::{ApiError, ApiResult};
-use crate::model::object;
+use crate::model::object::{self, Json};
+use crate::store::ObjectKey;
 
 const GROUP: &str = "rbac.authorization.k8s.io";
 
@@ -26,8 +28,45 @@ pub(crate) fn check(call: &Call, object: &Value, old: Option<&Value>) -> ApiResu
     match &*call.def.key {
         ROLES | CLUSTER_ROLES => role(call, object, old),
         BINDINGS | CLUSTER_BINDINGS => binding(call, object),
+        policies::POLICIES | policies::BINDINGS => parameters(call, object, old),
         _ => Ok(()),
     }
+}
+
+/// Requires read access to a policy's parameters, because its messages can reveal them.
+fn parameters(call: &Call, object: &Value, old: Option<&Value>) -> ApiResult<()> {
+    let (server, spec) = (&call.server, &object["spec"]);
+    let unchanged = |old: &Value| {
+        ["paramKind", "paramRef", "policyName"]
+            .iter()
+            .all(|field| old["spec"][field] == spec[field])
+    };
+    if spec["paramKind"].is_null() && spec["paramRef"].is_null() || old.is_some_and(unchanged) {
+        return Ok(());
+    }
+    let key = ObjectKey::new("", spec["policyName"].text());
+    let bound = server
+        .store
+        .get(policies::POLICIES, &key)
+        .map(|policy| policy.value());
+    let kind = &bound.as_ref().unwrap_or(object)["spec"]["paramKind"];
+    let types = server.registry.types();
+    let def = types.by_kind(kind["apiVersion"].text(), kind["kind"].text());
+    let access = ResourceAccess {
+        verb: "get".to_owned(),
+        group: def.map_or("*", |def| &def.group).to_owned(),
+        resource: def.map_or("*", |def| &def.plural).to_owned(),
+        namespace: spec["paramRef"]["namespace"]
+            .as_str()
+            .filter(|_| def.is_some_and(|def| def.namespaced))
+            .unwrap_or_default()
+            .to_owned(),
+        name: spec["paramRef"]["name"].text().to_owned(),
+        subresource: String::new(),
+    };
+    server
+        .authorizer
+        .require(&call.user, &Attributes::Resource(access))
 }
 
 /// Returns true if a write changes only owners and finalizers. Garbage collection needs such

@@ -2,30 +2,24 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use jiff::{SignedDuration, Timestamp};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::call::Call;
+use super::decode;
 use super::state::ServerState;
-use crate::authz::UserInfo;
 use crate::authz::admission::Operation;
 use crate::model::api_error::{ApiError, ApiResult, Subject};
 use crate::model::field_error::FieldError;
-use crate::model::object;
-use crate::resources::builtin::NAMESPACES;
+use crate::model::object::{self, FOREGROUND, Json, ORPHAN};
+use crate::resources::builtin::{CRDS, NAMESPACES};
+use crate::resources::crd;
 use crate::resources::registry::ResourceDef;
 use crate::store::{Expect, Stored, WriteError};
-use crate::wire::negotiate::Form;
-use crate::wire::path::ResourcePath;
-use crate::wire::query::Query;
 
 /// The default grace period of a running pod.
 const DEFAULT_POD_GRACE_SECONDS: i64 = 30;
-
-/// The maximum number of attempts when the object changes concurrently.
-const DELETE_ATTEMPTS: usize = 5;
 
 /// The body of a deletion, `meta.k8s.io/v1` `DeleteOptions`.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -50,7 +44,7 @@ impl DeleteOptions {
         let mut options: Self = if call.body.iter().all(u8::is_ascii_whitespace) {
             Self::default()
         } else {
-            serde_json::from_slice(&call.body).map_err(|e| {
+            serde_json::from_value(decode::body(call)?.0).map_err(|e| {
                 ApiError::bad_request(format!("couldn't decode the deletion's options: {e}"))
             })?
         };
@@ -77,13 +71,53 @@ impl DeleteOptions {
                 )],
             ));
         }
+        if let (Some(policy), Some(_)) = (&options.propagation_policy, options.orphan_dependents) {
+            let error = FieldError::invalid(
+                "propagationPolicy",
+                &json!(policy),
+                "orphanDependents and deletionPropagation cannot be both set",
+            );
+            return Err(ApiError::invalid(
+                &Subject::new("meta.k8s.io", "DeleteOptions", ""),
+                &[error],
+            ));
+        }
+        if call.builtin_kind() == "Job"
+            && options.propagation_policy.is_none()
+            && options.orphan_dependents.is_none()
+        {
+            call.warnings.add("child pods are preserved by default when jobs are deleted; set propagationPolicy=Background to remove them or set propagationPolicy=Orphan to suppress this warning");
+        }
         Ok(options)
     }
 
-    fn finalizer(&self) -> Option<&'static str> {
+    /// Deletes exactly this revision. There is no kubelet to wait for.
+    pub(super) fn of_collector(object: &Stored, finalizer: Option<&str>) -> Self {
+        let policy = match finalizer {
+            Some(ORPHAN) => "Orphan",
+            Some(_) => "Foreground",
+            None => "Background",
+        };
+        Self {
+            grace_period_seconds: Some(0),
+            propagation_policy: Some(policy.to_owned()),
+            preconditions: Some(Preconditions {
+                uid: None,
+                resource_version: Some(object.revision.to_string()),
+            }),
+            ..Self::default()
+        }
+    }
+
+    /// Returns the collector's finalizer: by option, else the present one, else the kind's default.
+    fn finalizer(&self, kind: &str, present: &[&str]) -> Option<&'static str> {
         match (self.propagation_policy.as_deref(), self.orphan_dependents) {
-            (Some("Foreground"), _) => Some("foregroundDeletion"),
-            (Some("Orphan"), _) | (None, Some(true)) => Some("orphan"),
+            (Some("Foreground"), _) => Some(FOREGROUND),
+            (Some("Orphan"), _) | (_, Some(true)) => Some(ORPHAN),
+            (None, None) => [ORPHAN, FOREGROUND]
+                .into_iter()
+                .find(|name| present.contains(name))
+                .or(matches!(kind, "Job" | "ReplicationController").then_some(ORPHAN)),
             _ => None,
         }
     }
@@ -103,7 +137,7 @@ pub(super) enum Deleted {
 
 pub(super) fn success(call: &Call, stored: &Stored) -> Value {
     let mut details = json!({
-        "name": stored.key.name, "kind": call.def.plural, "uid": stored.uid,
+        "name": stored.key.name, "kind": call.def.plural, "uid": stored.uid(),
     });
     if !call.def.group.is_empty() {
         details["group"] = json!(call.def.group);
@@ -120,26 +154,7 @@ pub(crate) async fn delete_as_server(
     def: &Arc<ResourceDef>,
     stored: Arc<Stored>,
 ) -> ApiResult<()> {
-    let namespace = Some(stored.key.namespace.clone()).filter(|n| !n.is_empty());
-    let call = Call {
-        server: server.clone(),
-        def: def.clone(),
-        path: ResourcePath {
-            group: def.group.clone(),
-            version: def.storage_version.clone(),
-            namespace,
-            plural: def.plural.clone(),
-            name: Some(stored.key.name.clone()),
-            subresource: None,
-        },
-        query: Query::default(),
-        form: Form::Object,
-        content_type: String::new(),
-        body: Bytes::new(),
-        manager: String::new(),
-        user: Arc::new(UserInfo::server()),
-        counted: false,
-    };
+    let call = Call::of_server(server, &def.key, &stored.key)?;
     match delete_object(&call, stored, &DeleteOptions::default()).await {
         Err(error) if error.reason != "NotFound" => Err(error),
         _ => Ok(()),
@@ -151,12 +166,22 @@ pub(super) async fn delete_object(
     mut current: Arc<Stored>,
     options: &DeleteOptions,
 ) -> ApiResult<Deleted> {
+    if &*call.def.key == NAMESPACES
+        && matches!(
+            &*current.key.name,
+            "default" | "kube-system" | "kube-public"
+        )
+    {
+        return Err(ApiError::forbidden(
+            &call.subject(&current.key.name),
+            "this namespace may not be deleted",
+        ));
+    }
     let dry_run = call.dry_run() || options.dry_run.as_ref().is_some_and(|d| !d.is_empty());
-    let mut attempts = DELETE_ATTEMPTS;
+
     loop {
-        attempts -= 1;
         check_preconditions(call, &current, options)?;
-        let old = current.value();
+        let old = call.load(&current);
         call.admit(
             Operation::Delete,
             &current.key.name,
@@ -165,21 +190,28 @@ pub(super) async fn delete_object(
         )?;
         let new = marked(call, &old, options);
         let finished = is_finished(&call.def.key, &new);
+        // Only a pod is marked even if nothing holds it.
+        let new = if finished && call.builtin_kind() != "Pod" {
+            old.clone()
+        } else {
+            new
+        };
         if dry_run {
-            return Ok(Deleted::DryRun(if finished {
-                success(call, &current)
-            } else {
+            let has_object = !finished || call.def.builtin.is_some_and(|b| b.returns_deleted);
+            return Ok(Deleted::DryRun(if has_object {
                 new
+            } else {
+                success(call, &current)
             }));
         }
         if !finished && new == old {
             return Ok(Deleted::AlreadyWaiting(current));
         }
         let server = &call.server;
-        let result = if finished {
-            // The final state is the stored one with a new revision.
+        let removes = finished && (current.deleting || call.builtin_kind() != "Pod");
+        let result = if removes {
             server
-                .remove(&call.def, &current.key, current.revision, old)
+                .remove(&call.def, &current.key, current.revision, new)
                 .await
         } else {
             server
@@ -192,6 +224,17 @@ pub(super) async fn delete_object(
                 .await
         };
         match result {
+            Ok(marked) if finished && !removes => {
+                // The garbage collector may have been faster.
+                return match server
+                    .remove(&call.def, &marked.key, marked.revision, marked.value())
+                    .await
+                {
+                    Ok(gone) => Ok(Deleted::Gone(gone)),
+                    Err(WriteError::Missing) => Ok(Deleted::Gone(marked)),
+                    Err(error) => Err(call.write_error(&marked.key.name, error)),
+                };
+            }
             Ok(stored) => {
                 return Ok(if finished {
                     Deleted::Gone(stored)
@@ -199,7 +242,7 @@ pub(super) async fn delete_object(
                     Deleted::Waiting(stored)
                 });
             }
-            Err(WriteError::Modified) if attempts > 0 => {
+            Err(WriteError::Modified) => {
                 current = server
                     .store
                     .get(&call.def.key, &current.key)
@@ -219,13 +262,13 @@ fn check_preconditions(call: &Call, current: &Stored, options: &DeleteOptions) -
     if let Some(uid) = preconditions
         .uid
         .as_ref()
-        .filter(|uid| **uid != current.uid)
+        .filter(|uid| **uid != current.uid())
     {
         return Err(ApiError::conflict(
             &subject,
             &format!(
                 "the UID in the precondition ({uid}) does not match the UID in record ({}). The object might have been deleted and then recreated",
-                current.uid
+                current.uid()
             ),
         ));
     }
@@ -248,14 +291,12 @@ fn check_preconditions(call: &Call, current: &Stored, options: &DeleteOptions) -
 /// Returns the object marked for deletion.
 fn marked(call: &Call, old: &Value, options: &DeleteOptions) -> Value {
     let mut new = old.clone();
-    if let Some(finalizer) = options.finalizer()
-        && !object::finalizers(old).contains(&finalizer)
-        && !object::is_deleting(old)
-    {
-        let mut finalizers = object::finalizers(old);
-        finalizers.push(finalizer);
-        let finalizers = json!(finalizers);
-        object::set_meta(&mut new, "finalizers", finalizers);
+    let wanted = options.finalizer(call.builtin_kind(), &object::finalizers(old));
+    new["metadata"].retain_items("finalizers", |name| {
+        name.as_str() == wanted || !matches!(name.text(), ORPHAN | FOREGROUND)
+    });
+    if let Some(finalizer) = wanted {
+        new["metadata"].add_item("finalizers", finalizer);
     }
     let grace = grace_seconds(call, old, options);
     if object::is_deleting(old) {
@@ -276,7 +317,11 @@ fn marked(call: &Call, old: &Value, options: &DeleteOptions) -> Value {
     if object::generation(old) > 0 {
         object::set_meta(&mut new, "generation", json!(object::generation(old) + 1));
     }
+    if &*call.def.key == CRDS {
+        new["metadata"].add_item("finalizers", crd::CLEANUP_FINALIZER);
+    }
     if &*call.def.key == NAMESPACES {
+        new["metadata"].remove("deletionGracePeriodSeconds");
         new["status"]["phase"] = json!("Terminating");
     }
     new

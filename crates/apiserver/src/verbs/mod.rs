@@ -1,11 +1,13 @@
 //! The API verbs and the state they share.
 //!
-//! A verb takes a [`call::Call`] and returns a [`call::Outcome`]. The verbs are in [`read`],
+//! A verb takes a [`call::Call`] and returns a [`call::Answer`]. The verbs are in [`read`],
 //! [`watch`], [`mod@write`], [`patch`], [`apply`], [`scale`] and [`delete`].
 
 mod access_review;
 mod apply;
+pub(crate) mod backup;
 mod blocking_pool;
+pub(crate) mod builtin_admission;
 pub(crate) mod call;
 pub(crate) mod crd_lifecycle;
 mod decode;
@@ -13,8 +15,11 @@ pub(crate) mod delete;
 mod escalation;
 pub(crate) mod field_manager;
 mod graceful_deletion;
+pub(crate) mod internal;
+mod list_stream;
 mod pages;
 pub(crate) mod patch;
+pub(crate) mod policies;
 pub(crate) mod read;
 pub(crate) mod scale;
 pub(crate) mod state;

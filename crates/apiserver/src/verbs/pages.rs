@@ -11,42 +11,30 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
 use crate::model::api_error::{ApiError, ApiResult};
-use crate::store::Stored;
+use crate::store::Snapshot;
 
 /// The maximum number of paginated lists in progress.
 const OPEN_LISTS: usize = 64;
 
-/// The snapshot behind a paginated list.
-#[derive(Debug)]
-pub(crate) struct Snapshot {
-    id: u64,
-    pub(crate) revision: u64,
-    pub(crate) objects: Vec<Arc<Stored>>,
-}
-
 /// The lists in progress.
 #[derive(Debug, Default)]
-pub(crate) struct Pages(Mutex<VecDeque<Arc<Snapshot>>>);
+pub(crate) struct Pages(Mutex<VecDeque<(u64, Arc<Snapshot>)>>);
 
 impl Pages {
-    /// Caches a list and assigns it an ID.
-    pub(crate) fn keep(&self, revision: u64, objects: Vec<Arc<Stored>>) -> Arc<Snapshot> {
-        let snapshot = Arc::new(Snapshot {
-            id: rand::random(),
-            revision,
-            objects,
-        });
+    /// Keeps a list, and returns the token for its page that starts at `offset`.
+    pub(crate) fn token(&self, snapshot: &Arc<Snapshot>, offset: usize) -> String {
         let mut open = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = open
+            .iter()
+            .position(|(_, kept)| Arc::ptr_eq(kept, snapshot));
+        let id = known
+            .and_then(|at| open.remove(at))
+            .map_or_else(rand::random, |(id, _)| id);
         if open.len() == OPEN_LISTS {
             open.pop_front();
         }
-        open.push_back(snapshot.clone());
-        snapshot
-    }
-
-    /// The token for the page that starts at `offset`.
-    pub(crate) fn token(snapshot: &Snapshot, offset: usize) -> String {
-        URL_SAFE_NO_PAD.encode(format!("{}:{offset}", snapshot.id))
+        open.push_back((id, snapshot.clone()));
+        URL_SAFE_NO_PAD.encode(format!("{id}:{offset}"))
     }
 
     /// Resolves a continue token to its list and offset.
@@ -62,12 +50,15 @@ impl Pages {
         let id: u64 = id.parse().map_err(|_| invalid())?;
         let offset: usize = offset.parse().map_err(|_| invalid())?;
         let open = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let snapshot = open.iter().find(|s| s.id == id).cloned().ok_or_else(|| {
+        let found = open
+            .iter()
+            .find(|(kept, snapshot)| *kept == id && snapshot.get(0).is_some());
+        let (_, snapshot) = found.cloned().ok_or_else(|| {
             ApiError::expired(
                 "The provided continue parameter is too old to display a consistent list result. You can start a new list without the continue parameter.",
             )
         })?;
-        if offset > snapshot.objects.len() {
+        if offset > snapshot.len {
             return Err(invalid());
         }
         Ok((snapshot, offset))
@@ -82,17 +73,20 @@ mod tests {
     #[test]
     fn tokens_resume_their_list_and_expire() {
         let pages = Pages::default();
-        let snapshot = pages.keep(7, Vec::new());
-        let token = Pages::token(&snapshot, 0);
+        let object = Arc::new(crate::store::Stored::new(serde_json::json!({}), &[]));
+        let budget = crate::model::budget::Budget::new(0);
+        let list = || Arc::new(Snapshot::new(7, vec![object.clone()], &budget));
+        let snapshot = list();
+        let token = pages.token(&snapshot, 0);
         assert_eq!(pages.resume(&token).unwrap().0.revision, 7);
         assert_eq!(pages.resume("%").unwrap_err().code, StatusCode::BAD_REQUEST);
-        let beyond = Pages::token(&snapshot, 1);
+        let beyond = pages.token(&snapshot, 2);
         assert_eq!(
             pages.resume(&beyond).unwrap_err().code,
             StatusCode::BAD_REQUEST
         );
         for _ in 0..OPEN_LISTS {
-            pages.keep(8, Vec::new());
+            pages.token(&list(), 0);
         }
         assert_eq!(pages.resume(&token).unwrap_err().code, StatusCode::GONE);
     }

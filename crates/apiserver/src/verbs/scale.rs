@@ -6,7 +6,7 @@ use http::StatusCode;
 use muster_apimachinery::labels::selector_text;
 use serde_json::{Value, json};
 
-use super::call::{Answer, Call, Outcome};
+use super::call::{Answer, Call};
 use super::write::{Written, update_object};
 use super::{apply, crd_lifecycle};
 use crate::model::api_error::{ApiError, ApiResult, Subject};
@@ -17,36 +17,46 @@ use crate::resources::registry::Scale;
 use crate::resources::strategy::Part;
 use crate::store::Stored;
 
-pub(crate) fn get(call: &Call) -> ApiResult<Outcome> {
+pub(crate) fn get(call: &Call) -> ApiResult<Answer> {
     let stored = call.stored()?;
-    Ok(Answer::Value(StatusCode::OK, view(paths(call)?, &stored.value())).into())
+    Ok(Answer::Value(
+        StatusCode::OK,
+        view(paths(call)?, &stored.value()),
+    ))
 }
 
 /// Updates or patches the Scale.
-pub(crate) async fn change(call: &Call, is_patch: bool) -> ApiResult<Outcome> {
+pub(crate) async fn change(call: &Call, is_patch: bool) -> ApiResult<Answer> {
     let paths = paths(call)?;
-    let current = call.stored()?;
-    let mut scale = view(paths, &current.value());
     if is_patch && call.is_apply() {
         return apply_scale(call, paths).await;
     }
-    if is_patch {
-        let kind = PatchKind::of(&call.content_type, true)?;
-        Patch::parse(kind, &call.body)?.apply(&mut scale, None)?;
-    } else {
-        scale = crate::verbs::decode::body(call)?;
+    loop {
+        let current = call.stored()?;
+        let mut scale = view(paths, &current.value());
+        if is_patch {
+            let kind = PatchKind::of(&call.content_type, true)?;
+            call.reserve_for(&call.body, usize::MAX)?;
+            Patch::parse(kind, &call.body)?
+                .0
+                .apply(&mut scale, None, &|json| call.reserve_added(json))?;
+        } else {
+            scale = crate::verbs::decode::body(call)?.0;
+        }
+        match set_replicas(call, paths, &current, &scale).await {
+            Err(error) if call.lost_race(&error, Some(&current)) => {}
+            written => return finish(call, paths, &written?).await,
+        }
     }
-    let written = set_replicas(call, paths, &current, &scale).await?;
-    finish(call, paths, &written).await
 }
 
 /// Applies a Scale as a partial object that sets only the replicas.
-async fn apply_scale(call: &Call, paths: &Scale) -> ApiResult<Outcome> {
-    let (scale, _) = apply::parse(&call.body)?;
+async fn apply_scale(call: &Call, paths: &Scale) -> ApiResult<Answer> {
+    let (scale, _) = apply::parse(call)?;
     apply::check_type(&scale, "autoscaling/v1", "Scale")?;
     let replicas = replicas(&scale)?;
     let mut applied = json!({
-        "apiVersion": call.api_version(), "kind": call.def.kind,
+        "apiVersion": call.api_version, "kind": call.def.kind,
         "metadata": scale.get("metadata").cloned().unwrap_or_default(),
     });
     set_path(&mut applied, &paths.spec_replicas, json!(replicas));
@@ -54,11 +64,11 @@ async fn apply_scale(call: &Call, paths: &Scale) -> ApiResult<Outcome> {
     finish(call, paths, &written).await
 }
 
-async fn finish(call: &Call, paths: &Scale, written: &Written) -> ApiResult<Outcome> {
+async fn finish(call: &Call, paths: &Scale, written: &Written) -> ApiResult<Answer> {
     if let Written::Stored(stored) = written {
         crd_lifecycle::after_write(&call.server, &call.def, stored).await?;
     }
-    Ok(Answer::Value(StatusCode::OK, view(paths, &written.value())).into())
+    Ok(Answer::Value(StatusCode::OK, view(paths, &written.value())))
 }
 
 fn paths(call: &Call) -> ApiResult<&Scale> {
@@ -82,8 +92,7 @@ async fn set_replicas(
         )));
     }
     let replicas = replicas(scale)?;
-    let mut new = current.value();
-    new["apiVersion"] = json!(call.api_version());
+    let mut new = call.load(current);
     for field in ["resourceVersion", "uid"] {
         let given = object::meta_str(scale, field);
         if !given.is_empty() {
@@ -91,7 +100,7 @@ async fn set_replicas(
         }
     }
     set_path(&mut new, &paths.spec_replicas, json!(replicas));
-    update_object(call, Part::Main, current, new).await
+    update_object(call, Part::Main, current, call.load(current), new).await
 }
 
 /// Returns the desired replicas of a Scale.

@@ -1,16 +1,20 @@
 //! The state that all requests to one server share.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, Weak};
 
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
 use super::blocking_pool::BlockingPool;
 use super::pages::Pages;
+use super::policies::Policies;
 use super::stats::Meter;
 use crate::authz::admission::Admission;
+use crate::authz::tokens::Tokens;
 use crate::authz::{Authorization, Authorizer};
+use crate::model::budget::Budget;
 use crate::model::object;
+use crate::resources::conversion;
 use crate::resources::registry::{Registry, ResourceDef};
 use crate::store::{Expect, ObjectKey, Store, Stored, WriteError};
 
@@ -20,10 +24,23 @@ pub(crate) struct ServerState {
     pub(crate) registry: Registry,
     pub(crate) admission: Option<Arc<dyn Admission>>,
     pub(crate) authorizer: Authorizer,
+    pub(crate) policies: Policies,
+    /// The tokens of each listener.
+    pub(crate) tokens: Mutex<Vec<Weak<Tokens>>>,
+    /// The memory of requests over HTTPS.
+    pub(crate) remote_budget: Arc<Budget>,
+    /// The memory of requests in process. It has no limit, so remote clients cannot starve them.
+    pub(crate) local_budget: Arc<Budget>,
     pub(crate) meter: Meter,
     pub(crate) pages: Pages,
     pub(crate) blocking_pool: BlockingPool,
     pub(crate) stopping: CancellationToken,
+}
+
+impl Drop for ServerState {
+    fn drop(&mut self) {
+        self.stopping.cancel();
+    }
 }
 
 impl ServerState {
@@ -32,6 +49,7 @@ impl ServerState {
         registry: Registry,
         admission: Option<Arc<dyn Admission>>,
         authorization: Authorization,
+        request_bytes: usize,
     ) -> Self {
         let store = Arc::new(store);
         Self {
@@ -39,6 +57,10 @@ impl ServerState {
             store,
             registry,
             admission,
+            policies: Policies::default(),
+            tokens: Mutex::default(),
+            remote_budget: Budget::new(request_bytes),
+            local_budget: Budget::new(usize::MAX),
             meter: Meter::default(),
             pages: Pages::default(),
             blocking_pool: BlockingPool::default(),
@@ -52,11 +74,11 @@ impl ServerState {
         def: &ResourceDef,
         key: &ObjectKey,
         expect: Expect,
-        object: Value,
+        mut object: Value,
     ) -> Result<Arc<Stored>, WriteError> {
         self.store
             .put(&def.key, key, expect, |revision| {
-                sealed(def, object, revision)
+                sealed(def, &mut object, revision)
             })
             .await
     }
@@ -67,20 +89,21 @@ impl ServerState {
         def: &ResourceDef,
         key: &ObjectKey,
         revision: u64,
-        object: Value,
+        mut object: Value,
     ) -> Result<Arc<Stored>, WriteError> {
         self.store
             .remove(&def.key, key, revision, |revision| {
-                sealed(def, object, revision)
+                sealed(def, &mut object, revision)
             })
             .await
     }
 }
 
-/// Sets the object's revision and serialises it for storage.
-fn sealed(def: &ResourceDef, mut object: Value, revision: u64) -> Stored {
+/// Sets the object's revision and serialises it. This runs under the store's lock, so the caller
+/// frees the tree.
+fn sealed(def: &ResourceDef, object: &mut Value, revision: u64) -> Stored {
     object["kind"] = json!(def.kind);
-    object["apiVersion"] = json!(def.storage_api_version());
-    object::set_meta(&mut object, "resourceVersion", json!(revision.to_string()));
-    Stored::new(object, &def.selectable)
+    conversion::convert(object, &def.storage_api_version);
+    object::set_meta(object, "resourceVersion", json!(revision.to_string()));
+    Stored::encode(object, &def.selectable)
 }

@@ -1,23 +1,23 @@
 //! The watch verb: a backlog, then live events, with bookmarks and a timeout.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::stream;
 use serde_json::{Value, json};
-use tokio::sync::mpsc;
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 
-use super::call::{Answer, Call, Outcome};
+use super::call::{Answer, Call};
 use super::read::{Selection, list_options_error, revision_parameter};
 use super::stats::OpenWatch;
-use super::table;
+use super::table::Table;
 use crate::model::api_error::{ApiError, ApiResult};
 use crate::model::field_error::FieldError;
 use crate::model::object;
-use crate::store::{Event, EventKind, QueuedEvent, Stored};
+use crate::store::{Event, Stored, Subscription};
+use crate::wire::body::ApiBody;
+use crate::wire::encoding::Encoding;
 use crate::wire::negotiate::Form;
 
 /// The interval between bookmarks, as in kube-apiserver.
@@ -30,12 +30,13 @@ const MIN_WATCH: Duration = Duration::from_secs(30 * 60);
 const INITIAL_EVENTS_END: &str = "k8s.io/initial-events-end";
 
 struct Watch {
-    call: Call,
+    call: Arc<Call>,
     selection: Selection,
-    backlog: VecDeque<Arc<Event>>,
-    /// Sent after the backlog.
-    after_backlog: Option<Bytes>,
-    events: mpsc::Receiver<QueuedEvent>,
+    subscription: Subscription,
+    /// The position in the subscription's initial objects.
+    position: usize,
+    /// A bookmark follows the initial objects.
+    mark_initial_end: bool,
     bookmarks: Option<Interval>,
     /// Highest revision sent.
     seen: u64,
@@ -44,13 +45,13 @@ struct Watch {
     _open: Option<OpenWatch>,
 }
 
-pub(crate) fn watch(call: Call) -> ApiResult<Outcome> {
+pub(crate) fn watch(call: Arc<Call>) -> ApiResult<Answer> {
     let selection = Selection::of(&call)?;
     let initial = initial_events(&call)?;
     let asked = revision_parameter(&call)?;
     let timeout = match call.query.get("timeoutSeconds").map(str::parse::<u64>) {
         None | Some(Ok(0)) => MIN_WATCH.mul_f64(1.0 + rand::random::<f64>()),
-        Some(Ok(seconds)) => Duration::from_secs(seconds),
+        Some(Ok(seconds)) => Duration::from_secs(seconds.min(u32::MAX.into())),
         Some(Err(e)) => {
             return Err(ApiError::bad_request(format!(
                 "invalid timeoutSeconds: {e}"
@@ -71,13 +72,15 @@ pub(crate) fn watch(call: Call) -> ApiResult<Outcome> {
                 "too old resource version: {asked} ({})",
                 too_old.oldest
             ));
-            let line = line("ERROR", &error.to_value());
-            return Ok(Answer::Lines(Box::pin(stream::iter([line]))).into());
+            let error = frame(&call, "ERROR", &error.to_value());
+            return Ok(Answer::Stream(ApiBody::whole(error)));
         }
     };
+    // A shutdown only ends the watches that are registered by then.
+    if call.server.stopping.is_cancelled() {
+        return Err(ApiError::shutting_down());
+    }
     let with_bookmarks = call.query.flag("allowWatchBookmarks");
-    let after_backlog = (initial == Some(true) && with_bookmarks)
-        .then(|| bookmark(&call, subscription.revision, true));
     let bookmarks = with_bookmarks.then(|| {
         let mut interval =
             tokio::time::interval_at(Instant::now() + BOOKMARK_INTERVAL, BOOKMARK_INTERVAL);
@@ -89,17 +92,21 @@ pub(crate) fn watch(call: Call) -> ApiResult<Outcome> {
         .then(|| call.server.meter.open_watch(&call.def.key));
     let watch = Watch {
         selection,
-        backlog: subscription.backlog.into(),
-        after_backlog,
-        events: subscription.events,
+        subscription,
+        position: 0,
+        mark_initial_end: initial == Some(true) && with_bookmarks,
         bookmarks,
-        seen: after.unwrap_or(subscription.revision),
+        seen: after.unwrap_or_default(),
         deadline: Instant::now() + timeout,
         columns_sent: false,
         _open: open,
         call,
     };
-    Ok(Answer::Lines(Box::pin(stream::unfold(watch, next))).into())
+    let frames = stream::unfold(Box::new(watch), async |mut watch| {
+        let frame = watch.next().await?;
+        Some((Ok(watch.call.budget.track(frame)), watch))
+    });
+    Ok(Answer::Stream(ApiBody::stream(0, frames)))
 }
 
 /// Parses `sendInitialEvents` and validates the related parameters.
@@ -122,43 +129,6 @@ fn initial_events(call: &Call) -> ApiResult<Option<bool>> {
     Ok(Some(matches!(text, "true" | "1")))
 }
 
-async fn next(mut watch: Watch) -> Option<(Bytes, Watch)> {
-    loop {
-        if let Some(event) = watch.backlog.pop_front() {
-            watch.seen = watch.seen.max(event.revision());
-            if let Some(line) = watch.line(&event) {
-                return Some((line, watch));
-            }
-            continue;
-        }
-        if let Some(line) = watch.after_backlog.take() {
-            return Some((line, watch));
-        }
-        let server = watch.call.server.clone();
-        let event = tokio::select! {
-            biased;
-            () = server.stopping.cancelled() => return None,
-            queued = watch.events.recv() => queued?.0,
-            () = tokio::time::sleep_until(watch.deadline) => return None,
-            () = tick(&mut watch.bookmarks) => {
-                // Read this before checking the queue, so that every event up to it is already
-                // queued.
-                let revision = server.store.published();
-                if watch.events.is_empty() && revision > watch.seen {
-                    watch.seen = revision;
-                    let line = bookmark(&watch.call, revision, false);
-                    return Some((line, watch));
-                }
-                continue;
-            }
-        };
-        watch.seen = watch.seen.max(event.revision());
-        if let Some(line) = watch.line(&event) {
-            return Some((line, watch));
-        }
-    }
-}
-
 async fn tick(interval: &mut Option<Interval>) {
     match interval {
         Some(interval) => {
@@ -169,63 +139,114 @@ async fn tick(interval: &mut Option<Interval>) {
 }
 
 impl Watch {
+    /// Returns the next frame, or `None` when the watch has ended.
+    async fn next(&mut self) -> Option<Bytes> {
+        while let Some(initial) = self.subscription.initial.clone() {
+            tokio::task::consume_budget().await;
+            self.call.budget.available().await;
+            if self.position == initial.len {
+                (self.subscription.initial, self.seen) = (None, initial.revision);
+                if self.mark_initial_end {
+                    return Some(bookmark(&self.call, self.seen, true));
+                }
+                break;
+            }
+            let Some(object) = initial.get(self.position) else {
+                // The objects are not in revision order, so the client must not resume from one.
+                self.subscription.initial = None;
+                self.subscription.events.revoke();
+                return Some(frame(
+                    &self.call,
+                    "ERROR",
+                    &ApiError::expired("the initial events have expired").to_value(),
+                ));
+            };
+            self.position += 1;
+            if self.selection.matches(&object) {
+                return Some(self.render("ADDED", &object));
+            }
+        }
+        loop {
+            tokio::task::consume_budget().await;
+            tokio::select! {
+                biased;
+                () = self.subscription.events.ready() => {}
+                () = tokio::time::sleep_until(self.deadline) => {
+                    return self.bookmarks.take().and_then(|_| self.progress());
+                }
+                () = tick(&mut self.bookmarks) => match self.progress() {
+                    None => continue,
+                    bookmark => return bookmark,
+                },
+            }
+            self.call.budget.available().await;
+            let event = self.subscription.events.pop()?;
+            if let Some(frame) = self.event(&event) {
+                self.seen = event.revision();
+                return Some(frame);
+            }
+        }
+    }
+
+    /// Returns a bookmark if the store has moved on, even if only other objects have changed.
+    fn progress(&mut self) -> Option<Bytes> {
+        // Read this first, so that every event up to it is already queued.
+        let revision = self.call.server.store.revision();
+        (self.subscription.events.is_caught_up() && revision > self.seen).then(|| {
+            self.seen = revision;
+            bookmark(&self.call, revision, false)
+        })
+    }
+
     /// Encodes the event for this watch, or returns `None` if it does not match.
-    fn line(&mut self, event: &Event) -> Option<Bytes> {
+    fn event(&mut self, event: &Event) -> Option<Bytes> {
         let before = event
             .previous
             .as_ref()
-            .is_some_and(|o| self.selection.matches(o));
-        let after = event.kind != EventKind::Deleted && self.selection.matches(&event.object);
-        let kind = match (before, after) {
-            (false, false) => return None,
-            (false, true) => EventKind::Added,
-            (true, true) => EventKind::Modified,
-            (true, false) => EventKind::Deleted,
+            .filter(|o| self.selection.matches(o));
+        let kind = match (
+            before,
+            !event.removed && self.selection.matches(&event.object),
+        ) {
+            (None, false) => return None,
+            (None, true) => "ADDED",
+            (Some(_), true) => "MODIFIED",
+            (Some(_), false) if event.removed => "DELETED",
+            // An object that stops matching is reported as deleted, with its previous state.
+            (Some(before), false) => {
+                let mut value = before.value();
+                object::set_meta(
+                    &mut value,
+                    "resourceVersion",
+                    event.revision().to_string().into(),
+                );
+                return Some(self.render("DELETED", &Stored::new(value, &[])));
+            }
         };
-        // An object that stops matching is reported as deleted, with its previous state.
-        let left = kind == EventKind::Deleted && event.kind != EventKind::Deleted;
-        if left && let Some(previous) = &event.previous {
-            let mut value = previous.value();
-            object::set_meta(
-                &mut value,
-                "resourceVersion",
-                Value::String(event.revision().to_string()),
-            );
-            let gone = Event::new(kind, Arc::new(Stored::new(value, &[])), None);
-            return Some(self.render(&gone, kind));
+        let (call, encoding) = (&self.call, self.call.media.encoding);
+        if encoding == Encoding::Protobuf
+            && call.media.form == Form::Object
+            && call.api_version == call.def.storage_api_version
+        {
+            let object = event.protobuf(|| encoding.encode(&event.object.value()));
+            return Some(encoding.watch_frame(kind, &object));
         }
-        Some(self.render(event, kind))
+        Some(self.render(kind, &event.object))
     }
 
-    fn render(&mut self, event: &Event, kind: EventKind) -> Bytes {
-        let call = &self.call;
-        match call.form {
-            Form::Table => {
-                let metadata = json!({"resourceVersion": event.revision().to_string()});
-                let table = table::render(
-                    call,
-                    &metadata,
-                    std::slice::from_ref(&event.object),
-                    !self.columns_sent,
-                );
-                self.columns_sent = true;
-                line(kind.as_str(), &table)
-            }
-            Form::Metadata => event.line(kind, true),
-            Form::Object | Form::AggregatedDiscovery => {
-                if call.def.storage_version == call.path.version {
-                    event.line(kind, false)
-                } else {
-                    let bytes = event.object.bytes_as(&call.def.kind, &call.api_version());
-                    crate::store::watch_line(kind.as_str(), &bytes)
-                }
-            }
+    fn render(&mut self, kind: &str, object: &Stored) -> Bytes {
+        let (call, encoding) = (&self.call, self.call.media.encoding);
+        if call.media.form == Form::Table {
+            let with_columns = !std::mem::replace(&mut self.columns_sent, true);
+            return frame(call, kind, &Table::of_one(call, object, with_columns));
         }
+        encoding.watch_frame(kind, &encoding.transcode(call.json(object)))
     }
 }
 
-fn line(kind: &str, object: &Value) -> Bytes {
-    crate::store::watch_line(kind, object.to_string().as_bytes())
+fn frame(call: &Call, kind: &str, object: &Value) -> Bytes {
+    let encoding = call.media.encoding;
+    encoding.watch_frame(kind, &encoding.encode(object))
 }
 
 fn bookmark(call: &Call, revision: u64, initial_end: bool) -> Bytes {
@@ -233,7 +254,7 @@ fn bookmark(call: &Call, revision: u64, initial_end: bool) -> Bytes {
     if initial_end {
         metadata["annotations"] = json!({INITIAL_EVENTS_END: "true"});
     }
-    let (kind, api_version) = match call.form {
+    let (kind, api_version) = match call.media.form {
         Form::Metadata => (
             "PartialObjectMetadata".to_owned(),
             "meta.k8s.io/v1".to_owned(),
@@ -248,11 +269,12 @@ fn bookmark(call: &Call, revision: u64, initial_end: bool) -> Bytes {
                     "metadata": metadata,
                 }}],
             });
-            return line("BOOKMARK", &table);
+            return frame(call, "BOOKMARK", &table);
         }
-        _ => (call.def.kind.clone(), call.api_version()),
+        _ => (call.def.kind.clone(), call.api_version.clone()),
     };
-    line(
+    frame(
+        call,
         "BOOKMARK",
         &json!({"kind": kind, "apiVersion": api_version, "metadata": metadata}),
     )

@@ -5,14 +5,15 @@ use std::sync::Arc;
 use http::StatusCode;
 use serde_json::{Value, json};
 
-use super::call::{Answer, Call, Outcome};
+use super::call::{Answer, Call};
 use super::decode::{self, FieldValidation};
 use super::graceful_deletion::is_finished;
-use super::{access_review, crd_lifecycle, escalation};
+use super::{access_review, builtin_admission, crd_lifecycle, escalation, policies};
 use crate::authz::admission::Operation;
 use crate::authz::attributes::{Attributes, ResourceAccess};
 use crate::model::api_error::{ApiError, ApiResult};
 use crate::model::field_error::FieldError;
+use crate::model::object::MAX_BYTES;
 use crate::model::{object, validation};
 use crate::resources::managed;
 use crate::resources::strategy::{self, Part};
@@ -20,10 +21,6 @@ use crate::store::{Expect, ObjectKey, Stored, WriteError};
 
 /// Names tried for one `generateName` before the collision is reported.
 const GENERATE_NAME_ATTEMPTS: usize = 8;
-
-/// The size as JSON up to which clients can grow an object. It leaves room for a mirrored work of
-/// 4 MiB, a status as large as a request, and metadata.
-const MAX_OBJECT_BYTES: usize = 8 << 20;
 
 /// The result of a write.
 pub(crate) enum Written {
@@ -50,25 +47,27 @@ impl Written {
     }
 }
 
-pub(crate) async fn create(call: &Call) -> ApiResult<Outcome> {
-    let body = decode::body(call)?;
-    let mut decoded = decode::object(call, body, FieldValidation::of(call)?)?;
+pub(crate) async fn create(call: &Call) -> ApiResult<Answer> {
+    let mut object = decode::object(call, decode::body(call)?, FieldValidation::of(call)?)?;
+    call.tracker().update(None, &mut object);
     if call.def.builtin.is_some_and(|b| b.review) {
-        return Ok(access_review::answer(call, decoded.object)?.into());
+        return access_review::answer(call, object);
     }
-    set_namespace(call, &mut decoded.object)?;
-    call.tracker().update(None, &mut decoded.object);
-    let generate = object::meta_str(&decoded.object, "name").is_empty()
-        && !object::meta_str(&decoded.object, "generateName").is_empty();
-    let mut attempts = if generate { GENERATE_NAME_ATTEMPTS } else { 1 };
-    let written = loop {
-        attempts -= 1;
-        match create_object(call, decoded.object.clone()).await {
-            Err(error) if error.reason == "AlreadyExists" && attempts > 0 => {}
-            other => break other?,
+    set_namespace(call, &mut object)?;
+    if object::meta_str(&object, "name").is_empty() {
+        for _ in 1..GENERATE_NAME_ATTEMPTS {
+            match create_object(call, object.clone()).await {
+                Err(error) if error.reason == "AlreadyExists" => {}
+                written => return finish(call, written?, StatusCode::CREATED).await,
+            }
         }
-    };
-    finish(call, written, StatusCode::CREATED, decoded.warnings).await
+    }
+    finish(
+        call,
+        create_object(call, object).await?,
+        StatusCode::CREATED,
+    )
+    .await
 }
 
 pub(super) fn set_namespace(call: &Call, object: &mut Value) -> ApiResult<()> {
@@ -113,26 +112,29 @@ pub(super) async fn create_object(call: &Call, mut object: Value) -> ApiResult<W
             "resourceVersion should not be set on objects to be created",
         ));
     }
-    if call.def.terminating {
+    // The type may have changed while the body was read.
+    if call
+        .server
+        .registry
+        .types()
+        .by_key(&call.def.key)
+        .is_none_or(|def| def.terminating)
+    {
         return Err(ApiError::method_not_allowed(
             "create not allowed while custom resource definition is terminating",
         ));
     }
     escalation::check(call, &object, None)?;
     strategy::prepare_create(&call.def, call.version(), &mut object);
+    builtin_admission::on_create(call, &mut object)?;
     check_size(&object, None)?;
-    let mut errors = Vec::new();
-    validation::validate_metadata(&object, call.def.name_rule, &mut errors);
-    strategy::validate(&call.def, call.version(), &object, None, &mut errors);
-    if !errors.is_empty() {
-        return Err(ApiError::invalid(&call.kind_subject(&name), &errors));
-    }
+    validate(call, &object, None)?;
     require_create(call)?;
     call.admit(Operation::Create, &name, &object, None)?;
     let key = ObjectKey::new(call.namespace(), &name);
     if let Some(existing) = call.server.store.get(&call.def.key, &key) {
         let subject = call.subject(&name);
-        return Err(if object::is_deleting(&existing.value()) {
+        return Err(if existing.deleting {
             ApiError::still_deleting(&subject)
         } else {
             ApiError::already_exists(&subject)
@@ -141,8 +143,13 @@ pub(super) async fn create_object(call: &Call, mut object: Value) -> ApiResult<W
     if call.dry_run() {
         return Ok(Written::DryRun(object));
     }
+    let expect = if call.def.namespaced {
+        Expect::AbsentInActiveNamespace
+    } else {
+        Expect::Absent
+    };
     call.server
-        .put(&call.def, &key, Expect::Absent, object)
+        .put(&call.def, &key, expect, object)
         .await
         .map(Written::Stored)
         .map_err(|e| call.write_error(&name, e))
@@ -165,7 +172,7 @@ fn check_namespace(call: &Call, name: &str) -> ApiResult<()> {
             namespace,
         )));
     };
-    if object::is_deleting(&found.value()) {
+    if found.deleting {
         return Err(ApiError::namespace_terminating(
             &call.subject(name),
             namespace,
@@ -174,14 +181,34 @@ fn check_namespace(call: &Call, name: &str) -> ApiResult<()> {
     Ok(())
 }
 
-pub(crate) async fn update(call: &Call, part: Part) -> ApiResult<Outcome> {
-    let body = decode::body(call)?;
-    let mut decoded = decode::object(call, body, FieldValidation::of(call)?)?;
-    check_name(call, &decoded.object)?;
-    object::set_meta(&mut decoded.object, "namespace", json!(call.path.namespace));
-    let current = call.stored()?;
-    let written = update_object(call, part, &current, decoded.object).await?;
-    finish(call, written, StatusCode::OK, decoded.warnings).await
+pub(crate) async fn update(call: &Call, part: Part) -> ApiResult<Answer> {
+    loop {
+        // A retry is rare, so it decodes again instead of every update keeping a copy.
+        let mut new = decode::object(call, decode::body(call)?, FieldValidation::of(call)?)?;
+        check_name(call, &new)?;
+        object::set_meta(&mut new, "namespace", json!(call.path.namespace));
+        let creates = part == Part::Main
+            && call.def.builtin.is_some_and(|b| b.create_on_update)
+            && object::meta_str(&new, "uid").is_empty();
+        let current = call.stored();
+        let (written, code) = match &current {
+            Ok(current) => (
+                update_object(call, part, current, call.load(current), new).await,
+                StatusCode::OK,
+            ),
+            Err(_) if creates => {
+                set_namespace(call, &mut new)?;
+                object::set_meta(&mut new, "resourceVersion", Value::Null);
+                call.tracker().update(None, &mut new);
+                (create_object(call, new).await, StatusCode::CREATED)
+            }
+            Err(missing) => return Err(missing.clone()),
+        };
+        match written {
+            Err(error) if call.lost_race(&error, current.as_ref().ok()) => {}
+            written => return finish(call, written?, code).await,
+        }
+    }
 }
 
 pub(super) fn check_name(call: &Call, object: &Value) -> ApiResult<()> {
@@ -211,7 +238,7 @@ pub(super) fn check_name(call: &Call, object: &Value) -> ApiResult<()> {
 /// Rejects a change of the UID.
 pub(super) fn check_uid(call: &Call, current: &Stored, target: &Value) -> ApiResult<()> {
     let uid = object::meta_str(target, "uid");
-    if uid.is_empty() || uid == current.uid {
+    if uid.is_empty() || uid == current.uid() {
         return Ok(());
     }
     let error = FieldError::invalid("metadata.uid", &json!(uid), "field is immutable");
@@ -219,27 +246,31 @@ pub(super) fn check_uid(call: &Call, current: &Stored, target: &Value) -> ApiRes
 }
 
 /// Runs the side effects of a write and builds the response.
-pub(super) async fn finish(
-    call: &Call,
-    written: Written,
-    code: StatusCode,
-    warnings: Vec<String>,
-) -> ApiResult<Outcome> {
-    let mut answer = written;
-    if let Written::Stored(stored) | Written::Gone(stored, _) = &answer {
+pub(super) async fn finish(call: &Call, written: Written, code: StatusCode) -> ApiResult<Answer> {
+    if let Written::Stored(stored) | Written::Gone(stored, _) = &written {
         crd_lifecycle::after_write(&call.server, &call.def, stored).await?;
-        if matches!(answer, Written::Stored(_))
-            && &*call.def.key == crate::resources::builtin::CRDS
-            && let Some(fresh) = call.server.store.get(&call.def.key, &stored.key)
-        {
-            // A CRD's status is set by the server in the same request.
-            answer = Written::Stored(fresh);
-        }
     }
-    Ok(Outcome {
-        answer: answer.answer(code),
-        warnings,
-    })
+    Ok(written.answer(code))
+}
+
+fn validate(call: &Call, object: &Value, old: Option<(Part, &Value)>) -> ApiResult<()> {
+    let mut errors = Vec::new();
+    validation::validate_metadata(object, call.def.name_rule, &mut errors);
+    if let Some((_, old)) = old {
+        validation::validate_metadata_update(old, object, &mut errors);
+    }
+    strategy::validate(&call.def, call.version(), object, old, &mut errors);
+    if &*call.def.key == policies::POLICIES {
+        policies::validate(object, &call.warnings, &mut errors);
+    }
+    if !errors.is_empty() {
+        return Err(ApiError::invalid(
+            &call.kind_subject(object::meta_str(object, "name")),
+            &errors,
+        ));
+    }
+    builtin_admission::warn_if_inert(call, object);
+    Ok(())
 }
 
 /// Updates the managed fields and replaces `current` with `new`.
@@ -247,12 +278,11 @@ pub(super) async fn update_object(
     call: &Call,
     part: Part,
     current: &Arc<Stored>,
+    old: Value,
     mut new: Value,
 ) -> ApiResult<Written> {
-    let mut old = current.value();
-    old["apiVersion"] = json!(call.api_version());
     call.tracker().update(Some(&old), &mut new);
-    change_object(call, part, current, new).await
+    change_object(call, part, current, old, new).await
 }
 
 /// Validates `new` and replaces `current` with it. Its managed fields must already be set.
@@ -260,13 +290,14 @@ pub(super) async fn change_object(
     call: &Call,
     part: Part,
     current: &Arc<Stored>,
+    old: Value,
     mut new: Value,
 ) -> ApiResult<Written> {
     let name = call.name();
-    let mut old = current.value();
-    old["apiVersion"] = json!(call.api_version());
+
     check_preconditions(call, current, &new)?;
     escalation::check(call, &new, Some(&old))?;
+    builtin_admission::on_update(call, &old, &mut new);
     let managers = managed::take(&mut new);
     strategy::prepare_update(&call.def, call.version(), part, &old, &mut new);
     managed::put(&mut new, managers);
@@ -280,19 +311,7 @@ pub(super) async fn change_object(
     if !gone {
         fit_update(&mut new, &old)?;
     }
-    let mut errors = Vec::new();
-    validation::validate_metadata(&new, call.def.name_rule, &mut errors);
-    validation::validate_metadata_update(&old, &new, &mut errors);
-    strategy::validate(
-        &call.def,
-        call.version(),
-        &new,
-        Some((part, &old)),
-        &mut errors,
-    );
-    if !errors.is_empty() {
-        return Err(ApiError::invalid(&call.kind_subject(name), &errors));
-    }
+    validate(call, &new, Some((part, &old)))?;
     call.admit(Operation::Update, name, &new, Some(&old))?;
     if call.dry_run() {
         return Ok(Written::DryRun(new));
@@ -324,11 +343,11 @@ pub(super) async fn change_object(
 /// Rejects growth beyond the limit. An object that is already too large can still be cleaned up.
 fn check_size(new: &Value, old: Option<&Value>) -> ApiResult<()> {
     let bytes = object::size(new);
-    if bytes <= MAX_OBJECT_BYTES || old.is_some_and(|old| bytes <= object::size(old)) {
+    if bytes <= MAX_BYTES || old.is_some_and(|old| bytes <= object::size(old)) {
         return Ok(());
     }
     Err(ApiError::too_large_because(&format!(
-        "object {:?} would be {bytes} bytes, limit is {MAX_OBJECT_BYTES}",
+        "object {:?} would be {bytes} bytes, limit is {MAX_BYTES}",
         object::meta_str(new, "name")
     )))
 }
@@ -348,13 +367,13 @@ fn fit_update(new: &mut Value, old: &Value) -> ApiResult<()> {
 fn check_preconditions(call: &Call, current: &Stored, new: &Value) -> ApiResult<()> {
     let subject = call.subject(call.name());
     let uid = object::meta_str(new, "uid");
-    if !uid.is_empty() && uid != current.uid {
+    if !uid.is_empty() && uid != current.uid() {
         let path = registry_path(call);
         return Err(ApiError::conflict(
             &subject,
             &format!(
                 "StorageError: invalid object, Code: 4, Key: {path}, ResourceVersion: 0, AdditionalErrorMsg: Precondition failed: UID in precondition: {uid}, UID in object meta: {}",
-                current.uid
+                current.uid()
             ),
         ));
     }
@@ -472,7 +491,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_oversized_object_can_shrink_and_be_deleted() {
-        let (_server, api) = mirrored(MAX_OBJECT_BYTES).await;
+        let (_server, api) = mirrored(MAX_BYTES).await;
         api.delete("big", &DeleteParams::default()).await.unwrap();
         assert_eq!(merge(&api, finalizers(&["example.org/a"])).await, 200);
         assert_eq!(merge(&api, finalizers(&[])).await, 200);
@@ -483,7 +502,7 @@ mod tests {
     fn field_managers_do_not_block_a_deletion() {
         let old = json!({
             "metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z"},
-            "spec": "x".repeat(MAX_OBJECT_BYTES),
+            "spec": "x".repeat(MAX_BYTES),
         });
         let mut new = old.clone();
         new["metadata"]["managedFields"] = json!([{"manager": "cleanup"}]);

@@ -1,45 +1,52 @@
-//! Answer bodies: whole, or a stream of watch lines.
+//! Response bodies.
 
-use std::convert::Infallible;
+use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use futures::Stream;
+use futures::stream::BoxStream;
+use futures::{Stream, StreamExt};
 use http_body::{Body, Frame, SizeHint};
-
-/// A stream of lines, each sent as one frame.
-pub(crate) type Lines = Pin<Box<dyn Stream<Item = Bytes> + Send>>;
 
 /// The body of a response.
 pub(crate) enum ApiBody {
     Whole(Option<Bytes>),
-    Lines(Lines),
+    /// A list or a watch. An error aborts the response, so that it cannot pass for complete.
+    Stream {
+        /// The approximate size in bytes, or 0 if it is unknown.
+        estimate: usize,
+        chunks: BoxStream<'static, io::Result<Bytes>>,
+    },
 }
 
-impl std::fmt::Debug for ApiBody {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(match self {
-            Self::Whole(_) => "ApiBody::Whole",
-            Self::Lines(_) => "ApiBody::Lines",
-        })
+impl ApiBody {
+    pub(crate) fn whole(bytes: impl Into<Bytes>) -> Self {
+        Self::Whole(Some(bytes.into()))
+    }
+
+    pub(crate) fn stream(
+        estimate: usize,
+        chunks: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
+    ) -> Self {
+        Self::Stream {
+            estimate,
+            chunks: chunks.fuse().boxed(),
+        }
     }
 }
 
 impl Body for ApiBody {
     type Data = Bytes;
-    type Error = Infallible;
+    type Error = io::Error;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+    ) -> Poll<Option<io::Result<Frame<Bytes>>>> {
         match &mut *self {
             Self::Whole(bytes) => Poll::Ready(bytes.take().map(|b| Ok(Frame::data(b)))),
-            Self::Lines(lines) => lines
-                .as_mut()
-                .poll_next(cx)
-                .map(|line| line.map(|l| Ok(Frame::data(l)))),
+            Self::Stream { chunks, .. } => chunks.poll_next_unpin(cx).map_ok(Frame::data),
         }
     }
 
@@ -50,7 +57,7 @@ impl Body for ApiBody {
     fn size_hint(&self) -> SizeHint {
         match self {
             Self::Whole(bytes) => SizeHint::with_exact(bytes.as_ref().map_or(0, Bytes::len) as u64),
-            Self::Lines(_) => SizeHint::default(),
+            Self::Stream { .. } => SizeHint::default(),
         }
     }
 }

@@ -3,12 +3,13 @@
 use http::HeaderMap;
 use http::header::{ACCEPT, CONTENT_TYPE};
 
-use crate::model::api_error::{ApiError, ApiResult};
+use super::encoding::Encoding;
 
 /// The form of objects in a response.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Form {
     /// Objects as they are.
+    #[default]
     Object,
     /// `meta.k8s.io/v1` Table.
     Table,
@@ -18,39 +19,59 @@ pub(crate) enum Form {
     AggregatedDiscovery,
 }
 
-/// Picks the first form of the `Accept` header that the server can give.
-pub(crate) fn accepted(headers: &HeaderMap) -> ApiResult<Form> {
-    let Some(accept) = headers.get(ACCEPT).and_then(|v| v.to_str().ok()) else {
-        return Ok(Form::Object);
+/// A media type that the client accepts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Media {
+    pub(crate) form: Form,
+    pub(crate) encoding: Encoding,
+}
+
+/// Picks the `offered` media type that the client prefers: by weight, then specificity, then order.
+pub(crate) fn accepted(headers: &HeaderMap, offered: impl Fn(Media) -> bool) -> Option<Media> {
+    let accept = headers.get(ACCEPT).and_then(|v| v.to_str().ok());
+    accept
+        .unwrap_or_default()
+        .split(',')
+        .filter_map(parse_range)
+        .filter(|(_, media)| offered(*media))
+        .reduce(|best, next| if next.0 > best.0 { next } else { best })
+        .map(|(_, media)| media)
+}
+
+/// Picks the encoding of a `Status` or a discovery document.
+pub(crate) fn encoding(headers: &HeaderMap) -> Encoding {
+    accepted(headers, |media| media.form == Form::Object)
+        .unwrap_or_default()
+        .encoding
+}
+
+/// Returns the weight, specificity and meaning of a media range.
+fn parse_range(range: &str) -> Option<((f32, u8), Media)> {
+    let mut parts = range.split(';').map(str::trim);
+    let (encoding, specificity) = match parts.next()? {
+        "" | "*" | "*/*" => (Encoding::Json, 0),
+        "application/*" => (Encoding::Json, 1),
+        name => (Encoding::of(name)?, 2),
     };
-    for range in accept.split(',') {
-        let mut parts = range.split(';').map(str::trim);
-        let media = parts.next().unwrap_or_default();
-        if !matches!(media, "application/json" | "application/*" | "*/*" | "") {
-            continue;
+    let [kind, group, version, weight] = ["as=", "g=", "v=", "q="].map(|name| {
+        parts
+            .clone()
+            .find_map(|part| part.strip_prefix(name))
+            .unwrap_or_default()
+    });
+    let form = match (kind, group, version) {
+        ("", _, _) => Form::Object,
+        ("Table", "meta.k8s.io", "v1") => Form::Table,
+        ("PartialObjectMetadata" | "PartialObjectMetadataList", "meta.k8s.io", "v1") => {
+            Form::Metadata
         }
-        let (mut kind, mut group, mut version) = ("", "", "");
-        for parameter in parts {
-            match parameter.split_once('=') {
-                Some(("as", v)) => kind = v,
-                Some(("g", v)) => group = v,
-                Some(("v", v)) => version = v,
-                _ => {}
-            }
-        }
-        match (kind, group, version) {
-            ("", _, _) => return Ok(Form::Object),
-            ("Table", "meta.k8s.io", "v1") => return Ok(Form::Table),
-            ("PartialObjectMetadata" | "PartialObjectMetadataList", "meta.k8s.io", "v1") => {
-                return Ok(Form::Metadata);
-            }
-            ("APIGroupDiscoveryList", "apidiscovery.k8s.io", "v2") => {
-                return Ok(Form::AggregatedDiscovery);
-            }
-            _ => {}
-        }
-    }
-    Err(ApiError::not_acceptable())
+        ("APIGroupDiscoveryList", "apidiscovery.k8s.io", "v2") => Form::AggregatedDiscovery,
+        _ => return None,
+    };
+    Some((
+        (weight.parse().unwrap_or(1.0), specificity),
+        Media { form, encoding },
+    ))
 }
 
 /// The response media type of `OpenAPI` version 2 in protobuf.
@@ -79,37 +100,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_form_that_can_be_given_wins() {
-        let cases = [
-            ("application/json", Some(Form::Object)),
-            ("*/*", Some(Form::Object)),
-            (
-                "application/vnd.kubernetes.protobuf, application/json",
-                Some(Form::Object),
-            ),
-            (
-                "application/json;as=Table;v=v1;g=meta.k8s.io,application/json",
-                Some(Form::Table),
-            ),
-            (
-                "application/json;as=Table;v=v1beta1;g=meta.k8s.io, application/json",
-                Some(Form::Object),
-            ),
-            (
-                "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1",
-                Some(Form::Metadata),
-            ),
-            (
-                "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,application/json",
-                Some(Form::AggregatedDiscovery),
-            ),
-            ("application/xml", None),
-        ];
-        for (accept, want) in cases {
-            let mut headers = HeaderMap::new();
-            headers.insert(ACCEPT, accept.parse().unwrap());
-            assert_eq!(accepted(&headers).ok(), want, "{accept}");
+    fn weight_beats_specificity_which_beats_order() {
+        for (accept, expected) in [
+            ("", Some(Encoding::Json)),
+            ("application/yaml, application/json", Some(Encoding::Yaml)),
+            ("*/*, application/yaml", Some(Encoding::Yaml)),
+            ("*/*, application/yaml;q=0.9", Some(Encoding::Json)),
+            ("application/yaml;as=Unknown, */*", Some(Encoding::Json)),
+            ("application/vnd.kubernetes.protobuf, text/html", None),
+        ] {
+            let headers = HeaderMap::from_iter([(ACCEPT, accept.parse().unwrap())]);
+            let media = accepted(&headers, |media| media.encoding != Encoding::Protobuf);
+            assert_eq!(media.map(|media| media.encoding), expected, "{accept}");
         }
-        assert_eq!(accepted(&HeaderMap::new()).ok(), Some(Form::Object));
     }
 }

@@ -26,6 +26,15 @@ pub(crate) struct ResourcePath {
     pub(crate) plural: String,
     pub(crate) name: Option<String>,
     pub(crate) subresource: Option<String>,
+    /// The path has the deprecated `watch/` prefix.
+    pub(crate) watch: bool,
+}
+
+impl ResourcePath {
+    /// Returns whether a GET is a watch. Authorization and routing must agree on this.
+    pub(crate) fn is_watch(&self, query: &super::query::Query) -> bool {
+        self.watch || self.name.is_none() && query.flag("watch")
+    }
 }
 
 /// Subresources of a namespace itself; anything else below it is a namespaced resource.
@@ -62,7 +71,10 @@ fn owned(text: &&str) -> String {
 }
 
 fn resource(group: &str, version: &str, rest: &[&str], path: &str) -> Target {
+    let watched = rest.strip_prefix(&["watch"]);
+    let rest = watched.unwrap_or(rest);
     let mut target = ResourcePath {
+        watch: watched.is_some(),
         group: group.to_owned(),
         version: version.to_owned(),
         ..ResourcePath::default()
@@ -104,6 +116,7 @@ mod tests {
         subresource: Option<&str>,
     ) -> Target {
         Target::Resource(ResourcePath {
+            watch: false,
             group: group.to_owned(),
             version: "v1".to_owned(),
             namespace: namespace.map(str::to_owned),

@@ -44,6 +44,9 @@ impl Comparison {
         new: Option<&Value>,
         at: &mut Vec<Element>,
     ) {
+        if old == new {
+            return;
+        }
         let known = |value: Option<&Value>| value.is_some_and(|v| !v.is_null());
         let old_form = place.form(if known(old) { old } else { new });
         let new_form = place.form(if known(new) { new } else { old });
@@ -104,20 +107,17 @@ impl Comparison {
         new: Option<&Map<String, Value>>,
         at: &mut Vec<Element>,
     ) {
-        let of = |side: Option<&'_ Map<String, Value>>| -> Vec<String> {
-            side.into_iter().flat_map(Map::keys).cloned().collect()
-        };
-        let mut names = of(old);
-        names.extend(of(new));
-        names.sort();
-        names.dedup();
-        for name in names {
-            let (place, _) = map.field(&name).unwrap_or((Place::Deduced, false));
-            let (a, b) = (
-                old.and_then(|o| o.get(&name)),
-                new.and_then(|n| n.get(&name)),
-            );
-            at.push(Element::Field(name));
+        let in_new = new
+            .into_iter()
+            .flatten()
+            .map(|(name, b)| (name, old.and_then(|o| o.get(name)), Some(b)));
+        let removed = old
+            .into_iter()
+            .flatten()
+            .filter(|(name, _)| new.is_none_or(|n| !n.contains_key(*name)));
+        for (name, a, b) in in_new.chain(removed.map(|(name, a)| (name, Some(a), None))) {
+            let (place, _) = map.field(name).unwrap_or((Place::Deduced, false));
+            at.push(Element::field(name));
             self.compare(place, a, b, at);
             at.pop();
         }

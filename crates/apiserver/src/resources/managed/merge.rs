@@ -182,6 +182,15 @@ pub(super) fn with_named_fields(place: Option<Place<'_>>, set: &FieldSet) -> Fie
 /// The set under the present schema: what lies below a place that is owned as a whole by now
 /// becomes that place.
 pub(super) fn under_schema(place: Option<Place<'_>>, set: &FieldSet) -> FieldSet {
+    fn fits(place: Option<Place<'_>>, set: &FieldSet) -> bool {
+        set.children().all(|(step, child)| {
+            let below = place.and_then(|p| p.step(step));
+            !below.is_some_and(Place::is_whole) && fits(below, child)
+        })
+    }
+    if fits(place, set) {
+        return set.clone();
+    }
     let mut out = FieldSet::default();
     for member in set.members() {
         out.put(member.clone(), true, FieldSet::default());

@@ -21,9 +21,10 @@ use std::borrow::Cow;
 use muster_apimachinery::fieldpath::FieldSet;
 use serde_json::{Value, json};
 
+use super::conversion;
 use super::registry::{ResourceDef, api_version};
-use crate::model::object;
-use crate::schema::{Additional, Schema};
+use crate::model::go_types::{Struct, add_zeros};
+use crate::model::object::{self, Json};
 use conflict::Conflict;
 use entries::{Manager, Managers, Operation};
 use ownership::{Typing, Write};
@@ -76,45 +77,13 @@ impl Typing for Tracker<'_> {
         Some(Place::object(found.schema.merging()))
     }
 
-    fn completed<'a>(&self, object: &'a Value) -> Cow<'a, Value> {
-        let version = self.def.versions.first();
-        match version.and_then(|v| v.schema.merging()) {
-            // Only Go types write empty fields.
-            Some(schema) if self.def.builtin.is_some() => {
-                let mut object = object.clone();
-                complete(schema, &mut object);
-                Cow::Owned(object)
-            }
-            _ => Cow::Borrowed(object),
+    fn converted<'a>(&self, object: &'a Value, api_version: &str) -> Cow<'a, Value> {
+        if self.def.builtin.is_none() {
+            return Cow::Borrowed(object);
         }
-    }
-}
-
-/// Adds the fields that Go writes even when they are empty.
-fn complete(schema: &Schema, value: &mut Value) {
-    match value {
-        Value::Object(fields) => {
-            for (name, zero) in &schema.zeros {
-                if !fields.contains_key(name) {
-                    fields.insert(name.clone(), zero.clone());
-                }
-            }
-            for (name, value) in fields {
-                match (schema.property(name), &schema.additional) {
-                    (Some(property), _) => complete(property, value),
-                    (None, Additional::Schema(child)) => complete(child, value),
-                    _ => {}
-                }
-            }
-        }
-        Value::Array(items) => {
-            if let Some(schema) = &schema.items {
-                for item in items {
-                    complete(schema, item);
-                }
-            }
-        }
-        _ => {}
+        let mut object = object.clone();
+        conversion::convert(&mut object, api_version);
+        Cow::Owned(object)
     }
 }
 
@@ -122,8 +91,8 @@ impl Tracker<'_> {
     /// Records what a create (`old` is `None`), update or patch has changed.
     pub(crate) fn update(&self, old: Option<&Value>, new: &mut Value) {
         let sent = take(new);
-        let mut live = old.cloned().unwrap_or_else(|| self.nothing());
-        let mut managers = self.managers_for(&take(&mut live), &sent);
+        let live = old.map_or_else(|| Cow::Owned(self.nothing()), Cow::Borrowed);
+        let mut managers = self.managers_for(&live["metadata"][MANAGED_FIELDS], &sent);
         // After a reset, tracking resumes only with the next apply.
         if !managers.is_empty() || old.is_none() {
             let write = WriteOf::new(self);
@@ -219,7 +188,11 @@ impl Tracker<'_> {
 
     /// An object of the type before anything is set.
     fn nothing(&self) -> Value {
-        json!({"apiVersion": self.api_version, "kind": self.def.kind})
+        let mut object = json!({"apiVersion": self.api_version, "kind": self.def.kind});
+        if let Some(ty) = Struct::of_kind(&self.api_version, &self.def.kind) {
+            add_zeros(ty, &mut object);
+        }
+        object
     }
 
     fn manager(&self, operation: Operation) -> Manager {
@@ -237,7 +210,11 @@ impl Tracker<'_> {
                 &["metadata", "deletionTimestamp"],
                 &["metadata", "ownerReferences"],
             ]),
-            ("status", _) => FieldSet::of_fields(&[&["spec"]]),
+            ("status", "CertificateSigningRequest") => {
+                FieldSet::of_fields(&[&["spec"], &["status", "conditions"]])
+            }
+            ("", "CertificateSigningRequest") => FieldSet::of_fields(&[&["spec"], &["status"]]),
+            ("status" | "approval", _) => FieldSet::of_fields(&[&["spec"]]),
             _ if self.def.versions.iter().any(|v| v.status) => FieldSet::of_fields(&[&["status"]]),
             _ => FieldSet::default(),
         }
@@ -287,28 +264,20 @@ pub(crate) fn put(object: &mut Value, fields: Value) {
 
 /// Restores the old timestamps if nothing else changed, so that the update is a no-op.
 pub(crate) fn keep_times(old: &Value, new: &mut Value) {
-    let list = |object: &Value| -> Vec<Value> {
-        let list = object.pointer("/metadata/managedFields");
-        list.and_then(Value::as_array).cloned().unwrap_or_default()
-    };
-    let (before, after) = (list(old), list(new));
+    let [before, after] = [old, new].map(|object| object["metadata"][MANAGED_FIELDS].items());
     if before == after || before.len() != after.len() {
         return;
     }
-    let without_time = |entry: &Value| {
-        let mut entry = entry.clone();
-        object::as_object_mut(&mut entry).remove("time");
-        entry
-    };
+    let is_kept = |(field, _): &(&String, &Value)| *field != "time";
     let same_owners = before
         .iter()
-        .zip(&after)
-        .all(|(a, b)| without_time(a) == without_time(b));
+        .zip(after)
+        .all(|(a, b)| a.entries().filter(is_kept).eq(b.entries().filter(is_kept)));
     if !same_owners {
         return;
     }
     let times = take(new);
-    put(new, json!(before));
+    put(new, old["metadata"][MANAGED_FIELDS].clone());
     if new != old {
         put(new, times);
     }

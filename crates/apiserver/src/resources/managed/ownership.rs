@@ -19,8 +19,8 @@ pub(super) trait Typing {
     /// The place of a whole object of a version; `None` for versions that the type does not have.
     fn place(&self, api_version: &str) -> Option<Place<'_>>;
 
-    /// The object with the empty fields that the type always has, which are owned like others.
-    fn completed<'a>(&self, object: &'a Value) -> Cow<'a, Value>;
+    /// The object in another version.
+    fn converted<'a>(&self, object: &'a Value, api_version: &str) -> Cow<'a, Value>;
 }
 
 /// One write.
@@ -149,8 +149,7 @@ impl Write<'_> {
     }
 
     fn change(&self, place: Place<'_>, old: &Value, new: &Value) -> Comparison {
-        let (old, new) = (self.typing.completed(old), self.typing.completed(new));
-        Comparison::of(place, &old, &new).without(self.ignored)
+        Comparison::of(place, old, new).without(self.ignored)
     }
 
     /// Removes changed and deleted fields from all other managers. Without force, an applier gets
@@ -173,7 +172,9 @@ impl Write<'_> {
             let change = if owned.api_version == self.api_version {
                 change
             } else if let Some(place) = self.typing.place(&owned.api_version) {
-                other_version = self.change(place, old, new);
+                let [old, new] =
+                    [old, new].map(|object| self.typing.converted(object, &owned.api_version));
+                other_version = self.change(place, &old, &new);
                 &other_version
             } else {
                 unknown.push(manager.clone());

@@ -14,7 +14,7 @@ fn def(plural: &str) -> std::sync::Arc<ResourceDef> {
 fn tracker<'a>(def: &'a ResourceDef, manager: &'a str) -> Tracker<'a> {
     Tracker {
         def,
-        api_version: def.storage_api_version(),
+        api_version: def.storage_api_version.clone(),
         manager,
         subresource: "",
     }
@@ -156,7 +156,7 @@ fn subresources_have_entries_of_their_own_and_cannot_touch_others() {
     let def = def("deployments");
     let mut live = json!({
         "apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "a"},
-        "spec": {"replicas": 1},
+        "spec": {"replicas": 1}, "status": {},
     });
     tracker(&def, "one").update(None, &mut live);
     let mut new = live.clone();

@@ -7,6 +7,7 @@ use json_patch::{Patch, PatchOperation};
 use serde_json::Value;
 
 use crate::model::api_error::{ApiError, ApiResult};
+use crate::model::budget::Reserve;
 use crate::model::object::{MAX_DEPTH, depth, size, size_within};
 
 /// Maximum number of operations in one patch, as in the real server.
@@ -27,7 +28,7 @@ enum Refused {
     #[error("the object would nest more than {MAX_DEPTH} levels deep")]
     TooDeep,
     #[error("the operations move more than {MAX_STEPS} values")]
-    DefaultsTooLarge,
+    TooManySteps,
     #[error("the request was cancelled")]
     Cancelled,
 }
@@ -46,7 +47,7 @@ pub(super) fn parse(body: &[u8]) -> ApiResult<Patch> {
 }
 
 /// Changes `target`, which stays as it is if the patch is refused.
-pub(super) fn apply(patch: &Patch, target: &mut Value) -> ApiResult<()> {
+pub(super) fn apply(patch: &Patch, target: &mut Value, reserve: Reserve<'_>) -> ApiResult<()> {
     let mut changed = target.clone();
     let mut bounds = Bounds {
         copied: MAX_COPIED_BYTES,
@@ -54,6 +55,11 @@ pub(super) fn apply(patch: &Patch, target: &mut Value) -> ApiResult<()> {
         depth: depth(target),
     };
     for operation in &patch.0 {
+        if let PatchOperation::Copy(copy) = operation
+            && let Some(value) = changed.pointer(copy.from.as_str())
+        {
+            reserve(&value.to_string())?;
+        }
         bounds
             .apply(operation, &mut changed)
             .map_err(|e| ApiError::unprocessable(&e.to_string()))?;
@@ -106,10 +112,7 @@ impl Bounds {
     }
 
     fn step(&mut self, steps: usize) -> Result<(), Refused> {
-        self.steps = self
-            .steps
-            .checked_sub(steps)
-            .ok_or(Refused::DefaultsTooLarge)?;
+        self.steps = self.steps.checked_sub(steps).ok_or(Refused::TooManySteps)?;
         Ok(())
     }
 
@@ -158,7 +161,7 @@ mod tests {
     fn patched(target: &Value, operations: &Value) -> Result<Value, String> {
         let patch = parse(operations.to_string().as_bytes()).map_err(|e| e.message)?;
         let mut changed = target.clone();
-        match apply(&patch, &mut changed) {
+        match apply(&patch, &mut changed, &|_| Ok(())) {
             Ok(()) => Ok(changed),
             Err(error) => {
                 assert_eq!(error.code, StatusCode::UNPROCESSABLE_ENTITY);
@@ -251,5 +254,14 @@ mod tests {
         let (guard, job) = muster_watchdog::cancellable(|| patched(&json!({}), &patch));
         drop(guard);
         assert_eq!(job().unwrap_err(), "the request was cancelled");
+    }
+
+    #[test]
+    fn copies_are_reserved() {
+        let patch = parse(br#"[{"op": "copy", "from": "/a", "path": "/b"}]"#).unwrap();
+        let result = apply(&patch, &mut json!({"a": [1]}), &|json| {
+            Err(ApiError::bad_request(json))
+        });
+        assert_eq!(result.unwrap_err().message, "[1]");
     }
 }

@@ -6,6 +6,7 @@ mod strategic;
 use serde_json::Value;
 
 use crate::model::api_error::{ApiError, ApiResult};
+use crate::model::budget::Reserve;
 use crate::schema::Schema;
 
 /// The kinds of patch, named by content type.
@@ -43,31 +44,25 @@ pub(crate) enum Patch {
 }
 
 impl Patch {
-    pub(crate) fn parse(kind: PatchKind, body: &[u8]) -> ApiResult<Self> {
-        match kind {
-            PatchKind::Json => json::parse(body).map(Self::Json),
-            PatchKind::Merge => object(body).map(Self::Merge),
-            PatchKind::Strategic => object(body).map(Self::Strategic),
-        }
-    }
-
-    /// Returns whether the patch names the revision that it is meant for.
-    pub(crate) fn sets_revision(&self) -> bool {
-        match self {
-            Self::Json(patch) => patch
-                .0
-                .iter()
-                .any(|op| op.path().as_str() == "/metadata/resourceVersion"),
-            Self::Merge(patch) | Self::Strategic(patch) => patch
-                .pointer("/metadata/resourceVersion")
-                .is_some_and(|v| !v.is_null()),
-        }
+    /// Returns the patch and a message for each of its duplicate keys.
+    pub(crate) fn parse(kind: PatchKind, body: &[u8]) -> ApiResult<(Self, Vec<String>)> {
+        let patch = match kind {
+            PatchKind::Json => return Ok((Self::Json(json::parse(body)?), Vec::new())),
+            PatchKind::Merge => Self::Merge,
+            PatchKind::Strategic => Self::Strategic,
+        };
+        object(body).map(|(object, duplicates)| (patch(object), duplicates))
     }
 
     /// Changes `target`, whose type has this schema.
-    pub(crate) fn apply(&self, target: &mut Value, schema: Option<&Schema>) -> ApiResult<()> {
+    pub(crate) fn apply(
+        &self,
+        target: &mut Value,
+        schema: Option<&Schema>,
+        reserve: Reserve<'_>,
+    ) -> ApiResult<()> {
         match self {
-            Self::Json(patch) => json::apply(patch, target),
+            Self::Json(patch) => json::apply(patch, target, reserve),
             Self::Merge(patch) => {
                 json_patch::merge(target, patch);
                 Ok(())
@@ -78,11 +73,11 @@ impl Patch {
     }
 }
 
-fn object(body: &[u8]) -> ApiResult<Value> {
-    let patch: Value = serde_json::from_slice(body)
+fn object(body: &[u8]) -> ApiResult<(Value, Vec<String>)> {
+    let (patch, duplicates) = crate::wire::json::parse(body)
         .map_err(|e| ApiError::bad_request(format!("error decoding patch: {e}")))?;
     if patch.is_object() {
-        Ok(patch)
+        Ok((patch, duplicates))
     } else {
         Err(ApiError::bad_request(format!(
             "error decoding patch: json: cannot unmarshal {} into Go value of type map[string]interface {{}}",
@@ -124,9 +119,9 @@ mod tests {
             assert_eq!(error.code, StatusCode::BAD_REQUEST, "{body}");
         }
         let test = br#"[{"op":"test","path":"/a","value":2}]"#;
-        let patch = Patch::parse(PatchKind::Json, test).unwrap();
+        let (patch, _) = Patch::parse(PatchKind::Json, test).unwrap();
         let mut target = json!({"a": 1});
-        let error = patch.apply(&mut target, None).unwrap_err();
+        let error = patch.apply(&mut target, None, &|_| Ok(())).unwrap_err();
         assert_eq!(error.code, StatusCode::UNPROCESSABLE_ENTITY);
         assert_eq!(target, json!({"a": 1}));
     }

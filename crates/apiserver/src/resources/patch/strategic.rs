@@ -9,7 +9,12 @@ use std::collections::{HashMap, HashSet};
 
 use serde_json::{Map, Value, json};
 
+use crate::model::object::{Json, size};
 use crate::schema::{Additional, PatchMerge, Schema};
+
+/// Maximum number of bytes that one list of a patch may visit again by repeating a merge key.
+/// Repeats are valid, as in ports 53/TCP and 53/UDP, but each one costs the size of the item.
+const MAX_REVISITED_BYTES: usize = 1 << 20;
 
 /// A strategic merge patch is malformed.
 #[derive(Debug, thiserror::Error)]
@@ -24,6 +29,8 @@ pub(super) enum PatchError {
     InvalidItem(String),
     #[error("map: {item} does not contain declared merge key: {key}")]
     MissingKey { item: Value, key: String },
+    #[error("{0}: too many items have the same merge key")]
+    TooManyRepeats(String),
 }
 
 /// How the list of a schema merges; without a rule it is replaced.
@@ -78,6 +85,18 @@ fn merge_object<'a>(
         let keep: HashSet<&str> = keep.iter().filter_map(Value::as_str).collect();
         fields.retain(|name, _| keep.contains(name.as_str()));
     }
+    // The lists to reorder, each with the order of the patch and the one it had before.
+    let mut orders = HashMap::new();
+    for (name, order) in patch {
+        let name = name.strip_prefix("$setElementOrder/").unwrap_or(name);
+        if let (Some(rule), Some(order)) = (rule(field(schema, name)), order.as_array()) {
+            let before = positions(fields.get(name).map_or(&[], Json::items), rule);
+            // The directive sorts before the field, and takes precedence.
+            orders
+                .entry(name)
+                .or_insert((rule, positions(order, rule), before));
+        }
+    }
     for (name, value) in patch {
         if let Some(field) = name.strip_prefix("$deleteFromPrimitiveList/") {
             let gone = value
@@ -111,12 +130,9 @@ fn merge_object<'a>(
         }
         at.pop();
     }
-    for (name, order) in patch {
-        if let (Some(name), Some(order)) =
-            (name.strip_prefix("$setElementOrder/"), order.as_array())
-            && let Some(list) = fields.get_mut(name).and_then(Value::as_array_mut)
-        {
-            set_order(list, order, rule(field(schema, name)));
+    for (name, (rule, wanted, before)) in orders {
+        if let Some(Value::Array(list)) = fields.get_mut(name) {
+            set_order(list, rule, &wanted, &before);
         }
     }
     Ok(())
@@ -146,15 +162,17 @@ fn merge_list<'a>(
                 }
             }
         }
-        Some(PatchMerge::Key(key)) => {
+        Some(rule @ PatchMerge::Key(key)) => {
             let schema = schema.and_then(|s| s.items.as_deref());
-            let mut places: HashMap<String, usize> = HashMap::new();
-            for (place, item) in list.iter().enumerate() {
-                if let Some(id) = item.get(key) {
-                    places.entry(id.to_string()).or_insert(place);
-                }
-            }
-            let mut deleted = false;
+            let is_delete = |item: &&Value| item["$patch"] == "delete";
+            let deleted: HashSet<_> = items
+                .iter()
+                .filter(is_delete)
+                .map(|i| id(i, rule))
+                .collect();
+            list.retain(|item| !deleted.contains(&id(item, rule)));
+            let (mut places, mut merged, mut revisited) =
+                (positions(list, rule), HashSet::new(), 0);
             for item in items {
                 let Value::Object(patch) = item else {
                     return Err(PatchError::InvalidItem(at.join(".")));
@@ -163,44 +181,61 @@ fn merge_list<'a>(
                     item: item.clone(),
                     key: key.clone(),
                 })?;
-                let id = id.to_string();
-                let delete = patch.get("$patch").is_some_and(|d| d == "delete");
-                match places.get(&id).copied() {
-                    // Remove it later, so that other indexes stay valid.
-                    Some(found) if delete => {
-                        list[found] = Value::Null;
-                        places.remove(&id);
-                        deleted = true;
-                    }
-                    Some(found) => merge_object(schema, at, &mut list[found], patch)?,
-                    None if delete => {}
-                    None => {
-                        let mut fresh = json!({});
-                        merge_object(schema, at, &mut fresh, patch)?;
-                        places.insert(id, list.len());
-                        list.push(fresh);
-                    }
+                if is_delete(&item) {
+                    continue;
                 }
-            }
-            if deleted {
-                list.retain(|item| !item.is_null());
+                let place = *places.entry(id.to_string()).or_insert_with(|| {
+                    list.push(json!({}));
+                    list.len() - 1
+                });
+                if !merged.insert(place) {
+                    revisited += size(&list[place]);
+                }
+                if revisited > MAX_REVISITED_BYTES {
+                    return Err(PatchError::TooManyRepeats(at.join(".")));
+                }
+                merge_object(schema, at, &mut list[place], patch)?;
             }
         }
     }
     Ok(())
 }
 
-/// Brings the named items into the given order; others stay behind them in theirs.
-fn set_order(list: &mut [Value], order: &[Value], rule: Option<&PatchMerge>) {
-    let id = |item: &Value| match rule {
-        Some(PatchMerge::Key(key)) => item.get(key).map(Value::to_string),
-        Some(PatchMerge::Set) | None => Some(item.to_string()),
-    };
-    let mut places: HashMap<Option<String>, usize> = HashMap::new();
-    for (place, item) in order.iter().enumerate() {
-        places.entry(id(item)).or_insert(place);
+/// The position of each item in a list, by its merge key.
+type Positions = HashMap<String, usize>;
+
+fn id(item: &Value, rule: &PatchMerge) -> String {
+    match rule {
+        PatchMerge::Key(key) => item[key].to_string(),
+        PatchMerge::Set => item.to_string(),
     }
-    list.sort_by_cached_key(|item| places.get(&id(item)).copied().unwrap_or(usize::MAX));
+}
+
+fn positions(list: &[Value], rule: &PatchMerge) -> Positions {
+    list.iter()
+        .enumerate()
+        .rev()
+        .map(|(at, item)| (id(item, rule), at))
+        .collect()
+}
+
+/// Puts the items that the patch names into its order. Each other item stays ahead of the named
+/// items that it was ahead of, so a new item comes first.
+fn set_order(list: &mut Vec<Value>, rule: &PatchMerge, wanted: &Positions, before: &Positions) {
+    let items = list.drain(..).map(|item| (id(&item, rule), item));
+    let (mut named, others): (Vec<_>, Vec<_>) = items.partition(|(id, _)| wanted.contains_key(id));
+    named.sort_by_key(|(id, _)| wanted[id]);
+    let mut others = others
+        .into_iter()
+        .map(|(id, item)| (before.get(&id), item))
+        .peekable();
+    for (id, item) in named {
+        while let Some((_, other)) = others.next_if(|(at, _)| *at < before.get(&id)) {
+            list.push(other);
+        }
+        list.push(item);
+    }
+    list.extend(others.map(|(_, item)| item));
 }
 
 #[cfg(test)]
@@ -211,7 +246,7 @@ mod tests {
 
     fn schema(kind: &str) -> Schema {
         let builtin = BUILTINS.iter().find(|b| b.kind == kind).unwrap();
-        builtin_schema::compiled(builtin).unwrap()
+        builtin_schema::compiled(builtin.go_type())
     }
 
     #[track_caller]
@@ -234,10 +269,10 @@ mod tests {
                 {"name": "c"},
             ]}}}}),
             &json!({"spec": {"template": {"spec": {"containers": [
+                {"name": "b", "image": "y:2", "args": ["3"]},
                 {"name": "a", "image": "x:1", "ports": [
                     {"containerPort": 80, "name": "http", "protocol": "TCP"},
                 ]},
-                {"name": "b", "image": "y:2", "args": ["3"]},
                 {"name": "c"},
             ]}}}}),
         );
@@ -258,7 +293,7 @@ mod tests {
                 ]},
             }),
             &json!({
-                "metadata": {"finalizers": ["a/a", "b/b"]},
+                "metadata": {"finalizers": ["b/b", "a/a"]},
                 "status": {"conditions": [
                     {"type": "Available", "status": "True"}, {"type": "Progressing"},
                 ]},
@@ -339,5 +374,24 @@ mod tests {
         assert_eq!(containers.len(), count - 1);
         assert_eq!(containers[0], container(count - 1, "new"));
         assert_eq!(containers[count - 2], container(0, "new"));
+    }
+
+    #[test]
+    fn a_delete_removes_every_item_with_the_key() {
+        check(
+            "Service",
+            json!({"spec": {"ports": [{"port": 53}, {"port": 53}, {"port": 80}]}}),
+            &json!({"spec": {"ports": [{"port": 53, "$patch": "delete"}]}}),
+            &json!({"spec": {"ports": [{"port": 80}]}}),
+        );
+    }
+
+    #[test]
+    fn repeated_merge_keys_are_bounded() {
+        let mut pod = json!({"spec": {"containers": [{"name": "c", "image": "x".repeat(4096)}]}});
+        let patch = |count| json!({"spec": {"containers": vec![json!({"name": "c"}); count]}});
+        apply(Some(&schema("Pod")), &mut pod, &patch(2)).unwrap();
+        let result = apply(Some(&schema("Pod")), &mut pod, &patch(1000));
+        assert!(matches!(result, Err(PatchError::TooManyRepeats(_))));
     }
 }

@@ -5,110 +5,65 @@
 use muster_apimachinery::labels::{Selector, selector_text};
 use serde_json::{Value, json};
 
-use super::{job, rbac};
+use super::{job, rbac, struct_rules};
 use crate::model::field_error::FieldError;
+use crate::model::go_types::Struct;
+use crate::model::object::Json;
+use crate::model::path::Path;
 use crate::model::validation::immutable;
-use crate::resources::registry::ResourceDef;
-use crate::schema::{Additional, Schema};
-
-/// Fields that the schemas call required although Go's zero value is accepted.
-const NOT_REQUIRED: [&str; 2] = ["podSelector", "metadata"];
 
 /// Checks a built-in object.
 pub(super) fn validate(
-    def: &ResourceDef,
+    ty: &'static Struct,
     object: &Value,
     old: Option<&Value>,
     errors: &mut Vec<FieldError>,
 ) {
-    let is_job = def.kind == "Job";
-    if is_job {
+    if ty.name == "Job" {
         job::own_selector(object, errors);
     }
     let first_of_object = errors.len();
-    let schema = def.versions.first().and_then(|v| v.schema.get());
-    if let (Some(property), Some(spec)) =
-        (schema.and_then(|s| s.property("spec")), object.get("spec"))
-    {
-        required(property, spec, "spec", errors);
-    }
-    let spec_required = schema.is_some_and(|s| {
-        s.property("spec")
-            .is_some_and(|spec| !spec.required.is_empty())
-    });
-    if spec_required && object.get("spec").is_none() {
-        let fields = schema
-            .and_then(|s| s.property("spec"))
-            .map(|s| s.required.clone());
-        for field in fields.unwrap_or_default() {
-            errors.push(FieldError::required(format!("spec.{field}"), ""));
-        }
-    }
-    match def.kind.as_str() {
+    let namespaced = !ty.name.starts_with("Cluster");
+    match ty.name {
         "Deployment" | "StatefulSet" | "DaemonSet" | "ReplicaSet" => {
             selector_matches_template(object, errors);
-            replicas_not_negative(object, errors);
-            if let Some(old) = old {
-                immutable(object, old, "/spec/selector", "spec.selector", errors);
+            let field = "spec.template.spec.restartPolicy";
+            if !matches!(object.at(field).text(), "" | "Always") {
+                errors.push(FieldError::not_supported(
+                    field,
+                    object.at(field),
+                    &["Always".to_owned()],
+                ));
             }
         }
         "ConfigMap" | "Secret" => {
             data_keys(object, errors);
             if let Some(old) = old {
                 data_immutable(object, old, errors);
-                if def.kind == "Secret" {
-                    immutable(object, old, "/type", "type", errors);
-                }
             }
         }
         "ControllerRevision" => controller_revision(object, old, errors),
-        "Service" => service(object, errors),
         "Job" => job::spec(object, errors),
-        "Pod" => containers(object.pointer("/spec"), "spec", errors),
         "RoleBinding" | "ClusterRoleBinding" => {
-            rbac::validate_binding(object, old, def.namespaced, errors);
+            rbac::validate_binding(object, old, namespaced, errors);
         }
-        "Role" | "ClusterRole" => rbac::validate_role(object, def.namespaced, errors),
+        "Role" | "ClusterRole" => rbac::validate_role(object, namespaced, errors),
         _ => {}
     }
-    if let Some(template) = object.pointer("/spec/template/spec") {
-        containers(Some(template), "spec.template.spec", errors);
+    struct_rules::check(ty, object, Path::ROOT, errors);
+    match ty.name {
+        "Job" => job::restart_policy(object, errors),
+        // A mount may also name one of the claim templates.
+        "StatefulSet" => errors.retain(|error| error.reason != "FieldValueNotFound"),
+        _ => {}
     }
-    if is_job {
-        job::restart_policy(object, errors);
-        if let Some(old) = old {
-            let again = errors[first_of_object..].to_vec();
-            errors.extend(again);
+    match old {
+        Some(old) if ty.name == "Job" => {
+            errors.extend_from_within(first_of_object..);
             job::changes(object, old, errors);
         }
-    }
-}
-
-fn required(schema: &Schema, value: &Value, path: &str, errors: &mut Vec<FieldError>) {
-    match value {
-        Value::Object(fields) => {
-            for name in &schema.required {
-                if !fields.contains_key(name) && !NOT_REQUIRED.contains(&name.as_str()) {
-                    errors.push(FieldError::required(format!("{path}.{name}"), ""));
-                }
-            }
-            for (name, value) in fields {
-                let path = format!("{path}.{name}");
-                match (schema.property(name), &schema.additional) {
-                    (Some(property), _) => required(property, value, &path, errors),
-                    (None, Additional::Schema(extra)) => required(extra, value, &path, errors),
-                    _ => {}
-                }
-            }
-        }
-        Value::Array(items) => {
-            if let Some(schema) = &schema.items {
-                for (at, item) in items.iter().enumerate() {
-                    required(schema, item, &format!("{path}[{at}]"), errors);
-                }
-            }
-        }
-        _ => {}
+        Some(old) => super::immutable::check(ty.name, object, old, errors),
+        None => {}
     }
 }
 
@@ -122,6 +77,9 @@ fn data_keys(object: &Value, errors: &mut Vec<FieldError>) {
                 let path = format!("{field}[{key}]");
                 errors.push(FieldError::invalid(path, &json!(key), problem));
             };
+            if field == "data" && object["binaryData"].get(key).is_some() {
+                refuse("duplicate of key present in binaryData");
+            }
             if key.len() > 253 {
                 refuse("must be no more than 253 characters");
             }
@@ -164,7 +122,7 @@ fn data_immutable(object: &Value, old: &Value, errors: &mut Vec<FieldError>) {
 }
 
 fn selector_matches_template(object: &Value, errors: &mut Vec<FieldError>) {
-    let Some(selector) = object.pointer("/spec/selector") else {
+    let Some(selector) = object.pointer("/spec/selector").filter(|s| !s.is_null()) else {
         return;
     };
     let labels = object
@@ -211,7 +169,7 @@ fn controller_revision(object: &Value, old: Option<&Value>, errors: &mut Vec<Fie
             "must be greater than or equal to 0",
         ));
     }
-    match (old, object.get("data")) {
+    match (old, object.get("data").filter(|data| !data.is_null())) {
         (Some(old), _) => immutable(object, old, "/data", "data", errors),
         (None, Some(Value::Object(_))) => {}
         (None, Some(_)) => errors.push(FieldError::required(
@@ -219,71 +177,6 @@ fn controller_revision(object: &Value, old: Option<&Value>, errors: &mut Vec<Fie
             "data must be a valid JSON object",
         )),
         (None, None) => errors.push(FieldError::required("data", "data is mandatory")),
-    }
-}
-
-fn replicas_not_negative(object: &Value, errors: &mut Vec<FieldError>) {
-    if let Some(replicas) = object
-        .pointer("/spec/replicas")
-        .filter(|r| r.as_i64() < Some(0))
-    {
-        errors.push(FieldError::invalid(
-            "spec.replicas",
-            replicas,
-            "must be greater than or equal to 0",
-        ));
-    }
-}
-
-fn containers(spec: Option<&Value>, path: &str, errors: &mut Vec<FieldError>) {
-    let list = spec
-        .and_then(|s| s.get("containers"))
-        .and_then(Value::as_array);
-    let Some(list) = list else {
-        return;
-    };
-    if list.is_empty() {
-        errors.push(FieldError::required(format!("{path}.containers"), ""));
-    }
-    let mut names = std::collections::HashSet::new();
-    for (at, container) in list.iter().enumerate() {
-        let name = container["name"].as_str().unwrap_or_default();
-        let field = format!("{path}.containers[{at}]");
-        if !name.is_empty() {
-            for problem in crate::model::validation::NameRule::Label.check(name) {
-                errors.push(FieldError::invalid_text(
-                    format!("{field}.name"),
-                    &format!("{name:?}"),
-                    &problem,
-                ));
-            }
-            if !names.insert(name) {
-                errors.push(FieldError::duplicate(format!("{field}.name"), &json!(name)));
-            }
-        }
-    }
-}
-
-fn service(object: &Value, errors: &mut Vec<FieldError>) {
-    let kind = object
-        .pointer("/spec/type")
-        .and_then(Value::as_str)
-        .unwrap_or_default();
-    let headless = object
-        .pointer("/spec/clusterIP")
-        .is_some_and(|ip| ip == "None");
-    let ports = object.pointer("/spec/ports").and_then(Value::as_array);
-    if ports.is_none_or(Vec::is_empty) && kind != "ExternalName" && !headless {
-        errors.push(FieldError::required("spec.ports", ""));
-    }
-    for (at, port) in ports.into_iter().flatten().enumerate() {
-        if let Some(number) = port["port"].as_i64().filter(|n| !(1..=65535).contains(n)) {
-            errors.push(FieldError::invalid(
-                format!("spec.ports[{at}].port"),
-                &json!(number),
-                "must be between 1 and 65535, inclusive",
-            ));
-        }
     }
 }
 
@@ -295,7 +188,17 @@ mod tests {
     fn problems(group: &str, plural: &str, object: &Value, old: Option<&Value>) -> Vec<String> {
         let types = Registry::new().types();
         let mut errors = Vec::new();
-        validate(types.find(group, plural).unwrap(), object, old, &mut errors);
+        validate(
+            types
+                .find(group, plural)
+                .unwrap()
+                .builtin
+                .unwrap()
+                .go_type(),
+            object,
+            old,
+            &mut errors,
+        );
         errors.iter().map(ToString::to_string).collect()
     }
 
@@ -314,10 +217,7 @@ mod tests {
         );
         assert_eq!(
             problems("apps", "deployments", &json!({"spec": {}}), None),
-            [
-                "spec.selector: Required value",
-                "spec.template: Required value"
-            ]
+            ["spec.selector: Required value"]
         );
         let mut wrong = deployment();
         wrong["spec"]["template"]["metadata"]["labels"] = json!({"a": "c"});
@@ -342,12 +242,12 @@ mod tests {
     fn containers_need_distinct_names() {
         let mut object = deployment();
         object["spec"]["template"]["spec"]["containers"] =
-            json!([{"name": "c"}, {"name": "c"}, {}]);
+            json!(["c", "c", ""].map(|name| json!({"name": name, "image": "i"})));
         assert_eq!(
             problems("apps", "deployments", &object, None),
             [
-                "spec.template.spec.containers[2].name: Required value",
                 "spec.template.spec.containers[1].name: Duplicate value: \"c\"",
+                "spec.template.spec.containers[2].name: Required value",
             ]
         );
     }

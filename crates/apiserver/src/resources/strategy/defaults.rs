@@ -1,379 +1,321 @@
-//! Defaults of built-in types, as `k8s.io/kubernetes/pkg/apis/*/v1/defaults.go` sets them.
+//! Defaults of built-in types. As in Kubernetes, they belong to a struct, wherever it occurs.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
-use super::job;
-use crate::model::object;
-use crate::resources::registry::ResourceDef;
+use crate::model::go_types::{Shape, Struct, Type};
+use crate::model::object::{Json, is_zero};
+use crate::model::quantity::Quantity;
+use crate::resources::{conversion, crd};
 
-/// Sets a field if it is absent.
-fn default(fields: &mut Map<String, Value>, name: &str, value: Value) {
-    fields.entry(name).or_insert(value);
+pub(super) const TEMPLATE_GENERATION: &str = "deprecated.daemonset.template.generation";
+const RBAC: &str = "rbac.authorization.k8s.io";
+
+/// Sets each of the fields unless it has a value.
+macro_rules! defaults {
+    ($object:expr, $($field:literal: $value:tt),+) => {{
+        let object: &mut Value = $object;
+        $(object.set_default($field, json!($value));)+
+    }};
 }
 
-fn at<'a>(object: &'a mut Value, pointer: &str) -> Option<&'a mut Map<String, Value>> {
-    object.pointer_mut(pointer).and_then(Value::as_object_mut)
-}
-
-fn items<'a>(
-    fields: &'a mut Map<String, Value>,
-    name: &str,
-) -> impl Iterator<Item = &'a mut Map<String, Value>> {
-    fields
-        .get_mut(name)
-        .and_then(Value::as_array_mut)
-        .into_iter()
-        .flatten()
-        .filter_map(Value::as_object_mut)
-}
-
-/// A field that is an object, made if need be.
-fn fields<'a>(parent: &'a mut Map<String, Value>, name: &str) -> &'a mut Map<String, Value> {
-    object::as_object_mut(parent.entry(name).or_insert_with(|| json!({})))
-}
-
-/// Sets the defaults of a built-in object.
-pub(super) fn set(def: &ResourceDef, object: &mut Value) {
-    match def.kind.as_str() {
-        "Deployment" => deployment(object),
-        "StatefulSet" => stateful_set(object),
-        "DaemonSet" => daemon_set(object),
-        "ReplicaSet" | "ReplicationController" => replicas(object),
-        "Job" => {
-            let root = object::as_object_mut(object);
-            job_spec(fields(root, "spec"));
-        }
-        "CronJob" => cron_job(object),
-        "Pod" => {
-            if let Some(spec) = at(object, "/spec") {
-                pod_spec(spec);
-                default(spec, "enableServiceLinks", json!(true));
+/// Sets the defaults of a normalized object.
+pub(super) fn set(ty: &'static Struct, object: &mut Value) {
+    ty.walk(object, &|ty, value| {
+        for field in ty.properties() {
+            match (&field.default, field.shape, field.ty) {
+                (Some(default), ..) if field.shape == Shape::Pointer || !is_zero(default) => {
+                    value.set_default(field.name, default.clone());
+                }
+                (_, Shape::Map, Type::Quantity) if field.markers.get("go").is_some() => {
+                    round_resources(value.get_mut(field.name));
+                }
+                _ => {}
             }
         }
-        "Namespace" => namespace(object),
-        "Secret" => secret(object),
-        "Service" => service(object),
-        "PersistentVolumeClaim" => {
-            if let Some(spec) = at(object, "/spec") {
-                default(spec, "volumeMode", json!("Filesystem"));
+        workloads(ty.name, value);
+        pods(ty.name, value);
+        networking(ty, value);
+        others(ty, value);
+    });
+}
+
+fn round_resources(list: Option<&mut Value>) {
+    const MILLI: i32 = -3;
+    for (_, value) in list.and_then(Value::as_object_mut).into_iter().flatten() {
+        if let Ok(quantity) = Quantity::parse(value.text()) {
+            *value = quantity.round_up(MILLI).to_string().into();
+        }
+    }
+}
+
+fn workloads(name: &str, v: &mut Value) {
+    match name {
+        "DeploymentSpec" => {
+            defaults!(v, "replicas": 1, "revisionHistoryLimit": 10, "progressDeadlineSeconds": 600);
+        }
+        "DeploymentStrategy" | "DaemonSetUpdateStrategy" => {
+            defaults!(v, "type": "RollingUpdate");
+            if v["type"] == "RollingUpdate" {
+                defaults!(v, "rollingUpdate": {});
             }
         }
-        "PersistentVolume" => {
-            if let Some(spec) = at(object, "/spec") {
-                default(spec, "volumeMode", json!("Filesystem"));
-                default(spec, "persistentVolumeReclaimPolicy", json!("Retain"));
+        "RollingUpdateDeployment" => defaults!(v, "maxUnavailable": "25%", "maxSurge": "25%"),
+        "DaemonSet" => v["metadata"]["annotations"].set_default(TEMPLATE_GENERATION, "0"),
+        "DaemonSetSpec" => defaults!(v, "revisionHistoryLimit": 10),
+        "RollingUpdateDaemonSet" => defaults!(v, "maxUnavailable": 1, "maxSurge": 0),
+        "StatefulSetSpec" => {
+            defaults!(v, "replicas": 1, "revisionHistoryLimit": 10,
+                "podManagementPolicy": "OrderedReady", "persistentVolumeClaimRetentionPolicy": {});
+            for claim in v.items_mut("volumeClaimTemplates") {
+                defaults!(claim, "apiVersion": "v1", "kind": "PersistentVolumeClaim");
             }
         }
-        "StorageClass" => {
-            let root = object::as_object_mut(object);
-            default(root, "reclaimPolicy", json!("Delete"));
-            default(root, "volumeBindingMode", json!("Immediate"));
+        "StatefulSetPersistentVolumeClaimRetentionPolicy" => {
+            defaults!(v, "whenDeleted": "Retain", "whenScaled": "Retain");
         }
-        "PriorityClass" => {
-            default(
-                object::as_object_mut(object),
-                "preemptionPolicy",
-                json!("PreemptLowerPriority"),
-            );
+        "StatefulSetUpdateStrategy" if v["type"].is_null() => {
+            defaults!(v, "type": "RollingUpdate", "rollingUpdate": {});
         }
-        "RoleBinding" | "ClusterRoleBinding" => role_binding(object),
-        "NetworkPolicy" => network_policy(object),
-        "Node" => {
-            object::as_object_mut(object)
-                .entry("spec")
-                .or_insert_with(|| json!({}));
+        "RollingUpdateStatefulSetStrategy" => defaults!(v, "partition": 0),
+        "ReplicaSetSpec" => defaults!(v, "replicas": 1),
+        "ReplicationController" => {
+            let labels = v.at("spec.template.metadata.labels").clone();
+            v["spec"].set_default("selector", labels.clone());
+            v["metadata"].set_default("labels", labels);
         }
+        // The template of a CronJob does not get these.
+        "Job" => job(&mut v["spec"]),
+        "PodFailurePolicyOnPodConditionsPattern" if is_zero(&v["status"]) => {
+            v.set("status", "True");
+        }
+        "CronJobSpec" => defaults!(v, "concurrencyPolicy": "Allow", "suspend": false,
+            "successfulJobsHistoryLimit": 3, "failedJobsHistoryLimit": 1),
+        "HorizontalPodAutoscaler" if v["apiVersion"] == "autoscaling/v2" => {
+            v["spec"].set_default("metrics", [conversion::cpu_target(&json!(80))]);
+        }
+        "HorizontalPodAutoscaler"
+            if v["metadata"]["annotations"][conversion::V2_ANNOTATION].is_null() =>
+        {
+            defaults!(&mut v["spec"], "targetCPUUtilizationPercentage": 80);
+        }
+        "HorizontalPodAutoscalerSpec" => defaults!(v, "minReplicas": 1),
+        "HorizontalPodAutoscalerBehavior" => {
+            let policy = |kind, value| json!({"type": kind, "value": value, "periodSeconds": 15});
+            defaults!(&mut v["scaleUp"], "stabilizationWindowSeconds": 0,
+                "policies": [policy("Pods", 4), policy("Percent", 100)]);
+            defaults!(&mut v["scaleDown"], "policies": [policy("Percent", 100)]);
+        }
+        "HPAScalingRules" => defaults!(v, "selectPolicy": "Max"),
         _ => {}
     }
 }
 
-fn deployment(object: &mut Value) {
-    let Some(spec) = at(object, "/spec") else {
-        return;
-    };
-    default(spec, "replicas", json!(1));
-    default(spec, "revisionHistoryLimit", json!(10));
-    default(spec, "progressDeadlineSeconds", json!(600));
-    let strategy = object::as_object_mut(spec.entry("strategy").or_insert_with(|| json!({})));
-    default(strategy, "type", json!("RollingUpdate"));
-    if strategy["type"] == "RollingUpdate" {
-        let rolling =
-            object::as_object_mut(strategy.entry("rollingUpdate").or_insert_with(|| json!({})));
-        default(rolling, "maxUnavailable", json!("25%"));
-        default(rolling, "maxSurge", json!("25%"));
+fn job(spec: &mut Value) {
+    if spec["parallelism"].is_null() {
+        defaults!(spec, "completions": 1, "parallelism": 1);
     }
-    template(spec);
+    if !spec["backoffLimitPerIndex"].is_null() {
+        spec.set_default("backoffLimit", i32::MAX);
+    }
+    if !spec["podFailurePolicy"].is_null() {
+        defaults!(spec, "podReplacementPolicy": "Failed");
+    }
+    defaults!(spec, "backoffLimit": 6, "completionMode": "NonIndexed", "suspend": false,
+        "manualSelector": false, "podReplacementPolicy": "TerminatingOrFailed");
 }
 
-fn stateful_set(object: &mut Value) {
-    let Some(spec) = at(object, "/spec") else {
-        return;
-    };
-    default(spec, "replicas", json!(1));
-    default(spec, "revisionHistoryLimit", json!(10));
-    default(spec, "podManagementPolicy", json!("OrderedReady"));
-    default(
-        spec,
-        "persistentVolumeClaimRetentionPolicy",
-        json!({"whenDeleted": "Retain", "whenScaled": "Retain"}),
-    );
-    let strategy = object::as_object_mut(spec.entry("updateStrategy").or_insert_with(|| json!({})));
-    default(strategy, "type", json!("RollingUpdate"));
-    if strategy["type"] == "RollingUpdate" {
-        let rolling =
-            object::as_object_mut(strategy.entry("rollingUpdate").or_insert_with(|| json!({})));
-        default(rolling, "partition", json!(0));
-    }
-    template(spec);
-}
-
-fn daemon_set(object: &mut Value) {
-    let Some(spec) = at(object, "/spec") else {
-        return;
-    };
-    default(spec, "revisionHistoryLimit", json!(10));
-    let strategy = object::as_object_mut(spec.entry("updateStrategy").or_insert_with(|| json!({})));
-    default(strategy, "type", json!("RollingUpdate"));
-    if strategy["type"] == "RollingUpdate" {
-        let rolling =
-            object::as_object_mut(strategy.entry("rollingUpdate").or_insert_with(|| json!({})));
-        default(rolling, "maxUnavailable", json!(1));
-        default(rolling, "maxSurge", json!(0));
-    }
-    template(spec);
-}
-
-fn replicas(object: &mut Value) {
-    let Some(spec) = at(object, "/spec") else {
-        return;
-    };
-    default(spec, "replicas", json!(1));
-    template(spec);
-}
-
-fn job_spec(spec: &mut Map<String, Value>) {
-    if !spec.contains_key("parallelism") && !spec.contains_key("completions") {
-        default(spec, "completions", json!(1));
-    }
-    default(spec, "parallelism", json!(1));
-    let by_index = spec.contains_key("backoffLimitPerIndex");
-    let failures = if by_index { i32::MAX } else { 6 };
-    default(spec, "backoffLimit", json!(failures));
-    default(spec, "completionMode", json!("NonIndexed"));
-    default(spec, "suspend", json!(false));
-    default(spec, "manualSelector", json!(false));
-    let by_policy = spec.contains_key("podFailurePolicy");
-    let replaced = if by_policy {
-        "Failed"
-    } else {
-        "TerminatingOrFailed"
-    };
-    default(spec, "podReplacementPolicy", json!(replaced));
-    if let Some(policy) = spec
-        .get_mut("podFailurePolicy")
-        .and_then(Value::as_object_mut)
-    {
-        for condition in items(policy, "rules").flat_map(|rule| items(rule, "onPodConditions")) {
-            default(condition, "status", json!("True"));
+fn pods(name: &str, v: &mut Value) {
+    match name {
+        // Templates do not get these.
+        "Pod" => pod(&mut v["spec"]),
+        "PodSpec" => {
+            defaults!(v, "restartPolicy": "Always", "dnsPolicy": "ClusterFirst",
+                "schedulerName": "default-scheduler", "terminationGracePeriodSeconds": 30,
+                "securityContext": {});
+            v.set_default("serviceAccountName", v["serviceAccount"].clone());
+            v.set("serviceAccount", v["serviceAccountName"].clone());
         }
-    }
-    pod_spec(fields(fields(spec, "template"), "spec"));
-}
-
-fn cron_job(object: &mut Value) {
-    let Some(spec) = at(object, "/spec") else {
-        return;
-    };
-    default(spec, "concurrencyPolicy", json!("Allow"));
-    default(spec, "suspend", json!(false));
-    default(spec, "successfulJobsHistoryLimit", json!(3));
-    default(spec, "failedJobsHistoryLimit", json!(1));
-    if let Some(job) = spec
-        .get_mut("jobTemplate")
-        .and_then(|t| t.get_mut("spec"))
-        .and_then(Value::as_object_mut)
-        && let Some(pod) = job
-            .get_mut("template")
-            .and_then(|t| t.get_mut("spec"))
-            .and_then(Value::as_object_mut)
-    {
-        pod_spec(pod);
-    }
-}
-
-fn template(spec: &mut Map<String, Value>) {
-    if let Some(pod) = spec
-        .get_mut("template")
-        .and_then(|t| t.get_mut("spec"))
-        .and_then(Value::as_object_mut)
-    {
-        pod_spec(pod);
-    }
-}
-
-fn pod_spec(spec: &mut Map<String, Value>) {
-    default(spec, "restartPolicy", json!("Always"));
-    default(spec, "dnsPolicy", json!("ClusterFirst"));
-    default(spec, "schedulerName", json!("default-scheduler"));
-    default(spec, "terminationGracePeriodSeconds", json!(30));
-    default(spec, "securityContext", json!({}));
-    if let Some(account) = spec.get("serviceAccountName").cloned() {
-        default(spec, "serviceAccount", account);
-    } else if let Some(account) = spec.get("serviceAccount").cloned() {
-        default(spec, "serviceAccountName", account);
-    }
-    for list in ["containers", "initContainers"] {
-        for container in items(spec, list) {
-            set_container(container);
-        }
-    }
-    for volume in items(spec, "volumes") {
-        for source in ["configMap", "secret", "projected", "downwardAPI"] {
-            if let Some(source) = volume.get_mut(source).and_then(Value::as_object_mut) {
-                default(source, "defaultMode", json!(0o644));
+        "PodStatus" => {
+            v.set_default("podIP", v["podIPs"][0]["ip"].clone());
+            if v["podIP"] != v["podIPs"][0]["ip"] {
+                v.set("podIPs", json!([{"ip": v["podIP"]}]));
             }
         }
-        if let Some(path) = volume.get_mut("hostPath").and_then(Value::as_object_mut) {
-            default(path, "type", json!(""));
+        "Container" | "EphemeralContainer" => {
+            defaults!(v, "terminationMessagePath": "/dev/termination-log",
+                "terminationMessagePolicy": "File");
+            v.set_default("imagePullPolicy", pull_policy(v["image"].text()));
+        }
+        "ImageVolumeSource" => v.set_default("pullPolicy", pull_policy(v["reference"].text())),
+        "ObjectFieldSelector" => defaults!(v, "apiVersion": "v1"),
+        "Probe" => defaults!(v, "timeoutSeconds": 1, "periodSeconds": 10, "successThreshold": 1,
+            "failureThreshold": 3),
+        "HTTPGetAction" => defaults!(v, "path": "/", "scheme": "HTTP"),
+        "Volume" if v.entries().all(|(field, _)| field == "name") => defaults!(v, "emptyDir": {}),
+        "ConfigMapVolumeSource"
+        | "SecretVolumeSource"
+        | "ProjectedVolumeSource"
+        | "DownwardAPIVolumeSource" => defaults!(v, "defaultMode": 0o644),
+        "HostPathVolumeSource" => defaults!(v, "type": ""),
+        "ServiceAccountTokenProjection" => defaults!(v, "expirationSeconds": 3600),
+        _ => {}
+    }
+}
+
+fn pod(spec: &mut Value) {
+    defaults!(spec, "enableServiceLinks": true);
+    let host_network = spec["hostNetwork"] == true;
+    for list in ["containers", "initContainers"] {
+        for container in spec.items_mut(list) {
+            inherit(&mut container["resources"], "requests", "limits");
+            for port in container
+                .items_mut("ports")
+                .iter_mut()
+                .filter(|_| host_network)
+            {
+                port.set_default("hostPort", port["containerPort"].clone());
+            }
         }
     }
 }
 
-fn set_container(container: &mut Map<String, Value>) {
-    default(
-        container,
-        "terminationMessagePath",
-        json!("/dev/termination-log"),
-    );
-    default(container, "terminationMessagePolicy", json!("File"));
-    default(container, "resources", json!({}));
-    let image = container
-        .get("image")
-        .and_then(Value::as_str)
-        .unwrap_or_default();
-    let tag = image.rsplit('/').next().unwrap_or_default();
-    let latest = !image.contains('@') && (tag.ends_with(":latest") || !tag.contains(':'));
-    default(
-        container,
-        "imagePullPolicy",
-        json!(if latest { "Always" } else { "IfNotPresent" }),
-    );
-    for port in items(container, "ports") {
-        default(port, "protocol", json!("TCP"));
+fn pull_policy(image: &str) -> &'static str {
+    let name = image.rsplit('/').next().unwrap_or_default();
+    let latest = name
+        .split('@')
+        .next()
+        .is_some_and(|name| name.ends_with(":latest"));
+    if latest || !name.is_empty() && !name.contains(':') {
+        "Always"
+    } else {
+        "IfNotPresent"
     }
-    for env in items(container, "env") {
-        let field = env
-            .get_mut("valueFrom")
-            .and_then(|v| v.get_mut("fieldRef"))
-            .and_then(Value::as_object_mut);
-        if let Some(field) = field {
-            default(field, "apiVersion", json!("v1"));
+}
+
+/// Copies the entries that the map `to` lacks from the map `from`.
+fn inherit(v: &mut Value, to: &str, from: &str) {
+    for (key, value) in v[from].clone().entries() {
+        v[to].set_default(key, value.clone());
+    }
+}
+
+fn networking(ty: &Struct, v: &mut Value) {
+    match ty.name {
+        "ServiceSpec" => {
+            defaults!(v, "type": "ClusterIP", "sessionAffinity": "None");
+            if v["sessionAffinity"] == "ClientIP" {
+                defaults!(&mut v["sessionAffinityConfig"]["clientIP"], "timeoutSeconds": 10800);
+            } else {
+                v.remove("sessionAffinityConfig");
+            }
+            if v["type"] != "ExternalName" {
+                defaults!(v, "internalTrafficPolicy": "Cluster");
+            }
+            if v["type"] == "LoadBalancer" {
+                defaults!(v, "allocateLoadBalancerNodePorts": true);
+            }
+            if matches!(v["type"].text(), "NodePort" | "LoadBalancer")
+                || v["externalIPs"].is_array()
+            {
+                defaults!(v, "externalTrafficPolicy": "Cluster");
+            }
         }
-    }
-    for probe in ["livenessProbe", "readinessProbe", "startupProbe"] {
-        let Some(probe) = container.get_mut(probe).and_then(Value::as_object_mut) else {
-            continue;
-        };
-        default(probe, "timeoutSeconds", json!(1));
-        default(probe, "periodSeconds", json!(10));
-        default(probe, "successThreshold", json!(1));
-        default(probe, "failureThreshold", json!(3));
-        if let Some(get) = probe.get_mut("httpGet").and_then(Value::as_object_mut) {
-            default(get, "path", json!("/"));
-            default(get, "scheme", json!("HTTP"));
+        "ServicePort" if is_zero(&v["targetPort"]) => v.set("targetPort", v["port"].clone()),
+        "LoadBalancerIngress" if v["ip"].is_string() => defaults!(v, "ipMode": "VIP"),
+        "EndpointPort" if ty.path.starts_with("api.discovery") => {
+            defaults!(v, "name": "", "protocol": "TCP");
         }
-    }
-}
-
-fn namespace(object: &mut Value) {
-    let name = object::meta_str(object, "name").to_owned();
-    let metadata = object::metadata_mut(object);
-    let labels = object::as_object_mut(metadata.entry("labels").or_insert_with(|| json!({})));
-    if !name.is_empty() {
-        labels.insert("kubernetes.io/metadata.name".to_owned(), json!(name));
-    }
-}
-
-fn secret(object: &mut Value) {
-    let root = object::as_object_mut(object);
-    default(root, "type", json!("Opaque"));
-    if let Some(Value::Object(plain)) = root.remove("stringData") {
-        let data = object::as_object_mut(root.entry("data").or_insert_with(|| json!({})));
-        for (key, value) in plain {
-            data.insert(
-                key,
-                json!(STANDARD.encode(value.as_str().unwrap_or_default())),
-            );
+        "EndpointPort" | "NetworkPolicyPort" => defaults!(v, "protocol": "TCP"),
+        "NetworkPolicySpec" if v["egress"].is_array() => {
+            defaults!(v, "policyTypes": ["Ingress", "Egress"]);
         }
+        "NetworkPolicySpec" => defaults!(v, "policyTypes": ["Ingress"]),
+        "IngressClassParametersReference" => defaults!(v, "scope": "Cluster"),
+        "ServiceReference" => defaults!(v, "port": 443),
+        _ => {}
     }
 }
 
-fn service(object: &mut Value) {
-    let Some(spec) = at(object, "/spec") else {
-        return;
-    };
-    default(spec, "type", json!("ClusterIP"));
-    default(spec, "sessionAffinity", json!("None"));
-    let kind = spec["type"].as_str().unwrap_or_default().to_owned();
-    if kind != "ExternalName" {
-        default(spec, "internalTrafficPolicy", json!("Cluster"));
-    }
-    if matches!(kind.as_str(), "NodePort" | "LoadBalancer") {
-        default(spec, "externalTrafficPolicy", json!("Cluster"));
-    }
-    if kind == "LoadBalancer" {
-        default(spec, "allocateLoadBalancerNodePorts", json!(true));
-    }
-    for port in items(spec, "ports") {
-        default(port, "protocol", json!("TCP"));
-        if let Some(number) = port.get("port").cloned() {
-            default(port, "targetPort", number);
+fn others(ty: &Struct, v: &mut Value) {
+    match ty.name {
+        "Namespace" => label_namespace(v),
+        "NamespaceStatus" => defaults!(v, "phase": "Active"),
+        "NodeSpec" => {
+            v.set_default("podCIDR", v["podCIDRs"][0].clone());
+            if v["podCIDR"] != v["podCIDRs"][0] {
+                v.set("podCIDRs", [v["podCIDR"].clone()]);
+            }
         }
-    }
-}
-
-/// Sets the server-assigned fields, which no field manager owns.
-pub(super) fn set_late(def: &ResourceDef, object: &mut Value) {
-    if def.kind == "Job" {
-        job::default_labels(object);
-    }
-    if def.kind == "Service"
-        && let Some(spec) = at(object, "/spec")
-        && spec.get("type").is_none_or(|kind| kind != "ExternalName")
-    {
-        default(spec, "ipFamilies", json!(["IPv4"]));
-        default(spec, "ipFamilyPolicy", json!("SingleStack"));
-    }
-}
-
-fn role_binding(object: &mut Value) {
-    let root = object::as_object_mut(object);
-    if let Some(role) = root.get_mut("roleRef").and_then(Value::as_object_mut) {
-        default(role, "apiGroup", json!("rbac.authorization.k8s.io"));
-    }
-    for subject in items(root, "subjects") {
-        if subject
-            .get("kind")
-            .is_some_and(|k| k == "User" || k == "Group")
+        "NodeStatus" => v.set_default("allocatable", v["capacity"].clone()),
+        "Secret" => {
+            defaults!(v, "type": "Opaque");
+            for (key, text) in v.remove("stringData").entries() {
+                v["data"][key] = STANDARD.encode(text.text()).into();
+            }
+        }
+        "LimitRangeItem" if v["type"] == "Container" => {
+            inherit(v, "default", "max");
+            inherit(v, "defaultRequest", "default");
+            inherit(v, "defaultRequest", "min");
+        }
+        "PersistentVolumeSpec" => {
+            defaults!(v, "volumeMode": "Filesystem", "persistentVolumeReclaimPolicy": "Retain");
+        }
+        "PersistentVolumeClaimSpec" => defaults!(v, "volumeMode": "Filesystem"),
+        "PersistentVolumeStatus" | "PersistentVolumeClaimStatus" => {
+            defaults!(v, "phase": "Pending");
+        }
+        "StorageClass" => defaults!(v, "reclaimPolicy": "Delete", "volumeBindingMode": "Immediate"),
+        "CSIDriverSpec" => defaults!(v, "attachRequired": true, "podInfoOnMount": false,
+            "storageCapacity": false, "fsGroupPolicy": "ReadWriteOnceWithFSType",
+            "volumeLifecycleModes": ["Persistent"], "requiresRepublish": false,
+            "seLinuxMount": false),
+        "PriorityClass" => defaults!(v, "preemptionPolicy": "PreemptLowerPriority"),
+        "RoleRef" if v["apiGroup"] == "" => v.set("apiGroup", RBAC),
+        "Subject"
+            if ty.path.starts_with("api.rbac") && matches!(v["kind"].text(), "User" | "Group") =>
         {
-            default(subject, "apiGroup", json!("rbac.authorization.k8s.io"));
+            v.set_default("apiGroup", RBAC);
         }
+        "ValidatingWebhook" | "MutatingWebhook" | "MatchResources" => {
+            defaults!(v, "matchPolicy": "Equivalent", "namespaceSelector": {},
+                "objectSelector": {});
+            if ty.name != "MatchResources" {
+                defaults!(v, "failurePolicy": "Fail", "timeoutSeconds": 10);
+            }
+            if ty.name == "MutatingWebhook" {
+                defaults!(v, "reinvocationPolicy": "Never");
+            }
+        }
+        "RuleWithOperations" | "NamedRuleWithOperations" => defaults!(v, "scope": "*"),
+        "ValidatingAdmissionPolicySpec" | "MutatingAdmissionPolicySpec" => {
+            defaults!(v, "failurePolicy": "Fail");
+        }
+        "ExactDeviceRequest" | "DeviceSubRequest" if v["allocationMode"] != "All" => {
+            defaults!(v, "allocationMode": "ExactCount", "count": 1);
+        }
+        "FlowSchemaSpec" if is_zero(&v["matchingPrecedence"]) => v.set("matchingPrecedence", 1000),
+        "LimitedPriorityLevelConfiguration" => {
+            defaults!(v, "nominalConcurrencyShares": 30, "lendablePercent": 0);
+        }
+        "QueuingConfiguration" => {
+            for (field, value) in [("queues", 64), ("handSize", 8), ("queueLengthLimit", 50)] {
+                if is_zero(&v[field]) {
+                    v.set(field, value);
+                }
+            }
+        }
+        "CustomResourceDefinition" => crd::set_defaults(v),
+        _ => {}
     }
 }
 
-fn network_policy(object: &mut Value) {
-    let Some(spec) = at(object, "/spec") else {
-        return;
-    };
-    default(spec, "podSelector", json!({}));
-    if !spec.contains_key("policyTypes") {
-        let mut types = vec!["Ingress"];
-        if spec.contains_key("egress") {
-            types.push("Egress");
-        }
-        spec.insert("policyTypes".to_owned(), json!(types));
+/// Labels a namespace with its name, if it has one yet.
+pub(super) fn label_namespace(namespace: &mut Value) {
+    if let Some(name) = namespace["metadata"].get("name").cloned() {
+        namespace["metadata"]["labels"]["kubernetes.io/metadata.name"] = name;
     }
 }
 
@@ -384,7 +326,15 @@ mod tests {
 
     fn defaulted(group: &str, plural: &str, mut object: Value) -> Value {
         let types = Registry::new().types();
-        set(types.find(group, plural).unwrap(), &mut object);
+        let def = types.find(group, plural).unwrap();
+        crate::resources::strategy::shape(
+            def,
+            &def.versions[0],
+            crate::schema::Nulls::Drop,
+            &|_| Ok(()),
+            &mut object,
+        )
+        .unwrap();
         object
     }
 
@@ -443,7 +393,7 @@ mod tests {
         );
         assert_eq!(
             got,
-            json!({"type": "Opaque", "data": {"a": "Yg==", "c": "ZA=="}})
+            json!({"type": "Opaque", "metadata": {}, "data": {"a": "Yg==", "c": "ZA=="}})
         );
         let got = defaulted("", "namespaces", json!({"metadata": {"name": "x"}}));
         assert_eq!(

@@ -2,18 +2,23 @@
 
 mod builtin_validation;
 mod defaults;
-mod initial_state;
+mod immutable;
 mod job;
 mod metadata;
 mod rbac;
+mod server_fields;
+mod struct_rules;
 
 use serde_json::Value;
 
 use super::crd;
 use super::registry::{ResourceDef, VersionDef};
 use crate::model::api_error::{ApiError, ApiResult};
+use crate::model::budget::Reserve;
 use crate::model::field_error::FieldError;
-use crate::model::object;
+use crate::model::go_types::{self, Struct};
+use crate::model::object::{self, Json};
+use crate::model::path::Path;
 use crate::schema::{self, Nulls};
 
 pub(crate) use metadata::{prepare_create_metadata, prepare_update_metadata};
@@ -27,17 +32,21 @@ pub(crate) enum Part {
     Status,
     /// A namespace's `spec.finalizers` alone.
     Finalize,
+    /// The approval conditions of a certificate request.
+    Approval,
+    /// A pod's ephemeral containers.
+    EphemeralContainers,
 }
 
 /// Makes a new object ready for storage: the parts that clients do not decide on.
 pub(crate) fn prepare_create(def: &ResourceDef, version: &VersionDef, object: &mut Value) {
     prepare_create_metadata(def, object);
-    if version.status {
-        object::as_object_mut(object).remove("status");
+    // A kubelet registers its node together with the status.
+    if version.status && &*def.key != "nodes" {
+        object.remove("status");
     }
-    if def.builtin.is_some() {
-        initial_state::set(def, object);
-        defaults::set_late(def, object);
+    if let Some(ty) = version.go_type() {
+        server_fields::on_create(ty, object);
     }
 }
 
@@ -52,7 +61,12 @@ pub(crate) fn prepare_update(
     match part {
         Part::Main if version.status => copy_field(old, new, "status"),
         Part::Main => {}
-        Part::Status => {
+        Part::EphemeralContainers => {
+            let containers = new["spec"].remove("ephemeralContainers");
+            *new = old.clone();
+            new["spec"].set("ephemeralContainers", containers);
+        }
+        Part::Status | Part::Approval => {
             let status = new.get("status").cloned();
             let revision = new.pointer("/metadata/resourceVersion").cloned();
             let uid = new.pointer("/metadata/uid").cloned();
@@ -70,10 +84,14 @@ pub(crate) fn prepare_update(
         Part::Finalize => copy_field(old, new, "status"),
     }
     prepare_update_metadata(old, new);
-    if def.builtin.is_some() {
-        defaults::set_late(def, new);
+    match (def.builtin.map(|builtin| builtin.kind), part) {
+        (Some(kind), Part::Main) => server_fields::on_update(kind, old, new),
+        (Some("CertificateSigningRequest"), _) => {
+            server_fields::on_certificate_status(part == Part::Approval, old, new);
+        }
+        _ => {}
     }
-    if part != Part::Status && def.counts_generation() && spec_changed(def, old, new) {
+    if part != Part::Status && def.counts_generation() && spec_changed(def, version, old, new) {
         object::set_meta(new, "generation", (object::generation(old) + 1).into());
     }
 }
@@ -103,29 +121,19 @@ fn set_field(object: &mut Value, field: &str, value: Option<Value>) {
     };
 }
 
-/// Returns whether a change counts for `metadata.generation`: for built-in types the spec, for
-/// custom types everything outside metadata and, where it is a subresource, status.
-fn spec_changed(def: &ResourceDef, old: &Value, new: &Value) -> bool {
-    if def.builtin.is_some() {
-        let fields: &[&str] = match def.kind.as_str() {
-            "PriorityClass" => &["value", "globalDefault", "description", "preemptionPolicy"],
-            _ => &["spec"],
-        };
-        return fields.iter().any(|f| old.get(f) != new.get(f));
+/// Returns whether a change counts for `metadata.generation`.
+fn spec_changed(def: &ResourceDef, version: &VersionDef, old: &Value, new: &Value) -> bool {
+    let differs = |path| old.at(path) != new.at(path);
+    let counts = |field: &str| field != "metadata" && !(field == "status" && version.status);
+    match def.builtin.map(|builtin| builtin.kind) {
+        Some("PriorityClass") => false,
+        Some("Deployment") if differs("metadata.annotations") => true,
+        Some("EndpointSlice") if differs("metadata.labels") => true,
+        _ => !old
+            .entries()
+            .filter(|(f, _)| counts(f))
+            .eq(new.entries().filter(|(f, _)| counts(f))),
     }
-    let status_apart = def.versions.iter().any(|v| v.status);
-    let counted = |object: &Value| {
-        let mut object = object.clone();
-        let root = object::as_object_mut(&mut object);
-        for field in ["metadata", "kind", "apiVersion"] {
-            root.remove(field);
-        }
-        if status_apart {
-            root.remove("status");
-        }
-        object
-    };
-    counted(old) != counted(new)
 }
 
 /// Brings a decoded object into its type's shape: names and removes the fields that the type
@@ -138,49 +146,26 @@ pub(crate) fn shape(
     def: &ResourceDef,
     version: &VersionDef,
     nulls: Nulls,
+    reserve: Reserve<'_>,
     object: &mut Value,
 ) -> ApiResult<Vec<String>> {
-    let Some(schema) = version.schema.get() else {
-        if &*def.key == crate::resources::builtin::CRDS {
-            crd::set_defaults(object);
-        }
-        return Ok(metadata::prune_metadata(object));
+    let normalize = |ty, value: &mut Value, path: Path<'_>| {
+        go_types::normalize(ty, value, path)
+            .map_err(|e| ApiError::cannot_be_handled(&def.kind, &version.name, &e.to_string()))
     };
-    let mut unknown = metadata::prune_metadata(object);
-    if def.builtin.is_some() {
-        // The data of a ControllerRevision is stored unchanged.
-        let held = (def.kind == "ControllerRevision")
-            .then(|| object::as_object_mut(object).remove("data"))
-            .flatten();
-        let given = object.get("metadata").cloned();
-        object::drop_nulls(object);
-        if let Some(given) = given {
-            object["metadata"] = given;
-        }
-        if let Some(problem) = schema::type_problem(schema, object, "") {
-            return Err(ApiError::cannot_be_handled(
-                &def.kind,
-                &version.name,
-                &problem,
-            ));
-        }
+    if let Some(ty) = version.go_type() {
+        let unknown = normalize(ty, object, Path::ROOT)?;
+        defaults::set(ty, object);
+        return Ok(unknown);
+    }
+    let mut unknown = normalize(
+        Struct::object_meta(),
+        &mut object["metadata"],
+        Path::ROOT.field("metadata"),
+    )?;
+    if let Some(schema) = version.schema.get() {
         unknown.extend(schema::prune(schema, object, true));
-        // An empty list of managers asks to forget them; metadata is pruned on its own.
-        let metadata = object["metadata"].take();
-        schema::drop_empty(schema, object);
-        object["metadata"] = metadata;
-        if let (Some(schema), Some(status)) = (schema.property("status"), object.get_mut("status"))
-        {
-            schema::add_nulls(schema, status);
-        }
-        defaults::set(def, object);
-        if let Some(held) = held.filter(|held| !held.is_null()) {
-            set_field(object, "data", Some(held));
-        }
-    } else {
-        unknown.extend(schema::prune(schema, object, true));
-        schema::apply_defaults(schema, object, nulls)
-            .map_err(|e| ApiError::too_large_because(&e.to_string()))?;
+        schema::apply_defaults(schema, object, nulls, reserve)?;
     }
     Ok(unknown)
 }
@@ -193,7 +178,7 @@ pub(crate) fn validate(
     old: Option<(Part, &Value)>,
     errors: &mut Vec<FieldError>,
 ) {
-    if def.builtin.is_none() {
+    let Some(ty) = version.go_type() else {
         if let Some(schema) = version.schema.get() {
             schema::validate(schema, object, errors);
             // Rules may rely on the types of what they look at.
@@ -202,11 +187,14 @@ pub(crate) fn validate(
             }
         }
         return;
+    };
+    if let ("CertificateSigningRequest", Some((part, old))) = (ty.name, old) {
+        immutable::check_decisions(part == Part::Approval, object, old, errors);
     }
     let old = old.map(|(_, old)| old);
     if &*def.key == crate::resources::builtin::CRDS {
         crd::validate(object, old, errors);
     } else {
-        builtin_validation::validate(def, object, old, errors);
+        builtin_validation::validate(ty, object, old, errors);
     }
 }

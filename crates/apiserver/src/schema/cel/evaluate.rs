@@ -7,7 +7,7 @@ use super::compiler::{Level, Rule, Rules};
 use super::identifiers::escape;
 use super::values::value_of;
 use crate::model::field_error::{FieldError, MAX_ERRORS, go_value};
-use crate::schema::Path;
+use crate::model::path::Path;
 use crate::schema::structural::{Additional, ListType, Schema};
 
 /// The cost limit of one evaluation.

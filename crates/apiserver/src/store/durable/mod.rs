@@ -2,21 +2,24 @@
 
 mod file;
 mod recovery;
+mod stall;
 
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, TrySendError};
 use redb::Database;
 use tokio::sync::{oneshot, watch};
 
-use super::cache::Publisher;
-use super::change::{Record, WriteError};
+use super::cache::Cache;
+use super::change::{Change, Record, Reply, WriteError};
 use file::{META, OBJECTS};
 use recovery::Recovery;
+use stall::StallMonitor;
 
 pub use file::OpenError;
-pub(super) use file::open;
+pub(crate) use file::create;
+pub(super) use file::{open, reopen};
 
 /// The maximum number of writes waiting for a commit. At 130 rows per 0.4 ms commit the queue
 /// drains in 13 ms; a longer queue would only add latency.
@@ -24,10 +27,14 @@ const QUEUE_WRITES: usize = 4096;
 /// Writes that share one commit.
 const BATCH_WRITES: usize = 1024;
 
+/// The file is compacted when the objects shrink to a quarter of a peak of at least this size.
+const MIN_COMPACTION_BYTES: usize = 8 << 20;
+
 /// A handle to the writer thread.
 pub(super) struct DurableHandle {
     queue: Mutex<Option<Sender<Record>>>,
     stopped: watch::Receiver<bool>,
+
     /// The error for which writes are being rejected, if any.
     pub(super) failure: watch::Receiver<Option<String>>,
 }
@@ -36,19 +43,18 @@ impl DurableHandle {
     /// Queues a write without waiting.
     pub(super) fn submit(
         &self,
-        mut record: Record,
+        change: Change,
     ) -> Result<oneshot::Receiver<Result<(), WriteError>>, WriteError> {
         if let Some(why) = self.failure.borrow().clone() {
             return Err(WriteError::Failed(why));
         }
-        let (done, committed) = oneshot::channel();
-        record.done = Some(done);
+        let (done, reply) = oneshot::channel();
         let queue = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(queue) = queue.as_ref() else {
             return Err(WriteError::Failed("the server is shutting down".to_owned()));
         };
-        match queue.try_send(record) {
-            Ok(()) => Ok(committed),
+        match queue.try_send((change, done)) {
+            Ok(()) => Ok(reply),
             Err(TrySendError::Full(_)) => Err(WriteError::Busy),
             Err(TrySendError::Disconnected(_)) => {
                 Err(WriteError::Failed("the writer has stopped".to_owned()))
@@ -72,7 +78,7 @@ impl DurableHandle {
 pub(super) fn spawn_writer(
     database: Database,
     path: PathBuf,
-    publisher: Publisher,
+    cache: Arc<Cache>,
     reopen: impl Fn(&Path) -> Result<Database, redb::DatabaseError> + Send + 'static,
 ) -> DurableHandle {
     let (queue, records) = crossbeam_channel::bounded(QUEUE_WRITES);
@@ -80,8 +86,8 @@ pub(super) fn spawn_writer(
     let writer = Writer {
         path,
         records,
-        publisher,
-        failure: watch::Sender::new(None),
+        cache,
+        failure: watch::Sender::default(),
     };
     let failure = writer.failure.subscribe();
     std::thread::Builder::new()
@@ -94,6 +100,7 @@ pub(super) fn spawn_writer(
     DurableHandle {
         queue: Mutex::new(Some(queue)),
         stopped,
+
         failure,
     }
 }
@@ -102,7 +109,7 @@ pub(super) fn spawn_writer(
 struct Writer {
     path: PathBuf,
     records: Receiver<Record>,
-    publisher: Publisher,
+    cache: Arc<Cache>,
     failure: watch::Sender<Option<String>>,
 }
 
@@ -118,24 +125,31 @@ impl Writer {
         reopen: impl Fn(&Path) -> Result<Database, redb::DatabaseError>,
     ) {
         let path = self.path.display();
+        let monitor = StallMonitor::start(self.failure.clone());
+        let mut peak_bytes = self.cache.lock().object_bytes;
         while let Ok(first) = self.records.recv() {
-            let mut batch = vec![first];
-            batch.extend(self.records.try_iter().take(BATCH_WRITES - 1));
-            let Err(error) = commit(&database, &batch) else {
-                self.publisher
-                    .committed(batch.iter().map(|r| r.change.clone()));
-                answer(batch, &Ok(()));
+            let batch = std::iter::once(first)
+                .chain(self.records.try_iter())
+                .take(BATCH_WRITES);
+            let (changes, replies): (Vec<_>, Vec<_>) = batch.unzip();
+            let Err(error) = monitor.watch(|| commit(&database, &changes)) else {
+                self.cache.committed(changes);
+                answer(replies, &Ok(()));
+
+                self.compact_if_shrunk(&mut database, &mut peak_bytes);
                 continue;
             };
             tracing::error!(%path, %error, "failed to commit, rejecting writes until the disk recovers");
             // Reported before the queue is drained, so that it stays empty during the recovery.
             let why = self.report(&error);
-            let undone = self
-                .publisher
-                .failed(batch, || self.records.try_iter().collect());
-            let mut recovery =
-                Recovery::new(database, undone.iter().map(|r| r.change.clone()).collect());
-            answer(undone, &Err(WriteError::Failed(why)));
+            let queued = self.cache.failed(|| self.records.try_iter().collect());
+            let mut recovery = Recovery::new(database, changes);
+            answer(
+                replies
+                    .into_iter()
+                    .chain(queued.into_iter().map(|(_, reply)| reply)),
+                &Err(WriteError::Failed(why)),
+            );
             database = loop {
                 let closed = matches!(
                     self.records.recv_timeout(recovery.next_delay()),
@@ -152,6 +166,19 @@ impl Writer {
         }
     }
 
+    /// Returns free pages to the file system. redb reuses them, so this pays off only after a
+    /// purge.
+    fn compact_if_shrunk(&self, database: &mut Database, peak_bytes: &mut usize) {
+        let bytes = self.cache.lock().object_bytes;
+        *peak_bytes = bytes.max(*peak_bytes);
+        if *peak_bytes >= MIN_COMPACTION_BYTES && bytes < *peak_bytes / 4 {
+            *peak_bytes = bytes;
+            if let Err(error) = database.compact() {
+                tracing::warn!(path = %self.path.display(), %error, "failed to compact the storage");
+            }
+        }
+    }
+
     /// Publishes the reason for rejecting writes, and returns it.
     fn report(&self, error: &redb::Error) -> String {
         let why = format!("failed to write {}: {error}", self.path.display());
@@ -160,19 +187,19 @@ impl Writer {
     }
 }
 
-fn answer(records: Vec<Record>, result: &Result<(), WriteError>) {
-    for done in records.into_iter().filter_map(|r| r.done) {
+fn answer(replies: impl IntoIterator<Item = Reply>, result: &Result<(), WriteError>) {
+    for done in replies {
         // The write is committed even if the caller has stopped waiting.
         let _ = done.send(result.clone());
     }
 }
 
-fn commit(database: &Database, batch: &[Record]) -> Result<(), redb::Error> {
+fn commit(database: &Database, batch: &[Change]) -> Result<(), redb::Error> {
     let write = database.begin_write()?;
     {
         let mut objects = write.open_table(OBJECTS)?;
         let mut meta = write.open_table(META)?;
-        for Record { change, .. } in batch {
+        for change in batch {
             let row = change.row();
             if change.removed {
                 objects.remove(row)?;
@@ -181,7 +208,7 @@ fn commit(database: &Database, batch: &[Record]) -> Result<(), redb::Error> {
             }
         }
         if let Some(last) = batch.last() {
-            meta.insert("revision", last.change.object.revision)?;
+            meta.insert("revision", last.object.revision)?;
         }
     }
     write.commit()?;

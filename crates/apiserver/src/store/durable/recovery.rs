@@ -12,8 +12,8 @@ use crate::store::change::Change;
 
 /// Holds filler while the free space is probed.
 const PROBE: TableDefinition<'_, u8, &[u8]> = TableDefinition::new("probe");
-/// Bounds of the filler, which is as large as the failed writes. A nearly full disk still takes a few
-/// bytes, and readiness would flap.
+/// Bounds of the filler, which is as large as the failed writes. A nearly full disk still takes a
+/// few bytes, and readiness would flap.
 const MIN_PROBE_BYTES: usize = 1 << 20;
 const MAX_PROBE_BYTES: usize = 4 << 20;
 
@@ -65,7 +65,7 @@ impl Recovery {
     fn roll_back(&self, database: &Database) -> Result<(), redb::Error> {
         let write = database.begin_write()?;
         {
-            // Lists may have shown their revisions, so those are never given out again.
+            // Their revisions are not reused.
             let revision = self.rejected.last().map_or(0, |last| last.object.revision);
             let mut meta = write.open_table(META)?;
             let found = meta.insert("revision", revision)?;

@@ -1,6 +1,5 @@
 //! Tests of disk failures.
 
-use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,9 +11,8 @@ use serde_json::json;
 
 use super::file::{initialise, load};
 use super::*;
-use crate::store::cache::State;
 use crate::store::change::Change;
-use crate::store::{Expect, Limits, ObjectKey, Scope, Store, Stored};
+use crate::store::{Expect, ObjectKey, Scope, Store, Stored};
 
 /// A disk with fault injection.
 #[derive(Debug, Clone, Default)]
@@ -23,6 +21,8 @@ struct Disk {
     /// If set, writes succeed during a fault and only the sync fails.
     keeps_writes: bool,
     broken: Arc<AtomicBool>,
+    /// A sync blocks while this is locked.
+    stall: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Disk {
@@ -50,6 +50,9 @@ impl StorageBackend for Disk {
         self.inner.set_len(len)
     }
     fn sync_data(&self) -> io::Result<()> {
+        if self.stall.try_lock().is_err() {
+            drop(self.stall.blocking_lock());
+        }
         self.check()?;
         self.inner.sync_data()
     }
@@ -62,29 +65,17 @@ impl StorageBackend for Disk {
 }
 
 fn store_on(disk: Disk) -> Store {
-    let limits = Limits {
-        history_events: 10,
-        watcher_queue_events: 10,
-    };
     let database = disk.open().unwrap();
-    initialise(&database).unwrap();
-    let state = State {
-        revision: 1,
-        published: 1,
-        base: 1,
-        collections: HashMap::new(),
-    };
-    let state = Arc::new(Mutex::new(state));
-    let publisher = Publisher {
-        state: state.clone(),
-        limits,
-    };
-    let durable = spawn_writer(database, PathBuf::from("hub.redb"), publisher, move |_| {
-        disk.open()
-    });
+    initialise(&database, 1, std::iter::empty()).unwrap();
+    let cache = Cache::new(crate::store::tests::LIMITS, 1);
+    let durable = spawn_writer(
+        database,
+        PathBuf::from("hub.redb"),
+        cache.clone(),
+        move |_| disk.open(),
+    );
     Store {
-        state,
-        limits,
+        cache,
         durable: Some(durable),
     }
 }
@@ -112,7 +103,7 @@ async fn a_failed_write_is_rolled_back_and_reads_continue() {
             .await
     };
     put("kept").await.unwrap();
-    let mut watch = store
+    let watch = store
         .watch(&maps, Scope::All, Some(store.revision()))
         .unwrap();
 
@@ -128,11 +119,7 @@ async fn a_failed_write_is_rolled_back_and_reads_continue() {
         "nobody sees what was not acknowledged"
     );
     assert!(store.get(&maps, &key("kept")).is_some());
-    let event = tokio::time::timeout(Duration::from_secs(10), watch.events.recv()).await;
-    assert!(
-        event.unwrap().is_none(),
-        "watches end, so that their clients list again"
-    );
+    assert!(watch.events.is_caught_up(), "watches see nothing and go on");
     assert!(
         put("later").await.is_err(),
         "writes are refused for as long as the disk is broken"
@@ -146,15 +133,14 @@ fn a_full_queue_refuses_instead_of_waiting() {
     let handle = DurableHandle {
         queue: Mutex::new(Some(queue)),
         stopped: watch::channel(false).1,
+
         failure: watch::channel(None).1,
     };
-    let record = || {
-        Record::new(Change {
-            resource: Arc::from("configmaps"),
-            previous: None,
-            object: Arc::new(object("a", 2)),
-            removed: false,
-        })
+    let record = || Change {
+        resource: Arc::from("configmaps"),
+        previous: None,
+        object: Arc::new(object("a", 2)),
+        removed: false,
     };
     assert!(handle.submit(record()).is_ok());
     assert!(matches!(handle.submit(record()), Err(WriteError::Busy)));
@@ -215,8 +201,35 @@ fn recovery_rejects_a_file_that_another_process_has_written() {
     };
     let disk = Disk::default();
     let database = disk.open().unwrap();
-    commit(&database, &[Record::new(change(9))]).unwrap();
+    commit(&database, &[change(9)]).unwrap();
     let mut recovery = Recovery::new(database, vec![change(2)]);
     let error = recovery.attempt(|| disk.open()).unwrap_err().to_string();
     assert!(error.contains("another process has written"), "{error}");
+}
+
+#[tokio::test]
+async fn a_stalled_disk_is_reported_and_its_write_stays_invisible() {
+    let disk = Disk::default();
+    let store = store_on(disk.clone());
+    let mut failure = store.failure().unwrap();
+    let put = async |name: &str| {
+        store
+            .put(
+                &"maps".into(),
+                &ObjectKey::new("a", name),
+                Expect::Absent,
+                |revision| object(name, revision),
+            )
+            .await
+    };
+    let stall = disk.stall.lock().await;
+    assert!(futures::FutureExt::now_or_never(put("slow")).is_none());
+    failure.wait_for(Option::is_some).await.unwrap();
+    assert!(matches!(put("rejected").await, Err(WriteError::Failed(_))));
+    assert!(store.list("maps", &Scope::All).0.is_empty());
+
+    drop(stall);
+    failure.wait_for(Option::is_none).await.unwrap();
+    put("later").await.unwrap();
+    assert_eq!(store.list("maps", &Scope::All).0.len(), 2);
 }

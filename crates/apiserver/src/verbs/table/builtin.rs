@@ -1,537 +1,283 @@
-//! Columns of common built-in types, matching `k8s.io/kubernetes/pkg/printers/internalversion`.
+//! The columns of built-in types, as kube-apiserver prints them.
 
 use jiff::Timestamp;
 use muster_apimachinery::labels::selector_text;
 use serde_json::{Value, json};
 
-use super::age;
-use crate::resources::registry::ResourceDef;
+use super::cells::{self, NONE, UNSET, join, or, plain};
+use crate::model::object::Json;
+use Cell::{Age, Count, Each, Flag, Number, Or, Ratio, Selector, Text, With};
 
-/// The columns after the name, with their priorities and cells.
-pub(super) struct Printer {
-    pub(super) columns: &'static [(&'static str, i64)],
-    pub(super) cells: fn(&Value, Timestamp) -> Vec<Value>,
+/// How a cell is computed. The first argument is the path of its value.
+pub(super) enum Cell {
+    Text(&'static str),
+    /// The value as text, or a placeholder.
+    Or(&'static str, &'static str),
+    Number(&'static str),
+    Flag(&'static str),
+    /// The length of a list.
+    Count(&'static str),
+    /// Two numbers, such as `1/3`.
+    Ratio(&'static str, &'static str),
+    /// One field of each item in a list.
+    Each(&'static str, &'static str),
+    Selector(&'static str),
+    /// The time since a timestamp, or a placeholder.
+    Age(&'static str, &'static str),
+    With(fn(&Value) -> Value),
 }
 
-/// The printer of a built-in type that has one.
-#[allow(clippy::too_many_lines, reason = "a table")]
-pub(super) fn printer(def: &ResourceDef) -> Option<&'static Printer> {
-    def.builtin?;
-    Some(match def.key.as_ref() {
-        "namespaces" => &Printer {
-            columns: &[("Status", 0), ("Age", 0)],
-            cells: namespace,
-        },
-        "configmaps" => &Printer {
-            columns: &[("Data", 0), ("Age", 0)],
-            cells: config_map,
-        },
-        "secrets" => &Printer {
-            columns: &[("Type", 0), ("Data", 0), ("Age", 0)],
-            cells: secret,
-        },
-        "serviceaccounts" => &Printer {
-            columns: &[("Secrets", 0), ("Age", 0)],
-            cells: service_account,
-        },
-        "services" => &Printer {
-            columns: &[
-                ("Type", 0),
-                ("Cluster-IP", 0),
-                ("External-IP", 0),
-                ("Port(s)", 0),
-                ("Age", 0),
-                ("Selector", 1),
-            ],
-            cells: service,
-        },
-        "pods" => &Printer {
-            columns: &[
-                ("Ready", 0),
-                ("Status", 0),
-                ("Restarts", 0),
-                ("Age", 0),
-                ("IP", 1),
-                ("Node", 1),
-                ("Nominated Node", 1),
-                ("Readiness Gates", 1),
-            ],
-            cells: pod,
-        },
-        "nodes" => &Printer {
-            columns: &[("Status", 0), ("Roles", 0), ("Age", 0), ("Version", 0)],
-            cells: node,
-        },
-        "events" => &Printer {
-            columns: &[
-                ("Last Seen", 0),
-                ("Type", 0),
-                ("Reason", 0),
-                ("Object", 0),
-                ("Message", 0),
-            ],
-            cells: event,
-        },
-        "deployments.apps" => &Printer {
-            columns: &[
-                ("Ready", 0),
-                ("Up-to-date", 0),
-                ("Available", 0),
-                ("Age", 0),
-                ("Containers", 1),
-                ("Images", 1),
-                ("Selector", 1),
-            ],
-            cells: deployment,
-        },
-        "statefulsets.apps" => &Printer {
-            columns: &[("Ready", 0), ("Age", 0), ("Containers", 1), ("Images", 1)],
-            cells: stateful_set,
-        },
-        "daemonsets.apps" => &Printer {
-            columns: &[
-                ("Desired", 0),
-                ("Current", 0),
-                ("Ready", 0),
-                ("Up-to-date", 0),
-                ("Available", 0),
-                ("Node Selector", 0),
-                ("Age", 0),
-                ("Containers", 1),
-                ("Images", 1),
-                ("Selector", 1),
-            ],
-            cells: daemon_set,
-        },
-        "replicasets.apps" => &Printer {
-            columns: &[
-                ("Desired", 0),
-                ("Current", 0),
-                ("Ready", 0),
-                ("Age", 0),
-                ("Containers", 1),
-                ("Images", 1),
-                ("Selector", 1),
-            ],
-            cells: replica_set,
-        },
-        "controllerrevisions.apps" => &Printer {
-            columns: &[("Controller", 0), ("Revision", 0), ("Age", 0)],
-            cells: controller_revision,
-        },
-        "jobs.batch" => &Printer {
-            columns: &[
-                ("Status", 0),
-                ("Completions", 0),
-                ("Duration", 0),
-                ("Age", 0),
-                ("Containers", 1),
-                ("Images", 1),
-                ("Selector", 1),
-            ],
-            cells: job,
-        },
-        "cronjobs.batch" => &Printer {
-            columns: &[
-                ("Schedule", 0),
-                ("Timezone", 0),
-                ("Suspend", 0),
-                ("Active", 0),
-                ("Last Schedule", 0),
-                ("Age", 0),
-            ],
-            cells: cron_job,
-        },
-        "leases.coordination.k8s.io" => &Printer {
-            columns: &[("Holder", 0), ("Age", 0)],
-            cells: lease,
-        },
-        crate::resources::builtin::CRDS => &Printer {
-            columns: &[("Created At", 0)],
-            cells: crd,
-        },
-        _ => return None,
-    })
-}
-
-fn text<'a>(object: &'a Value, pointer: &str) -> &'a str {
-    object
-        .pointer(pointer)
-        .and_then(Value::as_str)
-        .unwrap_or_default()
-}
-
-fn or<'a>(text: &'a str, otherwise: &'a str) -> Value {
-    json!(if text.is_empty() { otherwise } else { text })
-}
-
-fn number(object: &Value, pointer: &str) -> i64 {
-    object
-        .pointer(pointer)
-        .and_then(Value::as_i64)
-        .unwrap_or_default()
-}
-
-fn list<'a>(object: &'a Value, pointer: &str) -> &'a [Value] {
-    object
-        .pointer(pointer)
-        .and_then(Value::as_array)
-        .map_or(&[], Vec::as_slice)
-}
-
-fn count(object: &Value, field: &str) -> usize {
-    object
-        .get(field)
-        .and_then(Value::as_object)
-        .map_or(0, serde_json::Map::len)
-}
-
-fn since(object: &Value, pointer: &str, now: Timestamp) -> Value {
-    let time = text(object, pointer).parse::<Timestamp>();
-    json!(time.map_or_else(|_| "<unknown>".to_owned(), |t| age(t, now)))
-}
-
-fn created(object: &Value, now: Timestamp) -> Value {
-    since(object, "/metadata/creationTimestamp", now)
-}
-
-fn join(values: &[Value], field: &str) -> Value {
-    let texts: Vec<&str> = values
-        .iter()
-        .map(|v| v[field].as_str().unwrap_or_default())
-        .collect();
-    json!(texts.join(","))
-}
-
-/// Containers, images and selector, the wide columns of workloads.
-fn wide(object: &Value) -> [Value; 3] {
-    let containers = list(object, "/spec/template/spec/containers");
-    let selector = object
-        .pointer("/spec/selector")
-        .map(selector_text)
-        .unwrap_or_default();
-    [
-        join(containers, "name"),
-        join(containers, "image"),
-        or(&selector, "<none>"),
-    ]
-}
-
-fn namespace(o: &Value, now: Timestamp) -> Vec<Value> {
-    vec![json!(text(o, "/status/phase")), created(o, now)]
-}
-
-fn config_map(o: &Value, now: Timestamp) -> Vec<Value> {
-    vec![
-        json!(count(o, "data") + count(o, "binaryData")),
-        created(o, now),
-    ]
-}
-
-fn secret(o: &Value, now: Timestamp) -> Vec<Value> {
-    vec![
-        json!(text(o, "/type")),
-        json!(count(o, "data")),
-        created(o, now),
-    ]
-}
-
-fn service_account(o: &Value, now: Timestamp) -> Vec<Value> {
-    vec![json!(list(o, "/secrets").len()), created(o, now)]
-}
-
-fn service(o: &Value, now: Timestamp) -> Vec<Value> {
-    let kind = text(o, "/spec/type");
-    let ingress: Vec<&str> = list(o, "/status/loadBalancer/ingress")
-        .iter()
-        .map(|i| {
-            i["ip"]
-                .as_str()
-                .or(i["hostname"].as_str())
-                .unwrap_or_default()
-        })
-        .collect();
-    let external = match kind {
-        "ExternalName" => text(o, "/spec/externalName").to_owned(),
-        "LoadBalancer" if ingress.is_empty() => "<pending>".to_owned(),
-        _ if ingress.is_empty() => "<none>".to_owned(),
-        _ => ingress.join(","),
-    };
-    let ports: Vec<String> = list(o, "/spec/ports")
-        .iter()
-        .map(|p| {
-            let protocol = p["protocol"].as_str().unwrap_or("TCP");
-            match p["nodePort"].as_i64() {
-                Some(node) => format!("{}:{node}/{protocol}", p["port"]),
-                None => format!("{}/{protocol}", p["port"]),
+impl Cell {
+    pub(super) fn of(&self, o: &Value, now: Timestamp) -> Value {
+        match *self {
+            Text(path) => o.at(path).text().into(),
+            Or(path, placeholder) => or(plain(o.at(path)), placeholder),
+            Number(path) => o.at(path).integer().into(),
+            Flag(path) => (o.at(path) == true).into(),
+            Count(path) => o.at(path).items().len().into(),
+            Ratio(a, b) => format!("{}/{}", o.at(a).integer(), o.at(b).integer()).into(),
+            Each(path, field) => join(o.at(path), |item| plain(&item[field])).into(),
+            Selector(path) => or(selector_text(o.at(path)), NONE),
+            Age(path, placeholder) => {
+                cells::since(o.at(path), now).unwrap_or_else(|| json!(placeholder))
             }
-        })
-        .collect();
-    let selector = o
-        .pointer("/spec/selector")
-        .map(selector_text)
-        .unwrap_or_default();
-    vec![
-        json!(kind),
-        or(text(o, "/spec/clusterIP"), "<none>"),
-        json!(external),
-        or(&ports.join(","), "<none>"),
-        created(o, now),
-        or(&selector, "<none>"),
-    ]
-}
-
-fn pod(o: &Value, now: Timestamp) -> Vec<Value> {
-    let statuses = list(o, "/status/containerStatuses");
-    let ready = statuses
-        .iter()
-        .filter(|s| s["ready"] == json!(true))
-        .count();
-    let restarts: i64 = statuses
-        .iter()
-        .filter_map(|s| s["restartCount"].as_i64())
-        .sum();
-    let waiting = statuses
-        .iter()
-        .find_map(|s| s.pointer("/state/waiting/reason")?.as_str());
-    let status = if o.pointer("/metadata/deletionTimestamp").is_some() {
-        "Terminating"
-    } else {
-        let reason = text(o, "/status/reason");
-        waiting.unwrap_or(if reason.is_empty() {
-            text(o, "/status/phase")
-        } else {
-            reason
-        })
-    };
-    vec![
-        json!(format!("{ready}/{}", list(o, "/spec/containers").len())),
-        json!(status),
-        json!(restarts.to_string()),
-        created(o, now),
-        or(text(o, "/status/podIP"), "<none>"),
-        or(text(o, "/spec/nodeName"), "<none>"),
-        or(text(o, "/status/nominatedNodeName"), "<none>"),
-        json!("<none>"),
-    ]
-}
-
-fn node(o: &Value, now: Timestamp) -> Vec<Value> {
-    let ready = list(o, "/status/conditions")
-        .iter()
-        .find(|c| c["type"] == "Ready");
-    let status = match ready.map(|c| c["status"] == "True") {
-        Some(true) => "Ready",
-        Some(false) => "NotReady",
-        None => "Unknown",
-    };
-    let roles: Vec<&str> = o
-        .pointer("/metadata/labels")
-        .and_then(Value::as_object)
-        .into_iter()
-        .flatten()
-        .filter_map(|(key, _)| key.strip_prefix("node-role.kubernetes.io/"))
-        .collect();
-    vec![
-        json!(status),
-        or(&roles.join(","), "<none>"),
-        created(o, now),
-        json!(text(o, "/status/nodeInfo/kubeletVersion")),
-    ]
-}
-
-fn event(o: &Value, now: Timestamp) -> Vec<Value> {
-    let seen = ["/series/lastObservedTime", "/lastTimestamp", "/eventTime"]
-        .into_iter()
-        .find(|p| !text(o, p).is_empty())
-        .unwrap_or("/metadata/creationTimestamp");
-    let object = format!(
-        "{}/{}",
-        text(o, "/involvedObject/kind").to_lowercase(),
-        text(o, "/involvedObject/name")
-    );
-    vec![
-        since(o, seen, now),
-        json!(text(o, "/type")),
-        json!(text(o, "/reason")),
-        json!(object),
-        json!(text(o, "/message").trim()),
-    ]
-}
-
-fn deployment(o: &Value, now: Timestamp) -> Vec<Value> {
-    let ready = format!(
-        "{}/{}",
-        number(o, "/status/readyReplicas"),
-        number(o, "/spec/replicas")
-    );
-    let mut cells = vec![
-        json!(ready),
-        json!(number(o, "/status/updatedReplicas")),
-        json!(number(o, "/status/availableReplicas")),
-        created(o, now),
-    ];
-    cells.extend(wide(o));
-    cells
-}
-
-fn stateful_set(o: &Value, now: Timestamp) -> Vec<Value> {
-    let ready = format!(
-        "{}/{}",
-        number(o, "/status/readyReplicas"),
-        number(o, "/spec/replicas")
-    );
-    let [names, images, _] = wide(o);
-    vec![json!(ready), created(o, now), names, images]
-}
-
-fn daemon_set(o: &Value, now: Timestamp) -> Vec<Value> {
-    let selector = o
-        .pointer("/spec/template/spec/nodeSelector")
-        .map(selector_text)
-        .unwrap_or_default();
-    let mut cells = vec![
-        json!(number(o, "/status/desiredNumberScheduled")),
-        json!(number(o, "/status/currentNumberScheduled")),
-        json!(number(o, "/status/numberReady")),
-        json!(number(o, "/status/updatedNumberScheduled")),
-        json!(number(o, "/status/numberAvailable")),
-        or(&selector, "<none>"),
-        created(o, now),
-    ];
-    cells.extend(wide(o));
-    cells
-}
-
-fn replica_set(o: &Value, now: Timestamp) -> Vec<Value> {
-    let mut cells = vec![
-        json!(number(o, "/spec/replicas")),
-        json!(number(o, "/status/replicas")),
-        json!(number(o, "/status/readyReplicas")),
-        created(o, now),
-    ];
-    cells.extend(wide(o));
-    cells
-}
-
-fn controller_revision(o: &Value, now: Timestamp) -> Vec<Value> {
-    let controller = list(o, "/metadata/ownerReferences")
-        .iter()
-        .find(|owner| owner["controller"] == json!(true));
-    let controller = controller.map_or_else(
-        || "<none>".to_owned(),
-        |owner| {
-            let kind = text(owner, "/kind").to_lowercase();
-            let name = text(owner, "/name");
-            match text(owner, "/apiVersion").split_once('/') {
-                Some((group, _)) => format!("{kind}.{group}/{name}"),
-                None => format!("{kind}/{name}"),
-            }
-        },
-    );
-    vec![
-        json!(controller),
-        json!(number(o, "/revision")),
-        created(o, now),
-    ]
-}
-
-fn job(o: &Value, now: Timestamp) -> Vec<Value> {
-    let condition = |kind: &str| {
-        list(o, "/status/conditions")
-            .iter()
-            .any(|c| c["type"] == kind && c["status"] == "True")
-    };
-    let status = if condition("Complete") {
-        "Complete"
-    } else if condition("Failed") {
-        "Failed"
-    } else if o.pointer("/metadata/deletionTimestamp").is_some() {
-        "Terminating"
-    } else if condition("Suspended") {
-        "Suspended"
-    } else {
-        "Running"
-    };
-    let wanted = o.pointer("/spec/completions").and_then(Value::as_i64);
-    let completions = format!("{}/{}", number(o, "/status/succeeded"), wanted.unwrap_or(1));
-    let start = text(o, "/status/startTime").parse::<Timestamp>();
-    let end = text(o, "/status/completionTime").parse::<Timestamp>();
-    let duration = match (start, end) {
-        (Ok(start), Ok(end)) => age(start, end),
-        (Ok(start), Err(_)) => age(start, now),
-        _ => String::new(),
-    };
-    let mut cells = vec![
-        json!(status),
-        json!(completions),
-        json!(duration),
-        created(o, now),
-    ];
-    cells.extend(wide(o));
-    cells
-}
-
-fn cron_job(o: &Value, now: Timestamp) -> Vec<Value> {
-    let last = match text(o, "/status/lastScheduleTime") {
-        "" => json!("<none>"),
-        _ => since(o, "/status/lastScheduleTime", now),
-    };
-    let suspend = o.pointer("/spec/suspend") == Some(&json!(true));
-    vec![
-        json!(text(o, "/spec/schedule")),
-        or(text(o, "/spec/timeZone"), "<none>"),
-        json!(if suspend { "True" } else { "False" }),
-        json!(list(o, "/status/active").len()),
-        last,
-        created(o, now),
-    ]
-}
-
-fn lease(o: &Value, now: Timestamp) -> Vec<Value> {
-    vec![json!(text(o, "/spec/holderIdentity")), created(o, now)]
-}
-
-fn crd(o: &Value, _: Timestamp) -> Vec<Value> {
-    vec![json!(text(o, "/metadata/creationTimestamp"))]
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::resources::registry::Registry;
-
-    #[test]
-    fn every_printer_fills_all_of_its_columns() {
-        for def in &Registry::new().types().all {
-            if let Some(printer) = printer(def) {
-                let cells = (printer.cells)(&json!({}), Timestamp::UNIX_EPOCH);
-                assert_eq!(cells.len(), printer.columns.len(), "{}", def.key);
-            }
+            With(cell) => cell(o),
         }
     }
+}
 
-    #[test]
-    fn a_deployment_shows_ready_of_wanted() {
-        let object = json!({
-            "metadata": {"creationTimestamp": "1970-01-01T00:00:00Z"},
-            "spec": {"replicas": 3, "selector": {"matchLabels": {"a": "b"}}, "template": {
-                "spec": {"containers": [{"name": "c", "image": "i"}, {"name": "d", "image": "j"}]},
-            }},
-            "status": {"readyReplicas": 2, "updatedReplicas": 3, "availableReplicas": 1},
-        });
-        let now = Timestamp::UNIX_EPOCH + jiff::SignedDuration::from_secs(60);
-        assert_eq!(
-            deployment(&object, now),
-            [
-                json!("2/3"),
-                json!(3),
-                json!(1),
-                json!("60s"),
-                json!("c,d"),
-                json!("i,j"),
-                json!("a=b")
-            ]
-        );
+/// A heading and its cell. A leading `*` means `-o wide` only; `:integer` gives the column a type.
+pub(super) type Column = (&'static str, Cell);
+
+pub(super) const NAME: Column = ("Name", Text("metadata.name"));
+const AGE: Column = ("Age", Age("metadata.creationTimestamp", "<unknown>"));
+const CONTAINERS: Column = ("*Containers", Each("spec.template.spec.containers", "name"));
+const IMAGES: Column = ("*Images", Each("spec.template.spec.containers", "image"));
+const SELECTOR: Column = ("*Selector", Selector("spec.selector"));
+const READY: Column = ("Ready", Ratio("status.readyReplicas", "spec.replicas"));
+const PHASE: Column = ("Status", With(cells::volume_phase));
+const CLASS: Column = ("StorageClass", Text("spec.storageClassName"));
+const ATTRIBUTES: Column = (
+    "VolumeAttributesClass",
+    Or("spec.volumeAttributesClassName", UNSET),
+);
+const MODE: Column = ("*VolumeMode", Or("spec.volumeMode", UNSET));
+const PARAM_KIND: Column = (
+    "ParamKind",
+    With(|o| cells::path(o.at("spec.paramKind"), &["apiVersion", "kind"], UNSET)),
+);
+
+/// Returns the columns of a kind. They read objects in the storage version.
+#[allow(clippy::too_many_lines, reason = "a table")]
+#[rustfmt::skip]
+pub(super) fn columns(kind: &str) -> &'static [Column] {
+    match kind {
+        "ConfigMap" => &[NAME, ("Data", With(cells::data_keys)), AGE],
+        "Secret" => &[NAME, ("Type", Text("type")), ("Data", With(cells::data_keys)), AGE],
+        "Namespace" => &[NAME, ("Status", Text("status.phase")), AGE],
+        "ServiceAccount" | "DeviceClass" | "ResourceClaimTemplate" => &[NAME, AGE],
+        "Endpoints" => &[NAME, ("Endpoints", With(cells::endpoints)), AGE],
+        "Service" => &[
+            NAME, ("Type", Text("spec.type")), ("Cluster-IP", Or("spec.clusterIP", NONE)),
+            ("External-IP", With(cells::external_ips)), ("Port(s)", With(cells::service_ports)),
+            AGE, SELECTOR,
+        ],
+        "Pod" => &[
+            NAME, ("Ready", With(cells::pod_ready)), ("Status", With(cells::pod_status)),
+            ("Restarts", With(cells::pod_restarts)), AGE, ("*IP", Or("status.podIP", NONE)),
+            ("*Node", Or("spec.nodeName", NONE)),
+            ("*Nominated Node", Or("status.nominatedNodeName", NONE)),
+            ("*Readiness Gates", With(cells::readiness_gates)),
+        ],
+        "PodTemplate" => &[
+            NAME, ("Containers", Each("template.spec.containers", "name")),
+            ("Images", Each("template.spec.containers", "image")),
+            ("Pod Labels", Selector("template.metadata.labels")),
+        ],
+        "Node" => &[
+            NAME, ("Status", With(cells::node_status)), ("Roles", With(cells::node_roles)), AGE,
+            ("Version", Text("status.nodeInfo.kubeletVersion")),
+            ("*Internal-IP", With(|o| cells::node_address(o, "InternalIP"))),
+            ("*External-IP", With(|o| cells::node_address(o, "ExternalIP"))),
+            ("*OS-Image", Or("status.nodeInfo.osImage", "<unknown>")),
+            ("*Kernel-Version", Or("status.nodeInfo.kernelVersion", "<unknown>")),
+            ("*Container-Runtime", Or("status.nodeInfo.containerRuntimeVersion", "<unknown>")),
+        ],
+        "Event" => &[
+            ("Last Seen", With(|o| cells::event_age(o, true))), ("Type", Text("type")),
+            ("Reason", Text("reason")), ("Object", With(cells::event_object)),
+            ("*Subobject", Text("involvedObject.fieldPath")),
+            ("*Source", With(cells::event_source)),
+            ("Message", With(|o| o["message"].text().trim().into())),
+            ("*First Seen", With(|o| cells::event_age(o, false))),
+            ("*Count", With(|o| o.get("series").unwrap_or(o)["count"].integer().max(1).into())),
+            ("*Name", Text("metadata.name")),
+        ],
+        "PersistentVolume" => &[
+            NAME, ("Capacity", Text("spec.capacity.storage")),
+            ("Access Modes", With(|o| cells::access_modes(&o["spec"]))),
+            ("Reclaim Policy", Text("spec.persistentVolumeReclaimPolicy")), PHASE,
+            ("Claim", With(|o| cells::path(o.at("spec.claimRef"), &["namespace", "name"], ""))),
+            CLASS, ATTRIBUTES, ("Reason", Text("status.reason")), AGE, MODE,
+        ],
+        "PersistentVolumeClaim" => &[
+            NAME, PHASE, ("Volume", Text("spec.volumeName")),
+            ("Capacity", Text("status.capacity.storage")),
+            ("Access Modes", With(|o| cells::access_modes(&o["status"]))), CLASS, ATTRIBUTES, AGE,
+            MODE,
+        ],
+        "ResourceQuota" => &[
+            NAME, ("Request", With(|o| cells::quota(o, false))),
+            ("Limit", With(|o| cells::quota(o, true))), AGE,
+        ],
+        "Deployment" => &[
+            NAME, READY, ("Up-to-date", Number("status.updatedReplicas")),
+            ("Available", Number("status.availableReplicas")), AGE, CONTAINERS, IMAGES, SELECTOR,
+        ],
+        "StatefulSet" => &[NAME, READY, AGE, CONTAINERS, IMAGES],
+        "ReplicaSet" | "ReplicationController" => &[
+            NAME, ("Desired:integer", Number("spec.replicas")),
+            ("Current:integer", Number("status.replicas")),
+            ("Ready:integer", Number("status.readyReplicas")), AGE, CONTAINERS, IMAGES, SELECTOR,
+        ],
+        "DaemonSet" => &[
+            NAME, ("Desired:integer", Number("status.desiredNumberScheduled")),
+            ("Current:integer", Number("status.currentNumberScheduled")),
+            ("Ready:integer", Number("status.numberReady")),
+            ("Up-to-date:integer", Number("status.updatedNumberScheduled")),
+            ("Available:integer", Number("status.numberAvailable")),
+            ("Node Selector", Selector("spec.template.spec.nodeSelector")), AGE, CONTAINERS, IMAGES,
+            SELECTOR,
+        ],
+        "ControllerRevision" => &[
+            NAME, ("Controller", With(cells::controller)), ("Revision", Number("revision")), AGE,
+        ],
+        "Job" => &[
+            NAME, ("Status", With(cells::job_status)),
+            ("Completions", With(cells::job_completions)), ("Duration", With(cells::job_duration)),
+            AGE, CONTAINERS, IMAGES, SELECTOR,
+        ],
+        "CronJob" => &[
+            NAME, ("Schedule", Text("spec.schedule")), ("Timezone", Or("spec.timeZone", NONE)),
+            ("Suspend:boolean", With(cells::suspended)), ("Active:integer", Count("status.active")),
+            ("Last Schedule", Age("status.lastScheduleTime", NONE)), AGE,
+            ("*Containers", Each("spec.jobTemplate.spec.template.spec.containers", "name")),
+            ("*Images", Each("spec.jobTemplate.spec.template.spec.containers", "image")),
+            ("*Selector", Selector("spec.jobTemplate.spec.selector")),
+        ],
+        "HorizontalPodAutoscaler" => &[
+            NAME,
+            ("Reference", With(|o| cells::path(o.at("spec.scaleTargetRef"), &["kind", "name"], ""))),
+            ("Targets", With(cells::autoscaler_targets)),
+            ("MinPods", Or("spec.minReplicas", UNSET)), ("MaxPods", Number("spec.maxReplicas")),
+            ("Replicas", Number("status.currentReplicas")), AGE,
+        ],
+        "PodDisruptionBudget" => &[
+            NAME, ("Min Available", Or("spec.minAvailable", "N/A")),
+            ("Max Unavailable", Or("spec.maxUnavailable", "N/A")),
+            ("Allowed Disruptions:integer", Number("status.disruptionsAllowed")), AGE,
+        ],
+        "Ingress" => &[
+            NAME, ("Class", Or("spec.ingressClassName", NONE)),
+            ("Hosts", With(|o| or(join(o.at("spec.rules"), |rule| plain(&rule["host"])), "*"))),
+            ("Address", With(|o| cells::load_balancers(o).into())),
+            ("Ports", With(|o| json!(if o.at("spec.tls").is_null() { "80" } else { "80, 443" }))),
+            AGE,
+        ],
+        "IngressClass" => &[
+            NAME, ("Controller", Text("spec.controller")),
+            ("Parameters", With(|o| cells::reference(o.at("spec.parameters"), "kind", "apiGroup"))),
+            AGE,
+        ],
+        "NetworkPolicy" => &[NAME, ("Pod-Selector", Selector("spec.podSelector")), AGE],
+        "IPAddress" => &[
+            NAME,
+            ("ParentRef", With(|o| cells::reference(o.at("spec.parentRef"), "resource", "group"))),
+        ],
+        "ServiceCIDR" => &[NAME, ("CIDRs", Or("spec.cidrs", "")), AGE],
+        "EndpointSlice" => &[
+            NAME, ("AddressType", Text("addressType")),
+            ("Ports", With(|o| or(join(&o["ports"], |port| plain(&port["port"])), UNSET))),
+            ("Endpoints", With(|o| or(join(&o["endpoints"], |e| plain(&e["addresses"])), UNSET))),
+            AGE,
+        ],
+        "RoleBinding" | "ClusterRoleBinding" => &[
+            NAME, ("Role", With(|o| cells::path(&o["roleRef"], &["kind", "name"], ""))), AGE,
+            ("*Users", With(|o| cells::subjects(o, "User"))),
+            ("*Groups", With(|o| cells::subjects(o, "Group"))),
+            ("*ServiceAccounts", With(|o| cells::subjects(o, "ServiceAccount"))),
+        ],
+        "CertificateSigningRequest" => &[
+            NAME, AGE, ("SignerName", Text("spec.signerName")),
+            ("Requestor", Text("spec.username")),
+            ("RequestedDuration", With(cells::requested_duration)),
+            ("Condition", With(cells::certificate_state)),
+        ],
+        "Lease" => &[NAME, ("Holder", Text("spec.holderIdentity")), AGE],
+        "StorageClass" => &[
+            NAME, ("Provisioner", Text("provisioner")), ("ReclaimPolicy", Text("reclaimPolicy")),
+            ("VolumeBindingMode", Text("volumeBindingMode")),
+            ("AllowVolumeExpansion", Flag("allowVolumeExpansion")), AGE,
+        ],
+        "VolumeAttributesClass" => &[NAME, ("DriverName", Text("driverName")), AGE],
+        "VolumeAttachment" => &[
+            NAME, ("Attacher", Text("spec.attacher")),
+            ("PV", Text("spec.source.persistentVolumeName")), ("Node", Text("spec.nodeName")),
+            ("Attached:boolean", Flag("status.attached")), AGE,
+        ],
+        "CSINode" => &[NAME, ("Drivers:integer", Count("spec.drivers")), AGE],
+        "CSIDriver" => &[
+            NAME, ("AttachRequired:boolean", Flag("spec.attachRequired")),
+            ("PodInfoOnMount:boolean", Flag("spec.podInfoOnMount")),
+            ("StorageCapacity:boolean", Flag("spec.storageCapacity")),
+            ("TokenRequests", With(cells::token_audiences)),
+            ("RequiresRepublish:boolean", Flag("spec.requiresRepublish")),
+            ("Modes", Or("spec.volumeLifecycleModes", NONE)), AGE,
+        ],
+        "PriorityClass" => &[
+            NAME, ("Value:integer", Number("value")),
+            ("Global-Default:boolean", Flag("globalDefault")), AGE,
+            ("PreemptionPolicy", Text("preemptionPolicy")),
+        ],
+        "RuntimeClass" => &[NAME, ("Handler", Text("handler")), AGE],
+        "MutatingWebhookConfiguration" | "ValidatingWebhookConfiguration" => &[
+            NAME, ("Webhooks:integer", Count("webhooks")), AGE,
+        ],
+        "ValidatingAdmissionPolicy" => &[
+            NAME, ("Validations:integer", Count("spec.validations")), PARAM_KIND, AGE,
+        ],
+        "MutatingAdmissionPolicy" => &[
+            NAME, ("Mutations:integer", Count("spec.mutations")), PARAM_KIND, AGE,
+        ],
+        "ValidatingAdmissionPolicyBinding" | "MutatingAdmissionPolicyBinding" => &[
+            NAME, ("PolicyName", Text("spec.policyName")),
+            ("ParamRef", With(|o| cells::path(o.at("spec.paramRef"), &["namespace", "name"], UNSET))),
+            AGE,
+        ],
+        "APIService" => &[
+            NAME,
+            ("Service", With(|o| cells::path(o.at("spec.service"), &["namespace", "name"], "Local"))),
+            ("Available", With(|o| or(cells::condition(o, "Available").into(), "Unknown"))), AGE,
+        ],
+        "FlowSchema" => &[
+            NAME, ("PriorityLevel", Text("spec.priorityLevelConfiguration.name")),
+            ("MatchingPrecedence", Number("spec.matchingPrecedence")),
+            ("DistinguisherMethod", Or("spec.distinguisherMethod.type", NONE)), AGE,
+            ("MissingPL", With(|o| or(cells::condition(o, "Dangling").into(), "?"))),
+        ],
+        "PriorityLevelConfiguration" => &[
+            NAME, ("Type", Text("spec.type")),
+            ("NominalConcurrencyShares", Number("spec.limited.nominalConcurrencyShares")),
+            ("Queues", Number("spec.limited.limitResponse.queuing.queues")),
+            ("HandSize", Number("spec.limited.limitResponse.queuing.handSize")),
+            ("QueueLengthLimit", Number("spec.limited.limitResponse.queuing.queueLengthLimit")),
+            AGE,
+        ],
+        "ResourceClaim" => &[NAME, ("State", With(cells::claim_state)), AGE],
+        "ResourceSlice" => &[
+            NAME, ("Node", Text("spec.nodeName")), ("Driver", Text("spec.driver")),
+            ("Pool", Text("spec.pool.name")), AGE,
+        ],
+        _ => &[NAME, ("Created At:date", Text("metadata.creationTimestamp"))],
     }
 }

@@ -1,80 +1,92 @@
-//! Tables for `kubectl get`: columns of custom types from their CRD, of common built-in types
-//! as Kubernetes prints them, name and age for the rest.
+//! Tables for `kubectl get`.
 
 mod builtin;
+mod cells;
 mod duration;
 mod jsonpath;
-
-use std::sync::Arc;
 
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::call::Call;
-use crate::resources::builtin_schema;
 use crate::resources::column::Column;
+use crate::resources::descriptions;
 use crate::store::Stored;
 use jsonpath::{Budget, Path, TooExpensive};
 
 pub use duration::age;
 
-fn name_column() -> Value {
-    json!({
-        "name": "Name", "type": "string", "format": "name", "priority": 0,
-        "description": builtin_schema::metadata_description("name"),
-    })
+/// Renders the objects of one request as rows.
+pub(crate) struct Table {
+    builtin: &'static [builtin::Column],
+    custom: Vec<(String, Option<Path>)>,
 }
 
-/// Renders objects as a table. A watch sends the column definitions only once.
-pub(crate) fn render(
-    call: &Call,
-    metadata: &Value,
-    objects: &[Arc<Stored>],
-    with_columns: bool,
-) -> Value {
-    let columns = &call.version().columns;
-    let printer = builtin::printer(&call.def);
-    let fallback = (printer.is_none() && columns.is_empty()).then(Column::age);
-    let columns = || columns.iter().chain(&fallback);
-    let definitions = if !with_columns {
-        Vec::new()
-    } else if let Some(printer) = printer {
-        std::iter::once(name_column()).chain(printer.columns.iter().map(|(name, priority)| {
-            json!({"name": name, "type": "string", "format": "", "description": "", "priority": priority})
-        })).collect()
-    } else {
-        std::iter::once(name_column())
-            .chain(columns().map(definition))
+impl Table {
+    pub(crate) fn new(call: &Call) -> Self {
+        let custom = call.version().columns.iter();
+        Self {
+            builtin: call
+                .def
+                .builtin
+                .map_or(&[builtin::NAME], |b| builtin::columns(b.kind)),
+            custom: custom
+                .map(|column| (column.kind.clone(), Path::parse(&column.path)))
+                .collect(),
+        }
+    }
+
+    pub(crate) fn definitions(&self, call: &Call) -> Value {
+        let builtin = self
+            .builtin
+            .iter()
+            .map(|(heading, _)| builtin_definition(heading));
+        builtin
+            .chain(call.version().columns.iter().map(definition))
             .collect()
-    };
-    let paths: Vec<_> = columns()
-        .map(|c| (c.kind.as_str(), Path::parse(&c.path)))
-        .collect();
-    let now = Timestamp::now();
-    let include = call.query.get("includeObject").unwrap_or("Metadata");
-    let rows: Vec<Value> = objects
-        .iter()
-        .map(|stored| {
-            let object = stored.value();
-            let mut cells = vec![json!(stored.key.name)];
-            match printer {
-                Some(printer) => cells.extend((printer.cells)(&object, now)),
-                None => cells.extend(row(&paths, &object, stored.bytes().len(), now)),
-            }
-            match include {
-                "None" => json!({"cells": cells}),
-                "Object" => json!({"cells": cells, "object": object}),
-                _ => json!({"cells": cells, "object": {
-                    "kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1",
-                    "metadata": object["metadata"],
-                }}),
-            }
+    }
+
+    /// Returns the table of a single object. A watch sends the column definitions only once.
+    pub(crate) fn of_one(call: &Call, stored: &Stored, with_columns: bool) -> Value {
+        let table = Self::new(call);
+        json!({
+            "kind": "Table",
+            "apiVersion": "meta.k8s.io/v1",
+            "metadata": {"resourceVersion": stored.revision.to_string()},
+            "columnDefinitions": with_columns.then(|| table.definitions(call)),
+            "rows": [table.row(call, stored)],
         })
-        .collect();
-    json!({
-        "kind": "Table", "apiVersion": "meta.k8s.io/v1", "metadata": metadata,
-        "columnDefinitions": with_columns.then_some(definitions), "rows": rows,
-    })
+    }
+
+    pub(crate) fn row(&self, call: &Call, stored: &Stored) -> Value {
+        let (object, now) = (stored.value(), Timestamp::now());
+        let builtin = self.builtin.iter().map(|(_, cell)| cell.of(&object, now));
+        let cells: Value = builtin
+            .chain(row(&self.custom, &object, stored.bytes().len(), now))
+            .collect();
+        match call.query.get("includeObject") {
+            Some("None") => json!({"cells": cells}),
+            Some("Object") => json!({"cells": cells, "object": call.load(stored)}),
+            _ => json!({"cells": cells, "object": {
+                "kind": "PartialObjectMetadata",
+                "apiVersion": "meta.k8s.io/v1",
+                "metadata": object["metadata"],
+            }}),
+        }
+    }
+}
+
+fn builtin_definition(heading: &str) -> Value {
+    let name = heading.trim_start_matches('*');
+    let (name, kind) = name.split_once(':').unwrap_or((name, "string"));
+    let (format, description) = match name {
+        "Name" => ("name", descriptions::of_metadata("name")),
+        "Attacher" => ("name", String::new()),
+        "Age" | "Created At" => ("", descriptions::of_metadata("creationTimestamp")),
+        _ => ("", String::new()),
+    };
+    json!({"name": name, "type": kind, "format": format, "description": description,
+        "priority": u8::from(heading.starts_with('*'))})
 }
 
 fn definition(column: &Column) -> Value {
@@ -86,7 +98,7 @@ fn definition(column: &Column) -> Value {
 
 /// The cells of one object, given each column's type and path. They share one budget.
 fn row(
-    columns: &[(&str, Option<Path>)],
+    columns: &[(String, Option<Path>)],
     object: &Value,
     object_bytes: usize,
     now: Timestamp,
@@ -148,7 +160,7 @@ mod tests {
         ];
         for (kind, path, want) in cases {
             assert_eq!(
-                row(&[(kind, Path::parse(path))], &object, 0, now),
+                row(&[(kind.to_owned(), Path::parse(path))], &object, 0, now),
                 [want],
                 "{kind} {path}"
             );
@@ -160,7 +172,9 @@ mod tests {
         let object = json!({"list": vec![json!({"a": 1}); 1000], "text": "x".repeat(10_000)});
         let bytes = object.to_string().len();
         for path in [".list[*].a", ".list[?(@.b==2)]", ".text"] {
-            let columns: Vec<_> = (0..200).map(|_| ("string", Path::parse(path))).collect();
+            let columns: Vec<_> = (0..200)
+                .map(|_| ("string".to_owned(), Path::parse(path)))
+                .collect();
             let cells = row(&columns, &object, bytes, Timestamp::UNIX_EPOCH);
             assert_ne!(cells[3], "<too expensive>", "{path}");
             assert_eq!(cells[199], "<too expensive>", "{path}");

@@ -1,4 +1,5 @@
 use super::*;
+use crate::model::object::Json;
 use crate::resources::registry::Registry;
 
 const UID: &str = "8d3f";
@@ -11,7 +12,15 @@ fn job(more: &Value) -> Value {
         job["spec"][name] = value.clone();
     }
     let types = Registry::new().types();
-    crate::resources::strategy::defaults::set(types.find("batch", "jobs").unwrap(), &mut job);
+    let def = types.find("batch", "jobs").unwrap();
+    crate::resources::strategy::shape(
+        def,
+        &def.versions[0],
+        crate::schema::Nulls::Drop,
+        &|_| Ok(()),
+        &mut job,
+    )
+    .unwrap();
     complete(&mut job);
     default_labels(&mut job);
     job
@@ -21,7 +30,12 @@ fn problems(job: &Value, old: Option<&Value>) -> Vec<String> {
     let types = Registry::new().types();
     let mut errors = Vec::new();
     let def = types.find("batch", "jobs").unwrap();
-    crate::resources::strategy::builtin_validation::validate(def, job, old, &mut errors);
+    crate::resources::strategy::builtin_validation::validate(
+        def.builtin.unwrap().go_type(),
+        job,
+        old,
+        &mut errors,
+    );
     errors.iter().map(ToString::to_string).collect()
 }
 
@@ -29,8 +43,7 @@ fn problems(job: &Value, old: Option<&Value>) -> Vec<String> {
 fn change(old: &Value, pointer: &str, value: Value) -> Vec<String> {
     let mut job = old.clone();
     let (parent, name) = pointer.rsplit_once('/').unwrap();
-    job.pointer_mut(parent).unwrap()[name] = value;
-    object::drop_nulls(&mut job);
+    job.pointer_mut(parent).unwrap().set(name, value);
     problems(&job, Some(old))
 }
 
@@ -70,7 +83,7 @@ fn a_job_keeps_its_own_labels_and_gets_lost_ones_back() {
 fn a_selector_by_hand_is_left_and_has_to_fit() {
     let by_hand = json!({"manualSelector": true, "selector": {"matchLabels": {"a": "b"}}});
     let mut job = job(&by_hand);
-    assert!(job["spec"]["template"].get("metadata").is_none());
+    assert!(job["spec"]["template"]["metadata"] == json!({}));
     assert_eq!(
         problems(&job, None),
         [

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-/// Maximum number of characters of one name that are shown: names of maps come from clients, and one can be as
-/// long as a request.
+/// Maximum number of characters of one name that are shown: names of maps come from clients, and
+/// one can be as long as a request.
 const SHOWN_CHARACTERS: usize = 256;
 
 /// A path that is written out only if there is an error to report: writing it for each value would
@@ -86,7 +86,7 @@ impl From<Path<'_>> for String {
 }
 
 /// `parent.child`, or `child` at the root.
-pub(super) fn child_path(path: &str, name: &str) -> String {
+pub(crate) fn child_path(path: &str, name: &str) -> String {
     if path.is_empty() {
         name.to_owned()
     } else {

@@ -1,0 +1,101 @@
+//! The Pod that shows why a workload fails. In a real cluster, too, only Pods say that.
+
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::{DeleteParams, DynamicObject, Patch, PatchParams};
+use kube::{Api, Client, ResourceExt};
+use serde_json::{Value, json};
+
+use crate::failure::Failure;
+
+pub(crate) struct FailingPod {
+    api: Api<Pod>,
+    name: String,
+    shown: Option<Failure>,
+}
+
+impl FailingPod {
+    pub(crate) fn new(client: Client, workload: &DynamicObject) -> Self {
+        Self {
+            api: Api::namespaced(client, &workload.namespace().unwrap_or_default()),
+            name: format!(
+                "{}-{:.5}",
+                workload.name_any(),
+                workload.uid().unwrap_or_default()
+            ),
+            shown: None,
+        }
+    }
+
+    /// Creates, replaces or deletes the Pod.
+    pub(crate) async fn show(&mut self, kind: &str, workload: &Value, failure: Option<Failure>) {
+        let spec = &workload["spec"];
+        let wanted = spec["replicas"]
+            .as_i64()
+            .or(spec["completions"].as_i64())
+            .unwrap_or(1);
+        let failure =
+            failure.filter(|f| *f == Failure::NodeLost || i64::from(f.ready_at_most()) < wanted);
+        if failure != self.shown
+            && let Err(error) = self.replace(kind, workload, failure).await
+        {
+            tracing::debug!(pod = self.name, %error, "failed to write a failing pod");
+        }
+    }
+
+    async fn replace(
+        &mut self,
+        kind: &str,
+        workload: &Value,
+        failure: Option<Failure>,
+    ) -> kube::Result<()> {
+        if self.shown.take().is_some() {
+            self.api
+                .delete(&self.name, &DeleteParams::default())
+                .await?;
+        }
+        let Some(failure) = failure else {
+            return Ok(());
+        };
+        let (metadata, template) = (&workload["metadata"], &workload["spec"]["template"]);
+        let first = &template["spec"]["containers"][0];
+        let container = json!({"name": first["name"], "image": first["image"]});
+        // The items of a list lack `apiVersion` and `kind`.
+        let api_version = if kind == "Job" { "batch/v1" } else { "apps/v1" };
+        let pod = Patch::Apply(json!({
+            "apiVersion": "v1", "kind": "Pod",
+            "metadata": {"name": self.name, "labels": template["metadata"]["labels"],
+                "ownerReferences": [{"apiVersion": api_version, "kind": kind,
+                    "name": metadata["name"], "uid": metadata["uid"]}]},
+            "spec": {"containers": [container]},
+            "status": status(failure, container),
+        }));
+        let params = PatchParams::apply("muster-simulator").force();
+        self.api.patch(&self.name, &params, &pod).await?;
+        self.api.patch_status(&self.name, &params, &pod).await?;
+        self.shown = Some(failure);
+        Ok(())
+    }
+}
+
+fn status(failure: Failure, mut container: Value) -> Value {
+    let mut status =
+        json!({"phase": "Running", "conditions": [{"type": "Ready", "status": "False"}]});
+    container["state"] = json!({"running": {}});
+    match failure {
+        Failure::ImagePull => {
+            let message = format!("Back-off pulling image {}", container["image"]);
+            container["state"] =
+                json!({"waiting": {"reason": "ImagePullBackOff", "message": message}});
+            status["phase"] = json!("Pending");
+        }
+        Failure::CrashAfter(_) => {
+            container["state"] = json!({"waiting": {"reason": "CrashLoopBackOff"}});
+            container["lastState"] = json!({"terminated": {"reason": "Error", "exitCode": 1}});
+            container["restartCount"] = json!(3);
+        }
+        Failure::NodeLost => status["reason"] = json!("NodeLost"),
+        Failure::NeverReady | Failure::Flapping => {}
+    }
+    status["containerStatuses"] = json!([container]);
+    status
+}
