@@ -17,6 +17,7 @@ mod stories {
     pub(crate) mod benches;
     pub(crate) mod bundles;
     pub(crate) mod chart;
+    pub(crate) mod clients;
     pub(crate) mod commands;
     pub(crate) mod conformance;
     pub(crate) mod crds;
@@ -24,6 +25,7 @@ mod stories {
     pub(crate) mod demo;
     pub(crate) mod deploy;
     pub(crate) mod docs;
+    pub(crate) mod embedded_hub;
     pub(crate) mod events;
     pub(crate) mod explain_command;
     pub(crate) mod full_disk;
@@ -57,6 +59,7 @@ fn main() -> anyhow::Result<ExitCode> {
         stories::api_semantics::stories(),
         stories::bundles::stories(),
         stories::chart::stories(),
+        stories::clients::stories(),
         stories::commands::stories(),
         stories::conformance::stories(),
         stories::crds::stories(),
@@ -64,6 +67,7 @@ fn main() -> anyhow::Result<ExitCode> {
         stories::demo::stories(),
         stories::docs::stories(),
         stories::deploy::stories(),
+        stories::embedded_hub::stories(),
         stories::events::stories(),
         stories::explain_command::stories(),
         stories::full_disk::stories(),

@@ -53,7 +53,10 @@ impl RealApiServer {
         let public_key = dir.join("service-account.pub");
         std::fs::write(&public_key, key.public_key_pem())?;
         let tokens = dir.join("tokens.csv");
-        std::fs::write(&tokens, format!("{TOKEN},admin,admin,\"system:masters\"\n"))?;
+        std::fs::write(
+            &tokens,
+            format!("{TOKEN},system:admin,,\"system:masters\"\n"),
+        )?;
         let cert_dir = dir.join("certs");
         write_serving_certificate(&cert_dir)?;
         let log = dir.join("kube-apiserver.log");

@@ -19,7 +19,7 @@ pub(crate) struct Etcd {
 
 impl Etcd {
     /// Starts an empty etcd with its data under `dir`.
-    pub(crate) async fn start(parts: &Parts, dir: &Path) -> Result<Self> {
+    pub(crate) async fn start(parts: &Parts, dir: &Path, fsync: bool) -> Result<Self> {
         let program = parts.path(Part::Etcd)?;
         on_free_ports(|[client, peer]| async move {
             let url = format!("http://127.0.0.1:{client}");
@@ -32,8 +32,7 @@ impl Etcd {
                 format!("--listen-peer-urls={peer_url}").into(),
                 format!("--initial-advertise-peer-urls={peer_url}").into(),
                 format!("--initial-cluster=tests={peer_url}").into(),
-                // Stories do not measure etcd's durability.
-                "--unsafe-no-fsync".into(),
+                format!("--unsafe-no-fsync={}", !fsync).into(),
             ];
             let listens =
                 || async move { Ok(TcpStream::connect(("127.0.0.1", client)).await.map(drop)?) };

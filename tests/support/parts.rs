@@ -16,6 +16,8 @@ pub(crate) enum Part {
     Chromedriver,
     Crun,
     Etcd,
+    /// A folder: the programs of `tests/peers/clients`.
+    GoClients,
     Helm,
     /// A folder with the contents of the image.
     ImageRoot,
@@ -27,10 +29,13 @@ pub(crate) enum Part {
     MosquittoPasswd,
     MosquittoPub,
     MosquittoSub,
+    OldKubectl,
     /// A folder: the Prometheus operator's definitions, one a file.
     OperatorCrds,
     Prometheus,
     Promtool,
+    /// A folder for `PYTHONPATH`.
+    PythonClient,
     Systemd,
 }
 
@@ -43,6 +48,7 @@ impl Part {
             Self::Bundles => "MUSTER_BUNDLES",
             Self::Crun => "MUSTER_CRUN",
             Self::Etcd => "MUSTER_ETCD",
+            Self::GoClients => "MUSTER_GO_CLIENTS",
             Self::Helm => "MUSTER_HELM",
             Self::ImageRoot => "MUSTER_IMAGE_ROOT",
             Self::KubeApiServer => "MUSTER_KUBE_APISERVER",
@@ -52,9 +58,11 @@ impl Part {
             Self::MosquittoPasswd => "MUSTER_MOSQUITTO_PASSWD",
             Self::MosquittoPub => "MUSTER_MOSQUITTO_PUB",
             Self::MosquittoSub => "MUSTER_MOSQUITTO_SUB",
+            Self::OldKubectl => "MUSTER_OLD_KUBECTL",
             Self::OperatorCrds => "MUSTER_OPERATOR_CRDS",
             Self::Prometheus => "MUSTER_PROMETHEUS",
             Self::Promtool => "MUSTER_PROMTOOL",
+            Self::PythonClient => "MUSTER_PYTHON_CLIENT",
             Self::Systemd => "MUSTER_SYSTEMD",
         }
     }

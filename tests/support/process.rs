@@ -47,7 +47,8 @@ impl Process {
             .args(args)
             .env("LOG", log)
             // Servers written in Go spend much of their short lives collecting garbage.
-            .env("GOGC", "300")
+            // Benches compare with Go's default.
+            .env("GOGC", if cfg!(debug_assertions) { "300" } else { "100" })
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(Stdio::null())

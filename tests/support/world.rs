@@ -83,8 +83,8 @@ impl World {
         self.backend
     }
 
-    /// A cluster dedicated to this story, for what would disturb others: a hub whose controllers act
-    /// on everything in it.
+    /// A cluster dedicated to this story, for what would disturb others: a hub whose controllers
+    /// act on everything in it.
     pub(crate) async fn own_cluster(&self) -> Result<OwnCluster> {
         let servers = &self.servers;
         Ok(match self.backend {
@@ -166,6 +166,16 @@ impl Servers {
         self.start_real_with(&unique_name("audited"), true).await
     }
 
+    /// Like [`Self::own_api_server`], with an etcd that syncs its writes. It must be the first
+    /// server.
+    #[allow(dead_code, reason = "for benches")]
+    pub(crate) async fn durable_api_server(&self) -> Result<RealApiServer> {
+        self.etcd
+            .get(Etcd::start(&self.parts, self.dir.path(), true))
+            .await?;
+        self.own_api_server().await
+    }
+
     /// A folder for one story.
     pub(crate) fn new_dir(&self, name: &str) -> Result<PathBuf> {
         let dir = self.dir.path().join(name);
@@ -180,7 +190,7 @@ impl Servers {
     async fn start_real_with(&self, prefix: &str, audited: bool) -> Result<RealApiServer> {
         let etcd = self
             .etcd
-            .get(Etcd::start(&self.parts, self.dir.path()))
+            .get(Etcd::start(&self.parts, self.dir.path(), false))
             .await?;
         RealApiServer::start(&self.parts, self.dir.path(), etcd, prefix, audited).await
     }

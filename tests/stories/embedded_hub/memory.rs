@@ -1,0 +1,89 @@
+//! Clients that ask for far more memory than the hub has.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use anyhow::{Context, Result, ensure};
+use futures::future::try_join_all;
+use serde_json::json;
+
+use super::hub::{Hub, MAPS};
+use crate::support::live::LIMIT;
+use crate::support::{Servers, Story, eventually, unique_name};
+
+pub(super) fn stories() -> Vec<Story> {
+    once![the_process_stays_below_its_ceiling]
+}
+
+const SETTINGS: &str = "[hub]
+max_objects_mib = 16
+max_history_mib = 8
+max_requests_mib = 32
+max_connections = 256";
+
+/// The formula of docs/embedded-api.md.
+const CEILING_MIB: u64 = (16 + 8 + 32) * 5 / 4 + 256 * 3 / 8 + 48;
+
+fn peak_mib(hub: &Hub) -> Result<u64> {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", hub.process.id()?))?;
+    let kib = status
+        .split_whitespace()
+        .skip_while(|word| *word != "VmHWM:")
+        .nth(1);
+    Ok(kib.context("no VmHWM")?.parse::<u64>()? >> 10)
+}
+
+async fn the_process_stays_below_its_ceiling(servers: Arc<Servers>) -> Result<()> {
+    let hub = Hub::start(&servers.new_dir(&unique_name("ceiling"))?, SETTINGS).await?;
+    let (rest, idle) = (hub.cluster.rest(), peak_mib(&hub)?);
+    let large = json!({"metadata": {"generateName": "a"}, "data": {"a": "x".repeat(500_000)}});
+    let mut answers = try_join_all((0..100).map(|_| rest.post(MAPS, &large))).await?;
+    for _ in 0..33 {
+        answers.push(rest.post(MAPS, &large).await?);
+    }
+    ensure!(
+        answers.last().is_some_and(|answer| answer.code == 413),
+        "the store never filled up"
+    );
+
+    // Parsed, each of these takes more than 200 MiB.
+    let dense = json!({"x": vec![json!({"a": 1}); 350_000]});
+    ensure!(rest.post(MAPS, &dense).await?.code == 413);
+
+    // Buffered, these unread lists and watches would take 2 GiB.
+    let mut unread = Vec::new();
+    for query in ["", "?watch=true"].repeat(70) {
+        let request =
+            http::Request::get(format!("{MAPS}{query}")).body(kube::client::Body::empty())?;
+        unread.push(hub.cluster.client().send(request).await?);
+    }
+    let codes = answers
+        .iter()
+        .map(|answer| answer.code)
+        .chain(unread.iter().map(|r| r.status().as_u16()));
+    ensure!(codes.collect::<BTreeSet<_>>() == [200, 201, 413, 429].into());
+    hub.get("/readyz").await?;
+    let growth = peak_mib(&hub)? - idle;
+    println!("the hub grew by {growth} MiB; its ceiling is {CEILING_MIB} MiB");
+    ensure!(growth <= CEILING_MIB);
+
+    eventually(LIMIT, "the metrics to show a full store", || async {
+        let (_, text) = hub.process.get("/metrics").await?;
+        let mib = |name: &str| {
+            let series = format!("{name}{{budget=\"objects\"}} ");
+            text.lines()
+                .find_map(|line| Some(line.strip_prefix(&series)?.parse::<u64>().ok()? >> 20))
+        };
+        let seen = ["muster_hub_memory_bytes", "muster_hub_memory_limit_bytes"].map(mib);
+        ensure!(seen == [Some(14), Some(16)], "{seen:?}");
+        Ok(())
+    })
+    .await?;
+
+    drop(unread);
+    eventually(LIMIT, "the hub to recover", || async {
+        rest.delete(MAPS).await?.ok()?;
+        rest.post(MAPS, &large).await?.created().map(drop)
+    })
+    .await
+}

@@ -1,0 +1,19 @@
+//! The embedded hub as a product: its controllers, its disk and its memory.
+
+mod controllers;
+mod durability;
+mod hub;
+mod memory;
+
+use crate::support::Story;
+
+pub(crate) fn stories() -> Vec<Story> {
+    [
+        controllers::stories(),
+        durability::stories(),
+        memory::stories(),
+    ]
+    .into_iter()
+    .flatten()
+    .collect()
+}
