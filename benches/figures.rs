@@ -59,6 +59,7 @@ fn main() -> Result<()> {
         Some("work_status") => work_status::run(),
         // The child processes of benches.
         Some(support::agent::ARGUMENT) => support::agent::run(),
+        Some(support::api_process::ARGUMENT) => support::api_process::run(),
         Some(support::event_side::ARGUMENT) => support::event_side::run(),
         Some(support::watcher::ARGUMENT) => support::watcher::run(),
         other => bail!("no bench {other:?}; benches/run --list tells which there are"),

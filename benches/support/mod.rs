@@ -7,6 +7,8 @@
 )]
 
 pub mod agent;
+pub mod api_load;
+pub mod api_process;
 pub mod bare_hub;
 pub mod bare_mqtt;
 pub mod event_side;
