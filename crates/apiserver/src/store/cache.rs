@@ -86,9 +86,11 @@ pub(super) struct State {
     /// The revision at startup. There is no history before it.
     base: u64,
     pub(super) collections: HashMap<Arc<str>, Collection>,
-    /// Objects whose write is waiting for its commit, with the size of the new version.
+    /// Objects whose write is waiting for its commit, with their growth in bytes.
     pub(super) pending: HashMap<ObjectId, usize>,
     pub(super) pending_bytes: usize,
+    /// What the pending writes will add to `object_bytes`.
+    pub(super) pending_growth: usize,
     pub(super) object_bytes: usize,
     pub(super) history_budget: Arc<Budget>,
     snapshots: Vec<Weak<Snapshot>>,
@@ -247,6 +249,7 @@ impl Cache {
             collections: HashMap::new(),
             pending: HashMap::new(),
             pending_bytes: 0,
+            pending_growth: 0,
             object_bytes: 0,
             history_budget: Budget::new(limits.history_bytes),
             snapshots: Vec::new(),
@@ -266,7 +269,10 @@ impl Cache {
     pub(super) fn committed(&self, changes: Vec<Change>) {
         let mut state = self.lock();
         for change in changes {
-            state.pending_bytes -= state.pending.remove(&change.id()).unwrap_or_default();
+            if let Some(growth) = state.pending.remove(&change.id()) {
+                state.pending_bytes -= change.object.size();
+                state.pending_growth -= growth;
+            }
             state.publish(change);
         }
         drop(state);
@@ -278,6 +284,7 @@ impl Cache {
         let mut state = self.lock();
         state.pending.clear();
         state.pending_bytes = 0;
+        state.pending_growth = 0;
         self.settled.notify_waiters();
         drain()
     }

@@ -280,14 +280,15 @@ impl Store {
                         object: object.clone(),
                         removed,
                     };
-                    check_capacity(&state, &change)?;
+                    let growth = check_capacity(&state, &change)?;
                     state.assigned += 1;
                     let Some(durable) = &self.durable else {
                         state.publish(change);
                         return Ok(object);
                     };
                     let commit = durable.submit(change)?;
-                    state.pending.insert(id, object.size());
+                    state.pending.insert(id, growth);
+                    state.pending_growth += growth;
                     state.pending_bytes += object.size();
                     break (object, commit);
                 }
@@ -436,16 +437,16 @@ fn check_precondition(
 }
 
 /// Rejects growth beyond the limit. Creates stop short of it, so that statuses can still be
-/// written. Deleting always works, because it is the way out.
-fn check_capacity(state: &State, change: &Change) -> Result<(), WriteError> {
+/// written. Deleting always works, because it is the way out. Returns the growth in bytes.
+fn check_capacity(state: &State, change: &Change) -> Result<usize, WriteError> {
     let (limit, new) = (state.limits.object_bytes, &change.object);
     let (usable, growth) = match &change.previous {
-        Some(old) if change.removed || new.deleting && !old.deleting => return Ok(()),
+        Some(old) if change.removed || new.deleting && !old.deleting => return Ok(0),
         Some(old) => (limit, new.size().saturating_sub(old.size())),
         None => (limit - limit / 16, new.size()),
     };
-    if growth > 0 && state.object_bytes + growth > usable {
+    if growth > 0 && state.object_bytes + state.pending_growth + growth > usable {
         return Err(WriteError::Full(limit));
     }
-    Ok(())
+    Ok(growth)
 }
