@@ -265,3 +265,19 @@ async fn concurrent_patches_of_one_object_all_succeed() {
     futures::future::try_join_all(patches).await.unwrap();
     assert_eq!(maps.get("a").await.unwrap().data.unwrap().len(), 31);
 }
+
+/// The database's own lock is released while a failed commit is recovered.
+#[tokio::test]
+async fn a_journal_in_use_is_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("hub.redb");
+    open(&path).await.shutdown().await;
+    let other = dir.path().join("other.redb");
+    let _server = open(&other).await;
+    let journal = dir.path().join("hub.redb-journal");
+    std::fs::remove_file(&journal).unwrap();
+    std::fs::hard_link(dir.path().join("other.redb-journal"), journal).unwrap();
+    let build = ApiServer::builder().storage(Storage::Redb(path)).build();
+    let error = build.await.unwrap_err().to_string();
+    assert!(error.contains("another process has it open"), "{error}");
+}

@@ -26,7 +26,7 @@ pub(crate) enum WriteError {
 }
 
 /// Identifies an object among those of all resources.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct ObjectId {
     pub(crate) resource: Arc<str>,
     pub(crate) key: ObjectKey,
@@ -49,10 +49,9 @@ impl Change {
         }
     }
 
-    /// Returns the object's database key.
-    pub(super) fn row(&self) -> (&str, &str, &str) {
-        let key = &self.object.key;
-        (&self.resource, &key.namespace, &key.name)
+    /// Returns the object, unless the change removes it.
+    pub(super) fn stored(&self) -> Option<&Arc<Stored>> {
+        (!self.removed).then_some(&self.object)
     }
 }
 

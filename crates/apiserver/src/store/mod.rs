@@ -94,21 +94,14 @@ impl Store {
         path: &std::path::Path,
     ) -> Result<Self, durable::OpenError> {
         let opened = durable::open(path)?;
-        let cache = Cache::new(limits, opened.revision);
-        for rows in opened.objects.chunk_by(|a, b| a.0 == b.0) {
+        let cache = Cache::new(limits, opened.disk.revision);
+        for (resource, objects) in opened.objects {
             let mut state = cache.lock();
-            state.object_bytes += rows.iter().map(|(_, object)| object.size()).sum::<usize>();
-            let objects = rows
-                .iter()
-                .map(|(_, object)| (object.key.clone(), object.clone()));
-            state.collection_mut(&rows[0].0).objects = objects.collect();
+            state.object_bytes += objects.values().map(|object| object.size()).sum::<usize>();
+            state.collection_mut(&resource).objects = objects;
         }
-        let durable = durable::spawn_writer(
-            opened.database,
-            path.to_owned(),
-            cache.clone(),
-            durable::reopen,
-        );
+        let durable =
+            durable::spawn_writer(opened.disk, path.to_owned(), cache.clone(), durable::reopen);
         Ok(Self {
             cache,
             durable: Some(durable),

@@ -1,21 +1,24 @@
-//! The layout of the database file, and how it is created and loaded.
+//! Creates and opens the database file and its journal.
 
+use std::collections::{BTreeMap, HashMap};
+use std::fs::{File, OpenOptions};
+use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use crossbeam_channel::Sender;
 use redb::backends::FileBackend;
+use redb::{Database, ReadableDatabase, ReadableTable, StorageBackend};
 
-use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
+use super::disk::Disk;
+use super::journal::{Epoch, Journal, ReplayError};
+use super::tables::{self, COMPLETE, META, NEEDS_JOURNAL, OBJECTS};
+use crate::store::change::ObjectId;
+use crate::store::stored::{ObjectKey, Stored};
 
-use crate::store::Stored;
-
-/// Maps resource, namespace and name to JSON.
-pub(super) const OBJECTS: TableDefinition<'_, (&str, &str, &str), &[u8]> =
-    TableDefinition::new("objects");
-/// `format` and `revision`.
-pub(super) const META: TableDefinition<'_, &str, u64> = TableDefinition::new("muster-apiserver");
-const FORMAT: u64 = 1;
+/// Rows that are passed to the indexing thread at a time.
+const BATCH_ROWS: usize = 256;
 
 /// redb's page cache. Reads never reach the file, so it only has to hold the pages of a commit.
 const CACHE_BYTES: usize = 4 << 20;
@@ -57,6 +60,10 @@ impl OpenError {
         }
     }
 
+    fn in_use(path: &Path) -> Self {
+        Self::io(path, "another process has it open")
+    }
+
     fn damaged(path: &Path, why: impl std::fmt::Display) -> Self {
         Self::Damaged {
             path: path.to_owned(),
@@ -65,14 +72,16 @@ impl OpenError {
     }
 }
 
-pub(crate) struct Opened {
-    pub(crate) database: Database,
-    pub(crate) revision: u64,
-    pub(crate) objects: Vec<(Arc<str>, Arc<Stored>)>,
+/// The objects of each resource.
+pub(in crate::store) type Objects = HashMap<Arc<str>, BTreeMap<ObjectKey, Arc<Stored>>>;
+
+pub(in crate::store) struct Opened {
+    pub(in crate::store) disk: Disk,
+    pub(in crate::store) objects: Objects,
 }
 
 /// Opens the file, or creates it if there is none. Never replaces an existing file.
-pub(crate) fn open(path: &Path) -> Result<Opened, OpenError> {
+pub(in crate::store) fn open(path: &Path) -> Result<Opened, OpenError> {
     match std::fs::metadata(path) {
         Ok(found) if found.len() == 0 => {
             return Err(OpenError::Damaged {
@@ -99,7 +108,7 @@ fn open_existing(path: &Path) -> Result<Opened, OpenError> {
     let mut database = match reopen(path) {
         Ok(database) => database,
         Err(redb::DatabaseError::DatabaseAlreadyOpen) => {
-            return Err(OpenError::io(path, "another process has it open"));
+            return Err(OpenError::in_use(path));
         }
         Err(redb::DatabaseError::Storage(redb::StorageError::Io(e)))
             if e.raw_os_error().is_some() =>
@@ -112,12 +121,39 @@ fn open_existing(path: &Path) -> Result<Opened, OpenError> {
     database
         .check_integrity()
         .map_err(|e| OpenError::damaged(path, e))?;
-    let (revision, objects) = load(&database, path)?;
-    Ok(Opened {
-        database,
-        revision,
-        objects,
-    })
+    load(database, path, || open_journal(path))
+}
+
+fn journal_path(database: &Path) -> PathBuf {
+    let mut path = database.as_os_str().to_owned();
+    path.push("-journal");
+    path.into()
+}
+
+/// Opens or creates the journal of a database, and locks it.
+fn open_journal(database: &Path) -> Result<Journal, OpenError> {
+    let path = &journal_path(database);
+    let mut options = OpenOptions::new();
+    let file = muster_privatefiles::open(path, options.read(true).write(true).create(true))
+        .and_then(|file| sync_directory(path).map(|()| file))
+        .map_err(|e| OpenError::io(path, e))?;
+    let file = FileBackend::new(file).map_err(|e| OpenError::io(path, e))?;
+    // Like redb, go on without a lock on a file system that has none.
+    if let Ok(false) = file.try_lock_range(Bound::Unbounded, Bound::Unbounded) {
+        return Err(OpenError::in_use(database));
+    }
+    Ok(Journal::new(file))
+}
+
+fn directory(file: &Path) -> &Path {
+    file.parent()
+        .filter(|dir| !dir.as_os_str().is_empty())
+        .unwrap_or(Path::new("."))
+}
+
+/// Makes the name of a new file durable. Otherwise a power failure could lose the whole file.
+fn sync_directory(file: &Path) -> std::io::Result<()> {
+    File::open(directory(file))?.sync_all()
 }
 
 /// Creates the file with these objects. It appears atomically, and never replaces another.
@@ -134,12 +170,8 @@ pub(crate) fn create<E: From<OpenError>>(
         .into());
     }
     muster_privatefiles::create_parents(path).map_err(|e| OpenError::io(path, e))?;
-    let dir = path
-        .parent()
-        .filter(|dir| !dir.as_os_str().is_empty())
-        .unwrap_or(Path::new("."));
     // Only its owner can read a temporary file.
-    let (file, draft) = tempfile::NamedTempFile::new_in(dir)
+    let (file, draft) = tempfile::NamedTempFile::new_in(directory(path))
         .map_err(|e| OpenError::io(path, e))?
         .into_parts();
     let file = FileBackend::new(file).map_err(|e| OpenError::io(path, e))?;
@@ -155,9 +187,7 @@ pub(crate) fn create<E: From<OpenError>>(
     draft
         .persist_noclobber(path)
         .map_err(|e| OpenError::io(path, e))?;
-    // Otherwise a power failure could lose the file's name, and with it acknowledged writes.
-    let synced = std::fs::File::open(dir).and_then(|dir| dir.sync_all());
-    Ok(synced.map_err(|e| OpenError::io(path, e))?)
+    Ok(sync_directory(path).map_err(|e| OpenError::io(path, e))?)
 }
 
 pub(super) fn initialise(
@@ -165,7 +195,7 @@ pub(super) fn initialise(
     revision: u64,
     objects: impl Iterator<Item = (Arc<str>, Stored)>,
 ) -> Result<(), redb::Error> {
-    let write = database.begin_write()?;
+    let write = tables::begin_write(database)?;
     {
         let mut table = write.open_table(OBJECTS)?;
         for (resource, object) in objects {
@@ -174,17 +204,51 @@ pub(super) fn initialise(
                 &**object.bytes(),
             )?;
         }
-        let mut meta = write.open_table(META)?;
-        meta.insert("format", FORMAT)?;
-        meta.insert("revision", revision)?;
     }
+    tables::write_meta(&write, revision, None)?;
     write.commit()?;
     Ok(())
 }
 
-type Loaded = (u64, Vec<(Arc<str>, Arc<Stored>)>);
+/// Reads all objects from the database and its journal.
+pub(super) fn load(
+    database: Database,
+    path: &Path,
+    open_journal: impl FnOnce() -> Result<Journal, OpenError>,
+) -> Result<Opened, OpenError> {
+    let (revision, epoch) = read_meta(&database, path)?;
+    let mut journal = open_journal()?;
+    let commits = match epoch.map(|epoch| journal.replay(epoch)) {
+        None => Vec::new(),
+        Some(Ok(commits)) => commits,
+        Some(Err(ReplayError::Io(e))) => return Err(OpenError::io(&journal_path(path), e)),
+        Some(Err(e)) => {
+            let journal = journal_path(path);
+            let why = format!("its last writes are in {}, but {e}", journal.display());
+            return Err(OpenError::damaged(path, why));
+        }
+    };
+    let mut objects = read_objects(&database, path)?;
+    let mut disk = Disk::new(database, journal, revision);
+    for commit in commits {
+        disk.revision = commit.revision;
+        for (id, json) in commit.objects {
+            let object = (!json.is_empty()).then(|| parse(&id, json, path));
+            disk.unsaved.insert(id, object.transpose()?);
+        }
+    }
+    for (id, object) in &disk.unsaved {
+        let of_resource = objects.entry(id.resource.clone()).or_default();
+        match object {
+            Some(object) => of_resource.insert(object.key.clone(), object.clone()),
+            None => of_resource.remove(&id.key),
+        };
+    }
+    Ok(Opened { disk, objects })
+}
 
-pub(super) fn load(database: &Database, path: &Path) -> Result<Loaded, OpenError> {
+/// Returns the revision, and the epoch of the journal if that is needed.
+fn read_meta(database: &Database, path: &Path) -> Result<(u64, Option<Epoch>), OpenError> {
     let foreign = |why: String| OpenError::Foreign {
         path: path.to_owned(),
         why,
@@ -205,33 +269,71 @@ pub(super) fn load(database: &Database, path: &Path) -> Result<Loaded, OpenError
             .map(|v| v.value())
             .ok_or_else(|| OpenError::damaged(path, format!("{key} is missing")))
     };
-    let format = number("format")?;
-    if format != FORMAT {
-        return Err(foreign(format!("its format {format} is not {FORMAT}")));
-    }
-    let revision = number("revision")?;
-    let table = read
-        .open_table(OBJECTS)
-        .map_err(|e| OpenError::damaged(path, e))?;
-    let mut objects = Vec::new();
-    let mut resource: Arc<str> = Arc::from("");
-    for row in table.iter().map_err(|e| OpenError::damaged(path, e))? {
-        let (key, value) = row.map_err(|e| OpenError::damaged(path, e))?;
-        let (plural, namespace, name) = key.value();
-        if *resource != *plural {
-            resource = Arc::from(plural);
+    let epoch = match number("format")? {
+        COMPLETE => None,
+        NEEDS_JOURNAL => Epoch::new(number("epoch")?),
+        other => {
+            return Err(foreign(format!(
+                "its format {other} is newer than {NEEDS_JOURNAL}"
+            )));
         }
-        let stored =
-            Stored::from_bytes(Bytes::copy_from_slice(value.value()), &[]).map_err(|why| {
-                OpenError::damaged(path, format!("{plural} {namespace}/{name}: {why}"))
-            })?;
-        if *stored.key.namespace != *namespace || *stored.key.name != *name {
-            return Err(OpenError::damaged(
-                path,
-                format!("{plural} {namespace}/{name}: it holds another object"),
-            ));
+    };
+    Ok((number("revision")?, epoch))
+}
+
+/// Reads the rows on one thread and indexes them on this one. Both take about the same time.
+fn read_objects(database: &Database, path: &Path) -> Result<Objects, OpenError> {
+    std::thread::scope(|scope| {
+        let (sender, batches) = crossbeam_channel::bounded(4);
+        let reader = scope.spawn(move || read_rows(database, &sender));
+        let mut sorted: HashMap<Arc<str>, Vec<_>> = HashMap::new();
+        for (id, json) in batches.into_iter().flatten() {
+            let object = parse(&id, json, path)?;
+            let of_resource = sorted.entry(id.resource).or_default();
+            of_resource.push((object.key.clone(), object));
         }
-        objects.push((resource.clone(), Arc::new(stored)));
+        let read = reader.join();
+        read.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+            .map_err(|e| OpenError::damaged(path, e))?;
+        let maps = sorted.into_iter();
+        Ok(maps
+            .map(|(resource, objects)| (resource, BTreeMap::from_iter(objects)))
+            .collect())
+    })
+}
+
+/// Sends the rows in order, until the receiver gives up.
+fn read_rows(
+    database: &Database,
+    batches: &Sender<Vec<(ObjectId, Bytes)>>,
+) -> Result<(), redb::Error> {
+    let table = database.begin_read()?.open_table(OBJECTS)?;
+    let mut rows = table.iter()?.map(|row| {
+        let (key, json) = row?;
+        let (resource, namespace, name) = key.value();
+        let id = ObjectId {
+            resource: resource.into(),
+            key: ObjectKey::new(namespace, name),
+        };
+        Ok((id, Bytes::copy_from_slice(json.value())))
+    });
+    loop {
+        let batch = rows.by_ref().take(BATCH_ROWS);
+        let batch: Vec<_> = batch.collect::<Result<_, redb::Error>>()?;
+        if batch.is_empty() || batches.send(batch).is_err() {
+            return Ok(());
+        }
     }
-    Ok((revision, objects))
+}
+
+fn parse(id: &ObjectId, json: Bytes, path: &Path) -> Result<Arc<Stored>, OpenError> {
+    let damaged = |why: &dyn std::fmt::Display| {
+        let (resource, ObjectKey { namespace, name }) = (&id.resource, &id.key);
+        OpenError::damaged(path, format!("{resource} {namespace}/{name}: {why}"))
+    };
+    let object = Stored::from_bytes(json, &[]).map_err(|why| damaged(&why))?;
+    if object.key != id.key {
+        return Err(damaged(&"it holds another object"));
+    }
+    Ok(Arc::new(object))
 }

@@ -1,20 +1,23 @@
-//! Persists the store in a redb file, with one writer thread and group commit.
+//! Persists the store in a redb file and a journal, with one writer thread and group commit.
 
+mod disk;
 mod file;
-mod recovery;
+mod journal;
 mod stall;
+mod tables;
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, TrySendError};
+use muster_workqueue::{Backoff, BackoffPolicy};
 use redb::Database;
 use tokio::sync::{oneshot, watch};
 
 use super::cache::Cache;
 use super::change::{Change, Record, Reply, WriteError};
-use file::{META, OBJECTS};
-use recovery::Recovery;
+use disk::Disk;
 use stall::StallMonitor;
 
 pub use file::OpenError;
@@ -30,11 +33,14 @@ const BATCH_WRITES: usize = 1024;
 /// The file is compacted when the objects shrink to a quarter of a peak of at least this size.
 const MIN_COMPACTION_BYTES: usize = 8 << 20;
 
+/// Delays between attempts to recover from a failed commit.
+const RETRY: BackoffPolicy =
+    BackoffPolicy::new(Duration::from_millis(100), Duration::from_secs(10));
+
 /// A handle to the writer thread.
 pub(super) struct DurableHandle {
     queue: Mutex<Option<Sender<Record>>>,
     stopped: watch::Receiver<bool>,
-
     /// The error for which writes are being rejected, if any.
     pub(super) failure: watch::Receiver<Option<String>>,
 }
@@ -74,9 +80,9 @@ impl DurableHandle {
     }
 }
 
-/// Starts the thread that owns the database. It calls `reopen` after a failed commit.
+/// Starts the thread that owns the files. It calls `reopen` after a failed commit.
 pub(super) fn spawn_writer(
-    database: Database,
+    disk: Disk,
     path: PathBuf,
     cache: Arc<Cache>,
     reopen: impl Fn(&Path) -> Result<Database, redb::DatabaseError> + Send + 'static,
@@ -93,14 +99,13 @@ pub(super) fn spawn_writer(
     std::thread::Builder::new()
         .name("apiserver-store".to_owned())
         .spawn(move || {
-            writer.run(database, reopen);
+            writer.run(disk, reopen);
             stop.send_replace(true);
         })
         .expect("the system can start one more thread");
     DurableHandle {
         queue: Mutex::new(Some(queue)),
         stopped,
-
         failure,
     }
 }
@@ -119,11 +124,7 @@ impl Writer {
         clippy::disallowed_methods,
         reason = "the writer is a thread of its own"
     )]
-    fn run(
-        &self,
-        mut database: Database,
-        reopen: impl Fn(&Path) -> Result<Database, redb::DatabaseError>,
-    ) {
+    fn run(&self, mut disk: Disk, reopen: impl Fn(&Path) -> Result<Database, redb::DatabaseError>) {
         let path = self.path.display();
         let monitor = StallMonitor::start(self.failure.clone());
         let mut peak_bytes = self.cache.lock().object_bytes;
@@ -132,48 +133,52 @@ impl Writer {
                 .chain(self.records.try_iter())
                 .take(BATCH_WRITES);
             let (changes, replies): (Vec<_>, Vec<_>) = batch.unzip();
-            let Err(error) = monitor.watch(|| commit(&database, &changes)) else {
+            let Err(error) = monitor.watch(|| disk.commit(&changes)) else {
                 self.cache.committed(changes);
                 answer(replies, &Ok(()));
-
-                self.compact_if_shrunk(&mut database, &mut peak_bytes);
+                self.compact_if_shrunk(&mut disk, &mut peak_bytes);
                 continue;
             };
             tracing::error!(%path, %error, "failed to commit, rejecting writes until the disk recovers");
             // Reported before the queue is drained, so that it stays empty during the recovery.
             let why = self.report(&error);
             let queued = self.cache.failed(|| self.records.try_iter().collect());
-            let mut recovery = Recovery::new(database, changes);
             answer(
                 replies
                     .into_iter()
                     .chain(queued.into_iter().map(|(_, reply)| reply)),
                 &Err(WriteError::Failed(why)),
             );
-            database = loop {
+            let needed_bytes = changes.iter().map(|c| c.object.bytes().len()).sum();
+            let mut backoff = Backoff::new(RETRY);
+            loop {
+                let delay = backoff.failed_without_jitter();
                 let closed = matches!(
-                    self.records.recv_timeout(recovery.next_delay()),
+                    self.records.recv_timeout(delay),
                     Err(RecvTimeoutError::Disconnected)
                 );
-                match recovery.attempt(|| reopen(&self.path)) {
-                    Ok(database) => break database,
+                match disk.recover(|| reopen(&self.path), needed_bytes) {
+                    Ok(()) => break,
                     Err(_) if closed => return,
                     Err(error) => self.report(&error),
                 };
-            };
+            }
             self.failure.send_replace(None);
             tracing::info!(%path, "storage recovered, accepting writes");
+        }
+        if let Err(error) = disk.close() {
+            tracing::warn!(%path, %error, "failed to write a checkpoint, keeping the journal");
         }
     }
 
     /// Returns free pages to the file system. redb reuses them, so this pays off only after a
     /// purge.
-    fn compact_if_shrunk(&self, database: &mut Database, peak_bytes: &mut usize) {
+    fn compact_if_shrunk(&self, disk: &mut Disk, peak_bytes: &mut usize) {
         let bytes = self.cache.lock().object_bytes;
         *peak_bytes = bytes.max(*peak_bytes);
         if *peak_bytes >= MIN_COMPACTION_BYTES && bytes < *peak_bytes / 4 {
             *peak_bytes = bytes;
-            if let Err(error) = database.compact() {
+            if let Err(error) = disk.compact() {
                 tracing::warn!(path = %self.path.display(), %error, "failed to compact the storage");
             }
         }
@@ -192,27 +197,6 @@ fn answer(replies: impl IntoIterator<Item = Reply>, result: &Result<(), WriteErr
         // The write is committed even if the caller has stopped waiting.
         let _ = done.send(result.clone());
     }
-}
-
-fn commit(database: &Database, batch: &[Change]) -> Result<(), redb::Error> {
-    let write = database.begin_write()?;
-    {
-        let mut objects = write.open_table(OBJECTS)?;
-        let mut meta = write.open_table(META)?;
-        for change in batch {
-            let row = change.row();
-            if change.removed {
-                objects.remove(row)?;
-            } else {
-                objects.insert(row, &**change.object.bytes())?;
-            }
-        }
-        if let Some(last) = batch.last() {
-            meta.insert("revision", last.object.revision)?;
-        }
-    }
-    write.commit()?;
-    Ok(())
 }
 
 #[cfg(test)]

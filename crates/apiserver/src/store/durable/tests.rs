@@ -3,21 +3,22 @@
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use redb::StorageBackend;
 use redb::backends::InMemoryBackend;
 use serde_json::json;
 
-use super::file::{initialise, load};
+use super::file::{Opened, initialise, load};
+use super::journal::{JOURNAL_BYTES, Journal};
 use super::*;
 use crate::store::change::Change;
 use crate::store::{Expect, ObjectKey, Scope, Store, Stored};
 
-/// A disk with fault injection.
+/// The files of one store, with fault injection. As a backend, it is the database.
 #[derive(Debug, Clone, Default)]
-struct Disk {
+struct Drive {
     inner: Arc<InMemoryBackend>,
+    journal: Arc<InMemoryBackend>,
     /// If set, writes succeed during a fault and only the sync fails.
     keeps_writes: bool,
     broken: Arc<AtomicBool>,
@@ -25,9 +26,38 @@ struct Disk {
     stall: Arc<tokio::sync::Mutex<()>>,
 }
 
-impl Disk {
+impl Drive {
     fn open(&self) -> Result<Database, redb::DatabaseError> {
         Database::builder().create_with_backend(self.clone())
+    }
+
+    fn load(&self) -> Result<Opened, OpenError> {
+        let journal = Self {
+            inner: self.journal.clone(),
+            ..self.clone()
+        };
+        let path = Path::new("hub.redb");
+        load(self.open().unwrap(), path, || Ok(Journal::new(journal)))
+    }
+
+    /// Returns the files as a crash would leave them.
+    fn copy(&self) -> Self {
+        let copy = Self::default();
+        for (from, to) in [(&self.inner, &copy.inner), (&self.journal, &copy.journal)] {
+            let mut content = vec![0; usize::try_from(from.len().unwrap()).unwrap()];
+            from.read(0, &mut content).unwrap();
+            to.set_len(content.len() as u64).unwrap();
+            to.write(0, &content).unwrap();
+        }
+        copy
+    }
+
+    /// Returns the name and revision of each object.
+    fn contents(&self) -> Vec<(String, u64)> {
+        let objects = self.load().unwrap().objects.into_values().flatten();
+        objects
+            .map(|(key, object)| (key.name.to_string(), object.revision))
+            .collect()
     }
 
     fn check(&self) -> io::Result<()> {
@@ -38,7 +68,7 @@ impl Disk {
     }
 }
 
-impl StorageBackend for Disk {
+impl StorageBackend for Drive {
     fn len(&self) -> io::Result<u64> {
         self.inner.len()
     }
@@ -64,12 +94,15 @@ impl StorageBackend for Disk {
     }
 }
 
-fn store_on(disk: Disk) -> Store {
-    let database = disk.open().unwrap();
-    initialise(&database, 1, std::iter::empty()).unwrap();
+fn empty_disk(drive: &Drive) -> Disk {
+    initialise(&drive.open().unwrap(), 1, std::iter::empty()).unwrap();
+    drive.load().unwrap().disk
+}
+
+fn store_on(disk: Drive) -> Store {
     let cache = Cache::new(crate::store::tests::LIMITS, 1);
     let durable = spawn_writer(
-        database,
+        empty_disk(&disk),
         PathBuf::from("hub.redb"),
         cache.clone(),
         move |_| disk.open(),
@@ -89,9 +122,9 @@ fn object(name: &str, revision: u64) -> Stored {
 #[tokio::test]
 async fn a_failed_write_is_rolled_back_and_reads_continue() {
     let broken = Arc::new(AtomicBool::new(false));
-    let store = store_on(Disk {
+    let store = store_on(Drive {
         broken: broken.clone(),
-        ..Disk::default()
+        ..Drive::default()
     });
     let maps: Arc<str> = Arc::from("configmaps");
     let key = |name: &str| ObjectKey::new("a", name);
@@ -133,15 +166,9 @@ fn a_full_queue_refuses_instead_of_waiting() {
     let handle = DurableHandle {
         queue: Mutex::new(Some(queue)),
         stopped: watch::channel(false).1,
-
         failure: watch::channel(None).1,
     };
-    let record = || Change {
-        resource: Arc::from("configmaps"),
-        previous: None,
-        object: Arc::new(object("a", 2)),
-        removed: false,
-    };
+    let record = || change("a", 2);
     assert!(handle.submit(record()).is_ok());
     assert!(matches!(handle.submit(record()), Err(WriteError::Busy)));
     handle.queue.lock().unwrap().take();
@@ -152,9 +179,9 @@ fn a_full_queue_refuses_instead_of_waiting() {
 #[tokio::test]
 async fn writes_resume_when_the_disk_recovers_and_rejected_ones_stay_out() {
     for keeps_writes in [false, true] {
-        let disk = Disk {
+        let disk = Drive {
             keeps_writes,
-            ..Disk::default()
+            ..Drive::default()
         };
         let store = store_on(disk.clone());
         let mut failure = store.failure().unwrap();
@@ -182,34 +209,127 @@ async fn writes_resume_when_the_disk_recovers_and_rejected_ones_stay_out() {
         let later = put("later", Expect::Absent).await.unwrap().revision;
         store.close().await;
 
-        let (_, objects) = load(&disk.open().unwrap(), Path::new("hub.redb")).unwrap();
-        let on_disk: Vec<_> = objects
-            .iter()
-            .map(|(_, object)| (&*object.key.name, object.revision))
-            .collect();
-        assert_eq!(on_disk, [("kept", kept), ("later", later)]);
+        let expected = [("kept".to_owned(), kept), ("later".to_owned(), later)];
+        assert_eq!(disk.contents(), expected);
+    }
+}
+
+fn change(name: &str, revision: u64) -> Change {
+    Change {
+        resource: Arc::from("configmaps"),
+        previous: None,
+        object: Arc::new(object(name, revision)),
+        removed: false,
+    }
+}
+
+/// Returns a crashed store whose database has `a`, and whose journal has `b`, `c` and `d` in one
+/// sector each.
+fn crashed() -> Drive {
+    let drive = Drive::default();
+    let mut disk = empty_disk(&drive);
+    for (name, revision) in [("a", 2), ("b", 3), ("c", 4), ("d", 5)] {
+        disk.commit(&[change(name, revision)]).unwrap();
+    }
+    drive.copy()
+}
+
+fn names(drive: &Drive) -> String {
+    drive.contents().into_iter().map(|(name, _)| name).collect()
+}
+
+#[test]
+fn every_commit_survives_a_crash_before_and_after_checkpoints() {
+    let mut drive = Drive::default();
+    let (mut disk, mut expected) = (empty_disk(&drive), std::collections::BTreeMap::new());
+    // Forty commits of this size fill the journal three times.
+    let data = "x".repeat(JOURNAL_BYTES / 10);
+    for revision in 2..42 {
+        let name = format!("m{}", revision * 7 % 5);
+        let mut value = object(&name, revision).value();
+        value["data"] = data.as_str().into();
+        let change = Change {
+            object: Arc::new(Stored::new(value, &[])),
+            removed: revision % 4 == 0,
+            ..change(&name, revision)
+        };
+        disk.commit(std::slice::from_ref(&change)).unwrap();
+        match change.stored() {
+            Some(_) => expected.insert(name, revision),
+            None => expected.remove(&name),
+        };
+        if revision % 3 == 0 {
+            drive = drive.copy();
+            assert_eq!(drive.copy().contents(), Vec::from_iter(expected.clone()));
+            disk = drive.load().unwrap().disk;
+            assert_eq!(disk.revision, revision);
+        }
     }
 }
 
 #[test]
-fn recovery_rejects_a_file_that_another_process_has_written() {
-    let change = |revision| Change {
-        resource: Arc::from("configmaps"),
-        previous: None,
-        object: Arc::new(object("a", revision)),
-        removed: false,
+fn a_torn_last_entry_is_dropped_and_overwritten() {
+    let drive = crashed();
+    drive.journal.write(2 * 512 + 100, b"torn").unwrap();
+    assert_eq!(names(&drive.copy()), "abc");
+    let mut disk = drive.load().unwrap().disk;
+    disk.commit(&[change("e", 5)]).unwrap();
+    assert_eq!(names(&drive.copy()), "abce");
+}
+
+#[test]
+fn a_damaged_truncated_or_missing_journal_is_refused() {
+    type Damage = fn(&InMemoryBackend) -> io::Result<()>;
+    let cases: [(Damage, &str); 4] = [
+        (|file| file.write(512, b"epoch"), "entry at byte 512"),
+        (|file| file.write(100, b"payload"), "entry at byte 0"),
+        (|file| file.set_len(1024), "it has 1024 bytes"),
+        (|file| file.set_len(0), "it has 0 bytes"),
+    ];
+    for (damage, expected) in cases {
+        let drive = crashed();
+        damage(&drive.journal).unwrap();
+        let error = drive.load().err().unwrap().to_string();
+        for part in [expected, "hub.redb-journal", "restore a backup"] {
+            assert!(error.contains(part), "{error}");
+        }
+    }
+}
+
+#[test]
+fn a_closed_database_needs_no_journal_and_ignores_that_of_another() {
+    let drive = crashed();
+    drive.load().unwrap().disk.close().unwrap();
+    drive.journal.set_len(0).unwrap();
+    assert_eq!(names(&drive), "abcd");
+
+    let restored = Drive {
+        journal: crashed().journal,
+        ..Drive::default()
     };
-    let disk = Disk::default();
-    let database = disk.open().unwrap();
-    commit(&database, &[change(9)]).unwrap();
-    let mut recovery = Recovery::new(database, vec![change(2)]);
-    let error = recovery.attempt(|| disk.open()).unwrap_err().to_string();
-    assert!(error.contains("another process has written"), "{error}");
+    let mut disk = empty_disk(&restored);
+    disk.commit(&[change("z", 2)]).unwrap();
+    assert_eq!(names(&restored.copy()), "z");
+}
+
+#[test]
+fn a_rejected_journal_entry_stays_out_after_a_crash() {
+    let drive = Drive {
+        keeps_writes: true,
+        ..crashed()
+    };
+    let mut disk = drive.load().unwrap().disk;
+    drive.broken.store(true, Ordering::SeqCst);
+    disk.commit(&[change("e", 6)]).unwrap_err();
+    drive.broken.store(false, Ordering::SeqCst);
+    disk.recover(|| drive.open(), 0).unwrap();
+    assert_eq!(names(&drive.copy()), "abcd");
+    assert_eq!(drive.copy().load().unwrap().disk.revision, 6);
 }
 
 #[tokio::test]
 async fn a_stalled_disk_is_reported_and_its_write_stays_invisible() {
-    let disk = Disk::default();
+    let disk = Drive::default();
     let store = store_on(disk.clone());
     let mut failure = store.failure().unwrap();
     let put = async |name: &str| {

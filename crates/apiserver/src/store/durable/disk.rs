@@ -1,0 +1,125 @@
+//! The database and its journal. Commits go to the journal until it is full. A checkpoint then
+//! moves them into the database, where an object that changed many times is written once.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use redb::{Database, DatabaseError, TableDefinition};
+
+use super::journal::{Epoch, Journal};
+use super::tables::{self, OBJECTS};
+use crate::store::change::{Change, ObjectId};
+use crate::store::stored::Stored;
+
+/// Holds filler while the free space is probed.
+const PROBE: TableDefinition<'_, u8, &[u8]> = TableDefinition::new("probe");
+/// Bounds of the filler, which is as large as the failed writes. A nearly full disk still takes a
+/// few bytes, and readiness would flap.
+const MIN_PROBE_BYTES: usize = 1 << 20;
+const MAX_PROBE_BYTES: usize = 4 << 20;
+
+pub(in crate::store) struct Disk {
+    /// `None` if it could not be opened again. The journal's lock keeps other processes out.
+    database: Option<Database>,
+    journal: Journal,
+    /// The objects whose row in the database is out of date. `None` stands for a deletion.
+    pub(super) unsaved: BTreeMap<ObjectId, Option<Arc<Stored>>>,
+    /// The revision of the last commit, even if that failed, so that none is used twice.
+    pub(in crate::store) revision: u64,
+}
+
+impl Disk {
+    pub(super) fn new(database: Database, journal: Journal, revision: u64) -> Self {
+        Self {
+            database: Some(database),
+            journal,
+            unsaved: BTreeMap::new(),
+            revision,
+        }
+    }
+
+    /// Makes changes durable. After an error, only [`Self::recover`] may be called.
+    pub(super) fn commit(&mut self, changes: &[Change]) -> Result<(), redb::Error> {
+        for change in changes {
+            self.unsaved.insert(change.id(), change.stored().cloned());
+            self.revision = change.object.revision;
+        }
+        let result = match self.journal.append(self.revision, changes) {
+            Ok(true) => Ok(()),
+            Ok(false) => self.checkpoint(Some(rand::random())),
+            Err(error) => Err(error.into()),
+        };
+        if result.is_err() {
+            // They may have reached the disk anyway. The next checkpoint undoes that.
+            for change in changes.iter().rev() {
+                self.unsaved.insert(change.id(), change.previous.clone());
+            }
+        }
+        result
+    }
+
+    /// Brings the database up to date. The journal continues with `next`, if there is one.
+    fn checkpoint(&mut self, next: Option<Epoch>) -> Result<(), redb::Error> {
+        // After a failure it is unknown which epoch the database names.
+        self.journal.begin(None);
+        if next.is_some() {
+            self.journal.allocate()?;
+        }
+        let write = tables::begin_write(self.database()?)?;
+        {
+            let mut objects = write.open_table(OBJECTS)?;
+            for (id, object) in &self.unsaved {
+                let row = (&*id.resource, &*id.key.namespace, &*id.key.name);
+                match object {
+                    Some(object) => objects.insert(row, &**object.bytes())?,
+                    None => objects.remove(row)?,
+                };
+            }
+        }
+        tables::write_meta(&write, self.revision, next)?;
+        write.commit()?;
+        self.unsaved.clear();
+        self.journal.begin(next);
+        Ok(())
+    }
+
+    fn database(&mut self) -> Result<&mut Database, redb::Error> {
+        self.database.as_mut().ok_or(redb::Error::PreviousIo)
+    }
+
+    /// Undoes a failed commit, and checks that there is room for `needed_bytes` again. After an I/O
+    /// error, redb rejects every transaction until the file is reopened.
+    pub(super) fn recover(
+        &mut self,
+        reopen: impl FnOnce() -> Result<Database, DatabaseError>,
+        needed_bytes: usize,
+    ) -> Result<(), redb::Error> {
+        self.database = None;
+        self.database = Some(reopen()?);
+        self.checkpoint(None)?;
+        let mut filler = vec![0; needed_bytes.clamp(MIN_PROBE_BYTES, MAX_PROBE_BYTES)];
+        // Zeros take no room on a file system that compresses.
+        rand::fill(&mut filler[..]);
+        let write = tables::begin_write(self.database()?)?;
+        write.open_table(PROBE)?.insert(0, &*filler)?;
+        write.commit()?;
+        let write = tables::begin_write(self.database()?)?;
+        write.delete_table(PROBE)?;
+        Ok(write.commit()?)
+    }
+
+    /// Returns free pages to the file system.
+    pub(super) fn compact(&mut self) -> Result<(), redb::Error> {
+        self.checkpoint(None)?;
+        self.database()?.compact()?;
+        Ok(())
+    }
+
+    /// Leaves a database that is complete without its journal.
+    pub(super) fn close(mut self) -> Result<(), redb::Error> {
+        if self.journal.is_active() {
+            self.checkpoint(None)?;
+        }
+        Ok(())
+    }
+}
