@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use serde::{Serialize, Serializer};
 use serde_json::{Map, Value};
 
 use super::error::ParseError;
@@ -62,26 +63,29 @@ impl Element {
     pub fn text(&self) -> String {
         match self {
             Self::Field(name) => ["f:", name].concat(),
-            Self::Key(fields) => {
-                let fields: Vec<String> = fields
-                    .iter()
-                    .map(|(name, value)| {
-                        format!("{}:{}", json(&Value::from(&**name)), json(&value.0))
-                    })
-                    .collect();
-                format!("k:{{{}}}", fields.join(","))
-            }
-            Self::Value(value) => format!("v:{}", json(&value.0)),
+            Self::Key(fields) => go_json("k:", &KeyFields(fields)),
+            Self::Value(value) => go_json("v:", &value.0),
             Self::Index(at) => format!("i:{at}"),
         }
     }
 }
 
-/// JSON as Go writes it: with `<`, `>` and `&` escaped.
-fn json(value: &Value) -> String {
-    value
-        .to_string()
-        .replace('<', "\\u003c")
+struct KeyFields<'a>(&'a [(String, Ordered)]);
+
+impl Serialize for KeyFields<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_map(self.0.iter().map(|(name, value)| (name, &value.0)))
+    }
+}
+
+/// Appends JSON as Go writes it, with `<`, `>` and `&` escaped, to `prefix`.
+fn go_json(prefix: &str, value: &impl Serialize) -> String {
+    let mut text = serde_json::to_string(value).expect("JSON values serialize");
+    text.insert_str(0, prefix);
+    if !text.contains(['<', '>', '&']) {
+        return text;
+    }
+    text.replace('<', "\\u003c")
         .replace('>', "\\u003e")
         .replace('&', "\\u0026")
 }

@@ -11,4 +11,4 @@ mod set;
 pub use element::{Element, path_text};
 pub use error::ParseError;
 pub use ordered::{Ordered, same};
-pub use set::FieldSet;
+pub use set::{Branch, FieldSet};

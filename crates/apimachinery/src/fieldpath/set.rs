@@ -1,138 +1,175 @@
 //! Sets of field paths: what a manager owns. `FieldsV1` is their JSON form.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::cmp::Ordering;
 use std::sync::Arc;
 
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 
 use super::element::Element;
 use super::error::ParseError;
 
-/// A tree of paths. A path is in the set when its last step is a member of the node that the
-/// steps before it lead to; that its children are in the set does not make it a member.
+/// A tree of paths. Cheap to clone: sets share the subtrees that an operation leaves unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FieldSet {
-    members: BTreeSet<Element>,
-    /// No child is empty. Sets share the children that an operation leaves unchanged.
-    children: BTreeMap<Element, Arc<Self>>,
+    /// Ordered by step and never empty. No branch is empty either.
+    branches: Option<Arc<Vec<Branch>>>,
+}
+
+/// The paths of a set that start with one step.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Branch {
+    /// The first step.
+    pub step: Element,
+    /// Whether the step alone is a path of the set. Paths below it do not make it one.
+    pub member: bool,
+    /// The rest of the longer paths.
+    pub below: FieldSet,
+}
+
+impl Branch {
+    fn is_empty(&self) -> bool {
+        !self.member && self.below.is_empty()
+    }
+}
+
+/// Collects branches in any order. Those with the same step are united.
+impl FromIterator<Branch> for FieldSet {
+    fn from_iter<I: IntoIterator<Item = Branch>>(branches: I) -> Self {
+        Self::new(branches.into_iter().collect())
+    }
 }
 
 impl FieldSet {
+    fn new(mut branches: Vec<Branch>) -> Self {
+        branches.retain(|branch| !branch.is_empty());
+        if !branches.is_sorted_by(|a, b| a.step < b.step) {
+            branches.sort_by(|a, b| a.step.cmp(&b.step));
+            let unite = |same: &[Branch]| match same {
+                [only] => only.clone(),
+                _ => {
+                    let below = same.iter().flat_map(|branch| branch.below.branches());
+                    Branch {
+                        step: same[0].step.clone(),
+                        member: same.iter().any(|branch| branch.member),
+                        below: Self::new(below.cloned().collect()),
+                    }
+                }
+            };
+            let by_step = branches.chunk_by(|a, b| a.step == b.step);
+            branches = by_step.map(unite).collect();
+        }
+        Self {
+            branches: (!branches.is_empty()).then(|| branches.into()),
+        }
+    }
+
     /// A set of paths of plain fields.
     pub fn of_fields(paths: &[&[&str]]) -> Self {
-        let mut set = Self::default();
-        for path in paths {
-            let path: Vec<Element> = path.iter().map(|name| Element::field(name)).collect();
-            set.insert(&path);
-        }
-        set
+        let branch = |path: &&[&str]| {
+            let (name, rest) = path.split_first()?;
+            Some(Branch {
+                step: Element::field(name),
+                member: rest.is_empty(),
+                below: Self::of_fields(&[rest]),
+            })
+        };
+        paths.iter().filter_map(branch).collect()
     }
 
     /// Returns whether the set has no paths.
     pub fn is_empty(&self) -> bool {
-        self.members.is_empty() && self.children.is_empty()
+        self.branches.is_none()
     }
 
-    /// Adds a path. The empty path stands for the whole object and is ignored.
-    pub fn insert(&mut self, path: &[Element]) {
-        match path {
-            [] => {}
-            [last] => {
-                self.members.insert(last.clone());
-            }
-            [first, rest @ ..] => match self.children.get_mut(first) {
-                Some(child) => Arc::make_mut(child).insert(rest),
-                None => Arc::make_mut(self.children.entry(first.clone()).or_default()).insert(rest),
-            },
-        }
+    /// Returns the branches, ordered by step.
+    pub fn branches(&self) -> &[Branch] {
+        self.branches.as_deref().map_or(&[], Vec::as_slice)
     }
 
-    /// Adds a step as a member, and all paths below it.
-    pub fn put(&mut self, step: Element, member: bool, below: Self) {
-        if !below.is_empty() {
-            self.children.insert(step.clone(), below.into());
-        }
-        if member {
-            self.members.insert(step);
-        }
+    fn branch(&self, step: &Element) -> Option<&Branch> {
+        let branches = self.branches();
+        let at = branches.binary_search_by(|branch| branch.step.cmp(step));
+        at.ok().map(|at| &branches[at])
     }
 
     /// Returns whether `path` is in the set.
     pub fn has(&self, path: &[Element]) -> bool {
         match path {
             [] => false,
-            [last] => self.members.contains(last),
+            [last] => self.has_member(last),
             [first, rest @ ..] => self.child(first).is_some_and(|c| c.has(rest)),
         }
     }
 
     /// Returns whether the path that consists of `step` alone is in the set.
     pub fn has_member(&self, step: &Element) -> bool {
-        self.members.contains(step)
+        self.branch(step).is_some_and(|branch| branch.member)
     }
 
     /// Returns the paths below `step`, if there are any.
     pub fn child(&self, step: &Element) -> Option<&Self> {
-        self.children.get(step).map(Arc::as_ref)
-    }
-
-    /// Returns the paths that have a single element.
-    pub fn members(&self) -> impl Iterator<Item = &Element> {
-        self.members.iter()
-    }
-
-    /// Returns each element that has paths below it, with those paths.
-    pub fn children(&self) -> impl Iterator<Item = (&Element, &Self)> {
-        self.children.iter().map(|(step, child)| (step, &**child))
+        Some(&self.branch(step)?.below).filter(|below| !below.is_empty())
     }
 
     /// Every path: at each level the members first, then what is below.
     pub fn paths(&self) -> Vec<Vec<Element>> {
-        let mut paths = Vec::new();
-        self.collect(&mut Vec::new(), &mut paths);
+        let branches = self.branches().iter();
+        let members = branches.clone().filter(|branch| branch.member);
+        let mut paths: Vec<_> = members.map(|branch| vec![branch.step.clone()]).collect();
+        for branch in branches {
+            paths.extend(branch.below.paths().into_iter().map(|mut path| {
+                path.insert(0, branch.step.clone());
+                path
+            }));
+        }
         paths
-    }
-
-    fn collect(&self, at: &mut Vec<Element>, paths: &mut Vec<Vec<Element>>) {
-        for member in &self.members {
-            let mut path = at.clone();
-            path.push(member.clone());
-            paths.push(path);
-        }
-        for (step, child) in &self.children {
-            at.push(step.clone());
-            child.collect(at, paths);
-            at.pop();
-        }
     }
 
     /// Returns the paths that are in either set.
     #[must_use]
     pub fn union(&self, other: &Self) -> Self {
-        let mut children = self.children.clone();
-        for (step, theirs) in &other.children {
-            children
-                .entry(step.clone())
-                .and_modify(|ours| *ours = ours.union(theirs).into())
-                .or_insert_with(|| theirs.clone());
+        if other.is_empty() {
+            return self.clone();
         }
+        if self.is_empty() {
+            return other.clone();
+        }
+        let (mut ours, mut theirs) = (self.branches(), other.branches());
+        let mut all = Vec::with_capacity(ours.len().max(theirs.len()));
+        while let ([a, more_ours @ ..], [b, more_theirs @ ..]) = (ours, theirs) {
+            let next;
+            (next, ours, theirs) = match a.step.cmp(&b.step) {
+                Ordering::Less => (a.clone(), more_ours, theirs),
+                Ordering::Greater => (b.clone(), ours, more_theirs),
+                Ordering::Equal => {
+                    let both = Branch {
+                        step: a.step.clone(),
+                        member: a.member || b.member,
+                        below: a.below.union(&b.below),
+                    };
+                    (both, more_ours, more_theirs)
+                }
+            };
+            all.push(next);
+        }
+        all.extend(ours.iter().chain(theirs).cloned());
         Self {
-            members: self.members.union(&other.members).cloned().collect(),
-            children,
+            branches: Some(all.into()),
         }
     }
 
     /// Returns the paths that are in both sets.
     #[must_use]
     pub fn intersection(&self, other: &Self) -> Self {
-        let children = self.children.iter().filter_map(|(step, ours)| {
-            let both = ours.intersection(other.child(step)?);
-            (!both.is_empty()).then(|| (step.clone(), both.into()))
+        let both = self.branches().iter().filter_map(|ours| {
+            let theirs = other.branch(&ours.step)?;
+            Some(Branch {
+                step: ours.step.clone(),
+                member: ours.member && theirs.member,
+                below: ours.below.intersection(&theirs.below),
+            })
         });
-        Self {
-            members: self.members.intersection(&other.members).cloned().collect(),
-            children: children.collect(),
-        }
+        both.collect()
     }
 
     /// Returns the paths that are not in `other`. The children of a removed path are kept.
@@ -148,40 +185,37 @@ impl FieldSet {
     }
 
     fn without(&self, other: &Self, recursive: bool) -> Self {
-        let children = self.children.iter().filter_map(|(step, ours)| {
-            if recursive && other.members.contains(step) {
-                return None;
-            }
-            let left = match other.child(step) {
-                Some(theirs) => Arc::new(ours.without(theirs, recursive)),
-                None => ours.clone(),
-            };
-            (!left.is_empty()).then(|| (step.clone(), left))
-        });
-        Self {
-            members: self.members.difference(&other.members).cloned().collect(),
-            children: children.collect(),
+        let branches = self.branches().iter();
+        if branches.clone().all(|b| other.branch(&b.step).is_none()) {
+            return self.clone();
         }
+        let left = branches.filter_map(|ours| match other.branch(&ours.step) {
+            None => Some(ours.clone()),
+            Some(theirs) if recursive && theirs.member => None,
+            Some(theirs) => Some(Branch {
+                step: ours.step.clone(),
+                member: ours.member && !theirs.member,
+                below: ours.below.without(&theirs.below, recursive),
+            }),
+        });
+        left.collect()
     }
 
     /// The set as `FieldsV1`.
     pub fn to_json(&self) -> Value {
+        Value::Object(self.to_map())
+    }
+
+    fn to_map(&self) -> Map<String, Value> {
         let mut fields = Map::new();
-        for member in self
-            .members
-            .iter()
-            .filter(|m| !self.children.contains_key(m))
-        {
-            fields.insert(member.text(), json!({}));
-        }
-        for (step, child) in &self.children {
-            let mut below = child.to_json();
-            if self.members.contains(step) {
-                below["."] = json!({});
+        for branch in self.branches() {
+            let mut below = branch.below.to_map();
+            if branch.member && !below.is_empty() {
+                below.insert(".".to_owned(), Map::new().into());
             }
-            fields.insert(step.text(), below);
+            fields.insert(branch.step.text(), below.into());
         }
-        Value::Object(fields)
+        fields
     }
 
     /// Reads `FieldsV1`.
@@ -190,19 +224,24 @@ impl FieldSet {
     ///
     /// Fails on a malformed key or a value that is not an object.
     pub fn from_json(fields: &Value) -> Result<Self, ParseError> {
-        let mut set = Self::default();
-        for (key, below) in object(fields)? {
-            if key == "." {
-                continue;
-            }
+        let fields = object(fields)?;
+        if fields.is_empty() {
+            return Ok(Self::default());
+        }
+        let mut branches = Vec::with_capacity(fields.len());
+        for (key, json) in fields.iter().filter(|(key, _)| *key != ".") {
             let Some(step) = Element::parse(key)? else {
                 continue;
             };
-            let child = Self::from_json(below)?;
-            let member = child.is_empty() || object(below)?.contains_key(".");
-            set.put(step, member, child);
+            let below = Self::from_json(json)?;
+            let member = below.is_empty() || object(json)?.contains_key(".");
+            branches.push(Branch {
+                step,
+                member,
+                below,
+            });
         }
-        Ok(set)
+        Ok(Self::new(branches))
     }
 }
 
@@ -214,6 +253,8 @@ fn object(fields: &Value) -> Result<&Map<String, Value>, ParseError> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     fn set(fields: &Value) -> FieldSet {
@@ -278,6 +319,16 @@ mod tests {
             json!({"f:a": {"f:b": {}}, "f:c": {}})
         );
         assert_eq!(a.recursive_difference(&b).to_json(), json!({"f:c": {}}));
+    }
+
+    #[test]
+    fn two_spellings_of_one_step_are_united() {
+        let twice =
+            json!({r#"k:{"a":1,"b":2}"#: {"f:x": {}}, r#"k:{"b":2,"a":1}"#: {".": {}, "f:y": {}}});
+        assert_eq!(
+            set(&twice).to_json(),
+            json!({r#"k:{"a":1,"b":2}"#: {".": {}, "f:x": {}, "f:y": {}}})
+        );
     }
 
     #[test]

@@ -42,7 +42,8 @@ pub enum Storage {
     /// In memory only.
     #[default]
     Memory,
-    /// In memory, persisted to this database file. A write is acknowledged after its commit.
+    /// In memory, persisted to this database file and to a journal whose name adds `-journal`. A
+    /// write is acknowledged after its commit.
     Redb(PathBuf),
 }
 
@@ -406,7 +407,7 @@ async fn create_first(
     }
     crate::resources::strategy::prepare_create_metadata(def, &mut object);
     server
-        .put(def, &key, Expect::Absent, object)
+        .put(def, &key, Expect::Absent, &mut object)
         .await
         .map(|_| ())
         .map_err(|e| BuildError::Write {

@@ -110,15 +110,15 @@ impl Mirror {
                     let removed = self.server.remove(&def, &key, before.revision, last).await;
                     removed.map(|_| None)
                 }
-                (before, Some(new)) => {
+                (before, Some(mut new)) => {
                     expect_place(&key, &new)?;
                     if before.is_some() && same(old.as_ref(), &new) {
                         return Ok(old);
                     }
                     let expect =
                         before.map_or(Expect::Absent, |stored| Expect::Revision(stored.revision));
-                    let put = self.server.put(&def, &key, expect, new).await;
-                    put.map(|stored| Some(stored.value()))
+                    let put = self.server.put(&def, &key, expect, &mut new).await;
+                    put.map(|_| Some(new))
                 }
             };
             match written {

@@ -63,7 +63,7 @@ async fn crd_changed(server: &Arc<ServerState>, key: &ObjectKey) -> ApiResult<()
         let types = server.registry.types();
         let def = types.by_key(CRDS).expect("CRDs are a built-in type");
         match server
-            .put(def, key, Expect::Revision(stored.revision), crd.clone())
+            .put(def, key, Expect::Revision(stored.revision), &mut crd)
             .await
         {
             // The concurrent writer runs this code too.
@@ -130,7 +130,7 @@ async fn finish_crd(server: &Arc<ServerState>, key: &ObjectKey) -> ApiResult<()>
             server.remove(def, key, stored.revision, crd).await
         } else {
             server
-                .put(def, key, Expect::Revision(stored.revision), crd)
+                .put(def, key, Expect::Revision(stored.revision), &mut crd)
                 .await
         };
         match result {

@@ -191,7 +191,7 @@ pub(super) async fn delete_object(
         let new = marked(call, &old, options);
         let finished = is_finished(&call.def.key, &new);
         // Only a pod is marked even if nothing holds it.
-        let new = if finished && call.builtin_kind() != "Pod" {
+        let mut new = if finished && call.builtin_kind() != "Pod" {
             old.clone()
         } else {
             new
@@ -219,7 +219,7 @@ pub(super) async fn delete_object(
                     &call.def,
                     &current.key,
                     Expect::Revision(current.revision),
-                    new,
+                    &mut new,
                 )
                 .await
         };

@@ -42,7 +42,7 @@ pub(crate) async fn edit(
         server.remove(&def, &id.key, object.revision, old).await
     } else if new != old {
         server
-            .put(&def, &id.key, Expect::Revision(object.revision), new)
+            .put(&def, &id.key, Expect::Revision(object.revision), &mut new)
             .await
     } else {
         return Ok(());

@@ -65,10 +65,10 @@ async fn apply_scale(call: &Call, paths: &Scale) -> ApiResult<Answer> {
 }
 
 async fn finish(call: &Call, paths: &Scale, written: &Written) -> ApiResult<Answer> {
-    if let Written::Stored(stored) = written {
+    if let Written::Stored(stored, _) = written {
         crd_lifecycle::after_write(&call.server, &call.def, stored).await?;
     }
-    Ok(Answer::Value(StatusCode::OK, view(paths, &written.value())))
+    Ok(Answer::Value(StatusCode::OK, view(paths, written.value())))
 }
 
 fn paths(call: &Call) -> ApiResult<&Scale> {

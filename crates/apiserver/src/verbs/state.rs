@@ -68,17 +68,17 @@ impl ServerState {
         }
     }
 
-    /// Stores an object of a type under the type's storage version.
+    /// Stores an object of a type. It is left in the storage version, with its new revision.
     pub(crate) async fn put(
         &self,
         def: &ResourceDef,
         key: &ObjectKey,
         expect: Expect,
-        mut object: Value,
+        object: &mut Value,
     ) -> Result<Arc<Stored>, WriteError> {
         self.store
             .put(&def.key, key, expect, |revision| {
-                sealed(def, &mut object, revision)
+                sealed(def, object, revision)
             })
             .await
     }

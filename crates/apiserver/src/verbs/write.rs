@@ -18,13 +18,16 @@ use crate::model::{object, validation};
 use crate::resources::managed;
 use crate::resources::strategy::{self, Part};
 use crate::store::{Expect, ObjectKey, Stored, WriteError};
+use crate::wire::encoding::Encoding;
+use crate::wire::negotiate::Form;
 
 /// Names tried for one `generateName` before the collision is reported.
 const GENERATE_NAME_ATTEMPTS: usize = 8;
 
 /// The result of a write.
 pub(crate) enum Written {
-    Stored(Arc<Stored>),
+    /// The stored object, and the tree that it was encoded from.
+    Stored(Arc<Stored>, Value),
     DryRun(Value),
     /// The write completed a pending deletion. Holds the last stored state and the client's
     /// version.
@@ -32,18 +35,24 @@ pub(crate) enum Written {
 }
 
 impl Written {
-    fn answer(self, code: StatusCode) -> Answer {
+    fn answer(self, call: &Call, code: StatusCode) -> Answer {
         match self {
-            Self::Stored(stored) => Answer::Object(code, stored),
+            // Other encodings would have to parse the stored JSON again.
+            Self::Stored(_, value)
+                if call.media.encoding != Encoding::Json
+                    && call.media.form == Form::Object
+                    && value["apiVersion"] == call.api_version =>
+            {
+                Answer::Value(code, value)
+            }
+            Self::Stored(stored, _) => Answer::Object(code, stored),
             Self::DryRun(value) | Self::Gone(_, value) => Answer::Value(code, value),
         }
     }
 
-    pub(crate) fn value(&self) -> Value {
-        match self {
-            Self::Stored(stored) => stored.value(),
-            Self::DryRun(value) | Self::Gone(_, value) => value.clone(),
-        }
+    pub(crate) fn value(&self) -> &Value {
+        let (Self::Stored(_, value) | Self::DryRun(value) | Self::Gone(_, value)) = self;
+        value
     }
 }
 
@@ -148,10 +157,9 @@ pub(super) async fn create_object(call: &Call, mut object: Value) -> ApiResult<W
     } else {
         Expect::Absent
     };
-    call.server
-        .put(&call.def, &key, expect, object)
-        .await
-        .map(Written::Stored)
+    let stored = call.server.put(&call.def, &key, expect, &mut object).await;
+    stored
+        .map(|stored| Written::Stored(stored, object))
         .map_err(|e| call.write_error(&name, e))
 }
 
@@ -247,10 +255,10 @@ pub(super) fn check_uid(call: &Call, current: &Stored, target: &Value) -> ApiRes
 
 /// Runs the side effects of a write and builds the response.
 pub(super) async fn finish(call: &Call, written: Written, code: StatusCode) -> ApiResult<Answer> {
-    if let Written::Stored(stored) | Written::Gone(stored, _) = &written {
+    if let Written::Stored(stored, _) | Written::Gone(stored, _) = &written {
         crd_lifecycle::after_write(&call.server, &call.def, stored).await?;
     }
-    Ok(written.answer(code))
+    Ok(written.answer(call, code))
 }
 
 fn validate(call: &Call, object: &Value, old: Option<(Part, &Value)>) -> ApiResult<()> {
@@ -317,7 +325,7 @@ pub(super) async fn change_object(
         return Ok(Written::DryRun(new));
     }
     if new == old && !gone {
-        return Ok(Written::Stored(current.clone()));
+        return Ok(Written::Stored(current.clone(), new));
     }
     let server = &call.server;
     let written = if gone {
@@ -328,10 +336,8 @@ pub(super) async fn change_object(
         removed.map(|stored| Written::Gone(stored, new))
     } else {
         let expect = Expect::Revision(current.revision);
-        server
-            .put(&call.def, &current.key, expect, new)
-            .await
-            .map(Written::Stored)
+        let stored = server.put(&call.def, &current.key, expect, &mut new).await;
+        stored.map(|stored| Written::Stored(stored, new))
     };
     written.map_err(|e| match e {
         // Changed or deleted between our read and our write.

@@ -34,7 +34,7 @@ impl Encoding {
     /// Encodes an object. Negotiation offers protobuf only for kinds that have it.
     pub(crate) fn encode(self, object: &Value) -> Bytes {
         match self {
-            Self::Json => object.to_string().into(),
+            Self::Json => serde_json::to_vec(object).unwrap_or_default().into(),
             Self::Yaml => yaml::encode(object).into(),
             Self::Protobuf => protobuf::object(object).unwrap_or_default().into(),
         }

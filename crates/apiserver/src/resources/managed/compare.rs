@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use muster_apimachinery::fieldpath::{Element, FieldSet, same};
+use muster_apimachinery::fieldpath::{Branch, Element, FieldSet, same};
 use serde_json::{Map, Value};
 
 use super::shape::{Form, ListForm, MapForm, Place};
@@ -18,9 +18,12 @@ pub(super) struct Comparison {
 impl Comparison {
     /// Compares two states of an object.
     pub(super) fn of(place: Place<'_>, old: &Value, new: &Value) -> Self {
-        let mut comparison = Self::default();
-        comparison.compare(place, Some(old), Some(new), &mut Vec::new());
-        comparison
+        let [added, modified, removed] = compare(place, Some(old), Some(new)).below;
+        Self {
+            added,
+            modified,
+            removed,
+        }
     }
 
     /// Takes out fields that the server does not let this kind of write change.
@@ -36,135 +39,140 @@ impl Comparison {
     pub(super) fn set(&self) -> FieldSet {
         self.modified.union(&self.added)
     }
+}
 
-    fn compare(
-        &mut self,
-        place: Place<'_>,
-        old: Option<&Value>,
-        new: Option<&Value>,
-        at: &mut Vec<Element>,
-    ) {
+/// The index of each kind of change in a [`Difference`].
+const ADDED: usize = 0;
+const MODIFIED: usize = 1;
+const REMOVED: usize = 2;
+
+/// How one value has changed.
+#[derive(Default)]
+struct Difference {
+    itself: [bool; 3],
+    below: [FieldSet; 3],
+}
+
+impl Difference {
+    fn with(mut self, change: usize) -> Self {
+        self.itself[change] = true;
+        self
+    }
+}
+
+/// Collects the differences of a value's fields or items.
+#[derive(Default)]
+struct Children([Vec<Branch>; 3]);
+
+impl Children {
+    fn add(&mut self, step: impl Fn() -> Element, difference: Difference) {
+        let changes = difference.itself.into_iter().zip(difference.below);
+        for (branches, (member, below)) in self.0.iter_mut().zip(changes) {
+            if member || !below.is_empty() {
+                branches.push(Branch {
+                    step: step(),
+                    member,
+                    below,
+                });
+            }
+        }
+    }
+
+    fn finish(self) -> Difference {
+        Difference {
+            below: self.0.map(FieldSet::from_iter),
+            ..Difference::default()
+        }
+    }
+}
+
+fn compare(place: Place<'_>, old: Option<&Value>, new: Option<&Value>) -> Difference {
+    let known = |value: Option<&Value>| value.is_some_and(|v| !v.is_null());
+    let old_form = place.form(if known(old) { old } else { new });
+    let new_form = place.form(if known(new) { new } else { old });
+    let mut difference = walk(new_form, old, new);
+    if !old_form.is_like(&new_form) {
+        // The form has changed, so all old paths are removed and all new ones added.
+        let other = walk(old_form, old, new);
+        for change in [ADDED, MODIFIED, REMOVED] {
+            difference.itself[change] |= other.itself[change];
+            difference.below[change] = difference.below[change].union(&other.below[change]);
+        }
+    }
+    match (old, new) {
+        (None, _) => difference.with(ADDED),
+        (_, None) => difference.with(REMOVED),
+        _ => difference,
+    }
+}
+
+/// Compares two values of one form. Empty maps and lists are compared as wholes.
+fn walk(form: Form<'_>, old: Option<&Value>, new: Option<&Value>) -> Difference {
+    let has_fields = |value| fields(value).is_some_and(|map| !map.is_empty());
+    match (form, old.zip(new)) {
+        (Form::Map(map), _) if has_fields(old) || has_fields(new) => {
+            maps(map, fields(old), fields(new))
+        }
+        (Form::List(list), _) if !items(old).is_empty() || !items(new).is_empty() => {
+            lists(&list, items(old), items(new))
+        }
+        (_, Some((old, new))) if !same(old, new) => Difference::default().with(MODIFIED),
+        _ => Difference::default(),
+    }
+}
+
+fn maps(
+    map: MapForm<'_>,
+    old: Option<&Map<String, Value>>,
+    new: Option<&Map<String, Value>>,
+) -> Difference {
+    let in_new = new
+        .into_iter()
+        .flatten()
+        .map(|(name, b)| (name, old.and_then(|o| o.get(name)), Some(b)));
+    let removed = old
+        .into_iter()
+        .flatten()
+        .filter(|(name, _)| new.is_none_or(|n| !n.contains_key(*name)))
+        .map(|(name, a)| (name, Some(a), None));
+    let mut children = Children::default();
+    for (name, a, b) in in_new.chain(removed).filter(|(_, a, b)| a != b) {
+        let (place, _) = map.field(name).unwrap_or((Place::Deduced, false));
+        children.add(|| Element::field(name), compare(place, a, b));
+    }
+    children.finish()
+}
+
+fn lists(list: &ListForm<'_>, old: &[Value], new: &[Value]) -> Difference {
+    let mut pairs: BTreeMap<Element, [Vec<&Value>; 2]> = BTreeMap::new();
+    for (side, items) in [old, new].into_iter().enumerate() {
+        for item in items {
+            if let Ok(step) = list.step(item) {
+                pairs.entry(step).or_default()[side].push(item);
+            }
+        }
+    }
+    let item = |old: &[&Value], new: &[&Value]| {
         if old == new {
-            return;
+            return Difference::default();
         }
-        let known = |value: Option<&Value>| value.is_some_and(|v| !v.is_null());
-        let old_form = place.form(if known(old) { old } else { new });
-        let new_form = place.form(if known(new) { new } else { old });
-        let leaf = if old_form.is_like(&new_form) {
-            self.walk(new_form, old, new, at)
-        } else {
-            // The form has changed, so all old paths are removed and all new ones added.
-            self.walk(old_form, old, new, at);
-            self.walk(new_form, old, new, at)
+        compare(list.item, old.first().copied(), new.first().copied())
+    };
+    let mut children = Children::default();
+    for (step, [old, new]) in pairs {
+        let difference = match (&old[..], &new[..]) {
+            ([] | [_], [] | [_]) => item(&old, &new),
+            // Duplicates count as one value.
+            ([_, _, ..], [] | [_]) => item(&[], &new).with(REMOVED),
+            ([] | [_], [_, _, ..]) => item(&old, &[]).with(ADDED),
+            _ if old.len() == new.len() && old.iter().zip(&new).all(|(a, b)| same(a, b)) => {
+                continue;
+            }
+            _ => Difference::default().with(MODIFIED),
         };
-        if !leaf {
-            match (old, new) {
-                (None, _) => self.added.insert(at),
-                (_, None) => self.removed.insert(at),
-                _ => {}
-            }
-        }
+        children.add(|| step.clone(), difference);
     }
-
-    /// Compares two values of one form; true when they were compared as wholes.
-    fn walk(
-        &mut self,
-        form: Form<'_>,
-        old: Option<&Value>,
-        new: Option<&Value>,
-        at: &mut Vec<Element>,
-    ) -> bool {
-        match form {
-            Form::Map(map) => {
-                let (a, b) = (fields(old), fields(new));
-                if !(a.is_none_or(Map::is_empty) && b.is_none_or(Map::is_empty)) {
-                    self.maps(map, a, b, at);
-                    return false;
-                }
-            }
-            Form::List(list) => {
-                let (a, b) = (items(old), items(new));
-                if !(a.is_empty() && b.is_empty()) {
-                    self.lists(&list, a, b, at);
-                    return false;
-                }
-            }
-            Form::Leaf => {}
-        }
-        match (old, new) {
-            (None, _) => self.added.insert(at),
-            (_, None) => self.removed.insert(at),
-            (Some(old), Some(new)) if !same(old, new) => self.modified.insert(at),
-            _ => {}
-        }
-        true
-    }
-
-    fn maps(
-        &mut self,
-        map: MapForm<'_>,
-        old: Option<&Map<String, Value>>,
-        new: Option<&Map<String, Value>>,
-        at: &mut Vec<Element>,
-    ) {
-        let in_new = new
-            .into_iter()
-            .flatten()
-            .map(|(name, b)| (name, old.and_then(|o| o.get(name)), Some(b)));
-        let removed = old
-            .into_iter()
-            .flatten()
-            .filter(|(name, _)| new.is_none_or(|n| !n.contains_key(*name)));
-        for (name, a, b) in in_new.chain(removed.map(|(name, a)| (name, Some(a), None))) {
-            let (place, _) = map.field(name).unwrap_or((Place::Deduced, false));
-            at.push(Element::field(name));
-            self.compare(place, a, b, at);
-            at.pop();
-        }
-    }
-
-    fn lists(&mut self, list: &ListForm<'_>, old: &[Value], new: &[Value], at: &mut Vec<Element>) {
-        let mut pairs: BTreeMap<Element, (Vec<&Value>, Vec<&Value>)> = BTreeMap::new();
-        for item in old {
-            if let Ok(step) = list.step(item) {
-                pairs.entry(step).or_default().0.push(item);
-            }
-        }
-        for item in new {
-            if let Ok(step) = list.step(item) {
-                pairs.entry(step).or_default().1.push(item);
-            }
-        }
-        for (step, (old, new)) in pairs {
-            at.push(step);
-            match (old.as_slice(), new.as_slice()) {
-                ([] | [_], [] | [_]) => {
-                    self.compare(list.item, old.first().copied(), new.first().copied(), at);
-                }
-                // Duplicates count as one value.
-                ([_, _, ..], [_, _, ..]) => {
-                    let equal =
-                        old.len() == new.len() && old.iter().zip(&new).all(|(a, b)| same(a, b));
-                    if !equal {
-                        self.modified.insert(at);
-                    }
-                }
-                ([_, _, ..], _) => {
-                    if let Some(new) = new.first() {
-                        self.compare(list.item, None, Some(new), at);
-                    }
-                    self.removed.insert(at);
-                }
-                (_, [_, _, ..]) => {
-                    if let Some(old) = old.first() {
-                        self.compare(list.item, Some(old), None, at);
-                    }
-                    self.added.insert(at);
-                }
-            }
-            at.pop();
-        }
-    }
+    children.finish()
 }
 
 fn fields(value: Option<&Value>) -> Option<&Map<String, Value>> {

@@ -2,30 +2,32 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use muster_apimachinery::fieldpath::{Element, FieldSet, path_text};
+use muster_apimachinery::fieldpath::{Branch, Element, FieldSet, path_text};
 use serde_json::{Map, Value};
 
 use super::shape::{Form, Place};
 
 /// Every path of an object: its leaves, the items of its lists, and the keys of its free maps.
 pub(super) fn fields_of(place: Place<'_>, object: &Value) -> FieldSet {
-    let mut set = FieldSet::default();
-    below(place, object, &mut set);
-    set
+    below(place, object).unwrap_or_default()
 }
 
-/// Adds the paths below a value to `set`; true when the value itself is a leaf.
-fn below(place: Place<'_>, value: &Value, set: &mut FieldSet) -> bool {
-    match (place.form(Some(value)), value) {
-        (Form::Leaf, _) => return true,
+/// Returns the paths below a value, or `None` if it is a leaf.
+fn below(place: Place<'_>, value: &Value) -> Option<FieldSet> {
+    Some(match (place.form(Some(value)), value) {
+        (Form::Leaf, _) => return None,
         (Form::Map(map), Value::Object(fields)) => {
-            for (name, value) in fields {
+            let branches = fields.iter().map(|(name, value)| {
                 let (place, declared) = map.field(name).unwrap_or((Place::Deduced, false));
-                let mut own = FieldSet::default();
-                let leaf = below(place, value, &mut own);
+                let below = below(place, value);
                 let empty = value.is_null() || value.as_object().is_some_and(Map::is_empty);
-                set.put(Element::field(name), leaf || empty || !declared, own);
-            }
+                Branch {
+                    step: Element::field(name),
+                    member: below.is_none() || empty || !declared,
+                    below: below.unwrap_or_default(),
+                }
+            });
+            branches.collect()
         }
         (Form::List(list), Value::Array(items)) => {
             let mut by_step: BTreeMap<Element, Vec<&Value>> = BTreeMap::new();
@@ -34,18 +36,19 @@ fn below(place: Place<'_>, value: &Value, set: &mut FieldSet) -> bool {
                     by_step.entry(step).or_default().push(item);
                 }
             }
-            for (step, items) in by_step {
-                let mut own = FieldSet::default();
-                // Duplicates are owned as one, and nothing below them.
-                if let [only] = items.as_slice() {
-                    below(list.item, only, &mut own);
-                }
-                set.put(step, true, own);
-            }
+            let branches = by_step.into_iter().map(|(step, items)| Branch {
+                step,
+                member: true,
+                below: match items[..] {
+                    [only] => fields_of(list.item, only),
+                    // Duplicates are owned as one, and nothing below them.
+                    _ => FieldSet::default(),
+                },
+            });
+            branches.collect()
         }
-        _ => {}
-    }
-    false
+        _ => FieldSet::default(),
+    })
 }
 
 /// Returns the reasons why an object cannot be applied, worded as in the real server.

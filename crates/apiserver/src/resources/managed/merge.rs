@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use muster_apimachinery::fieldpath::{Element, FieldSet};
+use muster_apimachinery::fieldpath::{Branch, Element, FieldSet};
 use serde_json::{Map, Value};
 
 use super::shape::{Form, ListForm, Place};
@@ -164,50 +164,47 @@ pub(super) fn remove(place: Place<'_>, value: &Value, gone: &FieldSet) -> Value 
 /// The set with every named field on the way to its paths as a member, as the object must have
 /// them for its paths to be there.
 pub(super) fn with_named_fields(place: Option<Place<'_>>, set: &FieldSet) -> FieldSet {
-    let mut out = FieldSet::default();
-    for member in set.members() {
-        out.put(member.clone(), true, FieldSet::default());
-    }
-    for (step, child) in set.children() {
-        let named = match step {
+    let branch = |branch: &Branch| {
+        let named = match &branch.step {
             Element::Field(name) => place.and_then(|p| p.field(name)).is_some_and(|(_, d)| d),
             Element::Key(_) | Element::Value(_) | Element::Index(_) => false,
         };
-        let below = with_named_fields(place.and_then(|p| p.step(step)), child);
-        out.put(step.clone(), named || set.has_member(step), below);
-    }
-    out
+        Branch {
+            step: branch.step.clone(),
+            member: branch.member || named,
+            below: with_named_fields(place.and_then(|p| p.step(&branch.step)), &branch.below),
+        }
+    };
+    set.branches().iter().map(branch).collect()
 }
 
 /// The set under the present schema: what lies below a place that is owned as a whole by now
 /// becomes that place.
 pub(super) fn under_schema(place: Option<Place<'_>>, set: &FieldSet) -> FieldSet {
     fn fits(place: Option<Place<'_>>, set: &FieldSet) -> bool {
-        set.children().all(|(step, child)| {
-            let below = place.and_then(|p| p.step(step));
-            !below.is_some_and(Place::is_whole) && fits(below, child)
+        let mut parents = set.branches().iter().filter(|b| !b.below.is_empty());
+        parents.all(|branch| {
+            let below = place.and_then(|p| p.step(&branch.step));
+            !below.is_some_and(Place::is_whole) && fits(below, &branch.below)
         })
     }
     if fits(place, set) {
         return set.clone();
     }
-    let mut out = FieldSet::default();
-    for member in set.members() {
-        out.put(member.clone(), true, FieldSet::default());
-    }
-    for (step, child) in set.children() {
-        let below = place.and_then(|p| p.step(step));
-        if below.is_some_and(Place::is_whole) {
-            out.put(step.clone(), true, FieldSet::default());
-        } else {
-            out.put(
-                step.clone(),
-                set.has_member(step),
-                under_schema(below, child),
-            );
+    let branch = |branch: &Branch| {
+        let place = place.and_then(|p| p.step(&branch.step));
+        let whole = place.is_some_and(Place::is_whole);
+        Branch {
+            step: branch.step.clone(),
+            member: branch.member || whole,
+            below: if whole {
+                FieldSet::default()
+            } else {
+                under_schema(place, &branch.below)
+            },
         }
-    }
-    out
+    };
+    set.branches().iter().map(branch).collect()
 }
 
 #[cfg(test)]

@@ -264,21 +264,16 @@ pub(crate) fn put(object: &mut Value, fields: Value) {
 
 /// Restores the old timestamps if nothing else changed, so that the update is a no-op.
 pub(crate) fn keep_times(old: &Value, new: &mut Value) {
+    fn same_without(a: &Value, b: &Value, skipped: &str) -> bool {
+        let is_kept = |(field, _): &(&String, &Value)| *field != skipped;
+        a.entries().filter(is_kept).eq(b.entries().filter(is_kept))
+    }
     let [before, after] = [old, new].map(|object| object["metadata"][MANAGED_FIELDS].items());
-    if before == after || before.len() != after.len() {
-        return;
-    }
-    let is_kept = |(field, _): &(&String, &Value)| *field != "time";
-    let same_owners = before
-        .iter()
-        .zip(after)
-        .all(|(a, b)| a.entries().filter(is_kept).eq(b.entries().filter(is_kept)));
-    if !same_owners {
-        return;
-    }
-    let times = take(new);
-    put(new, old["metadata"][MANAGED_FIELDS].clone());
-    if new != old {
-        put(new, times);
+    if same_without(old, new, "metadata")
+        && same_without(&old["metadata"], &new["metadata"], MANAGED_FIELDS)
+        && before.len() == after.len()
+        && std::iter::zip(before, after).all(|(a, b)| same_without(a, b, "time"))
+    {
+        put(new, old["metadata"][MANAGED_FIELDS].clone());
     }
 }

@@ -68,10 +68,7 @@ impl Write<'_> {
         };
         let change = self.change(place, old, new);
         self.give_up(old, new, &change, managers, None);
-        let own = change
-            .set()
-            .recursive_difference(self.ignored)
-            .difference(&IDENTITY);
+        let own = change.set().difference(&IDENTITY);
         if own.is_empty() {
             return;
         }

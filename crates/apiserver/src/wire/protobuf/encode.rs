@@ -114,7 +114,9 @@ fn message(out: &mut Writer, ty: Type, json: &Value) {
             out.integer(2, json.integer());
             out.bytes(3, json.text());
         }
-        Type::Raw(_) if !json.is_null() => out.bytes(1, json.to_string()),
+        Type::Raw(_) if !json.is_null() => out.message(1, |out| {
+            serde_json::to_writer(&mut out.0, json).expect("a JSON tree serialises");
+        }),
         Type::Strings => repeated(out, 1, Type::String, json),
         Type::SchemaOrBool => {
             out.integer(1, (json != false).into());
