@@ -149,20 +149,27 @@ async fn measure(dir: &Path, real: Option<RealApiServer>) -> Result<()> {
     if let Some(real) = real {
         let begin = Instant::now();
         let real = real.restart().await?;
-        theirs = Some(millis(begin.elapsed()));
+        let ready = millis(begin.elapsed());
+        all.sides[1].until_watchable().await?;
+        theirs = Some((ready, millis(begin.elapsed())));
         real.stop().await?;
     }
-    process.end().await?;
+    // Killed like kube-apiserver, so that it has a journal to replay.
+    process.kill().await?;
     let begin = Instant::now();
     let (process, client) = ApiProcess::start(dir).await?;
-    Load::new(client, true).work_bytes().await?;
+    Load::new(client, true).until_watchable().await?;
     let took = millis(begin.elapsed());
-    let mut figure = Figure::new("API", format!("start with {stored} works"), took, "ms")
-        .met_in_full(took <= START);
-    if let Some(theirs) = theirs {
-        figure = figure.below(theirs, "kube-apiserver until ready, with etcd running");
+    let name = format!("start with {stored} works, until they can be watched");
+    let mut figure = Figure::new("API", name, took, "ms");
+    if let Some((ready, watchable)) = theirs {
+        // It reports readiness before it has read any custom resource.
+        figure = figure
+            .below(watchable, "kube-apiserver, with etcd running")
+            .params(json!({"kube_apiserver_ready_ms": ready}));
     }
-    all.report.add(figure);
+    let ahead = theirs.is_none_or(|(_, watchable)| watchable >= FASTER * took);
+    all.report.add(figure.met_in_full(took <= START && ahead));
     process.end().await?;
     in_process(&mut all.report).await
 }

@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use super::machine::millis;
 use super::rounds::percentile;
 use super::size::sized;
-use super::{fixtures, slow};
+use super::{fixtures, servers, slow};
 
 /// The JSON media type.
 pub const JSON: &str = "application/json";
@@ -162,6 +162,20 @@ impl Load {
             .send("GET", &format!("{WORKS}/work-0"), [JSON; 2], Vec::new())
             .await?
             .len())
+    }
+
+    /// Waits until a watch of the works delivers an event.
+    pub async fn until_watchable(&self) -> Result<()> {
+        let path = format!("{WORKS}?watch=true&fieldSelector=metadata.name=work-0");
+        servers::until(Duration::from_secs(300), "a watch of works", async || {
+            let Ok(mut body) = self.open("GET", &path, [JSON; 2], Vec::new()).await else {
+                return Ok(false);
+            };
+            let event = body.frame().await.transpose()?;
+            let event = event.and_then(|frame| frame.into_data().ok());
+            Ok(event.is_some_and(|event| event.starts_with(br#"{"type":"ADDED""#)))
+        })
+        .await
     }
 
     /// Lists the works in pages of `limit`, and returns the milliseconds until the last byte.

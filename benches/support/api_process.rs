@@ -32,6 +32,11 @@ impl ApiProcess {
         Ok(self.0.usage().await?.resident_kib as f64 * 1024.0)
     }
 
+    /// Kills it.
+    pub async fn kill(self) -> Result<()> {
+        self.0.kill().await
+    }
+
     /// Shuts it down.
     pub async fn end(self) -> Result<()> {
         self.0.end().await

@@ -83,6 +83,11 @@ impl Process {
         Ok(serde_json::from_str(&answer.context("the process ended")?)?)
     }
 
+    /// Kills it with SIGKILL.
+    pub async fn kill(mut self) -> Result<()> {
+        Ok(self.child.kill().await?)
+    }
+
     /// Closes its input and waits for it to exit.
     pub async fn end(self) -> Result<()> {
         let Self {
