@@ -120,6 +120,24 @@ pub(crate) fn size(value: &Value) -> usize {
     size_within(value, usize::MAX).unwrap_or(usize::MAX)
 }
 
+/// An upper bound of [`size`] that is several times faster to compute.
+pub(crate) fn size_bound(value: &Value) -> usize {
+    /// Quotes and a separator, and at worst an escape of six bytes for each byte.
+    fn text(text: &str) -> usize {
+        3 + 6 * text.len()
+    }
+    match value {
+        Value::String(string) => text(string),
+        Value::Array(items) => 3 + items.iter().map(size_bound).sum::<usize>(),
+        Value::Object(fields) => {
+            let field = |(name, value): (&String, _)| text(name) + size_bound(value);
+            3 + fields.iter().map(field).sum::<usize>()
+        }
+        // The longest number has 24 characters.
+        _ => 25,
+    }
+}
+
 /// Like [`size`], but stops counting and returns `None` beyond `limit`.
 pub(crate) fn size_within(value: &Value, limit: usize) -> Option<usize> {
     struct Counter {
@@ -147,8 +165,10 @@ pub(crate) fn size_within(value: &Value, limit: usize) -> Option<usize> {
 
 /// The object's `metadata`, made an object if it is not one.
 pub(crate) fn metadata_mut(object: &mut Value) -> &mut Map<String, Value> {
-    let root = as_object_mut(object);
-    as_object_mut(root.entry("metadata").or_insert(Value::Null))
+    if object.get("metadata").is_none() {
+        as_object_mut(object).insert("metadata".to_owned(), Value::Null);
+    }
+    as_object_mut(object.get_mut("metadata").expect("it was added above"))
 }
 
 /// The value as a map; anything else is replaced by an empty one.
@@ -264,6 +284,17 @@ mod tests {
         assert!(name.starts_with(&"a".repeat(58)));
         assert_eq!(generate_name("web-").len(), 9);
         assert!(generate_name(&"ä".repeat(40)).len() <= 63);
+    }
+
+    #[test]
+    fn the_size_bound_holds_for_escapes_and_long_numbers() {
+        for value in [
+            json!({"\u{1}": "\u{2}\u{3}"}),
+            json!([f64::MIN, -f64::MIN_POSITIVE, i64::MIN]),
+            json!([[], {}, ""]),
+        ] {
+            assert!(size_bound(&value) >= size(&value), "{value}");
+        }
     }
 
     #[test]

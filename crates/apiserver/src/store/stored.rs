@@ -83,10 +83,15 @@ impl Stored {
     /// Serialises an object. Its metadata must be complete, including the resource version.
     pub(crate) fn new(mut object: Value, selectable: &[Arc<str>]) -> Self {
         crate::model::object::metadata_mut(&mut object);
-        Self::encode(&object, selectable)
+        let stored = Self::encode(&object, selectable);
+        Self {
+            // Without the spare capacity.
+            bytes: Bytes::copy_from_slice(&stored.bytes),
+            ..stored
+        }
     }
 
-    /// Like [`Self::new`], for an object whose `metadata` is known to be a map.
+    /// Serialises an object whose `metadata` is a map, for [`Self::at_revision`].
     pub(crate) fn encode(object: &Value, selectable: &[Arc<str>]) -> Self {
         fn write(json: &mut Vec<u8>, prefix: &str, value: &impl serde::Serialize) {
             json.extend(prefix.as_bytes());
@@ -102,11 +107,25 @@ impl Stored {
             }
         }
         json.push(b'}');
-        let stored =
-            Self::index(Bytes::copy_from_slice(&json), head.len()).expect("it was just written");
+        let stored = Self::index(json.into(), head.len()).expect("it was just written");
         Self {
             fields: select(object, selectable),
             ..stored
+        }
+    }
+
+    /// Adds the resource version to an object that was encoded without one. This is only a copy, so
+    /// it can run under the store's lock.
+    pub(crate) fn at_revision(self, revision: u64) -> Self {
+        let Span(start, end) = self.metadata;
+        let (before, after) = self.bytes.split_at(end as usize - 1);
+        let separator = if before.ends_with(b"{") { "" } else { "," };
+        let field = format!(r#"{separator}"resourceVersion":"{revision}""#);
+        Self {
+            bytes: [before, field.as_bytes(), after].concat().into(),
+            metadata: Span(start, end + u32::try_from(field.len()).unwrap_or_default()),
+            revision,
+            ..self
         }
     }
 
@@ -189,7 +208,8 @@ impl Stored {
 
     /// The object as a tree.
     pub(crate) fn value(&self) -> Value {
-        serde_json::from_slice(&self.bytes).expect("stored bytes are JSON")
+        let text = str::from_utf8(&self.bytes).expect("stored bytes are UTF-8");
+        serde_json::from_str(text).expect("stored bytes are JSON")
     }
 
     /// `metadata` as JSON.
@@ -302,6 +322,19 @@ mod tests {
         );
         let indexed = Stored::from_bytes(SAMPLE.into(), &["status.phase".into()]).unwrap();
         assert_eq!(indexed.field("status.phase"), "Up");
+    }
+
+    #[test]
+    fn a_revision_can_be_added_after_encoding() {
+        for metadata in [r#"{"name":"web","labels":{"a":"{"}}"#, "{}"] {
+            let text = format!(r#"{{"kind":"Pod","apiVersion":"v1","metadata":{metadata},"z":1}}"#);
+            let mut object: Value = text.parse().unwrap();
+            let stored = Stored::encode(&object, &[]).at_revision(12);
+            object["metadata"]["resourceVersion"] = "12".into();
+            assert_eq!(stored.value(), object);
+            let metadata: Value = serde_json::from_slice(stored.metadata()).unwrap();
+            assert_eq!(metadata, object["metadata"]);
+        }
     }
 
     #[test]

@@ -76,11 +76,19 @@ impl ServerState {
         expect: Expect,
         object: &mut Value,
     ) -> Result<Arc<Stored>, WriteError> {
-        self.store
+        let draft = draft(def, object);
+        let stored = self
+            .store
             .put(&def.key, key, expect, |revision| {
-                sealed(def, object, revision)
+                draft.at_revision(revision)
             })
-            .await
+            .await?;
+        object::set_meta(
+            object,
+            "resourceVersion",
+            stored.revision.to_string().into(),
+        );
+        Ok(stored)
     }
 
     /// Removes an object of a type; `object` is its last state.
@@ -91,19 +99,19 @@ impl ServerState {
         revision: u64,
         mut object: Value,
     ) -> Result<Arc<Stored>, WriteError> {
+        let draft = draft(def, &mut object);
         self.store
             .remove(&def.key, key, revision, |revision| {
-                sealed(def, &mut object, revision)
+                draft.at_revision(revision)
             })
             .await
     }
 }
 
-/// Sets the object's revision and serialises it. This runs under the store's lock, so the caller
-/// frees the tree.
-fn sealed(def: &ResourceDef, object: &mut Value, revision: u64) -> Stored {
+/// Serialises an object in the storage version, without a resource version.
+fn draft(def: &ResourceDef, object: &mut Value) -> Stored {
     object["kind"] = json!(def.kind);
     conversion::convert(object, &def.storage_api_version);
-    object::set_meta(object, "resourceVersion", json!(revision.to_string()));
+    object::set_meta(object, "resourceVersion", Value::Null);
     Stored::encode(object, &def.selectable)
 }

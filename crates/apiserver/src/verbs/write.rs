@@ -348,6 +348,9 @@ pub(super) async fn change_object(
 
 /// Rejects growth beyond the limit. An object that is already too large can still be cleaned up.
 fn check_size(new: &Value, old: Option<&Value>) -> ApiResult<()> {
+    if object::size_bound(new) <= MAX_BYTES {
+        return Ok(());
+    }
     let bytes = object::size(new);
     if bytes <= MAX_BYTES || old.is_some_and(|old| bytes <= object::size(old)) {
         return Ok(());

@@ -12,15 +12,25 @@ use crate::model::path::Path;
 /// Returns the document and a warning for each duplicate key. The last value of a key wins.
 pub(crate) fn parse(text: &[u8]) -> serde_json::Result<(Value, Vec<String>)> {
     let mut duplicates = Vec::new();
-    let mut parser = serde_json::Deserializer::from_slice(text);
-    let value = Node {
+    let root = Node {
         path: Path::ROOT,
         duplicates: &mut duplicates,
-    }
-    .deserialize(&mut parser)?;
-    parser.end()?;
+    };
+    // Checking the encoding at once is faster than string by string. That gives the better error.
+    let value = match str::from_utf8(text) {
+        Ok(text) => parse_with(root, serde_json::Deserializer::from_str(text)),
+        Err(_) => parse_with(root, serde_json::Deserializer::from_slice(text)),
+    }?;
     duplicates.dedup();
     Ok((value, duplicates))
+}
+
+fn parse_with<'de>(
+    root: Node<'_>,
+    mut parser: serde_json::Deserializer<impl serde_json::de::Read<'de>>,
+) -> serde_json::Result<Value> {
+    let value = root.deserialize(&mut parser)?;
+    parser.end().map(|()| value)
 }
 
 /// Estimates the memory that a document takes once it is parsed, in bytes.
@@ -117,12 +127,18 @@ impl<'de> Visitor<'de> for Node<'_> {
                 path: self.path.field(&key),
                 duplicates: self.duplicates,
             })?;
-            let entry = fields.entry(key);
-            if matches!(entry, Entry::Occupied(_)) && self.duplicates.len() < MAX_ERRORS {
-                let path = self.path.field(entry.key()).to_string();
-                self.duplicates.push(format!("duplicate field {path:?}"));
+            match fields.entry(key) {
+                Entry::Vacant(entry) => {
+                    entry.insert(value);
+                }
+                Entry::Occupied(mut entry) => {
+                    if self.duplicates.len() < MAX_ERRORS {
+                        let path = self.path.field(entry.key()).to_string();
+                        self.duplicates.push(format!("duplicate field {path:?}"));
+                    }
+                    entry.insert(value);
+                }
             }
-            *entry.or_insert(Value::Null) = value;
         }
         Ok(fields.into())
     }

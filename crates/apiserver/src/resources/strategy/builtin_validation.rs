@@ -122,13 +122,15 @@ fn data_immutable(object: &Value, old: &Value, errors: &mut Vec<FieldError>) {
 }
 
 fn selector_matches_template(object: &Value, errors: &mut Vec<FieldError>) {
-    let Some(selector) = object.pointer("/spec/selector").filter(|s| !s.is_null()) else {
+    let selector = object.at("spec.selector");
+    if selector.is_null() {
         return;
-    };
+    }
+    let none = json!({});
     let labels = object
-        .pointer("/spec/template/metadata/labels")
-        .cloned()
-        .unwrap_or(json!({}));
+        .at("spec.template.metadata")
+        .get("labels")
+        .unwrap_or(&none);
     let wanted = selector.get("matchLabels").and_then(Value::as_object);
     let expressions = selector.get("matchExpressions").and_then(Value::as_array);
     if wanted.is_none_or(serde_json::Map::is_empty) && expressions.is_none_or(Vec::is_empty) {
@@ -152,7 +154,7 @@ fn selector_matches_template(object: &Value, errors: &mut Vec<FieldError>) {
     if !matches {
         errors.push(FieldError::invalid(
             "spec.template.metadata.labels",
-            &labels,
+            labels,
             "`selector` does not match template `labels`",
         ));
     }

@@ -44,8 +44,8 @@ pub(crate) fn prepare_update_metadata(old: &Value, new: &mut Value) {
         object::set_meta(new, field, kept);
     }
     object::set_meta(new, "selfLink", Value::Null);
-    if let Some(generate_name) = old.pointer("/metadata/generateName").cloned()
-        && new.pointer("/metadata/generateName").is_none()
+    if let Some(generate_name) = old["metadata"].get("generateName").cloned()
+        && new["metadata"].get("generateName").is_none()
     {
         object::set_meta(new, "generateName", generate_name);
     }

@@ -67,11 +67,13 @@ pub(crate) fn prepare_update(
             new["spec"].set("ephemeralContainers", containers);
         }
         Part::Status | Part::Approval => {
-            let status = new.get("status").cloned();
-            let revision = new.pointer("/metadata/resourceVersion").cloned();
-            let uid = new.pointer("/metadata/uid").cloned();
+            let status = new.as_object_mut().and_then(|new| new.remove("status"));
             let metadata = new["metadata"].take();
-            *new = old.clone();
+            let [revision, uid] = ["resourceVersion", "uid"].map(|f| metadata.get(f).cloned());
+            let kept = old.entries().filter(|(field, _)| *field != "status");
+            *new = kept
+                .map(|(field, value)| (field.clone(), value.clone()))
+                .collect();
             set_field(new, "status", status);
             if def.builtin.is_some() {
                 keep_metadata(def, old, new, metadata);
