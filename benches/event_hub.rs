@@ -66,7 +66,7 @@ async fn index(report: &mut Report) -> Result<()> {
         )
         .met_in_full(bytes <= MAX_WORK_BYTES)
         .params(
-            json!({"works": WORKS, "steps": STEPS, "allocator": "system",
+            json!({"works": WORKS, "steps": STEPS, "allocator": "mimalloc",
                 "resident_by_works": points}),
         ),
     );

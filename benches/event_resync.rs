@@ -301,7 +301,7 @@ fn report_memory(report: &mut Report, rounds: &[Converged]) {
             Figure::new("P10", name, peak, "MiB")
                 .below(steady, "its resident memory before, median")
                 .met_in_full(peak <= MAX_MEMORY * steady)
-                .params(json!({"works": WORKS, "allocator": "system"})),
+                .params(json!({"works": WORKS, "allocator": "mimalloc"})),
         );
     }
 }

@@ -32,6 +32,10 @@ mod work_status;
 
 use anyhow::{Result, bail};
 
+/// The program's allocator.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() -> Result<()> {
     // cargo adds `--bench`.
     let bench = std::env::args().skip(1).find(|arg| !arg.starts_with('-'));

@@ -68,7 +68,7 @@ pub(crate) fn run() -> Result<()> {
 )]
 fn report_memory(report: &mut Report, measured: &Measured) {
     let Measured { resident, .. } = measured;
-    let params = json!({"allocator": "system", "works": LOAD.steps,
+    let params = json!({"allocator": "mimalloc", "works": LOAD.steps,
         "poll_interval_s": LOAD.poll.as_secs()});
     // Recorded in MB of the resident set; where two modes were, the one that polls, as we do.
     let peers = [

@@ -294,7 +294,7 @@ fn command(report: &mut Report, [muster, reflector]: &[Cost; 2], object_bytes: u
             .below(theirs, baseline)
             .met_in_full(ours <= MAX_BYTES && theirs / ours >= MIN_BYTES_RATIO)
             .params(params.clone())
-            .params(json!({"allocator": "system",
+            .params(json!({"allocator": "mimalloc",
                 "resident_without_objects": alone(muster),
                 "resident_by_objects": muster.resident,
                 "baseline_resident_by_objects": reflector.resident,
@@ -303,7 +303,7 @@ fn command(report: &mut Report, [muster, reflector]: &[Cost; 2], object_bytes: u
     report.add(
         Figure::new("P8", "memory of a watch, slopes", our_watch / 1e3, "KB")
             .below(their_watch / 1e3, baseline)
-            .params(json!({"allocator": "system", "objects_in_each": [FEW, EACH]})),
+            .params(json!({"allocator": "mimalloc", "objects_in_each": [FEW, EACH]})),
     );
 
     let [ours, theirs] = [muster, reflector].map(|cost| slope(&cost.started) / 1e3);

@@ -5,10 +5,8 @@ use std::process::ExitCode;
 use clap::Parser;
 use muster::cli::Cli;
 
-/// The image links with musl, whose allocator has one lock for all threads. A demo of 60 clusters
-/// takes 4 s of CPU with it, 0.9 s with mimalloc and 1.1 s with glibc. mimalloc uses 12 MiB more
-/// when idle.
-#[cfg(target_env = "musl")]
+/// JSON trees make allocation a fifth of the API server's CPU time with glibc's allocator. That of
+/// musl, which the image links with, has one lock for all threads. This one costs 2 MiB when idle.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
