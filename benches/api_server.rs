@@ -19,8 +19,8 @@ use crate::support::servers;
 use crate::support::size::sized;
 use crate::tests_support::{RealApiServer, Servers, install_definitions};
 
-const ROUNDS: usize = sized(3, 1);
-const WRITES: usize = sized(1_000, 20);
+const ROUNDS: usize = sized(5, 1);
+const WRITES: usize = sized(1_600, 20);
 const WORKS: [usize; 2] = [sized(10_000, 20), sized(100_000, 60)];
 const WATCHERS: [usize; 2] = [1, sized(1_000, 10)];
 

@@ -37,6 +37,7 @@ const CONCURRENCY: usize = 32;
 const CHANGES: usize = sized(100, 3);
 
 /// A client of one server.
+#[derive(Clone)]
 pub struct Load {
     client: Client,
     ours: bool,
@@ -100,7 +101,7 @@ impl Load {
         &self,
         prefix: &str,
         count: usize,
-        media: &str,
+        media: &'static str,
         update: bool,
     ) -> Result<f64> {
         let requests = stream::iter(0..count).map(async |number| {
@@ -125,12 +126,19 @@ impl Load {
         });
         let requests: Vec<_> = requests.buffered(CONCURRENCY).try_collect().await?;
         let begin = self.start_clock(count);
-        stream::iter(requests)
-            .map(Ok)
-            .try_for_each_concurrent(CONCURRENCY, async |(method, path, body)| {
-                self.send(method, &path, [media; 2], body).await.map(drop)
+        // On tasks of their own, requests do not hop between this thread and the workers.
+        let senders = requests.chunks(count.div_ceil(CONCURRENCY)).map(|share| {
+            let (load, share) = (self.clone(), share.to_vec());
+            tokio::spawn(async move {
+                for (method, path, body) in share {
+                    load.send(method, &path, [media; 2], body).await?;
+                }
+                anyhow::Ok(())
             })
-            .await?;
+        });
+        for sent in try_join_all(senders).await? {
+            sent?;
+        }
         Ok(count as f64 / begin.elapsed().as_secs_f64())
     }
 
