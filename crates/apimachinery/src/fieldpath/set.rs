@@ -44,15 +44,15 @@ impl FieldSet {
         branches.retain(|branch| !branch.is_empty());
         if !branches.is_sorted_by(|a, b| a.step < b.step) {
             branches.sort_by(|a, b| a.step.cmp(&b.step));
-            let unite = |same: &[Branch]| match same {
-                [only] => only.clone(),
-                _ => {
-                    let below = same.iter().flat_map(|branch| branch.below.branches());
-                    Branch {
-                        step: same[0].step.clone(),
-                        member: same.iter().any(|branch| branch.member),
-                        below: Self::new(below.cloned().collect()),
-                    }
+            let unite = |same: &[Branch]| {
+                if let [only] = same {
+                    return only.clone();
+                }
+                let below = same.iter().flat_map(|branch| branch.below.branches());
+                Branch {
+                    step: same[0].step.clone(),
+                    member: same.iter().any(|branch| branch.member),
+                    below: Self::new(below.cloned().collect()),
                 }
             };
             let by_step = branches.chunk_by(|a, b| a.step == b.step);

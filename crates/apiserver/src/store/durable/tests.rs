@@ -31,6 +31,7 @@ impl Drive {
         Database::builder().create_with_backend(self.clone())
     }
 
+    #[allow(clippy::unwrap_in_result, reason = "no test expects this to fail")]
     fn load(&self) -> Result<Opened, OpenError> {
         let journal = Self {
             inner: self.journal.clone(),
