@@ -135,7 +135,7 @@ async fn hub_leg(report: &mut Report, clusters: usize, rate: u32, changes: usize
         floors.push(floor.round(changes, gap).await?);
     }
     let params = json!({"clusters": clusters, "changes_per_s": rate, "rounds": ROUNDS,
-        "changes_per_round": changes, "coalesce_ms": 20});
+        "changes_per_round": changes, "coalesce_ms": 5});
     let baseline = "bare watch and bare patch through the same API server, same run";
     for (name, share) in [("p50", 0.5), ("p99", 0.99)] {
         let of = |rounds: &[Vec<f64>]| -> Vec<f64> {

@@ -80,7 +80,7 @@ impl fmt::Debug for HubDeps {
 /// Hub configuration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct HubSettings {
-    /// Minimum interval between status writes of one replica set.
+    /// The average interval between status writes of a busy replica set.
     pub coalesce: Duration,
     /// How long an agent may be offline before its cluster counts as unknown.
     pub away_after: Duration,
@@ -96,7 +96,7 @@ pub struct HubSettings {
 impl Default for HubSettings {
     fn default() -> Self {
         Self {
-            coalesce: Duration::from_millis(20),
+            coalesce: Duration::from_millis(5),
             away_after: Duration::from_secs(30),
             self_check: Duration::from_secs(600),
             abandon_after: Duration::from_secs(300),

@@ -1,13 +1,14 @@
 //! Limits the rate of a work's status reports with a token bucket.
 //!
 //! The first changes are reported immediately. An object that changes constantly is throttled, but
-//! its final value is always reported.
+//! its final value is always reported. Reports slow down as the bucket drains, so the last change of
+//! a short burst does not find it empty.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The number of reports allowed in a burst, one coalescing interval apart.
+/// The number of reports allowed in a burst.
 const BURST: f64 = 10.0;
 
 /// The time it takes to earn one more report.
@@ -32,8 +33,8 @@ impl Default for Pace {
 }
 
 impl Pace {
-    /// Reserves the next report and returns its delay. Reports are at least `coalesce` apart.
-    pub(crate) fn pause(&mut self, coalesce: Duration) -> Duration {
+    /// Reserves the next report and returns its delay.
+    pub(crate) fn pause(&mut self) -> Duration {
         let now = Instant::now();
         let earned = self.counted_at.map_or(0.0, |at| {
             (now - at).as_secs_f64() / REFILL_INTERVAL.as_secs_f64()
@@ -41,8 +42,10 @@ impl Pace {
         self.allowed = (self.allowed + earned).min(BURST);
         self.counted_at = Some(now);
         let lacking = (1.0 - self.allowed).max(0.0);
+        // Half a millisecond with a full bucket, and twice that for each token less.
+        let spacing = REFILL_INTERVAL.div_f64(self.allowed.max(0.0).exp2());
         let apart = self.last.map_or(Duration::ZERO, |last| {
-            (last + coalesce).saturating_duration_since(now)
+            (last + spacing).saturating_duration_since(now)
         });
         let pause = REFILL_INTERVAL.mul_f64(lacking).max(apart);
         self.allowed -= 1.0;
@@ -60,15 +63,15 @@ impl Pace {
 mod tests {
     use super::*;
 
-    const COALESCE: Duration = Duration::from_millis(20);
+    const CHANGE_INTERVAL: Duration = Duration::from_millis(20);
 
     /// Counts the reports for an object that changes every 20 ms.
     async fn reports(pace: &mut Pace, seconds: u64) -> usize {
         let end = Instant::now() + Duration::from_secs(seconds);
         let mut reports = 0;
         while Instant::now() < end {
-            let pause = pace.pause(COALESCE);
-            tokio::time::advance(pause.max(COALESCE)).await;
+            let pause = pace.pause();
+            tokio::time::advance(pause.max(CHANGE_INTERVAL)).await;
             reports += 1;
         }
         reports
@@ -77,10 +80,10 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn the_first_reports_go_at_once_and_then_two_a_second() {
         let mut pace = Pace::default();
-        assert_eq!(pace.pause(COALESCE), Duration::ZERO);
-        assert_eq!(pace.pause(COALESCE), COALESCE);
-        tokio::time::advance(COALESCE * 2).await;
-        assert_eq!(pace.pause(COALESCE), Duration::ZERO);
+        assert_eq!(pace.pause(), Duration::ZERO);
+        assert!(pace.pause() < Duration::from_millis(1));
+        tokio::time::advance(Duration::from_millis(5)).await;
+        assert_eq!(pace.pause(), Duration::ZERO);
         let first = reports(&mut pace, 10).await;
         assert!((20..=30).contains(&first), "{first}");
         let later = reports(&mut pace, 60).await;
@@ -91,7 +94,7 @@ mod tests {
     async fn slow_changes_never_wait() {
         let mut pace = Pace::default();
         for _ in 0..100 {
-            assert_eq!(pace.pause(COALESCE), Duration::ZERO);
+            assert_eq!(pace.pause(), Duration::ZERO);
             tokio::time::advance(Duration::from_millis(500)).await;
         }
     }
@@ -100,9 +103,9 @@ mod tests {
     async fn an_unused_token_is_refunded() {
         let mut pace = Pace::default();
         for _ in 0..50 {
-            assert!(pace.pause(COALESCE) <= COALESCE);
+            assert!(pace.pause() <= CHANGE_INTERVAL);
             pace.refund();
-            tokio::time::advance(COALESCE).await;
+            tokio::time::advance(CHANGE_INTERVAL).await;
         }
     }
 }

@@ -43,9 +43,10 @@ pub(super) struct StatusSchedule {
     pub(super) in_flight: bool,
     /// Whether the status may have changed.
     pub(super) dirty: bool,
-    /// Set while a write waits for the coalescing interval or a backoff.
+    /// Set while a write waits for the budget or a backoff.
     pub(super) timer: Option<SpawnHandle>,
-    pub(super) last: Option<Instant>,
+    /// When the budget of writes will be full again.
+    pub(super) refilled_at: Instant,
     pub(super) backoff: Backoff,
 }
 
@@ -56,7 +57,7 @@ impl Default for StatusSchedule {
             in_flight: false,
             dirty: false,
             timer: None,
-            last: None,
+            refilled_at: Instant::now(),
             backoff,
         }
     }

@@ -18,9 +18,12 @@ use crate::metrics;
 use crate::views::SetView;
 use crate::write_error::WriteError;
 
+/// The status writes that a set may make without a pause. It earns one per coalescing interval.
+const BURST: u32 = 20;
+
 impl ReplicaSetAggregator {
-    /// Writes the status now, or at the end of the coalescing interval. The first change appears
-    /// immediately, a burst costs one write per interval, and the final state is always written.
+    /// Writes the status as soon as the previous write has returned and the budget allows it. A
+    /// quiet set shows each change at once, and a busy one batches what arrives in the meantime.
     pub(super) fn schedule_status(&mut self, ctx: &mut Context<Self>) {
         if self.status_schedule.in_flight
             || self.status_schedule.timer.is_some()
@@ -28,15 +31,12 @@ impl ReplicaSetAggregator {
         {
             return;
         }
-        let coalesce = self.deps.settings.coalesce;
-        let elapsed = self
-            .status_schedule
-            .last
-            .map_or(coalesce, |last| last.elapsed());
-        if elapsed >= coalesce {
+        let owed = self.status_schedule.refilled_at - Instant::now();
+        let delay = owed.saturating_sub(self.deps.settings.coalesce * (BURST - 1));
+        if delay.is_zero() {
             self.write_status(ctx);
         } else {
-            self.schedule_status_after(coalesce.saturating_sub(elapsed), ctx);
+            self.schedule_status_after(delay, ctx);
         }
     }
 
@@ -57,7 +57,8 @@ impl ReplicaSetAggregator {
             return;
         }
         self.status_schedule.in_flight = true;
-        self.status_schedule.last = Some(Instant::now());
+        let refilled_at = &mut self.status_schedule.refilled_at;
+        *refilled_at = Instant::now().max(*refilled_at) + self.deps.settings.coalesce;
         let task = self.patch_status(next);
         ctx.spawn(task.into_actor(self).map(|result, actor, ctx| {
             actor.status_written(result, ctx);

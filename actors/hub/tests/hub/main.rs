@@ -13,6 +13,7 @@ mod departures;
 mod late_responses;
 mod revisions;
 mod rollouts;
+mod status_budget;
 mod sweep;
 
 use std::collections::BTreeMap;
