@@ -50,6 +50,7 @@ impl ActiveSettings {
         let active = &mut self.settings;
         active.feedback.clone_from(&new.feedback);
         active.watch.max_watches = new.watch.max_watches;
+        active.watch.max_poll_watches = new.watch.max_poll_watches;
         active.watch.widen_after = new.watch.widen_after;
         active.watch.stop_when_ready = new.watch.stop_when_ready;
         active.agent.workers = new.agent.workers;
@@ -151,6 +152,7 @@ const KEYS: &[Key] = keys![
     feedback.coalesce,
     feedback.raw_json,
     watch.max_watches,
+    watch.max_poll_watches,
     watch.widen_after,
     watch.stop_when_ready,
     watch.debounce,
@@ -245,6 +247,7 @@ pub(super) mod tests {
         ("feedback.coalesce", "1s", true),
         ("feedback.raw_json", "true", true),
         ("watch.max_watches", "0", true),
+        ("watch.max_poll_watches", "0", true),
         ("watch.widen_after", "1", true),
         ("watch.stop_when_ready", "true", true),
         ("watch.debounce", "1s", false),

@@ -104,6 +104,7 @@ const KEYS: &[(&str, ValueType)] = &[
     ("feedback.coalesce", ANY_DURATION),
     ("feedback.raw_json", ValueType::Boolean),
     ("watch.max_watches", ValueType::Number),
+    ("watch.max_poll_watches", ValueType::Number),
     ("watch.widen_after", ValueType::Count),
     ("watch.stop_when_ready", ValueType::Boolean),
     ("watch.debounce", ANY_DURATION),

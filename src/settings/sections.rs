@@ -101,7 +101,7 @@ pub struct Feedback {
     pub poll_interval: Duration,
     /// Maximum size of a list or object value, in bytes of JSON.
     pub max_json_raw_bytes: NonZeroU32,
-    /// The window in which status changes are coalesced.
+    /// The average time between two status writes of a busy replica set.
     #[serde(deserialize_with = "duration::deserialize")]
     pub coalesce: Duration,
     /// Whether lists and objects are reported, as JSON text.
@@ -113,6 +113,8 @@ pub struct Feedback {
 pub struct Watch {
     /// Maximum number of open watches per agent. 0 polls everything.
     pub max_watches: u32,
+    /// How many of them may follow the metadata of polled objects.
+    pub max_poll_watches: u32,
     /// The number of objects of one type in one namespace at which they start to share a watch.
     pub widen_after: NonZeroU32,
     /// Whether ready works release their watches.

@@ -115,11 +115,12 @@ fn defaults_match_the_design() {
             feedback: Feedback {
                 poll_interval: Duration::from_secs(60),
                 max_json_raw_bytes: 1024.try_into().unwrap(),
-                coalesce: Duration::from_millis(20),
+                coalesce: Duration::from_millis(5),
                 raw_json: false,
             },
             watch: Watch {
                 max_watches: 50,
+                max_poll_watches: 25,
                 widen_after: 2.try_into().unwrap(),
                 stop_when_ready: false,
                 debounce: Duration::from_secs(2),
@@ -208,7 +209,7 @@ fn default_file_shows_every_key() {
 #[test]
 fn each_layer_overrides_the_previous_one() {
     let (_directory, sources) = file(
-        "[hub]\ncontext = \"file\"\n[feedback]\npoll_interval = \"2s\"\ncoalesce = \"5ms\"\n[agent]\nworkers = 3\n",
+        "[hub]\ncontext = \"file\"\n[feedback]\npoll_interval = \"2s\"\ncoalesce = \"7ms\"\n[agent]\nworkers = 3\n",
     );
     let sources = sources
         .with_environment([
@@ -221,7 +222,7 @@ fn each_layer_overrides_the_previous_one() {
         .with_flag("agent.workers", "5");
     let settings = Settings::load(&sources).unwrap();
     assert_eq!(settings.hub.context.as_deref(), Some("file"));
-    assert_eq!(settings.feedback.coalesce, Duration::from_millis(5));
+    assert_eq!(settings.feedback.coalesce, Duration::from_millis(7));
     assert_eq!(settings.feedback.poll_interval, Duration::from_secs(3));
     assert!(settings.feedback.raw_json);
     assert_eq!(settings.agent.workers.get(), 5);

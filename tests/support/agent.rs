@@ -341,18 +341,35 @@ impl Agent {
         Ok(actor["state"].clone())
     }
 
-    /// Waits for `count` more complete passes, to check that something stays unchanged.
+    /// Runs `count` more complete passes, to check that something stays unchanged.
     pub(crate) async fn reconciles_again(&self, work: &str, count: u64) -> Result<()> {
         let until = eventually(LIMIT, "the agent to tell its passes", || self.passes(work)).await?;
         // The pass that is in progress may have seen an older state.
         self.has_passes(work, until + 1 + count).await
     }
 
-    /// Waits until this agent process has finished `until` passes over a work.
+    /// Waits until a work has been reconciled and polled, and needs no further poll.
+    pub(crate) async fn stops_polling(&self, work: &str) -> Result<()> {
+        eventually(LIMIT, &format!("work {work} to settle"), || async {
+            let state = self.state_of(work).await?;
+            let was_polled = state["passes"].as_u64() >= Some(2);
+            ensure!(was_polled && state["polling"] == false, "{state}");
+            Ok(())
+        })
+        .await
+    }
+
+    /// Runs passes over a work until this agent process has finished `until` of them.
     pub(crate) async fn has_passes(&self, work: &str, until: u64) -> Result<()> {
         eventually(LIMIT, &format!("pass {until} over work {work}"), || async {
             let passes = self.passes(work).await?;
-            ensure!(passes >= until, "{passes} passes");
+            if passes < until {
+                // A settled work is not polled, but it is reconciled when its record changes.
+                let annotations = json!({"example.com/pass": format!("{passes} of {until}")});
+                let patch = json!({"metadata": {"annotations": annotations}});
+                self.record(work).merge(patch).await?;
+                bail!("{passes} passes");
+            }
             Ok(())
         })
         .await

@@ -32,12 +32,12 @@ use crate::env::{Env, HubLiveness};
 use crate::eviction::Eviction;
 use crate::eviction::Recheck;
 use crate::manifest_work::ExecutorUsed;
-use crate::manifest_work::RecordSeen;
+use crate::manifest_work::{Observers, RecordSeen};
 use crate::record_book::{EvictionChild, Record, RecordBook};
 use crate::work::Work;
 use crate::{AgentDeps, AgentSettings, ManifestWork, SettingsChanged, WorkChanged, metrics};
 use muster_api::work::AppliedManifestWork;
-use muster_informers::{ChangeLimits, WatchSupervisor};
+use muster_informers::{ChangeDetector, ChangeLimits, WatchSupervisor};
 use muster_rules::{ClusterDeps, RuleActors};
 use muster_runtime::event_link::report_connection;
 use muster_runtime::spans;
@@ -93,12 +93,13 @@ pub struct ClusterAgent {
     children: HashMap<WorkName, Child>,
     /// Updates that a full mailbox refused.
     outbox: Outbox<WorkName, WorkChanged>,
+    record_outbox: Outbox<WorkName, RecordSeen>,
     flushing: bool,
     works: Option<SpawnHandle>,
     /// The streams that follow the bus connection.
     link: Vec<SpawnHandle>,
     link_health: Option<StreamHealth>,
-    watches: Option<Addr<WatchSupervisor>>,
+    observers: Option<Observers>,
     rules: Option<RuleActors>,
     /// The works seen in the running list.
     listing: Option<HashSet<WorkName>>,
@@ -116,11 +117,12 @@ impl ClusterAgent {
             book: RecordBook::default(),
             children: HashMap::new(),
             outbox: Outbox::default(),
+            record_outbox: Outbox::default(),
             flushing: false,
             works: None,
             link: Vec::new(),
             link_health: None,
-            watches: None,
+            observers: None,
             rules: None,
             listing: None,
             synced: false,
@@ -181,7 +183,7 @@ impl ClusterAgent {
         self.env.claims.expect(&work);
         let (env, io) = (Arc::clone(&self.env), self.deps.io.clone());
         let owner = ctx.address().recipient();
-        let actor = ManifestWork::new(env, io, work, owner, self.watch_supervisor());
+        let actor = ManifestWork::new(env, io, work, owner, self.observers());
         let label = format!("{}/{name}", self.deps.cluster);
         let addr =
             spans::work(&name).in_scope(|| self.deps.registry.start("ManifestWork", label, actor));
@@ -192,6 +194,7 @@ impl ClusterAgent {
 
     fn stop_child(&mut self, name: WorkName, ctx: &mut Context<Self>) {
         self.outbox.forget(&name);
+        self.record_outbox.forget(&name);
         if let Some(addr) = self.child(&name).cloned() {
             let stopping = Child::Stopping {
                 addr: addr.clone(),
@@ -254,7 +257,7 @@ impl ClusterAgent {
     }
 
     fn flush_later(&mut self, ctx: &mut Context<Self>) {
-        if self.outbox.is_empty() || self.flushing {
+        if self.outbox.is_empty() && self.record_outbox.is_empty() || self.flushing {
             return;
         }
         self.flushing = true;
@@ -263,6 +266,9 @@ impl ClusterAgent {
             let mut outbox = std::mem::take(&mut actor.outbox);
             outbox.flush(|name| actor.child(name));
             actor.outbox = outbox;
+            let mut outbox = std::mem::take(&mut actor.record_outbox);
+            outbox.flush(|name| actor.child(name));
+            actor.record_outbox = outbox;
             actor.flush_later(ctx);
         });
     }
@@ -287,25 +293,32 @@ impl Actor for ClusterAgent {
 }
 
 impl ClusterAgent {
-    /// Returns the watch supervisor, starting it on first use. It survives a restart of this actor.
-    fn watch_supervisor(&mut self) -> Addr<WatchSupervisor> {
+    /// Returns the observers, starting them on first use. They survive a restart of this actor.
+    fn observers(&mut self) -> Observers {
         let start = || {
-            let actor = WatchSupervisor::new(
-                self.deps.cluster.clone(),
-                self.deps.spoke.clone(),
-                self.env.settings().watch,
-                self.deps.io.clone(),
-                self.deps.registry.clone(),
-                self.deps.health.clone(),
+            let (deps, settings) = (&self.deps, self.env.settings());
+            let supervisor = WatchSupervisor::new(
+                deps.cluster.clone(),
+                deps.spoke.clone(),
+                settings.watch,
+                deps.io.clone(),
+                deps.registry.clone(),
+                deps.health.clone(),
             );
-            let label = self.deps.cluster.clone();
-            self.deps.registry.start("WatchSupervisor", label, actor)
+            let label = || deps.cluster.clone();
+            let supervisor = deps.registry.start("WatchSupervisor", label(), supervisor);
+            let (client, io) = (deps.spoke.clone(), deps.io.clone());
+            let detector = ChangeDetector::new(client, supervisor.clone(), settings.detector(), io);
+            Observers {
+                supervisor,
+                detector: deps.registry.start("ChangeDetector", label(), detector),
+            }
         };
-        self.watches.get_or_insert_with(start).clone()
+        self.observers.get_or_insert_with(start).clone()
     }
 
     fn start_watches(&mut self) {
-        let supervisor = self.watch_supervisor();
+        let supervisor = self.observers().supervisor;
         let (None, Some(rules)) = (&self.rules, self.deps.rules.clone()) else {
             return;
         };
@@ -353,6 +366,7 @@ impl Supervised for ClusterAgent {
     fn restarting(&mut self, _: &mut Self::Context) {
         // The children keep running, and the next list shows which still have a work.
         self.outbox = Outbox::default();
+        self.record_outbox = Outbox::default();
         self.flushing = false;
         self.works = None;
         self.link.clear();
@@ -417,11 +431,12 @@ impl Handler<ChangeSettings> for ClusterAgent {
     type Result = ();
 
     fn handle(&mut self, ChangeSettings(settings): ChangeSettings, _: &mut Self::Context) {
-        let limits = settings.watch;
+        let (limits, detection) = (settings.watch, settings.detector());
         self.env.change_settings(settings);
-        if let Some(watches) = &self.watches {
+        if let Some(observers) = &self.observers {
             // There is one per reload, and a burst of subscriptions must not displace it.
-            tell_past_limit(watches, ChangeLimits(limits));
+            tell_past_limit(&observers.supervisor, ChangeLimits(limits));
+            tell_past_limit(&observers.detector, detection);
         }
         for addr in self.running() {
             // If its mailbox is full, it polls once more at the old interval.
@@ -466,7 +481,7 @@ impl Handler<Stop> for ClusterAgent {
         };
         let children: Vec<_> = self.children.values().map(addr).collect();
         let (evictions, access) = (self.book.evictions(), self.book.access());
-        let watches = self.watches.clone();
+        let observers = self.observers.clone();
         let rules = self.rules.take();
         let stopped = async move {
             if let Some(rules) = rules {
@@ -475,7 +490,10 @@ impl Handler<Stop> for ClusterAgent {
             join_all(children.iter().map(|addr| stop(addr, STOP_LIMIT))).await;
             join_all(evictions.iter().map(|addr| stop(addr, STOP_LIMIT))).await;
             join_all(access.iter().map(|addr| stop(addr, STOP_LIMIT))).await;
-            join_all(watches.iter().map(|addr| stop(addr, STOP_LIMIT))).await;
+            if let Some(observers) = observers {
+                stop(&observers.detector, STOP_LIMIT).await;
+                stop(&observers.supervisor, STOP_LIMIT).await;
+            }
         };
         Box::pin(wrap_future::<_, Self>(stopped).map(|(), actor, ctx| {
             actor.children.clear();
@@ -534,7 +552,7 @@ impl ClusterAgent {
         self.env.records.seen(&name, version);
         self.book.works.insert(name.clone(), work.clone());
         if self.is_wanted(&name, &work) {
-            self.notify_work(&work, Some(version));
+            self.notify_work(work, Some(version), ctx);
         } else if let Some(EvictionChild::Running(addr)) = self.book.evictions.get(&name) {
             // If its mailbox is full, a pending check will pick this up.
             let _ = tell(addr, Recheck);
@@ -547,16 +565,16 @@ impl ClusterAgent {
         if let Some(work) = self.book.works.remove(name)
             && self.is_wanted(name, &work)
         {
-            self.notify_work(&work, None);
+            self.notify_work(work, None, ctx);
         }
         self.stop_eviction(name, ctx);
     }
 
-    /// Notifies a work of its record's version. If the message is refused, the next poll catches
-    /// up.
-    fn notify_work(&self, work: &WorkName, version: Option<u64>) {
-        if let Some(addr) = self.child(work) {
-            let _ = tell(addr, RecordSeen(version));
+    /// Notifies a work of its record's version.
+    fn notify_work(&mut self, work: WorkName, version: Option<u64>, ctx: &mut Context<Self>) {
+        if let Some(Child::Running(addr)) = self.children.get(&work) {
+            self.record_outbox.tell(work, addr, RecordSeen(version));
+            self.flush_later(ctx);
         }
     }
 

@@ -11,7 +11,7 @@
 //! |---|---|
 //! | `work_receiver` | actor: the agent side of a bus |
 //! | `cluster_agent`, `record_book` | actor: starts and stops works and evictions |
-//! | `manifest_work` | actor: schedules the passes and reports of one work |
+//! | `manifest_work` | actor: schedules the passes, polls and reports of one work |
 //! | `eviction` | actor: removes a record without a work |
 //! | `access_watch` | actor: detects RBAC changes |
 //! | `pass` | reconcile, deletion and status, on the workers |

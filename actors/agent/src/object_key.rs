@@ -1,6 +1,8 @@
 //! The key that identifies an object within a work.
 
 use muster_api::work::ManifestResourceMeta;
+use muster_core::watch_plan::Resource;
+use muster_informers::ObjectPath;
 
 /// Returns a key for the object that does not depend on its API version.
 pub(crate) fn key_of(meta: &ManifestResourceMeta) -> String {
@@ -12,4 +14,13 @@ pub(crate) fn key_of(meta: &ManifestResourceMeta) -> String {
         ..
     } = meta;
     format!("{group}/{resource}/{namespace}/{name}")
+}
+
+/// Returns the path of a manifest's object.
+pub(crate) fn path_of(meta: &ManifestResourceMeta) -> ObjectPath {
+    ObjectPath {
+        resource: Resource::new(&*meta.group, &*meta.version, &*meta.resource),
+        namespace: meta.namespace.as_str().into(),
+        name: meta.name.as_str().into(),
+    }
 }

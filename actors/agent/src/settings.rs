@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use muster_core::feedback::FeedbackLimits;
 use muster_core::watch_plan::WatchLimits;
+use muster_informers::DetectorSettings;
 use rand::Rng;
 
 /// Settings of the agent of one cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AgentSettings {
-    /// How often each work is reconciled without a trigger, plus up to 25% jitter. Upstream:
+    /// How often a work is polled if its objects have changed, plus up to 25% jitter. Upstream:
     /// `--status-sync-interval`, which is 10 s by default and 60 s in its usual deployment.
     pub poll_interval: Duration,
     /// Pause between two reconciles of one work when changes come faster than that.
@@ -32,7 +33,7 @@ impl Default for AgentSettings {
     fn default() -> Self {
         Self {
             poll_interval: Duration::from_secs(60),
-            coalesce: Duration::from_millis(20),
+            coalesce: Duration::from_millis(5),
             feedback: FeedbackLimits::default(),
             workers: 10,
             eviction_grace: Duration::from_secs(60 * 60),
@@ -48,6 +49,13 @@ const SHORTEST_POLL: Duration = Duration::from_millis(100);
 impl AgentSettings {
     /// An [`AgentSettings::eviction_grace`] that means never: 100 years of 365 days, as upstream.
     pub const EVICTION_OFF: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
+
+    pub(crate) fn detector(&self) -> DetectorSettings {
+        DetectorSettings {
+            interval: self.poll_interval.max(SHORTEST_POLL),
+            max_watches: self.watch.max_poll_watches.min(self.watch.max_watches),
+        }
+    }
 
     /// Time from one poll to the next.
     pub(crate) fn next_poll(&self) -> Duration {

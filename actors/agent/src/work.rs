@@ -125,6 +125,11 @@ impl Work {
         }
     }
 
+    /// Returns whether both states have the same status, byte for byte.
+    pub(crate) fn has_status_of(&self, other: &Self) -> bool {
+        self.status == other.status
+    }
+
     /// Returns whether `newer` needs a pass. Status and annotations do not count, or the agent's
     /// own patches would trigger one.
     pub fn needs_pass(&self, newer: &Self) -> bool {

@@ -16,6 +16,7 @@
 //! | `batches` | batching and retrying those messages |
 //! | `supervisor` | owns the subscription registry; starts and stops informers |
 //! | `informer` | lists and watches one scope; filters and routes its events |
+//! | `detector` | follows the metadata of polled objects, on slots that no informer needs |
 //! | `object`, `api` | undecoded objects and the requests that return them |
 //!
 //! [`muster_core::watch_plan`] decides which watches serve the subscriptions best.
@@ -25,6 +26,7 @@ mod area;
 mod batches;
 mod client;
 mod coverage;
+mod detector;
 mod informer;
 mod metrics;
 mod object;
@@ -40,6 +42,10 @@ pub use area::{
 };
 pub use client::{SubscriptionClient, SubscriptionGuard};
 pub use coverage::{Coverage, Denial, Unwatched};
+pub use detector::{
+    ChangeDetector, ChangeDetectorState, Concern, DetectorClient, DetectorSettings, Judged,
+    ObjectRead, Reads, Stamp, Verdict,
+};
 pub use informer::{ObjectRouter, WatchedResource, WatchedResourceState};
 pub use metrics::METRICS;
 pub use object::{ObjectPath, WatchedObject};

@@ -14,6 +14,11 @@ const CAP: Metric = Metric::gauge(
     "Limit on open watches (watch.max_watches).",
 )
 .labels(&[Label::CLUSTER]);
+const LENT: Metric = Metric::gauge(
+    "muster_watches_lent",
+    "Slots under the watch limit that are lent to metadata watches of polled objects.",
+)
+.labels(&[Label::CLUSTER]);
 const WAITING: Metric = Metric::gauge(
     "muster_watches_waiting",
     "Watches waiting for a free slot. Their objects are polled in the meantime.",
@@ -46,7 +51,7 @@ const RESTARTS: Metric = Metric::counter(
 );
 
 /// The metrics that this crate records.
-pub const METRICS: &[Metric] = &[OPEN, CAP, WAITING, REFUSED, EVENTS, OPENED, RESTARTS];
+pub const METRICS: &[Metric] = &[OPEN, CAP, LENT, WAITING, REFUSED, EVENTS, OPENED, RESTARTS];
 
 #[allow(clippy::cast_precision_loss, reason = "no agent has 2^52 watches")]
 pub(super) fn state(cluster: &str, open: usize, cap: usize, waiting: usize, refused: usize) {
@@ -57,6 +62,11 @@ pub(super) fn state(cluster: &str, open: usize, cap: usize, waiting: usize, refu
     set(CAP, cap);
     set(WAITING, waiting);
     set(REFUSED, refused);
+}
+
+#[allow(clippy::cast_precision_loss, reason = "no agent has 2^52 watches")]
+pub(super) fn lent(cluster: &str, slots: usize) {
+    gauge!(LENT.name, "cluster" => cluster.to_owned()).set(slots as f64);
 }
 
 pub(super) fn event(wanted: bool) {

@@ -86,7 +86,7 @@ impl Subscriber {
     }
 }
 
-fn next_serial() -> u64 {
+pub(crate) fn next_serial() -> u64 {
     static NEXT: AtomicU64 = AtomicU64::new(0);
     NEXT.fetch_add(1, Ordering::Relaxed)
 }

@@ -203,6 +203,8 @@ pub struct WatchLimits {
     pub max_watches: usize,
     /// The number of objects of a type in one namespace at which they share a watch. At least 1.
     pub widen_after: usize,
+    /// How many slots that the plan leaves free may be lent to metadata watches of polled objects.
+    pub max_poll_watches: usize,
 }
 
 impl Default for WatchLimits {
@@ -210,6 +212,7 @@ impl Default for WatchLimits {
         Self {
             max_watches: 50,
             widen_after: 2,
+            max_poll_watches: 25,
         }
     }
 }
@@ -406,7 +409,7 @@ mod tests {
     fn limits(max_watches: usize) -> WatchLimits {
         WatchLimits {
             max_watches,
-            widen_after: 2,
+            ..WatchLimits::default()
         }
     }
 
@@ -495,6 +498,7 @@ mod tests {
         let eager = WatchLimits {
             max_watches: 1,
             widen_after: 1,
+            ..WatchLimits::default()
         };
         let open = BTreeSet::from([nodes.wide()]);
         for open in [BTreeSet::new(), open] {
@@ -662,6 +666,7 @@ mod tests {
             let limits = WatchLimits {
                 max_watches: usize::try_from(next(9)).unwrap(),
                 widen_after: 1 + usize::try_from(next(3)).unwrap(),
+                ..WatchLimits::default()
             };
             let (no_cluster, no_namespace) = (next(3) == 0, next(3) == 0);
             let refused = |key: &WatchKey| match key.scope {

@@ -3,8 +3,8 @@
 #
 #   get, create, update, patch, delete   to apply and to clean up, and to read feedback:
 #                                        actors/agent/src/client/spoke.rs, with apply.rs and applied_work.rs
-#   list, watch                          for feedbackScrapeType: Watch only:
-#                                        actors/informers/src/informer/actor.rs
+#   list, watch                          for feedbackScrapeType: Watch, and to skip idle polls:
+#                                        actors/informers/src/informer/actor.rs and detector/source.rs
 #
 # and, for Roles and bindings, either every permission they grant, or escalate and bind. Any
 # user who can write works on the hub effectively has these permissions.

@@ -20,6 +20,7 @@ pub(super) fn agent_settings(settings: &Settings) -> AgentSettings {
         watch: WatchLimits {
             max_watches: to_usize(settings.watch.max_watches),
             widen_after: to_usize(settings.watch.widen_after.get()),
+            max_poll_watches: to_usize(settings.watch.max_poll_watches),
         },
         stop_when_ready: settings.watch.stop_when_ready,
     }
@@ -44,6 +45,7 @@ mod tests {
             ("feedback.max_json_raw_bytes", "9"),
             ("watch.max_watches", "0"),
             ("watch.widen_after", "11"),
+            ("watch.max_poll_watches", "14"),
             ("watch.stop_when_ready", "true"),
             ("agent.workers", "12"),
             ("agent.eviction_grace", "13s"),
@@ -65,6 +67,7 @@ mod tests {
             watch: WatchLimits {
                 max_watches: 0,
                 widen_after: 11,
+                max_poll_watches: 14,
             },
             stop_when_ready: true,
         };

@@ -239,7 +239,7 @@ async fn a_cluster_is_taken_over_without_a_write(world: World) -> Result<()> {
     let before = all_of(&all).await?;
 
     agent.run().await?;
-    agent.reconciles_again("work", 2).await?;
+    agent.stops_polling("work").await?;
     are_untouched(&all, &before).await?;
 
     // From now on, muster repairs drift,
@@ -343,7 +343,7 @@ async fn an_applied_object_is_taken_over_without_a_write(world: World) -> Result
     let before = all_of(&all).await?;
 
     agent.run().await?;
-    agent.reconciles_again("work", 2).await?;
+    agent.stops_polling("work").await?;
     are_untouched(&all, &before).await?;
     agent.work("work").delete().await?;
     agent.work("work").disappears().await?;

@@ -51,8 +51,8 @@ impl Counted {
         Ok(agent)
     }
 
-    /// Waits until exactly this many are open. The embedded server does not count watches, so there
-    /// the agent's metric is used.
+    /// Waits until exactly this many are open, apart from those that polls have borrowed. The
+    /// embedded server does not count watches, so there the agent's metric is used.
     async fn are(&self, agent: &Agent, wanted: u64) -> Result<()> {
         eventually(LIMIT, &format!("{wanted} watches to be open"), || async {
             let reported = agent.metric("muster_watches_open", "").await?;
@@ -62,7 +62,11 @@ impl Counted {
             );
             if self.is_real() {
                 let seen = open(&self.cluster).await? - self.before;
-                ensure!(seen == wanted, "{seen} seen by the server");
+                let lent = agent.metric("muster_watches_lent", "").await?;
+                ensure!(
+                    (f64::from(u32::try_from(seen)?) - reported - lent).abs() < 0.5,
+                    "{seen} seen by the server, {lent} lent"
+                );
             }
             Ok(())
         })

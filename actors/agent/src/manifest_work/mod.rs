@@ -2,13 +2,15 @@
 //!
 //! Its [`ClusterAgent`](crate::ClusterAgent) starts it, sends it each new state of the work, and
 //! stops it when the work is gone. A change starts a pass at once, and changes during a pass lead to
-//! exactly one more. Failures are retried, and every work is polled.
+//! exactly one more. Failures are retried. A work is polled, unless the [`ChangeDetector`] finds that
+//! its objects are as the last pass has left them.
 //!
 //! Observations go into the status without a pass. If they indicate drift, a pass follows.
 //!
 //! After a restart the actor knows only the work. The first pass reads the rest from the spoke.
 
 mod messages;
+mod polling;
 mod state;
 
 use std::sync::Arc;
@@ -18,7 +20,10 @@ use actix::{
     Actor, ActorContext, ActorFutureExt, Addr, AsyncContext, Context, Handler, MessageResult,
     Recipient, ResponseActFuture, SpawnHandle, Supervised, fut::wrap_future,
 };
-use muster_informers::{CoverageChanged, Observed, SubscriptionClient, WatchSupervisor};
+use muster_informers::{
+    ChangeDetector, CoverageChanged, DetectorClient, Judged, ObjectRead, Observed, Reads,
+    SubscriptionClient, Verdict, WatchSupervisor,
+};
 use muster_runtime::supervision::{Backoff, BackoffPolicy, Io, IoError, Snapshot, Stop, tell};
 use serde::Serialize;
 use tokio::sync::oneshot;
@@ -26,6 +31,7 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 pub use self::messages::{ExecutorUsed, RecordSeen, SettingsChanged, WorkChanged};
+use self::polling::Polling;
 use self::state::{Action, Event, State};
 use crate::access_watch::AccessChanged;
 use crate::env::Env;
@@ -33,7 +39,7 @@ use crate::metrics::{self, ReconcileResult};
 use crate::observe::{Pace, PendingObservations};
 use crate::pass::memory::Memory;
 use crate::pass::outcome::Outcome;
-use crate::pass::reconcile::reconcile;
+use crate::pass::reconcile::{Purpose, reconcile};
 use crate::pass::report::report;
 use crate::requeue::{RequeueBackoff, RequeueReasons};
 use crate::work::Work;
@@ -42,7 +48,7 @@ use crate::work::Work;
 const DRIFT: BackoffPolicy = BackoffPolicy {
     first: Duration::from_millis(20),
     max: Duration::from_secs(60),
-    reset_after: Duration::from_secs(60),
+    reset_after: Duration::from_secs(180),
 };
 
 /// How long a stopping work waits for its final report.
@@ -59,6 +65,8 @@ pub struct ManifestWorkState {
     pub running: bool,
     /// The number of finished passes.
     pub passes: u64,
+    /// Whether a poll is scheduled. None is while the objects are unchanged.
+    pub polling: bool,
     /// The result of the last pass.
     pub last_result: Option<&'static str>,
     /// The error of the last pass.
@@ -72,6 +80,16 @@ enum Timer {
     Requeue,
     Repair,
     Report,
+    Poll,
+    /// Like `Repair`, for an object that is polled.
+    Drift,
+}
+
+/// The actors that follow the objects on a cluster.
+#[derive(Debug, Clone)]
+pub(crate) struct Observers {
+    pub(crate) supervisor: Addr<WatchSupervisor>,
+    pub(crate) detector: Addr<ChangeDetector>,
 }
 
 /// The actor of one work on one cluster.
@@ -80,9 +98,11 @@ pub struct ManifestWork {
     env: Arc<Env>,
     io: Io,
     owner: Recipient<ExecutorUsed>,
-    supervisor: Addr<WatchSupervisor>,
+    observers: Observers,
     /// Created for the first pass, since it needs this actor's address.
     informers: Option<SubscriptionClient>,
+    /// Created when the work first settles.
+    detector: Option<DetectorClient>,
     state: State,
     /// The newest known state of the work.
     work: Work,
@@ -96,8 +116,10 @@ pub struct ManifestWork {
     has_executor: bool,
     observations: PendingObservations,
     /// Indexed by [`Timer`].
-    timers: [Option<SpawnHandle>; 3],
-    poll: Option<SpawnHandle>,
+    timers: [Option<SpawnHandle>; 5],
+    polling: Polling,
+    /// The purpose of the next pass.
+    purpose: Purpose,
     /// Set while stopping; dropped once the final report is done.
     flushed: Option<oneshot::Sender<()>>,
     pace: Pace,
@@ -114,14 +136,15 @@ impl ManifestWork {
         io: Io,
         work: Work,
         owner: Recipient<ExecutorUsed>,
-        supervisor: Addr<WatchSupervisor>,
+        observers: Observers,
     ) -> Self {
         Self {
             env,
             io,
             owner,
-            supervisor,
+            observers,
             informers: None,
+            detector: None,
             state: State::Idle,
             work,
             memory: Memory::default(),
@@ -129,8 +152,9 @@ impl ManifestWork {
             record_at_start: RecordSeen(None),
             has_executor: false,
             observations: PendingObservations::default(),
-            timers: [None; 3],
-            poll: None,
+            timers: [None; 5],
+            polling: Polling::new(),
+            purpose: Purpose::Reconcile,
             flushed: None,
             pace: Pace::default(),
             drift: Backoff::new(DRIFT),
@@ -172,32 +196,53 @@ impl ManifestWork {
     fn start_pass(&mut self, ctx: &mut Context<Self>) {
         self.disarm(Timer::Requeue, ctx);
         self.disarm(Timer::Repair, ctx);
+        self.disarm(Timer::Drift, ctx);
+        let purpose = std::mem::replace(&mut self.purpose, Purpose::Reconcile);
+        self.polling.pass_started(purpose == Purpose::Reconcile);
+        self.resume_polling(ctx);
         self.record_at_start = self.record;
+        let started = Instant::now();
         let env = Arc::clone(&self.env);
         let work = self.work.clone();
         let memory = std::mem::take(&mut self.memory);
-        let connect = || SubscriptionClient::new(self.supervisor.clone(), ctx.address());
+        let connect = || SubscriptionClient::new(self.observers.supervisor.clone(), ctx.address());
         let informers = self.informers.get_or_insert_with(connect).clone();
         let pass = self.io.run(async move {
             // The semaphore is never closed.
             let workers = env.workers();
             let _permit = workers.acquire().await;
             let begin = Instant::now();
-            let outcome = reconcile(&env, work, memory, &informers).await;
+            let outcome = reconcile(&env, work, memory, &informers, purpose).await;
             metrics::reconciled(outcome.result, begin.elapsed());
             outcome
         });
         ctx.spawn(
             wrap_future::<_, Self>(pass)
-                .map(|outcome, actor, ctx| actor.pass_finished(outcome, ctx)),
+                .map(move |outcome, actor, ctx| actor.pass_finished(outcome, started, ctx)),
         );
     }
 
-    fn pass_finished(&mut self, outcome: Result<Outcome, IoError>, ctx: &mut Context<Self>) {
+    fn pass_finished(
+        &mut self,
+        outcome: Result<Outcome, IoError>,
+        started: Instant,
+        ctx: &mut Context<Self>,
+    ) {
         let again = outcome.as_ref().is_ok_and(|outcome| outcome.again);
         self.passes += 1;
         let requeue = match outcome {
-            Ok(outcome) => self.settle(outcome),
+            Ok(mut outcome) => {
+                let (objects, written) = (outcome.settled_at.take(), outcome.work.clone());
+                let requeue = self.settle(outcome);
+                if let Some((objects, written)) = objects.zip(written) {
+                    // Another writer may have changed the status since the pass did.
+                    if !self.work.has_status_of(&written) {
+                        self.polling.require();
+                    }
+                    self.track(objects, started, ctx);
+                }
+                requeue
+            }
             Err(error) => {
                 let (cluster, work) = (&self.env.cluster, &self.work.name);
                 warn!(cluster = cluster.as_str(), %work, %error, "reconcile ended early, retrying");
@@ -221,6 +266,17 @@ impl ManifestWork {
         self.finish(ctx);
     }
 
+    /// Asks the detector whether polls can be skipped.
+    fn track(&mut self, objects: Vec<ObjectRead>, started: Instant, ctx: &Context<Self>) {
+        let connect =
+            || DetectorClient::new(self.observers.detector.clone(), ctx.address().recipient());
+        self.detector.get_or_insert_with(connect).track(Reads {
+            serial: self.polling.serial(),
+            started,
+            objects,
+        });
+    }
+
     /// Ends a pass or report, and handles whatever arrived in the meantime.
     fn finish(&mut self, ctx: &mut Context<Self>) {
         if self.record_has_moved() {
@@ -236,7 +292,7 @@ impl ManifestWork {
         }
         self.observations.accept(&mut self.memory.subscriptions);
         if self.observations.has_changes() && !self.is_armed(Timer::Report) {
-            let delay = self.pace.pause(self.env.settings().coalesce);
+            let delay = self.pace.pause();
             self.arm(Timer::Report, delay, ctx);
         }
     }
@@ -353,20 +409,34 @@ impl ManifestWork {
         }
     }
 
-    /// Restarts a timer. Without a delay, dispatches its event directly.
+    /// Restarts a timer. Without a delay, it fires directly.
     fn arm(&mut self, timer: Timer, delay: Duration, ctx: &mut Context<Self>) {
         self.disarm(timer, ctx);
-        let event = match timer {
-            Timer::Requeue | Timer::Repair => Event::PassRequested,
-            Timer::Report => Event::ReportDue,
-        };
         if delay.is_zero() {
-            return self.dispatch(event, ctx);
+            return self.fire(timer, ctx);
         }
         self.timers[timer as usize] = Some(ctx.run_later(delay, move |actor, ctx| {
             actor.timers[timer as usize] = None;
-            actor.dispatch(event, ctx);
+            actor.fire(timer, ctx);
         }));
+    }
+
+    fn fire(&mut self, timer: Timer, ctx: &mut Context<Self>) {
+        match timer {
+            Timer::Requeue | Timer::Repair => self.dispatch(Event::PassRequested, ctx),
+            Timer::Report => self.dispatch(Event::ReportDue, ctx),
+            Timer::Poll => self.poll(Event::PollDue, ctx),
+            Timer::Drift => {
+                // A pass takes the place of one that is scheduled, and of pending observations.
+                if self.state == State::Idle
+                    && !self.is_armed(Timer::Requeue)
+                    && self.memory.subscriptions.is_empty()
+                {
+                    self.purpose = Purpose::Repair;
+                }
+                self.dispatch(Event::PassRequested, ctx);
+            }
+        }
     }
 
     fn disarm(&mut self, timer: Timer, ctx: &mut Context<Self>) {
@@ -379,15 +449,26 @@ impl ManifestWork {
         self.timers[timer as usize].is_some()
     }
 
-    fn poll_after(&mut self, delay: Duration, ctx: &mut Context<Self>) {
-        if let Some(poll) = self.poll.take() {
-            ctx.cancel_future(poll);
+    /// Dispatches the event of a poll, and schedules the next poll.
+    fn poll(&mut self, event: Event, ctx: &mut Context<Self>) {
+        self.polling.polled(&self.env.settings());
+        self.disarm(Timer::Poll, ctx);
+        self.resume_polling(ctx);
+        self.dispatch(event, ctx);
+    }
+
+    fn resume_polling(&mut self, ctx: &mut Context<Self>) {
+        if !self.is_armed(Timer::Poll) {
+            let delay = self.polling.next(&self.env.settings()) - Instant::now();
+            // Without a delay, it would fire in the middle of the caller.
+            self.arm(Timer::Poll, delay.max(Duration::from_millis(1)), ctx);
         }
-        self.poll = Some(ctx.run_later(delay, |actor, ctx| {
-            actor.dispatch(Event::PollDue, ctx);
-            let next = actor.env.settings().next_poll();
-            actor.poll_after(next, ctx);
-        }));
+    }
+
+    /// Makes sure that the next poll takes place.
+    fn require_poll(&mut self, ctx: &mut Context<Self>) {
+        self.polling.require();
+        self.resume_polling(ctx);
     }
 }
 
@@ -397,16 +478,14 @@ impl Actor for ManifestWork {
     fn started(&mut self, ctx: &mut Self::Context) {
         // The default mailbox of 16 is enough, because senders coalesce and retry refused messages.
         self.dispatch(Event::PassRequested, ctx);
-        let first = self.env.settings().first_poll();
-        self.poll_after(first, ctx);
     }
 }
 
 impl Supervised for ManifestWork {
     fn restarting(&mut self, _: &mut Self::Context) {
         let (env, io) = (Arc::clone(&self.env), self.io.clone());
-        let (owner, supervisor) = (self.owner.clone(), self.supervisor.clone());
-        *self = Self::new(env, io, self.work.clone(), owner, supervisor);
+        let (owner, observers) = (self.owner.clone(), self.observers.clone());
+        *self = Self::new(env, io, self.work.clone(), owner, observers);
     }
 }
 
@@ -414,8 +493,33 @@ impl Handler<WorkChanged> for ManifestWork {
     type Result = ();
 
     fn handle(&mut self, WorkChanged(work): WorkChanged, ctx: &mut Self::Context) {
+        let before = self.work.clone();
         if self.update_work(work) {
             self.dispatch(Event::PassRequested, ctx);
+        } else if !self.work.has_status_of(&before)
+            // A running pass may have written it, so it compares when it finishes.
+            && !matches!(self.state, State::Reconciling { .. })
+        {
+            self.require_poll(ctx);
+        }
+    }
+}
+
+impl Handler<Judged> for ManifestWork {
+    type Result = ();
+
+    fn handle(&mut self, Judged { serial, verdict }: Judged, ctx: &mut Self::Context) {
+        match verdict {
+            _ if serial != self.polling.serial() => {}
+            Verdict::Unchanged if self.polling.is_needed() => {}
+            Verdict::Unchanged => self.disarm(Timer::Poll, ctx),
+            Verdict::Changed => self.require_poll(ctx),
+            Verdict::Drifted => {
+                self.require_poll(ctx);
+                let delay = self.drift.failed();
+                self.arm(Timer::Drift, delay, ctx);
+            }
+            Verdict::Due => self.poll(Event::PassRequested, ctx),
         }
     }
 }
@@ -442,8 +546,9 @@ impl Handler<SettingsChanged> for ManifestWork {
     type Result = ();
 
     fn handle(&mut self, _: SettingsChanged, ctx: &mut Self::Context) {
-        let next = self.env.settings().first_poll();
-        self.poll_after(next, ctx);
+        self.polling.reset();
+        self.disarm(Timer::Poll, ctx);
+        self.resume_polling(ctx);
     }
 }
 
@@ -482,6 +587,7 @@ impl Handler<Snapshot> for ManifestWork {
             deleting: self.work.deleting,
             running: self.state.is_busy(),
             passes: self.passes,
+            polling: self.is_armed(Timer::Poll),
             last_result: self.last_result.map(ReconcileResult::as_str),
             last_error: self.last_error.clone(),
         })
@@ -545,12 +651,23 @@ mod tests {
             Registry::new(),
             Health::new(),
         );
+        let supervisor = supervisor.start();
+        let settings = deps.settings.detector();
+        let detector = ChangeDetector::new(
+            deps.spoke.clone(),
+            supervisor.clone(),
+            settings,
+            Io::current(),
+        );
         ManifestWork::new(
             Arc::new(Env::new(&deps)),
             deps.io.clone(),
             work(1, 1),
             owner,
-            supervisor.start(),
+            Observers {
+                supervisor,
+                detector: detector.start(),
+            },
         )
     }
 

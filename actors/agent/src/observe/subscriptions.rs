@@ -7,7 +7,6 @@ use std::time::Duration;
 use actix::MailboxError;
 use muster_api::work::ManifestResourceMeta;
 use muster_core::feedback::{Feedback, FeedbackLimits};
-use muster_core::watch_plan::Resource;
 use muster_informers::{
     Coverage, LastSeen, ObjectPath, ObjectState, Observation, SubscriptionClient,
     SubscriptionGuard, SubscriptionId, Unwatched,
@@ -17,6 +16,7 @@ use tokio::time::Instant;
 
 use super::filter::{FeedbackFilter, hash_of_values};
 use crate::metrics;
+use crate::object_key::path_of;
 use crate::plans::Plans;
 
 /// How long an informer may lag behind a poll before the change counts as missed.
@@ -160,7 +160,7 @@ impl Subscriptions {
         plans: Plans,
         limits: FeedbackLimits,
     ) -> impl Future<Output = Result<SubscribedObject, MailboxError>> + use<> {
-        let path = self.path_of(meta);
+        let path = self.shared_path(meta);
         let filter = Arc::new(FeedbackFilter::new(
             path.resource.clone(),
             &meta.kind,
@@ -183,12 +183,8 @@ impl Subscriptions {
         }
     }
 
-    fn path_of(&mut self, meta: &ManifestResourceMeta) -> ObjectPath {
-        let mut path = ObjectPath {
-            resource: Resource::new(&*meta.group, &*meta.version, &*meta.resource),
-            namespace: meta.namespace.as_str().into(),
-            name: meta.name.as_str().into(),
-        };
+    fn shared_path(&mut self, meta: &ManifestResourceMeta) -> ObjectPath {
+        let mut path = path_of(meta);
         if let Some(previous) = self.previous.take() {
             if previous.resource == path.resource {
                 path.resource = previous.resource;
@@ -222,6 +218,15 @@ impl Subscriptions {
 
     pub(crate) fn retain(&mut self, keep: impl Fn(&str) -> bool) {
         self.objects.retain(|key, _| keep(key));
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.objects.is_empty()
+    }
+
+    /// Returns whether a pass has read values that an informer has yet to deliver.
+    pub(crate) fn is_lagging(&self) -> bool {
+        self.objects.values().any(|object| object.lag.is_some())
     }
 
     pub(crate) fn clear(&mut self) {

@@ -18,6 +18,7 @@ use muster_core::feedback::{Feedback, FeedbackPlan};
 use muster_core::manifest::{DuplicateManifest, Gvk, ManifestError, ParsedManifest};
 use muster_core::manifest_config::EffectiveConfig;
 use muster_core::ownership::{ObjectId, Owner, OwnerChange};
+use muster_informers::{Concern, ObjectRead, Stamp};
 use muster_watchdog::working_on;
 use serde_json::Value;
 use tracing::warn;
@@ -27,7 +28,7 @@ use crate::client::calls::{ApiError, Lookup};
 use crate::client::rest_mapper::MapError;
 use crate::client::spoke::Target;
 use crate::metrics;
-use crate::object_key::key_of;
+use crate::object_key::{key_of, path_of};
 use crate::observe::Reading;
 use crate::pass::apply::{ApplyError, Completion, Last, Strategy, Wanted, apply, apply_on_server};
 use crate::pass::evaluation::{compile_ignore_fields, compile_rules, derive_conditions};
@@ -101,6 +102,20 @@ fn reading_of(live: &Live, meta: &ManifestResourceMeta) -> (Option<Reading>, Tra
         Live::NotFound => (Some(Reading::Absent), Tracked::Absent),
         Live::Failed(_) | Live::Unidentified => (None, Tracked::Unresolved),
     }
+}
+
+/// Returns a read for the change detector, if the object's state is known.
+fn object_read(live: &Live, meta: &ManifestResourceMeta, concern: Concern) -> Option<ObjectRead> {
+    let stamp = match live {
+        Live::Found(object) => Some(Stamp::of(object)?),
+        Live::NotFound => None,
+        Live::Failed(_) | Live::Unidentified => return None,
+    };
+    Some(ObjectRead {
+        path: path_of(meta),
+        stamp,
+        concern,
+    })
 }
 
 impl<'a> Pass<'a> {
@@ -183,6 +198,7 @@ impl<'a> Pass<'a> {
                 .await;
         }
         let completion = self.completion(&meta, config, &plans);
+        let concern = self.concern(&key, config, wanted.as_ref().ok());
         let (applied, live) = match (wanted, owner) {
             (Ok(Intent::Write(wanted)), Ok(owner)) => {
                 self.write(&meta, &key, wanted, owner, &completion).await
@@ -194,6 +210,7 @@ impl<'a> Pass<'a> {
             Some(live) => Live::Found(live),
             None => self.look_up(&meta).await,
         };
+        self.reads.extend(object_read(&live, &meta, concern));
         let (read, tracked) = reading_of(&live, &meta);
         let applied = applied.map_err(|error| NotApplied {
             reason: error.failure(),
@@ -253,6 +270,24 @@ impl<'a> Pass<'a> {
         }
         // An earlier subscription would report values by outdated rules.
         subscriptions.remove(key);
+    }
+
+    /// Returns which changes of the object need a repair before the next poll.
+    fn concern(
+        &mut self,
+        key: &str,
+        config: EffectiveConfig<'_>,
+        intent: Option<&Intent>,
+    ) -> Concern {
+        let subscribed = self.memory.subscriptions.get_mut(key);
+        match intent {
+            _ if subscribed.is_some_and(|it| it.poll_reason().is_none()) => Concern::Watched,
+            // An object that is deleted when it finishes must not run again any sooner.
+            _ if completes(config.condition_rules) => Concern::Nothing,
+            Some(Intent::Write(Wanted::CreateOnly(_))) => Concern::Existence,
+            Some(Intent::Write(_)) => Concern::Content,
+            Some(Intent::Read | Intent::Nothing) | None => Concern::Nothing,
+        }
     }
 
     /// Records the read, and returns why the object is polled if it should be watched.

@@ -1,5 +1,7 @@
 //! The result of a pass or a report.
 
+use muster_informers::ObjectRead;
+
 use crate::client::calls::ApiError;
 use crate::metrics::ReconcileResult;
 use crate::pass::memory::Memory;
@@ -20,6 +22,8 @@ pub(crate) struct Outcome {
     pub(crate) has_executor: bool,
     /// Whether to reconcile again immediately.
     pub(crate) again: bool,
+    /// The objects, if another pass would change nothing for as long as they stay as they are.
+    pub(crate) settled_at: Option<Vec<ObjectRead>>,
 }
 
 impl Outcome {
@@ -32,6 +36,7 @@ impl Outcome {
             error: None,
             has_executor: false,
             again: false,
+            settled_at: None,
         }
     }
 

@@ -8,7 +8,7 @@
 //!
 //! Upstream does this in three controllers at two paces. Here one pass does all of it, so that
 //! every poll repairs drift, one GET of an object serves both its manifest and its feedback, and
-//! the status has one writer.
+//! the status has one writer. Polls are skipped while the objects stay as a pass has left them.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -48,12 +48,22 @@ use crate::requeue::RequeueReasons;
 use crate::work::Work;
 use muster_informers::SubscriptionClient;
 
+/// Why a pass runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// To bring the objects and the status up to date.
+    Reconcile,
+    /// To repair drift between two polls. Unless it fails, the status waits for the next poll.
+    Repair,
+}
+
 /// Runs one pass. Subscribes to watched objects through `informers`.
 pub(crate) async fn reconcile(
     env: &Env,
     work: Work,
     memory: Memory,
     informers: &SubscriptionClient,
+    purpose: Purpose,
 ) -> Outcome {
     let mut memory = memory.for_work(&work);
     if work.deleting {
@@ -75,7 +85,7 @@ pub(crate) async fn reconcile(
         }
     };
     match work.admitted_spec() {
-        Ok(spec) => apply_and_report(env, work, &spec, memory, informers).await,
+        Ok(spec) => apply_and_report(env, work, &spec, memory, informers, purpose).await,
         Err(error) => {
             memory.subscriptions.clear();
             // The claim stays unsettled: a rejected spec may want any object.
@@ -138,6 +148,7 @@ async fn apply_and_report(
     spec: &ManifestWorkSpec,
     memory: Memory,
     informers: &SubscriptionClient,
+    purpose: Purpose,
 ) -> Outcome {
     let name = applied_work::name_of(&env.identity, &work.name);
     let known = memory.record.as_ref();
@@ -172,6 +183,7 @@ async fn apply_and_report(
         gave_up: false,
         objects: HashMap::new(),
         named: ManifestObjects::default(),
+        reads: Vec::new(),
         informers: Some(informers),
         compiled: HashMap::new(),
         ignore_fields: HashMap::new(),
@@ -194,18 +206,10 @@ async fn apply_and_report(
     let Pass {
         mut memory,
         requeue,
+        reads,
         ..
     } = pass;
     memory.reconciled_generation = Some(work.generation);
-
-    let now = Timestamp::now();
-    let generation = work.generation;
-    let compose = |before: &_| work_status::compose(before, &reports, generation, now);
-    let refused = &mut memory.refused;
-    let written = env
-        .hub
-        .patch_feedback(&work, &before, refused, compose)
-        .await;
 
     let failed = reports
         .iter()
@@ -215,6 +219,16 @@ async fn apply_and_report(
         (Some(_), _) => ReconcileResult::Failed,
         (None, requeue) if requeue == RequeueReasons::default() => ReconcileResult::Ok,
         (None, _) => ReconcileResult::Pending,
+    };
+    let written = if purpose == Purpose::Repair && result == ReconcileResult::Ok {
+        Ok(Some(work.clone()))
+    } else {
+        let (now, generation) = (Timestamp::now(), work.generation);
+        let compose = |before: &_| work_status::compose(before, &reports, generation, now);
+        let refused = &mut memory.refused;
+        env.hub
+            .patch_feedback(&work, &before, refused, compose)
+            .await
     };
     let mut outcome = Outcome::new(Some(work), memory, result);
     outcome.requeue = requeue;
@@ -227,7 +241,20 @@ async fn apply_and_report(
     } else {
         outcome.again |= std::mem::take(&mut outcome.memory.resting);
     }
+    if reads.len() == reports.len() && !needs_polls(&outcome, &settings) {
+        outcome.settled_at = Some(reads);
+    }
     outcome
+}
+
+/// Returns whether a work depends on more than its objects and its record.
+fn needs_polls(outcome: &Outcome, settings: &AgentSettings) -> bool {
+    let subscriptions = &outcome.memory.subscriptions;
+    outcome.result != ReconcileResult::Ok
+        // Authorizers other than RBAC change without an event.
+        || outcome.has_executor
+        || subscriptions.is_lagging()
+        || settings.stop_when_ready && !subscriptions.is_empty()
 }
 
 /// The objects that could not be applied, by any of the manifests.

@@ -22,7 +22,7 @@ use crate::plans::Plans;
 use crate::plans::RulesOfKind;
 use crate::requeue::RequeueReasons;
 use crate::work::Work;
-use muster_informers::SubscriptionClient;
+use muster_informers::{ObjectRead, SubscriptionClient};
 
 /// One pass over the manifests of a work.
 pub(crate) struct Pass<'a> {
@@ -46,6 +46,8 @@ pub(crate) struct Pass<'a> {
     pub(crate) objects: HashMap<Box<str>, usize>,
     /// The same by kind, for kinds that the cluster does not have.
     pub(crate) named: ManifestObjects,
+    /// The objects whose state is known.
+    pub(crate) reads: Vec<ObjectRead>,
     /// `None` once a subscription has failed, so that a pass waits for at most one timeout.
     pub(crate) informers: Option<&'a SubscriptionClient>,
     /// Rules compiled in this pass, shared by manifests with the same options.

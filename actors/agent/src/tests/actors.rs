@@ -157,7 +157,11 @@ async fn the_agent_keeps_its_work_actors_and_relists_after_a_panic() {
 async fn each_work_has_exactly_one_actor() {
     let world = AgentFixture::start().await;
     eventually(|| snapshot(&world), |state| state["synced"] == true).await;
-    let permanent = ["ClusterAgent/cluster1", "WatchSupervisor/cluster1"];
+    let permanent = [
+        "ClusterAgent/cluster1",
+        "WatchSupervisor/cluster1",
+        "ChangeDetector/cluster1",
+    ];
     assert_eq!(world.deps.registry.leftovers(), permanent);
     for name in ["a", "b"] {
         world
@@ -171,6 +175,7 @@ async fn each_work_has_exactly_one_actor() {
         [
             "ClusterAgent/cluster1",
             "WatchSupervisor/cluster1",
+            "ChangeDetector/cluster1",
             "ManifestWork/cluster1/a",
             "ManifestWork/cluster1/b"
         ]
@@ -326,6 +331,7 @@ async fn a_panic_while_a_work_stops_does_not_strand_it() {
     let names = [
         "ClusterAgent/cluster1",
         "WatchSupervisor/cluster1",
+        "ChangeDetector/cluster1",
         "ManifestWork/cluster1/w",
     ];
     let leftovers = || async { world.deps.registry.leftovers() };

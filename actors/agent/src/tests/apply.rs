@@ -380,7 +380,7 @@ async fn conditions_follow_the_generation() {
 }
 
 #[actix::test]
-async fn drift_is_repaired_by_the_next_poll_and_idle_works_write_nothing() {
+async fn drift_is_repaired_and_idle_works_send_nothing() {
     let world = AgentFixture::start().await;
     world
         .create_work("w", workload([config_map("cm1", json!({"a": "b"}))]))
@@ -392,8 +392,7 @@ async fn drift_is_repaired_by_the_next_poll_and_idle_works_write_nothing() {
     world.spoke_gate.clear();
     world.polls(3).await;
     assert_eq!(world.hub_gate.requests(), [], "only the watch uses the hub");
-    assert_eq!(world.spoke_gate.writes(), []);
-    assert_eq!(world.spoke_gate.reads().len(), 1, "the object");
+    assert_eq!(world.spoke_gate.requests(), []);
 
     world
         .merge(cm("cm1"), json!({"data": {"a": "changed"}}))

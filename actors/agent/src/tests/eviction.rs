@@ -298,7 +298,7 @@ async fn a_deleted_record_is_recreated_before_the_next_poll() {
 }
 
 #[actix::test]
-async fn an_idle_work_does_not_read_its_record() {
+async fn a_poll_does_not_read_the_record() {
     let world = start_agent().await;
     world
         .create_work("w", workload([config_map("cm1", json!({}))]))
@@ -306,6 +306,8 @@ async fn an_idle_work_does_not_read_its_record() {
     world.settled("w").await;
     world.polls(2).await;
     world.spoke_gate.clear();
+    let annotation = json!({"metadata": {"annotations": {"other": "x"}}});
+    world.merge(cm("cm1"), annotation).await;
     world.polls(3).await;
     let reads = world.spoke_gate.reads();
     assert!(

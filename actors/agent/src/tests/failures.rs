@@ -481,9 +481,17 @@ async fn concurrent_works_avoid_conflicts_and_respect_the_worker_limit() {
     // Exclude the initial list of records, which belongs to no work.
     world.polls(1).await;
     world.spoke_gate.clear();
-    world
-        .spoke_gate
-        .fail(|_, _| Some(Fault::Slow(Duration::from_millis(5))));
+    world.spoke_gate.fail_by_uri(|_, uri| {
+        // The change detector's lists take no worker.
+        let is_list = uri
+            .query()
+            .is_some_and(|it| it.contains("resourceVersion=0"));
+        Some(if is_list {
+            Fault::Broken
+        } else {
+            Fault::Slow(Duration::from_millis(5))
+        })
+    });
     for n in 0..100 {
         let name = format!("w{n}");
         world

@@ -127,10 +127,12 @@ async fn irrelevant_changes_write_nothing_and_a_flapping_value_is_rate_limited()
         .work_within(SOON, "w", |work| values(work, 0) == last)
         .await;
     // The clock also advances while a server is busy, so derive the limit from the elapsed time:
-    // two writes per second, plus a burst.
+    // two writes per second, a burst, and one for each pass that checks for drift.
     let took = started.elapsed();
     let writes = world.hub_gate.writes().len();
-    let limit = took.as_millis() / 500 + 15;
+    let passes = world.spoke_gate.requests().len();
+    assert!(passes <= 11, "{passes} passes, so they do not back off");
+    let limit = took.as_millis() / 500 + 11 + passes as u128;
     assert!(
         writes >= 10 && writes as u128 <= limit,
         "{writes} in {took:?}"

@@ -9,6 +9,8 @@
 //! - A refused watch is closed and retried with backoff. Narrower watches are tried in the meantime.
 //!   When one recovers, the other refused watches of its type are retried at once.
 //! - An informer is replaced if it missed a change, or if an area in its scope needs a list.
+//! - Free slots are lent to the [`ChangeDetector`](crate::ChangeDetector), and recalled as soon as
+//!   the plan needs them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,8 +31,9 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::informer_state::Event as InformerEvent;
+use super::loans::{Loan, Loans};
 use super::messages::{
-    ChangeLimits, ChangeMissed, RestartInformers, RestartScope, Subscribe, Unsubscribe,
+    Borrow, ChangeLimits, ChangeMissed, RestartInformers, RestartScope, Subscribe, Unsubscribe,
 };
 use super::notifier::{CoverageNotifier, WatchCoverage};
 use super::pool::{Informer, Pool};
@@ -67,6 +70,8 @@ pub struct WatchSupervisorState {
     pub open: usize,
     /// Informers that have synced and have an open request.
     pub connected: usize,
+    /// Slots that are lent to metadata watches of polled objects.
+    pub lent: usize,
     /// Watches waiting for a slot, next in line first.
     pub waiting: Vec<String>,
     /// Refused watches, with the API server's message.
@@ -85,6 +90,7 @@ pub struct WatchSupervisor {
     pub(super) subscriptions: SubscriptionRegistry,
     plan: WatchPlan,
     pub(super) pool: Pool,
+    loans: Loans,
     refusals: Refusals,
     notifier: CoverageNotifier,
     generation: u64,
@@ -115,6 +121,7 @@ impl WatchSupervisor {
             subscriptions: SubscriptionRegistry::default(),
             plan: WatchPlan::default(),
             pool: Pool::default(),
+            loans: Loans::default(),
             refusals: Refusals::default(),
             notifier: CoverageNotifier::new(),
             generation: 0,
@@ -165,9 +172,10 @@ impl WatchSupervisor {
     fn converge(&mut self, ctx: &mut Context<Self>) {
         let is_refused = |key: &WatchKey| self.refusals.get(key).is_some();
         let limit = self.limits.max_watches;
+        let loans = (self.loans.len(), self.loans.recall_beyond(self.lendable()));
         let steps = self
             .pool
-            .steps_toward(&self.plan.watches, limit, is_refused);
+            .steps_toward(&self.plan.watches, limit, loans, is_refused);
         for id in steps.close {
             self.close(id, ctx);
         }
@@ -178,6 +186,26 @@ impl WatchSupervisor {
             self.refusals.postpone(&key);
         }
         self.publish(ctx);
+    }
+
+    /// Returns how many slots may be lent in total.
+    fn lendable(&self) -> usize {
+        let needed = self.pool.slots_for(&self.plan.watches);
+        let free = self.limits.max_watches.saturating_sub(needed);
+        free.min(self.limits.max_poll_watches)
+    }
+
+    /// Frees the slot of a loan once its request has been dropped.
+    fn await_return(&self, id: u64, ctx: &mut Context<Self>) {
+        let returned = self.loans.returned(id);
+        let closed = wrap_future::<_, Self>(async move {
+            returned.await;
+            tokio::time::sleep(CLOSE_DELAY).await;
+        });
+        ctx.spawn(closed.map(move |(), actor, ctx| {
+            actor.loans.remove(id);
+            actor.dispatch(Event::PoolChanged, ctx);
+        }));
     }
 
     fn open(&mut self, key: WatchKey, ctx: &Context<Self>) {
@@ -238,6 +266,7 @@ impl WatchSupervisor {
             waiting.len(),
             refused.len(),
         );
+        metrics::lent(&self.deps.cluster, self.loans.len());
         // Later entries override earlier ones.
         let watches = refused.chain(waiting).chain(self.pool.coverage());
         let watches = watches.map(|(key, coverage)| (key.clone(), coverage));
@@ -321,6 +350,9 @@ impl Actor for WatchSupervisor {
         for id in self.pool.closing() {
             self.close(id, ctx);
         }
+        for id in self.loans.ids() {
+            self.await_return(id, ctx);
+        }
         ctx.run_interval(HEALTH_CHECK_INTERVAL, |actor, ctx| {
             if actor.pool.check_health(&actor.deps) {
                 actor.dispatch(Event::HealthChanged, ctx);
@@ -363,6 +395,20 @@ impl Handler<Unsubscribe> for WatchSupervisor {
             informer.unsubscribe(Arc::clone(&ended));
         }
         self.dispatch(Event::SubscriptionsChanged, ctx);
+    }
+}
+
+impl Handler<Borrow> for WatchSupervisor {
+    type Result = Option<Loan>;
+
+    fn handle(&mut self, _: Borrow, ctx: &mut Self::Context) -> Self::Result {
+        if self.loans.len() >= self.lendable() || self.state == State::Stopping {
+            return None;
+        }
+        let (id, loan) = self.loans.lend();
+        self.await_return(id, ctx);
+        metrics::lent(&self.deps.cluster, self.loans.len());
+        Some(loan)
     }
 }
 
@@ -470,6 +516,7 @@ impl Handler<Snapshot> for WatchSupervisor {
             max_watches: self.limits.max_watches,
             open: self.pool.len(),
             connected: self.pool.connected(),
+            lent: self.loans.len(),
             waiting: self.plan.waiting.iter().map(ToString::to_string).collect(),
             refused: refusals
                 .map(|(key, refusal)| (key.to_string(), refusal.message.to_string()))
@@ -491,6 +538,7 @@ impl Handler<Stop> for WatchSupervisor {
         };
         Box::pin(wrap_future::<_, Self>(stopped).map(|(), actor, ctx| {
             metrics::state(&actor.deps.cluster, 0, actor.limits.max_watches, 0, 0);
+            metrics::lent(&actor.deps.cluster, 0);
             ctx.stop();
         }))
     }

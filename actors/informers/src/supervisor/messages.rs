@@ -5,6 +5,7 @@ use std::sync::Arc;
 use actix::Message;
 use muster_core::watch_plan::WatchLimits;
 
+use super::loans::Loan;
 use crate::coverage::Coverage;
 use crate::object::ObjectPath;
 use crate::subscription::Subscription;
@@ -23,6 +24,11 @@ pub(crate) struct Unsubscribe(pub(crate) Arc<Subscription>);
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub(crate) struct ChangeMissed(pub(crate) ObjectPath);
+
+/// Asks for a slot that no informer needs.
+#[derive(Debug, Message)]
+#[rtype(result = "Option<Loan>")]
+pub(crate) struct Borrow;
 
 /// Replaces the limits, with immediate effect.
 #[derive(Debug, Clone, Copy, Message)]

@@ -2,6 +2,7 @@
 
 mod actor;
 mod informer_state;
+mod loans;
 mod messages;
 mod notifier;
 mod pool;
@@ -12,5 +13,5 @@ mod state;
 pub(crate) mod tests;
 
 pub use actor::{WatchSupervisor, WatchSupervisorState};
+pub(crate) use messages::{Borrow, ChangeMissed, Subscribe, Unsubscribe};
 pub use messages::{ChangeLimits, RestartInformers, RestartScope};
-pub(crate) use messages::{ChangeMissed, Subscribe, Unsubscribe};

@@ -202,11 +202,20 @@ impl Pool {
         changed
     }
 
-    /// Decides which informers to open and close, without ever exceeding `limit`.
+    /// Returns the number of slots that it takes to reach a plan without closing anything first.
+    pub(super) fn slots_for(&self, plan: &[WatchKey]) -> usize {
+        let current = self.iter().filter(|informer| informer.state.is_current());
+        let current: BTreeSet<_> = current.map(|informer| &informer.key).collect();
+        self.len() + plan.iter().filter(|key| !current.contains(key)).count()
+    }
+
+    /// Decides which informers to open and close, without ever exceeding `limit`. Of the slots,
+    /// `lent` are not free, and `returning` of those soon will be.
     pub(super) fn steps_toward(
         &self,
         plan: &[WatchKey],
         limit: usize,
+        (lent, returning): (usize, usize),
         is_refused: impl Fn(&WatchKey) -> bool,
     ) -> Steps {
         let planned: BTreeSet<_> = plan.iter().collect();
@@ -232,10 +241,12 @@ impl Pool {
             .iter()
             .filter(|key| !staying.contains_key(key))
             .cloned();
-        let free = limit.saturating_sub(self.len());
+        let free = limit.saturating_sub(self.len() + lent);
         let open: Vec<_> = missing.by_ref().take(free).collect();
+        let soon_returned = returning.min(limit.saturating_sub(self.len() + open.len()));
         // Never close a working informer to retry a watch that will probably be refused again.
-        let (postpone, blocked): (Vec<_>, Vec<_>) = missing.partition(is_refused);
+        let (postpone, blocked): (Vec<_>, Vec<_>) =
+            missing.skip(soon_returned).partition(is_refused);
 
         // Free a few slots at a time, so that most objects stay watched during a full restart.
         let kept = needed

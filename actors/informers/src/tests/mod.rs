@@ -321,6 +321,7 @@ async fn changing_widen_after_replaces_all_informers() {
     let limits = WatchLimits {
         max_watches: 8,
         widen_after: 3,
+        ..WatchLimits::default()
     };
     world.supervisor.send(ChangeLimits(limits)).await.unwrap();
     // The shared watch keeps its scope, but is replaced like all others.

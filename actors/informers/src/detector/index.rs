@@ -1,0 +1,539 @@
+//! What each reader has read, what the cluster is known to have, and whether the two differ.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use muster_core::watch_plan::{Demand, Resource, Scope, WatchKey};
+use muster_workqueue::Coalescer;
+use tokio::time::Instant;
+
+use super::stamp::Stamp;
+use crate::object::ObjectPath;
+
+/// Which changes of an object cannot wait for the reader's next poll.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Concern {
+    /// None, because the reader watches the object. Polls only check on that watch.
+    Watched,
+    /// None.
+    Nothing,
+    /// Its deletion.
+    Existence,
+    /// Its deletion, and any change outside its status.
+    Content,
+}
+
+/// An object as a reader has found it.
+#[derive(Debug, Clone)]
+pub struct ObjectRead {
+    /// The object.
+    pub path: ObjectPath,
+    /// Its state, or `None` if it does not exist.
+    pub stamp: Option<Stamp>,
+    /// Which changes are urgent.
+    pub concern: Concern,
+}
+
+/// All objects of one reader.
+#[derive(Debug)]
+pub struct Reads {
+    /// Identifies these reads in their verdicts.
+    pub serial: u64,
+    /// A time before the first of the reads.
+    pub started: Instant,
+    /// The objects.
+    pub objects: Vec<ObjectRead>,
+}
+
+/// Whether a reader has to read again, in order of urgency.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Verdict {
+    /// Polls would find nothing. Another verdict follows when that may no longer be true.
+    Unchanged,
+    /// An object has changed, or may have. The next poll must take place.
+    Changed,
+    /// A change meets a [`Concern`].
+    Drifted,
+    /// The list of a poll round has found a change, so the poll must take place now.
+    Due,
+}
+
+/// The latest state that a list or a watch has shown.
+#[derive(Debug, Clone, Copy)]
+struct Seen {
+    stamp: Option<Stamp>,
+    /// The last version that may have changed more than the status.
+    drifted_in: u64,
+    at: Instant,
+}
+
+#[derive(Debug)]
+struct Reading {
+    reader: u64,
+    stamp: Option<Stamp>,
+    concern: Concern,
+}
+
+impl Reading {
+    fn verdict(&self, seen: Seen, started: Instant) -> Verdict {
+        let drifted = match (self.stamp, seen.stamp) {
+            (None, None) => return Verdict::Unchanged,
+            (Some(read), Some(now)) if now.version == read.version => return Verdict::Unchanged,
+            (Some(read), Some(now)) if now.version > read.version => {
+                self.concern == Concern::Content && seen.drifted_in > read.version
+            }
+            // The versions do not tell which state is newer, but the times may.
+            _ if seen.at < started => return Verdict::Unchanged,
+            (_, None) => matches!(self.concern, Concern::Existence | Concern::Content),
+            (_, Some(_)) => false,
+        };
+        if drifted {
+            Verdict::Drifted
+        } else {
+            Verdict::Changed
+        }
+    }
+}
+
+#[derive(Debug)]
+struct Object {
+    /// Events before this time were dropped, because the object had no reader.
+    since: Instant,
+    seen: Option<Seen>,
+    /// Never empty.
+    readings: Vec<Reading>,
+}
+
+impl Object {
+    fn observe(&mut self, stamp: Option<Stamp>, readers: &mut Readers, is_poll: bool) {
+        let (before, drifted_in) = match self.seen {
+            Some(seen) => (seen.stamp, seen.drifted_in),
+            None => (self.readings[0].stamp, 0),
+        };
+        let content = before.and_then(|before| before.content);
+        let drift = stamp.filter(|now| content.is_none() || now.content != content);
+        let seen = Seen {
+            stamp,
+            drifted_in: drift.map_or(drifted_in, |now| now.version),
+            at: Instant::now(),
+        };
+        self.seen = Some(seen);
+        for reading in &self.readings {
+            readers.raise(reading.reader, is_poll, |at| reading.verdict(seen, at));
+        }
+    }
+}
+
+/// The objects of one type in one namespace.
+#[derive(Debug, Default)]
+struct Group {
+    objects: HashMap<Arc<str>, Object>,
+    /// The number of readings that have no watch of their own.
+    polled: usize,
+}
+
+#[derive(Debug)]
+struct Reader {
+    serial: u64,
+    started: Instant,
+    paths: Box<[ObjectPath]>,
+    verdict: Verdict,
+}
+
+#[derive(Debug, Default)]
+struct Readers {
+    by_id: HashMap<u64, Reader>,
+    /// The serial and the verdict to send to each reader.
+    unsent: Coalescer<u64, (u64, Verdict)>,
+}
+
+impl Readers {
+    /// Replaces a reader's verdict with a more urgent one. `judge` gets the start of its reads.
+    fn raise(&mut self, id: u64, is_poll: bool, judge: impl FnOnce(Instant) -> Verdict) {
+        let Some(reader) = self.by_id.get_mut(&id) else {
+            return;
+        };
+        let verdict = judge(reader.started);
+        if verdict > reader.verdict {
+            // A reader with another verdict is already polling by itself.
+            let is_due = is_poll && reader.verdict == Verdict::Unchanged;
+            reader.verdict = if is_due { Verdict::Due } else { verdict };
+            self.unsent.push(id, (reader.serial, reader.verdict));
+        }
+    }
+}
+
+/// The reads of all readers of one cluster.
+#[derive(Debug, Default)]
+pub(super) struct Index {
+    types: HashMap<Resource, HashMap<Arc<str>, Group>>,
+    readers: Readers,
+}
+
+impl Index {
+    /// Replaces the reads of a reader, and judges them. `is_covered` tells whether a working source
+    /// reports an object's changes. Returns whether [`Self::demands`] may have changed.
+    pub(super) fn track(
+        &mut self,
+        id: u64,
+        reads: Reads,
+        is_covered: impl Fn(&ObjectPath) -> bool,
+    ) -> bool {
+        let previous = self.readers.by_id.remove(&id).map(|reader| reader.paths);
+        let previous = previous.unwrap_or_default();
+        let polled_before = self.remove_readings(id, &previous);
+        let (mut verdict, mut polled, mut added) = (Verdict::Unchanged, 0, false);
+        let mut paths = Vec::with_capacity(reads.objects.len());
+        for mut read in reads.objects {
+            let covered = is_covered(&read.path);
+            let group = self.group_for(&mut read.path);
+            let is_polled = usize::from(read.concern != Concern::Watched);
+            group.polled += is_polled;
+            polled += is_polled;
+            let object = group.objects.entry(Arc::clone(&read.path.name));
+            let object = object.or_insert_with(|| {
+                added = true;
+                Object {
+                    since: Instant::now(),
+                    seen: None,
+                    readings: Vec::with_capacity(1),
+                }
+            });
+            if !covered || object.since >= reads.started {
+                verdict = verdict.max(Verdict::Changed);
+            }
+            let reading = Reading {
+                reader: id,
+                stamp: read.stamp,
+                concern: read.concern,
+            };
+            if let Some(seen) = object.seen {
+                verdict = verdict.max(reading.verdict(seen, reads.started));
+            }
+            object.readings.push(reading);
+            paths.push(read.path);
+        }
+        let reader = Reader {
+            serial: reads.serial,
+            started: reads.started,
+            paths: paths.into(),
+            verdict,
+        };
+        self.readers.by_id.insert(id, reader);
+        self.readers.unsent.push(id, (reads.serial, verdict));
+        self.prune(&previous) || added || polled != polled_before
+    }
+
+    /// Returns the group of an object, and makes `path` share the group's allocations.
+    fn group_for(&mut self, path: &mut ObjectPath) -> &mut Group {
+        let namespaces = self.types.entry(path.resource.clone());
+        path.resource = namespaces.key().clone();
+        let group = namespaces.or_default().entry(Arc::clone(&path.namespace));
+        path.namespace = Arc::clone(group.key());
+        group.or_default()
+    }
+
+    /// Forgets a reader.
+    pub(super) fn untrack(&mut self, id: u64) {
+        self.readers.unsent.remove(&id);
+        if let Some(reader) = self.readers.by_id.remove(&id) {
+            self.remove_readings(id, &reader.paths);
+            self.prune(&reader.paths);
+        }
+    }
+
+    /// Returns how many of the removed readings were polled. [`Self::prune`] must follow.
+    fn remove_readings(&mut self, id: u64, paths: &[ObjectPath]) -> usize {
+        let mut polled = 0;
+        for path in paths {
+            let namespaces = self.types.get_mut(&path.resource);
+            if let Some(group) = namespaces.and_then(|all| all.get_mut(&path.namespace))
+                && let Some(object) = group.objects.get_mut(&path.name)
+                && let Some(at) = object.readings.iter().position(|it| it.reader == id)
+                && object.readings.swap_remove(at).concern != Concern::Watched
+            {
+                group.polled -= 1;
+                polled += 1;
+            }
+        }
+        polled
+    }
+
+    /// Removes the objects that have no reader left. Returns whether there were any.
+    fn prune(&mut self, paths: &[ObjectPath]) -> bool {
+        let mut pruned = false;
+        for path in paths {
+            if let Some(namespaces) = self.types.get_mut(&path.resource)
+                && let Some(Group { objects, .. }) = namespaces.get_mut(&path.namespace)
+                && objects
+                    .get(&path.name)
+                    .is_some_and(|object| object.readings.is_empty())
+            {
+                pruned = true;
+                objects.remove(&path.name);
+                if objects.is_empty() {
+                    namespaces.remove(&path.namespace);
+                }
+                if namespaces.is_empty() {
+                    self.types.remove(&path.resource);
+                }
+            }
+        }
+        pruned
+    }
+
+    /// Handles a watch event. `stamp` is `None` for a deletion.
+    pub(super) fn changed(&mut self, resource: &Resource, place: [&str; 2], stamp: Option<Stamp>) {
+        let [namespace, name] = place;
+        let group = self.types.get_mut(resource);
+        let group = group.and_then(|namespaces| namespaces.get_mut(namespace));
+        if let Some(object) = group.and_then(|group| group.objects.get_mut(name)) {
+            object.observe(stamp, &mut self.readers, false);
+        }
+    }
+
+    /// Handles the list of a scope. `find` looks up a namespace and a name in it.
+    pub(super) fn listed(
+        &mut self,
+        key: &WatchKey,
+        is_poll: bool,
+        find: impl Fn(&str, &str) -> Option<Stamp>,
+    ) {
+        self.each_in(key, |namespace, name, object, readers| {
+            object.observe(find(namespace, name), readers, is_poll);
+        });
+    }
+
+    /// Makes the readers of a scope poll, because its changes are no longer detected.
+    pub(super) fn lost(&mut self, key: &WatchKey, is_poll: bool) {
+        self.each_in(key, |_, _, object, readers| {
+            for reading in &object.readings {
+                readers.raise(reading.reader, is_poll, |_| Verdict::Changed);
+            }
+        });
+    }
+
+    /// Makes all readers poll.
+    pub(super) fn lost_all(&mut self) {
+        for id in self.readers.by_id.keys().copied().collect::<Vec<_>>() {
+            self.readers.raise(id, false, |_| Verdict::Changed);
+        }
+    }
+
+    fn each_in(
+        &mut self,
+        key: &WatchKey,
+        mut visit: impl FnMut(&str, &str, &mut Object, &mut Readers),
+    ) {
+        let Some(namespaces) = self.types.get_mut(&key.resource) else {
+            return;
+        };
+        let mut visit_group = |namespace: &str, group: &mut Group| {
+            for (name, object) in &mut group.objects {
+                if key.scope.covers(namespace, name) {
+                    visit(namespace, name, object, &mut self.readers);
+                }
+            }
+        };
+        match &key.scope {
+            Scope::Cluster => {
+                for (namespace, group) in namespaces {
+                    visit_group(namespace, group);
+                }
+            }
+            Scope::Namespace(namespace) | Scope::Object { namespace, .. } => {
+                if let Some(group) = namespaces.get_mut(namespace) {
+                    visit_group(namespace, group);
+                }
+            }
+        }
+    }
+
+    /// Takes the verdicts to send, each with its reader and the serial of its reads.
+    pub(super) fn take_verdicts(&mut self) -> Coalescer<u64, (u64, Verdict)> {
+        std::mem::take(&mut self.readers.unsent)
+    }
+
+    /// Queues a verdict again that could not be sent.
+    pub(super) fn requeue_verdict(&mut self, id: u64, verdict: (u64, Verdict)) {
+        self.readers.unsent.push(id, verdict);
+    }
+
+    /// Summarizes the objects as input for the watch plan. The largest groups go first, and only a
+    /// single object can have a scope of its own.
+    pub(super) fn demands(&self) -> Vec<Demand> {
+        let mut demands = Vec::new();
+        for (resource, namespaces) in &self.types {
+            demands.extend(namespaces.iter().map(|(namespace, Group { objects, .. })| {
+                let single = objects.keys().next().filter(|_| objects.len() == 1);
+                Demand {
+                    resource: resource.clone(),
+                    namespace: Arc::clone(namespace),
+                    since: u64::MAX - objects.len() as u64,
+                    objects: objects.len(),
+                    names: single.cloned().into_iter().collect(),
+                    whole: false,
+                }
+            }));
+        }
+        demands
+    }
+
+    /// Returns the number of objects in a planned scope, and whether any of them is polled.
+    pub(super) fn size_of(&self, key: &WatchKey) -> (usize, bool) {
+        let add = |(objects, polled), group: &Group| {
+            (objects + group.objects.len(), polled || group.polled > 0)
+        };
+        let namespaces = self.types.get(&key.resource).into_iter();
+        match &key.scope {
+            Scope::Cluster => namespaces.flat_map(HashMap::values).fold((0, false), add),
+            Scope::Namespace(namespace) | Scope::Object { namespace, .. } => namespaces
+                .filter_map(|all| all.get(namespace))
+                .fold((0, false), add),
+        }
+    }
+
+    /// Returns the number of readers, and how many of them have no reason to poll.
+    pub(super) fn count_readers(&self) -> (usize, usize) {
+        let readers = self.readers.by_id.values();
+        let settled = readers.filter(|reader| reader.verdict == Verdict::Unchanged);
+        (self.readers.by_id.len(), settled.count())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::Concern::{Content, Existence, Nothing, Watched};
+    use super::Verdict::{Changed, Drifted, Due, Unchanged};
+    use super::*;
+
+    const READER: u64 = 7;
+
+    fn maps() -> Resource {
+        Resource::new("", "v1", "configmaps")
+    }
+
+    fn everywhere() -> WatchKey {
+        WatchKey {
+            resource: maps(),
+            scope: Scope::Cluster,
+        }
+    }
+
+    /// `content` 0 stands for a kind without a generation, and `version` 0 for no object.
+    fn stamp(version: u64, content: u64) -> Option<Stamp> {
+        let content = (content > 0).then_some(content);
+        (version > 0).then_some(Stamp { version, content })
+    }
+
+    fn reads(stamp: Option<Stamp>, concern: Concern) -> Reads {
+        let path = ObjectPath {
+            resource: maps(),
+            namespace: "a".into(),
+            name: "web".into(),
+        };
+        Reads {
+            serial: 1,
+            started: Instant::now(),
+            objects: vec![ObjectRead {
+                path,
+                stamp,
+                concern,
+            }],
+        }
+    }
+
+    fn verdict(index: &mut Index) -> Option<Verdict> {
+        index.take_verdicts().pop().map(|(_, (_, verdict))| verdict)
+    }
+
+    async fn later() {
+        tokio::time::advance(Duration::from_millis(1)).await;
+    }
+
+    /// Returns an index whose only reader has read its object twice.
+    async fn settled(stamp: Option<Stamp>, concern: Concern) -> Index {
+        let mut index = Index::default();
+        assert!(index.track(READER, reads(stamp, concern), |_| true));
+        assert_eq!(verdict(&mut index), Some(Changed), "events were dropped");
+        later().await;
+        assert!(!index.track(READER, reads(stamp, concern), |_| true));
+        assert_eq!(verdict(&mut index), Some(Unchanged));
+        index
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_event_is_judged_by_the_concern() {
+        let cases = [
+            (stamp(5, 1), Content, stamp(5, 1), None),
+            (stamp(5, 1), Content, stamp(6, 1), Some(Changed)),
+            (stamp(5, 1), Content, stamp(6, 2), Some(Drifted)),
+            (stamp(5, 0), Content, stamp(6, 0), Some(Drifted)),
+            (stamp(5, 1), Content, None, Some(Drifted)),
+            // The cluster may have been restored from a backup.
+            (stamp(5, 1), Content, stamp(4, 1), Some(Changed)),
+            (stamp(5, 1), Existence, stamp(6, 2), Some(Changed)),
+            (stamp(5, 1), Existence, None, Some(Drifted)),
+            (stamp(5, 1), Nothing, None, Some(Changed)),
+            (stamp(5, 1), Watched, stamp(6, 2), Some(Changed)),
+            (None, Nothing, None, None),
+            (None, Nothing, stamp(6, 1), Some(Changed)),
+        ];
+        for (read, concern, event, expected) in cases {
+            let mut index = settled(read, concern).await;
+            index.changed(&maps(), ["a", "other"], stamp(9, 9));
+            index.changed(&maps(), ["a", "web"], event);
+            assert_eq!(verdict(&mut index), expected, "{concern:?} {event:?}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_change_between_a_read_and_its_tracking_is_not_lost() {
+        let mut index = settled(stamp(5, 1), Content).await;
+        let read = reads(stamp(6, 1), Content);
+        index.changed(&maps(), ["a", "web"], stamp(7, 2));
+        index.changed(&maps(), ["a", "web"], stamp(8, 2));
+        index.track(READER, read, |_| true);
+        assert_eq!(verdict(&mut index), Some(Drifted));
+        // Its own repair.
+        index.changed(&maps(), ["a", "web"], stamp(9, 3));
+        index.track(READER, reads(stamp(9, 3), Content), |_| true);
+        assert_eq!(verdict(&mut index), Some(Unchanged));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_object_that_is_deleted_before_each_list_is_noticed_each_time() {
+        let mut index = settled(stamp(5, 0), Content).await;
+        for version in [6, 7] {
+            index.listed(&everywhere(), true, |_, _| None);
+            assert_eq!(verdict(&mut index), Some(Due));
+            later().await;
+            index.track(READER, reads(stamp(version, 0), Content), |_| true);
+            assert_eq!(verdict(&mut index), Some(Unchanged));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn readers_poll_without_a_working_source() {
+        let mut index = settled(stamp(5, 1), Content).await;
+        index.lost(&everywhere(), false);
+        assert_eq!(verdict(&mut index), Some(Changed));
+        index.listed(&everywhere(), true, |_, _| stamp(6, 1));
+        assert_eq!(verdict(&mut index), None, "it already has its own timer");
+        index.track(READER, reads(stamp(6, 1), Content), |_| false);
+        assert_eq!(verdict(&mut index), Some(Changed));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_object_is_kept_until_its_last_reader_leaves() {
+        let mut index = settled(stamp(5, 1), Content).await;
+        index.track(8, reads(stamp(5, 1), Watched), |_| true);
+        assert_eq!(index.size_of(&everywhere()), (1, true));
+        index.untrack(READER);
+        assert_eq!(index.size_of(&everywhere()), (1, false));
+        index.untrack(8);
+        assert!(index.types.is_empty() && index.take_verdicts().is_empty());
+    }
+}
