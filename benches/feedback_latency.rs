@@ -17,7 +17,7 @@ use futures::{FutureExt, StreamExt, TryStreamExt};
 use k8s_openapi::api::apps::v1::Deployment;
 use kube::api::{ListParams, Patch, PatchParams, PostParams, WatchEvent, WatchParams};
 use kube::{Api, Client, Resource};
-use muster_agent::{AgentDeps, AgentSettings, ClusterAgent};
+use muster_agent::ClusterAgent;
 use muster_api::replicaset::ManifestWorkReplicaSet;
 use muster_api::work::ManifestWork;
 use serde::de::DeserializeOwned;
@@ -36,6 +36,8 @@ use crate::support::{fixtures, slow};
 
 /// The goal in one process: p50 in ms, for all of the way.
 const MAX_P50: f64 = 0.2;
+/// The goals beside the floor: how many times as long its p50 and p99 may take.
+const MAX_OF_FLOOR: [f64; 2] = [1.5, 2.0];
 const ROUNDS: usize = sized(5, 2);
 /// Clusters, which is also changes a second over all of them: each work changes once a second.
 const CLUSTERS: [usize; 2] = [sized(10, 2), sized(100, 4)];
@@ -89,22 +91,9 @@ impl System {
         for index in 0..clusters {
             let spoke = servers::spoke_api().await?.client();
             deployments.push(Api::namespaced(spoke.clone(), "default"));
-            agents.push(muster_agent::start(AgentDeps {
-                cluster: cluster(index).into(),
-                hub: hub.client.clone(),
-                hub_link: None,
-                hub_id: "loopback".to_owned(),
-                agent_id: None,
-                rules: None,
-                spoke,
-                settings: AgentSettings {
-                    poll_interval,
-                    ..AgentSettings::default()
-                },
-                io: hub.deps.io.clone(),
-                registry: hub.deps.registry.clone(),
-                health: hub.deps.health.clone(),
-            }));
+            let mut deps = hub.agent_deps(index, spoke);
+            deps.settings.poll_interval = poll_interval;
+            agents.push(muster_agent::start(deps));
         }
         let mut template = fixtures::work_spec("web", "default");
         template["manifestConfigs"][0]["feedbackScrapeType"] = json!(scrape);
@@ -323,7 +312,7 @@ const SHARES: [(&str, f64); 2] = [("p50", 0.5), ("p99", 0.99)];
 
 fn params(clusters: usize) -> Value {
     json!({"clusters": clusters, "changes_per_s": clusters, "changes_per_s_and_work": 1,
-        "coalesce_ms": 20})
+        "coalesce_ms": 5})
 }
 
 /// The goal applies to the median of the whole path, and so to its first leg too.
@@ -345,7 +334,7 @@ async fn watched(report: &mut Report, clusters: usize) -> Result<()> {
     }
     let params = params(clusters);
     for (stage, place) in STAGES.into_iter().enumerate() {
-        for ((name, share), ocm) in SHARES.into_iter().zip(OCM_WATCH) {
+        for (at, (name, share)) in SHARES.into_iter().enumerate() {
             let each = |rounds: &[[Vec<f64>; 2]]| -> Vec<f64> {
                 let latencies = rounds.iter().map(|round| percentile(&round[stage], share));
                 latencies.collect()
@@ -358,12 +347,15 @@ async fn watched(report: &mut Report, clusters: usize) -> Result<()> {
             let value = all(&ours);
             let what = format!("spoke change to {place}, {name}, {clusters} clusters, watched");
             let baseline = "bare watches and bare patches through API servers alike, same run";
-            let figure = Figure::new("P1", what, value, "ms")
+            let figure = Figure::new("P1", &*what, value, "ms")
                 .in_rounds(all(&floors), baseline, ratio)
                 .params(params.clone())
                 .params(json!({"changes_per_round": ROUND * clusters,
-                    "ocm_watch_to_work_status_recorded_ms": ocm}));
+                    "ocm_watch_to_work_status_recorded_ms": OCM_WATCH[at]}));
             report.add(judged(figure, share, value));
+            let of_floor = ratio.median.recip();
+            let figure = Figure::new("P1", format!("{what}, beside the floor"), of_floor, "times");
+            report.add(figure.met_in_full(of_floor <= MAX_OF_FLOOR[at]));
         }
     }
     Ok(())

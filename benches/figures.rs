@@ -8,14 +8,17 @@ mod event_hub;
 mod event_resync;
 mod event_throughput;
 mod feedback;
+mod feedback_burst;
 mod feedback_latency;
 mod idle_agent;
 mod irrelevant_changes;
 mod mailbox;
+mod many_agents;
 mod real_agent;
 mod rollout;
 mod rule_sinks;
 mod rules;
+mod spec_delivery;
 mod status_event;
 mod status_latency;
 mod support;
@@ -46,14 +49,17 @@ fn main() -> Result<()> {
         Some("event_resync") => event_resync::run(),
         Some("event_throughput") => event_throughput::run(),
         Some("feedback") => feedback::run(),
+        Some("feedback_burst") => feedback_burst::run(),
         Some("feedback_latency") => feedback_latency::run(),
         Some("idle_agent") => idle_agent::run(),
         Some("irrelevant_changes") => irrelevant_changes::run(),
         Some("mailbox") => mailbox::run(),
+        Some("many_agents") => many_agents::run(),
         Some("real_agent") => real_agent::run(),
         Some("rollout") => rollout::run(),
         Some("rule_sinks") => rule_sinks::run(),
         Some("rules") => rules::run(),
+        Some("spec_delivery") => spec_delivery::run(),
         Some("status_event") => {
             status_event::run();
             Ok(())

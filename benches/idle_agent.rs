@@ -7,10 +7,9 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use muster_hub::register_cluster;
 use serde_json::json;
 
-use crate::support::agent::{CLUSTER, KUBECONFIGS};
+use crate::support::agent::Servers;
 use crate::support::figure::{Figure, Report};
 use crate::support::idle::{
     Backend, IDLE_POLL, Load, Measured, WINDOW, WINDOW_WITHOUT, measure, windows_in,
@@ -46,16 +45,9 @@ pub(crate) fn run() -> Result<()> {
     servers::block_on(async {
         let mut report = Report::start();
         let calibration = Calibration::measure();
-        let (hub, spoke) = (servers::hub_api().await?, servers::spoke_api().await?);
-        register_cluster(&hub.client(), CLUSTER, &[].into()).await?;
-        let served = [servers::serve(&hub).await?, servers::serve(&spoke).await?];
-        let dir = tempfile::tempdir()?;
-        for (name, serving) in KUBECONFIGS.into_iter().zip(&served) {
-            let kubeconfig = serde_json::to_string(&serving.kubeconfig())?;
-            std::fs::write(dir.path().join(name), kubeconfig)?;
-        }
-        let backend = Backend::Embedded { hub, spoke };
-        let measured = measure(&backend, dir.path(), LOAD).await?;
+        let servers = Servers::start(servers::spoke_api().await?).await?;
+        let (hub, spoke) = (servers.hub.clone(), servers.spoke.clone());
+        let measured = measure(&Backend::Embedded { hub, spoke }, servers.dir(), LOAD).await?;
         report_memory(&mut report, &measured);
         report_idle(&mut report, &measured, calibration);
         Ok(())

@@ -15,11 +15,10 @@ use k8s_openapi::api::apps::v1::Deployment;
 use kube::api::{ListParams, Patch, PatchParams, PostParams};
 use kube::{Api, Client};
 use muster_api::work::ManifestWork;
-use muster_hub::register_cluster;
 use serde_json::{Value, json};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
-use crate::support::agent::{Agent, CLUSTER, KUBECONFIGS};
+use crate::support::agent::{Agent, CLUSTER, Servers};
 use crate::support::figure::{Figure, Report};
 use crate::support::fixtures;
 use crate::support::machine::Calibration;
@@ -55,25 +54,19 @@ pub(crate) fn run() -> Result<()> {
     servers::block_on(async {
         let mut report = Report::start();
         let calibration = Calibration::measure();
-        let (hub, spoke) = (servers::hub_api().await?, servers::spoke_api().await?);
-        register_cluster(&hub.client(), CLUSTER, &[].into()).await?;
-        let served = [servers::serve(&hub).await?, servers::serve(&spoke).await?];
-        let dir = tempfile::tempdir()?;
-        for (name, serving) in KUBECONFIGS.into_iter().zip(&served) {
-            let kubeconfig = serde_json::to_string(&serving.kubeconfig())?;
-            std::fs::write(dir.path().join(name), kubeconfig)?;
-        }
+        let servers = Servers::start(servers::spoke_api().await?).await?;
+        let (hub, spoke) = (&servers.hub, &servers.spoke);
         let requests = || {
-            let at_hub = Requests::of_embedded("hub", &hub);
-            at_hub.and(Requests::of_embedded("spoke", &spoke))
+            let at_hub = Requests::of_embedded("hub", hub);
+            at_hub.and(Requests::of_embedded("spoke", spoke))
         };
         // The bench's own requests do not count.
         let works = Api::namespaced(hub.uncounted_client(), CLUSTER);
         let mut world = Fixture {
             works,
             spoke: spoke.uncounted_client(),
-            agent: Agent::start(dir.path(), NEVER)?,
-            bare: Watcher::start(Kind::Values, dir.path())?,
+            agent: Agent::start(servers.dir(), NEVER)?,
+            bare: Watcher::start(Kind::Values, servers.dir())?,
             ready: 3,
         };
         world.load().await?;

@@ -1,24 +1,23 @@
-//! P12, P13: what an idle agent costs whose works have five manifests each, and what it asks a
-//! real kube-apiserver for, which is its hub and its cluster at once.
+//! P12, P13: what an idle agent with 10,000 manifests costs, and what it asks a real kube-apiserver
+//! for, which is its hub and its cluster at once.
 //!
-//! The aim is that an idle agent writes nothing and reads only what its polls are for. The server
-//! counts (`apiserver_request_total`), not the agent. No controller runs beside it: the bench makes
-//! Deployments ready. Where this machine has no kube-apiserver, that is said and there are no
+//! The aim is that an idle agent neither reads nor writes, and still repairs drift at once. The
+//! server counts (`apiserver_request_total`), not the agent. No controller runs beside it: the bench
+//! makes Deployments ready. Where this machine has no kube-apiserver, that is said and there are no
 //! figures.
 //!
 //! Upstream's numbers, recorded on such a server, are for works of one Deployment each.
 
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use muster_hub::register_cluster;
 use serde_json::{Value, json};
 
 use crate::support::agent::{CLUSTER, KUBECONFIGS};
 use crate::support::figure::{Figure, Report};
 use crate::support::idle::{Backend, IDLE_POLL, Load, Measured, WINDOW, measure, windows_in};
-use crate::support::machine::Calibration;
-use crate::support::requests::Kind;
+use crate::support::machine::{Calibration, millis};
 use crate::support::servers;
 use crate::support::size::sized;
 use crate::tests_support::{RealApiServer, Servers, install_definitions};
@@ -26,22 +25,17 @@ use crate::tests_support::{RealApiServer, Servers, install_definitions};
 /// Works that upstream's numbers were recorded with.
 const PEER_WORKS: usize = 1_000;
 const WORKS: usize = sized(PEER_WORKS, 20);
-/// Four ConfigMaps and a Deployment.
+/// Nine ConfigMaps and a Deployment.
 const LOAD: Load = Load {
     steps: &[WORKS],
-    manifests: 5,
-    // Some 450 reads a second, beside the writes: a shorter one would keep the server busy.
+    manifests: sized(10, 5),
     poll: IDLE_POLL,
 };
-/// The kinds of the manifests.
-const POLLED: [&str; 2] = ["configmaps", "deployments"];
 
 const HOUR: Duration = Duration::from_secs(60 * 60);
-/// The goal: one list per type and namespace and poll, and all works are in one namespace.
-const LISTS_A_POLL: f64 = 2.0;
-/// The goal until then: each manifest is read once. Polls in flight when the window begins and
-/// ends make up to a hundredth of difference.
-const MAX_READS: f64 = 1.01 * 5.0;
+/// The goals.
+const MAX_MINUTE_MILLIS: f64 = 50.0;
+const MAX_REPAIR: Duration = Duration::from_secs(1);
 
 const MIB: f64 = 1024.0 * 1024.0;
 
@@ -65,7 +59,7 @@ pub(crate) fn run() -> Result<()> {
         if let Some(measured) = measured? {
             let calibration = Calibration::measure();
             report_use(&mut report, &measured, calibration);
-            report_requests(&mut report, &measured)?;
+            report_requests(&mut report, &measured);
         }
         Ok(())
     })
@@ -91,21 +85,22 @@ fn report_use(report: &mut Report, measured: &Measured, calibration: Calibration
         "poll_interval_s": IDLE_POLL.as_secs()});
     let peer = "OCM work agent, poll mode, 1,000 works of one manifest, recorded";
     if let Some((_, bytes)) = measured.resident.last() {
-        let name = format!("agent with {WORKS} works of 5 manifests, real API server, resident");
+        let name = format!("agent with {}, real API server, resident", load());
         report.add(
             Figure::new("P12", name, *bytes as f64 / MIB, "MiB")
                 .beside_peer(112e6 / MIB, peer)
                 .params(params.clone())
-                .params(json!({"allocator": "system"})),
+                .params(json!({"allocator": "mimalloc"})),
         );
     }
-    let name = format!("CPU of an idle minute, {WORKS} works of 5 manifests");
+    let name = format!("CPU of an idle minute, {}", load());
     report.add(
         Figure::new("P13", name, measured.cpu, "ms")
             .beside_peer(
                 calibration.scaled(5_000.0),
                 format!("{peer}, scaled by calibration"),
             )
+            .met_in_full(measured.cpu <= MAX_MINUTE_MILLIS)
             .params(calibration.params())
             .params(params)
             .params(json!({"window_s": WINDOW.as_secs()})),
@@ -127,66 +122,47 @@ impl BesidePeer for Figure {
     }
 }
 
-/// Returns whether a poll caused this request.
-fn of_a_poll(kind: &Kind) -> bool {
-    kind.reads() && POLLED.contains(&kind.resource.as_str())
+fn load() -> String {
+    format!("{WORKS} works of {} manifests", LOAD.manifests)
 }
 
 #[allow(
     clippy::cast_precision_loss,
     reason = "requests of an hour are far below 2^52"
 )]
-fn report_requests(report: &mut Report, measured: &Measured) -> Result<()> {
+fn report_requests(report: &mut Report, measured: &Measured) {
     let Measured {
         requests, passes, ..
     } = measured;
     let params: Value = json!({"manifests_a_work": LOAD.manifests, "window_s": WINDOW.as_secs(),
-        "poll_interval_s": IDLE_POLL.as_secs(), "looks_in_window": passes,
+        "poll_interval_s": IDLE_POLL.as_secs(), "passes_in_window": passes,
         "requests_in_window": requests.params()});
     let in_hour = |count: u64| count as f64 * windows_in(HOUR, WINDOW);
 
-    let polls = requests.count(of_a_poll);
-    // Otherwise "no writes" would only mean that the counts are not read right.
-    ensure!(
-        *passes > 0 && polls > 0,
-        "the agent looked {passes} times at works, and the server counted {polls} reads for it"
-    );
     let writes = requests.count(|kind| !kind.reads());
-    let name = format!("writes of an idle hour, {WORKS} works of 5 manifests");
+    let name = format!("writes of an idle hour, {}", load());
     report.add(
         Figure::new("P13", name, in_hour(writes), "requests")
             .met_in_full(writes == 0)
             .params(params.clone()),
     );
     // A renewed watch is one request, however short the window is.
-    let is_watch = |kind: &Kind| kind.verb == "WATCH";
-    let others = requests.count(|kind| kind.reads() && !of_a_poll(kind) && !is_watch(kind));
-    let name = "reads of an idle hour that are of no poll";
+    let reads = requests.count(|kind| kind.reads() && kind.verb != "WATCH");
+    let name = format!("reads of an idle hour, {}", load());
     report.add(
-        Figure::new("P13", name, in_hour(others), "requests")
-            .met_in_full(others == 0)
-            .params(params.clone()),
-    );
-    let each = polls as f64 / *passes as f64;
-    let name = "reads for each poll of a work of 5 manifests";
-    report.add(
-        Figure::new("P13", name, each, "requests")
-            .below(5.0, "OCM work agent, one for each manifest, read")
-            .met_in_full(each <= MAX_READS)
-            .params(params.clone()),
-    );
-    let reads = in_hour(polls + others);
-    let most = LISTS_A_POLL * windows_in(HOUR, IDLE_POLL);
-    let name = format!("reads of an idle hour, {WORKS} works of 5 manifests");
-    report.add(
-        Figure::new("P13", name, reads, "requests")
+        Figure::new("P13", name, in_hour(reads), "requests")
             .beside_peer(
                 180_000.0,
                 "OCM work agent, poll mode, at its limit of 50/s (polls late), recorded",
             )
-            .met_in_full(reads <= most)
-            .params(params)
-            .params(json!({"goal_requests": most})),
+            .met_in_full(reads == 0)
+            .params(params.clone()),
     );
-    Ok(())
+    let name = format!("slowest repair of drift, {}", load());
+    report.add(
+        Figure::new("P13", name, millis(measured.repair), "ms")
+            .below(millis(IDLE_POLL), "a repair at the next poll")
+            .met_in_full(measured.repair <= MAX_REPAIR)
+            .params(params),
+    );
 }

@@ -31,12 +31,11 @@ use kube::{Api, Client};
 use muster_api::rules::{WatchRule, WatchRuleStatus};
 use muster_apiserver::ApiServer;
 use muster_core::watch_rules::{CompiledRule, RuleKind, RuleName, compile_watch_rule};
-use muster_hub::register_cluster;
 use muster_rules::{ObservedRule, rule_slot};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use crate::support::agent::{Agent, CLUSTER, EVENTS_FILE, KUBECONFIGS};
+use crate::support::agent::{Agent, EVENTS_FILE, Servers};
 use crate::support::figure::{Figure, Report};
 use crate::support::machine::{cpu_each, millis};
 use crate::support::rounds::{Ratio, median, slope};
@@ -397,18 +396,10 @@ async fn restart(report: &mut Report, watches: usize) -> Result<()> {
 
 /// Measures an agent in its own process.
 async fn apart(report: &mut Report) -> Result<()> {
-    let hub = servers::hub_api().await?;
-    let cluster = ruled::cluster(KEPT + 2, KEPT).await?;
-    register_cluster(&hub.client(), CLUSTER, &[].into()).await?;
-    let served = [servers::serve(&hub).await?, servers::serve(&cluster).await?];
-    let dir = tempfile::tempdir()?;
-    for (name, serving) in KUBECONFIGS.into_iter().zip(&served) {
-        let kubeconfig = serde_json::to_string(&serving.kubeconfig())?;
-        std::fs::write(dir.path().join(name), kubeconfig)?;
-    }
-    let mut agent = Agent::start_with_rules(dir.path(), NEVER, Duration::ZERO)?;
-    events(report, &cluster, &mut agent, dir.path()).await?;
-    memory(report, &cluster, &mut agent).await
+    let servers = Servers::start(ruled::cluster(KEPT + 2, KEPT).await?).await?;
+    let mut agent = Agent::start_with_rules(servers.dir(), NEVER, Duration::ZERO)?;
+    events(report, &servers.spoke, &mut agent, servers.dir()).await?;
+    memory(report, &servers.spoke, &mut agent).await
 }
 
 /// Waits until the sink's file has this many lines.

@@ -11,10 +11,13 @@ use kube::config::Kubeconfig;
 use kube::{Api, Client, ResourceExt};
 use muster_agent::{AgentDeps, AgentSettings, ChangeSettings};
 use muster_api::work::ManifestWork;
+use muster_apiserver::{ApiServer, Serving};
+use muster_hub::register_cluster;
 use muster_rules::RulesDeps;
 use muster_rules::sinks::{LogSinks, LogTarget};
 use muster_runtime::supervision::{Health, Io, Registry};
 use serde_json::json;
+use tempfile::TempDir;
 use tokio::time::sleep;
 
 pub use super::fixtures::CLUSTER;
@@ -32,10 +35,12 @@ pub const EVENTS_FILE: &str = "events.log";
 /// The CPU time that a slowed agent wastes on each usage query.
 const WASTED_PER_QUERY: usize = 16 << 20;
 
-/// The snapshot counters that can be queried: passes, and events of subscribed objects.
+/// The snapshot counters that can be queried: passes, works that skip their polls, and events of
+/// subscribed objects.
 const PASSES: &str = "passes";
+const SETTLED: &str = "settled";
 const OBSERVATIONS: &str = "wanted";
-const COUNTS: [&str; 2] = [PASSES, OBSERVATIONS];
+const COUNTS: [&str; 3] = [PASSES, SETTLED, OBSERVATIONS];
 
 /// Timeout for the snapshot of a busy work.
 const REPORT_LIMIT: Duration = Duration::from_secs(5);
@@ -64,10 +69,15 @@ fn with_rules(dir: &Path, debounce: Duration) -> RulesDeps {
 }
 
 fn settings(poll_millis: &str) -> Result<AgentSettings> {
-    Ok(AgentSettings {
+    let mut settings = AgentSettings {
         poll_interval: Duration::from_millis(poll_millis.parse()?),
         ..AgentSettings::default()
-    })
+    };
+    if slow::injected() {
+        // Drift then waits for the next poll.
+        settings.watch.max_poll_watches = 0;
+    }
+    Ok(settings)
 }
 
 async fn serve_commands(
@@ -166,6 +176,41 @@ async fn waste(hub: Client, spoke: Client) {
     }
 }
 
+/// An embedded hub and cluster that an agent can reach over HTTPS.
+pub struct Servers {
+    /// The hub, where the cluster is registered.
+    pub hub: ApiServer,
+    /// The cluster.
+    pub spoke: ApiServer,
+    dir: TempDir,
+    _served: [Serving; 2],
+}
+
+impl Servers {
+    /// Starts a hub in this process, and serves it and `spoke`.
+    pub async fn start(spoke: ApiServer) -> Result<Self> {
+        let hub = servers::hub_api().await?;
+        register_cluster(&hub.client(), CLUSTER, &[].into()).await?;
+        let served = [servers::serve(&hub).await?, servers::serve(&spoke).await?];
+        let dir = tempfile::tempdir()?;
+        for (name, serving) in KUBECONFIGS.into_iter().zip(&served) {
+            let kubeconfig = serde_json::to_string(&serving.kubeconfig())?;
+            std::fs::write(dir.path().join(name), kubeconfig)?;
+        }
+        Ok(Self {
+            hub,
+            spoke,
+            dir,
+            _served: served,
+        })
+    }
+
+    /// Returns the folder with their kubeconfigs.
+    pub fn dir(&self) -> &Path {
+        self.dir.path()
+    }
+}
+
 /// A handle to the child process.
 pub struct Agent(Process);
 
@@ -191,6 +236,11 @@ impl Agent {
     /// Returns the total number of passes.
     pub async fn passes(&mut self) -> Result<u64> {
         self.0.command(PASSES).await
+    }
+
+    /// Returns the number of works that skip their polls.
+    pub async fn settled(&mut self) -> Result<u64> {
+        self.0.command(SETTLED).await
     }
 
     /// Returns the number of events for subscribed objects.

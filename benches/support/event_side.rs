@@ -1,7 +1,7 @@
 //! Runs a hub or an agent for works over MQTT in its own process, so that the broker and
 //! measurement do not count.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -17,15 +17,15 @@ use muster_api::constants::MANIFEST_WORK_FINALIZER;
 use muster_api::work::{ManifestWork, RawManifestWork};
 use muster_apiserver::{ApiServer, Storage};
 use muster_cloudevents::bus::{Bus, Loopback};
-use muster_cloudevents::client::{ClientOptions, ConnectionState};
-use muster_workclient::events::{
-    AgentEvents, AgentWorks, EventLink, SourceEvents, SourceMessage, SourceSession,
-};
+use muster_cloudevents::client::ConnectionState;
+use muster_workclient::events::{AgentWorks, EventLink, SourceMessage};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::events::{CODEC, Counted, Meter, SOURCE, Traffic, agent_of, dialect, mqtt};
+use super::events::{
+    Counted, Meter, SOURCE, Traffic, agent_events, agent_of, mqtt, source_session,
+};
 use super::process::{self, Process, Usage};
 use super::{fixtures, machine, servers, slow};
 
@@ -171,17 +171,6 @@ async fn serve_commands(
     Ok(())
 }
 
-fn source_session(client: Client) -> Result<SourceSession> {
-    let source = SourceEvents {
-        source: SOURCE.into(),
-        dialect: dialect(),
-        form: CODEC.0,
-        others: BTreeSet::new(),
-        options: ClientOptions::default(),
-    };
-    Ok(SourceSession::new(source, client)?)
-}
-
 /// Watches the hub's works until the first error.
 fn watch(client: Client) -> stream::BoxStream<'static, watcher::Event<RawManifestWork>> {
     watcher(
@@ -257,15 +246,7 @@ async fn hub(broker: &str, works: usize) -> Result<()> {
 async fn agent(broker: &str) -> Result<()> {
     let (meter, tally) = (Arc::new(Meter::default()), Arc::new(Tally::default()));
     let bus = Counted::new(mqtt(broker, &agent_of(CLUSTER))?, Arc::clone(&meter));
-    let agent = AgentEvents {
-        cluster: CLUSTER.into(),
-        agent: agent_of(CLUSTER),
-        dialect: dialect(),
-        form: CODEC.0,
-        file: None,
-        options: ClientOptions::default(),
-    };
-    let works = AgentWorks::start(agent, &bus).await?;
+    let works = AgentWorks::start(agent_events(CLUSTER), &bus).await?;
     let api = Api::namespaced(works.client(), CLUSTER);
     tokio::spawn(apply(api, Arc::clone(&tally), Arc::clone(&meter)));
     serve_commands(works.link(), &meter, &tally, async |command| {

@@ -1,5 +1,6 @@
 //! Topics, brokers and a metered bus for works over MQTT.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,14 +9,17 @@ use std::time::Duration;
 use anyhow::Result;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use kube::Client;
 use muster_broker::{Broker, BrokerSettings, Identities, Limits};
 use muster_cloudevents::access::{Access, Principal};
 use muster_cloudevents::bus::{
     Bus, BusEvent, Connection, Delivery, Mqtt, MqttOptions, Publish, PublishError, Publisher,
     Session,
 };
+use muster_cloudevents::client::ClientOptions;
 use muster_cloudevents::work::{Form, WorkCodec};
 use muster_cloudevents::{Dialect, Message, Outgoing, Topics};
+use muster_workclient::events::{AgentEvents, SourceEvents, SourceSession};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
@@ -40,6 +44,30 @@ pub fn dialect() -> Dialect {
 /// The id of the agent of a cluster.
 pub fn agent_of(cluster: &str) -> String {
     format!("{cluster}-work-agent")
+}
+
+/// The hub's side of the bus.
+pub fn source_session(client: Client) -> Result<SourceSession> {
+    let source = SourceEvents {
+        source: SOURCE.into(),
+        dialect: dialect(),
+        form: CODEC.0,
+        others: BTreeSet::new(),
+        options: ClientOptions::default(),
+    };
+    Ok(SourceSession::new(source, client)?)
+}
+
+/// An agent's side of the bus, with its works in memory.
+pub fn agent_events(cluster: &str) -> AgentEvents {
+    AgentEvents {
+        cluster: cluster.into(),
+        agent: agent_of(cluster),
+        dialect: dialect(),
+        form: CODEC.0,
+        file: None,
+        options: ClientOptions::default(),
+    }
 }
 
 /// Muster's own broker, in this process, that lets everyone do everything; port 0 is any.

@@ -8,6 +8,7 @@ use anyhow::{Context, Result};
 use futures::StreamExt;
 use kube::api::{ListParams, PostParams, WatchEvent, WatchParams};
 use kube::{Api, Client, ResourceExt};
+use muster_agent::{AgentDeps, AgentSettings};
 use muster_api::placement::Placement;
 use muster_api::replicaset::{AggregatedValue, ManifestWorkReplicaSet};
 use muster_api::work::ManifestWork;
@@ -69,6 +70,23 @@ impl Hub {
         })
     }
 
+    /// Returns the dependencies of an agent in this process that reads its works from the hub's API.
+    pub fn agent_deps(&self, index: usize, spoke: Client) -> AgentDeps {
+        AgentDeps {
+            cluster: cluster(index).into(),
+            hub: self.client.clone(),
+            hub_link: None,
+            hub_id: "loopback".to_owned(),
+            agent_id: None,
+            rules: None,
+            spoke,
+            settings: AgentSettings::default(),
+            io: self.deps.io.clone(),
+            registry: self.deps.registry.clone(),
+            health: self.deps.health.clone(),
+        }
+    }
+
     /// Creates a replica set over all clusters and waits for its works; returns their name.
     pub async fn roll_out(&self, template: &Value, clusters: usize) -> Result<String> {
         create_set(&self.client, template).await?;
@@ -102,9 +120,19 @@ pub async fn create_set_by(client: &Client, template: &Value, strategy: &Value) 
     placements
         .create(&PostParams::default(), &serde_json::from_value(placement)?)
         .await?;
+    add_set(client, SET, template, strategy).await
+}
+
+/// Creates another replica set for the placement of the first.
+pub async fn add_set(
+    client: &Client,
+    name: &str,
+    template: &Value,
+    strategy: &Value,
+) -> Result<()> {
     let set = json!({
         "apiVersion": "work.open-cluster-management.io/v1alpha1", "kind": "ManifestWorkReplicaSet",
-        "metadata": {"namespace": "default", "name": SET},
+        "metadata": {"namespace": "default", "name": name},
         "spec": {"placementRefs": [{"name": "all", "rolloutStrategy": strategy}],
             "manifestWorkTemplate": template}});
     let sets: Api<ManifestWorkReplicaSet> = Api::namespaced(client.clone(), "default");

@@ -6,10 +6,11 @@ use std::path::Path;
 use std::pin::pin;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use k8s_openapi::api::apps::v1::Deployment;
-use kube::api::{Patch, PatchParams, PostParams};
+use k8s_openapi::api::core::v1::ConfigMap;
+use kube::api::{Patch, PatchParams, PostParams, WatchEvent, WatchParams};
 use kube::runtime::{WatchStreamExt, watcher};
 use kube::{Api, Client, Resource, ResourceExt};
 use muster_api::work::ManifestWork;
@@ -17,10 +18,10 @@ use muster_apiserver::ApiServer;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::agent::{Agent, CLUSTER};
-use super::requests::Requests;
+use super::requests::{Kind, Requests};
 use super::size::lasting;
 use super::{fixtures, machine};
 
@@ -36,6 +37,8 @@ const SETTLE: Duration = lasting(2_000, 500);
 const LOAD_LIMIT: Duration = Duration::from_secs(140);
 /// Works created at a time.
 const CONCURRENCY: usize = 16;
+/// How many objects are changed after the idle period.
+const DRIFTS: usize = 5;
 
 /// How many such windows make `whole`.
 pub fn windows_in(whole: Duration, window: Duration) -> f64 {
@@ -103,6 +106,8 @@ pub struct Measured {
     /// The requests within [`WINDOW`].
     pub requests: Requests,
     pub passes: u64,
+    /// The longest time from the drift of a settled object to its repair.
+    pub repair: Duration,
 }
 
 /// The agent's surroundings.
@@ -234,16 +239,59 @@ async fn steps(backend: &Backend, world: &mut Fixture, mut agent: Agent) -> Resu
         resident.push((works, agent.usage().await?.resident_kib * 1024));
     }
     agent.poll_each(IDLE_POLL).await?;
+    // New settings make every work poll once.
+    let settle = async {
+        sleep(IDLE_POLL).await;
+        while agent.settled().await? < u64::try_from(loaded)? {
+            sleep(SETTLE).await;
+        }
+        anyhow::Ok(())
+    };
+    let settled = timeout(LOAD_LIMIT, settle).await;
+    settled.context("the works did not settle")??;
     sleep(SETTLE).await;
     let (passes, requests) = (agent.passes().await?, backend.requests().await?);
     let cpu = idle(&mut agent, WINDOW).await?;
+    let idle_passes = agent.passes().await? - passes;
+    let after = backend.requests().await?;
+    let idle_requests = after.clone().since(&requests);
+    let repair = repair_drift(backend.spoke(), loaded).await?;
+    // Otherwise "no requests" could only mean that the counts are not read right.
+    let of_repairs = backend.requests().await?.since(&after);
+    ensure!(of_repairs.count(Kind::reads) > 0 && of_repairs.count(|kind| !kind.reads()) > 0);
     Ok(Measured {
         resident,
         cpu_alone,
         cpu,
-        requests: backend.requests().await?.since(&requests),
-        passes: agent.passes().await? - passes,
+        requests: idle_requests,
+        passes: idle_passes,
+        repair,
     })
+}
+
+/// Changes ConfigMaps of the first `works`, one after another. Returns the longest time to a repair.
+async fn repair_drift(client: Client, works: usize) -> Result<Duration> {
+    let config_maps: Api<ConfigMap> = Api::namespaced(client, "default");
+    let mut longest = Duration::ZERO;
+    for number in (0..works).take(DRIFTS) {
+        let name = format!("work-{number:04}");
+        let wanted = config_maps.get(&name).await?.data;
+        let drift = Patch::Merge(json!({"data": null}));
+        let started = Instant::now();
+        let drifted = config_maps
+            .patch(&name, &PatchParams::default(), &drift)
+            .await?;
+        let params = WatchParams::default().fields(&format!("metadata.name={name}"));
+        let version = drifted.resource_version().context("no resource version")?;
+        let mut events = pin!(config_maps.watch(&params, &version).await?);
+        let repaired = timeout(LOAD_LIMIT, events.try_next()).await??;
+        ensure!(
+            matches!(&repaired, Some(WatchEvent::Modified(it)) if it.data == wanted),
+            "{name} was not repaired: {repaired:?}"
+        );
+        longest = longest.max(started.elapsed());
+    }
+    Ok(longest)
 }
 
 /// CPU milliseconds a minute while nothing happens.

@@ -1,0 +1,133 @@
+//! P11: what a new work costs an agent, from its arrival until it is reported as applied.
+//!
+//! The agent runs in its own process, and reaches a hub and a cluster in this one over HTTPS. Works
+//! therefore arrive by a watch, and their CPU time includes the status that goes back. Each has one
+//! Deployment.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use futures::{StreamExt, TryStreamExt, stream};
+use kube::api::PostParams;
+use kube::runtime::{WatchStreamExt, watcher};
+use kube::{Api, ResourceExt};
+use muster_api::conditions;
+use muster_api::constants::WORK_APPLIED;
+use muster_api::work::ManifestWork;
+use serde_json::json;
+
+use crate::support::agent::{Agent, CLUSTER, Servers};
+use crate::support::figure::{Figure, Report};
+use crate::support::machine::{Calibration, micros};
+use crate::support::requests::{Kind, Requests};
+use crate::support::rounds::exponent;
+use crate::support::size::SMOKE_RUN;
+use crate::support::{fixtures, servers};
+
+/// The number of works after each step.
+const STEPS: [u32; 3] = if SMOKE_RUN {
+    [2, 6, 18]
+} else {
+    [100, 1_000, 10_000]
+};
+const CONCURRENCY: usize = 16;
+/// So long that no poll falls into the bench.
+const NEVER: Duration = Duration::from_secs(30 * 24 * 60 * 60);
+
+/// The goals: CPU per work, its growth, and requests to the cluster for a work with one manifest.
+const MAX_MICROS: f64 = 150.0;
+const MAX_EXPONENT: f64 = 1.05;
+const MAX_REQUESTS: f64 = 3.0;
+/// Recorded with 1,000 polled works.
+const OCM_MICROS: f64 = 25_000.0;
+
+pub(crate) fn run() -> Result<()> {
+    servers::block_on_for(Duration::from_secs(600), Box::pin(measure()))
+}
+
+#[allow(clippy::cast_precision_loss, reason = "requests are far below 2^52")]
+async fn measure() -> Result<()> {
+    let mut report = Report::start();
+    let calibration = Calibration::measure();
+    let servers = Servers::start(servers::spoke_api().await?).await?;
+    let mut agent = Agent::start(servers.dir(), NEVER)?;
+    let works: Api<ManifestWork> = Api::namespaced(servers.hub.client(), CLUSTER);
+    // The first work also pays for the start, discovery and connections.
+    deliver(&works, 0..1).await?;
+
+    let (mut delivered, mut total, mut totals) = (1, 0.0, Vec::new());
+    let before = Requests::of_embedded("spoke", &servers.spoke);
+    for step in STEPS {
+        let started = agent.usage().await?.cpu_nanos;
+        deliver(&works, delivered..step).await?;
+        let used = micros(Duration::from_nanos(
+            agent.usage().await?.cpu_nanos - started,
+        ));
+        let each = used / f64::from(step - delivered);
+        delivered = step;
+        total += used;
+        totals.push((f64::from(step), total));
+        let name = format!("CPU from arrival to applied, up to {step} works (no broker, part)");
+        let peer = "OCM work agent, poll mode, 1,000 works, recorded, scaled by calibration";
+        report.add(
+            Figure::new("P11", name, each, "µs")
+                .below(calibration.scaled(OCM_MICROS), peer)
+                .met(each <= MAX_MICROS)
+                .params(calibration.params()),
+        );
+    }
+    let growth = exponent(&totals);
+    let figure = Figure::new("P11", "growth of that CPU time", growth, "exponent");
+    report.add(figure.met_in_full(growth <= MAX_EXPONENT));
+
+    let requests = Requests::of_embedded("spoke", &servers.spoke).since(&before);
+    let count = requests.count(|kind: &Kind| kind.verb != "WATCH");
+    let each = count as f64 / f64::from(delivered - 1);
+    report.add(
+        Figure::new(
+            "P11",
+            "requests to the cluster per new work",
+            each,
+            "requests",
+        )
+        .met_in_full(each <= MAX_REQUESTS)
+        .params(json!({"requests": requests.params()})),
+    );
+    Ok(())
+}
+
+/// Creates the works with these numbers, and waits until all works are applied.
+async fn deliver(works: &Api<ManifestWork>, numbers: std::ops::Range<u32>) -> Result<()> {
+    let total = usize::try_from(numbers.end)?;
+    let create = async |number| {
+        let name = format!("work-{number}");
+        let work = json!({
+            "apiVersion": "work.open-cluster-management.io/v1", "kind": "ManifestWork",
+            "metadata": {"name": name}, "spec": fixtures::work_spec_of(&name, "default", 1)});
+        let work = serde_json::from_value(work)?;
+        works.create(&PostParams::default(), &work).await?;
+        anyhow::Ok(())
+    };
+    let created = stream::iter(numbers)
+        .map(Ok)
+        .try_for_each_concurrent(CONCURRENCY, create);
+    let applied = async {
+        // A watch that falls behind gets one error and restarts.
+        let mut seen = watcher(works.clone(), watcher::Config::default())
+            .default_backoff()
+            .applied_objects()
+            .boxed();
+        let mut applied = HashSet::new();
+        while applied.len() < total {
+            if let Ok(work) = seen.next().await.context("the watch has ended")?
+                && let Some(status) = &work.status
+                && conditions::status(&status.conditions, WORK_APPLIED) == "True"
+            {
+                applied.insert(work.name_any());
+            }
+        }
+        Ok(())
+    };
+    tokio::try_join!(created, applied).map(drop)
+}
