@@ -67,14 +67,9 @@ pub(crate) fn prepare_update(
             new["spec"].set("ephemeralContainers", containers);
         }
         Part::Status | Part::Approval => {
-            let status = new.as_object_mut().and_then(|new| new.remove("status"));
             let metadata = new["metadata"].take();
             let [revision, uid] = ["resourceVersion", "uid"].map(|f| metadata.get(f).cloned());
-            let kept = old.entries().filter(|(field, _)| *field != "status");
-            *new = kept
-                .map(|(field, value)| (field.clone(), value.clone()))
-                .collect();
-            set_field(new, "status", status);
+            restore_all_but_status(old, new);
             if def.builtin.is_some() {
                 keep_metadata(def, old, new, metadata);
             }
@@ -95,6 +90,21 @@ pub(crate) fn prepare_update(
     }
     if part != Part::Status && def.counts_generation() && spec_changed(def, version, old, new) {
         object::set_meta(new, "generation", (object::generation(old) + 1).into());
+    }
+}
+
+/// Copies only what differs, which is little after a patch. Leaves out the managed fields.
+fn restore_all_but_status(old: &Value, new: &mut Value) {
+    let fields = object::as_object_mut(new);
+    fields.retain(|field, value| field == "status" || old.get(field) == Some(value));
+    for (field, value) in old.entries() {
+        if field == "metadata" {
+            let kept = value.entries().filter(|(name, _)| *name != "managedFields");
+            let kept = kept.map(|(name, value)| (name.clone(), value.clone()));
+            fields.insert(field.clone(), kept.collect());
+        } else if field != "status" && !fields.contains_key(field) {
+            fields.insert(field.clone(), value.clone());
+        }
     }
 }
 

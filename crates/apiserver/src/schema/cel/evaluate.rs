@@ -39,43 +39,57 @@ pub(super) fn validate_within(
     old: Option<&Json>,
     errors: &mut Vec<FieldError>,
 ) -> u64 {
-    let value = value_of(Some(schema), object);
-    let old_value = old.map(|old| value_of(Some(schema), old));
     let mut check = Check {
         errors,
         left: budget,
         patterns: Patterns::default(),
     };
-    let seen = Seen {
-        json: object,
-        value: &value,
-    };
-    let old = old.zip(old_value.as_ref());
-    let old = old.map(|(json, value)| Seen { json, value });
+    let (seen, old) = (Seen::json(object), old.map(Seen::json));
     // The reason for stopping has already been reported.
     let _ = check.level(&rules.root, schema, seen, old, Path::ROOT);
     budget - check.left
 }
 
-/// A part of an object, in both forms.
+/// A part of an object.
 #[derive(Clone, Copy)]
 struct Seen<'a> {
     json: &'a Json,
-    value: &'a Value,
+    /// Its CEL value. Converting costs more than most rules, so parts above all rules have none.
+    value: Option<&'a Value>,
 }
 
 impl<'a> Seen<'a> {
+    const fn json(json: &'a Json) -> Self {
+        Self { json, value: None }
+    }
+
+    fn with(self, value: &'a Value) -> Self {
+        Self {
+            value: Some(value),
+            ..self
+        }
+    }
+
+    /// Returns the value of a part that has rules.
+    fn value(self) -> Value {
+        self.value.cloned().unwrap_or(Value::Null)
+    }
+
     fn field(self, name: &str, known_as: &str) -> Option<Self> {
-        Some(Self {
-            json: self.json.get(name)?,
-            value: muster_cel::field(self.value, known_as)?,
-        })
+        let field = Self::json(self.json.get(name)?);
+        match self.value {
+            Some(value) => Some(field.with(muster_cel::field(value, known_as)?)),
+            None => Some(field),
+        }
     }
 
     fn items(self) -> impl Iterator<Item = Self> + 'a {
         let json = self.json.as_array().map(Vec::as_slice).unwrap_or_default();
-        let pairs = json.iter().zip(muster_cel::items(self.value));
-        pairs.map(|(json, value)| Self { json, value })
+        let mut values = self.value.into_iter().flat_map(muster_cel::items);
+        json.iter().map(move |json| Self {
+            json,
+            value: values.next(),
+        })
     }
 }
 
@@ -116,6 +130,13 @@ impl Check<'_> {
     ) -> Result<(), Aborted> {
         if seen.json.is_null() {
             return Ok(());
+        }
+        if seen.value.is_none() && !level.rules.is_empty() {
+            let convert = |seen: Seen<'_>| value_of(Some(schema), seen.json);
+            let (value, old_value) = (convert(seen), old.map(convert));
+            let old = old.zip(old_value.as_ref());
+            let old = old.map(|(old, value)| old.with(value));
+            return self.level(level, schema, seen.with(&value), old, path);
         }
         for rule in &level.rules {
             self.rule(rule, seen, old, path)?;
@@ -167,12 +188,12 @@ impl Check<'_> {
             return Ok(());
         }
         let old = match (old, rule.optional_old) {
-            (Some(old), true) => muster_cel::some(old.value.clone()),
+            (Some(old), true) => muster_cel::some(old.value()),
             (None, true) => muster_cel::none(),
-            (Some(old), false) => old.value.clone(),
+            (Some(old), false) => old.value(),
             (None, false) => Value::Null,
         };
-        let variables = [seen.value.clone(), old];
+        let variables = [seen.value(), old];
         let (outcome, spent) = self.evaluate(&variables, |e| e.truth(program));
         if spent > self.left {
             return self.run_out(path, seen);
