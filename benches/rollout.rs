@@ -35,6 +35,8 @@ const LIMIT: Duration = Duration::from_secs(900);
 const WAIT_TIMEOUT: Duration = Duration::from_secs(300);
 /// The goal: at most this many requests of the hub for each cluster that gets a template.
 const MAX_REQUESTS: f64 = 1.1;
+/// The goal: at most this many times as long as the bare writes.
+const MAX_OF_FLOOR: f64 = 1.1;
 /// The goal: at most this exponent of the time over clusters.
 const MAX_EXPONENT: f64 = 1.05;
 
@@ -80,9 +82,9 @@ pub(crate) fn run() -> Result<()> {
             let mut changes = Vec::new();
             for clusters in SIZES {
                 let (new, change) = roll_out(strategy, clusters).await?;
-                let floor = bare_writes(clusters).await?;
-                command(&mut report, strategy, clusters, "new", &new, floor);
-                command(&mut report, strategy, clusters, "changed", &change, floor);
+                let [creates, patches] = bare_writes(clusters).await?;
+                command(&mut report, strategy, clusters, "new", &new, creates);
+                command(&mut report, strategy, clusters, "changed", &change, patches);
                 #[allow(clippy::cast_precision_loss, reason = "at most 5,000")]
                 changes.push((clusters as f64, change.millis));
             }
@@ -216,8 +218,9 @@ async fn say(client: &Client, cluster: &str, name: &str, generation: i64) -> kub
     Ok(())
 }
 
-/// Returns the milliseconds needed to write this many works and statuses without watchers.
-async fn bare_writes(clusters: usize) -> Result<f64> {
+/// Returns the milliseconds needed to create this many works, and then to change them, each time
+/// with a status and without watchers.
+async fn bare_writes(clusters: usize) -> Result<[f64; 2]> {
     let client = servers::hub_api().await?.client();
     let namespaces: Api<Namespace> = Api::all(client.clone());
     for index in 0..clusters {
@@ -230,18 +233,27 @@ async fn bare_writes(clusters: usize) -> Result<f64> {
         "apiVersion": "work.open-cluster-management.io/v1", "kind": "ManifestWork",
         "metadata": {"name": "web"}, "spec": fixtures::work_spec("web", "default")});
     let work: ManifestWork = serde_json::from_value(work)?;
-    let started = Instant::now();
-    let write = async |index| -> Result<()> {
-        let works: Api<ManifestWork> = Api::namespaced(client.clone(), &cluster(index));
-        works.create(&PostParams::default(), &work).await?;
-        say(&client, &cluster(index), "web", 1).await?;
-        Ok(())
-    };
-    stream::iter((0..clusters).map(write))
-        .buffer_unordered(CONCURRENCY)
-        .try_collect::<()>()
-        .await?;
-    Ok(started.elapsed().as_secs_f64() * 1e3)
+    let change = Patch::Merge(json!({"spec": fixtures::work_spec("other", "default")}));
+    let mut millis = [0.0; 2];
+    for (generation, millis) in (1..).zip(&mut millis) {
+        let started = Instant::now();
+        let write = async |index| -> Result<()> {
+            let works: Api<ManifestWork> = Api::namespaced(client.clone(), &cluster(index));
+            if generation == 1 {
+                works.create(&PostParams::default(), &work).await?;
+            } else {
+                works.patch("web", &PatchParams::default(), &change).await?;
+            }
+            say(&client, &cluster(index), "web", generation).await?;
+            Ok(())
+        };
+        stream::iter((0..clusters).map(write))
+            .buffer_unordered(CONCURRENCY)
+            .try_collect::<()>()
+            .await?;
+        *millis = machine::millis(started.elapsed());
+    }
+    Ok(millis)
 }
 
 fn command(
@@ -271,6 +283,7 @@ fn command(
             floor,
             "as many bare writes of works and statuses, right after",
         )
+        .met_in_full(run.millis <= MAX_OF_FLOOR * floor)
         .params(params.clone()),
     );
     report.add(

@@ -20,6 +20,8 @@ use crate::write_error::WriteError;
 
 /// The status writes that a set may make without a pause. It earns one per coalescing interval.
 const BURST: u32 = 20;
+/// How many writes one counts as while it competes with writes of works.
+const ROLLOUT_COST: u32 = 4;
 
 impl ReplicaSetAggregator {
     /// Writes the status as soon as the previous write has returned and the budget allows it. A
@@ -57,8 +59,10 @@ impl ReplicaSetAggregator {
             return;
         }
         self.status_schedule.in_flight = true;
+        let is_rolling_out = self.in_flight.len() > 1;
+        let cost = self.deps.settings.coalesce * if is_rolling_out { ROLLOUT_COST } else { 1 };
         let refilled_at = &mut self.status_schedule.refilled_at;
-        *refilled_at = Instant::now().max(*refilled_at) + self.deps.settings.coalesce;
+        *refilled_at = Instant::now().max(*refilled_at) + cost;
         let task = self.patch_status(next);
         ctx.spawn(task.into_actor(self).map(|result, actor, ctx| {
             actor.status_written(result, ctx);
