@@ -177,19 +177,21 @@ impl Write<'_> {
                 unknown.push(manager.clone());
                 continue;
             };
-            let taken = owned.fields.intersection(&change.set());
-            lost.push((manager.clone(), taken, change.removed.clone()));
+            lost.push((manager.clone(), change.set(), change.removed.clone()));
         }
         if applier.is_some_and(|(_, force)| !force) {
-            let taken = lost.iter().map(|(manager, taken, _)| (manager, taken));
-            let conflicts = conflict::of(taken);
+            let taken = lost.iter().map(|(manager, changed, _)| {
+                (manager, managers[manager].fields.intersection(changed))
+            });
+            let taken: Vec<_> = taken.collect();
+            let conflicts = conflict::of(taken.iter().map(|(manager, fields)| (*manager, fields)));
             if !conflicts.is_empty() {
                 return conflicts;
             }
         }
-        for (manager, taken, removed) in lost {
+        for (manager, changed, removed) in lost {
             if let Some(owned) = managers.get_mut(&manager) {
-                owned.fields = owned.fields.difference(&taken).difference(&removed);
+                owned.fields = owned.fields.difference(&changed).difference(&removed);
             }
         }
         managers.retain(|manager, owned| !owned.fields.is_empty() && !unknown.contains(manager));

@@ -7,7 +7,7 @@ use prost::encoding::decode_varint;
 use serde::Serialize;
 use serde_json::value::RawValue;
 
-use super::format::{DecodeError, Message, PREFIX, Raw};
+use super::format::{DecodeError, Message, PREFIX, Raw, TYPICAL_BYTES};
 use crate::model::go_types::{Shape, Struct, Type, time_text};
 use crate::model::object::{MAX_BYTES, MAX_DEPTH};
 
@@ -24,8 +24,9 @@ pub(crate) fn to_json(body: &[u8], expected: Option<&'static Struct>) -> Result<
         out: b"{".to_vec(),
         depth: 0,
     };
+    json.out.reserve(TYPICAL_BYTES);
     for (name, value) in [("apiVersion", api_version), ("kind", kind)] {
-        json.key(name)?;
+        json.name(name)?;
         json.scalar(&value)?;
     }
     json.fields(ty, &Message::parse(envelope.bytes(2)?)?)?;
@@ -56,11 +57,24 @@ impl JsonText {
     }
 
     fn text(&mut self, bytes: &[u8]) -> Result {
-        self.scalar(&String::from_utf8_lossy(bytes))
+        // The lossy conversion is much slower, even for valid text.
+        match str::from_utf8(bytes) {
+            Ok(text) => self.scalar(text),
+            Err(_) => self.scalar(&String::from_utf8_lossy(bytes)),
+        }
     }
 
-    fn key(&mut self, name: impl AsRef<[u8]>) -> Result {
-        self.text(name.as_ref())?;
+    /// Writes the name of a field, which needs no escapes.
+    fn name(&mut self, name: &'static str) -> Result {
+        self.separate()?;
+        for part in ["\"", name, "\":"] {
+            self.out.extend_from_slice(part.as_bytes());
+        }
+        Ok(())
+    }
+
+    fn key(&mut self, key: &[u8]) -> Result {
+        self.text(key)?;
         self.out.push(b':');
         Ok(())
     }
@@ -91,7 +105,7 @@ impl JsonText {
                 self.fields(embedded, &Message::parse(last.bytes()?)?)?;
                 continue;
             }
-            self.key(field.name)?;
+            self.name(field.name)?;
             match field.shape {
                 Shape::Value | Shape::Pointer => self.value(field.ty, last)?,
                 Shape::List => self.list(field.ty, message, field.number)?,

@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use jiff::Timestamp;
 use serde_json::Value;
 
-use super::format::{PREFIX, Writer};
+use super::format::{PREFIX, TYPICAL_BYTES, Writer};
 use crate::model::go_types::{Shape, Struct, Type};
 use crate::model::object::Json;
 
@@ -13,6 +13,7 @@ use crate::model::object::Json;
 pub(crate) fn object(object: &Value) -> Option<Vec<u8>> {
     let ty = Struct::of_kind(object["apiVersion"].text(), object["kind"].text())?;
     let mut out = envelope(object);
+    out.0.reserve(TYPICAL_BYTES);
     out.message(2, |out| fields(out, ty, object));
     // The content encoding and the content type.
     out.bytes(3, "");
@@ -56,12 +57,15 @@ fn envelope(object: &Value) -> Writer {
 }
 
 fn fields(out: &mut Writer, ty: &Struct, object: &Value) {
+    // Most fields are absent. A test for equality finds that by the length, unlike the map's search.
+    let present: Vec<_> = object.entries().collect();
     for field in ty.fields() {
         let (number, ty) = (field.number, field.ty);
         let json = if field.embedded().is_some() {
             object
         } else {
-            &object[field.name]
+            let found = present.iter().find(|(name, _)| *name == field.name);
+            found.map_or(&Value::Null, |(_, json)| json)
         };
         match (field.shape, ty, json) {
             (Shape::Pointer, _, Value::Null) | (_, Type::Bytes, Value::Null) => {}

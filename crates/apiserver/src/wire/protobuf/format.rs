@@ -4,6 +4,8 @@ use prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_va
 
 /// The first bytes of an encoded object.
 pub(super) const PREFIX: &[u8] = b"k8s\0";
+/// The initial size of the buffer for one object.
+pub(super) const TYPICAL_BYTES: usize = 4096;
 
 /// A body is not a valid protobuf object.
 #[derive(Debug, thiserror::Error)]
@@ -120,10 +122,17 @@ impl Writer {
     }
 
     pub(crate) fn message(&mut self, number: u32, write: impl FnOnce(&mut Self)) {
+        // Most messages are short enough for a length of one byte, and need not be moved.
+        self.header(number, 0);
         let start = self.0.len();
         write(self);
         let length = self.0.len() - start;
-        self.header(number, length);
-        self.0[start..].rotate_left(length);
+        if let Ok(short @ ..0x80) = u8::try_from(length) {
+            self.0[start - 1] = short;
+        } else {
+            let mut encoded = Vec::new();
+            encode_varint(length as u64, &mut encoded);
+            self.0.splice(start - 1..start, encoded);
+        }
     }
 }
