@@ -6,7 +6,7 @@ use clap::Parser;
 use muster::cli::Cli;
 
 /// JSON trees make allocation a fifth of the API server's CPU time with glibc's allocator. That of
-/// musl, which the image links with, has one lock for all threads. This one costs 2 MiB when idle.
+/// musl, which the image links with, has one lock for all threads. This one costs a few MiB.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
