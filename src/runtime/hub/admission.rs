@@ -25,6 +25,10 @@ impl Admission for WorkAdmission {
     fn admit(&self, request: &AdmissionRequest<'_>) -> Result<(), muster_apiserver::Denial> {
         Ok(validate(request)?)
     }
+
+    fn needs_unchanged_spec(&self) -> bool {
+        false
+    }
 }
 
 /// The reason for rejecting a write.

@@ -81,6 +81,12 @@ pub trait Admission: Send + Sync {
     ///
     /// Any error denies the request with status 400.
     fn admit(&self, request: &AdmissionRequest<'_>) -> Result<(), Denial>;
+
+    /// Returns whether the hook reads a spec that the request does not change. If not, the spec may
+    /// be missing from both objects of an update, which makes other patches much cheaper.
+    fn needs_unchanged_spec(&self) -> bool {
+        true
+    }
 }
 
 impl fmt::Debug for dyn Admission {

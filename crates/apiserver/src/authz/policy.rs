@@ -64,7 +64,7 @@ fn read<T: DeserializeOwned>(stored: &[Arc<Stored>]) -> impl Iterator<Item = T> 
     // Objects were validated when stored. One that still fails to decode grants nothing.
     stored
         .iter()
-        .filter_map(|stored| serde_json::from_slice(stored.bytes()).ok())
+        .filter_map(|stored| serde_json::from_slice(&stored.bytes()).ok())
 }
 
 impl Policy {

@@ -1,6 +1,7 @@
 //! Selects the verb of a resource request and runs it.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use http::{Method, Response, StatusCode};
 use serde_json::json;
@@ -9,7 +10,7 @@ use super::response::{response, value_response};
 use crate::model::api_error::{ApiError, ApiResult};
 use crate::resources::builtin::{CRDS, NAMESPACES};
 use crate::resources::strategy::Part;
-use crate::verbs::call::{Answer, Call};
+use crate::verbs::call::{Answer, Call, NEEDS_THREAD};
 use crate::verbs::policies::{POLICIES, Policies};
 use crate::verbs::table::Table;
 use crate::verbs::{delete, field_manager, patch, read, scale, watch, write};
@@ -29,31 +30,30 @@ pub(super) async fn run(method: &Method, call: Call) -> ApiResult<Response<ApiBo
     }
     call.check_dry_run(verb.options())?;
     field_manager::check_options(&call, verb.options())?;
-    if verb.is_write()
-        && let Some(bytes) = expensive_write_bytes(&call)
-    {
-        let server = call.server.clone();
-        return server
-            .blocking_pool
-            .run(bytes, move || dispatch(verb, call))
-            .await;
+    let call = Arc::new(call);
+    if !verb.is_write() {
+        return dispatch(verb, call).await;
     }
-    dispatch(verb, call).await
-}
-
-/// Returns the size of a write's input, or `None` if it is cheap enough for a worker.
-fn expensive_write_bytes(call: &Call) -> Option<usize> {
-    let stored = call.server.store.get(&call.def.key, &call.key());
-    let bytes = call.body.len() + stored.map_or(0, |stored| stored.bytes().len());
-    let has_rules = || {
-        let schema = call.version().schema.get();
-        schema.is_some_and(|schema| schema.rules.is_some())
-    };
-    (bytes > MAX_INLINE_BYTES
+    let server = call.server.clone();
+    let stored = server.store.get(&call.def.key, &call.key());
+    if let Some(stored) = &stored {
+        // Capped, so that an object that is stored can always be deleted.
+        call.reserve_for(&stored.bytes(), call.budget.limit() / 2)?;
+    }
+    let bytes = call.body.len() + stored.map_or(0, |stored| stored.json_len());
+    let is_expensive = bytes > MAX_INLINE_BYTES
         || matches!(&*call.def.key, CRDS | POLICIES)
-        || has_rules()
-        || Policies::in_use(&call.server.store))
-    .then_some(bytes)
+        || Policies::in_use(&server.store);
+    if !is_expensive {
+        // Few objects have the parts that their type has rules for.
+        match dispatch(verb, call.clone()).await {
+            Err(error) if error.reason == NEEDS_THREAD => {}
+            response => return response,
+        }
+    }
+    call.on_worker.store(false, Ordering::Relaxed);
+    let request = move || dispatch(verb, call);
+    server.blocking_pool.run(bytes, request).await
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -168,16 +168,9 @@ fn without_kubelet(call: &Call) -> ApiResult<Answer> {
     )))
 }
 
-async fn dispatch(verb: Verb, call: Call) -> ApiResult<Response<ApiBody>> {
-    let call = Arc::new(call);
+async fn dispatch(verb: Verb, call: Arc<Call>) -> ApiResult<Response<ApiBody>> {
     if let Some(warning) = &call.version().deprecation_warning {
         call.warnings.add(warning);
-    }
-    if verb.is_write()
-        && let Some(stored) = call.server.store.get(&call.def.key, &call.key())
-    {
-        // Capped, so that an object that is stored can always be deleted.
-        call.reserve_for(stored.bytes(), call.budget.limit() / 2)?;
     }
     let part = match call.subresource() {
         Some("status") => Part::Status,

@@ -171,6 +171,8 @@ impl ApiService {
             body,
             user,
             counted: self.counted,
+            remote: self.remote,
+            on_worker: true.into(),
         };
         dispatch::run(&parts.method, call).await
     }

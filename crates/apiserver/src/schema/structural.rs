@@ -140,6 +140,21 @@ pub(crate) struct Schema {
 }
 
 impl Schema {
+    /// Returns whether the rest of an update cannot be checked without this unchanged field.
+    pub(crate) fn depends_on_unchanged(&self, field: &str) -> bool {
+        let combinations = [&self.all_of, &self.any_of, &self.one_of];
+        combinations.iter().any(|schemas| !schemas.is_empty())
+            || self.not.is_some()
+            || !self.allowed.is_empty()
+            || self
+                .property_count
+                .min
+                .or(self.property_count.max)
+                .is_some()
+            || self.property(field).is_some_and(|it| it.default.is_some())
+            || self.rules.as_ref().is_some_and(Rules::need_whole_objects)
+    }
+
     /// The schema of a field, if the object may have it.
     pub(crate) fn property(&self, name: &str) -> Option<&Child> {
         self.properties

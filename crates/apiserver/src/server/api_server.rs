@@ -22,7 +22,7 @@ use crate::resources::registry::{Registry, resource_key};
 use crate::store::durable::OpenError;
 use crate::store::{Expect, Limits, ObjectKey, Store};
 use crate::verbs::crd_lifecycle;
-use crate::verbs::state::ServerState;
+use crate::verbs::state::{ServerState, WatchQueues};
 use crate::verbs::stats::Stats;
 
 /// Namespaces that every cluster has.
@@ -32,9 +32,13 @@ const DEFAULT_NAMESPACES: [&str; 4] = ["default", "kube-node-lease", "kube-publi
 /// that was disconnected for 40 s at 100 changes a second.
 const HISTORY_EVENTS: usize = 4096;
 
-/// Events queued per watch. The real server allows 100 to 1,000 depending on the resource; in
-/// one process a burst of 1,000 changes must not close a watch that is polled right after it.
-const WATCHER_QUEUE_EVENTS: usize = 4096;
+/// kube-apiserver allows 100 to 1,000 events, depending on the resource. A controller in this process
+/// shares its cores with the writers and would spend even more on a new list, so it may fall
+/// further behind. The history's memory budget bounds both.
+const WATCH_QUEUES: WatchQueues = WatchQueues {
+    remote: 4096,
+    local: 65_536,
+};
 
 /// The storage backend.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -81,7 +85,7 @@ pub struct ApiServerBuilder {
     anonymous: bool,
     crds: Vec<CustomResourceDefinition>,
     history_events: usize,
-    watcher_queue_events: usize,
+    watch_queues: WatchQueues,
     memory: Memory,
     garbage_collection: Option<GarbageCollection>,
 }
@@ -125,7 +129,8 @@ impl ApiServerBuilder {
 
     /// Sets how many events may wait for one watch before it is closed as too slow.
     pub fn watch_queue(mut self, events: usize) -> Self {
-        self.watcher_queue_events = events.max(1);
+        let [remote, local] = [events.max(1); 2];
+        self.watch_queues = WatchQueues { remote, local };
         self
     }
 
@@ -168,7 +173,6 @@ impl ApiServerBuilder {
         let registry = Registry::new();
         let limits = Limits {
             history_events: self.history_events,
-            watcher_queue_events: self.watcher_queue_events,
             object_bytes: self.memory.objects,
             history_bytes: self.memory.history,
         };
@@ -185,6 +189,7 @@ impl ApiServerBuilder {
             self.admission,
             self.authorization,
             self.memory.requests,
+            self.watch_queues,
         ));
         crd_lifecycle::load_crds(&inner)
             .await
@@ -258,7 +263,7 @@ impl ApiServer {
             anonymous: true,
             crds: Vec::new(),
             history_events: HISTORY_EVENTS,
-            watcher_queue_events: WATCHER_QUEUE_EVENTS,
+            watch_queues: WATCH_QUEUES,
             memory: Memory::DEFAULT_LIMITS,
             garbage_collection: None,
         }
@@ -387,9 +392,10 @@ async fn create_default_objects(server: &ServerState) -> Result<(), BuildError> 
         create_first(server, NAMESPACES, namespace).await?;
     }
     if server.authorizer.mode == Authorization::Rbac {
-        for (resource, object) in authz::first_objects() {
-            create_first(server, resource, object).await?;
-        }
+        // Together, they need only one commit.
+        let objects = authz::first_objects().into_iter();
+        let writes = objects.map(|(resource, object)| create_first(server, resource, object));
+        futures::future::try_join_all(writes).await?;
     }
     Ok(())
 }

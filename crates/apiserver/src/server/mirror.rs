@@ -72,7 +72,7 @@ impl Mirror {
     /// Returns an object, or `None` if it is missing or fails to decode.
     pub fn get<K: DeserializeOwned>(&self, namespace: &str, name: &str) -> Option<K> {
         let stored = self.stored(&ObjectKey::new(namespace, name))?;
-        serde_json::from_slice(stored.bytes()).ok()
+        serde_json::from_str(str::from_utf8(&stored.bytes()).ok()?).ok()
     }
 
     /// Lists the objects in a namespace, skipping those that fail to decode.
@@ -81,7 +81,7 @@ impl Mirror {
         let (objects, _) = self.server.store.list(&self.resource, &scope);
         let decoded = objects.iter();
         decoded
-            .filter_map(|stored| serde_json::from_slice(stored.bytes()).ok())
+            .filter_map(|stored| serde_json::from_slice(&stored.bytes()).ok())
             .collect()
     }
 

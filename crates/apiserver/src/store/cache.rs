@@ -8,6 +8,7 @@ use tokio::sync::Notify;
 use super::change::{Change, ObjectId, Record};
 use super::event::{Event, EventQueue};
 use super::owners::Owners;
+use super::packer::Packer;
 use super::snapshot::Snapshot;
 use super::stored::{ObjectKey, Stored};
 use crate::model::budget::Budget;
@@ -18,8 +19,6 @@ use crate::resources::builtin::NAMESPACES;
 pub(crate) struct Limits {
     /// Past events kept per resource for watches that resume.
     pub(crate) history_events: usize,
-    /// Events queued per watch before it is closed as too slow.
-    pub(crate) watcher_queue_events: usize,
     /// The memory of the current objects.
     pub(crate) object_bytes: usize,
     /// The memory of everything that histories, watches and snapshots hold beyond that.
@@ -94,6 +93,7 @@ pub(super) struct State {
     pub(super) object_bytes: usize,
     pub(super) history_budget: Arc<Budget>,
     snapshots: Vec<Weak<Snapshot>>,
+    packer: Packer,
     /// Present while garbage is collected.
     pub(super) owners: Option<Owners>,
 }
@@ -156,6 +156,14 @@ impl State {
         if let Some(owners) = &mut self.owners {
             owners.record(&change, in_deleting_namespace);
         }
+        let kept = change.stored().map(|object| {
+            let Some(packed) = self.packer.pack(&resource, object) else {
+                return object.clone();
+            };
+            // The event keeps the JSON, which all its watches need.
+            object.supersede(&self.history_budget);
+            Arc::new(packed)
+        });
         let event = Arc::new(Event::new(change, &self.history_budget));
         self.revision = event.revision();
         let history_events = self.limits.history_events;
@@ -175,13 +183,9 @@ impl State {
                 watcher.queue.push(&event, watcher.capacity);
             }
         }
-        let (added, replaced) = if event.removed {
-            (0, collection.objects.remove(&key))
-        } else {
-            (
-                event.object.size(),
-                collection.objects.insert(key, event.object.clone()),
-            )
+        let (added, replaced) = match kept {
+            Some(object) => (object.size(), collection.objects.insert(key, object)),
+            None => (0, collection.objects.remove(&key)),
         };
         self.object_bytes = self.object_bytes + added - replaced.map_or(0, |old| old.size());
         drop(event);
@@ -253,6 +257,7 @@ impl Cache {
             object_bytes: 0,
             history_budget: Budget::new(limits.history_bytes),
             snapshots: Vec::new(),
+            packer: Packer::default(),
             owners: None,
         };
         Arc::new(Self {

@@ -10,6 +10,9 @@ use super::change::Change;
 use super::stored::Stored;
 use crate::model::budget::{Budget, Lease};
 
+/// The room that a queue keeps after a burst, in events.
+const IDLE_CAPACITY: usize = 256;
+
 /// One change, shared by the history and by all watches.
 #[derive(Debug)]
 pub(crate) struct Event {
@@ -117,6 +120,10 @@ impl EventQueue {
     }
 
     pub(crate) fn pop(&self) -> Option<Arc<Event>> {
-        self.lock().events.pop_front()
+        let events = &mut self.lock().events;
+        if events.len() == 1 {
+            events.shrink_to(IDLE_CAPACITY);
+        }
+        events.pop_front()
     }
 }

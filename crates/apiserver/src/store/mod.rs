@@ -9,6 +9,7 @@ mod change;
 pub(crate) mod durable;
 mod event;
 mod owners;
+mod packer;
 mod snapshot;
 mod stored;
 #[cfg(test)]
@@ -186,12 +187,14 @@ impl Store {
         (state.snapshot(revision, objects), resources)
     }
 
-    /// Starts a watch for the events after a revision, or else with the current objects.
+    /// Starts a watch for the events after a revision, or else with the current objects. It is
+    /// closed as too slow once `capacity` new events are waiting.
     pub(crate) fn watch(
         &self,
         resource: &Arc<str>,
         scope: Scope,
         after: Option<u64>,
+        capacity: usize,
     ) -> Result<Subscription, TooOld> {
         let mut state = self.cache.lock();
         let revision = state.revision;
@@ -201,7 +204,7 @@ impl Store {
         });
         let mut watcher = Watcher {
             after: after.unwrap_or(revision),
-            capacity: state.limits.watcher_queue_events,
+            capacity,
             queue: Arc::default(),
         };
         for event in events_after(&mut state, resource, &scope, watcher.after)? {

@@ -6,8 +6,9 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use serde::Deserialize;
-use serde_json::Value;
+use serde::de::{Deserializer as _, MapAccess, Visitor};
 use serde_json::value::RawValue;
+use serde_json::{Map, Value};
 
 use crate::model::budget::{Budget, Lease};
 use crate::model::object::Json;
@@ -53,8 +54,11 @@ pub(crate) struct Stored {
     pub(crate) key: ObjectKey,
     pub(crate) revision: u64,
     pub(crate) deleting: bool,
-    /// The JSON, which starts with `kind`, `apiVersion` and `metadata`.
+    /// The JSON, which starts with `kind`, `apiVersion` and `metadata`. If the object is packed,
+    /// this holds only the UID, owners and labels, followed by the compressed JSON.
     bytes: Bytes,
+    packing: Option<Box<Packing>>,
+    /// Its place in the JSON. All other spans refer to `bytes`.
     metadata: Span,
     uid: Span,
     owners: Span,
@@ -63,6 +67,14 @@ pub(crate) struct Stored {
     /// The values of the type's selectable fields.
     fields: Box<[(Arc<str>, String)]>,
     superseded: OnceLock<Lease>,
+}
+
+/// How to restore the JSON of a packed object.
+#[derive(Debug)]
+struct Packing {
+    dictionary: Bytes,
+    block: Span,
+    json_len: usize,
 }
 
 /// The metadata that the store indexes. Raw values accept any type, which a mirror may store.
@@ -83,7 +95,7 @@ impl Stored {
     /// Serialises an object. Its metadata must be complete, including the resource version.
     pub(crate) fn new(mut object: Value, selectable: &[Arc<str>]) -> Self {
         crate::model::object::metadata_mut(&mut object);
-        let stored = Self::encode(&object, selectable);
+        let stored = Self::encode(&object, None, selectable);
         Self {
             // Without the spare capacity.
             bytes: Bytes::copy_from_slice(&stored.bytes),
@@ -92,7 +104,9 @@ impl Stored {
     }
 
     /// Serialises an object whose `metadata` is a map, for [`Self::at_revision`].
-    pub(crate) fn encode(object: &Value, selectable: &[Arc<str>]) -> Self {
+    ///
+    /// `spec` is the JSON of a spec that the object lacks; see [`Self::without_spec`].
+    pub(crate) fn encode(object: &Value, mut spec: Option<&[u8]>, selectable: &[Arc<str>]) -> Self {
         fn write(json: &mut Vec<u8>, prefix: &str, value: &impl serde::Serialize) {
             json.extend(prefix.as_bytes());
             serde_json::to_writer(json, value).expect("a JSON tree serialises");
@@ -100,12 +114,22 @@ impl Stored {
         let head = head(object["kind"].text(), object["apiVersion"].text()) + METADATA_KEY;
         let mut json = Vec::with_capacity(4096);
         write(&mut json, &head, &object["metadata"]);
+        let mut write_spec = |json: &mut Vec<u8>| {
+            if let Some(spec) = spec.take() {
+                json.extend(br#","spec":"#);
+                json.extend(spec);
+            }
+        };
         for (name, value) in object.entries() {
+            if name.as_str() > "spec" {
+                write_spec(&mut json);
+            }
             if !matches!(name.as_str(), "kind" | "apiVersion" | "metadata") {
                 write(&mut json, ",", name);
                 write(&mut json, ":", value);
             }
         }
+        write_spec(&mut json);
         json.push(b'}');
         let stored = Self::index(json.into(), head.len()).expect("it was just written");
         Self {
@@ -187,6 +211,7 @@ impl Stored {
                 .map(|(key, value)| (span(key), span(unquoted(value))))
                 .collect(),
             fields: Box::default(),
+            packing: None,
             superseded: OnceLock::new(),
             bytes,
         })
@@ -196,25 +221,79 @@ impl Stored {
         &self.bytes[start as usize..end as usize]
     }
 
+    /// Returns a copy whose JSON is `block`, an LZ4 block that was made with `dictionary`.
+    pub(super) fn packed(&self, block: &[u8], dictionary: Bytes) -> Self {
+        let mut bytes = Vec::new();
+        let mut keep = |part: &[u8]| {
+            let start = bytes.len();
+            bytes.extend_from_slice(part);
+            let [start, end] = [start, bytes.len()].map(|at| u32::try_from(at).unwrap_or(u32::MAX));
+            Span(start, end)
+        };
+        let labels = self.labels.iter();
+        let labels = labels.map(|(key, value)| (keep(self.slice(*key)), keep(self.slice(*value))));
+        Self {
+            labels: labels.collect(),
+            uid: keep(self.slice(self.uid)),
+            owners: keep(self.owners_json()),
+            packing: Some(Box::new(Packing {
+                dictionary,
+                block: keep(block),
+                json_len: self.json_len(),
+            })),
+            bytes: Bytes::copy_from_slice(&bytes),
+            key: self.key.clone(),
+            fields: self.fields.clone(),
+            superseded: OnceLock::new(),
+            ..*self
+        }
+    }
+
     /// The object as JSON.
-    pub(crate) fn bytes(&self) -> &Bytes {
-        &self.bytes
+    pub(crate) fn bytes(&self) -> Bytes {
+        let Some(packing) = &self.packing else {
+            return self.bytes.clone();
+        };
+        let block = self.slice(packing.block);
+        let json =
+            lz4_flex::block::decompress_with_dict(block, packing.json_len, &packing.dictionary);
+        json.expect("the store has compressed it").into()
+    }
+
+    /// The length of [`Self::bytes`].
+    pub(crate) fn json_len(&self) -> usize {
+        self.packing
+            .as_ref()
+            .map_or(self.bytes.len(), |packing| packing.json_len)
     }
 
     /// The JSON after `{"kind":…,"apiVersion":…,`.
-    pub(crate) fn rest(&self) -> &[u8] {
-        &self.bytes[self.metadata.0 as usize - METADATA_KEY.len()..]
+    pub(crate) fn rest(&self) -> Bytes {
+        self.bytes()
+            .slice(self.metadata.0 as usize - METADATA_KEY.len()..)
     }
 
     /// The object as a tree.
     pub(crate) fn value(&self) -> Value {
-        let text = str::from_utf8(&self.bytes).expect("stored bytes are UTF-8");
+        let bytes = self.bytes();
+        let text = str::from_utf8(&bytes).expect("stored bytes are UTF-8");
         serde_json::from_str(text).expect("stored bytes are JSON")
     }
 
+    /// The object as a tree without its spec, and the spec as JSON if it has one.
+    pub(crate) fn without_spec(&self) -> (Value, Option<Bytes>) {
+        let bytes = self.bytes();
+        let text = str::from_utf8(&bytes).expect("stored bytes are UTF-8");
+        let parts = serde_json::Deserializer::from_str(text).deserialize_map(SplitSpec);
+        let (rest, spec) = parts.expect("stored bytes are a JSON object");
+        let spec = spec.map(|spec| bytes.slice_ref(spec.get().as_bytes()));
+        (rest.into(), spec)
+    }
+
     /// `metadata` as JSON.
-    pub(crate) fn metadata(&self) -> &[u8] {
-        self.slice(self.metadata)
+    pub(crate) fn metadata(&self) -> Bytes {
+        let Span(start, end) = self.metadata;
+        self.bytes().slice(start as usize..end as usize)
     }
 
     pub(crate) fn uid(&self) -> &str {
@@ -252,14 +331,20 @@ impl Stored {
         }
     }
 
-    /// The memory that the object takes, in bytes. Owner references are also indexed.
+    /// The memory that the object takes now, in bytes.
+    pub(super) fn resident_size(&self) -> usize {
+        self.size() - self.json_len() + self.bytes.len()
+    }
+
+    /// The memory that the object takes unless it is packed, in bytes. Limits count this, so that
+    /// they do not depend on the order of writes. Owner references are also indexed.
     pub(super) fn size(&self) -> usize {
         let fields = self
             .fields
             .iter()
             .map(|field| size_of_val(field) + field.1.len());
         OVERHEAD_BYTES
-            + self.bytes.len()
+            + self.json_len()
             + size_of_val(&*self.labels)
             + fields.sum::<usize>()
             + 4 * self.owners_json().len()
@@ -267,7 +352,30 @@ impl Stored {
 
     /// Counts the object against `budget` for as long as a list or a watch still refers to it.
     pub(super) fn supersede(&self, budget: &Arc<Budget>) {
-        self.superseded.get_or_init(|| budget.charge(self.size()));
+        self.superseded
+            .get_or_init(|| budget.charge(self.resident_size()));
+    }
+}
+
+struct SplitSpec;
+
+impl<'de> Visitor<'de> for SplitSpec {
+    type Value = (Map<String, Value>, Option<&'de RawValue>);
+
+    fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<Self::Value, A::Error> {
+        let (mut rest, mut spec) = (Map::new(), None);
+        while let Some(name) = fields.next_key::<String>()? {
+            if name == "spec" {
+                spec = Some(fields.next_value()?);
+            } else {
+                rest.insert(name, fields.next_value()?);
+            }
+        }
+        Ok((rest, spec))
     }
 }
 
@@ -313,7 +421,7 @@ mod tests {
     #[test]
     fn stored_objects_survive_a_round_trip_through_bytes() {
         let old = Stored::from_bytes(SAMPLE.into(), &[]).unwrap();
-        let stored = Stored::from_bytes(old.bytes().clone(), &[]).unwrap();
+        let stored = Stored::from_bytes(old.bytes(), &[]).unwrap();
         assert_eq!(stored.value(), SAMPLE.parse::<Value>().unwrap());
         assert_eq!((stored.revision, stored.uid()), (7, "u"));
         assert_eq!(
@@ -329,10 +437,10 @@ mod tests {
         for metadata in [r#"{"name":"web","labels":{"a":"{"}}"#, "{}"] {
             let text = format!(r#"{{"kind":"Pod","apiVersion":"v1","metadata":{metadata},"z":1}}"#);
             let mut object: Value = text.parse().unwrap();
-            let stored = Stored::encode(&object, &[]).at_revision(12);
+            let stored = Stored::encode(&object, None, &[]).at_revision(12);
             object["metadata"]["resourceVersion"] = "12".into();
             assert_eq!(stored.value(), object);
-            let metadata: Value = serde_json::from_slice(stored.metadata()).unwrap();
+            let metadata: Value = serde_json::from_slice(&stored.metadata()).unwrap();
             assert_eq!(metadata, object["metadata"]);
         }
     }

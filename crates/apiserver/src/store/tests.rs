@@ -4,7 +4,6 @@ use super::*;
 
 pub(super) const LIMITS: Limits = Limits {
     history_events: 4096,
-    watcher_queue_events: 4096,
     object_bytes: 1 << 20,
     history_bytes: 1 << 20,
 };
@@ -28,7 +27,7 @@ async fn write(store: &Store, resource: &str, name: &str) -> Result<Arc<Stored>,
 #[tokio::test]
 async fn history_and_watcher_queues_are_bounded_in_bytes() {
     let store = Store::in_memory(LIMITS);
-    let watch = |after| store.watch(&"a".into(), Scope::All, after);
+    let watch = |after| store.watch(&"a".into(), Scope::All, after, 16);
     write(&store, "a", "x").await.unwrap();
     let (stalled, reading) = (watch(None).unwrap(), watch(Some(2)).unwrap());
     for _ in 0..30 {

@@ -1,6 +1,6 @@
 //! Runs expensive writes off the async workers.
 //!
-//! Each step of a write is bounded, but a large request or a type with CEL rules can still take
+//! Each step of a write is bounded, but a large request or an object with CEL rules can still take
 //! most of a second. That would stall every other request on the worker.
 
 use std::sync::Arc;

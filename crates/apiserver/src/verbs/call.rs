@@ -1,5 +1,6 @@
 //! The input and output of a verb.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
@@ -26,6 +27,9 @@ use crate::wire::query::Query;
 /// How many parsed copies of an object a write holds, including its managed fields.
 const COPIES: usize = 3;
 
+/// The reason of the error of [`Call::require_thread`]. Clients never see it.
+pub(crate) const NEEDS_THREAD: &str = "NeedsThread";
+
 /// A parsed and authorized resource request.
 pub(crate) struct Call {
     pub(crate) server: Arc<ServerState>,
@@ -49,6 +53,10 @@ pub(crate) struct Call {
     pub(crate) user: Arc<UserInfo>,
     /// The request appears in the statistics.
     pub(crate) counted: bool,
+    /// The client is in another process.
+    pub(crate) remote: bool,
+    /// The request runs on an async worker, so it must not compute for long.
+    pub(crate) on_worker: AtomicBool,
 }
 
 /// The response body of a verb.
@@ -102,7 +110,21 @@ impl Call {
             manager: String::new(),
             user: Arc::new(UserInfo::server()),
             counted: false,
+            remote: false,
+            on_worker: false.into(),
         })
+    }
+
+    /// Fails on an async worker, with an error that makes the request start over on a blocking
+    /// thread. Call it before the request has any effect.
+    pub(super) fn require_thread(&self) -> ApiResult<()> {
+        if self.on_worker.load(Ordering::Relaxed) {
+            return Err(ApiError {
+                reason: NEEDS_THREAD,
+                ..ApiError::internal("the request needs a thread of its own")
+            });
+        }
+        Ok(())
     }
 
     /// Returns the kind of a built-in type, or else the empty string.
@@ -137,15 +159,16 @@ impl Call {
         if self.media.form == Form::Metadata {
             let head =
                 br#"{"kind":"PartialObjectMetadata","apiVersion":"meta.k8s.io/v1","metadata":"#;
-            return [head, stored.metadata(), b"}"].concat().into();
+            return [head, &stored.metadata()[..], b"}"].concat().into();
         }
         let head = store::head(&self.def.kind, &self.api_version);
-        if stored.bytes().starts_with(head.as_bytes()) {
-            stored.bytes().clone()
+        let json = stored.bytes();
+        if json.starts_with(head.as_bytes()) {
+            json
         } else if self.def.builtin.is_some() {
-            Stored::new(self.load(stored), &[]).bytes().clone()
+            Stored::new(self.load(stored), &[]).bytes()
         } else {
-            [head.as_bytes(), stored.rest()].concat().into()
+            [head.as_bytes(), &stored.rest()].concat().into()
         }
     }
 

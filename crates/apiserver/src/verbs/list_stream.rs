@@ -64,7 +64,7 @@ impl Page {
                         .snapshot
                         .get(at)
                         .ok_or_else(|| io::Error::other("the list has expired"))?;
-                    read += object.bytes().len();
+                    read += object.json_len();
                     write(&object, &mut out);
                 }
                 out.shrink_to_fit();
@@ -106,7 +106,7 @@ pub(super) async fn body(call: &Arc<Call>, page: Page, mut metadata: Value) -> A
         list["columnDefinitions"] = table.definitions(call);
     }
     let first = page.snapshot.get(page.range.start);
-    let estimate = page.range.len() * first.map_or(0, |object| object.bytes().len());
+    let estimate = page.range.len() * first.map_or(0, |object| object.json_len());
     let (budget, item) = (call.budget.clone(), json_item(call.clone(), table));
     Ok(match call.media.encoding {
         encoding if page.range.is_empty() && encoding != Encoding::Protobuf => {

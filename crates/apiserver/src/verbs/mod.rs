@@ -20,6 +20,7 @@ mod list_stream;
 mod pages;
 pub(crate) mod patch;
 pub(crate) mod policies;
+mod previous;
 pub(crate) mod read;
 pub(crate) mod scale;
 pub(crate) mod state;

@@ -6,6 +6,7 @@ use serde_json::json;
 use super::apply;
 use super::call::{Answer, Call};
 use super::decode::{self, FieldValidation};
+use super::previous::Previous;
 use super::write::{check_name, check_uid, finish, update_object};
 use crate::model::api_error::{ApiError, ApiResult, Subject};
 use crate::model::field_error::FieldError;
@@ -22,12 +23,12 @@ pub(crate) async fn patch(call: &Call, part: Part) -> ApiResult<Answer> {
     let mode = FieldValidation::of(call)?;
     loop {
         let current = call.stored()?;
-        let old = call.load(&current);
-        let mut new = old.clone();
+        let old = Previous::for_patch(call, &current, &patch);
+        let mut new = old.object.clone();
         patch.apply(&mut new, call.version().schema.merging(), &|json| {
             call.reserve_added(json)
         })?;
-        if new == old {
+        if new == old.object {
             return Ok(Answer::Object(StatusCode::OK, current));
         }
         check_name(call, &new)?;

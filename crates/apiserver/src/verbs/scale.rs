@@ -100,7 +100,7 @@ async fn set_replicas(
         }
     }
     set_path(&mut new, &paths.spec_replicas, json!(replicas));
-    update_object(call, Part::Main, current, call.load(current), new).await
+    update_object(call, Part::Main, current, call.load(current).into(), new).await
 }
 
 /// Returns the desired replicas of a Scale.

@@ -18,6 +18,13 @@ use crate::resources::conversion;
 use crate::resources::registry::{Registry, ResourceDef};
 use crate::store::{Expect, ObjectKey, Store, Stored, WriteError};
 
+/// How many events may wait for one watch before it is closed as too slow.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct WatchQueues {
+    pub(crate) remote: usize,
+    pub(crate) local: usize,
+}
+
 /// The components of a running server.
 pub(crate) struct ServerState {
     pub(crate) store: Arc<Store>,
@@ -31,6 +38,7 @@ pub(crate) struct ServerState {
     pub(crate) remote_budget: Arc<Budget>,
     /// The memory of requests in process. It has no limit, so remote clients cannot starve them.
     pub(crate) local_budget: Arc<Budget>,
+    pub(crate) watch_queues: WatchQueues,
     pub(crate) meter: Meter,
     pub(crate) pages: Pages,
     pub(crate) blocking_pool: BlockingPool,
@@ -50,6 +58,7 @@ impl ServerState {
         admission: Option<Arc<dyn Admission>>,
         authorization: Authorization,
         request_bytes: usize,
+        watch_queues: WatchQueues,
     ) -> Self {
         let store = Arc::new(store);
         Self {
@@ -61,6 +70,7 @@ impl ServerState {
             tokens: Mutex::default(),
             remote_budget: Budget::new(request_bytes),
             local_budget: Budget::new(usize::MAX),
+            watch_queues,
             meter: Meter::default(),
             pages: Pages::default(),
             blocking_pool: BlockingPool::default(),
@@ -76,7 +86,19 @@ impl ServerState {
         expect: Expect,
         object: &mut Value,
     ) -> Result<Arc<Stored>, WriteError> {
-        let draft = draft(def, object);
+        self.put_with_spec(def, key, expect, object, None).await
+    }
+
+    /// Like [`Self::put`], for an object whose spec is still JSON.
+    pub(super) async fn put_with_spec(
+        &self,
+        def: &ResourceDef,
+        key: &ObjectKey,
+        expect: Expect,
+        object: &mut Value,
+        spec: Option<&[u8]>,
+    ) -> Result<Arc<Stored>, WriteError> {
+        let draft = draft(def, object, spec);
         let stored = self
             .store
             .put(&def.key, key, expect, |revision| {
@@ -99,7 +121,7 @@ impl ServerState {
         revision: u64,
         mut object: Value,
     ) -> Result<Arc<Stored>, WriteError> {
-        let draft = draft(def, &mut object);
+        let draft = draft(def, &mut object, None);
         self.store
             .remove(&def.key, key, revision, |revision| {
                 draft.at_revision(revision)
@@ -109,9 +131,9 @@ impl ServerState {
 }
 
 /// Serialises an object in the storage version, without a resource version.
-fn draft(def: &ResourceDef, object: &mut Value) -> Stored {
+fn draft(def: &ResourceDef, object: &mut Value, spec: Option<&[u8]>) -> Stored {
     object["kind"] = json!(def.kind);
     conversion::convert(object, &def.storage_api_version);
     object::set_meta(object, "resourceVersion", Value::Null);
-    Stored::encode(object, &def.selectable)
+    Stored::encode(object, spec, &def.selectable)
 }

@@ -64,7 +64,17 @@ pub(crate) fn watch(call: Arc<Call>) -> ApiResult<Answer> {
         (_, Some(revision)) => Some(revision),
     };
     let scope = selection.narrow(call.scope(), call.def.namespaced);
-    let subscription = match call.server.store.watch(&call.def.key, scope, after) {
+    let queues = call.server.watch_queues;
+    let capacity = if call.remote {
+        queues.remote
+    } else {
+        queues.local
+    };
+    let subscription = match call
+        .server
+        .store
+        .watch(&call.def.key, scope, after, capacity)
+    {
         Ok(subscription) => subscription,
         Err(too_old) => {
             let asked = after.unwrap_or_default();

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use super::call::{Answer, Call};
 use super::decode::{self, FieldValidation};
 use super::graceful_deletion::is_finished;
+use super::previous::Previous;
 use super::{access_review, builtin_admission, crd_lifecycle, escalation, policies};
 use crate::authz::admission::Operation;
 use crate::authz::attributes::{Attributes, ResourceAccess};
@@ -17,6 +18,7 @@ use crate::model::object::MAX_BYTES;
 use crate::model::{object, validation};
 use crate::resources::managed;
 use crate::resources::strategy::{self, Part};
+use crate::schema;
 use crate::store::{Expect, ObjectKey, Stored, WriteError};
 use crate::wire::encoding::Encoding;
 use crate::wire::negotiate::Form;
@@ -136,7 +138,7 @@ pub(super) async fn create_object(call: &Call, mut object: Value) -> ApiResult<W
     escalation::check(call, &object, None)?;
     strategy::prepare_create(&call.def, call.version(), &mut object);
     builtin_admission::on_create(call, &mut object)?;
-    check_size(&object, None)?;
+    check_size(&object, None, 0)?;
     validate(call, &object, None)?;
     require_create(call)?;
     call.admit(Operation::Create, &name, &object, None)?;
@@ -201,7 +203,7 @@ pub(crate) async fn update(call: &Call, part: Part) -> ApiResult<Answer> {
         let current = call.stored();
         let (written, code) = match &current {
             Ok(current) => (
-                update_object(call, part, current, call.load(current), new).await,
+                update_object(call, part, current, call.load(current).into(), new).await,
                 StatusCode::OK,
             ),
             Err(_) if creates => {
@@ -261,13 +263,30 @@ pub(super) async fn finish(call: &Call, written: Written, code: StatusCode) -> A
     Ok(written.answer(call, code))
 }
 
-fn validate(call: &Call, object: &Value, old: Option<(Part, &Value)>) -> ApiResult<()> {
+fn validate(call: &Call, object: &Value, old: Option<(Part, &Previous)>) -> ApiResult<()> {
+    let lacks_spec = old.is_some_and(|(_, old)| old.spec.is_some());
+    let old = old.map(|(part, old)| (part, &old.object));
     let mut errors = Vec::new();
     validation::validate_metadata(object, call.def.name_rule, &mut errors);
     if let Some((_, old)) = old {
         validation::validate_metadata_update(old, object, &mut errors);
     }
     strategy::validate(&call.def, call.version(), object, old, &mut errors);
+    if lacks_spec {
+        errors.retain(|error| error.field != "spec");
+    }
+    // Rules may rely on the types of what they look at.
+    if errors.is_empty()
+        && let Some(schema) = call
+            .version()
+            .schema
+            .get()
+            .filter(|_| call.def.builtin.is_none())
+        && let Some(rules) = schema.rules.as_ref().filter(|rules| rules.apply_to(object))
+    {
+        call.require_thread()?;
+        schema::validate_rules(rules, schema, object, old.map(|(_, old)| old), &mut errors);
+    }
     if &*call.def.key == policies::POLICIES {
         policies::validate(object, &call.warnings, &mut errors);
     }
@@ -286,10 +305,10 @@ pub(super) async fn update_object(
     call: &Call,
     part: Part,
     current: &Arc<Stored>,
-    old: Value,
+    old: Previous,
     mut new: Value,
 ) -> ApiResult<Written> {
-    call.tracker().update(Some(&old), &mut new);
+    call.tracker().update(Some(&old.object), &mut new);
     change_object(call, part, current, old, new).await
 }
 
@@ -298,45 +317,47 @@ pub(super) async fn change_object(
     call: &Call,
     part: Part,
     current: &Arc<Stored>,
-    old: Value,
+    previous: Previous,
     mut new: Value,
 ) -> ApiResult<Written> {
-    let name = call.name();
+    let (name, old, spec) = (call.name(), &previous.object, previous.spec.as_deref());
 
     check_preconditions(call, current, &new)?;
-    escalation::check(call, &new, Some(&old))?;
-    builtin_admission::on_update(call, &old, &mut new);
+    escalation::check(call, &new, Some(old))?;
+    builtin_admission::on_update(call, old, &mut new);
     let managers = managed::take(&mut new);
-    strategy::prepare_update(&call.def, call.version(), part, &old, &mut new);
+    strategy::prepare_update(&call.def, call.version(), part, old, &mut new);
     managed::put(&mut new, managers);
     object::set_meta(
         &mut new,
         "resourceVersion",
         json!(current.revision.to_string()),
     );
-    managed::keep_times(&old, &mut new);
+    managed::keep_times(old, &mut new);
     let gone = is_finished(&call.def.key, &new);
     if !gone {
-        fit_update(&mut new, &old)?;
+        fit_update(&mut new, old, spec.map_or(0, <[u8]>::len))?;
     }
-    validate(call, &new, Some((part, &old)))?;
-    call.admit(Operation::Update, name, &new, Some(&old))?;
+    validate(call, &new, Some((part, &previous)))?;
+    call.admit(Operation::Update, name, &new, Some(old))?;
     if call.dry_run() {
         return Ok(Written::DryRun(new));
     }
-    if new == old && !gone {
+    if new == *old && !gone {
         return Ok(Written::Stored(current.clone(), new));
     }
     let server = &call.server;
     let written = if gone {
         // The final state is the one stored before this change.
         let removed = server
-            .remove(&call.def, &current.key, current.revision, old)
+            .remove(&call.def, &current.key, current.revision, previous.object)
             .await;
         removed.map(|stored| Written::Gone(stored, new))
     } else {
         let expect = Expect::Revision(current.revision);
-        let stored = server.put(&call.def, &current.key, expect, &mut new).await;
+        let stored = server
+            .put_with_spec(&call.def, &current.key, expect, &mut new, spec)
+            .await;
         stored.map(|stored| Written::Stored(stored, new))
     };
     written.map_err(|e| match e {
@@ -347,12 +368,13 @@ pub(super) async fn change_object(
 }
 
 /// Rejects growth beyond the limit. An object that is already too large can still be cleaned up.
-fn check_size(new: &Value, old: Option<&Value>) -> ApiResult<()> {
-    if object::size_bound(new) <= MAX_BYTES {
+/// Both objects have `omitted` more bytes than their trees.
+fn check_size(new: &Value, old: Option<&Value>, omitted: usize) -> ApiResult<()> {
+    if object::size_bound(new) + omitted <= MAX_BYTES {
         return Ok(());
     }
-    let bytes = object::size(new);
-    if bytes <= MAX_BYTES || old.is_some_and(|old| bytes <= object::size(old)) {
+    let bytes = object::size(new) + omitted;
+    if bytes <= MAX_BYTES || old.is_some_and(|old| bytes <= object::size(old) + omitted) {
         return Ok(());
     }
     Err(ApiError::too_large_because(&format!(
@@ -363,11 +385,11 @@ fn check_size(new: &Value, old: Option<&Value>) -> ApiResult<()> {
 
 /// Checks the size of an update. Removing a finalizer can add a field manager, so an object that is
 /// being deleted loses its managers rather than getting stuck.
-fn fit_update(new: &mut Value, old: &Value) -> ApiResult<()> {
-    match check_size(new, Some(old)) {
+fn fit_update(new: &mut Value, old: &Value, omitted: usize) -> ApiResult<()> {
+    match check_size(new, Some(old), omitted) {
         Err(_) if object::is_deleting(old) => {
             object::set_meta(new, "managedFields", Value::Null);
-            check_size(new, Some(old))
+            check_size(new, Some(old), omitted)
         }
         other => other,
     }
@@ -515,7 +537,7 @@ mod tests {
         });
         let mut new = old.clone();
         new["metadata"]["managedFields"] = json!([{"manager": "cleanup"}]);
-        assert!(fit_update(&mut new, &old).is_ok());
+        assert!(fit_update(&mut new, &old, 0).is_ok());
         assert_eq!(new["metadata"], old["metadata"]);
     }
 }

@@ -46,9 +46,21 @@ pub(super) fn parse(body: &[u8]) -> ApiResult<Patch> {
     Ok(patch)
 }
 
-/// Changes `target`, which stays as it is if the patch is refused.
+/// Returns whether an operation refers to a top-level field, or to the whole object.
+pub(super) fn mentions(patch: &Patch, field: &str) -> bool {
+    let covers = |path: &str| path.split('/').nth(1).is_none_or(|first| first == field);
+    patch.0.iter().any(|operation| {
+        covers(operation.path().as_str())
+            || match operation {
+                PatchOperation::Copy(copy) => covers(copy.from.as_str()),
+                PatchOperation::Move(mov) => covers(mov.from.as_str()),
+                _ => false,
+            }
+    })
+}
+
+/// Changes `target`. After an error it must be discarded.
 pub(super) fn apply(patch: &Patch, target: &mut Value, reserve: Reserve<'_>) -> ApiResult<()> {
-    let mut changed = target.clone();
     let mut bounds = Bounds {
         copied: MAX_COPIED_BYTES,
         steps: MAX_STEPS,
@@ -56,15 +68,14 @@ pub(super) fn apply(patch: &Patch, target: &mut Value, reserve: Reserve<'_>) -> 
     };
     for operation in &patch.0 {
         if let PatchOperation::Copy(copy) = operation
-            && let Some(value) = changed.pointer(copy.from.as_str())
+            && let Some(value) = target.pointer(copy.from.as_str())
         {
             reserve(&value.to_string())?;
         }
         bounds
-            .apply(operation, &mut changed)
+            .apply(operation, target)
             .map_err(|e| ApiError::unprocessable(&e.to_string()))?;
     }
-    *target = changed;
     Ok(())
 }
 
@@ -165,7 +176,6 @@ mod tests {
             Ok(()) => Ok(changed),
             Err(error) => {
                 assert_eq!(error.code, StatusCode::UNPROCESSABLE_ENTITY);
-                assert_eq!(changed, *target, "a refused patch changes nothing");
                 let details = error.details.unwrap_or_default();
                 Err(details["causes"][0]["message"].as_str().unwrap().to_owned())
             }

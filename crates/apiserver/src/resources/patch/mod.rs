@@ -54,7 +54,17 @@ impl Patch {
         object(body).map(|(object, duplicates)| (patch(object), duplicates))
     }
 
-    /// Changes `target`, whose type has this schema.
+    /// Returns whether the patch reads or changes a top-level field.
+    pub(crate) fn mentions(&self, field: &str) -> bool {
+        match self {
+            Self::Json(patch) => json::mentions(patch, field),
+            Self::Merge(patch) => patch.get(field).is_some(),
+            // A directive can replace the whole object.
+            Self::Strategic(_) => true,
+        }
+    }
+
+    /// Changes `target`, whose type has this schema. After an error it must be discarded.
     pub(crate) fn apply(
         &self,
         target: &mut Value,

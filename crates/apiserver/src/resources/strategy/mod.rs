@@ -182,7 +182,7 @@ pub(crate) fn shape(
     Ok(unknown)
 }
 
-/// Checks an object that is about to be stored.
+/// Checks an object that is about to be stored, except for the CEL rules of its schema.
 pub(crate) fn validate(
     def: &ResourceDef,
     version: &VersionDef,
@@ -193,10 +193,6 @@ pub(crate) fn validate(
     let Some(ty) = version.go_type() else {
         if let Some(schema) = version.schema.get() {
             schema::validate(schema, object, errors);
-            // Rules may rely on the types of what they look at.
-            if let Some(rules) = schema.rules.as_ref().filter(|_| errors.is_empty()) {
-                schema::validate_rules(rules, schema, object, old.map(|(_, old)| old), errors);
-            }
         }
         return;
     };

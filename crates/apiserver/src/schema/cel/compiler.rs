@@ -1,5 +1,6 @@
 //! Compiles the rules of a schema and estimates their cost.
 
+use crate::model::object::Json as _;
 use muster_cel::{Environment, Failure, Program};
 use serde_json::{Value as Json, json};
 
@@ -39,6 +40,17 @@ impl Rules {
         let (root, _) = Compiler::new(false).level(document, "", true, Some(1));
         (!root.is_empty()).then_some(Self { root })
     }
+
+    /// Returns whether the object has a part that has rules.
+    pub(crate) fn apply_to(&self, object: &Json) -> bool {
+        self.root.applies_to(object)
+    }
+
+    /// Returns whether a rule spans all fields, or is a transition rule, which can reject a value
+    /// for not having changed.
+    pub(crate) fn need_whole_objects(&self) -> bool {
+        !self.root.rules.is_empty() || self.root.has_transition_rule()
+    }
 }
 
 impl std::fmt::Debug for Rules {
@@ -57,6 +69,28 @@ pub(super) struct Level {
 }
 
 impl Level {
+    fn applies_to(&self, value: &Json) -> bool {
+        let in_field = |(name, below): &(String, Self)| below.applies_to(&value[name]);
+        let in_items = |below: &Self| value.items().iter().any(|item| below.applies_to(item));
+        let in_values = |below: &Self| value.entries().any(|(_, item)| below.applies_to(item));
+        !value.is_null()
+            && (!self.rules.is_empty()
+                || self.properties.iter().any(in_field)
+                || self.items.as_deref().is_some_and(in_items)
+                || self.additional.as_deref().is_some_and(in_values))
+    }
+
+    fn has_transition_rule(&self) -> bool {
+        let fields = self.properties.iter().map(|(_, below)| below);
+        let mut below = fields
+            .chain(self.items.as_deref())
+            .chain(self.additional.as_deref());
+        self.rules
+            .iter()
+            .any(|rule| rule.optional_old || rule.needs_old())
+            || below.any(Self::has_transition_rule)
+    }
+
     fn is_empty(&self) -> bool {
         self.rules.is_empty()
             && self.properties.is_empty()

@@ -71,7 +71,7 @@ impl Disk {
             for (id, object) in &self.unsaved {
                 let row = (&*id.resource, &*id.key.namespace, &*id.key.name);
                 match object {
-                    Some(object) => objects.insert(row, &**object.bytes())?,
+                    Some(object) => objects.insert(row, &*object.bytes())?,
                     None => objects.remove(row)?,
                 };
             }

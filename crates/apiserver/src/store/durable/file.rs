@@ -15,6 +15,7 @@ use super::disk::Disk;
 use super::journal::{Epoch, Journal, ReplayError};
 use super::tables::{self, COMPLETE, META, NEEDS_JOURNAL, OBJECTS};
 use crate::store::change::ObjectId;
+use crate::store::packer::Packer;
 use crate::store::stored::{ObjectKey, Stored};
 
 /// Rows that are passed to the indexing thread at a time.
@@ -201,7 +202,7 @@ pub(super) fn initialise(
         for (resource, object) in objects {
             table.insert(
                 (&*resource, &*object.key.namespace, &*object.key.name),
-                &**object.bytes(),
+                &*object.bytes(),
             )?;
         }
     }
@@ -287,8 +288,10 @@ fn read_objects(database: &Database, path: &Path) -> Result<Objects, OpenError> 
         let (sender, batches) = crossbeam_channel::bounded(4);
         let reader = scope.spawn(move || read_rows(database, &sender));
         let mut sorted: HashMap<Arc<str>, Vec<_>> = HashMap::new();
+        let mut packer = Packer::default();
         for (id, json) in batches.into_iter().flatten() {
             let object = parse(&id, json, path)?;
+            let object = packer.pack(&id.resource, &object).map_or(object, Arc::new);
             let of_resource = sorted.entry(id.resource).or_default();
             of_resource.push((object.key.clone(), object));
         }

@@ -108,7 +108,11 @@ impl Journal {
 
     /// Makes a commit durable. Returns `false` if there is no room for it.
     pub(super) fn append(&mut self, revision: u64, changes: &[Change]) -> io::Result<bool> {
-        let fields = || changes.iter().flat_map(fields_of);
+        let objects = changes
+            .iter()
+            .map(|change| change.stored().map(|it| it.bytes()));
+        let json: Vec<_> = objects.map(Option::unwrap_or_default).collect();
+        let fields = || changes.iter().zip(&json).flat_map(fields_of);
         let length = 8 + fields().map(|field| 4 + field.len()).sum::<usize>();
         let end = self.end + padded(length);
         let Some(epoch) = self.epoch.filter(|_| end <= JOURNAL_BYTES) else {
@@ -140,9 +144,8 @@ impl Drop for Journal {
     }
 }
 
-fn fields_of(change: &Change) -> [&[u8]; 4] {
+fn fields_of<'a>((change, json): (&'a Change, &'a Bytes)) -> [&'a [u8]; 4] {
     let key = &change.object.key;
-    let json = change.stored().map_or(&[][..], |object| object.bytes());
     [
         change.resource.as_bytes(),
         key.namespace.as_bytes(),

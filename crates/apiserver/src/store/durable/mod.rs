@@ -149,7 +149,7 @@ impl Writer {
                     .chain(queued.into_iter().map(|(_, reply)| reply)),
                 &Err(WriteError::Failed(why)),
             );
-            let needed_bytes = changes.iter().map(|c| c.object.bytes().len()).sum();
+            let needed_bytes = changes.iter().map(|c| c.object.json_len()).sum();
             let mut backoff = Backoff::new(RETRY);
             loop {
                 let delay = backoff.failed_without_jitter();

@@ -138,7 +138,7 @@ async fn a_failed_write_is_rolled_back_and_reads_continue() {
     };
     put("kept").await.unwrap();
     let watch = store
-        .watch(&maps, Scope::All, Some(store.revision()))
+        .watch(&maps, Scope::All, Some(store.revision()), 16)
         .unwrap();
 
     broken.store(true, Ordering::SeqCst);

@@ -62,7 +62,7 @@ impl Table {
         let (object, now) = (stored.value(), Timestamp::now());
         let builtin = self.builtin.iter().map(|(_, cell)| cell.of(&object, now));
         let cells: Value = builtin
-            .chain(row(&self.custom, &object, stored.bytes().len(), now))
+            .chain(row(&self.custom, &object, stored.json_len(), now))
             .collect();
         match call.query.get("includeObject") {
             Some("None") => json!({"cells": cells}),

@@ -1,0 +1,119 @@
+//! Compresses objects against others of the same name.
+//!
+//! A replica set gives every cluster a work with the same name, the same spec and nearly the same
+//! status. With one of them as the dictionary, the others take about a tenth of their size. Objects
+//! without such siblings stay as they are, and cost no attempt.
+
+use std::collections::HashMap;
+use std::hash::BuildHasher;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::stored::Stored;
+
+/// Smaller objects have little to gain, and LZ4 refers back at most 64 KiB.
+const PACKED_SIZES: RangeInclusive<usize> = 1024..=48 << 10;
+/// Siblings are within this many bytes of each other. Works with and without a status then have
+/// their own dictionaries, and no object keeps a much larger one alive.
+const SIZE_STEP: usize = 512;
+/// An object must shrink to this fraction, or it becomes the next dictionary.
+const MIN_RATIO: usize = 3;
+/// The number of dictionaries that are remembered. With the size limit, they take at most 24 MiB.
+const SLOTS: u64 = 512;
+
+/// The latest dictionaries.
+#[derive(Default)]
+pub(super) struct Packer {
+    /// By slot: the hash of a resource, name and size; the dictionary's namespace; its JSON.
+    slots: HashMap<u64, (u64, Arc<str>, Bytes)>,
+}
+
+impl Packer {
+    /// Returns a smaller copy of an object, if it has a sibling that is similar enough.
+    pub(super) fn pack(&mut self, resource: &str, object: &Stored) -> Option<Stored> {
+        let (key, length) = (&object.key, object.json_len());
+        if key.namespace.is_empty() || !PACKED_SIZES.contains(&length) {
+            return None;
+        }
+        let group = self
+            .slots
+            .hasher()
+            .hash_one((resource, &key.name, length / SIZE_STEP));
+        let json = object.bytes();
+        if let Some((known, namespace, dictionary)) = self.slots.get(&(group % SLOTS))
+            && *known == group
+            && *namespace != key.namespace
+        {
+            let block = lz4_flex::block::compress_with_dict(&json, dictionary);
+            if block.len() * MIN_RATIO <= length {
+                return Some(object.packed(&block, dictionary.clone()));
+            }
+        }
+        self.slots
+            .insert(group % SLOTS, (group, key.namespace.clone(), json));
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn work(namespace: &str, name: &str, seed: u64) -> Stored {
+        let noise = |number: u64| {
+            format!(
+                "{:016x}",
+                (seed + number).wrapping_mul(0x9e37_79b9_7f4a_7c15)
+            )
+        };
+        let owner = json!({"apiVersion": "v1", "kind": "K", "name": namespace, "uid": "1"});
+        let object = json!({"kind": "Work", "apiVersion": "v1",
+            "metadata": {"namespace": namespace, "name": name, "uid": format!("of-{namespace}"),
+                "resourceVersion": "7", "labels": {"a": "b", "cluster": namespace},
+                "ownerReferences": [owner]},
+            "spec": (0..100).map(noise).collect::<Vec<_>>()});
+        Stored::new(object, &["metadata.uid".into()])
+    }
+
+    #[test]
+    fn a_packed_object_reads_like_the_original() {
+        let (mut packer, original) = (Packer::default(), work("b", "web", 0));
+        assert!(packer.pack("works", &work("a", "web", 0)).is_none());
+        let copy = packer.pack("works", &original).unwrap();
+        assert!(copy.resident_size() * 2 < original.resident_size());
+        assert_eq!(copy.size(), original.size());
+        assert_eq!(
+            (
+                copy.bytes(),
+                copy.rest(),
+                copy.metadata(),
+                copy.without_spec()
+            ),
+            (
+                original.bytes(),
+                original.rest(),
+                original.metadata(),
+                original.without_spec()
+            )
+        );
+        assert_eq!((copy.uid(), copy.label("cluster")), ("of-b", Some("b")));
+        assert_eq!((copy.revision, copy.field("metadata.uid")), (7, "of-b"));
+        assert_eq!(copy.owners(), original.owners());
+    }
+
+    #[test]
+    fn only_similar_objects_of_one_name_in_different_namespaces_are_packed() {
+        let mut packer = Packer::default();
+        let mut packs =
+            |namespace, name, seed| packer.pack("works", &work(namespace, name, seed)).is_some();
+        assert!(!packs("a", "web", 0));
+        assert!(!packs("a", "web", 0), "an object is no sibling of itself");
+        assert!(!packs("b", "web", 1000), "the template has changed");
+        assert!(packs("c", "web", 1000));
+        assert!(!packs("d", "other", 1000));
+    }
+}

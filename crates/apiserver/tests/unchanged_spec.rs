@@ -1,0 +1,118 @@
+//! Patches that do not mention the spec of a custom object carry it over without decoding it.
+
+#![allow(clippy::unwrap_used, reason = "test helpers panic")]
+
+use std::sync::Arc;
+
+use kube::Api;
+use kube::api::{ApiResource, DynamicObject, GroupVersionKind, Patch, PatchParams, PostParams};
+use muster_apiserver::{Admission, AdmissionRequest, ApiServer, ApiServerBuilder, Denial};
+use serde_json::{Value, json};
+
+/// Starts a server with one widget. `rules` are the CEL rules of its root and of its spec.
+async fn widgets(builder: ApiServerBuilder, [root, spec]: [&[&str]; 2]) -> Api<DynamicObject> {
+    let rules =
+        |rules: &[&str]| -> Value { rules.iter().map(|rule| json!({"rule": rule})).collect() };
+    let number = json!({"type": "object", "properties": {"n": {"type": "integer"}}});
+    let mut schema = json!({"type": "object", "required": ["spec"],
+        "properties": {"data": number, "spec": number, "status": number}});
+    schema["x-kubernetes-validations"] = rules(root);
+    schema["properties"]["spec"]["x-kubernetes-validations"] = rules(spec);
+    let crd = json!({"metadata": {"name": "widgets.example.com"}, "spec": {
+        "group": "example.com", "scope": "Cluster", "names": {"kind": "Widget", "plural": "widgets"},
+        "versions": [{"name": "v1", "served": true, "storage": true,
+            "subresources": {"status": {}}, "schema": {"openAPIV3Schema": schema}}]}});
+    let server = builder
+        .crd(serde_json::from_value(crd).unwrap())
+        .build()
+        .await
+        .unwrap();
+    let resource = ApiResource::from_gvk(&GroupVersionKind::gvk("example.com", "v1", "Widget"));
+    let api = Api::all_with(server.client(), &resource);
+    let widget =
+        DynamicObject::new("a", &resource).data(json!({"data": {"n": 1}, "spec": {"n": 2}}));
+    api.create(&PostParams::default(), &widget).await.unwrap();
+    api
+}
+
+async fn set_status(api: &Api<DynamicObject>, n: Value) -> kube::Result<DynamicObject> {
+    let patch = Patch::Merge(json!({"status": {"n": n}}));
+    api.patch_status("a", &PatchParams::default(), &patch).await
+}
+
+#[tokio::test]
+async fn the_spec_its_generation_and_its_manager_stay() {
+    let api = widgets(ApiServer::builder(), [&[], &["self.n > 0"]]).await;
+    let before = api.get("a").await.unwrap();
+    let label = Patch::Merge(json!({"metadata": {"labels": {"a": "b"}}}));
+    let dry_run = PatchParams::default().dry_run();
+    assert_eq!(
+        api.patch("a", &dry_run, &label).await.unwrap().data,
+        before.data
+    );
+    let labeller = PatchParams::apply("labeller");
+    assert_eq!(
+        api.patch("a", &labeller, &label).await.unwrap().data,
+        before.data
+    );
+
+    let after = set_status(&api, json!(3)).await.unwrap();
+    assert_eq!(
+        after.data,
+        json!({"data": {"n": 1}, "spec": {"n": 2}, "status": {"n": 3}})
+    );
+    assert_eq!(after.metadata.generation, Some(1));
+    let creator = &before.metadata.managed_fields.unwrap()[0];
+    assert!(after.metadata.managed_fields.unwrap().contains(creator));
+    assert!(set_status(&api, json!("three")).await.is_err());
+}
+
+#[tokio::test]
+async fn a_json_patch_can_still_read_the_spec() {
+    let api = widgets(ApiServer::builder(), [&[], &[]]).await;
+    let copy = json!([{"op": "copy", "from": "/spec", "path": "/status"}]);
+    let copy = Patch::Json::<()>(serde_json::from_value(copy).unwrap());
+    let after = api
+        .patch_status("a", &PatchParams::default(), &copy)
+        .await
+        .unwrap();
+    assert_eq!(after.data["status"], json!({"n": 2}));
+}
+
+#[tokio::test]
+async fn rules_that_need_the_spec_see_it() {
+    let spanning = "!has(self.status) || self.status.n <= self.spec.n";
+    let api = widgets(ApiServer::builder(), [&[spanning], &[]]).await;
+    set_status(&api, json!(2)).await.unwrap();
+    assert!(set_status(&api, json!(3)).await.is_err());
+
+    let api = widgets(ApiServer::builder(), [&[], &["self.n > oldSelf.n"]]).await;
+    assert!(set_status(&api, json!(1)).await.is_err());
+}
+
+#[tokio::test]
+async fn a_hook_sees_the_spec_unless_it_opts_out() {
+    struct RequiresSpec(bool);
+    impl Admission for RequiresSpec {
+        fn name(&self) -> &'static str {
+            "requires-spec"
+        }
+
+        fn admit(&self, request: &AdmissionRequest<'_>) -> Result<(), Denial> {
+            request
+                .object
+                .get("spec")
+                .map(drop)
+                .ok_or_else(|| "no spec".into())
+        }
+
+        fn needs_unchanged_spec(&self) -> bool {
+            self.0
+        }
+    }
+    for needs_it in [true, false] {
+        let builder = ApiServer::builder().admission(Arc::new(RequiresSpec(needs_it)));
+        let api = widgets(builder, [&[], &[]]).await;
+        assert_eq!(set_status(&api, json!(1)).await.is_ok(), needs_it);
+    }
+}
