@@ -9,6 +9,7 @@ use std::sync::Arc;
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta};
 use muster_api::constants as names;
+use muster_api::metadata::without_managed_fields;
 use muster_api::replicaset::{
     CascadeDeletionPolicy, LocalPlacementReference, ManifestWorkReplicaSet,
     ManifestWorkReplicaSetStatus,
@@ -58,6 +59,7 @@ macro_rules! view_of {
 /// A ManifestWork with its spec left as JSON text.
 #[derive(Debug, Clone, Deserialize)]
 pub(super) struct WorkView {
+    #[serde(deserialize_with = "without_managed_fields")]
     pub(super) metadata: ObjectMeta,
     #[serde(default)]
     spec: Option<Box<RawValue>>,
@@ -69,6 +71,7 @@ view_of!(WorkView, ManifestWork);
 /// The parts of a ManifestWork that govern its deletion. Skips manifests and feedback.
 #[derive(Debug, Clone, Deserialize)]
 pub(super) struct DeletionView {
+    #[serde(deserialize_with = "without_managed_fields")]
     pub(super) metadata: ObjectMeta,
     #[serde(default)]
     spec: DeletionSpec,
@@ -110,6 +113,7 @@ impl DeletionView {
 /// A ManifestWorkReplicaSet with its template left as JSON text.
 #[derive(Debug, Clone, Deserialize)]
 pub(super) struct SetView {
+    #[serde(deserialize_with = "without_managed_fields")]
     pub(super) metadata: ObjectMeta,
     #[serde(default)]
     pub(super) spec: SetViewSpec,

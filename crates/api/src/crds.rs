@@ -45,11 +45,13 @@ pub fn all() -> Vec<CustomResourceDefinition> {
 
 /// Returns the CRDs that a hub needs.
 pub fn hub() -> Vec<CustomResourceDefinition> {
-    let elsewhere = [spoke(), rules()].concat();
-    all()
-        .into_iter()
-        .filter(|crd| !elsewhere.contains(crd))
-        .collect()
+    vec![
+        definition::<ManifestWork>(),
+        definition::<ManifestWorkReplicaSet>(),
+        definition::<Placement>(),
+        definition::<PlacementDecision>(),
+        definition::<ManagedCluster>(),
+    ]
 }
 
 /// Returns the CRDs that a managed cluster needs.

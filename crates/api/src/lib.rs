@@ -49,6 +49,7 @@ pub mod conditions;
 pub mod constants;
 pub mod crds;
 pub mod identity;
+pub mod metadata;
 pub mod placement;
 pub mod replicaset;
 pub mod rollout;

@@ -17,8 +17,8 @@ use super::ManifestWork;
 /// whole list.
 #[derive(Clone, Deserialize, Serialize)]
 pub struct RawManifestWork {
-    /// Standard object metadata.
-    #[serde(default)]
+    /// Standard object metadata, without managed fields.
+    #[serde(default, deserialize_with = "crate::metadata::without_managed_fields")]
     pub metadata: ObjectMeta,
     /// The spec.
     #[serde(default)]
