@@ -20,6 +20,7 @@ pub mod manifest;
 pub mod manifest_config;
 pub mod ownership;
 pub mod placement;
+mod recent;
 pub mod replicaset;
 pub mod rollout;
 pub mod rule_events;

@@ -31,6 +31,7 @@ mod eval;
 mod few;
 mod found;
 mod parse;
+mod scan;
 
 use serde_json::Value;
 
@@ -39,6 +40,7 @@ pub use eval::{EvalError, MAX_RANGES, MAX_VISITS};
 pub use few::Few;
 pub use found::{Found, Matches};
 pub use parse::{MAX_PATH_BYTES, ParseError};
+pub use scan::{MAX_SCANNED_PATHS, Scalar, scan};
 
 /// A compiled path.
 #[derive(Debug, Clone)]

@@ -1,17 +1,19 @@
 //! Hashes for comparing specs and manifests semantically.
 
+use std::cell::RefCell;
+
 use muster_api::work::ManifestWorkSpec;
 use serde::Serialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 use sha2::{Digest, Sha256};
 
+use crate::recent::Recent;
+
 /// Returns a hash that is equal only for equal values, ignoring key order.
 pub(crate) fn value_hash(value: &impl Serialize) -> [u8; 32] {
-    let mut hasher = Sha256::new();
-    // serde_json keeps map keys sorted, and writing to a hasher cannot fail.
-    serde_json::to_writer(&mut hasher, value).expect("a JSON value can be written to a hasher");
-    hasher.finalize().into()
+    // serde_json keeps map keys sorted. Hashing its many small writes one by one is slower.
+    Sha256::digest(serde_json::to_vec(value).expect("a JSON value serializes")).into()
 }
 
 /// Hashes a work's spec, to check whether the work matches a template.
@@ -35,10 +37,25 @@ pub fn spec_hash(spec: &ManifestWorkSpec) -> serde_json::Result<[u8; 32]> {
 }
 
 /// Returns the [`spec_hash`] of raw JSON. An absent or malformed spec matches no template.
+///
+/// All works of a replica set have the same text, so each thread remembers its latest results.
 pub fn raw_spec_hash(spec: Option<&RawValue>) -> [u8; 32] {
-    spec.and_then(|raw| serde_json::from_str::<ManifestWorkSpec>(raw.get()).ok())
-        .and_then(|spec| spec_hash(&spec).ok())
-        .unwrap_or_default()
+    thread_local! {
+        static RECENT: RefCell<Recent<[u8; 32]>> = const { RefCell::new(Recent::new()) };
+    }
+    let Some(text) = spec.map(RawValue::get) else {
+        return [0; 32];
+    };
+    let key: [u8; 32] = Sha256::digest(text).into();
+    RECENT.with_borrow_mut(|recent| {
+        if let Some(hash) = recent.get(&key) {
+            return *hash;
+        }
+        let hash = serde_json::from_str(text).and_then(|spec| spec_hash(&spec));
+        let hash = hash.unwrap_or_default();
+        recent.insert(key, hash);
+        hash
+    })
 }
 
 /// Returns the [`spec_hash`] of an untyped spec.

@@ -10,6 +10,7 @@
 //! is reported exactly or as an error, never rounded. Type errors name the actual type and the
 //! supported ones.
 
+mod collector;
 mod error;
 mod refused;
 mod secret;
@@ -17,7 +18,8 @@ mod truncation;
 mod value_query;
 mod well_known;
 
-use std::collections::HashSet;
+use std::cell::RefCell;
+use std::sync::{Arc, Weak};
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
@@ -27,11 +29,14 @@ use muster_api::constants::{
 };
 use muster_api::work::{FeedBackType, FeedbackRule, FeedbackValue, FieldValue, ManifestCondition};
 use muster_apimachinery::go_format::{NotExact, Numeric, write_exact_json};
-use muster_apimachinery::jsonpath::{Found, MAX_VISITS, Matches};
+use muster_apimachinery::jsonpath::{Found, MAX_VISITS, Matches, Scalar, scan};
 use serde_json::Value;
 
+use crate::apply::value_hash;
 use crate::conditions::{self, Status};
 use crate::manifest::Gvk;
+use crate::recent::Recent;
+use collector::{Collector, total_size_exceeded};
 use error::ValueError;
 pub use refused::RefusedValues;
 use secret::SecretGuard;
@@ -112,6 +117,22 @@ impl FeedbackPlan {
         }
     }
 
+    /// Like [`Self::compile`], but reuses a plan that this thread has recently compiled from equal
+    /// rules. A plan takes more memory than everything else that is kept about an object.
+    pub fn shared(rules: &[FeedbackRule]) -> Arc<Self> {
+        thread_local! {
+            static RECENT: RefCell<Recent<Weak<FeedbackPlan>>> = const { RefCell::new(Recent::new()) };
+        }
+        let key = value_hash(&rules);
+        RECENT.with_borrow_mut(|recent| {
+            recent.get(&key).and_then(Weak::upgrade).unwrap_or_else(|| {
+                let plan = Arc::new(Self::compile(rules));
+                recent.insert(key, Arc::downgrade(&plan));
+                plan
+            })
+        })
+    }
+
     /// Returns whether the plan has no rules.
     pub fn is_empty(&self) -> bool {
         self.rules.is_empty()
@@ -132,6 +153,42 @@ impl FeedbackPlan {
             })
     }
 
+    /// Reads the values from an object's JSON without decoding it. Returns `None` if a rule or a
+    /// value needs [`Self::evaluate`]; otherwise the results are the same.
+    pub fn scan(&self, json: &str, gvk: Gvk<'_>) -> Option<Feedback> {
+        let well_known = well_known::values_for(gvk);
+        let queries = self.rules.iter().flat_map(|rule| match rule {
+            Rule::WellKnown => well_known.unwrap_or_default(),
+            Rule::Paths(queries) => queries,
+            Rule::Unrecognized => &[],
+        });
+        let is_valid = |query: &ValueQuery| {
+            query.path.is_ok() && (query.version.is_empty() || query.version == gvk.version)
+        };
+        if SecretGuard::applies_to(gvk)
+            || well_known.is_none()
+                && self
+                    .rules
+                    .iter()
+                    .any(|rule| matches!(rule, Rule::WellKnown))
+            || !queries.clone().all(is_valid)
+        {
+            return None;
+        }
+        let paths = queries.clone().filter_map(|query| query.path.as_ref().ok());
+        let mut values = Collector::default();
+        for (query, found) in queries.zip(scan(json, paths)?) {
+            let value = match found {
+                Scalar::Missing => continue,
+                Scalar::Boolean(value) => FieldValue::boolean(value),
+                Scalar::Integer(value) => FieldValue::integer(value),
+                Scalar::Text(value) => FieldValue::string(value),
+            };
+            values.report(&query.name, value);
+        }
+        Some(values.feedback)
+    }
+
     /// Reads the values of a live object.
     pub fn evaluate(&self, object: &Value, limits: FeedbackLimits) -> Feedback {
         let gvk = Gvk::of(object);
@@ -141,10 +198,7 @@ impl FeedbackPlan {
             limits,
             secret: SecretGuard::new(object, gvk),
             visits: MAX_PLAN_VISITS,
-            bytes: MAX_VALUE_BYTES,
-            names: HashSet::new(),
-            seen_errors: HashSet::new(),
-            feedback: Feedback::default(),
+            values: Collector::default(),
         };
         for rule in &self.rules {
             match rule {
@@ -156,7 +210,7 @@ impl FeedbackPlan {
                 Rule::Unrecognized => {}
             }
         }
-        evaluation.feedback
+        evaluation.values.feedback
     }
 }
 
@@ -167,13 +221,7 @@ struct Evaluation<'o> {
     secret: Option<SecretGuard>,
     /// Remaining budget of visited values.
     visits: usize,
-    /// Remaining size budget.
-    bytes: usize,
-    /// Names of the values so far.
-    names: HashSet<String>,
-    /// The errors so far.
-    seen_errors: HashSet<String>,
-    feedback: Feedback,
+    values: Collector,
 }
 
 impl Evaluation<'_> {
@@ -181,8 +229,8 @@ impl Evaluation<'_> {
         for query in queries {
             match self.read(query) {
                 Ok(None) => {}
-                Ok(Some(value)) => self.report(&query.name, value),
-                Err(error) => self.fail(&error),
+                Ok(Some(value)) => self.values.report(&query.name, value),
+                Err(error) => self.values.fail(&error),
             }
         }
     }
@@ -193,41 +241,13 @@ impl Evaluation<'_> {
         let mut any = false;
         for (name, integer) in well_known::common_values(self.object) {
             any = true;
-            self.report(name, FieldValue::integer(integer));
+            self.values.report(name, FieldValue::integer(integer));
         }
         if !any {
             let note = format!("{gvk} has no well-known status values");
-            if !self.feedback.notes.contains(&note) {
-                self.feedback.notes.push(note);
+            if !self.values.feedback.notes.contains(&note) {
+                self.values.feedback.notes.push(note);
             }
-        }
-    }
-
-    fn report(&mut self, name: &str, value: FieldValue) {
-        if self.names.contains(name) {
-            self.fail(&ValueError::DuplicateName {
-                name: name.to_owned(),
-            });
-            return;
-        }
-        let texts = [&value.string, &value.json_raw].into_iter().flatten();
-        let bytes = name.len() + texts.map(String::len).sum::<usize>();
-        let Some(left) = self.bytes.checked_sub(bytes) else {
-            self.fail(&total_size_exceeded(name));
-            return;
-        };
-        self.bytes = left;
-        self.names.insert(name.to_owned());
-        self.feedback.values.push(FeedbackValue {
-            name: name.to_owned(),
-            value,
-        });
-    }
-
-    fn fail(&mut self, error: &ValueError) {
-        let error = error.to_string();
-        if self.seen_errors.insert(error.clone()) {
-            self.feedback.errors.push(error);
         }
     }
 
@@ -247,7 +267,13 @@ impl Evaluation<'_> {
             name: name.clone(),
             source,
         })?;
-        field_value(name, &blocks, query.first_only, self.limits, self.bytes)
+        field_value(
+            name,
+            &blocks,
+            query.first_only,
+            self.limits,
+            self.values.bytes_left(),
+        )
     }
 }
 
@@ -286,13 +312,6 @@ fn field_value(
             name: name.to_owned(),
             found: describe_type(*first),
         }),
-    }
-}
-
-fn total_size_exceeded(name: &str) -> ValueError {
-    ValueError::TotalSizeExceeded {
-        name: name.to_owned(),
-        limit: MAX_VALUE_BYTES,
     }
 }
 

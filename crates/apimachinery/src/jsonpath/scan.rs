@@ -1,0 +1,323 @@
+//! Evaluates simple paths in one pass over JSON text, without allocating.
+//!
+//! A simple path consists of field names and at most one filter like `[?(@.type=="Ready")]`. The
+//! scan gives up on whatever is not the common case: a result that is not a single scalar, a string
+//! with escapes, or anything that [`JsonPath::eval`] would report as an error.
+
+use std::fmt;
+
+use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde_json::Value;
+
+use super::JsonPath;
+use super::ast::{Operator, Part, Step};
+
+/// Maximum number of paths in one scan.
+pub const MAX_SCANNED_PATHS: usize = 16;
+/// Longer texts could exhaust the visit budget of [`JsonPath::eval`], which a scan does not count.
+const MAX_BYTES: usize = 32 << 10;
+
+/// The result of a simple path.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Scalar<'a> {
+    /// The path found nothing, or null.
+    Missing,
+    /// A boolean.
+    Boolean(bool),
+    /// An integer.
+    Integer(i64),
+    /// A string.
+    Text(&'a str),
+}
+
+/// The result of each path, or `None` if the scan has not reached its end.
+type Results<'a> = [Option<Scalar<'a>>; MAX_SCANNED_PATHS];
+
+/// Returns the result of each path, in order. Returns `None` if the caller has to decode the text
+/// and use [`JsonPath::eval`] instead.
+pub fn scan<'a, 'p>(
+    json: &'a str,
+    paths: impl IntoIterator<Item = &'p JsonPath>,
+) -> Option<[Scalar<'a>; MAX_SCANNED_PATHS]> {
+    if json.len() > MAX_BYTES {
+        return None;
+    }
+    let (mut steps, mut active) = ([&[][..]; MAX_SCANNED_PATHS], Paths(0));
+    for (index, path) in paths.into_iter().enumerate() {
+        *steps.get_mut(index)? = simple_steps(path)?;
+        active.0 |= 1 << index;
+    }
+    let mut results = [None; MAX_SCANNED_PATHS];
+    let root = Node {
+        steps: &steps,
+        depth: 0,
+        active,
+        is_item: false,
+        results: &mut results,
+    };
+    root.deserialize(&mut serde_json::Deserializer::from_str(json))
+        .ok()?;
+    Some(results.map(|result| result.unwrap_or(Scalar::Missing)))
+}
+
+fn simple_steps(path: &JsonPath) -> Option<&[Step]> {
+    let [Part::Action(steps)] = &path.parts[..] else {
+        return None;
+    };
+    let mut others = steps.iter().filter(|step| !matches!(step, Step::Field(_)));
+    let has_one_filter_at_most =
+        others.next().is_none_or(|step| equality(step).is_some()) && others.next().is_none();
+    (has_one_filter_at_most && matches!(steps.last(), Some(Step::Field(_)))).then_some(steps)
+}
+
+/// Returns the field and the text that a filter compares.
+fn equality(step: &Step) -> Option<(&str, &str)> {
+    match step {
+        Step::Filter {
+            left,
+            operator: Operator::Equal,
+            right,
+        } => match (&left[..], &right[..]) {
+            ([Step::Field(field)], [Step::Text(Value::String(text))]) => Some((field, text)),
+            _ => None,
+        },
+        _ => None,
+    }
+}
+
+/// A set of paths, as one bit each.
+#[derive(Clone, Copy)]
+struct Paths(u16);
+
+impl Paths {
+    fn iter(self) -> impl Iterator<Item = usize> {
+        let rests = std::iter::successors(Some(self.0), |rest| Some(rest & rest.wrapping_sub(1)));
+        let rests = rests.take_while(|rest| *rest != 0);
+        rests.map(|rest| rest.trailing_zeros() as usize)
+    }
+
+    fn filter(self, keep: impl Fn(usize) -> bool) -> Self {
+        let kept = self.iter().filter(|path| keep(*path));
+        Self(kept.fold(0, |bits, path| bits | 1 << path))
+    }
+
+    const fn is_empty(self) -> bool {
+        self.0 == 0
+    }
+}
+
+/// A value that the `active` paths reach after `depth` steps. Visiting it returns those whose filter
+/// it passes.
+struct Node<'s, 'a> {
+    steps: &'s [&'s [Step]; MAX_SCANNED_PATHS],
+    depth: usize,
+    active: Paths,
+    /// Whether the previous step was a filter.
+    is_item: bool,
+    results: &'s mut Results<'a>,
+}
+
+fn give_up<E: Error>() -> E {
+    E::custom("not a simple case")
+}
+
+impl<'s, 'a> Node<'s, 'a> {
+    fn step(&self, path: usize) -> Option<&'s Step> {
+        self.steps[path].get(self.depth)
+    }
+
+    fn filter_of(&self, path: usize) -> Option<(&'s str, &'s str)> {
+        equality(self.steps[path].get(self.depth.checked_sub(1)?)?)
+    }
+
+    fn scalar<E: Error>(self, value: Scalar<'a>) -> Result<Paths, E> {
+        for path in self.active.iter() {
+            match self.step(path) {
+                None => self.results[path] = Some(value),
+                Some(Step::Filter { .. }) if value != Scalar::Missing => return Err(give_up()),
+                Some(_) => {}
+            }
+        }
+        Ok(Paths(0))
+    }
+}
+
+impl<'a> DeserializeSeed<'a> for Node<'_, 'a> {
+    type Value = Paths;
+
+    fn deserialize<D: Deserializer<'a>>(self, deserializer: D) -> Result<Paths, D::Error> {
+        if self.active.is_empty() {
+            return deserializer
+                .deserialize_ignored_any(IgnoredAny)
+                .map(|_| Paths(0));
+        }
+        deserializer.deserialize_any(self)
+    }
+}
+
+impl<'a> Visitor<'a> for Node<'_, 'a> {
+    type Value = Paths;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a simple value")
+    }
+
+    fn visit_unit<E: Error>(self) -> Result<Paths, E> {
+        self.scalar(Scalar::Missing)
+    }
+
+    fn visit_bool<E: Error>(self, value: bool) -> Result<Paths, E> {
+        self.scalar(Scalar::Boolean(value))
+    }
+
+    fn visit_i64<E: Error>(self, value: i64) -> Result<Paths, E> {
+        self.scalar(Scalar::Integer(value))
+    }
+
+    fn visit_u64<E: Error>(self, value: u64) -> Result<Paths, E> {
+        self.visit_i64(value.try_into().map_err(|_| give_up::<E>())?)
+    }
+
+    fn visit_borrowed_str<E: Error>(self, value: &'a str) -> Result<Paths, E> {
+        self.scalar(Scalar::Text(value))
+    }
+
+    fn visit_map<A: MapAccess<'a>>(self, mut map: A) -> Result<Paths, A::Error> {
+        let mut paths = self.active.iter();
+        if !paths.all(|path| matches!(self.step(path), Some(Step::Field(_)))) {
+            return Err(give_up());
+        }
+        let (mut entered, mut passed) = (0, Paths(0));
+        while let Some(key) = map.next_key::<&str>()? {
+            let is_next = |path| matches!(self.step(path), Some(Step::Field(name)) if name == key);
+            let is_compared = |path| self.filter_of(path).is_some_and(|(name, _)| name == key);
+            let below = self.active.filter(is_next);
+            let filters = if self.is_item { self.active } else { Paths(0) };
+            let compared = filters.filter(is_compared);
+            // A repeated key, or one that is both compared and read.
+            if entered & below.0 != 0 || !compared.is_empty() && !below.is_empty() {
+                return Err(give_up());
+            }
+            entered |= below.0;
+            if compared.is_empty() {
+                map.next_value_seed(Node {
+                    depth: self.depth + 1,
+                    active: below,
+                    is_item: false,
+                    results: &mut *self.results,
+                    ..self
+                })?;
+            } else {
+                let value = map.next_value::<Option<&str>>()?;
+                let equal = compared.filter(|path| self.filter_of(path).unzip().1 == value);
+                passed.0 = passed.0 & !compared.0 | equal.0;
+            }
+        }
+        Ok(passed)
+    }
+
+    fn visit_seq<A: SeqAccess<'a>>(self, mut items: A) -> Result<Paths, A::Error> {
+        if self.active.iter().any(|path| self.step(path).is_none()) {
+            return Err(give_up());
+        }
+        let is_filter = |path| matches!(self.step(path), Some(Step::Filter { .. }));
+        let active = self.active.filter(is_filter);
+        loop {
+            let mut in_item = [None; MAX_SCANNED_PATHS];
+            let item = Node {
+                depth: self.depth + 1,
+                active,
+                is_item: true,
+                results: &mut in_item,
+                ..self
+            };
+            let Some(passed) = items.next_element_seed(item)? else {
+                return Ok(Paths(0));
+            };
+            for path in passed.iter() {
+                match (self.results[path], in_item[path]) {
+                    (Some(_), Some(_)) => return Err(give_up()),
+                    (earlier, found) => self.results[path] = earlier.or(found),
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use serde_json::json;
+
+    use super::*;
+
+    fn scanned(json: &str, path: &str) -> Option<Value> {
+        let path = JsonPath::parse(path).unwrap();
+        scan(json, [&path]).map(|results| value_of(results[0]))
+    }
+
+    fn value_of(scalar: Scalar<'_>) -> Value {
+        match scalar {
+            Scalar::Missing => Value::Null,
+            Scalar::Boolean(value) => value.into(),
+            Scalar::Integer(value) => value.into(),
+            Scalar::Text(value) => value.into(),
+        }
+    }
+
+    #[test]
+    fn the_common_cases_are_scanned() {
+        let json = r#"{"a": {"n": 3, "l": [{"s": "no", "t": "x"}, {"s": "yes", "t": "y"}]}}"#;
+        assert_eq!(scanned(json, ".a.n"), Some(json!(3)));
+        assert_eq!(scanned(json, ".a.other"), Some(Value::Null));
+        assert_eq!(scanned(json, r#".a.l[?(@.t=="y")].s"#), Some(json!("yes")));
+    }
+
+    #[test]
+    fn other_cases_are_left_to_the_evaluator() {
+        for (json, path) in [
+            (r#"{"a": [1]}"#, ".a[0]"),
+            (r#"{"a": "\n"}"#, ".a"),
+            (r#"{"a": 9223372036854775808}"#, ".a"),
+            (r#"{"a": {"b": 1}, "a": {}}"#, ".a.b"),
+        ] {
+            assert_eq!(scanned(json, path), None, "{json}");
+        }
+        let path = JsonPath::parse(".a").unwrap();
+        assert_eq!(scan("{}", [&path; MAX_SCANNED_PATHS + 1]), None);
+    }
+
+    fn any_value() -> impl Strategy<Value = Value> {
+        let leaves = json!([null, true, 1, -1, 0.5, "x", "x", "x", "y"]);
+        let leaf = prop::sample::select(leaves.as_array().unwrap().clone());
+        leaf.prop_recursive(3, 24, 3, |inner| {
+            let object = prop::collection::btree_map("[ab]", inner.clone(), 0..3);
+            let object = object.prop_map(Value::from_iter).boxed();
+            prop_oneof![
+                object.clone(),
+                prop::collection::vec(prop_oneof![4 => object, 1 => inner], 0..3)
+                    .prop_map(Value::from),
+            ]
+        })
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(3000))]
+
+        #[test]
+        fn a_scan_agrees_with_the_evaluator(
+            value in any_value(),
+            paths in prop::collection::vec(r#"\.a(\[\?\(@\.[ab]=="[xy]"\)\])?(\.[ab]){1,2}"#, 1..3),
+        ) {
+            let object = json!({"a": value});
+            let text = object.to_string();
+            let paths: Vec<_> = paths.iter().map(|path| JsonPath::parse(path).unwrap()).collect();
+            for (path, result) in paths.iter().zip(scan(&text, &paths).into_iter().flatten()) {
+                let found = path.eval(&object).unwrap();
+                prop_assert!(found[0].len() <= 1);
+                let expected = found[0].first().map_or(&Value::Null, |found| found.value());
+                prop_assert_eq!(&value_of(result), expected);
+            }
+        }
+    }
+}

@@ -1,0 +1,60 @@
+//! Collects the values and errors of one evaluation.
+
+use std::collections::HashSet;
+
+use muster_api::work::{FeedbackValue, FieldValue};
+
+use super::error::ValueError;
+use super::{Feedback, MAX_VALUE_BYTES};
+
+/// So many values are searched for a name one by one, which needs no allocation.
+const FEW: usize = 16;
+
+/// Keeps names and errors unique, and the values within their size limit.
+#[derive(Default)]
+pub(super) struct Collector {
+    pub(super) feedback: Feedback,
+    bytes: usize,
+    /// The names of the values after the first few.
+    later_names: HashSet<String>,
+    errors: HashSet<String>,
+}
+
+impl Collector {
+    pub(super) const fn bytes_left(&self) -> usize {
+        MAX_VALUE_BYTES - self.bytes
+    }
+
+    pub(super) fn report(&mut self, name: &str, value: FieldValue) {
+        let mut first = self.feedback.values.iter().take(FEW);
+        if first.any(|known| known.name == name) || self.later_names.contains(name) {
+            let name = name.to_owned();
+            return self.fail(&ValueError::DuplicateName { name });
+        }
+        let texts = [&value.string, &value.json_raw].into_iter().flatten();
+        let bytes = name.len() + texts.map(String::len).sum::<usize>();
+        if bytes > self.bytes_left() {
+            return self.fail(&total_size_exceeded(name));
+        }
+        self.bytes += bytes;
+        if self.feedback.values.len() >= FEW {
+            self.later_names.insert(name.to_owned());
+        }
+        let name = name.to_owned();
+        self.feedback.values.push(FeedbackValue { name, value });
+    }
+
+    pub(super) fn fail(&mut self, error: &ValueError) {
+        let error = error.to_string();
+        if self.errors.insert(error.clone()) {
+            self.feedback.errors.push(error);
+        }
+    }
+}
+
+pub(super) fn total_size_exceeded(name: &str) -> ValueError {
+    ValueError::TotalSizeExceeded {
+        name: name.to_owned(),
+        limit: MAX_VALUE_BYTES,
+    }
+}
