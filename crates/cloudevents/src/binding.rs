@@ -65,48 +65,72 @@ pub enum BindingError {
 
 impl From<&Event> for Message {
     fn from(event: &Event) -> Self {
-        let property = |name: &str, value: &str| (format!("{PREFIX}{name}"), value.to_owned());
-        let mut properties = vec![
-            property("id", &event.id),
-            property("source", &event.source),
-            property("specversion", VERSION),
-            property("type", &event.kind),
-        ];
-        properties.extend(event.time.as_deref().map(|time| property("time", time)));
-        let extensions = event.extensions.iter();
-        properties.extend(extensions.map(|(name, value)| property(name, value)));
+        event.clone().into()
+    }
+}
+
+impl From<Event> for Message {
+    fn from(event: Event) -> Self {
+        let property = |name: &str, value: String| ([PREFIX, name].concat(), value);
+        let mut properties = Vec::with_capacity(5 + event.extensions.len());
+        properties.extend([
+            property("id", event.id),
+            property("source", event.source),
+            property("specversion", VERSION.to_owned()),
+            property("type", event.kind),
+        ]);
+        properties.extend(event.time.map(|time| property("time", time)));
+        let extensions = event.extensions.into_iter();
+        properties.extend(extensions.map(|(name, value)| property(&name, value)));
         Self {
-            content_type: event.content_type.clone(),
+            content_type: event.content_type,
             properties,
-            payload: event.data.clone(),
+            payload: event.data,
         }
     }
 }
 
-/// The attributes that have not been consumed yet, by name.
-struct Attributes(BTreeMap<String, String>);
+/// The attributes of a received event. If one is repeated, the last value counts.
+#[derive(Default)]
+struct Attributes {
+    version: Option<String>,
+    id: Option<String>,
+    source: Option<String>,
+    kind: Option<String>,
+    time: Option<String>,
+    extensions: BTreeMap<String, String>,
+}
+
+impl FromIterator<(String, String)> for Attributes {
+    fn from_iter<I: IntoIterator<Item = (String, String)>>(attributes: I) -> Self {
+        let mut all = Self::default();
+        for (name, value) in attributes {
+            match name.as_str() {
+                "specversion" => all.version.replace(value),
+                "id" => all.id.replace(value),
+                "source" => all.source.replace(value),
+                "type" => all.kind.replace(value),
+                "time" => all.time.replace(value),
+                _ => all.extensions.insert(name, value),
+            };
+        }
+        all
+    }
+}
 
 impl Attributes {
-    fn take(&mut self, name: &'static str) -> Result<String, BindingError> {
-        self.0.remove(name).ok_or(BindingError::Missing(name))
-    }
-
-    fn into_event(
-        mut self,
-        content_type: Option<String>,
-        data: Bytes,
-    ) -> Result<Event, BindingError> {
-        let version = self.take("specversion")?;
+    fn into_event(self, content_type: Option<String>, data: Bytes) -> Result<Event, BindingError> {
+        let version = self.version.ok_or(BindingError::Missing("specversion"))?;
         if version != VERSION {
             return Err(BindingError::Version(version));
         }
         Ok(Event {
-            id: self.take("id")?,
-            source: self.take("source")?,
-            kind: self.take("type")?,
-            time: self.0.remove("time"),
+            id: self.id.ok_or(BindingError::Missing("id"))?,
+            source: self.source.ok_or(BindingError::Missing("source"))?,
+            kind: self.kind.ok_or(BindingError::Missing("type"))?,
+            time: self.time,
             content_type,
-            extensions: self.0,
+            extensions: self.extensions,
             data,
         })
     }
@@ -116,13 +140,17 @@ impl TryFrom<Message> for Event {
     type Error = BindingError;
 
     fn try_from(message: Message) -> Result<Self, BindingError> {
-        let attributes: BTreeMap<_, _> = message
+        let attributes: Attributes = message
             .properties
             .into_iter()
-            .filter_map(|(name, value)| Some((name.strip_prefix(PREFIX)?.to_owned(), value)))
+            .filter(|(name, _)| name.starts_with(PREFIX))
+            .map(|(mut name, value)| {
+                name.drain(..PREFIX.len());
+                (name, value)
+            })
             .collect();
-        if attributes.contains_key("specversion") {
-            return Attributes(attributes).into_event(message.content_type, message.payload);
+        if attributes.version.is_some() {
+            return attributes.into_event(message.content_type, message.payload);
         }
         let structured = message
             .content_type
@@ -153,14 +181,14 @@ fn parse_structured(payload: &[u8]) -> Result<Event, BindingError> {
         Value::Null => None,
         other => Some(other.to_string()),
     };
-    let attributes = values
+    let attributes: Attributes = values
         .into_iter()
         .filter_map(|(name, value)| Some((name, text(value)?)))
         .collect();
     let data = data.map_or_else(Bytes::new, |data| {
         Bytes::copy_from_slice(data.get().as_bytes())
     });
-    Attributes(attributes).into_event(content_type.and_then(text), data)
+    attributes.into_event(content_type.and_then(text), data)
 }
 
 #[cfg(test)]

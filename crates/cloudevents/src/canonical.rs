@@ -8,82 +8,64 @@
 //! assert_eq!(canonical_json(&value), r#"{"a":1,"b":"\u003c"}"#);
 //! ```
 
-use std::fmt::Write;
+use std::io::{self, Write};
 
-use serde_json::{Map, Value};
+use serde::Serialize;
+use serde_json::Value;
+use serde_json::ser::Formatter;
 use sha2::{Digest, Sha256};
 
 /// Serializes a value as canonical JSON.
 pub fn canonical_json(value: &Value) -> String {
-    let mut text = String::new();
-    write_value(&mut text, value);
-    text
+    let mut value = value.clone();
+    value.sort_all_objects();
+    let mut json = Vec::new();
+    write(&mut json, &value);
+    String::from_utf8(json).unwrap_or_default()
 }
 
 /// Returns the SHA-256 of a value's canonical JSON, in lowercase hex.
 pub fn canonical_hash(value: &Value) -> String {
-    let digest = Sha256::digest(canonical_json(value));
-    digest.iter().fold(String::new(), |mut hex, byte| {
-        // Writing to a string never fails.
-        let _ = write!(hex, "{byte:02x}");
-        hex
-    })
+    format!("{:x}", Sha256::digest(canonical_json(value)))
 }
 
-fn write_value(text: &mut String, value: &Value) {
-    match value {
-        Value::String(string) => write_string(text, string),
-        Value::Array(items) => {
-            text.push('[');
-            for (index, item) in items.iter().enumerate() {
-                if index > 0 {
-                    text.push(',');
-                }
-                write_value(text, item);
-            }
-            text.push(']');
-        }
-        Value::Object(fields) => write_object(text, fields),
-        Value::Null | Value::Bool(_) | Value::Number(_) => {
-            // Statuses contain only integers, which Go and Rust format alike.
-            let _ = write!(text, "{value}");
-        }
-    }
+/// Like [`canonical_hash`], for a value that serializes its keys in byte order.
+pub(crate) fn hash_of_sorted(value: &impl Serialize) -> String {
+    // Enough for a status with one manifest. A larger one is hashed in pieces.
+    let mut hasher = io::BufWriter::with_capacity(4096, Sha256::new());
+    write(&mut hasher, value);
+    let (hasher, rest) = hasher.into_parts();
+    let digest = hasher.chain_update(rest.unwrap_or_default()).finalize();
+    format!("{digest:x}")
 }
 
-fn write_object(text: &mut String, fields: &Map<String, Value>) {
-    let mut fields: Vec<_> = fields.iter().collect();
-    fields.sort_by_key(|(name, _)| name.as_bytes());
-    text.push('{');
-    for (index, (name, value)) in fields.into_iter().enumerate() {
-        if index > 0 {
-            text.push(',');
-        }
-        write_string(text, name);
-        text.push(':');
-        write_value(text, value);
-    }
-    text.push('}');
+fn write(writer: impl Write, value: &impl Serialize) {
+    // The values are plain data, and the writers are in memory.
+    let _ = value.serialize(&mut serde_json::Serializer::with_formatter(
+        writer, EscapeHtml,
+    ));
 }
 
-fn write_string(text: &mut String, string: &str) {
-    text.push('"');
-    for c in string.chars() {
-        match c {
-            '"' => text.push_str("\\\""),
-            '\\' => text.push_str("\\\\"),
-            '\u{8}' => text.push_str("\\b"),
-            '\u{c}' => text.push_str("\\f"),
-            '\n' => text.push_str("\\n"),
-            '\r' => text.push_str("\\r"),
-            '\t' => text.push_str("\\t"),
-            '<' | '>' | '&' | '\u{2028}' | '\u{2029}' | '\0'..='\u{1f}' => {
-                let _ = write!(text, "\\u{:04x}", u32::from(c));
-            }
-            c => text.push(c),
+/// Escapes what Go does and serde_json does not. Statuses contain only integers, which both format
+/// alike.
+struct EscapeHtml;
+
+impl Formatter for EscapeHtml {
+    #[inline]
+    fn write_string_fragment<W>(&mut self, writer: &mut W, text: &str) -> io::Result<()>
+    where
+        W: ?Sized + Write,
+    {
+        // Without an early exit, this is vectorized. 0xe2 starts the two separators.
+        let is_suspect = |byte| matches!(byte, b'<' | b'>' | b'&' | 0xe2);
+        if !text.bytes().fold(false, |any, byte| any | is_suspect(byte)) {
+            return writer.write_all(text.as_bytes());
         }
+        text.chars().try_for_each(|c| match c {
+            '<' | '>' | '&' | '\u{2028}' | '\u{2029}' => write!(writer, "\\u{:04x}", u32::from(c)),
+            c => write!(writer, "{c}"),
+        })
     }
-    text.push('"');
 }
 
 #[cfg(test)]

@@ -32,7 +32,7 @@ pub mod extension {
     pub const LOG_TRACING: &str = "logtracing";
     /// The ID shared by the parts of a spec resync request that is too large for one message.
     pub const RESYNC_ID: &str = "resyncid";
-    /// The part number and count, such as `1/3`.
+    /// The part number and count of a spec or status resync request, such as `1/3`.
     pub const RESYNC_PART: &str = "resyncpart";
     /// The W3C Trace Context of the event.
     pub const TRACE_PARENT: &str = "traceparent";
@@ -56,7 +56,10 @@ impl Stamp {
     /// Creates a stamp with a random ID and the current time.
     pub fn now() -> Self {
         Self {
-            id: uuid::Uuid::new_v4().to_string(),
+            // `Uuid::new_v4` would make a system call.
+            id: uuid::Builder::from_random_bytes(rand::random())
+                .into_uuid()
+                .to_string(),
             time: Timestamp::now(),
         }
     }
@@ -131,7 +134,7 @@ impl Event {
         Self {
             id: stamp.id,
             source: source.into(),
-            kind: event_type.to_string(),
+            kind: event_type.name(),
             time: Some(stamp.time.to_string()),
             content_type: None,
             extensions: BTreeMap::new(),
@@ -195,6 +198,15 @@ impl Event {
         let text = self.get(name);
         text.map(|text| parsed(name, text, "a time in RFC 3339"))
             .transpose()
+    }
+}
+
+/// Parses event data. Checking the encoding at once is faster than string by string, which gives
+/// the better error.
+pub(crate) fn from_json<T: serde::de::DeserializeOwned>(data: &[u8]) -> serde_json::Result<T> {
+    match str::from_utf8(data) {
+        Ok(text) => serde_json::from_str(text),
+        Err(_) => serde_json::from_slice(data),
     }
 }
 

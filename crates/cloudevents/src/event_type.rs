@@ -45,12 +45,18 @@ pub enum SubResource {
     Status,
 }
 
-impl fmt::Display for SubResource {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
+impl SubResource {
+    const fn name(self) -> &'static str {
+        match self {
             Self::Spec => "spec",
             Self::Status => "status",
-        })
+        }
+    }
+}
+
+impl fmt::Display for SubResource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
     }
 }
 
@@ -87,13 +93,19 @@ impl From<&str> for Action {
     }
 }
 
-impl fmt::Display for Action {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+impl Action {
+    fn name(&self) -> &str {
         if let Self::Other(text) = self {
-            return f.write_str(text);
+            return text;
         }
         let known = ACTIONS.iter().find(|(action, _)| action == self);
-        f.write_str(known.map_or("", |(_, name)| name))
+        known.map_or("", |(_, name)| name)
+    }
+}
+
+impl fmt::Display for Action {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
     }
 }
 
@@ -134,16 +146,28 @@ impl EventType {
     pub fn is_resync_request(&self) -> bool {
         self.action == Action::ResyncRequest
     }
+
+    /// Returns the type as it is on the wire.
+    pub(crate) fn name(&self) -> String {
+        let DataType {
+            group,
+            version,
+            resource,
+        } = &self.data_type;
+        [
+            group,
+            version,
+            resource,
+            self.sub_resource.name(),
+            self.action.name(),
+        ]
+        .join(".")
+    }
 }
 
 impl fmt::Display for EventType {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            data_type,
-            sub_resource,
-            action,
-        } = self;
-        write!(f, "{data_type}.{sub_resource}.{action}")
+        f.write_str(&self.name())
     }
 }
 

@@ -35,6 +35,7 @@ pub mod client;
 pub mod document;
 pub mod event;
 pub mod event_type;
+mod go_fields;
 pub mod memory;
 pub mod presence;
 pub mod protocol;

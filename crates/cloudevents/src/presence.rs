@@ -38,6 +38,11 @@ fn data(connected: bool) -> Vec<u8> {
     serde_json::to_vec(&Data { connected }).unwrap_or_default()
 }
 
+/// Rules out most events without parsing their type.
+fn may_be_presence(event: &Event) -> bool {
+    event.kind.starts_with("dev.muster.")
+}
+
 /// Reads the `connected` flag. Malformed data still shows that the sender was online.
 fn is_connected(event: &Event) -> bool {
     let data: Option<Data> = serde_json::from_slice(&event.data).ok();
@@ -70,11 +75,13 @@ impl SourcePresence {
     ///
     /// # Errors
     ///
-    /// Fails if the event type is malformed.
+    /// Fails if the event type is in muster's group but malformed.
     pub fn read(event: &Event) -> Result<Option<Self>, TypeError> {
-        let is_presence = event.event_type()?.data_type == Self::data_type();
-        let connected = is_connected(event);
-        Ok(is_presence.then_some(Self { connected }))
+        let is_presence =
+            may_be_presence(event) && event.event_type()?.data_type == Self::data_type();
+        Ok(is_presence.then(|| Self {
+            connected: is_connected(event),
+        }))
     }
 }
 
@@ -97,9 +104,9 @@ impl Presence {
     ///
     /// # Errors
     ///
-    /// Fails if the event type is malformed or the cluster name is missing.
+    /// Fails if the event type is in muster's group but malformed, or the cluster name is missing.
     pub fn read(event: &Event) -> Result<Option<Self>, ReadError> {
-        if event.event_type()?.data_type != Self::data_type() {
+        if !may_be_presence(event) || event.event_type()?.data_type != Self::data_type() {
             return Ok(None);
         }
         let cluster = event.require(CLUSTER_NAME)?.to_owned();

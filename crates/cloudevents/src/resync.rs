@@ -12,14 +12,16 @@
 //! # Ok::<(), serde_json::Error>(())
 //! ```
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use muster_api::ResourceId;
+use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
 use crate::event::ExtensionError;
 use crate::event::extension::RESYNC_PART;
+use crate::go_fields::fields;
 
 /// The properties of a resource that a resync compares.
 pub trait Resource {
@@ -69,89 +71,59 @@ pub struct StatusHashes {
     pub hashes: Vec<StatusHash>,
 }
 
-/// A defect in the payload of a resync request.
-#[derive(Debug, thiserror::Error)]
-enum ParseError {
-    #[error("expected an object")]
-    ExpectedObject,
-    #[error("{0} is not a list")]
-    ExpectedList(&'static str),
-    #[error("{0} is missing or not a string")]
-    MissingString(&'static str),
-    #[error("resourceVersion is missing or not an integer")]
-    MissingVersion,
-}
-
 // Parsing is as lenient as Go's: keys are case-insensitive, a null or missing list is empty, and
 // unknown keys are ignored. Versions may be strings, as in the enhancement proposal.
 
-/// Looks up a field, ignoring case.
-fn field<'a>(value: &'a Value, name: &str) -> Option<&'a Value> {
-    let mut fields = value.as_object()?.iter();
-    fields
-        .find(|(key, _)| key.eq_ignore_ascii_case(name))
-        .map(|(_, value)| value)
-}
-
-fn items<'a>(value: &'a Value, name: &'static str) -> Result<&'a [Value], ParseError> {
-    if !value.is_object() && !value.is_null() {
-        return Err(ParseError::ExpectedObject);
-    }
-    match field(value, name) {
-        None | Some(Value::Null) => Ok(&[]),
-        Some(Value::Array(items)) => Ok(items),
-        Some(_) => Err(ParseError::ExpectedList(name)),
+impl<'de> Deserialize<'de> for ResourceVersion {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let [id, version] = fields(deserializer, ["resourceID", "resourceVersion"])?;
+        let version = version.and_then(|version| match version {
+            Value::String(text) => text.parse().ok(),
+            other => other.as_i64(),
+        });
+        let missing = || D::Error::custom("resourceVersion is missing or not an integer");
+        Ok(Self {
+            id: text(id, "resourceID")?.into(),
+            version: version.ok_or_else(missing)?,
+        })
     }
 }
 
-fn text(item: &Value, name: &'static str) -> Result<String, ParseError> {
-    let text = field(item, name).and_then(Value::as_str);
-    text.map(ToOwned::to_owned)
-        .ok_or(ParseError::MissingString(name))
+impl<'de> Deserialize<'de> for StatusHash {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let [id, hash] = fields(deserializer, ["resourceID", "statusHash"])?;
+        Ok(Self {
+            id: text(id, "resourceID")?.into(),
+            hash: text(hash, "statusHash")?,
+        })
+    }
 }
 
 impl<'de> Deserialize<'de> for ResourceVersions {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let read = |value: &Value| -> Result<Self, ParseError> {
-            let parse_item = |item: &Value| {
-                let version = field(item, "resourceVersion");
-                let version = version.and_then(|version| match version {
-                    Value::String(text) => text.parse().ok(),
-                    other => other.as_i64(),
-                });
-                Ok(ResourceVersion {
-                    id: text(item, "resourceID")?.into(),
-                    version: version.ok_or(ParseError::MissingVersion)?,
-                })
-            };
-            let items = items(value, "resourceVersions")?;
-            let versions = items
-                .iter()
-                .map(parse_item)
-                .collect::<Result<_, ParseError>>()?;
-            Ok(Self { versions })
-        };
-        read(&Value::deserialize(deserializer)?).map_err(serde::de::Error::custom)
+        list(deserializer, "resourceVersions").map(|versions| Self { versions })
     }
 }
 
 impl<'de> Deserialize<'de> for StatusHashes {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let read = |value: &Value| -> Result<Self, ParseError> {
-            let parse_item = |item: &Value| {
-                Ok(StatusHash {
-                    id: text(item, "resourceID")?.into(),
-                    hash: text(item, "statusHash")?,
-                })
-            };
-            let items = items(value, "statusHashes")?;
-            let hashes = items
-                .iter()
-                .map(parse_item)
-                .collect::<Result<_, ParseError>>()?;
-            Ok(Self { hashes })
-        };
-        read(&Value::deserialize(deserializer)?).map_err(serde::de::Error::custom)
+        list(deserializer, "statusHashes").map(|hashes| Self { hashes })
+    }
+}
+
+fn list<'de, D, T>(deserializer: D, name: &'static str) -> Result<Vec<T>, D::Error>
+where
+    D: Deserializer<'de>,
+    T: Deserialize<'de>,
+{
+    let [list] = fields::<_, Option<Vec<T>>, 1>(deserializer, [name])?;
+    Ok(list.flatten().unwrap_or_default())
+}
+
+fn text<E: Error>(value: Option<Value>, name: &str) -> Result<String, E> {
+    match value {
+        Some(Value::String(text)) => Ok(text),
+        _ => Err(E::custom(format!("{name} is missing or not a string"))),
     }
 }
 
@@ -174,7 +146,7 @@ pub fn answer_specs<'a, T: Resource>(
     reported: &'a ResourceVersions,
     complete: bool,
 ) -> Vec<SpecAnswer<'a, T>> {
-    let last: BTreeMap<_, _> = reported
+    let last: HashMap<_, _> = reported
         .versions
         .iter()
         .map(|reported| (reported.id.as_str(), reported.version))
@@ -185,7 +157,7 @@ pub fn answer_specs<'a, T: Resource>(
     });
     let mut answers: Vec<_> = newer.map(SpecAnswer::Send).collect();
     if complete {
-        let known: BTreeSet<_> = own.iter().map(Resource::uid).collect();
+        let known: HashSet<_> = own.iter().map(Resource::uid).collect();
         let unknown = reported.versions.iter();
         let unknown = unknown.filter(|reported| !known.contains(reported.id.as_str()));
         answers.extend(unknown.map(SpecAnswer::Forget));
@@ -203,7 +175,7 @@ pub fn answer_statuses<'a, T: Resource>(
     if request.hashes.is_empty() {
         return own.iter().collect();
     }
-    let known: BTreeMap<_, _> = request
+    let known: HashMap<_, _> = request
         .hashes
         .iter()
         .map(|request| (request.id.as_str(), request.hash.as_str()))
@@ -471,7 +443,7 @@ mod tests {
         let odd = r#"{"RESOURCEVERSIONS": [{"resourceid": "a", "ResourceVersion": "3"}]}"#;
         assert_eq!(versions(odd).unwrap(), reported(&[("a", 3)]));
         let error = |json: &str| versions(json).unwrap_err().to_string();
-        assert!(error(r#"{"resourceVersions": 7}"#).contains("resourceVersions is not a list"));
+        assert!(error(r#"{"resourceVersions": 7}"#).contains("resourceVersions: invalid type"));
         let missing = r#"{"resourceVersions": [{"resourceID": "a"}]}"#;
         assert!(error(missing).contains("resourceVersion is missing"));
         let hashes = serde_json::from_str::<StatusHashes>(r#"{"statusHashes": [{}]}"#);

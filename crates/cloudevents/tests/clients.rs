@@ -1099,3 +1099,43 @@ async fn a_newly_connected_peer_triggers_a_resync() {
     }
     assert!((3..20).contains(&requests), "{requests}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_status_request_in_parts_triggers_one_spec_request() {
+    use muster_cloudevents::resync::{StatusHash, StatusHashes};
+
+    let (bus, local) = (Loopback::new(), store());
+    let agent = agent_of("edge-a", &local);
+    let _agent = agent.subscribe(&bus);
+    let (source, pause) = (hub("hub"), Duration::from_secs(1));
+    tokio::time::sleep(pause).await;
+    let filters = source.filters().unwrap();
+    let mut peer = RawClient::open(
+        &bus,
+        &filters.iter().map(String::as_str).collect::<Vec<_>>(),
+    );
+
+    let hashes = (0..3_000).map(|number| StatusHash {
+        id: format!("{number:036}").into(),
+        hash: "0".repeat(64),
+    });
+    let parts = source
+        .resync_requests(
+            "edge-a",
+            StatusHashes {
+                hashes: hashes.collect(),
+            },
+        )
+        .unwrap();
+    assert!(parts.len() > 2);
+    for part in parts {
+        peer.send(part).await;
+        tokio::time::sleep(pause).await;
+    }
+    let mut requests = 0;
+    while let Ok((topic, message)) = tokio::time::timeout(pause, peer.next()).await {
+        let received = source.receive(&topic, message).unwrap();
+        requests += usize::from(matches!(received, ToSource::ResyncRequest { .. }));
+    }
+    assert_eq!(requests, 1);
+}

@@ -344,16 +344,30 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> Side for AgentSide<C, S> {
         match received {
             Ok(ToAgent::Presence(_)) => Ok("presence"),
             Ok(ToAgent::Spec(resource)) => self.handle_spec(*resource, outbox).await,
-            Ok(ToAgent::ResyncRequest { source, known }) => {
-                self.store.cache_status_hashes().await;
-                let mut own = self.store.entries();
+            Ok(ToAgent::ResyncRequest {
+                source,
+                known,
+                is_continuation,
+            }) => {
+                // The source may have just connected and missed our earlier request.
+                if !is_continuation {
+                    outbox.request_resync(&source);
+                    self.store.cache_status_hashes().await;
+                }
+                // Each part of a large request costs only as much as it lists.
+                let mut own = if known.hashes.is_empty() {
+                    self.store.entries()
+                } else {
+                    let listed = known.hashes.iter();
+                    listed
+                        .filter_map(|known| self.store.find(&known.id))
+                        .collect()
+                };
                 own.retain(|stored| stored.source == source);
                 let hash = |stored: &AgentEntry| self.store.status_hash(&stored.uid);
                 for stored in answer_statuses(&own, &known, hash) {
                     outbox.add(&stored.uid, OutboxEntry::Change(Action::ResyncResponse));
                 }
-                // The source may have just connected and missed our earlier request.
-                outbox.request_resync(&source);
                 Ok("asked")
             }
             Err(dropped) => {

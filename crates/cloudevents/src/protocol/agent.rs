@@ -64,6 +64,8 @@ pub enum ToAgent<T> {
         source: SourceId,
         /// The status hashes that the source has.
         known: StatusHashes,
+        /// Whether this is a later part of a request that was too large for one message.
+        is_continuation: bool,
     },
     /// A muster source went online or offline.
     Presence(SourcePresence),
@@ -172,9 +174,9 @@ impl<C: Codec> Agent<C> {
         self.sequence.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn outgoing(&self, event: &Event) -> Result<Outgoing, TopicError> {
+    fn outgoing(&self, event: Event) -> Result<Outgoing, TopicError> {
         Ok(Outgoing {
-            topic: self.dialect.agent_topic(&self.cluster, event)?,
+            topic: self.dialect.agent_topic(&self.cluster, &event)?,
             message: event.into(),
         })
     }
@@ -194,7 +196,7 @@ impl<C: Codec> Agent<C> {
         let event = self
             .codec
             .encode_status(stamp, &self.id, action, sequence_id, resource);
-        Ok(self.outgoing(&event.map_err(SendError::Codec)?)?)
+        Ok(self.outgoing(event.map_err(SendError::Codec)?)?)
     }
 
     /// Builds the messages that request newer specs from all sources. Send them after every
@@ -226,7 +228,7 @@ impl<C: Codec> Agent<C> {
                         .with(RESYNC_ID, &*id)
                         .with(RESYNC_PART, format!("{number}/{total}"));
                 }
-                self.outgoing(&event)
+                self.outgoing(event)
             })
             .collect()
     }
@@ -291,6 +293,9 @@ impl<C: Codec> Agent<C> {
             }
             (SubResource::Status, true) => Ok(ToAgent::ResyncRequest {
                 known: parse_request(&event)?,
+                is_continuation: event
+                    .get(RESYNC_PART)
+                    .is_some_and(|part| !part.starts_with("1/")),
                 source: event.source.into(),
             }),
             (sub_resource, _) => Err(Dropped::SubResource(sub_resource)),

@@ -195,5 +195,5 @@ fn parse_request<T: serde::de::DeserializeOwned, E: std::error::Error>(
     } else {
         &event.data
     };
-    serde_json::from_slice(data).map_err(|error| Dropped::Request(error.to_string()))
+    crate::event::from_json(data).map_err(|error| Dropped::Request(error.to_string()))
 }

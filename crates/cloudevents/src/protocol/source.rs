@@ -136,9 +136,9 @@ impl<C: Codec> Source<C> {
         Ok(filters)
     }
 
-    fn outgoing(&self, event: &Event) -> Result<Outgoing, TopicError> {
+    fn outgoing(&self, event: Event) -> Result<Outgoing, TopicError> {
         Ok(Outgoing {
-            topic: self.dialect.source_topic(&self.id, event)?,
+            topic: self.dialect.source_topic(&self.id, &event)?,
             message: event.into(),
         })
     }
@@ -155,7 +155,7 @@ impl<C: Codec> Source<C> {
     ) -> Result<Outgoing, SendError<C::Error>> {
         let stamp = (self.stamps)();
         let event = self.codec.encode_spec(stamp, &self.id, action, resource);
-        Ok(self.outgoing(&event.map_err(SendError::Codec)?)?)
+        Ok(self.outgoing(event.map_err(SendError::Codec)?)?)
     }
 
     /// Builds the message that deletes an orphan from a cluster.
@@ -165,7 +165,7 @@ impl<C: Codec> Source<C> {
     /// Fails if the cluster has no valid topic.
     pub fn forget(&self, cluster: &str, orphan: &ResourceVersion) -> Result<Outgoing, TopicError> {
         let stamp = (self.stamps)();
-        self.outgoing(&self.codec.encode_orphan(stamp, &self.id, cluster, orphan))
+        self.outgoing(self.codec.encode_orphan(stamp, &self.id, cluster, orphan))
     }
 
     /// Builds the messages that request statuses that differ from `known`. An empty `cluster`
@@ -185,16 +185,22 @@ impl<C: Codec> Source<C> {
             SubResource::Status,
             Action::ResyncRequest,
         );
-        split_hashes(known, MAX_REQUEST_BYTES)
+        let parts = split_hashes(known, MAX_REQUEST_BYTES);
+        let total = parts.len();
+        parts
             .into_iter()
-            .map(|part| {
+            .zip(1..)
+            .map(|(part, number)| {
                 // Serializing strings cannot fail.
                 let data = serde_json::to_vec(&part).unwrap_or_default();
-                let event = Event::new((self.stamps)(), &*self.id, &event_type)
+                let mut event = Event::new((self.stamps)(), &*self.id, &event_type)
                     .with(CLUSTER_NAME, cluster)
                     .with(ORIGINAL_SOURCE, "")
                     .with_json(data);
-                self.outgoing(&event)
+                if total > 1 {
+                    event = event.with(RESYNC_PART, format!("{number}/{total}"));
+                }
+                self.outgoing(event)
             })
             .collect()
     }
@@ -232,8 +238,9 @@ impl<C: Codec> Source<C> {
                 });
             }
             // The enhancement proposal names the cluster in the topic only.
-            let extensions = &mut event.extensions;
-            extensions.insert(CLUSTER_NAME.to_owned(), named.to_owned());
+            if claimed != named || named.is_empty() {
+                event = event.with(CLUSTER_NAME, named);
+            }
         }
         let recipient = event.get(ORIGINAL_SOURCE).unwrap_or_default();
         if !recipient.is_empty() && recipient != self.id {
@@ -246,7 +253,7 @@ impl<C: Codec> Source<C> {
         match (event_type.sub_resource, event_type.is_resync_request()) {
             (SubResource::Status, false) => {
                 let resource = self.codec.decode_status(&event).map_err(Dropped::Codec)?;
-                let text = |name| event.get(name).map(ToOwned::to_owned);
+                let mut text = |name| event.extensions.remove(name);
                 Ok(ToSource::Status {
                     resource: Box::new(resource),
                     mark: StatusMeta {

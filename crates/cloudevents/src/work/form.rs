@@ -17,7 +17,7 @@ pub enum Form {
     Manifest,
 }
 
-pub(super) const FORMS: [(Form, &str); 3] = [
+const FORMS: [(Form, &str); 3] = [
     (Form::Bundles, "manifestbundles"),
     (Form::Bundle, "manifestbundle"),
     (Form::Manifest, "manifest"),
@@ -32,6 +32,14 @@ impl Form {
             Self::Manifest => FORMS[2].1,
         };
         DataType::new(GROUP, VERSION, resource)
+    }
+
+    /// Returns the form whose data type has this name.
+    pub(super) fn from_name(name: &str) -> Option<Self> {
+        let version = name.strip_prefix(GROUP)?.strip_prefix('.')?;
+        let resource = version.strip_prefix(VERSION)?.strip_prefix('.')?;
+        let mut forms = FORMS.into_iter();
+        forms.find_map(|(form, name)| (name == resource).then_some(form))
     }
 
     pub(super) fn from_data_type(data_type: &DataType) -> Result<Self, CodecError> {

@@ -108,7 +108,8 @@ fn escape_for_mqtt(json: String) -> String {
     let is_disallowed = |c: char| {
         c.is_control() || matches!(c, '\u{fdd0}'..='\u{fdef}') || (u32::from(c) & 0xfffe) == 0xfffe
     };
-    if !json.contains(is_disallowed) {
+    // Control characters other than DEL are already escaped.
+    if json.is_ascii() && !json.contains('\u{7f}') || !json.contains(is_disallowed) {
         return json;
     }
     let mut escaped = String::with_capacity(json.len());

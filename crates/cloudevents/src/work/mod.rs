@@ -8,8 +8,10 @@ mod form;
 mod hash;
 mod metadata;
 mod payload;
+mod time;
 mod validation;
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
@@ -24,7 +26,6 @@ pub use form::Form;
 pub use hash::status_hash;
 pub use validation::{MAX_MANIFEST_BYTES, ManifestsError, check_manifests, check_size};
 
-use self::form::FORMS;
 use crate::event::extension::{
     CLUSTER_NAME, DELETION_TIMESTAMP, LOG_TRACING, METADATA, ORIGINAL_SOURCE, RESOURCE_ID,
     RESOURCE_VERSION, SEQUENCE_ID, STATUS_HASH, TRACE_PARENT, TRACE_STATE,
@@ -57,7 +58,7 @@ pub const MAX_CONTENT_BYTES: usize = 64 * 1024;
 /// `contentStatus`.
 pub fn is_single_manifest(annotations: Option<&BTreeMap<String, String>>) -> bool {
     let received_as = annotations.and_then(|annotations| annotations.get(DATA_TYPE_ANNOTATION));
-    received_as.is_some_and(|received_as| *received_as == Form::Manifest.data_type().to_string())
+    received_as.is_some_and(|received_as| Form::from_name(received_as) == Some(Form::Manifest))
 }
 
 /// Annotation with the sequence ID of a work's current status, on a source.
@@ -168,10 +169,7 @@ impl Codec for WorkCodec {
         // Reply in the form that the source used.
         let annotations = work.metadata.annotations.as_ref();
         let received_as = annotations.and_then(|annotations| annotations.get(DATA_TYPE_ANNOTATION));
-        let mut forms = FORMS.into_iter().map(|(form, _)| form);
-        let form = received_as.and_then(|received_as| {
-            forms.find(|form| form.data_type().to_string() == *received_as)
-        });
+        let form = received_as.and_then(|name| Form::from_name(name));
         encode_status(
             form.unwrap_or(self.0),
             stamp,
@@ -338,7 +336,7 @@ pub fn decode_spec(event: &Event) -> Result<ManifestWork, CodecError> {
     let labels = meta.labels.get_or_insert_default();
     labels.insert(SOURCE_LABEL.to_owned(), event.source.clone());
     let annotations = meta.annotations.get_or_insert_default();
-    annotations.insert(DATA_TYPE_ANNOTATION.to_owned(), data_type.to_string());
+    annotations.insert(DATA_TYPE_ANNOTATION.to_owned(), data_type.to_owned());
     annotations.extend(tracing_of(event)?);
     for (annotation, extension) in TRACE {
         if let Some(value) = event.get(extension) {
@@ -379,7 +377,10 @@ pub fn encode_status(
     let source = labels.and_then(|labels| labels.get(SOURCE_LABEL));
     let source = source.ok_or_else(|| CodecError::NoSource(work.uid().to_owned()))?;
     let event_type = EventType::new(form.data_type(), SubResource::Status, action);
-    let status = work.status.clone().unwrap_or_default();
+    let status = work
+        .status
+        .as_ref()
+        .map_or_else(Cow::default, Cow::Borrowed);
     let mut event = Event::new(stamp, agent, &event_type)
         .with(RESOURCE_ID, work.uid())
         .with(RESOURCE_VERSION, work.version().to_string())
@@ -440,7 +441,8 @@ fn namespace_of(work: &ManifestWork) -> &str {
     work.metadata.namespace.as_deref().unwrap_or_default()
 }
 
-fn form_of(event: &Event, expected: SubResource) -> Result<(Form, DataType), CodecError> {
+/// Returns the form of an event, and the name of its data type.
+fn form_of(event: &Event, expected: SubResource) -> Result<(Form, &str), CodecError> {
     let EventType {
         data_type,
         sub_resource,
@@ -449,7 +451,8 @@ fn form_of(event: &Event, expected: SubResource) -> Result<(Form, DataType), Cod
     if sub_resource != expected {
         return Err(CodecError::SubResource(sub_resource));
     }
-    Ok((Form::from_data_type(&data_type)?, data_type))
+    let name = event.kind.rsplitn(3, '.').last().unwrap_or_default();
+    Ok((Form::from_data_type(&data_type)?, name))
 }
 
 /// Adds the work's trace context to an event.

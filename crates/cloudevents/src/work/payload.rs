@@ -1,5 +1,8 @@
 //! The payloads of work events in each form, with fields in Go's order.
 
+use std::borrow::Cow;
+use std::fmt;
+
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use muster_api::conditions::{FALSE, find};
 use muster_api::constants::STATUS_FEEDBACK_SYNCED;
@@ -8,20 +11,23 @@ use muster_api::work::{
     ManifestResourceMeta, ManifestResourceStatus, ManifestWorkExecutor, ManifestWorkSpec,
     ManifestWorkStatus, ManifestsTemplate, StatusFeedbackResult,
 };
+use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
+use serde::de::{DeserializeOwned, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::{CodecError, Form};
+use crate::event::from_json;
 
 const DATA: &str = "data";
 
 /// A spec with several manifests. `executer` is sdk-go's spelling.
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Bundle {
+struct Bundle<'a> {
     #[serde(default, deserialize_with = "null_as_default")]
-    manifests: Vec<Manifest>,
+    manifests: Cow<'a, [Manifest]>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     delete_option: Option<Value>,
     #[serde(
@@ -29,23 +35,22 @@ struct Bundle {
         deserialize_with = "null_as_default",
         skip_serializing_if = "Vec::is_empty"
     )]
-    manifest_configs: Vec<Config>,
+    manifest_configs: Vec<Config<'a>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     executer: Option<ManifestWorkExecutor>,
 }
 
 /// Manifest options. The default scrape type is omitted, to match senders that predate the field.
-#[derive(Debug, Clone, Deserialize)]
+#[derive(Debug, Deserialize)]
 #[serde(transparent)]
-struct Config(ManifestConfigOption);
+struct Config<'a>(Cow<'a, ManifestConfigOption>);
 
-impl Serialize for Config {
+impl Serialize for Config<'_> {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut text = serde_json::to_string(&self.0).map_err(serde::ser::Error::custom)?;
         // The scrape type is the last field.
-        let default = r#","feedbackScrapeType":"Poll"}"#;
-        if let Some(rest) = text.strip_suffix(default) {
-            text = format!("{rest}}}");
+        if let Some(rest) = text.strip_suffix(r#","feedbackScrapeType":"Poll"}"#) {
+            text.replace_range(rest.len().., "}");
         }
         let raw = RawValue::from_string(text);
         raw.map_err(serde::ser::Error::custom)?
@@ -72,6 +77,17 @@ fn null_as_default<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(
 
 fn malformed(error: serde_json::Error) -> CodecError {
     CodecError::malformed(DATA, error)
+}
+
+fn encode(payload: &impl Serialize) -> Result<Vec<u8>, CodecError> {
+    // Enough for a work with one manifest.
+    let mut json = Vec::with_capacity(2048);
+    serde_json::to_writer(&mut json, payload).map_err(malformed)?;
+    Ok(json)
+}
+
+fn decode<T: DeserializeOwned>(data: &[u8]) -> Result<T, CodecError> {
+    from_json(data).map_err(malformed)
 }
 
 /// Name of the feedback value that holds the whole object status in a `manifest` event.
@@ -112,19 +128,24 @@ fn read_delete_option(value: Option<Value>) -> Result<Option<DeleteOption>, Code
         .map_err(malformed)
 }
 
-fn bundle(form: Form, spec: &ManifestWorkSpec) -> Result<Bundle, CodecError> {
+fn bundle(form: Form, spec: &ManifestWorkSpec) -> Result<Bundle<'_>, CodecError> {
     Ok(Bundle {
-        manifests: spec.workload.manifests.clone(),
+        manifests: Cow::Borrowed(&spec.workload.manifests),
         delete_option: delete_option(form, spec.delete_option.as_ref())?,
-        manifest_configs: spec.manifest_configs.iter().cloned().map(Config).collect(),
+        manifest_configs: spec
+            .manifest_configs
+            .iter()
+            .map(Cow::Borrowed)
+            .map(Config)
+            .collect(),
         executer: spec.executor.clone(),
     })
 }
 
-impl TryFrom<Bundle> for ManifestWorkSpec {
+impl TryFrom<Bundle<'_>> for ManifestWorkSpec {
     type Error = CodecError;
 
-    fn try_from(bundle: Bundle) -> Result<Self, CodecError> {
+    fn try_from(bundle: Bundle<'_>) -> Result<Self, CodecError> {
         let Bundle {
             manifests,
             delete_option,
@@ -132,11 +153,13 @@ impl TryFrom<Bundle> for ManifestWorkSpec {
             executer,
         } = bundle;
         Ok(Self {
-            workload: ManifestsTemplate { manifests },
+            workload: ManifestsTemplate {
+                manifests: manifests.into_owned(),
+            },
             delete_option: read_delete_option(delete_option)?,
             manifest_configs: manifest_configs
                 .into_iter()
-                .map(|Config(config)| config)
+                .map(|Config(config)| config.into_owned())
                 .collect(),
             executor: executer,
         })
@@ -149,7 +172,7 @@ pub(super) fn encode_spec(
     spec: &ManifestWorkSpec,
 ) -> Result<Vec<u8>, CodecError> {
     if form != Form::Manifest {
-        return serde_json::to_vec(&bundle(form, spec)?).map_err(malformed);
+        return encode(&bundle(form, spec)?);
     }
     let [manifest] = spec.workload.manifests.as_slice() else {
         return Err(wrong_count(uid, spec.workload.manifests.len()));
@@ -157,7 +180,8 @@ pub(super) fn encode_spec(
     let config = spec.manifest_configs.first();
     let config_option = config
         .map(|config| {
-            let mut value = serde_json::to_value(Config(config.clone())).map_err(malformed)?;
+            let mut value =
+                serde_json::to_value(Config(Cow::Borrowed(config))).map_err(malformed)?;
             // A single manifest needs no identifier.
             if let Some(fields) = value.as_object_mut() {
                 fields.remove("resourceIdentifier");
@@ -170,7 +194,7 @@ pub(super) fn encode_spec(
         delete_option: delete_option(form, spec.delete_option.as_ref())?,
         config_option,
     };
-    serde_json::to_vec(&single).map_err(malformed)
+    encode(&single)
 }
 
 fn wrong_count(uid: &str, count: usize) -> CodecError {
@@ -180,14 +204,14 @@ fn wrong_count(uid: &str, count: usize) -> CodecError {
 
 pub(super) fn decode_spec(form: Form, data: &[u8]) -> Result<ManifestWorkSpec, CodecError> {
     if form != Form::Manifest {
-        let bundle: Bundle = serde_json::from_slice(data).map_err(malformed)?;
+        let bundle: Bundle<'_> = decode(data)?;
         return bundle.try_into();
     }
     let Single {
         manifest,
         delete_option,
         config_option,
-    } = serde_json::from_slice(data).map_err(malformed)?;
+    } = decode(data)?;
     let mut manifest_configs = Vec::new();
     if let Some(mut config) = config_option.filter(|config| !config.is_null()) {
         if !config.is_object() {
@@ -219,6 +243,7 @@ struct OrderedCondition<'a> {
     status: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     observed_generation: Option<i64>,
+    #[serde(with = "super::time")]
     last_transition_time: &'a Time,
     reason: &'a str,
     message: &'a str,
@@ -293,7 +318,7 @@ pub(super) fn encode_status(
             conditions: ordered(&status.conditions),
             resource_status,
         };
-        return serde_json::to_vec(&status).map_err(malformed);
+        return encode(&status);
     }
     if manifests.len() > 1 {
         return Err(wrong_count(uid, manifests.len()));
@@ -320,14 +345,14 @@ pub(super) fn encode_status(
             .transpose()
             .map_err(malformed)?,
     };
-    serde_json::to_vec(&single).map_err(malformed)
+    encode(&single)
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct BundleStatusIn {
     #[serde(default)]
-    manifest_bundle: Option<Bundle>,
+    manifest_bundle: Option<Bundle<'static>>,
     #[serde(default, deserialize_with = "null_as_default")]
     conditions: Vec<Condition>,
     #[serde(default, deserialize_with = "null_as_default")]
@@ -335,19 +360,34 @@ struct BundleStatusIn {
 }
 
 /// A list of statuses, either bare or wrapped in an object as in the enhancement proposal's schema.
-#[derive(Deserialize)]
-#[serde(untagged)]
-enum StatusList {
-    List(Vec<ManifestCondition>),
-    Object {
-        #[serde(rename = "manifestConditions", default)]
-        manifest_conditions: Vec<ManifestCondition>,
-    },
+#[derive(Default)]
+struct StatusList(Vec<ManifestCondition>);
+
+/// Written by hand, because an untagged enum would copy the whole list first.
+impl<'de> Deserialize<'de> for StatusList {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(Self::default()).map(Self)
+    }
 }
 
-impl Default for StatusList {
-    fn default() -> Self {
-        Self::List(Vec::new())
+impl<'de> Visitor<'de> for StatusList {
+    type Value = Vec<ManifestCondition>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a list of manifest statuses")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, list: A) -> Result<Self::Value, A::Error> {
+        Vec::deserialize(SeqAccessDeserializer::new(list))
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, object: A) -> Result<Self::Value, A::Error> {
+        #[derive(Deserialize)]
+        struct Wrapped {
+            #[serde(rename = "manifestConditions", default)]
+            list: Vec<ManifestCondition>,
+        }
+        Wrapped::deserialize(MapAccessDeserializer::new(object)).map(|wrapped| wrapped.list)
     }
 }
 
@@ -373,7 +413,7 @@ pub(super) fn decode_status(
     data: &[u8],
 ) -> Result<(Option<ManifestWorkSpec>, ManifestWorkStatus), CodecError> {
     let (spec, conditions, manifests) = if form == Form::Manifest {
-        let single: SingleStatusIn = serde_json::from_slice(data).map_err(malformed)?;
+        let single: SingleStatusIn = decode(data)?;
         let content = single.content_status.map(|content| FeedbackValue {
             name: CONTENT.to_owned(),
             value: FieldValue::json_raw(content.get()),
@@ -388,15 +428,9 @@ pub(super) fn decode_status(
         let manifests = manifest.into_iter().collect();
         (None, single.reconcile_status.conditions, manifests)
     } else {
-        let status: BundleStatusIn = serde_json::from_slice(data).map_err(malformed)?;
+        let status: BundleStatusIn = decode(data)?;
         let spec = status.manifest_bundle.map(TryInto::try_into).transpose()?;
-        let manifests = match status.resource_status {
-            StatusList::List(manifests)
-            | StatusList::Object {
-                manifest_conditions: manifests,
-            } => manifests,
-        };
-        (spec, status.conditions, manifests)
+        (spec, status.conditions, status.resource_status.0)
     };
     let status = ManifestWorkStatus {
         conditions,

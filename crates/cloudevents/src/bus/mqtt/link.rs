@@ -14,7 +14,8 @@ use crate::bus::{Publish, PublishError};
 
 pub(super) enum Command {
     Publish {
-        outgoing: Outgoing,
+        /// Boxed, because the channel reserves room for 32 commands.
+        outgoing: Box<Outgoing>,
         retain: bool,
         sent: oneshot::Sender<Sent>,
         permit: OwnedSemaphorePermit,
@@ -85,7 +86,7 @@ impl Link {
         let permit = permit.map_err(|_| PublishError::Lost)?;
         let (sent, written) = oneshot::channel();
         let command = Command::Publish {
-            outgoing,
+            outgoing: Box::new(outgoing),
             retain,
             sent,
             permit,

@@ -56,7 +56,8 @@ pub(super) async fn run(
     link_slot: &LinkSlot,
     events: &mpsc::Sender<BusEvent>,
 ) -> SessionEnd {
-    let dial = dial(options, tls.as_deref_mut(), session, retains);
+    // Boxed, so that a connection does not keep the memory of its TLS handshake.
+    let dial = Box::pin(dial(options, tls.as_deref_mut(), session, retains));
     let dialled = tokio::select! {
         biased;
         () = events.closed() => return SessionEnd::Closed,
@@ -517,7 +518,7 @@ impl Writer {
         let topic = outgoing.topic.clone();
         let id = self.publish_acks.then(|| self.next_id());
         let limit = self.max_bytes.min(self.size_limit.max_bytes());
-        let packet = match wire::publish(outgoing, id, retain && self.retains) {
+        let packet = match wire::publish(*outgoing, id, retain && self.retains) {
             Ok(packet) if packet.len() <= limit => packet,
             Ok(packet) => {
                 let error = PublishError::TooLarge {
@@ -670,13 +671,13 @@ mod tests {
         };
         let mut accepts = |bytes: usize| {
             let command = Command::Publish {
-                outgoing: Outgoing {
+                outgoing: Box::new(Outgoing {
                     topic: "t".to_owned(),
                     message: Message {
                         payload: vec![0_u8; bytes].into(),
                         ..Message::default()
                     },
-                },
+                }),
                 retain: false,
                 sent: oneshot::channel().0,
                 permit: Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap(),

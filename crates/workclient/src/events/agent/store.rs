@@ -8,7 +8,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::Api;
 use kube::api::ListParams;
 use kube::runtime::{WatchStreamExt, watcher};
-use muster_api::work::{ManifestWork, ManifestWorkSpec, ManifestWorkStatus, RawManifestWork};
+use muster_api::metadata::without_managed_fields;
+use muster_api::work::{ManifestWork, ManifestWorkSpec, RawManifestWork};
 use muster_api::{ClusterName, ResourceId};
 use muster_apiserver::{Mirror, MirrorError};
 use muster_cloudevents::client::{AgentEntry, AgentStore, ReadError, SpecOutcome, WriteError};
@@ -16,6 +17,7 @@ use muster_cloudevents::protocol::Codec;
 use muster_cloudevents::resync::Resource;
 use muster_cloudevents::work::WorkCodec;
 use serde::Deserialize;
+use serde_json::value::RawValue;
 use tokio::sync::watch;
 use tracing::{debug, warn};
 
@@ -29,8 +31,9 @@ use crate::events::mailbox::{Mailbox, NoReply};
 /// A stored work with its spec skipped, since neither the index nor a status event needs it.
 #[derive(Deserialize)]
 pub(super) struct WithoutSpec {
+    #[serde(deserialize_with = "without_managed_fields")]
     metadata: ObjectMeta,
-    status: Option<ManifestWorkStatus>,
+    status: Option<Box<RawValue>>,
 }
 
 impl From<WithoutSpec> for ManifestWork {
@@ -38,7 +41,8 @@ impl From<WithoutSpec> for ManifestWork {
         Self {
             metadata,
             spec: ManifestWorkSpec::default(),
-            status,
+            // The local API has validated it.
+            status: status.and_then(|status| serde_json::from_str(status.get()).ok()),
         }
     }
 }
@@ -177,19 +181,21 @@ impl LocalWorks {
         Ok(())
     }
 
-    /// Reads a work's metadata and status, with the name and version that its source uses.
-    fn work(&self, uid: &str) -> Option<Arc<ManifestWork>> {
+    /// Reads a work's metadata and status, with the name and version that its source uses. Also
+    /// returns the digest of the status.
+    fn work(&self, uid: &str) -> Option<(Arc<ManifestWork>, u64)> {
         let entry = self.index.borrow().get(uid)?.clone();
         if let Some(gone) = entry.gone {
-            return Some(gone);
+            return Some((gone, entry.status));
         }
         let stored: WithoutSpec = self.mirror.get(&self.cluster, &entry.name)?;
+        let digest = status_digest(stored.status.as_deref());
         let mut work = ManifestWork::from(stored);
         if work.uid() != uid {
             return None;
         }
         restore_source_identity(&mut work, entry.version);
-        Some(Arc::new(work))
+        Some((Arc::new(work), digest))
     }
 }
 
@@ -206,7 +212,15 @@ impl AgentStore for LocalWorks {
     }
 
     async fn get(&self, uid: &str) -> Result<Option<Arc<ManifestWork>>, ReadError> {
-        Ok(self.work(uid))
+        let Some((work, digest)) = self.work(uid) else {
+            return Ok(None);
+        };
+        // Hashing costs little now, but a resync would have to decode every work for it.
+        let (uid, hash) = (uid.into(), self.codec.status_hash(&work));
+        self.session
+            .send(AgentMessage::StatusHashed { uid, digest, hash })
+            .await;
+        Ok(Some(work))
     }
 
     fn status_hash(&self, uid: &str) -> String {
@@ -216,7 +230,10 @@ impl AgentStore for LocalWorks {
             .get(uid)
             .and_then(|entry| entry.hash.clone());
         cached
-            .or_else(|| self.work(uid).map(|work| self.codec.status_hash(&work)))
+            .or_else(|| {
+                self.work(uid)
+                    .map(|(work, _)| self.codec.status_hash(&work))
+            })
             .unwrap_or_default()
     }
 

@@ -46,8 +46,6 @@ pub enum SourceMessage {
         hash: String,
         /// The event's sequence ID, if the dialect has one.
         sequence_id: Option<String>,
-        /// Answered once the index is updated, so that the next status is checked against this one.
-        reply: oneshot::Sender<StatusOutcome>,
     },
     /// An agent has deleted a work.
     DeletionReceived {

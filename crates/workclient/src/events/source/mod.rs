@@ -1,6 +1,7 @@
 //! The source side: publishes the hub's works and writes received statuses back.
 
 mod finalizer;
+mod in_transit;
 mod index;
 mod message;
 mod session;

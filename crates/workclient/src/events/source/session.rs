@@ -11,7 +11,7 @@ use kube::runtime::watcher::Event;
 use muster_api::work::RawManifestWork;
 use muster_api::{ClusterName, ResourceId, SourceId};
 use muster_cloudevents::bus::Bus;
-use muster_cloudevents::client::{ClientOptions, SourceClient, StatusOutcome, Subscription};
+use muster_cloudevents::client::{ClientOptions, SourceClient, Subscription};
 use muster_cloudevents::presence::Presence;
 use muster_cloudevents::work::{Form, WorkCodec};
 use muster_cloudevents::{Dialect, Source};
@@ -20,6 +20,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
+use super::in_transit::InTransit;
 use super::index::{Change, SourceIndex};
 use super::message::SourceMessage;
 use super::store::HubWorks;
@@ -90,6 +91,7 @@ impl SourceSession {
             codec,
             others: events.others,
             index: index.subscribe(),
+            in_transit: InTransit::default(),
             session,
         });
         Ok(Self {
@@ -208,11 +210,13 @@ impl SourceSession {
                 status,
                 hash,
                 sequence_id,
-                reply,
             } => {
+                // Readers of the index wait until this message has been applied.
+                if let Some(id) = &sequence_id {
+                    self.store.in_transit.arrived(&uid, id);
+                }
                 index.record_status(&uid, status, hash, sequence_id);
                 self.queue_write(index, uid);
-                let _ = reply.send(StatusOutcome::Stored);
             }
             SourceMessage::DeletionReceived { uid, reply } => {
                 let _ = reply.send(index.record_deletion(&uid));

@@ -2,15 +2,16 @@
 
 use std::sync::Arc;
 
+use http::header::{CONTENT_TYPE, HeaderValue};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::Api;
-use kube::api::{Patch, PatchParams};
+use kube::api::{Patch, PatchParams, Request};
 use muster_api::conditions::FALSE;
 use muster_api::constants::WORK_APPLIED;
 use muster_api::work::{ManifestWorkStatus, RawManifestWork};
 use muster_api::{ClusterName, ResourceId, WorkName};
-use serde_json::json;
+use serde::Serialize;
 use serde_json::value::RawValue;
 
 use super::finalizer;
@@ -114,24 +115,50 @@ pub(super) fn mark_unsendable(
     }
 }
 
+/// An operation of a JSON patch.
+#[derive(Debug, Serialize)]
+struct Operation<T> {
+    op: &'static str,
+    path: &'static str,
+    value: T,
+}
+
 async fn write_status(
     api: &Api<RawManifestWork>,
     name: &str,
     uid: &str,
     status: &ManifestWorkStatus,
 ) -> Result<Option<u64>, kube::Error> {
-    let patch = json!([
+    let patch = (
         // Never write to a recreated work of the same name.
-        {"op": "test", "path": "/metadata/uid", "value": uid},
-        {"op": "add", "path": "/status", "value": status},
-    ]);
-    let patch: json_patch::Patch = match serde_json::from_value(patch) {
-        Ok(patch) => patch,
-        Err(error) => return Err(kube::Error::SerdeError(error)),
-    };
-    let patch = Patch::Json::<()>(patch);
-    let params = PatchParams::default();
-    match api.patch_status(name, &params, &patch).await {
+        Operation {
+            op: "test",
+            path: "/metadata/uid",
+            value: uid,
+        },
+        Operation {
+            op: "add",
+            path: "/status",
+            value: status,
+        },
+    );
+    // kube's JSON patches are trees, which would copy the status twice.
+    let mut request = Request::new(api.resource_url())
+        .patch_subresource(
+            "status",
+            name,
+            &PatchParams::default(),
+            &Patch::Merge(patch),
+        )
+        .map_err(kube::Error::BuildRequest)?;
+    let json_patch = HeaderValue::from_static("application/json-patch+json");
+    request.headers_mut().insert(CONTENT_TYPE, json_patch);
+    match api
+        .clone()
+        .into_client()
+        .request::<RawManifestWork>(request)
+        .await
+    {
         Ok(work) => Ok(Some(status_digest(work.status.as_deref()))),
         Err(kube::Error::Api(status)) if status.code == 404 => Ok(None),
         // Retry rejections too: permissions, webhooks and CRDs can change.

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use kube::runtime::watcher::Event;
 use kube::{Api, Client};
-use muster_api::ClusterName;
 use muster_api::work::{ManifestWork, ManifestWorkSpec, RawManifestWork};
+use muster_api::{ClusterName, ResourceId};
 use muster_cloudevents::client::{ReadError, SourceEntry, SourceStore, StatusOutcome, WriteError};
 use muster_cloudevents::presence::Presence;
 use muster_cloudevents::protocol::{Codec, StatusMeta};
@@ -20,6 +20,7 @@ use tokio::sync::watch;
 use tracing::warn;
 
 use super::finalizer;
+use super::in_transit::InTransit;
 use super::index::SourceIndex;
 use super::message::SourceMessage;
 use super::status_patch::StatusPatch;
@@ -46,6 +47,7 @@ pub struct HubWorks {
     /// Clusters that use another transport.
     pub(super) others: BTreeSet<String>,
     pub(super) index: watch::Receiver<SourceIndex>,
+    pub(super) in_transit: InTransit,
     pub(super) session: Mailbox<SourceMessage>,
 }
 
@@ -150,7 +152,10 @@ impl SourceStore for HubWorks {
     }
 
     fn find(&self, uid: &str) -> Option<SourceEntry> {
-        self.index.borrow().find(uid)
+        let latest = self.in_transit.latest(uid);
+        let mut entry = self.index.borrow().find(uid)?;
+        entry.last_sequence_id = latest.or(entry.last_sequence_id);
+        Some(entry)
     }
 
     fn clusters(&self) -> BTreeSet<ClusterName> {
@@ -199,25 +204,26 @@ impl SourceStore for HubWorks {
         work: ManifestWork,
         mark: StatusMeta,
     ) -> Result<StatusOutcome, WriteError> {
-        let uid = work.uid().to_owned();
-        let message = |reply| {
-            if self.codec.is_deleted(&work) {
-                return SourceMessage::DeletionReceived {
-                    uid: uid.into(),
-                    reply,
-                };
-            }
-            let status = work.status.unwrap_or_default();
-            let hash = mark.hash.unwrap_or_else(|| status_hash(&status));
-            SourceMessage::StatusReceived {
-                uid: uid.into(),
+        let uid = ResourceId::from(work.uid());
+        if self.codec.is_deleted(&work) {
+            let message = |reply| SourceMessage::DeletionReceived { uid, reply };
+            return self.session.request(message).await.map_err(WriteError::new);
+        }
+        let status = work.status.unwrap_or_default();
+        let hash = mark.hash.unwrap_or_else(|| status_hash(&status));
+        if let Some(id) = &mark.sequence_id {
+            self.in_transit.sent(&uid, id);
+        }
+        let sequence_id = mark.sequence_id;
+        self.session
+            .send(SourceMessage::StatusReceived {
+                uid,
                 status,
                 hash,
-                sequence_id: mark.sequence_id,
-                reply,
-            }
-        };
-        self.session.request(message).await.map_err(WriteError::new)
+                sequence_id,
+            })
+            .await;
+        Ok(StatusOutcome::Stored)
     }
 
     async fn sent(&self, work: &ManifestWork) -> bool {
