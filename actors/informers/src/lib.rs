@@ -24,6 +24,7 @@
 mod api;
 mod area;
 mod batches;
+mod by_name;
 mod client;
 mod coverage;
 mod detector;

@@ -11,10 +11,10 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::Resource;
 use kube::core::{ApiResource, DynamicResourceScope};
 use muster_core::watch_plan;
-use serde::de::Error as _;
+use serde::de::{DeserializeSeed, Error as _, IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
-use serde_json::Value;
 use serde_json::value::RawValue;
+use serde_json::{Map, Value};
 
 /// Identifies an object.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -65,17 +65,61 @@ impl WatchedObject {
     ///
     /// Fails if the JSON is nested too deeply.
     pub fn decode(&self, api_version: &str, kind: &str) -> serde_json::Result<Value> {
-        let mut object: Value = serde_json::from_str(self.json())?;
-        if let Some(fields) = object.as_object_mut() {
-            let mut fill = |key: &str, value: &str| {
-                fields
-                    .entry(key)
-                    .or_insert_with(|| Value::String(value.to_owned()));
-            };
-            fill("apiVersion", api_version);
-            fill("kind", kind);
+        serde_json::from_str(self.json()).map(|object| typed(object, api_version, kind))
+    }
+
+    /// Like [`Self::decode`], but skips the status and the managed fields, which are most of an
+    /// object.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the JSON is nested too deeply.
+    pub fn decode_content(&self, api_version: &str, kind: &str) -> serde_json::Result<Value> {
+        let mut parser = serde_json::Deserializer::from_str(self.json());
+        let object = Without("status").deserialize(&mut parser)?;
+        Ok(typed(object, api_version, kind))
+    }
+}
+
+fn typed(mut object: Value, api_version: &str, kind: &str) -> Value {
+    if let Some(fields) = object.as_object_mut() {
+        for (key, value) in [("apiVersion", api_version), ("kind", kind)] {
+            fields.entry(key).or_insert_with(|| value.into());
         }
-        Ok(object)
+    }
+    object
+}
+
+/// Decodes an object without one field, and its metadata without the managed fields.
+struct Without(&'static str);
+
+impl<'de> DeserializeSeed<'de> for Without {
+    type Value = Value;
+
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Value, D::Error> {
+        deserializer.deserialize_map(self)
+    }
+}
+
+impl<'de> Visitor<'de> for Without {
+    type Value = Value;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Value, A::Error> {
+        let mut fields = Map::new();
+        while let Some(key) = map.next_key::<String>()? {
+            if key == self.0 {
+                map.next_value::<IgnoredAny>()?;
+            } else if key == "metadata" {
+                fields.insert(key, map.next_value_seed(Self("managedFields"))?);
+            } else {
+                fields.insert(key, map.next_value()?);
+            }
+        }
+        Ok(fields.into())
     }
 }
 
@@ -90,10 +134,26 @@ impl fmt::Debug for WatchedObject {
     }
 }
 
-#[derive(Deserialize)]
-struct Head<'a> {
-    #[serde(borrow, default)]
-    metadata: HeadMeta<'a>,
+/// Finds the metadata of an object.
+struct FindMetadata<'a, 'de>(&'a mut Option<HeadMeta<'de>>);
+
+impl<'de> Visitor<'de> for FindMetadata<'_, 'de> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
+        while let Some(key) = map.next_key::<String>()? {
+            if key == "metadata" {
+                *self.0 = Some(map.next_value()?);
+                break;
+            }
+            map.next_value::<IgnoredAny>()?;
+        }
+        Ok(())
+    }
 }
 
 #[derive(Deserialize, Default)]
@@ -112,7 +172,16 @@ struct HeadMeta<'a> {
 impl<'de> Deserialize<'de> for WatchedObject {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let json = Box::<RawValue>::deserialize(deserializer)?;
-        let Head { metadata } = serde_json::from_str(json.get()).map_err(D::Error::custom)?;
+        let mut metadata = None;
+        let mut parser = serde_json::Deserializer::from_str(json.get());
+        // Once the metadata is found, the parser fails only because the rest is left unread.
+        if let (Err(error), None) = (
+            parser.deserialize_map(FindMetadata(&mut metadata)),
+            &metadata,
+        ) {
+            return Err(D::Error::custom(error));
+        }
+        let metadata = metadata.unwrap_or_default();
         let text = |part: Option<Cow<'_, str>>| part.map(Cow::into_owned);
         let meta = ObjectMeta {
             name: text(metadata.name),
@@ -189,6 +258,16 @@ mod tests {
         let object: WatchedObject = serde_json::from_str(json).unwrap();
         assert_eq!(object.decode("v1", "Secret").unwrap()["kind"], "Other");
         assert_eq!((object.name(), object.version()), ("", 0));
+    }
+
+    #[test]
+    fn the_content_lacks_only_the_status_and_the_managed_fields() {
+        let text = r#"{"spec": {"status": 1}, "status": {"a": 1},
+            "metadata": {"managedFields": [], "name": "a"}}"#;
+        let object: WatchedObject = serde_json::from_str(text).unwrap();
+        let expected = serde_json::json!({"apiVersion": "v1", "kind": "K",
+            "metadata": {"name": "a"}, "spec": {"status": 1}});
+        assert_eq!(object.decode_content("v1", "K").unwrap(), expected);
     }
 
     #[test]

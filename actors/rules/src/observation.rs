@@ -87,7 +87,7 @@ impl DecodedObject {
     /// Decodes an object. Logs a warning and returns `None` if that fails.
     pub(crate) fn new(area: &Area, kind: &str, object: &WatchedObject) -> Option<Self> {
         let key = object_key(area, object.namespace(), object.name());
-        let value = match object.decode(&api_version(&area.resource), kind) {
+        let value = match object.decode_content(&api_version(&area.resource), kind) {
             Ok(value) => value,
             Err(error) => {
                 warn!(object = %key, %error, "failed to parse object, skipping it for all sinks");

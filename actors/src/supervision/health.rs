@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use serde::Serialize;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::metrics;
@@ -75,6 +76,7 @@ impl Health {
             health: self.clone(),
             key,
             optional: false,
+            failures: None,
         }
     }
 
@@ -90,6 +92,7 @@ impl Health {
             health: self.clone(),
             key: (name.into(), instance),
             optional: true,
+            failures: None,
         }
     }
 
@@ -153,9 +156,17 @@ pub struct StreamHealth {
     health: Health,
     key: Key,
     optional: bool,
+    failures: Option<Arc<Notify>>,
 }
 
 impl StreamHealth {
+    /// Notifies `failures` each time the stream is marked as failing.
+    #[must_use]
+    pub fn notifying(mut self, failures: Arc<Notify>) -> Self {
+        self.failures = Some(failures);
+        self
+    }
+
     /// Returns the name of the stream.
     pub fn name(&self) -> &str {
         &self.key.0
@@ -190,6 +201,9 @@ impl StreamHealth {
             error: error.to_string(),
         };
         streams.insert(self.key.clone(), failing);
+        if let Some(failures) = &self.failures {
+            failures.notify_one();
+        }
     }
 }
 

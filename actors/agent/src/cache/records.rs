@@ -40,7 +40,7 @@ impl Records {
         self.lock().clear();
     }
 
-    fn version(&self, name: &str) -> Option<u64> {
+    pub(crate) fn version(&self, name: &str) -> Option<u64> {
         self.lock().get(name).copied()
     }
 }

@@ -50,7 +50,8 @@ pub(crate) async fn get(
     spoke.get(target(name)).await
 }
 
-/// Creates or updates the record of a work.
+/// Creates or updates the record of a work. Also returns whether it was created. One that is
+/// `unseen` probably does not exist, so it is not read first.
 ///
 /// Differs from upstream: labels that the work got later are added here, too; upstream copies
 /// them only on creation.
@@ -58,19 +59,41 @@ pub(crate) async fn ensure(
     spoke: &Spoke,
     identity: &Identity,
     work: &Work,
-) -> Result<AppliedManifestWork, ApiError> {
+    unseen: bool,
+) -> Result<(AppliedManifestWork, bool), ApiError> {
     let name = name_of(identity, &work.name);
     let spec = AppliedManifestWorkSpec {
         hub_hash: identity.hub_hash.clone(),
         agent_id: identity.agent_id.clone(),
         manifest_work_name: work.name.to_string(),
     };
-    let Some(record) = get(spoke, &name).await? else {
-        let mut record = AppliedManifestWork::new(&name, spec);
-        record.metadata.labels = Some((*work.labels).clone());
-        record.metadata.finalizers = Some(vec![APPLIED_MANIFEST_WORK_FINALIZER.to_owned()]);
-        return spoke.create(target(&name), &record).await;
+    let existing = if unseen {
+        None
+    } else {
+        get(spoke, &name).await?
     };
+    let existing = match existing {
+        Some(record) => record,
+        None => {
+            let mut record = AppliedManifestWork::new(&name, spec.clone());
+            record.metadata.labels = Some((*work.labels).clone());
+            record.metadata.finalizers = Some(vec![APPLIED_MANIFEST_WORK_FINALIZER.to_owned()]);
+            match spoke.create(target(&name), &record).await {
+                Err(error) if error.is_already_exists() => get(spoke, &name).await?.ok_or(error)?,
+                created => return Ok((created?, true)),
+            }
+        }
+    };
+    Ok((update(spoke, existing, &spec, work).await?, false))
+}
+
+async fn update(
+    spoke: &Spoke,
+    record: AppliedManifestWork,
+    spec: &AppliedManifestWorkSpec,
+    work: &Work,
+) -> Result<AppliedManifestWork, ApiError> {
+    let name = record.metadata.name.clone().unwrap_or_default();
     if record.metadata.deletion_timestamp.is_some() {
         return Ok(record);
     }
@@ -80,7 +103,7 @@ pub(crate) async fn ensure(
     } else {
         record
     };
-    match correction(&record, &spec, &work.labels) {
+    match correction(&record, spec, &work.labels) {
         None => Ok(record),
         Some(patch) => spoke.merge(target(&name), &patch).await,
     }

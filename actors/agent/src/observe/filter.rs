@@ -1,6 +1,6 @@
 //! Decides which changes of an object are relevant to a work.
 //!
-//! The filter hashes an object's JSON text field by field. It decodes only the fields that feedback
+//! The filter hashes an object's JSON text field by field. It evaluates only the fields that feedback
 //! is read from, and only when they have changed.
 
 use std::borrow::Cow;
@@ -18,7 +18,7 @@ use serde_json::{Map, Value};
 use crate::metrics::{self, Event};
 use crate::plans::Plans;
 
-/// The filter of one subscription.
+/// The filter of subscriptions to objects of one type with the same rules.
 #[derive(Debug)]
 pub(crate) struct FeedbackFilter {
     resource: Resource,
@@ -40,6 +40,11 @@ impl FeedbackFilter {
             plans,
             limits,
         }
+    }
+
+    /// Returns whether this filter would do for other objects of a type with these plans.
+    pub(crate) fn fits(&self, resource: &Resource, plans: &Plans, limits: FeedbackLimits) -> bool {
+        self.resource == *resource && self.plans.is_same(plans) && self.limits == limits
     }
 
     /// Decodes an object, including its API version and kind.
@@ -66,7 +71,14 @@ impl ObjectFilter for FeedbackFilter {
             Some(previous) if previous.inputs == parts.inputs => (previous.reported, None),
             _ if plan.is_empty() => (hash_of_values(&Feedback::default()), None),
             _ => {
-                let feedback = plan.evaluate(&picked(parts.fields, gvk), self.limits);
+                let feedback = match &parts.fields[..] {
+                    [(name, status)] if name == "status" => {
+                        plan.scan(&[r#"{"status":"#, status.get(), "}"].concat(), gvk)
+                    }
+                    _ => plan.scan(object.json(), gvk),
+                };
+                let decoded = || plan.evaluate(&picked(parts.fields, gvk), self.limits);
+                let feedback = feedback.unwrap_or_else(decoded);
                 (hash_of_values(&feedback), Some(feedback))
             }
         };

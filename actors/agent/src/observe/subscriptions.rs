@@ -1,10 +1,11 @@
 //! The subscriptions of one work, and what it knows about each subscribed object.
 
-use std::collections::HashMap;
+use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 
 use actix::MailboxError;
+use hashbrown::HashTable;
 use muster_api::work::ManifestResourceMeta;
 use muster_core::feedback::{Feedback, FeedbackLimits};
 use muster_informers::{
@@ -55,7 +56,9 @@ pub(crate) struct SubscribedObject {
     pub(crate) filter: Arc<FeedbackFilter>,
     pub(crate) guard: SubscriptionGuard,
     pub(crate) last: LastSeen,
-    coverage: Coverage,
+    is_watched: bool,
+    /// Boxed because it is rare.
+    poll_reason: Option<Box<Unwatched>>,
     reading: Option<Reading>,
     /// Boxed because it is rare.
     lag: Option<Box<Lag>>,
@@ -74,7 +77,7 @@ impl SubscribedObject {
             lag.overdue = lag.since.elapsed() >= MAX_LAG;
         } else if let (Reading::Version(version), Some(feedback)) = (reading, feedback)
             && version > self.last.version()
-            && self.coverage == Coverage::Watched
+            && self.is_watched
             // With condition rules, the fingerprint is not a hash of the values.
             && self.filter.plans.rules.is_empty()
             && let Some(delivered) = self.last.fingerprint()
@@ -127,27 +130,33 @@ impl SubscribedObject {
 
     /// Updates the coverage. Returns whether the status must change as a result.
     pub(crate) fn set_coverage(&mut self, coverage: Coverage) -> bool {
-        let before = self.poll_reason().cloned();
-        self.coverage = coverage;
+        self.is_watched = coverage == Coverage::Watched;
         self.lag = None;
-        before.as_ref() != self.poll_reason()
+        let reason = match coverage {
+            Coverage::Opening | Coverage::Watched => None,
+            Coverage::Polled(reason) => Some(Box::new(reason)),
+        };
+        std::mem::replace(&mut self.poll_reason, reason) != self.poll_reason
     }
 
     /// Returns why the object is polled instead of watched, if it is.
-    pub(crate) const fn poll_reason(&self) -> Option<&Unwatched> {
-        match &self.coverage {
-            Coverage::Opening | Coverage::Watched => None,
-            Coverage::Polled(reason) => Some(reason),
-        }
+    pub(crate) fn poll_reason(&self) -> Option<&Unwatched> {
+        self.poll_reason.as_deref()
+    }
+
+    fn key(&self) -> &str {
+        self.guard.id().key()
     }
 }
 
 /// The subscribed objects of a work, by key.
 #[derive(Debug, Default)]
 pub(crate) struct Subscriptions {
-    objects: HashMap<Arc<str>, SubscribedObject>,
-    /// Consecutive manifests tend to have the same type and namespace, and share their allocations.
-    previous: Option<ObjectPath>,
+    objects: HashTable<SubscribedObject>,
+    hasher: RandomState,
+    /// Consecutive manifests tend to have the same type, namespace and rules, and share their
+    /// allocations.
+    previous: Option<(ObjectPath, Arc<FeedbackFilter>)>,
 }
 
 impl Subscriptions {
@@ -160,50 +169,59 @@ impl Subscriptions {
         plans: Plans,
         limits: FeedbackLimits,
     ) -> impl Future<Output = Result<SubscribedObject, MailboxError>> + use<> {
-        let path = self.shared_path(meta);
-        let filter = Arc::new(FeedbackFilter::new(
-            path.resource.clone(),
-            &meta.kind,
-            plans,
-            limits,
-        ));
+        let (path, filter) = self.path_and_filter(meta, plans, limits);
         let acknowledged = client.subscribe(key.into(), path, Arc::clone(&filter) as _);
         let ordinal = meta.ordinal;
         async move {
             let (guard, coverage) = acknowledged.await?;
-            Ok(SubscribedObject {
+            let mut object = SubscribedObject {
                 ordinal,
                 filter,
                 guard,
                 last: LastSeen::default(),
-                coverage,
+                is_watched: false,
+                poll_reason: None,
                 reading: None,
                 lag: None,
-            })
+            };
+            object.set_coverage(coverage);
+            Ok(object)
         }
     }
 
-    fn shared_path(&mut self, meta: &ManifestResourceMeta) -> ObjectPath {
-        let mut path = path_of(meta);
-        if let Some(previous) = self.previous.take() {
+    fn path_and_filter(
+        &mut self,
+        meta: &ManifestResourceMeta,
+        plans: Plans,
+        limits: FeedbackLimits,
+    ) -> (ObjectPath, Arc<FeedbackFilter>) {
+        let (mut path, mut shared) = (path_of(meta), None);
+        if let Some((previous, filter)) = self.previous.take() {
             if previous.resource == path.resource {
                 path.resource = previous.resource;
             }
             if previous.namespace == path.namespace {
                 path.namespace = previous.namespace;
             }
+            shared = filter
+                .fits(&path.resource, &plans, limits)
+                .then_some(filter);
         }
-        self.previous.insert(path).clone()
+        let new = || FeedbackFilter::new(path.resource.clone(), &meta.kind, plans, limits).into();
+        let filter = shared.unwrap_or_else(new);
+        self.previous.insert((path, filter)).clone()
     }
 
     /// Adds an object, ending any earlier subscription with the same key.
     pub(crate) fn insert(&mut self, object: SubscribedObject) {
-        self.objects
-            .insert(Arc::clone(object.guard.id().key()), object);
+        self.remove(object.key());
+        let hash = |object: &SubscribedObject| self.hasher.hash_one(object.key());
+        self.objects.insert_unique(hash(&object), object, hash);
     }
 
     pub(crate) fn get_mut(&mut self, key: &str) -> Option<&mut SubscribedObject> {
-        self.objects.get_mut(key)
+        let hash = self.hasher.hash_one(key);
+        self.objects.find_mut(hash, |object| object.key() == key)
     }
 
     /// Returns the object of a subscription, unless that has ended or been replaced.
@@ -213,11 +231,14 @@ impl Subscriptions {
     }
 
     pub(crate) fn remove(&mut self, key: &str) {
-        self.objects.remove(key);
+        let hash = self.hasher.hash_one(key);
+        if let Ok(entry) = self.objects.find_entry(hash, |object| object.key() == key) {
+            entry.remove();
+        }
     }
 
     pub(crate) fn retain(&mut self, keep: impl Fn(&str) -> bool) {
-        self.objects.retain(|key, _| keep(key));
+        self.objects.retain(|object| keep(object.key()));
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -226,7 +247,7 @@ impl Subscriptions {
 
     /// Returns whether a pass has read values that an informer has yet to deliver.
     pub(crate) fn is_lagging(&self) -> bool {
-        self.objects.values().any(|object| object.lag.is_some())
+        self.objects.iter().any(|object| object.lag.is_some())
     }
 
     pub(crate) fn clear(&mut self) {
@@ -236,7 +257,7 @@ impl Subscriptions {
     /// Reports the changes that informers have missed. Accept all received observations first.
     /// A report that the supervisor has no room for is repeated after the next pass.
     pub(crate) fn report_missed_changes(&mut self) {
-        for object in self.objects.values_mut() {
+        for object in &mut self.objects {
             let overdue = object.lag.as_ref().is_some_and(|lag| lag.overdue);
             if overdue && object.guard.report_missed_change() {
                 metrics::watch_missed();

@@ -40,7 +40,7 @@ impl<F: FnMut(usize) + Unpin + 'static> WatchedGroup<F> {
         let mut subscriptions = Subscriptions::default();
         let request = |meta| {
             let plans = Plans {
-                feedback: Arc::new(FeedbackPlan::compile(rules)),
+                feedback: FeedbackPlan::shared(rules),
                 ..Plans::default()
             };
             subscriptions.request(
@@ -72,7 +72,7 @@ impl<F: Unpin + 'static> Actor for WatchedGroup<F> {
     type Context = Context<Self>;
 }
 
-/// Decodes and evaluates each changed object, as a report does at most.
+/// Evaluates each changed object unless the informer already has, as a report does.
 impl<F: FnMut(usize) + Unpin + 'static> Handler<Observed> for WatchedGroup<F> {
     type Result = ();
 
@@ -80,12 +80,14 @@ impl<F: FnMut(usize) + Unpin + 'static> Handler<Observed> for WatchedGroup<F> {
         self.pending.receive(observed);
         let mut reported = 0;
         for (id, observation) in self.pending.take(&mut self.subscriptions).reportable {
-            if let Some(subscribed) = self.subscriptions.by_id(&id)
-                && let Some(object) = &observation.object
-                && let Ok(object) = subscribed.filter.decode(object)
-            {
+            if let Some(subscribed) = self.subscriptions.by_id(&id) {
                 let filter = &subscribed.filter;
-                std::hint::black_box(filter.plans.feedback.evaluate(&object, filter.limits));
+                if observation.feedback.is_none()
+                    && let Some(object) = &observation.object
+                    && let Ok(object) = filter.decode(object)
+                {
+                    std::hint::black_box(filter.plans.feedback.evaluate(&object, filter.limits));
+                }
                 subscribed.record_reported(&observation);
                 reported += 1;
             }

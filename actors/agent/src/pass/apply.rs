@@ -13,6 +13,7 @@ use muster_core::conditions::ApplyFailure;
 use muster_core::executor::ExecutorError;
 use muster_core::manifest::{DuplicateManifest, ManifestError};
 use muster_core::ownership::OwnerChange;
+use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
 use crate::client::calls::ApiError;
@@ -180,6 +181,33 @@ impl Completion {
         };
         let derived = derive_conditions(rules.clone(), live.clone(), *generation).await;
         derived.is_some_and(|derived| read::is_true(&derived, MANIFEST_COMPLETE))
+    }
+}
+
+/// Creates an object that probably does not exist, without reading it first. Returns `None` if it
+/// has to be applied as usual.
+pub(crate) async fn create_new(
+    spoke: &Spoke,
+    target: Target<'_>,
+    wanted: &Wanted,
+    owner: &OwnerChange,
+) -> Result<Option<Applied>, ApiError> {
+    let (Wanted::Update(desired) | Wanted::CreateOnly(desired)) = wanted else {
+        return Ok(None);
+    };
+    match update(spoke, target, desired, None, owner, History::Unapplied).await {
+        Ok(live) => {
+            let is_update = matches!(wanted, Wanted::Update(_));
+            let last = is_update.then(|| Last::Update(desired.applied(&live)));
+            Ok(Some(Applied { live, last }))
+        }
+        Err(error) if error.is_already_exists() => Ok(None),
+        Err(error) if error.is_unreachable() || error.retry_after().is_some() => Err(error),
+        // Authorization, quotas and validation reject a create before the name is checked.
+        Err(error) => match spoke.get::<IgnoredAny>(target).await? {
+            Some(_) => Ok(None),
+            None => Err(error),
+        },
     }
 }
 

@@ -30,7 +30,9 @@ use crate::client::spoke::Target;
 use crate::metrics;
 use crate::object_key::{key_of, path_of};
 use crate::observe::Reading;
-use crate::pass::apply::{ApplyError, Completion, Last, Strategy, Wanted, apply, apply_on_server};
+use crate::pass::apply::{
+    ApplyError, Completion, Last, Strategy, Wanted, apply, apply_on_server, create_new,
+};
 use crate::pass::evaluation::{compile_ignore_fields, compile_rules, derive_conditions};
 use crate::pass::state::{Pass, completes};
 use crate::pass::work_status::{ManifestReport, NotApplied, ReadOutcome};
@@ -334,7 +336,7 @@ impl<'a> Pass<'a> {
             compiled.clone()
         } else {
             let plans = Plans {
-                feedback: Arc::new(FeedbackPlan::compile(config.feedback_rules)),
+                feedback: FeedbackPlan::shared(config.feedback_rules),
                 rules: compile_rules(config.condition_rules, gvk).await,
             };
             self.compiled.insert(rules, plans.clone());
@@ -512,24 +514,37 @@ impl<'a> Pass<'a> {
         };
         let target = Target::from(meta);
         let spoke = &self.env.spoke;
-        let outcome = match wanted {
-            Wanted::Update(desired) => {
-                let strategy = Strategy::Update;
-                let applied = apply(
-                    spoke, target, strategy, &desired, &owner, history, completion,
-                )
-                .await;
-                applied.map_err(ApplyError::from)
-            }
-            Wanted::CreateOnly(desired) => {
-                let strategy = Strategy::CreateOnly;
-                let applied = apply(
-                    spoke, target, strategy, &desired, &owner, history, completion,
-                )
-                .await;
-                applied.map_err(ApplyError::from)
-            }
-            Wanted::ServerSideApply(intent) => {
+        let created = if self.expects_new_objects {
+            create_new(spoke, target, &wanted, &owner).await.transpose()
+        } else {
+            None
+        };
+        self.expects_new_objects &= created.is_some();
+        let outcome = match (created, wanted) {
+            (Some(created), _) => created.map_err(ApplyError::from),
+            (None, Wanted::Update(desired)) => apply(
+                spoke,
+                target,
+                Strategy::Update,
+                &desired,
+                &owner,
+                history,
+                completion,
+            )
+            .await
+            .map_err(ApplyError::from),
+            (None, Wanted::CreateOnly(desired)) => apply(
+                spoke,
+                target,
+                Strategy::CreateOnly,
+                &desired,
+                &owner,
+                history,
+                completion,
+            )
+            .await
+            .map_err(ApplyError::from),
+            (None, Wanted::ServerSideApply(intent)) => {
                 let last = last.and_then(Last::intent).cloned();
                 let first_pass = last.is_none() && history != History::AppliedBefore;
                 apply_on_server(spoke, target, *intent, &owner, last, first_pass, completion).await

@@ -153,18 +153,23 @@ async fn apply_and_report(
     let name = applied_work::name_of(&env.identity, &work.name);
     let known = memory.record.as_ref();
     let known = known.filter(|known| known.holds(&env.records, &work.labels));
+    let before = work.status();
+    let mut is_new = false;
     let record = if let Some(known) = known {
         Ok(Record::Known(known.clone()))
     } else {
-        match applied_work::ensure(&env.spoke, &env.identity, &work).await {
-            Ok(record) if record.metadata.deletion_timestamp.is_some() => {
+        let unseen = before.conditions.is_empty() && env.records.version(&name).is_none();
+        match applied_work::ensure(&env.spoke, &env.identity, &work, unseen).await {
+            Ok((record, _)) if record.metadata.deletion_timestamp.is_some() => {
                 return remove_and_begin_again(env, work, memory, &record).await;
             }
-            Ok(record) => Ok(Record::Read(Box::new(record))),
+            Ok((record, created)) => {
+                is_new = unseen && created;
+                Ok(Record::Read(Box::new(record)))
+            }
             Err(source) => Err(ApplyError::Record { name, source }),
         }
     };
-    let before = work.status();
     let mut pass = Pass {
         env,
         work: &work,
@@ -179,6 +184,7 @@ async fn apply_and_report(
                 .iter()
                 .any(|config| completes(&config.condition_rules)),
         executor: spec.executor.as_ref().map(Executor::from_spec),
+        expects_new_objects: is_new,
         lost: None,
         gave_up: false,
         objects: HashMap::new(),

@@ -38,6 +38,9 @@ pub(crate) struct Pass<'a> {
     pub(crate) complete: bool,
     /// The work's executor, if it has one.
     pub(crate) executor: Option<Result<Executor, ExecutorError>>,
+    /// Whether objects are created without being read first: the work is new, and none of its
+    /// objects has turned out to exist.
+    pub(crate) expects_new_objects: bool,
     /// The error that stopped requests to the cluster for this pass.
     pub(crate) lost: Option<ApiError>,
     /// Some manifests were not tried, so it is not known which objects they are for.

@@ -178,7 +178,10 @@ fn of_manifests(
     generation: i64,
     now: Timestamp,
 ) -> ManifestWorkStatus {
-    let mut status = before.clone();
+    let mut status = ManifestWorkStatus {
+        conditions: before.conditions.clone(),
+        ..ManifestWorkStatus::default()
+    };
     // All manifests are here, so the status is no longer truncated.
     status.conditions.retain(|it| it.type_ != STATUS_TRUNCATED);
     for condition in work_applied(&manifests, generation, now)

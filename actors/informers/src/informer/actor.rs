@@ -20,7 +20,7 @@ use muster_core::watch_plan::WatchKey;
 use muster_runtime::supervision::{Health, Io, Refused, Running, Snapshot, Stop, tell};
 use muster_runtime::watching::WATCH_TIMEOUT_SECONDS;
 use serde::Serialize;
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 use tokio_util::sync::DropGuard;
 
 use super::messages::{GetScope, ScopeSnapshot, Status, StatusChanged};
@@ -52,6 +52,8 @@ pub(crate) struct InformerDeps {
     pub(crate) client: Client,
     pub(crate) io: Io,
     pub(crate) health: Health,
+    /// Wakes the supervisor when a watch fails.
+    pub(crate) failures: Arc<Notify>,
 }
 
 impl InformerDeps {
@@ -152,6 +154,7 @@ impl WatchedResource {
         let (id, key) = (self.id, self.key.clone());
         let stream = self.deps.stream_name(&key);
         let health = self.deps.health.optional_instance(stream, id);
+        let health = health.notifying(Arc::clone(&self.deps.failures));
         let (api, mut config) = watch_request(self.deps.client.clone(), &key);
         if !scope.areas.is_empty() {
             // Area subscriptions have no poll that would detect a dead connection.

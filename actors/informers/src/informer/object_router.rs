@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use crate::batches::Batches;
+use crate::by_name::ByName;
 use crate::object::WatchedObject;
 use crate::observation::{LastSeen, ObjectState, Observation};
 use crate::subscription::{Observed, Subscription};
@@ -30,12 +31,16 @@ impl Route {
     }
 }
 
-type RoutesByName = HashMap<Arc<str>, Vec<Route>>;
+impl AsRef<Subscription> for Route {
+    fn as_ref(&self) -> &Subscription {
+        &self.subscription
+    }
+}
 
 /// An informer's copy of the subscriptions in its scope, with the last fingerprint of each object.
 #[derive(Debug)]
 pub struct ObjectRouter {
-    namespaces: HashMap<Arc<str>, RoutesByName>,
+    namespaces: HashMap<Arc<str>, ByName<Route>>,
     listing: bool,
     pub(crate) batches: Batches<Observed>,
 }
@@ -60,10 +65,7 @@ impl ObjectRouter {
             .namespaces
             .entry(Arc::clone(&path.namespace))
             .or_default();
-        let routes = names.entry(Arc::clone(&path.name));
-        // Most objects have a single subscriber.
-        let routes = routes.or_insert_with(|| Vec::with_capacity(1));
-        routes.push(Route {
+        names.insert(Route {
             subscription,
             last: LastSeen::default(),
             listed: false,
@@ -78,13 +80,8 @@ impl ObjectRouter {
         let Some(names) = self.namespaces.get_mut(&path.namespace) else {
             return;
         };
-        if let Some(routes) = names.get_mut(&path.name) {
-            routes.retain(|route| route.subscription.id != *id);
-            if routes.is_empty() {
-                names.remove(&path.name);
-            }
-        }
-        if names.is_empty() {
+        names.remove(subscription);
+        if names.objects() == 0 {
             self.namespaces.remove(&path.namespace);
         }
     }
@@ -92,11 +89,13 @@ impl ObjectRouter {
     /// Handles a listed, created or changed object. Returns whether it has a subscriber.
     pub fn applied(&mut self, object: &Arc<WatchedObject>) -> bool {
         let names = self.namespaces.get_mut(object.namespace());
-        let Some(routes) = names.and_then(|names| names.get_mut(object.name())) else {
-            return false;
-        };
+        let routes = names
+            .into_iter()
+            .flat_map(|names| names.get_mut(object.name()));
+        let mut is_wanted = false;
         let version = object.version();
         for route in routes {
+            is_wanted = true;
             route.listed = true;
             if route.last.is_stale(version) {
                 continue;
@@ -115,26 +114,28 @@ impl ObjectRouter {
                 route.queue(observation, &mut self.batches);
             }
         }
-        true
+        is_wanted
     }
 
     /// Handles a deleted object. Returns whether it has a subscriber.
     pub fn deleted(&mut self, object: &WatchedObject) -> bool {
         let names = self.namespaces.get_mut(object.namespace());
-        let Some(routes) = names.and_then(|names| names.get_mut(object.name())) else {
-            return false;
-        };
+        let routes = names
+            .into_iter()
+            .flat_map(|names| names.get_mut(object.name()));
+        let mut is_wanted = false;
         for route in routes {
+            is_wanted = true;
             route.gone(object.version(), ObjectState::Deleted, &mut self.batches);
         }
-        true
+        is_wanted
     }
 
     /// Handles the start of a list.
     pub fn list_started(&mut self) {
         self.listing = true;
-        let routes = self.namespaces.values_mut().flat_map(HashMap::values_mut);
-        for route in routes.flatten() {
+        let routes = self.namespaces.values_mut().flat_map(ByName::iter_mut);
+        for route in routes {
             route.listed = false;
         }
     }
@@ -142,8 +143,8 @@ impl ObjectRouter {
     /// Handles the end of a list: objects that it lacked are absent.
     pub fn list_finished(&mut self) {
         self.listing = false;
-        let routes = self.namespaces.values_mut().flat_map(HashMap::values_mut);
-        for route in routes.flatten().filter(|route| !route.listed) {
+        let routes = self.namespaces.values_mut().flat_map(ByName::iter_mut);
+        for route in routes.filter(|route| !route.listed) {
             route.gone(0, ObjectState::Absent, &mut self.batches);
         }
     }

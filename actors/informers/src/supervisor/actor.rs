@@ -114,6 +114,7 @@ impl WatchSupervisor {
                 client,
                 io,
                 health,
+                failures: Arc::default(),
             },
             actors: registry,
             limits,
@@ -275,6 +276,23 @@ impl WatchSupervisor {
         self.schedule_resend(ctx);
     }
 
+    /// Checks the watches periodically while any is failing. Otherwise waits for a failure, so that
+    /// an idle agent does not wake up.
+    fn check_health(&mut self, ctx: &mut Context<Self>) {
+        if self.pool.check_health(&self.deps) {
+            self.dispatch(Event::HealthChanged, ctx);
+        }
+        let failures = Arc::clone(&self.deps.failures);
+        let is_failing = self.pool.was_failing();
+        let due = wrap_future::<_, Self>(async move {
+            if !is_failing {
+                failures.notified().await;
+            }
+            tokio::time::sleep(HEALTH_CHECK_INTERVAL).await;
+        });
+        ctx.spawn(due.map(|(), actor, ctx| actor.check_health(ctx)));
+    }
+
     fn schedule_resend(&mut self, ctx: &mut Context<Self>) {
         if self.resend_timer.is_none() && self.notifier.has_refused() {
             self.resend_timer = Some(ctx.run_later(RESEND_DELAY, |actor, ctx| {
@@ -353,11 +371,7 @@ impl Actor for WatchSupervisor {
         for id in self.loans.ids() {
             self.await_return(id, ctx);
         }
-        ctx.run_interval(HEALTH_CHECK_INTERVAL, |actor, ctx| {
-            if actor.pool.check_health(&actor.deps) {
-                actor.dispatch(Event::HealthChanged, ctx);
-            }
-        });
+        self.check_health(ctx);
         self.dispatch(Event::PlanInvalidated, ctx);
     }
 }

@@ -103,6 +103,7 @@ pub(super) struct Steps {
 
 #[derive(Debug, Default)]
 pub(super) struct Pool {
+    was_failing: bool,
     informers: BTreeMap<u64, Informer>,
     last_id: u64,
 }
@@ -188,10 +189,12 @@ impl Pool {
     /// Reads the health of each informer's stream. Returns whether any has changed.
     pub(super) fn check_health(&mut self, deps: &InformerDeps) -> bool {
         let mut changed = false;
+        self.was_failing = false;
         for (id, informer) in &mut self.informers {
             let stream = deps.stream_name(&informer.key);
             let failing_for = |at_least| deps.health.failing_for(&stream, *id, at_least);
             let event = failing_for(Duration::ZERO).map_or(Event::Recovered, |_| Event::Failed);
+            self.was_failing |= matches!(event, Event::Failed);
             let state = informer.state.step(event);
             // Keep the first error, because each new text would cause a pass in every subscriber.
             let error = failing_for(FAILURE_GRACE)
@@ -200,6 +203,11 @@ impl Pool {
             (informer.state, informer.error) = (state, error);
         }
         changed
+    }
+
+    /// Returns whether the last health check found a failing watch.
+    pub(super) const fn was_failing(&self) -> bool {
+        self.was_failing
     }
 
     /// Returns the number of slots that it takes to reach a plan without closing anything first.

@@ -6,13 +6,14 @@ use std::sync::Arc;
 use muster_core::watch_plan::{Demand, Resource, Scope, WatchKey};
 
 use crate::area::{Area, AreaSubscription};
+use crate::by_name::ByName;
 use crate::subscription::Subscription;
 
 /// The subscriptions to objects of one type in one namespace.
 #[derive(Debug)]
 struct Namespace {
     since: u64,
-    objects: HashMap<Arc<str>, Vec<Arc<Subscription>>>,
+    objects: ByName<Arc<Subscription>>,
 }
 
 #[derive(Debug)]
@@ -37,29 +38,21 @@ impl SubscriptionRegistry {
         let namespace = namespaces.entry(Arc::clone(&path.namespace));
         let namespace = namespace.or_insert_with(|| Namespace {
             since: self.sequence,
-            objects: HashMap::new(),
+            objects: ByName::default(),
         });
-        let object = namespace.objects.entry(Arc::clone(&path.name));
-        // Most objects have a single subscriber.
-        object
-            .or_insert_with(|| Vec::with_capacity(1))
-            .push(subscription);
+        namespace.objects.insert(subscription);
     }
 
-    pub(super) fn remove(&mut self, Subscription { id, path, .. }: &Subscription) {
+    pub(super) fn remove(&mut self, subscription: &Subscription) {
+        let path = &subscription.path;
         let Some(namespaces) = self.types.get_mut(&path.resource) else {
             return;
         };
         let Some(namespace) = namespaces.get_mut(&path.namespace) else {
             return;
         };
-        if let Some(subscriptions) = namespace.objects.get_mut(&path.name) {
-            subscriptions.retain(|other| other.id != *id);
-            if subscriptions.is_empty() {
-                namespace.objects.remove(&path.name);
-            }
-        }
-        if namespace.objects.is_empty() {
+        namespace.objects.remove(subscription);
+        if namespace.objects.objects() == 0 {
             namespaces.remove(&path.namespace);
         }
         if namespaces.is_empty() {
@@ -112,7 +105,10 @@ impl SubscriptionRegistry {
     }
 
     /// Returns the object subscriptions in the scope of a watch, without visiting any others.
-    pub(super) fn objects_in(&self, key: &WatchKey) -> impl Iterator<Item = &Arc<Subscription>> {
+    pub(super) fn objects_in<'a>(
+        &'a self,
+        key: &'a WatchKey,
+    ) -> impl Iterator<Item = &'a Arc<Subscription>> {
         let (namespace, name) = match &key.scope {
             Scope::Cluster => (None, None),
             Scope::Namespace(namespace) => (Some(&**namespace), None),
@@ -122,8 +118,10 @@ impl SubscriptionRegistry {
             .get(&key.resource)
             .into_iter()
             .flat_map(move |namespaces| one_or_all(namespaces, namespace))
-            .flat_map(move |namespace| one_or_all(&namespace.objects, name))
-            .flatten()
+            .flat_map(move |Namespace { objects, .. }| {
+                let all = name.is_none().then(|| objects.iter()).into_iter().flatten();
+                all.chain(name.into_iter().flat_map(|name| objects.get(name)))
+            })
     }
 
     /// Returns whether a type has any subscription.
@@ -158,13 +156,13 @@ impl SubscriptionRegistry {
                     .entry((resource, Arc::clone(namespace)))
                     .or_insert_with(|| empty(resource, namespace, *since, false));
                 let names = if refused(&demand.wide()) {
-                    objects.len()
+                    objects.objects()
                 } else {
                     widen_after.max(2)
                 };
                 demand.since = demand.since.min(*since);
-                demand.objects = objects.len();
-                demand.names = objects.keys().take(names).cloned().collect();
+                demand.objects = objects.objects();
+                demand.names = objects.names().take(names).cloned().collect();
             }
         }
         demands.into_values().collect()
