@@ -1,4 +1,4 @@
-//! P4, P7, P8: allocations per status event, per evaluation of feedback and per state of a watched
+//! P4, P6, P7, P8: allocations per status event, per decoded spec, per evaluation of feedback and per state of a watched
 //! object, and the bytes that a watched object takes.
 //!
 //! This is a separate program, because the counting allocator would distort other benches.
@@ -10,11 +10,14 @@ use std::hint::black_box;
 use std::sync::Arc;
 
 use anyhow::Result;
+use muster_cloudevents::{Action, Agent, Source};
 use muster_core::feedback::{FeedbackLimits, FeedbackPlan};
+use muster_core::manifest::Gvk;
 use muster_informers::WatchedObject;
 use serde_json::{Value, json};
 use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
 
+use support::events::{CODEC, SOURCE, dialect};
 use support::figure::{Figure, Report};
 use support::fixtures;
 use support::replica_set::Subject;
@@ -29,6 +32,8 @@ const TIMES: usize = sized(1_000, 100);
 const CLUSTERS: usize = sized(10_000, 500);
 /// The goal for feedback from bytes.
 const MAX_FROM_BYTES: f64 = 6.0;
+/// And for decoding a spec.
+const MAX_OF_SPEC: f64 = 8.0;
 /// Watched objects, in namespaces of this many.
 const OBJECTS: usize = sized(10_000, 1_000);
 const IN_NAMESPACE: usize = 200;
@@ -134,6 +139,37 @@ async fn watched(report: &mut Report) -> Result<()> {
     Ok(())
 }
 
+fn codec(report: &mut Report) -> Result<()> {
+    let work = fixtures::event_work("uid", "web", "edge")?;
+    let sent = Source::new(SOURCE, dialect(), CODEC)?.send(Action::UpdateRequest, &work)?;
+    let agent = Agent::new("agent", "edge", dialect(), CODEC)?;
+    let mut messages = vec![sent.message; TIMES];
+    let decoded = each(|| {
+        drop(black_box(
+            messages
+                .pop()
+                .map(|message| agent.receive(&sent.topic, message)),
+        ));
+    });
+    let result = each(|| drop(black_box((work.metadata.clone(), work.spec.clone()))));
+    report.add(
+        Figure::new(
+            "P6",
+            "allocations of decoding a spec",
+            decoded,
+            "allocations",
+        )
+        .below(266.0, "sdk-go's codec, recorded")
+        .met(decoded <= MAX_OF_SPEC)
+        .floor(
+            MAX_OF_SPEC,
+            result,
+            "copying the typed work that the codec returns",
+        ),
+    );
+    Ok(())
+}
+
 fn main() -> Result<()> {
     let mut report = Report::start();
     let mut subject = Subject::new(CLUSTERS);
@@ -155,17 +191,15 @@ fn main() -> Result<()> {
     );
 
     let object = fixtures::deployment();
-    let bytes = object.to_string().into_bytes();
+    let text = object.to_string();
     let plan = FeedbackPlan::compile(&fixtures::feedback_rules());
     let evaluate =
         |object: &Value| drop(black_box(plan.evaluate(object, FeedbackLimits::default())));
     let decoded = each(|| evaluate(&object));
-    let from_bytes = each(|| {
-        if let Ok(object) = serde_json::from_slice(&bytes) {
-            evaluate(&object);
-        }
-    });
-    let params = json!({"object_bytes": bytes.len(), "evaluations": TIMES});
+    let values = plan.evaluate(&object, FeedbackLimits::default());
+    let result = each(|| drop(black_box(values.clone())));
+    let from_bytes = each(|| drop(black_box(plan.scan(&text, Gvk::of(&object)))));
+    let params = json!({"object_bytes": text.len(), "evaluations": TIMES});
     report.add(
         Figure::new(
             "P7",
@@ -175,6 +209,7 @@ fn main() -> Result<()> {
         )
         .below(399.0, "OCM statusfeedback, recorded")
         .met(from_bytes <= MAX_FROM_BYTES)
+        .floor(MAX_FROM_BYTES, result, "copying the result")
         .params(params.clone()),
     );
     report.add(
@@ -187,5 +222,6 @@ fn main() -> Result<()> {
         .below(245.0, "OCM statusfeedback, recorded")
         .params(params),
     );
+    codec(&mut report)?;
     servers::block_on(watched(&mut report))
 }

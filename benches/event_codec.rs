@@ -2,16 +2,19 @@
 //!
 //! A pure library bench. Subject: `Source` and `Agent` make MQTT messages of a work with one
 //! Deployment, and read them, with topic, attributes, extensions, hash and data; packets are not part
-//! of it. Peer: sdk-go's codec, as recorded. Floor, in the same rounds: `serde_json` alone, with the
-//! data of the event as a `Value`.
+//! of it. Peer: sdk-go's codec, as recorded. Floor, in the same rounds: `serde_json` alone, which
+//! skips over the event's JSON or writes its data, plus the SHA-256 of a status.
 
 use std::hint::black_box;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use muster_api::work::ManifestWork;
+use muster_cloudevents::work::WorkCodec;
 use muster_cloudevents::{Action, Agent, Message, Outgoing, Source, ToAgent, ToSource};
+use serde::de::IgnoredAny;
 use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
 
 use crate::support::events::{CODEC, SOURCE, agent_of, bytes_of, dialect};
 use crate::support::figure::{Figure, Report};
@@ -42,9 +45,9 @@ struct Way {
 impl Way {
     fn new(name: &'static str, peer: f64, goal: Option<(f64, f64)>, decodes: bool) -> Self {
         let floor_is = if decodes {
-            "serde_json decoding its data into a Value, same rounds"
+            "serde_json skipping over its data and metadata"
         } else {
-            "serde_json encoding its data from a Value, same rounds"
+            "serde_json writing its data, and SHA-256 for a status"
         };
         Self {
             name,
@@ -68,7 +71,13 @@ impl Way {
             .params(params.clone())
             .params(calibration.params());
         if let Some((most, least_ratio)) = self.goal {
-            figure = figure.met(ours <= most && peer / ours >= least_ratio);
+            figure = figure
+                .met(ours <= most && peer / ours >= least_ratio)
+                .floor(
+                    most * NS_PER_US,
+                    median(&self.floor) * NS_PER_US,
+                    self.floor_is,
+                );
         }
         report.add(figure);
         let ratio = Ratio::of(&self.floor, &self.ours);
@@ -115,15 +124,52 @@ fn decode_each(outgoing: &Outgoing, mut decode: impl FnMut(&str, Message) -> boo
     Ok(each)
 }
 
-fn floor_each(data: &[u8]) -> Result<[f64; 2]> {
-    let value: Value = serde_json::from_slice(data)?;
-    let encode = cpu_each(TIMES, || {
-        drop(black_box(serde_json::to_vec(black_box(&value))));
-    });
-    let decode = cpu_each(TIMES, || {
-        drop(black_box(serde_json::from_slice::<Value>(black_box(data))));
-    });
-    Ok([encode, decode])
+fn skip_each(message: &Message) -> Result<f64> {
+    let mut properties = message.properties.iter();
+    let (_, metadata) = properties
+        .find(|(name, _)| name == "ce-metadata")
+        .context("no metadata")?;
+    let texts = [str::from_utf8(&message.payload)?, metadata];
+    Ok(cpu_each(TIMES, || {
+        drop(black_box(texts.map(|text| {
+            serde_json::from_str::<IgnoredAny>(black_box(text))
+        })));
+    }))
+}
+
+/// Writes JSON into a buffer that is already there.
+fn write_each(message: &Message, hashed: bool) -> Result<f64> {
+    let (data, mut json) = (
+        serde_json::from_slice::<Value>(&message.payload)?,
+        Vec::new(),
+    );
+    Ok(cpu_each(TIMES, || {
+        json.clear();
+        drop(serde_json::to_writer(&mut json, black_box(&data)));
+        black_box(hashed.then(|| Sha256::digest(&json)));
+    }))
+}
+
+/// Reports how fast a work with a large manifest is decoded.
+#[allow(clippy::cast_precision_loss, reason = "50 KB")]
+fn large_work(
+    report: &mut Report,
+    source: &Source<WorkCodec>,
+    agent: &Agent<WorkCodec>,
+) -> Result<()> {
+    const MIN_GB_PER_S: f64 = 1.0;
+    let mut work = fixtures::event_work(UID, "web", CLUSTER)?;
+    let mut manifest = fixtures::config_map("web", "default");
+    let settings = (0..500).map(|number| (format!("setting-{number}"), "value ".repeat(14)));
+    manifest["data"] = settings.collect();
+    work.spec.workload.manifests = vec![manifest.try_into()?];
+    let spec = source.send(Action::UpdateRequest, &work)?;
+    let decode = |topic: &str, message| black_box(agent.receive(topic, message)).is_ok();
+    let rounds: Result<Vec<_>> = (0..ROUNDS).map(|_| decode_each(&spec, decode)).collect();
+    let rate = spec.message.payload.len() as f64 / median(&rounds?) / 1e3;
+    report
+        .add(Figure::new("P6", "decoding a spec of 50 KB", rate, "GB/s").met(rate >= MIN_GB_PER_S));
+    Ok(())
 }
 
 pub(crate) fn run() -> Result<()> {
@@ -164,9 +210,12 @@ pub(crate) fn run() -> Result<()> {
         Way::new("decoding the status", 21.3, Some((2.2, 9.0)), true),
     ];
     for _ in 0..ROUNDS {
-        let [spec_encode, spec_decode] = floor_each(&spec.message.payload)?;
-        let [status_encode, status_decode] = floor_each(&status.message.payload)?;
-        let floors = [spec_encode, spec_decode, status_encode, status_decode];
+        let floors = [
+            write_each(&spec.message, false)?,
+            skip_each(&spec.message)?,
+            write_each(&status.message, true)?,
+            skip_each(&status.message)?,
+        ];
         let ours = [
             encode_each(|| Ok(source.send(Action::UpdateRequest, black_box(&work))?))?,
             decode_each(&spec, |topic, message| {
@@ -194,5 +243,5 @@ pub(crate) fn run() -> Result<()> {
             "message_bytes": bytes_of(&message.topic, &message.message)});
         way.command(&mut report, calibration, &params);
     }
-    Ok(())
+    large_work(&mut report, &source, &agent)
 }

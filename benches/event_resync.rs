@@ -2,8 +2,8 @@
 //!
 //! Hub and agent run in separate processes, and the embedded broker, which is restarted, in this
 //! one. The agent only writes status. Time runs from the later subscription until every work has a
-//! current status on the hub. The cases are: no changes, 1% of the specs changed during the outage,
-//! and an empty agent. The baseline sends as many bare MQTT messages of the same size through the
+//! current status on the hub. The cases are: no changes, 1% of the specs or all statuses changed
+//! during the outage, and an empty agent. The baseline sends as many bare MQTT messages of the same size through the
 //! same broker and driver.
 
 use std::time::Duration;
@@ -19,7 +19,7 @@ use crate::support::bare_mqtt::Bare;
 use crate::support::event_side::{EventSide, State};
 use crate::support::events::{Traffic, broker};
 use crate::support::figure::{Figure, Report};
-use crate::support::rounds::{Ratio, median};
+use crate::support::rounds::{Ratio, median, percentile};
 use crate::support::servers;
 use crate::support::size::{lasting, sized};
 
@@ -28,8 +28,6 @@ const CHANGED: usize = WORKS / 100;
 const ROUNDS: usize = sized(3, 1);
 /// Both sides resend the last minute's events, so the unchanged case waits that long first.
 const SILENCE: Duration = lasting(61_000, 1_000);
-/// Rounds in which the agent starts with nothing.
-const EMPTY_ROUNDS: usize = sized(3, 1);
 const LIMIT: Duration = Duration::from_secs(900);
 /// How long one convergence may take.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
@@ -38,6 +36,13 @@ const QUIET_PERIOD: Duration = Duration::from_millis(300);
 /// The goals: ms when nothing has changed, and memory of either side compared with that of before.
 const MAX_UNCHANGED_MILLIS: f64 = 50.0;
 const MAX_MEMORY: f64 = 2.0;
+/// With an empty agent, and with all statuses changed; the latter also beside the bare messages.
+const MAX_EMPTY_MILLIS: f64 = 3_000.0;
+const MAX_CHANGED_MILLIS: f64 = 1_000.0;
+const MAX_OF_MESSAGES: f64 = 3.0;
+/// How many times as long as usual a new spec may take meanwhile.
+const MAX_DELAY: f64 = 5.0;
+const IDLE_PINGS: usize = sized(100, 2);
 /// What sdk-go takes for this many statuses: it sends 50 a second after the first 100.
 #[allow(clippy::cast_precision_loss, reason = "10,000")]
 const OCM_MILLIS: f64 = (WORKS - 100) as f64 / 50.0 * 1e3;
@@ -64,6 +69,8 @@ struct Converged {
     /// From the start of the broker on.
     since_broker_millis: f64,
     bare_millis: f64,
+    /// The milliseconds that each new spec took meanwhile.
+    pings: Vec<f64>,
     before: Both,
     after: Both,
 }
@@ -106,7 +113,9 @@ impl Pair {
                     && state.waiting == 0
                     && state.done == WORKS
             };
-            let agree = settled(&now.hub, hub) && settled(&now.agent, agent);
+            let agree = settled(&now.hub, hub)
+                && settled(&now.agent, agent)
+                && now.hub.reported == now.agent.reported;
             let at = |both: &Both| {
                 let (hub, agent) = (both.hub.traffic, both.agent.traffic);
                 hub.last_nanos.max(agent.last_nanos)
@@ -133,6 +142,19 @@ impl Pair {
         }
     }
 
+    /// Changes a work on the hub, and returns the milliseconds until the agent has it.
+    async fn ping(&mut self) -> Result<f64> {
+        let (_, before) = self.agent.command("state").await?.ping;
+        self.hub.command("ping").await?;
+        loop {
+            sleep(Duration::from_millis(10)).await;
+            let (delay, count) = self.agent.command("state").await?.ping;
+            if count > before {
+                return Ok(delay.as_secs_f64() * 1e3);
+            }
+        }
+    }
+
     async fn stop_broker(&mut self) -> Result<()> {
         let broker = self.broker.take().context("the broker runs")?;
         broker.stop().await;
@@ -141,11 +163,15 @@ impl Pair {
 
     /// Stops the broker, runs `meanwhile`, and restarts it.
     async fn outage(&mut self, meanwhile: Meanwhile) -> Result<Converged> {
-        let mut before = self.command("forget").await?;
         self.stop_broker().await?;
-        if let Meanwhile::Changes = meanwhile {
-            self.hub.command(&format!("change {CHANGED}")).await?;
+        match meanwhile {
+            Meanwhile::Changes => _ = self.hub.command(&format!("change {CHANGED}")).await?,
+            Meanwhile::Statuses(number) => {
+                _ = self.agent.command(&format!("report {number}")).await?
+            }
+            Meanwhile::Nothing | Meanwhile::NewAgent => {}
         }
+        let mut before = self.command("forget").await?;
         let started = Instant::now();
         self.broker = Some(broker(self.port).await?);
         if let Meanwhile::NewAgent = meanwhile {
@@ -160,6 +186,17 @@ impl Pair {
             before.agent.traffic = Traffic::default();
         }
         let sessions = [before.hub, before.agent].map(|side| side.traffic.sessions + 1);
+        let mut pings = Vec::new();
+        while let Meanwhile::Statuses(number) = meanwhile {
+            let now = self.command("state").await?;
+            if [now.hub, now.agent].map(|side| side.traffic.sessions) != sessions {
+                sleep(Duration::from_millis(5)).await;
+            } else if pings.is_empty() || now.hub.reported < number * WORKS {
+                pings.push(self.ping().await?);
+            } else {
+                break;
+            }
+        }
         let after = self.agree(sessions[0], sessions[1]).await?;
         let since_broker_millis = started.elapsed().as_secs_f64() * 1e3;
         let (hub, agent) = (after.hub.traffic, after.agent.traffic);
@@ -169,6 +206,7 @@ impl Pair {
             millis: millis_between(subscribed, last),
             since_broker_millis,
             bare_millis: self.bare(before, after).await?,
+            pings,
             before,
             after,
         })
@@ -196,6 +234,8 @@ impl Pair {
 enum Meanwhile {
     Nothing,
     Changes,
+    /// Every status gets this number.
+    Statuses(usize),
     NewAgent,
 }
 
@@ -213,27 +253,70 @@ pub(crate) fn run() -> Result<()> {
         let mut report = Report::start();
         let mut pair = Pair::start().await?;
         pair.agree(1, 1).await?;
-        let (mut unchanged, mut changed, mut empty) = (Vec::new(), Vec::new(), Vec::new());
-        for _ in 0..ROUNDS {
-            sleep(SILENCE).await;
-            unchanged.push(pair.outage(Meanwhile::Nothing).await?);
-            changed.push(pair.outage(Meanwhile::Changes).await?);
+        sleep(SILENCE).await;
+        let mut rounds = async |meanwhile: fn(usize) -> Meanwhile| {
+            let mut rounds = Vec::new();
+            for round in 1..=ROUNDS {
+                rounds.push(pair.outage(meanwhile(round)).await?);
+            }
+            anyhow::Ok(rounds)
+        };
+        let unchanged = rounds(|_| Meanwhile::Nothing).await?;
+        let specs = rounds(|_| Meanwhile::Changes).await?;
+        let statuses = rounds(Meanwhile::Statuses).await?;
+        let empty = rounds(|_| Meanwhile::NewAgent).await?;
+        let mut idle = Vec::new();
+        for _ in 0..IDLE_PINGS {
+            idle.push(pair.ping().await?);
         }
-        command(&mut report, "nothing changed", &unchanged, true);
-        command(&mut report, "1 % of the specs changed", &changed, false);
-        for _ in 0..EMPTY_ROUNDS {
-            empty.push(pair.outage(Meanwhile::NewAgent).await?);
-        }
-        command(&mut report, "the agent has nothing", &empty, false);
-        unchanged.extend(changed);
-        unchanged.extend(empty);
-        report_memory(&mut report, &unchanged);
+
+        add_case(
+            &mut report,
+            "nothing changed",
+            &unchanged,
+            Some(&|_| MAX_UNCHANGED_MILLIS),
+        );
+        add_case(&mut report, "1 % of the specs changed", &specs, None);
+        let most = |bare: f64| MAX_CHANGED_MILLIS.min(MAX_OF_MESSAGES * bare);
+        add_case(&mut report, "all statuses changed", &statuses, Some(&most));
+        add_case(
+            &mut report,
+            "the agent has nothing",
+            &empty,
+            Some(&|_| MAX_EMPTY_MILLIS),
+        );
+        let busy: Vec<_> = statuses
+            .iter()
+            .flat_map(|round| round.pings.clone())
+            .collect();
+        let [busy, idle] = [busy, idle].map(|pings| percentile(&pings, 0.99));
+        report.add(
+            Figure::new(
+                "P10",
+                "delay of a new spec while all statuses resync, p99",
+                busy,
+                "ms",
+            )
+            .below(idle, "the same while idle")
+            .met_in_full(busy <= MAX_DELAY * idle),
+        );
+        let all: Vec<_> = [unchanged, specs, statuses, empty]
+            .into_iter()
+            .flatten()
+            .collect();
+        report_memory(&mut report, &all);
         Ok(())
     })
 }
 
+/// `goal` returns the most milliseconds, given those of the bare messages.
 #[allow(clippy::cast_precision_loss, reason = "no bench counts to 2^52")]
-fn command(report: &mut Report, case: &str, rounds: &[Converged], goal: bool) {
+fn add_case(
+    report: &mut Report,
+    case: &str,
+    rounds: &[Converged],
+    goal: Option<&dyn Fn(f64) -> f64>,
+) {
     let of = |value: fn(&Converged) -> f64| rounds.iter().map(value).collect::<Vec<f64>>();
     let (ours, bare) = (of(|it| it.millis), of(|it| it.bare_millis));
     let by_hub = |it: &Converged| sent(&it.before.hub, &it.after.hub);
@@ -252,8 +335,8 @@ fn command(report: &mut Report, case: &str, rounds: &[Converged], goal: bool) {
         "as many bare MQTT messages of the same bytes, same broker and driver, after each",
         Ratio::of(&bare, &ours),
     );
-    if goal {
-        figure = figure.met_in_full(median(&ours) <= MAX_UNCHANGED_MILLIS);
+    if let Some(most) = goal {
+        figure = figure.met_in_full(median(&ours) <= most(median(&bare)));
     }
     report.add(figure.params(params.clone()));
     report.add(

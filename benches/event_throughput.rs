@@ -42,7 +42,7 @@ const WORKS_EACH: usize = sized(20, 4);
 const WORKS: usize = AGENTS * WORKS_EACH;
 const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The goal, as a fraction of the broker's raw throughput.
-const MIN_RATIO: f64 = 0.7;
+const MIN_RATIO: f64 = 0.9;
 
 /// The works of the source, which nobody but the bench changes.
 struct Works(Mutex<HashMap<String, Arc<ManifestWork>>>);

@@ -2,7 +2,7 @@
 //!
 //! Subject: `muster_core::feedback` reads the three well-known values of a Deployment and one path
 //! with a filter, from the object's bytes and from the decoded object. Floor, in the same rounds:
-//! `serde_json` decoding the bytes and nothing else. Peer: upstream's evaluation, as recorded.
+//! `serde_json` skipping over the bytes, and a copy of the result. Peer: upstream's evaluation, as recorded.
 //!
 //! Each rule is then measured alone, from the decoded object and from bytes. The floors are a
 //! direct field lookup and `serde_json` alone.
@@ -12,6 +12,8 @@ use std::hint::black_box;
 use anyhow::{Result, ensure};
 use muster_api::work::FeedbackRule;
 use muster_core::feedback::{FeedbackLimits, FeedbackPlan};
+use muster_core::manifest::Gvk;
+use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
 use crate::support::figure::{Figure, Report};
@@ -29,11 +31,13 @@ const NS_PER_US: f64 = 1_000.0;
 const FROM_BYTES: (f64, f64, f64) = (1.5, 25.0, 38.8);
 const DECODED: (f64, f64, f64) = (0.4, 50.0, 19.6);
 
+const FLOOR: &str = "serde_json skipping over the object, and copying the result";
+
 pub(crate) fn run() -> Result<()> {
     let mut report = Report::start();
     let calibration = Calibration::measure();
     let object = fixtures::deployment();
-    let bytes = object.to_string().into_bytes();
+    let text = object.to_string();
     let rules = fixtures::feedback_rules();
     let plan = FeedbackPlan::compile(&rules);
     let limits = FeedbackLimits::default();
@@ -43,36 +47,53 @@ pub(crate) fn run() -> Result<()> {
         "odd feedback: {values:?}"
     );
 
-    let evaluate = |object: &Value| {
+    let gvk = Gvk::of(&object);
+    ensure!(
+        plan.scan(&text, gvk).as_ref() == Some(&values),
+        "the scan differs"
+    );
+    let slow_down = || {
         if slow::injected() {
             // What upstream does, many times over: paths are parsed again for each object.
             for _ in 0..50 {
                 black_box(FeedbackPlan::compile(&rules));
             }
         }
+    };
+    let evaluate = |object: &Value| {
+        slow_down();
         drop(black_box(plan.evaluate(black_box(object), limits)));
     };
-    let decode = || serde_json::from_slice::<Value>(black_box(&bytes));
+    let skip = || serde_json::from_str::<IgnoredAny>(black_box(&text));
     let (mut floors, mut from_bytes, mut decoded) = (Vec::new(), Vec::new(), Vec::new());
+    let mut results = Vec::new();
     for _ in 0..ROUNDS {
-        floors.push(cpu_each(EVALUATIONS, || drop(black_box(decode()))));
+        floors.push(cpu_each(EVALUATIONS, || {
+            drop(black_box((skip(), values.clone())))
+        }));
+        results.push(cpu_each(EVALUATIONS, || drop(black_box(values.clone()))));
         from_bytes.push(cpu_each(EVALUATIONS, || {
-            if let Ok(object) = decode() {
-                evaluate(&object);
-            }
+            slow_down();
+            drop(black_box(plan.scan(black_box(&text), gvk)));
         }));
         decoded.push(cpu_each(EVALUATIONS, || evaluate(&object)));
     }
 
-    let params = json!({"object_bytes": bytes.len(), "values": 4, "rounds": ROUNDS,
+    let params = json!({"object_bytes": text.len(), "values": 4, "rounds": ROUNDS,
         "evaluations": EVALUATIONS});
-    for (figure, measured, (most, wanted_ratio, recorded)) in [
+    for (figure, measured, (most, wanted_ratio, recorded), (floor, is)) in [
         (
             "CPU of feedback from an object's bytes",
             &from_bytes,
             FROM_BYTES,
+            (&floors, FLOOR),
         ),
-        ("CPU of feedback from a decoded object", &decoded, DECODED),
+        (
+            "CPU of feedback from a decoded object",
+            &decoded,
+            DECODED,
+            (&results, "copying the result"),
+        ),
     ] {
         let value = median(measured);
         let peer = calibration.scaled(recorded);
@@ -80,6 +101,7 @@ pub(crate) fn run() -> Result<()> {
             Figure::new("P7", figure, value, "µs")
                 .below(peer, "OCM statusfeedback, recorded, scaled by calibration")
                 .met(value <= most && peer / value >= wanted_ratio)
+                .floor(most, median(floor), is)
                 .params(calibration.params())
                 .params(params.clone()),
         );
@@ -92,11 +114,7 @@ pub(crate) fn run() -> Result<()> {
             median(&from_bytes),
             "µs",
         )
-        .in_rounds(
-            median(&floors),
-            "serde_json decoding the object to a Value, same run",
-            ratio,
-        )
+        .in_rounds(median(&floors), FLOOR, ratio)
         .params(params),
     );
     single_rules(&mut report, &object, &rules, calibration)
@@ -134,8 +152,8 @@ fn single_rules(
     calibration: Calibration,
 ) -> Result<()> {
     let limits = FeedbackLimits::default();
-    let bytes = object.to_string().into_bytes();
-    let decode = || serde_json::from_slice::<Value>(black_box(&bytes));
+    let text = object.to_string();
+    let decode = || serde_json::from_str::<IgnoredAny>(black_box(&text));
     for (single, rule) in SINGLES.iter().zip(rules) {
         let Single { name, by_hand, .. } = single;
         let plan = FeedbackPlan::compile(std::slice::from_ref(rule));
@@ -159,13 +177,11 @@ fn single_rules(
             decoded.push(cpu_each(EVALUATIONS, || evaluate(object)));
             decoding.push(cpu_each(EVALUATIONS, || drop(black_box(decode()))));
             from_bytes.push(cpu_each(EVALUATIONS, || {
-                if let Ok(object) = decode() {
-                    evaluate(&object);
-                }
+                drop(black_box(plan.scan(black_box(&text), Gvk::of(object))));
             }));
         }
         let params = json!({"values": found, "evaluations": EVALUATIONS,
-            "object_bytes": bytes.len()});
+            "object_bytes": text.len()});
         let nanos = |rounds: &[f64]| median(rounds) * NS_PER_US;
         let figure = |what: &str, rounds: &[f64]| {
             Figure::new("P7", format!("CPU of {name}, {what}"), nanos(rounds), "ns")
@@ -187,7 +203,7 @@ fn single_rules(
         report.add(
             figure("from bytes, beside its floor", &from_bytes).in_rounds(
                 nanos(&decoding),
-                "serde_json decoding the object to a Value, same rounds",
+                "serde_json skipping over the object, same rounds",
                 Ratio::of(&decoding, &from_bytes),
             ),
         );

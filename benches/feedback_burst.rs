@@ -1,38 +1,37 @@
 //! P2: 1,000 objects of one cluster change at once. How long until their replica sets show them all?
 //!
 //! Hub, broker, agent and cluster share this process. Each set has one work of ten watched
-//! Deployments. The time includes the changes themselves, so one floor makes them in a cluster that
-//! has no agent. The other sends as many bare messages through the broker.
+//! Deployments. The time includes the changes themselves, so the floor makes them in a cluster that
+//! has only a bare watch, and then writes the resulting statuses once each to a hub without actors.
+//! The other baseline sends as many bare messages through the broker.
 
 use std::collections::HashSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use k8s_openapi::api::apps::v1::Deployment;
-use kube::api::{Patch, PatchParams, PostParams};
+use kube::api::{ApiResource, DynamicObject, ListParams, Patch, PatchParams, PostParams, Request};
 use kube::runtime::{WatchStreamExt, watcher};
-use kube::{Api, ResourceExt};
-use muster_agent::{AgentDeps, WorkReceiver};
+use kube::{Api, Client, ResourceExt};
 use muster_api::replicaset::ManifestWorkReplicaSet;
+use muster_api::work::ManifestWork;
 use muster_cloudevents::Message;
-use muster_hub::WorkSource;
-use muster_workclient::{Driver, WorkClient};
+use muster_hub::register_cluster;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use crate::support::bare_hub::VALUE;
 use crate::support::bare_mqtt::Bare;
-use crate::support::events::{agent_events, agent_of, broker, mqtt, source_session};
+use crate::support::events::{broker, connect_agent};
 use crate::support::figure::{Figure, Report};
 use crate::support::hub::{Hub, add_set, cluster, create_set};
 use crate::support::machine::millis;
 use crate::support::rounds::{Ratio, median};
 use crate::support::servers::{self, until};
 use crate::support::size::{lasting, sized};
-use crate::support::{fixtures, slow};
+use crate::support::{bare_agent, fixtures, slow};
 
 const SETS: usize = sized(100, 2);
 const IN_SET: usize = 10;
@@ -58,23 +57,11 @@ async fn measure() -> Result<()> {
     let broker = broker(0).await?;
     let address = broker.address().to_string();
     let hub = Hub::start(1).await?;
-    let (session, bus) = (source_session(hub.client.clone())?, mqtt(&address, "hub")?);
-    let _source = WorkSource::start(hub.deps.clone(), session, Arc::new(bus));
-
-    let driver = Driver::Events {
-        agent: Box::new(agent_events(&cluster(0))),
-        bus: Arc::new(mqtt(&address, &agent_of(&cluster(0)))?),
-        hub_id: address.clone(),
-    };
-    let (works, session) = WorkClient::builder(driver).build_parts().await?;
-    let session = session.context("the driver has no session")?;
-    let _receiver = WorkReceiver::start(session, hub.deps.io.clone(), &hub.deps.registry);
+    let _source = hub.publish(&address)?;
     let spoke = servers::spoke_api().await?.client();
-    let _agent = muster_agent::start(AgentDeps {
-        hub: works.client(),
-        hub_link: works.link(),
-        ..hub.agent_deps(0, spoke.clone())
-    });
+    let mut deps = hub.agent_deps(0, spoke.clone());
+    let _link = connect_agent(&mut deps, &address).await?;
+    let _agent = muster_agent::start(deps);
 
     let names: Vec<_> = (0..OBJECTS).map(|number| format!("web-{number}")).collect();
     for (number, names) in names.chunks(IN_SET).enumerate() {
@@ -86,7 +73,12 @@ async fn measure() -> Result<()> {
         }
     }
     let ours: Api<Deployment> = Api::namespaced(spoke, "default");
-    let unwatched = Api::namespaced(servers::spoke_api().await?.client(), "default");
+    let bare_spoke = servers::spoke_api().await?.client();
+    let unwatched = Api::namespaced(bare_spoke.clone(), "default");
+    let (count, mut received) = tokio::sync::watch::channel(0);
+    bare_agent::receive(&bare_spoke, "default", count).await?;
+    let bare_hub = servers::hub_api().await?.client();
+    register_cluster(&bare_hub, &cluster(0), &[].into()).await?;
     for name in &names {
         let exists = async || Ok(ours.get_opt(name).await?.is_some());
         until(Duration::from_secs(60), "a Deployment", exists).await?;
@@ -118,8 +110,19 @@ async fn measure() -> Result<()> {
         tokio::try_join!(change(&ours, &names, ready), shown)?;
         rounds[0].push(millis(started.elapsed()));
 
+        let statuses = status_patches(&hub.client, &bare_hub).await?;
+        let expected = *received.borrow() + OBJECTS;
         let started = Instant::now();
         change(&unwatched, &names, ready).await?;
+        received.wait_for(|count| *count >= expected).await?;
+        let patches = statuses.into_iter().map(|patch| {
+            let client = bare_hub.clone();
+            tokio::spawn(async move { client.request_text(patch).await })
+        });
+        let mut patches = stream::iter(patches).buffer_unordered(CONCURRENCY);
+        while let Some(patched) = patches.next().await {
+            patched??;
+        }
         rounds[1].push(millis(started.elapsed()));
         rounds[2].push(bare.send(&message, OBJECTS).await? * 1e3);
         sleep(PAUSE).await;
@@ -127,6 +130,39 @@ async fn measure() -> Result<()> {
     // The first round warms up.
     report(rounds.each_ref().map(|times| &times[1..]));
     Ok(())
+}
+
+/// Copies the works and sets of a hub to another, and returns the requests that copy their statuses.
+async fn status_patches(from: &Client, to: &Client) -> Result<Vec<http::Request<Vec<u8>>>> {
+    let types = [
+        (ApiResource::erase::<ManifestWork>(&()), cluster(0)),
+        (
+            ApiResource::erase::<ManifestWorkReplicaSet>(&()),
+            "default".to_owned(),
+        ),
+    ];
+    let mut patches = Vec::new();
+    for (resource, namespace) in types {
+        let [from, to]: [Api<DynamicObject>; 2] =
+            [from, to].map(|client| Api::namespaced_with(client.clone(), &namespace, &resource));
+        for object in from.list(&ListParams::default()).await? {
+            let name = object.name_any();
+            if to.get_opt(&name).await?.is_none() {
+                let copy =
+                    DynamicObject::new(&name, &resource).data(json!({"spec": object.data["spec"]}));
+                to.create(&PostParams::default(), &copy).await?;
+            }
+            let status = Patch::Merge(json!({"status": object.data["status"]}));
+            let objects = Request::new(to.resource_url());
+            patches.push(objects.patch_subresource(
+                "status",
+                &name,
+                &PatchParams::default(),
+                &status,
+            )?);
+        }
+    }
+    Ok(patches)
 }
 
 async fn change(deployments: &Api<Deployment>, names: &[String], ready: i64) -> Result<()> {
@@ -164,7 +200,12 @@ fn report([ours, changes, messages]: [&[f64]; 3]) {
     let of_changes = Ratio::of(changes, ours);
     report.add(
         figure(name.clone())
-            .in_rounds(median(changes), "the changes alone, same run", of_changes)
+            .in_rounds(
+                median(changes),
+                "the changes, a bare watch and one status patch per work and set",
+                of_changes,
+            )
+            .floor(MAX_MILLIS, median(changes), "the baseline")
             .met_in_full(median(ours) <= MAX_MILLIS),
     );
     let of_messages = Ratio::of(messages, ours);
@@ -174,6 +215,11 @@ fn report([ours, changes, messages]: [&[f64]; 3]) {
                 median(messages),
                 "as many bare messages, same run",
                 of_messages,
+            )
+            .floor(
+                MAX_OF_FLOOR * median(messages),
+                median(changes),
+                "the previous row's baseline",
             )
             .met_in_full(of_messages.median * MAX_OF_FLOOR >= 1.0),
     );

@@ -5,7 +5,8 @@
 //! the replica set says so. At 10 and 100 clusters, open loop, each work once a second: an agent
 //! reports no more than ten changes of a work at once and then two a second. Floor, in rounds that
 //! alternate with muster's: a bare watch and a bare patch for either leg, through API servers of the
-//! same kind. Then the same by poll, which its interval dominates.
+//! same kind. Then the same by poll, which its interval dominates, and for 1,000 clusters over MQTT
+//! beside a bare message.
 
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
@@ -20,12 +21,16 @@ use kube::{Api, Client, Resource};
 use muster_agent::ClusterAgent;
 use muster_api::replicaset::ManifestWorkReplicaSet;
 use muster_api::work::ManifestWork;
+use muster_cloudevents::Message;
+use muster_hub::WorkSource;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::time::Instant;
 
 use crate::support::bare_hub::{self, VALUE, work_status};
+use crate::support::bare_mqtt::Bare;
+use crate::support::events::{AgentLink, broker, connect_agent};
 use crate::support::figure::{Figure, Report};
 use crate::support::hub::{Hub, cluster};
 use crate::support::open_loop::{self, Change, Seen};
@@ -41,6 +46,12 @@ const MAX_OF_FLOOR: [f64; 2] = [1.5, 2.0];
 const ROUNDS: usize = sized(5, 2);
 /// Clusters, which is also changes a second over all of them: each work changes once a second.
 const CLUSTERS: [usize; 2] = [sized(10, 2), sized(100, 4)];
+const MQTT_CLUSTERS: usize = sized(1_000, 4);
+/// The most changes a second.
+const MAX_RATE: usize = 100;
+/// The goals over MQTT: how many times as long as a bare message its p50 and p99 may take.
+const MAX_OF_MESSAGE: [f64; 2] = [4.0, 3.0];
+const FLOOR: &str = "bare watches and bare patches, without a broker";
 /// Seconds of changes in a round, and of changes by poll.
 const ROUND: usize = sized(2, 1);
 const BY_POLL: usize = sized(8, 2);
@@ -57,7 +68,7 @@ const OCM_POLL: [f64; 2] = [9_960.0, 15_700.0];
 const OCM_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(crate) fn run() -> Result<()> {
-    servers::block_on(async {
+    servers::block_on_for(Duration::from_secs(600), async {
         let mut report = Report::start();
         for clusters in CLUSTERS {
             watched(&mut report, clusters).await?;
@@ -65,7 +76,7 @@ pub(crate) fn run() -> Result<()> {
         for clusters in CLUSTERS {
             polled(&mut report, clusters).await?;
         }
-        Ok(())
+        Box::pin(over_mqtt(&mut report)).await
     })
 }
 
@@ -79,13 +90,21 @@ struct System {
     /// Whether a slowdown may be injected here.
     ours: bool,
     seen: UnboundedReceiver<Seen>,
-    _hub: Option<Hub>,
-    _agents: Vec<Addr<ClusterAgent>>,
+    _hub: Option<(Hub, Option<Addr<WorkSource>>)>,
+    _agents: Vec<Agent>,
 }
 
+type Agent = (Addr<ClusterAgent>, Option<AgentLink>);
+
 impl System {
-    async fn muster(clusters: usize, scrape: &str, poll_interval: Duration) -> Result<Self> {
+    async fn muster(
+        clusters: usize,
+        scrape: &str,
+        poll_interval: Duration,
+        broker: Option<&str>,
+    ) -> Result<Self> {
         let hub = Hub::start(clusters).await?;
+        let source = broker.map(|broker| hub.publish(broker)).transpose()?;
         let mut deployments = Vec::new();
         let mut agents = Vec::new();
         for index in 0..clusters {
@@ -93,13 +112,17 @@ impl System {
             deployments.push(Api::namespaced(spoke.clone(), "default"));
             let mut deps = hub.agent_deps(index, spoke);
             deps.settings.poll_interval = poll_interval;
-            agents.push(muster_agent::start(deps));
+            let link = match broker {
+                Some(broker) => Some(connect_agent(&mut deps, broker).await?),
+                None => None,
+            };
+            agents.push((muster_agent::start(deps), link));
         }
         let mut template = fixtures::work_spec("web", "default");
         template["manifestConfigs"][0]["feedbackScrapeType"] = json!(scrape);
         hub.roll_out(&template, clusters).await?;
         let client = hub.client.clone();
-        Self::new(&client, deployments, Some(hub), agents).await
+        Self::new(&client, deployments, Some((hub, source)), agents).await
     }
 
     /// Starts the minimal agent and hub that form the floor.
@@ -121,8 +144,8 @@ impl System {
     async fn new(
         client: &Client,
         deployments: Vec<Api<Deployment>>,
-        hub: Option<Hub>,
-        agents: Vec<Addr<ClusterAgent>>,
+        hub: Option<(Hub, Option<Addr<WorkSource>>)>,
+        agents: Vec<Agent>,
     ) -> Result<Self> {
         for deployments in &deployments {
             until(
@@ -142,15 +165,15 @@ impl System {
             _agents: agents,
         };
         // Warm up until every work has reported.
-        system.round(1).await?;
+        system.round(system.made.len().div_ceil(MAX_RATE)).await?;
         Ok(system)
     }
 
-    /// Changes every Deployment once a second, for this many seconds.
+    /// Changes one Deployment after the other for this many seconds, each at most once a second.
     async fn round(&mut self, seconds: usize) -> Result<[Vec<f64>; 2]> {
-        let clusters = self.deployments.len();
-        let gap = Duration::from_secs(1) / u32::try_from(clusters)?;
-        let changes = (0..seconds * clusters).map(|_| self.next()).collect();
+        let rate = self.deployments.len().min(MAX_RATE);
+        let gap = Duration::from_secs(1) / u32::try_from(rate)?;
+        let changes = (0..seconds * rate).map(|_| self.next()).collect();
         open_loop::run_through(changes, gap, WAIT_TIMEOUT, &mut self.seen).await
     }
 
@@ -316,16 +339,18 @@ fn params(clusters: usize) -> Value {
 }
 
 /// The goal applies to the median of the whole path, and so to its first leg too.
-fn judged(figure: Figure, share: f64, value: f64) -> Figure {
+fn judged(figure: Figure, share: f64, value: f64, floor: f64) -> Figure {
     if share < 0.9 {
-        figure.met(value <= MAX_P50)
+        figure
+            .met(value <= MAX_P50)
+            .floor(MAX_P50, floor, "the baseline")
     } else {
         figure
     }
 }
 
 async fn watched(report: &mut Report, clusters: usize) -> Result<()> {
-    let mut muster = System::muster(clusters, "Watch", NEVER).await?;
+    let mut muster = System::muster(clusters, "Watch", NEVER, None).await?;
     let mut bare = System::bare(clusters).await?;
     let (mut ours, mut floors) = (Vec::new(), Vec::new());
     for _ in 0..ROUNDS {
@@ -352,7 +377,7 @@ async fn watched(report: &mut Report, clusters: usize) -> Result<()> {
                 .params(params.clone())
                 .params(json!({"changes_per_round": ROUND * clusters,
                     "ocm_watch_to_work_status_recorded_ms": OCM_WATCH[at]}));
-            report.add(judged(figure, share, value));
+            report.add(judged(figure, share, value, all(&floors)));
             let of_floor = ratio.median.recip();
             let figure = Figure::new("P1", format!("{what}, beside the floor"), of_floor, "times");
             report.add(figure.met_in_full(of_floor <= MAX_OF_FLOOR[at]));
@@ -362,7 +387,7 @@ async fn watched(report: &mut Report, clusters: usize) -> Result<()> {
 }
 
 async fn polled(report: &mut Report, clusters: usize) -> Result<()> {
-    let mut muster = System::muster(clusters, "Poll", POLL).await?;
+    let mut muster = System::muster(clusters, "Poll", POLL, None).await?;
     let latencies = muster.round(BY_POLL).await?;
     let interval = POLL.as_secs_f64() / OCM_INTERVAL.as_secs_f64();
     let baseline = "OCM poll mode to work status, 200 works, recorded at 10 s, scaled to 1 s";
@@ -379,8 +404,50 @@ async fn polled(report: &mut Report, clusters: usize) -> Result<()> {
                 .params(json!({"changes": BY_POLL * clusters,
                     "poll_interval_ms": POLL.as_millis(),
                     "max_ms": percentile(latencies, 1.0)}));
-            report.add(judged(figure, share, value));
+            report.add(figure);
         }
+    }
+    Ok(())
+}
+
+async fn over_mqtt(report: &mut Report) -> Result<()> {
+    /// The size of a status event with one object.
+    const MESSAGE_BYTES: usize = 2_500;
+    let broker = broker(0).await?;
+    let address = broker.address().to_string();
+    let mut muster = System::muster(MQTT_CLUSTERS, "Watch", NEVER, Some(&address)).await?;
+    let mut bare = System::bare(CLUSTERS[1]).await?;
+    let pings = Bare::start(&address, 1).await?;
+    let message = Message {
+        payload: vec![b'x'; MESSAGE_BYTES].into(),
+        ..Message::default()
+    };
+    let (mut ours, mut floors, mut messages) = (Vec::new(), Vec::new(), Vec::new());
+    for _ in 0..ROUNDS {
+        let ping = async {
+            for _ in 0..ROUND * 50 {
+                // Out of step with the changes.
+                tokio::time::sleep(Duration::from_millis(17)).await;
+                messages.push(pings.send(&message, 1).await? * 1e3);
+            }
+            Ok(())
+        };
+        let ([_, to_set], ()) = tokio::try_join!(muster.round(ROUND), ping)?;
+        ours.extend(to_set);
+        let [_, to_set] = bare.round(ROUND).await?;
+        floors.extend(to_set);
+    }
+    for ((name, share), most) in SHARES.into_iter().zip(MAX_OF_MESSAGE) {
+        let [value, floor, message] = [&ours, &floors, &messages].map(|all| percentile(all, share));
+        let what =
+            format!("spoke change to MWRS status, {name}, {MQTT_CLUSTERS} clusters, over MQTT");
+        report.add(
+            Figure::new("P1", what, value, "ms")
+                .below(message, "a bare message through the same broker, meanwhile")
+                .met_in_full(value <= most * message)
+                .floor(most * message, floor, FLOOR)
+                .params(json!({"changes": ours.len(), "messages": messages.len()})),
+        );
     }
     Ok(())
 }

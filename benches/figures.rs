@@ -3,6 +3,7 @@
 //! Use `benches/run` to run them. Each bench has its own file.
 
 mod api_server;
+mod builds;
 mod event_codec;
 mod event_hub;
 mod event_resync;
@@ -14,11 +15,15 @@ mod idle_agent;
 mod irrelevant_changes;
 mod mailbox;
 mod many_agents;
+mod many_sockets;
 mod real_agent;
+mod results;
 mod rollout;
 mod rule_sinks;
 mod rules;
+mod scale;
 mod spec_delivery;
+mod startup;
 mod status_event;
 mod status_latency;
 mod support;
@@ -44,6 +49,7 @@ fn main() -> Result<()> {
     let bench = std::env::args().skip(1).find(|arg| !arg.starts_with('-'));
     match bench.as_deref() {
         Some("api_server") => api_server::run(),
+        Some("builds") => builds::run(),
         Some("event_codec") => event_codec::run(),
         Some("event_hub") => event_hub::run(),
         Some("event_resync") => event_resync::run(),
@@ -55,11 +61,14 @@ fn main() -> Result<()> {
         Some("irrelevant_changes") => irrelevant_changes::run(),
         Some("mailbox") => mailbox::run(),
         Some("many_agents") => many_agents::run(),
+        Some("many_sockets") => many_sockets::run(),
         Some("real_agent") => real_agent::run(),
         Some("rollout") => rollout::run(),
         Some("rule_sinks") => rule_sinks::run(),
         Some("rules") => rules::run(),
+        Some("scale") => scale::run(),
         Some("spec_delivery") => spec_delivery::run(),
+        Some("startup") => startup::run(),
         Some("status_event") => {
             status_event::run();
             Ok(())
@@ -67,7 +76,10 @@ fn main() -> Result<()> {
         Some("status_latency") => status_latency::run(),
         Some("watched_objects") => watched_objects::run(),
         Some("work_status") => work_status::run(),
+        Some("results") => results::run(),
         // The child processes of benches.
+        Some(many_sockets::BROKER) => many_sockets::run_broker(),
+        Some(scale::HUB) => scale::run_hub(),
         Some(support::agent::ARGUMENT) => support::agent::run(),
         Some(support::api_process::ARGUMENT) => support::api_process::run(),
         Some(support::event_side::ARGUMENT) => support::event_side::run(),

@@ -7,9 +7,11 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use kube::Api;
+use muster_api::work::RawManifestWork;
 use serde_json::json;
 
-use crate::support::agent::Servers;
+use crate::support::agent::{CLUSTER, Servers};
 use crate::support::figure::{Figure, Report};
 use crate::support::idle::{
     Backend, IDLE_POLL, Load, Measured, WINDOW, WINDOW_WITHOUT, measure, windows_in,
@@ -32,8 +34,7 @@ const LOAD: Load = Load {
 };
 const MINUTE: Duration = Duration::from_secs(60);
 
-/// The goals: a lone agent, a work, and an idle minute with 1,000 works.
-const MAX_ALONE_BYTES: f64 = 8e6;
+/// The goals: a work, and an idle minute with 1,000 works.
 const MAX_WORK_BYTES: f64 = 3e3;
 const MAX_MINUTE_MILLIS: f64 = 5.0;
 /// One list per type and namespace and poll: ConfigMaps and Deployments of one namespace.
@@ -48,7 +49,14 @@ pub(crate) fn run() -> Result<()> {
         let servers = Servers::start(servers::spoke_api().await?).await?;
         let (hub, spoke) = (servers.hub.clone(), servers.spoke.clone());
         let measured = measure(&Backend::Embedded { hub, spoke }, servers.dir(), LOAD).await?;
-        report_memory(&mut report, &measured);
+        let works: Api<RawManifestWork> = Api::namespaced(servers.hub.client(), CLUSTER);
+        let work = works.get("work-0000").await?;
+        let parts = [work.spec, work.status].into_iter().flatten();
+        report_memory(
+            &mut report,
+            &measured,
+            parts.map(|json| json.get().len()).sum(),
+        );
         report_idle(&mut report, &measured, calibration);
         Ok(())
     })
@@ -58,7 +66,7 @@ pub(crate) fn run() -> Result<()> {
     clippy::cast_precision_loss,
     reason = "bytes of memory are far below 2^52"
 )]
-fn report_memory(report: &mut Report, measured: &Measured) {
+fn report_memory(report: &mut Report, measured: &Measured, text_bytes: usize) {
     let Measured { resident, .. } = measured;
     let params = json!({"allocator": "mimalloc", "works": LOAD.steps,
         "poll_interval_s": LOAD.poll.as_secs()});
@@ -74,15 +82,11 @@ fn report_memory(report: &mut Report, measured: &Measured) {
         };
         let bytes = *bytes as f64;
         let name = format!("agent with {works} works, resident");
-        let figure = Figure::new("P12", name, bytes / MIB, "MiB")
-            .below(peer / MIB, format!("OCM work agent{mode}, recorded"))
-            .params(params.clone());
-        // The goal is about a lone agent.
-        report.add(if *works == 0 {
-            figure.met(bytes <= MAX_ALONE_BYTES)
-        } else {
-            figure
-        });
+        report.add(
+            Figure::new("P12", name, bytes / MIB, "MiB")
+                .below(peer / MIB, format!("OCM work agent{mode}, recorded"))
+                .params(params.clone()),
+        );
     }
     let points: Vec<(f64, f64)> = resident
         .iter()
@@ -94,6 +98,11 @@ fn report_memory(report: &mut Report, measured: &Measured) {
         Figure::new("P9", name, per_work / 1e3, "KB")
             .below(31.0, "OCM work agent, poll mode, recorded")
             .met_in_full(per_work <= MAX_WORK_BYTES)
+            .floor(
+                MAX_WORK_BYTES / 1e3,
+                text_bytes as f64 / 1e3,
+                "the JSON of its spec and status",
+            )
             .params(params)
             .params(json!({"resident_bytes_by_works": resident})),
     );

@@ -4,8 +4,9 @@
 //! The agent runs in a process of its own, with 1,000 objects in 100 works, all of them watched. Hub
 //! and cluster are embedded API servers in the first process, reached over HTTPS. Fields of statuses
 //! change that no rule reads: the agent must not write to the hub, and not ask the cluster. Floor,
-//! with the same changes: a process with a bare watch that decodes each into a `Value`. Then a value
-//! of each work changes once a second, which the agent reports.
+//! with the same changes: a process with a bare watch that skips the objects. Then a value
+//! of each work changes once a second, which the agent reports. That is repeated with 100 and 10,000
+//! objects. Its floor is a process that patches a smaller status for each event.
 
 use std::time::Duration;
 
@@ -19,16 +20,19 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 use crate::support::agent::{Agent, CLUSTER, Servers};
+use crate::support::bare_agent;
 use crate::support::figure::{Figure, Report};
 use crate::support::fixtures;
 use crate::support::machine::Calibration;
 use crate::support::requests::Requests;
-use crate::support::rounds::{Ratio, median};
+use crate::support::rounds::{Ratio, exponent, median};
 use crate::support::servers::{self, until};
 use crate::support::size::{lasting, sized};
 use crate::support::watcher::{Kind, Watcher, object_name};
 
 const WORKS: usize = sized(100, 10);
+/// The numbers of works with which reported changes are measured.
+const SIZES: [usize; 3] = [sized(10, 2), WORKS, sized(1_000, 20)];
 const MANIFESTS: usize = 10;
 const OBJECTS: usize = WORKS * MANIFESTS;
 const NAMESPACE: &str = "default";
@@ -49,45 +53,84 @@ const LOAD_LIMIT: Duration = Duration::from_secs(100);
 /// The goals: CPU of 1,000 events of watched objects, and of 1,000 changes that are reported.
 const MAX_IRRELEVANT_MILLIS: f64 = 10.0;
 const MAX_REPORTED_MILLIS: f64 = 50.0;
+/// The exponent at which the latter counts as flat in the number of watched objects.
+const MAX_EXPONENT: f64 = 0.05;
 
+#[allow(clippy::cast_precision_loss, reason = "a few thousand")]
 pub(crate) fn run() -> Result<()> {
-    servers::block_on(async {
+    servers::block_on_for(Duration::from_secs(600), async {
         let mut report = Report::start();
-        let calibration = Calibration::measure();
-        let servers = Servers::start(servers::spoke_api().await?).await?;
-        let (hub, spoke) = (&servers.hub, &servers.spoke);
-        let requests = || {
-            let at_hub = Requests::of_embedded("hub", hub);
-            at_hub.and(Requests::of_embedded("spoke", spoke))
-        };
-        // The bench's own requests do not count.
-        let works = Api::namespaced(hub.uncounted_client(), CLUSTER);
-        let mut world = Fixture {
-            works,
-            spoke: spoke.uncounted_client(),
-            agent: Agent::start(servers.dir(), NEVER)?,
-            bare: Watcher::start(Kind::Values, servers.dir())?,
-            ready: 3,
-        };
-        world.load().await?;
-        world.bare.watch(OBJECTS, NAMESPACE).await?;
-        sleep(SETTLE).await;
-
-        let before = requests();
-        let irrelevant = world.irrelevant().await?;
-        let asked = requests().since(&before);
-        report_irrelevant(&mut report, &irrelevant, &asked);
-
-        let before = requests();
-        let reported = world.reported().await?;
-        let asked = requests().since(&before);
-        report_reported(&mut report, &reported, &asked, calibration);
+        let mut points = Vec::new();
+        for works in SIZES {
+            points.push((works as f64, Box::pin(measure(&mut report, works)).await?));
+        }
+        let growth = exponent(&points);
+        let name = "growth of that CPU time over the objects watched";
+        report.add(Figure::new("P3", name, growth, "exponent").met_in_full(growth <= MAX_EXPONENT));
         Ok(())
     })
 }
 
+/// Returns the agent's CPU milliseconds for 1,000 reported changes.
+async fn measure(report: &mut Report, works: usize) -> Result<f64> {
+    let calibration = Calibration::measure();
+    let servers = Servers::start(servers::spoke_api().await?).await?;
+    let (hub, spoke) = (&servers.hub, &servers.spoke);
+    let requests = || {
+        let at_hub = Requests::of_embedded("hub", hub);
+        at_hub.and(Requests::of_embedded("spoke", spoke))
+    };
+    // The bench's own requests do not count.
+    let mut world = Fixture {
+        count: works,
+        works: Api::namespaced(hub.uncounted_client(), CLUSTER),
+        spoke: spoke.uncounted_client(),
+        agent: Agent::start(servers.dir(), NEVER)?,
+        bare: Watcher::start(Kind::Receive, servers.dir())?,
+        ready: 3,
+    };
+    world.load().await?;
+    if works == WORKS {
+        world.bare.watch(OBJECTS, NAMESPACE).await?;
+        world.bare.sees(OBJECTS).await?;
+        sleep(SETTLE).await;
+        let before = requests();
+        let irrelevant = world.irrelevant().await?;
+        report_irrelevant(report, &irrelevant, &requests().since(&before));
+    }
+
+    let of_floor = Api::namespaced(hub.uncounted_client(), bare_agent::NAMESPACE);
+    let work = fixtures::event_work("", bare_agent::WORK, bare_agent::NAMESPACE)?;
+    of_floor.create(&PostParams::default(), &work).await?;
+    world.bare = Watcher::start(Kind::Relay, servers.dir())?;
+    world.bare.watch(0, NAMESPACE).await?;
+    world.bare.sees(works * MANIFESTS).await?;
+    let [ours, floors] = world.reported().await?;
+    let value = median(&ours);
+    let name = format!(
+        "agent's CPU for 1,000 reported changes, {} objects watched",
+        works * MANIFESTS
+    );
+    let peer = "OCM work agent, 1,000 objects watched, recorded, scaled by calibration";
+    report.add(
+        Figure::new("P3", name, value, "ms")
+            .below(calibration.scaled(14_100.0), peer)
+            .met(value <= MAX_REPORTED_MILLIS)
+            .floor(
+                MAX_REPORTED_MILLIS,
+                median(&floors),
+                "a bare watch and a bare patch over HTTPS",
+            )
+            .params(calibration.params())
+            .params(json!({"works": works, "changes_per_s": works.min(WORKS), "rounds_ms": ours})),
+    );
+    Ok(value)
+}
+
 /// The agent, the floor, and what changes around them.
 struct Fixture {
+    /// The number of works.
+    count: usize,
     works: Api<ManifestWork>,
     spoke: Client,
     agent: Agent,
@@ -134,7 +177,8 @@ impl Fixture {
 
     /// Creates the works and waits until each has reported all of its objects.
     async fn load(&self) -> Result<()> {
-        for work in 0..WORKS {
+        let objects = self.count * MANIFESTS;
+        for work in 0..self.count {
             let first = work * MANIFESTS;
             let names: Vec<_> = (first..first + MANIFESTS).map(object_name).collect();
             let work = json!({
@@ -148,12 +192,12 @@ impl Fixture {
         let deployments: Api<Deployment> = Api::namespaced(self.spoke.clone(), NAMESPACE);
         until(LOAD_LIMIT, "all Deployments", async || {
             let list = deployments.list_metadata(&ListParams::default()).await?;
-            Ok(list.items.len() == OBJECTS)
+            Ok(list.items.len() == objects)
         })
         .await?;
         let status = fixtures::deployment_status(self.ready);
-        self.patch_all(0..OBJECTS, &status).await?;
-        self.reports(OBJECTS, self.ready).await
+        self.patch_all(0..objects, &status).await?;
+        self.reports(objects, self.ready).await
     }
 
     /// Waits until works report this value of this many objects.
@@ -227,27 +271,34 @@ impl Fixture {
         Ok(measured)
     }
 
-    /// Changes a value of one object of each work within a second: CPU milliseconds for 1,000.
-    async fn reported(&mut self) -> Result<Vec<f64>> {
-        let gap = Duration::from_secs(1) / u32::try_from(WORKS)?;
-        let mut rounds = Vec::new();
+    /// Changes one object in each of some works, a hundred a second. Returns the CPU milliseconds for
+    /// 1,000 changes in each round, of the agent and of the floor.
+    async fn reported(&mut self) -> Result<[Vec<f64>; 2]> {
+        let changes = self.count.min(WORKS);
+        let [mut ours, mut floors] = [Vec::new(), Vec::new()];
+        sleep(SETTLE).await;
         for round in 0..ROUNDS {
-            sleep(SETTLE).await;
-            let before = self.agent.usage().await?;
+            let (agent, bare) = (self.agent.usage().await?, self.bare.usage().await?);
             self.ready += 1;
-            let mut ticks = interval(gap);
-            for work in 0..WORKS {
+            let mut ticks = interval(TICK);
+            for work in 0..changes {
                 ticks.tick().await;
                 let number = work * MANIFESTS + round % MANIFESTS;
                 let status = json!({"readyReplicas": self.ready});
                 self.patch(number, &status).await?;
             }
-            self.reports(WORKS, self.ready).await?;
             sleep(SETTLE).await;
-            let used = self.agent.usage().await?.nanos_since(&before);
-            rounds.push(millis_for_1000(used, WORKS));
+            self.reports(changes, self.ready).await?;
+            ours.push(millis_for_1000(
+                self.agent.usage().await?.nanos_since(&agent),
+                changes,
+            ));
+            floors.push(millis_for_1000(
+                self.bare.sees(changes).await?.nanos_since(&bare),
+                changes,
+            ));
         }
-        Ok(rounds)
+        Ok([ours, floors])
     }
 }
 
@@ -286,7 +337,7 @@ fn report_irrelevant(report: &mut Report, measured: &Irrelevant, asked: &Request
             .params(more.clone()),
     );
     let value = median(&measured.agent);
-    let baseline = "bare kube watch decoding into serde_json::Value, the same changes";
+    let baseline = "a bare watch that skips the objects, the same changes";
     let ratio = Ratio::of(&measured.bare, &measured.agent);
     report.add(
         Figure::new(
@@ -297,29 +348,13 @@ fn report_irrelevant(report: &mut Report, measured: &Irrelevant, asked: &Request
         )
         .in_rounds(median(&measured.bare), baseline, ratio)
         .met(value <= MAX_IRRELEVANT_MILLIS)
+        .floor(
+            MAX_IRRELEVANT_MILLIS,
+            median(&measured.bare),
+            "the baseline",
+        )
         .params(params)
         .params(more)
         .params(json!({"ocm_recorded_ms": 3_300})),
-    );
-}
-
-fn report_reported(
-    report: &mut Report,
-    rounds: &[f64],
-    asked: &Requests,
-    calibration: Calibration,
-) {
-    let value = median(rounds);
-    report.add(
-        Figure::new("P3", "agent's CPU for 1,000 reported changes", value, "ms")
-            .below(
-                calibration.scaled(14_100.0),
-                "OCM work agent, 1,000 objects watched, recorded, scaled by calibration",
-            )
-            .met(value <= MAX_REPORTED_MILLIS)
-            .params(calibration.params())
-            .params(params(asked))
-            .params(json!({"changes": ROUNDS * WORKS, "changes_per_s": WORKS,
-                "changes_per_s_and_work": 1, "rounds_ms": rounds})),
     );
 }

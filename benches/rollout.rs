@@ -2,35 +2,39 @@
 //! changes, by strategy; and what that asks of the API server.
 //!
 //! The hub, its in-memory API and a fake agent for all clusters run in one process. The agent
-//! immediately marks each work as applied and available. The floor makes as many bare writes of
-//! works and statuses.
+//! immediately marks each work as applied and available. For the floor, a bare client writes the
+//! works instead of the hub, and the same agent answers.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use futures::{StreamExt, TryStreamExt, stream};
 use k8s_openapi::api::core::v1::Namespace;
-use kube::api::{Patch, PatchParams, PostParams};
-use kube::runtime::{WatchStreamExt, watcher};
-use kube::{Api, Client, ResourceExt};
-use muster_api::conditions;
-use muster_api::replicaset::ManifestWorkReplicaSet;
-use muster_api::work::{ManifestWork, RawManifestWork};
+use kube::Api;
+use kube::api::{Patch, PatchParams, PostParams, Request};
+use muster_api::constants::{
+    MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY as OWNER,
+    MANIFEST_WORK_REPLICA_SET_PLACEMENT_NAME_LABEL_KEY as PLACEMENT,
+    ROLLOUT_STARTED_ANNOTATION as STARTED,
+};
+use muster_api::work::RawManifestWork;
 use serde_json::{Value, json};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use crate::support::figure::{Figure, Report};
 use crate::support::hub::{self, Hub, SET, cluster};
+use crate::support::instant_agents::{CONCURRENCY, InstantAgents};
 use crate::support::requests::Requests;
-use crate::support::rounds::exponent;
+use crate::support::rounds::{Ratio, exponent, median};
 use crate::support::size::sized;
 use crate::support::{fixtures, machine, servers, slow};
 
-const SIZES: [usize; 2] = [sized(1_000, 10), sized(5_000, 20)];
-/// Writes in flight at a time, of the agents and of the floor: as many as one set has.
-const CONCURRENCY: usize = 32;
+/// Numbers of clusters, and of rounds.
+const SIZES: [(usize, usize); 3] = [
+    (sized(1_000, 10), sized(5, 1)),
+    (sized(5_000, 20), 1),
+    (sized(10_000, 40), 1),
+];
 const LIMIT: Duration = Duration::from_secs(900);
 const WAIT_TIMEOUT: Duration = Duration::from_secs(300);
 /// The goal: at most this many requests of the hub for each cluster that gets a template.
@@ -72,7 +76,6 @@ struct Run {
     requests: Requests,
     /// Those of the agents among them.
     of_agents: u64,
-    peak_mib: f64,
 }
 
 pub(crate) fn run() -> Result<()> {
@@ -80,13 +83,18 @@ pub(crate) fn run() -> Result<()> {
         let mut report = Report::start();
         for strategy in [Strategy::All, Strategy::Progressive] {
             let mut changes = Vec::new();
-            for clusters in SIZES {
-                let (new, change) = roll_out(strategy, clusters).await?;
-                let [creates, patches] = bare_writes(clusters).await?;
-                command(&mut report, strategy, clusters, "new", &new, creates);
-                command(&mut report, strategy, clusters, "changed", &change, patches);
-                #[allow(clippy::cast_precision_loss, reason = "at most 5,000")]
-                changes.push((clusters as f64, change.millis));
+            for (clusters, rounds) in SIZES {
+                let [mut new, mut changed] = [Vec::new(), Vec::new()];
+                for _ in 0..rounds {
+                    let runs = roll_out(strategy, clusters).await?;
+                    let [creates, patches] = bare_writes(clusters).await?;
+                    new.push((runs.0, creates));
+                    changed.push((runs.1, patches));
+                }
+                add_figures(&mut report, strategy, clusters, "new", &new);
+                let millis = add_figures(&mut report, strategy, clusters, "changed", &changed);
+                #[allow(clippy::cast_precision_loss, reason = "at most 10,000")]
+                changes.push((clusters as f64, millis));
             }
             let what = format!(
                 "growth of the time of a change over clusters, {}",
@@ -96,7 +104,7 @@ pub(crate) fn run() -> Result<()> {
             report.add(
                 Figure::new("P5", what, value, "")
                     .met_in_full(value <= MAX_EXPONENT)
-                    .params(json!({"clusters": SIZES})),
+                    .params(json!({"clusters": SIZES.map(|(clusters, _)| clusters)})),
             );
         }
         Ok(())
@@ -106,120 +114,54 @@ pub(crate) fn run() -> Result<()> {
 /// Rolls out a set, and then a second template.
 async fn roll_out(strategy: Strategy, clusters: usize) -> Result<(Run, Run)> {
     let hub = Hub::start(clusters).await?;
-    let written = Arc::new(AtomicU64::new(0));
-    let agents = tokio::spawn(answer(hub.client.clone(), Arc::clone(&written)));
-    let new = time(&hub, &written, async {
-        hub::create_set_by(
-            &hub.client,
-            &fixtures::work_spec("web", "default"),
-            &strategy.of_api(),
-        )
-        .await
-    })
+    let agents = InstantAgents::start(hub.client.clone(), status);
+    let [first, second] = ["web", "other"].map(|name| fixtures::work_spec(name, "default"));
+    let strategy = strategy.of_api();
+    let new = time(
+        &hub,
+        &agents,
+        hub::create_set_by(&hub.client, &first, &strategy),
+    )
     .await?;
-    let change = time(&hub, &written, async {
-        let sets: Api<ManifestWorkReplicaSet> = Api::namespaced(hub.client.clone(), "default");
-        let template = fixtures::work_spec("other", "default");
-        let patch = json!({"spec": {"manifestWorkTemplate": template}});
-        sets.patch(SET, &PatchParams::default(), &Patch::Merge(patch))
-            .await?;
-        Ok(())
-    })
+    let change = time(
+        &hub,
+        &agents,
+        hub::change_template(&hub.client, SET, &second),
+    )
     .await?;
-    agents.abort();
     Ok((new, change))
 }
 
 /// Runs `begin` and waits until the set says that it is rolled out.
 async fn time(
     hub: &Hub,
-    written: &AtomicU64,
+    agents: &InstantAgents,
     begin: impl Future<Output = Result<()>>,
 ) -> Result<Run> {
-    machine::forget_peak()?;
-    written.store(0, Ordering::SeqCst);
-    let before = Requests::of_embedded("", &hub.api);
+    let (before, written) = (Requests::of_embedded("", &hub.api), agents.written());
     let started = Instant::now();
     begin.await?;
     slow::spin(Duration::from_millis(500));
-    let sets: Api<ManifestWorkReplicaSet> = Api::namespaced(hub.client.clone(), "default");
-    let generation = sets.get(SET).await?.metadata.generation;
-    let mut states = watcher(sets, watcher::Config::default())
-        .applied_objects()
-        .boxed();
-    let rolled_out = async {
-        while let Some(set) = states.try_next().await? {
-            let all = set
-                .status
-                .map(|status| status.conditions)
-                .unwrap_or_default();
-            let done = conditions::find(&all, "PlacementRolledOut");
-            if done
-                .is_some_and(|done| done.status == "True" && done.observed_generation == generation)
-            {
-                return Ok(());
-            }
-        }
-        anyhow::bail!("the watch ended")
-    };
-    if tokio::time::timeout(WAIT_TIMEOUT, rolled_out)
+    let rolled_out = hub::until_set(&hub.client, SET, hub::is_rolled_out);
+    timeout(WAIT_TIMEOUT, rolled_out)
         .await
-        .is_err()
-    {
-        let all: Api<ManifestWorkReplicaSet> = Api::namespaced(hub.client.clone(), "default");
-        let reached = all.get(SET).await?.status.unwrap_or_default();
-        anyhow::bail!("not rolled out in {WAIT_TIMEOUT:?}: {}", reached.message);
-    }
-    #[allow(clippy::cast_precision_loss, reason = "no machine has that much")]
+        .context("the set was not rolled out")??;
     Ok(Run {
-        millis: started.elapsed().as_secs_f64() * 1e3,
+        millis: machine::millis(started.elapsed()),
         requests: Requests::of_embedded("", &hub.api).since(&before),
-        of_agents: written.load(Ordering::SeqCst),
-        peak_mib: machine::peak_kib()? as f64 / 1024.0,
+        of_agents: (agents.written() - written).try_into()?,
     })
 }
 
-/// Does what agents do.
-async fn answer(client: Client, written: Arc<AtomicU64>) -> Result<()> {
-    let works: Api<RawManifestWork> = Api::all(client.clone());
-    let seen = watcher(works, watcher::Config::default())
-        .default_backoff()
-        .applied_objects();
-    seen.filter_map(|work| std::future::ready(work.ok()))
-        .for_each_concurrent(CONCURRENCY, |work| {
-            let (client, written) = (client.clone(), Arc::clone(&written));
-            async move {
-                let generation = work.metadata.generation.unwrap_or_default();
-                let text = work.status.as_ref().map_or("", |status| status.get());
-                if text.contains(&format!("\"observedGeneration\":{generation},")) {
-                    return;
-                }
-                let cluster = work.namespace().unwrap_or_default();
-                written.fetch_add(1, Ordering::SeqCst);
-                if let Err(error) = say(&client, &cluster, &work.name_any(), generation).await {
-                    eprintln!("{cluster}: {error}");
-                }
-            }
-        })
-        .await;
-    Ok(())
-}
-
-async fn say(client: &Client, cluster: &str, name: &str, generation: i64) -> kube::Result<()> {
-    let works: Api<RawManifestWork> = Api::namespaced(client.clone(), cluster);
+fn status(generation: i64) -> Value {
     let condition = |kind| {
         json!({"type": kind, "status": "True", "observedGeneration": generation, "reason": "R",
             "message": "", "lastTransitionTime": "2026-01-01T00:00:00Z"})
     };
-    let status = json!({"status": {"conditions": [condition("Applied"), condition("Available")]}});
-    works
-        .patch_status(name, &PatchParams::default(), &Patch::Merge(status))
-        .await?;
-    Ok(())
+    json!({"status": {"conditions": [condition("Applied"), condition("Available")]}})
 }
 
-/// Returns the milliseconds needed to create this many works, and then to change them, each time
-/// with a status and without watchers.
+/// Returns the milliseconds until this many new works have a status, and then as many changed ones.
 async fn bare_writes(clusters: usize) -> Result<[f64; 2]> {
     let client = servers::hub_api().await?.client();
     let namespaces: Api<Namespace> = Api::all(client.clone());
@@ -229,71 +171,81 @@ async fn bare_writes(clusters: usize) -> Result<[f64; 2]> {
             .create(&PostParams::default(), &namespace)
             .await?;
     }
+    let mut agents = InstantAgents::start(client.clone(), status);
     let work = json!({
         "apiVersion": "work.open-cluster-management.io/v1", "kind": "ManifestWork",
-        "metadata": {"name": "web"}, "spec": fixtures::work_spec("web", "default")});
-    let work: ManifestWork = serde_json::from_value(work)?;
-    let change = Patch::Merge(json!({"spec": fixtures::work_spec("other", "default")}));
+        "metadata": {"name": "web", "annotations": {STARTED: "2026-01-01T00:00:00Z"},
+            "labels": {OWNER: "default.web", PLACEMENT: "all"}},
+        "spec": fixtures::work_spec("web", "default")});
+    let change = json!({"metadata": {"annotations": {STARTED: "2026-01-02T00:00:00Z"}},
+        "spec": fixtures::work_spec("other", "default")});
     let mut millis = [0.0; 2];
     for (generation, millis) in (1..).zip(&mut millis) {
         let started = Instant::now();
         let write = async |index| -> Result<()> {
-            let works: Api<ManifestWork> = Api::namespaced(client.clone(), &cluster(index));
-            if generation == 1 {
-                works.create(&PostParams::default(), &work).await?;
+            let works: Api<RawManifestWork> = Api::namespaced(client.clone(), &cluster(index));
+            let works = Request::new(works.resource_url());
+            let request = if generation == 1 {
+                works.create(&PostParams::default(), serde_json::to_vec(&work)?)?
             } else {
-                works.patch("web", &PatchParams::default(), &change).await?;
-            }
-            say(&client, &cluster(index), "web", generation).await?;
+                works.patch("web", &PatchParams::default(), &Patch::Merge(&change))?
+            };
+            let client = client.clone();
+            tokio::spawn(async move { client.request_text(request).await }).await??;
             Ok(())
         };
         stream::iter((0..clusters).map(write))
             .buffer_unordered(CONCURRENCY)
             .try_collect::<()>()
             .await?;
+        agents.have_written(generation * clusters).await?;
         *millis = machine::millis(started.elapsed());
     }
     Ok(millis)
 }
 
-fn command(
+/// Reports rounds of a rollout and of its floor. Returns the rollout's median time.
+fn add_figures(
     report: &mut Report,
     strategy: Strategy,
     clusters: usize,
     what: &str,
-    run: &Run,
-    floor: f64,
-) {
-    let writes = run.requests.count(|kind| !kind.reads());
-    let of_hub = writes.saturating_sub(run.of_agents);
+    rounds: &[(Run, f64)],
+) -> f64 {
+    let (ours, floors): (Vec<_>, Vec<_>) = rounds
+        .iter()
+        .map(|(run, floor)| (run.millis, *floor))
+        .unzip();
+    let (run, _) = &rounds[0];
+    let of_hub = run
+        .requests
+        .count(|kind| !kind.reads())
+        .saturating_sub(run.of_agents);
     #[allow(clippy::cast_precision_loss, reason = "no bench makes 2^52 requests")]
     let each = of_hub as f64 / clusters as f64;
-    let name = strategy.name();
+    let (name, ratio) = (strategy.name(), Ratio::of(&floors, &ours));
     let params = json!({"clusters": clusters, "strategy": name, "requests": run.requests.params(),
-        "writes_of_agents": run.of_agents,
-        "peak_mib": run.peak_mib, "writes_at_a_time": CONCURRENCY});
+        "writes_of_agents": run.of_agents, "writes_at_a_time": CONCURRENCY});
     report.add(
         Figure::new(
             "P5",
             format!("{what} set to {clusters} clusters, {name}"),
-            run.millis,
+            median(&ours),
             "ms",
         )
-        .below(
-            floor,
-            "as many bare writes of works and statuses, right after",
+        .in_rounds(
+            median(&floors),
+            "bare writes of as many works, same agents",
+            ratio,
         )
-        .met_in_full(run.millis <= MAX_OF_FLOOR * floor)
+        .met_in_full(ratio.median * MAX_OF_FLOOR >= 1.0)
         .params(params.clone()),
     );
+    let name = format!("writes of the hub for each of {clusters} clusters, {what} set, {name}");
     report.add(
-        Figure::new(
-            "P5",
-            format!("writes of the hub for each of {clusters} clusters, {what} set, {name}"),
-            each,
-            "",
-        )
-        .met(each <= MAX_REQUESTS)
-        .params(params),
+        Figure::new("P5", name, each, "")
+            .met(each <= MAX_REQUESTS)
+            .params(params),
     );
+    median(&ours)
 }

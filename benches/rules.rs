@@ -74,7 +74,8 @@ const LIMIT: Duration = Duration::from_secs(900);
 const MAX_CHANGE_MICROS: f64 = 10.0;
 const MAX_READ_MICROS: f64 = 1_000.0;
 const MAX_FOLLOW_MILLIS: f64 = if SMOKE_RUN { 1_000.0 } else { 5_000.0 };
-const MAX_RESTART_MILLIS: f64 = 2_000.0;
+const MAX_RESTART_MILLIS: f64 = 200.0;
+const MAX_EVENT_OF_FLOOR: f64 = 2.0;
 const MAX_GROWTH: f64 = 1.1;
 
 pub(crate) fn run() -> Result<()> {
@@ -457,6 +458,7 @@ async fn events(
                 "bare kube watch decoding into serde_json::Value, the same changes",
                 ratio,
             )
+            .met_in_full(ratio.median * MAX_EVENT_OF_FLOOR >= 1.0)
             .params(json!({"objects": CHANGED})),
     );
     Ok(())

@@ -1,10 +1,11 @@
 //! P11: what a new work costs an agent, from its arrival until it is reported as applied.
 //!
-//! The agent runs in its own process, and reaches a hub and a cluster in this one over HTTPS. Works
-//! therefore arrive by a watch, and their CPU time includes the status that goes back. Each has one
-//! Deployment.
+//! The agent runs in its own process and reaches its cluster over HTTPS. Works arrive by a watch
+//! over HTTPS, and then over MQTT. The floor is a process that makes the three requests to the
+//! cluster for each event of a watch, and reports nothing.
 
 use std::collections::HashSet;
+use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -17,13 +18,16 @@ use muster_api::constants::WORK_APPLIED;
 use muster_api::work::ManifestWork;
 use serde_json::json;
 
-use crate::support::agent::{Agent, CLUSTER, Servers};
+use crate::support::agent::{Agent, BROKER_FILE, CLUSTER, Servers};
+use crate::support::events::broker;
 use crate::support::figure::{Figure, Report};
+use crate::support::hub::Hub;
 use crate::support::machine::{Calibration, micros};
 use crate::support::requests::{Kind, Requests};
 use crate::support::rounds::exponent;
 use crate::support::size::SMOKE_RUN;
-use crate::support::{fixtures, servers};
+use crate::support::watcher::{self as watcher_process, Watcher};
+use crate::support::{bare_agent, fixtures, servers};
 
 /// The number of works after each step.
 const STEPS: [u32; 3] = if SMOKE_RUN {
@@ -42,15 +46,46 @@ const MAX_REQUESTS: f64 = 3.0;
 /// Recorded with 1,000 polled works.
 const OCM_MICROS: f64 = 25_000.0;
 
+/// The number of works of the floor.
+const BARE_WORKS: u32 = if SMOKE_RUN { 6 } else { 2_000 };
+
 pub(crate) fn run() -> Result<()> {
-    servers::block_on_for(Duration::from_secs(600), Box::pin(measure()))
+    servers::block_on_for(Duration::from_secs(600), async {
+        let mut report = Report::start();
+        let floor = Box::pin(floor()).await?;
+        for over_mqtt in [false, true] {
+            Box::pin(measure(&mut report, over_mqtt, floor)).await?;
+        }
+        Ok(())
+    })
+}
+
+/// Returns the floor's CPU time for a work, in µs.
+async fn floor() -> Result<f64> {
+    let servers = Servers::start(servers::spoke_api().await?).await?;
+    let mut bare = Watcher::start(watcher_process::Kind::Deliver, servers.dir())?;
+    bare.watch(0, bare_agent::NAMESPACE).await?;
+    let works = Api::namespaced(servers.hub.client(), bare_agent::NAMESPACE);
+    create(&works, 0..1).await?;
+    let before = bare.sees(1).await?;
+    create(&works, 1..BARE_WORKS + 1).await?;
+    let after = bare.sees(BARE_WORKS.try_into()?).await?;
+    Ok(after.nanos_since(&before) / 1e3 / f64::from(BARE_WORKS))
 }
 
 #[allow(clippy::cast_precision_loss, reason = "requests are far below 2^52")]
-async fn measure() -> Result<()> {
-    let mut report = Report::start();
+async fn measure(report: &mut Report, over_mqtt: bool, floor: f64) -> Result<()> {
     let calibration = Calibration::measure();
     let servers = Servers::start(servers::spoke_api().await?).await?;
+    let (transport, _source) = if over_mqtt {
+        let broker = broker(0).await?;
+        let address = broker.address().to_string();
+        std::fs::write(servers.dir().join(BROKER_FILE), &address)?;
+        let hub = Hub::on(servers.hub.clone());
+        ("MQTT", Some((hub.publish(&address)?, hub, broker)))
+    } else {
+        ("HTTPS", None)
+    };
     let mut agent = Agent::start(servers.dir(), NEVER)?;
     let works: Api<ManifestWork> = Api::namespaced(servers.hub.client(), CLUSTER);
     // The first work also pays for the start, discovery and connections.
@@ -68,26 +103,37 @@ async fn measure() -> Result<()> {
         delivered = step;
         total += used;
         totals.push((f64::from(step), total));
-        let name = format!("CPU from arrival to applied, up to {step} works (no broker, part)");
+        let name = format!("CPU from arrival to applied, up to {step} works over {transport}");
         let peer = "OCM work agent, poll mode, 1,000 works, recorded, scaled by calibration";
         report.add(
             Figure::new("P11", name, each, "µs")
                 .below(calibration.scaled(OCM_MICROS), peer)
                 .met(each <= MAX_MICROS)
+                .floor(
+                    MAX_MICROS,
+                    floor,
+                    "a bare watch and three bare requests over HTTPS",
+                )
                 .params(calibration.params()),
         );
     }
     let growth = exponent(&totals);
-    let figure = Figure::new("P11", "growth of that CPU time", growth, "exponent");
+    let figure = Figure::new(
+        "P11",
+        format!("growth of that CPU time over {transport}"),
+        growth,
+        "exponent",
+    );
     report.add(figure.met_in_full(growth <= MAX_EXPONENT));
 
+    // Lists and watches are per type, not per work.
     let requests = Requests::of_embedded("spoke", &servers.spoke).since(&before);
-    let count = requests.count(|kind: &Kind| kind.verb != "WATCH");
+    let count = requests.count(|kind: &Kind| !matches!(&*kind.verb, "WATCH" | "LIST"));
     let each = count as f64 / f64::from(delivered - 1);
     report.add(
         Figure::new(
             "P11",
-            "requests to the cluster per new work",
+            format!("requests to the cluster per new work over {transport}"),
             each,
             "requests",
         )
@@ -97,9 +143,7 @@ async fn measure() -> Result<()> {
     Ok(())
 }
 
-/// Creates the works with these numbers, and waits until all works are applied.
-async fn deliver(works: &Api<ManifestWork>, numbers: std::ops::Range<u32>) -> Result<()> {
-    let total = usize::try_from(numbers.end)?;
+async fn create(works: &Api<ManifestWork>, numbers: Range<u32>) -> Result<()> {
     let create = async |number| {
         let name = format!("work-{number}");
         let work = json!({
@@ -109,9 +153,15 @@ async fn deliver(works: &Api<ManifestWork>, numbers: std::ops::Range<u32>) -> Re
         works.create(&PostParams::default(), &work).await?;
         anyhow::Ok(())
     };
-    let created = stream::iter(numbers)
+    stream::iter(numbers)
         .map(Ok)
-        .try_for_each_concurrent(CONCURRENCY, create);
+        .try_for_each_concurrent(CONCURRENCY, create)
+        .await
+}
+
+/// Creates the works with these numbers, and waits until all works are applied.
+async fn deliver(works: &Api<ManifestWork>, numbers: Range<u32>) -> Result<()> {
+    let total = usize::try_from(numbers.end)?;
     let applied = async {
         // A watch that falls behind gets one error and restarts.
         let mut seen = watcher(works.clone(), watcher::Config::default())
@@ -129,5 +179,5 @@ async fn deliver(works: &Api<ManifestWork>, numbers: std::ops::Range<u32>) -> Re
         }
         Ok(())
     };
-    tokio::try_join!(created, applied).map(drop)
+    tokio::try_join!(create(works, numbers), applied).map(drop)
 }

@@ -63,6 +63,8 @@ const MAX_START_EXPONENT: f64 = 1.05;
 const MAX_CHANGE_MICROS: f64 = 10.0;
 const MAX_CHANGE_EXPONENT: f64 = 0.05;
 
+const FLOOR: &str = "bare watches over HTTPS that skip the objects";
+
 pub(crate) fn run() -> Result<()> {
     servers::block_on(async {
         let mut report = Report::start();
@@ -208,11 +210,12 @@ fn apart(watch: f64, object: f64) -> (f64, f64) {
     (object, watch - few * object)
 }
 
-/// muster and the reflector.
-async fn measure(client: &Client, dir: &Path) -> Result<[Cost; 2]> {
+/// muster, the reflector, and the floor: bare watches that skip the objects.
+async fn measure(client: &Client, dir: &Path) -> Result<[Cost; 3]> {
     let mut subjects = [
         Subject::start(Kind::Muster, dir).await?,
         Subject::start(Kind::Reflector, dir).await?,
+        Subject::start(Kind::Receive, dir).await?,
     ];
     let mut namespaces = 0;
     let mut ready = 3;
@@ -240,16 +243,16 @@ async fn measure(client: &Client, dir: &Path) -> Result<[Cost; 2]> {
             round(client, &mut subjects, step, ready).await?;
         }
     }
-    let [mut muster, mut reflector] = subjects.map(|subject| subject.cost);
+    let [mut muster, mut reflector, bare] = subjects.map(|subject| subject.cost);
     muster.watch = each_watch(Kind::Muster, dir).await?;
     reflector.watch = each_watch(Kind::Reflector, dir).await?;
-    Ok([muster, reflector])
+    Ok([muster, reflector, bare])
 }
 
 /// Changes as many objects as there are, but not more than [`CHANGES`], in all namespaces.
 async fn round(
     client: &Client,
-    subjects: &mut [Subject; 2],
+    subjects: &mut [Subject; 3],
     namespaces: usize,
     ready: u64,
 ) -> Result<()> {
@@ -281,7 +284,7 @@ async fn round(
     Ok(())
 }
 
-fn command(report: &mut Report, [muster, reflector]: &[Cost; 2], object_bytes: usize) {
+fn command(report: &mut Report, [muster, reflector, bare]: &[Cost; 3], object_bytes: usize) {
     let baseline = "kube reflector, DynamicObject, the same objects in a process of its own";
     let params = json!({"objects": objects(STEPS[STEPS.len() - 1]), "watches": STEPS[STEPS.len() - 1],
         "object_bytes": object_bytes, "steps": STEPS.map(objects)});
@@ -312,6 +315,7 @@ fn command(report: &mut Report, [muster, reflector]: &[Cost; 2], object_bytes: u
         Figure::new("P8", "CPU to take on an object, slope", ours, "µs")
             .in_rounds(theirs, baseline, ratio)
             .met(ours <= MAX_START_MICROS)
+            .floor(MAX_START_MICROS, slope(&bare.started) / 1e3, FLOOR)
             .params(params.clone())
             .params(json!({"ocm_recorded_ms_for_3000": 26_700})),
     );
@@ -323,13 +327,18 @@ fn command(report: &mut Report, [muster, reflector]: &[Cost; 2], object_bytes: u
             .params(params.clone())
             .params(json!({"ocm_recorded": 2.2})),
     );
-    report_changes(report, [muster, reflector], baseline, &params);
+    report_changes(report, [muster, reflector, bare], baseline, &params);
 }
 
-fn report_changes(report: &mut Report, costs: [&Cost; 2], baseline: &str, params: &Value) {
-    let [muster, reflector] = costs;
+fn report_changes(report: &mut Report, costs: [&Cost; 3], baseline: &str, params: &Value) {
+    let [muster, reflector, bare] = costs;
     let baseline = format!("{baseline}, the same changes");
-    for ((objects, ours), (_, theirs)) in muster.changes.iter().zip(&reflector.changes) {
+    let steps = muster
+        .changes
+        .iter()
+        .zip(&reflector.changes)
+        .zip(&bare.changes);
+    for (((objects, ours), (_, theirs)), (_, floor)) in steps {
         let value = median(ours) / 1e3;
         let name = format!("CPU of a change of a value, {objects} objects watched");
         report.add(
@@ -340,6 +349,7 @@ fn report_changes(report: &mut Report, costs: [&Cost; 2], baseline: &str, params
                     Ratio::of(theirs, ours),
                 )
                 .met(value <= MAX_CHANGE_MICROS)
+                .floor(MAX_CHANGE_MICROS, median(floor) / 1e3, FLOOR)
                 .params(params.clone())
                 .params(json!({"changes": CHANGES, "ocm_recorded_us_at_3000": 13_200})),
         );

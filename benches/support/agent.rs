@@ -22,13 +22,15 @@ use tokio::time::sleep;
 
 pub use super::fixtures::CLUSTER;
 use super::process::{self, Process, Usage};
-use super::{ruled, servers, slow};
+use super::{events, ruled, servers, slow};
 
 /// The program's argument that makes it an agent.
 pub const ARGUMENT: &str = "agent";
 
 /// Names of the kubeconfigs in the folder that an agent is started with.
 pub const KUBECONFIGS: [&str; 2] = ["hub", "spoke"];
+/// If that folder has this file, the agent gets its works through the broker whose address it holds.
+pub const BROKER_FILE: &str = "broker";
 /// Name of the file in that folder that an agent with rules writes events to.
 pub const EVENTS_FILE: &str = "events.log";
 
@@ -97,7 +99,7 @@ async fn serve_commands(
         tokio::spawn(waste(hub.clone(), spoke.clone()));
     }
     let registry = Registry::new();
-    let agent = muster_agent::start(AgentDeps {
+    let mut deps = AgentDeps {
         cluster: CLUSTER.into(),
         hub,
         hub_link: None,
@@ -109,7 +111,12 @@ async fn serve_commands(
         io: Io::current(),
         registry: registry.clone(),
         health: Health::new(),
-    });
+    };
+    let _link = match std::fs::read_to_string(dir.join(BROKER_FILE)) {
+        Ok(broker) => Some(events::connect_agent(&mut deps, &broker).await?),
+        Err(_) => None,
+    };
+    let agent = muster_agent::start(deps);
     let mut commands = process::commands();
     let mut ballast = Vec::new();
     while let Some(command) = commands.recv().await {

@@ -4,18 +4,18 @@
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use futures::{StreamExt, TryStreamExt, stream};
 use k8s_openapi::api::core::v1::Namespace;
-use kube::api::{Patch, PatchParams, PostParams};
+use kube::api::{ListParams, Patch, PatchParams, PostParams};
 use kube::runtime::{WatchStreamExt, watcher};
 use kube::{Api, Client, ResourceExt};
 use muster_api::constants::MANIFEST_WORK_FINALIZER;
 use muster_api::work::{ManifestWork, RawManifestWork};
-use muster_apiserver::{ApiServer, Storage};
+use muster_apiserver::Storage;
 use muster_cloudevents::bus::{Bus, Loopback};
 use muster_cloudevents::client::ConnectionState;
 use muster_workclient::events::{AgentWorks, EventLink, SourceMessage};
@@ -40,6 +40,9 @@ const LIMIT: Duration = Duration::from_secs(600);
 /// Works of a cluster, where a hub has many.
 const IN_CLUSTER: usize = 100;
 
+/// The annotation with the time at which the hub has changed a work.
+const PING: &str = "ping";
+
 /// The state that a side reports.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct State {
@@ -49,6 +52,10 @@ pub struct State {
     pub waiting: usize,
     /// Works that have the status of their generation.
     pub done: usize,
+    /// The sum of the numbers that the command `report` has put into statuses.
+    pub reported: usize,
+    /// The latest time from a `ping` on the hub until the work was here, and how many there were.
+    pub ping: (Duration, usize),
     /// Current resident memory.
     pub resident_kib: u64,
     /// Peak resident memory since the last reset.
@@ -96,13 +103,17 @@ pub fn run() -> Result<()> {
 #[derive(Default)]
 struct Tally {
     done: AtomicUsize,
-    by_uid: Mutex<HashMap<String, bool>>,
+    reported: AtomicUsize,
+    by_uid: Mutex<HashMap<String, (bool, usize)>>,
+    /// The annotation of the last ping, and [`State::ping`].
+    ping: Mutex<(String, (Duration, usize))>,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Generation {
     observed_generation: Option<i64>,
+    message: String,
 }
 
 #[derive(Deserialize)]
@@ -111,19 +122,40 @@ struct Observed {
     conditions: Vec<Generation>,
 }
 
-fn is_done(work: &RawManifestWork) -> bool {
+/// Returns whether a work has the status of its generation, and the number in that status.
+fn progress(work: &RawManifestWork) -> (bool, usize) {
     let status = work.status.as_deref();
     let observed = status.and_then(|raw| serde_json::from_str::<Observed>(raw.get()).ok());
     let first = observed.and_then(|observed| observed.conditions.into_iter().next());
-    first.is_some_and(|first| first.observed_generation == work.metadata.generation)
+    first.map_or((false, 0), |first| {
+        let is_done = first.observed_generation == work.metadata.generation;
+        (is_done, first.message.parse().unwrap_or_default())
+    })
 }
 
 impl Tally {
+    fn ping(&self) -> MutexGuard<'_, (String, (Duration, usize))> {
+        self.ping.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn seen(&self, work: &RawManifestWork, meter: &Meter) {
-        let done = is_done(work);
+        if let Some(sent) = work.annotations().get(PING) {
+            let (last, (delay, count)) = &mut *self.ping();
+            if std::mem::replace(last, sent.clone()) != *sent {
+                let sent = Duration::from_nanos(sent.parse().unwrap_or_default());
+                (*delay, *count) = (machine::monotonic().saturating_sub(sent), *count + 1);
+            }
+        }
+        let (done, number) = progress(work);
         let mut by_uid = self.by_uid.lock().unwrap_or_else(PoisonError::into_inner);
-        let before = by_uid.insert(work.uid().unwrap_or_default(), done);
-        match (before.unwrap_or_default(), done) {
+        let before = by_uid.insert(work.uid().unwrap_or_default(), (done, number));
+        let (was_done, previous) = before.unwrap_or_default();
+        if number != previous {
+            self.reported
+                .fetch_add(number.wrapping_sub(previous), Ordering::SeqCst);
+            meter.touch();
+        }
+        match (was_done, done) {
             (false, true) => {
                 self.done.fetch_add(1, Ordering::SeqCst);
                 meter.touch();
@@ -163,6 +195,8 @@ async fn serve_commands(
             traffic: meter.read(),
             waiting: link.waiting(),
             done: tally.done.load(Ordering::SeqCst),
+            reported: tally.reported.load(Ordering::SeqCst),
+            ping: tally.ping().1,
             resident_kib: machine::resident_kib()?,
             peak_kib: machine::peak_kib()?,
         };
@@ -217,6 +251,13 @@ async fn hub(broker: &str, works: usize) -> Result<()> {
     tokio::spawn(session.run(events));
     let mut image = 0;
     serve_commands(&link, &meter, &tally, async |command| {
+        if command == "ping" {
+            let now = machine::monotonic().as_nanos().to_string();
+            let patch = Patch::Merge(json!({"metadata": {"annotations": {PING: now}}}));
+            api.patch(&work_name(0), &PatchParams::default(), &patch)
+                .await?;
+            return Ok(());
+        }
         let count: usize = command
             .strip_prefix("change ")
             .context("a hub changes works")?
@@ -248,9 +289,19 @@ async fn agent(broker: &str) -> Result<()> {
     let bus = Counted::new(mqtt(broker, &agent_of(CLUSTER))?, Arc::clone(&meter));
     let works = AgentWorks::start(agent_events(CLUSTER), &bus).await?;
     let api = Api::namespaced(works.client(), CLUSTER);
-    tokio::spawn(apply(api, Arc::clone(&tally), Arc::clone(&meter)));
+    tokio::spawn(apply(api.clone(), Arc::clone(&tally), Arc::clone(&meter)));
     serve_commands(works.link(), &meter, &tally, async |command| {
-        bail!("an agent does not know {command}")
+        let number = command
+            .strip_prefix("report ")
+            .context("an agent reports")?;
+        for work in api.list(&ListParams::default()).await? {
+            let mut status = fixtures::event_status(work.metadata.generation.unwrap_or_default());
+            status["conditions"][0]["message"] = json!(number);
+            let patch = Patch::Merge(json!({"status": status}));
+            api.patch_status(&work.name_any(), &PatchParams::default(), &patch)
+                .await?;
+        }
+        Ok(())
     })
     .await
 }
@@ -276,7 +327,7 @@ async fn apply(api: Api<RawManifestWork>, tally: Arc<Tally>, meter: Arc<Meter>) 
 }
 
 async fn write(api: &Api<RawManifestWork>, work: &RawManifestWork) -> kube::Result<()> {
-    if is_done(work) {
+    if progress(work).0 {
         return Ok(());
     }
     let (name, params) = (work.name_any(), PatchParams::default());
@@ -308,7 +359,7 @@ fn settled(number: usize) -> serde_json::Result<serde_json::Value> {
 
 /// Fills a file with the settled works of a hub.
 async fn fill(file: &Path, works: usize) -> Result<()> {
-    let server = durable_api(file.to_owned()).await?;
+    let server = servers::hub_api_in(Storage::Redb(file.to_owned())).await?;
     let mirror = server.mirror::<ManifestWork>()?;
     let write = async |number| -> Result<()> {
         let work = settled(number)?;
@@ -327,18 +378,10 @@ async fn fill(file: &Path, works: usize) -> Result<()> {
     Ok(())
 }
 
-async fn durable_api(file: PathBuf) -> Result<ApiServer> {
-    let mut builder = ApiServer::builder().storage(Storage::Redb(file));
-    for crd in muster_api::crds::hub() {
-        builder = builder.crd(crd);
-    }
-    Ok(builder.build().await?)
-}
-
 /// Starts a hub from a file, or only lists its works if there is no broker. The command `started`
 /// returns the cost of startup, and `sent` the usage once all works are published.
 async fn restart(begun: Instant, file: PathBuf, broker: Option<&str>) -> Result<()> {
-    let server = durable_api(file).await?;
+    let server = servers::hub_api_in(Storage::Redb(file)).await?;
     let opened = begun.elapsed();
     let client = server.client();
     let works = Arc::new(AtomicUsize::new(0));

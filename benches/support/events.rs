@@ -6,10 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use anyhow::Result;
+use actix::Addr;
+use anyhow::{Context, Result};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use kube::Client;
+use muster_agent::{AgentDeps, WorkReceiver};
 use muster_broker::{Broker, BrokerSettings, Identities, Limits};
 use muster_cloudevents::access::{Access, Principal};
 use muster_cloudevents::bus::{
@@ -20,6 +22,7 @@ use muster_cloudevents::client::ClientOptions;
 use muster_cloudevents::work::{Form, WorkCodec};
 use muster_cloudevents::{Dialect, Message, Outgoing, Topics};
 use muster_workclient::events::{AgentEvents, SourceEvents, SourceSession};
+use muster_workclient::{Driver, WorkClient};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
@@ -30,6 +33,9 @@ use super::slow;
 pub const SOURCE: &str = "hub";
 /// OCM's format.
 pub const CODEC: WorkCodec = WorkCodec(Form::Bundles);
+
+/// More than any bench connects to one broker.
+const MAX_CLIENTS: usize = 15_000;
 
 /// The topics that OCM's documentation names.
 pub fn dialect() -> Dialect {
@@ -70,6 +76,23 @@ pub fn agent_events(cluster: &str) -> AgentEvents {
     }
 }
 
+/// Keeps an agent connected.
+pub type AgentLink = (WorkClient, Addr<WorkReceiver>);
+
+/// Makes an agent get its works through a broker.
+pub async fn connect_agent(deps: &mut AgentDeps, broker: &str) -> Result<AgentLink> {
+    let driver = Driver::Events {
+        agent: Box::new(agent_events(&deps.cluster)),
+        bus: Arc::new(mqtt(broker, &agent_of(&deps.cluster))?),
+        hub_id: broker.to_owned(),
+    };
+    let (works, session) = WorkClient::builder(driver).build_parts().await?;
+    let session = session.context("the driver has no session")?;
+    let receiver = WorkReceiver::start(session, deps.io.clone(), &deps.registry);
+    (deps.hub, deps.hub_link) = (works.client(), works.link());
+    Ok((works, receiver))
+}
+
 /// Muster's own broker, in this process, that lets everyone do everything; port 0 is any.
 pub async fn broker(port: u16) -> Result<Broker> {
     Ok(Broker::start(BrokerSettings {
@@ -77,7 +100,13 @@ pub async fn broker(port: u16) -> Result<Broker> {
         tls: None,
         identities: Identities::default().allow_anonymous(Principal::Everything),
         access: Access { dialect: dialect() },
-        limits: Limits::default(),
+        limits: Limits {
+            max_connections: MAX_CLIENTS,
+            max_connections_of_peer: MAX_CLIENTS,
+            max_sessions: MAX_CLIENTS,
+            max_retained_messages: MAX_CLIENTS,
+            ..Limits::default()
+        },
     })
     .await?)
 }

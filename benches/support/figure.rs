@@ -7,11 +7,12 @@ use serde_json::{Map, Value, json};
 
 use super::rounds::Ratio;
 use super::size::SMOKE_RUN;
-use super::slow;
+use super::{gates, slow};
 
 /// One measured number beside its baseline.
 #[derive(Debug, Clone, Serialize)]
 pub struct Figure {
+    bench: String,
     goal: &'static str,
     #[serde(rename = "figure")]
     name: String,
@@ -23,7 +24,21 @@ pub struct Figure {
     ratio: Option<f64>,
     /// `None` where the goal has no number for this figure.
     met: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    floor: Option<Floor>,
+    /// Whether it has passed its gate, if it has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    gate: Option<bool>,
     params: Value,
+}
+
+/// What the unavoidable part of the work costs by itself, in the same run.
+#[derive(Debug, Clone, Serialize)]
+struct Floor {
+    value: f64,
+    is: &'static str,
+    /// The figure's target. It is out of reach if it is below the floor.
+    target: f64,
 }
 
 impl Figure {
@@ -35,6 +50,7 @@ impl Figure {
         unit: &'static str,
     ) -> Self {
         Self {
+            bench: String::new(),
             goal,
             name: name.into(),
             value: rounded(value),
@@ -43,6 +59,8 @@ impl Figure {
             baseline_is: None,
             ratio: None,
             met: None,
+            floor: None,
+            gate: None,
             params: json!({}),
         }
     }
@@ -87,6 +105,14 @@ impl Figure {
     #[must_use]
     pub fn met_in_full(self, met: bool) -> Self {
         if SMOKE_RUN { self } else { self.met(met) }
+    }
+
+    /// Sets the floor, which tells whether `target` can be reached. Both have the figure's unit.
+    #[must_use]
+    pub fn floor(mut self, target: f64, floor: f64, is: &'static str) -> Self {
+        let [value, target] = [floor, target].map(rounded);
+        self.floor = Some(Floor { value, is, target });
+        self
     }
 
     /// Adds the parameters of the measurement.
@@ -134,6 +160,7 @@ fn rounded(value: f64) -> f64 {
 /// The figures of one bench.
 #[derive(Debug)]
 pub struct Report {
+    bench: String,
     /// Goals asked for; empty for all.
     goals: Vec<String>,
     common: Map<String, Value>,
@@ -144,8 +171,9 @@ impl Report {
     /// Takes the goals from the command line, where they follow the name of the bench.
     pub fn start() -> Self {
         // cargo adds `--bench`.
-        let arguments = env::args().skip(1).filter(|arg| !arg.starts_with('-'));
-        let goals = arguments.skip(1).collect();
+        let mut arguments = env::args().skip(1).filter(|arg| !arg.starts_with('-'));
+        let bench = arguments.next().unwrap_or_default();
+        let goals = arguments.collect();
         let profile = if cfg!(debug_assertions) {
             "debug"
         } else {
@@ -156,7 +184,11 @@ impl Report {
         if slow::injected() {
             common.insert("slow".to_owned(), json!(true));
         }
+        if let Ok(run) = env::var("MUSTER_BENCH_RUN") {
+            common.insert("run".to_owned(), json!(run));
+        }
         Self {
+            bench,
             goals,
             common,
             figures: Vec::new(),
@@ -168,7 +200,11 @@ impl Report {
         if !self.goals.is_empty() && !self.goals.iter().any(|goal| goal == figure.goal) {
             return;
         }
-        let figure = figure.params(Value::Object(self.common.clone()));
+        let figure = Figure {
+            bench: self.bench.clone(),
+            gate: gates::passes(&figure.name, figure.value, figure.ratio),
+            ..figure.params(Value::Object(self.common.clone()))
+        };
         match serde_json::to_string(&figure) {
             Ok(line) => println!("{line}"),
             Err(error) => eprintln!("{figure:?}: {error}"),

@@ -1,24 +1,30 @@
 //! A hub with its actors and one replica set over N clusters, in this process.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use actix::Addr;
 use anyhow::{Context, Result};
 use futures::StreamExt;
-use kube::api::{ListParams, PostParams, WatchEvent, WatchParams};
+use kube::api::{ListParams, Patch, PatchParams, PostParams, WatchEvent, WatchParams};
+use kube::runtime::{WatchStreamExt, watcher};
 use kube::{Api, Client, ResourceExt};
 use muster_agent::{AgentDeps, AgentSettings};
+use muster_api::conditions;
 use muster_api::placement::Placement;
 use muster_api::replicaset::{AggregatedValue, ManifestWorkReplicaSet};
 use muster_api::work::ManifestWork;
 use muster_apiserver::ApiServer;
-use muster_hub::{HubDeps, HubSettings, PlacementResolver, ReplicaSets, register_cluster};
+use muster_hub::{
+    HubDeps, HubSettings, PlacementResolver, ReplicaSets, WorkSource, register_cluster,
+};
 use muster_runtime::supervision::{Health, Io, Registry};
 use serde_json::{Value, json};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::time::Instant;
 
+use super::events::{mqtt, source_session};
 use super::open_loop::Seen;
 use super::servers::{hub_api, until};
 
@@ -49,6 +55,12 @@ impl Hub {
         for index in 0..clusters {
             register_cluster(&client, &cluster(index), &[].into()).await?;
         }
+        Ok(Self::on(api))
+    }
+
+    /// Starts the actors of a hub on an existing API.
+    pub fn on(api: ApiServer) -> Self {
+        let client = api.client();
         let deps = HubDeps {
             client: client.clone(),
             io: Io::current(),
@@ -62,12 +74,18 @@ impl Hub {
             PlacementResolver::start(deps.clone()),
             ReplicaSets::start(deps.clone()),
         );
-        Ok(Self {
+        Self {
             api,
             client,
             deps,
             _actors: actors,
-        })
+        }
+    }
+
+    /// Sends the hub's works through a broker.
+    pub fn publish(&self, broker: &str) -> Result<Addr<WorkSource>> {
+        let (session, bus) = (source_session(self.client.clone())?, mqtt(broker, "hub")?);
+        Ok(WorkSource::start(self.deps.clone(), session, Arc::new(bus)))
     }
 
     /// Returns the dependencies of an agent in this process that reads its works from the hub's API.
@@ -138,6 +156,42 @@ pub async fn add_set(
     let sets: Api<ManifestWorkReplicaSet> = Api::namespaced(client.clone(), "default");
     sets.create(&PostParams::default(), &serde_json::from_value(set)?)
         .await?;
+    Ok(())
+}
+
+/// Waits until a set's state satisfies `is_done`.
+pub async fn until_set(
+    client: &Client,
+    name: &str,
+    is_done: impl Fn(&ManifestWorkReplicaSet) -> bool,
+) -> Result<()> {
+    let sets: Api<ManifestWorkReplicaSet> = Api::namespaced(client.clone(), "default");
+    let only = watcher::Config::default().fields(&format!("metadata.name={name}"));
+    let mut states = watcher(sets, only)
+        .default_backoff()
+        .applied_objects()
+        .boxed();
+    while let Some(set) = states.next().await {
+        if set.is_ok_and(|set| is_done(&set)) {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// Returns whether all clusters have a set's current template.
+pub fn is_rolled_out(set: &ManifestWorkReplicaSet) -> bool {
+    let all = set.status.as_ref().map(|status| &status.conditions[..]);
+    conditions::find(all.unwrap_or_default(), "PlacementRolledOut").is_some_and(|done| {
+        done.status == "True" && done.observed_generation == set.metadata.generation
+    })
+}
+
+/// Gives a set another template.
+pub async fn change_template(client: &Client, name: &str, template: &Value) -> Result<()> {
+    let sets: Api<ManifestWorkReplicaSet> = Api::namespaced(client.clone(), "default");
+    let patch = Patch::Merge(json!({"spec": {"manifestWorkTemplate": template}}));
+    sets.patch(name, &PatchParams::default(), &patch).await?;
     Ok(())
 }
 

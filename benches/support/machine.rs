@@ -51,15 +51,24 @@ pub fn cpu_each(count: usize, mut work: impl FnMut()) -> f64 {
 }
 
 fn status_kib(name: &str) -> std::io::Result<u64> {
-    let status = std::fs::read_to_string("/proc/self/status")?;
+    status_kib_of("self", name)
+}
+
+fn status_kib_of(process: &str, name: &str) -> std::io::Result<u64> {
+    let status = std::fs::read_to_string(format!("/proc/{process}/status"))?;
     let line = status.lines().find_map(|line| line.strip_prefix(name));
     line.and_then(|rest| rest.split_whitespace().next()?.parse().ok())
-        .ok_or_else(|| std::io::Error::other(format!("no {name} in /proc/self/status")))
+        .ok_or_else(|| std::io::Error::other(format!("no {name} in /proc/{process}/status")))
 }
 
 /// Returns the resident memory of this process in KiB. Linux only.
 pub fn resident_kib() -> std::io::Result<u64> {
     status_kib("VmRSS:")
+}
+
+/// Returns the resident memory of a process in KiB, without the pages of its program file.
+pub fn own_kib(pid: u32) -> std::io::Result<u64> {
+    status_kib_of(&pid.to_string(), "RssAnon:")
 }
 
 /// The most resident memory of this process in KiB since it began, or since [`forget_peak`].

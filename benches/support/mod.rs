@@ -9,14 +9,17 @@
 pub mod agent;
 pub mod api_load;
 pub mod api_process;
+pub mod bare_agent;
 pub mod bare_hub;
 pub mod bare_mqtt;
 pub mod event_side;
 pub mod events;
 pub mod figure;
 pub mod fixtures;
+pub mod gates;
 pub mod hub;
 pub mod idle;
+pub mod instant_agents;
 pub mod machine;
 pub mod open_loop;
 pub mod process;

@@ -79,6 +79,11 @@ impl Process {
     pub async fn command<T: DeserializeOwned>(&mut self, command: &str) -> Result<T> {
         let line = format!("{command}\n");
         self.commands.write_all(line.as_bytes()).await?;
+        self.answer().await
+    }
+
+    /// Waits for the next line that it prints.
+    pub async fn answer<T: DeserializeOwned>(&mut self) -> Result<T> {
         let answer = self.answers.next_line().await?;
         Ok(serde_json::from_str(&answer.context("the process ended")?)?)
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Client, Config};
-use muster_apiserver::{ApiServer, ConnectionLimits, ServeOptions, Serving, Storage};
+use muster_apiserver::{ApiServer, ConnectionLimits, Memory, ServeOptions, Serving, Storage};
 
 /// No bench takes longer; one that hangs ends here.
 const BENCH_LIMIT: Duration = Duration::from_secs(180);
@@ -37,7 +37,16 @@ pub fn block_on_for(limit: Duration, bench: impl Future<Output = Result<()>>) ->
 
 /// A hub's API, in memory.
 pub async fn hub_api() -> Result<ApiServer> {
-    let mut builder = ApiServer::builder().storage(Storage::Memory);
+    hub_api_in(Storage::Memory).await
+}
+
+/// A hub's API with room for a million works.
+pub async fn hub_api_in(storage: Storage) -> Result<ApiServer> {
+    let limits = Memory {
+        objects: 10 << 30,
+        ..Memory::DEFAULT_LIMITS
+    };
+    let mut builder = ApiServer::builder().storage(storage).memory_limits(limits);
     for crd in muster_api::crds::hub() {
         builder = builder.crd(crd);
     }

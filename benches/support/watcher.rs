@@ -24,7 +24,7 @@ use tokio::sync::watch;
 
 use super::agent::KUBECONFIGS;
 use super::process::{self, Process, Usage};
-use super::{fixtures, servers, slow};
+use super::{bare_agent, fixtures, servers, slow};
 
 /// The program's argument that makes it a watcher.
 pub const ARGUMENT: &str = "watcher";
@@ -50,13 +50,22 @@ pub enum Kind {
     Reflector,
     /// A watch request for each namespace and `serde_json` into a `Value`, nothing kept.
     Values,
+    /// See [`bare_agent::receive`].
+    Receive,
+    /// See [`bare_agent::relay`].
+    Relay,
+    /// See [`bare_agent::deliver`].
+    Deliver,
 }
 
 impl Kind {
-    const ALL: [(Self, &'static str); 3] = [
+    const ALL: [(Self, &'static str); 6] = [
         (Self::Muster, "muster"),
         (Self::Reflector, "reflector"),
         (Self::Values, "values"),
+        (Self::Receive, "receive"),
+        (Self::Relay, "relay"),
+        (Self::Deliver, "deliver"),
     ];
 }
 
@@ -76,13 +85,17 @@ pub fn run() -> Result<()> {
 }
 
 async fn serve_commands(kind: Kind, dir: &Path) -> Result<()> {
-    let [_, spoke] = KUBECONFIGS.map(|name| dir.join(name));
+    let [hub, spoke] = KUBECONFIGS.map(|name| dir.join(name));
     let client = servers::client(Kubeconfig::read_from(spoke)?).await?;
     let (seen, mut seen_so_far) = watch::channel(0);
+    let hub = async || servers::client(Kubeconfig::read_from(&hub)?).await;
     let mut observed = match kind {
         Kind::Muster => Observed::Muster(Muster::start(client)),
         Kind::Reflector => Observed::Reflector(client, Vec::new()),
         Kind::Values => Observed::Values(client),
+        Kind::Receive => Observed::Receive(client),
+        Kind::Relay => Observed::Relay(hub().await?, client),
+        Kind::Deliver => Observed::Deliver(hub().await?, client),
     };
     let mut commands = process::commands();
     while let Some(command) = commands.recv().await {
@@ -110,6 +123,10 @@ enum Observed {
     Muster(Muster),
     Reflector(Client, Vec<Store<DynamicObject>>),
     Values(Client),
+    Receive(Client),
+    /// With clients of the hub and of the cluster.
+    Relay(Client, Client),
+    Deliver(Client, Client),
 }
 
 impl Observed {
@@ -127,6 +144,13 @@ impl Observed {
                 Ok(())
             }
             Self::Values(client) => values(client.clone(), namespace, seen.clone()).await,
+            Self::Receive(spoke) => bare_agent::receive(spoke, namespace, seen.clone()).await,
+            Self::Relay(hub, spoke) => {
+                bare_agent::relay(hub.clone(), spoke, namespace, seen.clone()).await
+            }
+            Self::Deliver(hub, spoke) => {
+                bare_agent::deliver(hub, spoke.clone(), seen.clone()).await
+            }
         }
     }
 }
@@ -255,7 +279,7 @@ impl Watcher {
             .await
     }
 
-    /// Waits until it has seen so manymore states of objects.
+    /// Waits until it has seen so many more states of objects.
     pub async fn sees(&mut self, more: usize) -> Result<Usage> {
         self.seen += more;
         self.process.command(&format!("seen {}", self.seen)).await

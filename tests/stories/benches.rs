@@ -92,6 +92,16 @@ async fn every_bench_has_its_figures(_: Arc<Servers>) -> Result<()> {
             "{figure}"
         );
     }
+    // The command itself has failed if a gate was missed.
+    let gates = std::fs::read_to_string(root().join("benches/gates.txt"))?;
+    for (_, name) in gates.lines().filter_map(|line| line.split_once(" | ")) {
+        let has_passed = |figure: &Value| figure["figure"] == name && figure["gate"] == true;
+        ensure!(
+            reported.iter().any(has_passed),
+            "no figure for the gate {name:?}"
+        );
+    }
+    types("benches/run --check").await?;
     let reported = figures(&types(&some).await?)?;
     ensure!(
         goals(&reported) == BTreeSet::from(["P4", "P7"]),
@@ -104,6 +114,12 @@ async fn every_bench_has_its_figures(_: Arc<Servers>) -> Result<()> {
 async fn no_figure_meets_its_goal_when_all_is_slow(_: Arc<Servers>) -> Result<()> {
     let [.., slow] = lines()?;
     let mut reported = figures(&types(&slow).await?)?;
+    let gated = reported.iter().filter(|figure| figure["gate"] == false);
+    let gated = goals(&gated.cloned().collect::<Vec<_>>()).len();
+    ensure!(
+        gated >= 8,
+        "the delay has tripped the gates of only {gated} goals"
+    );
     // The command itself has checked that no figure meets its goal.
     reported.retain(|figure| figure["met"] == false);
     let wanted = BTreeSet::from(["P1", "P3", "P4", "P6", "P7", "P8", "P13", "P14", "RULES"]);

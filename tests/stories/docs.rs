@@ -162,7 +162,10 @@ async fn the_readme_can_be_followed(servers: Arc<Servers>) -> Result<()> {
     let fleet = Fleet::on(&world, "").await?;
     let settings = fleet.settings().display().to_string();
     let shell = Shell::new(&dir, &world.kubectl()?, &dir.join("hub.kubeconfig"))?
-        .with("cargo run -- demo", "muster demo --once")
+        .with(
+            "cargo run --no-default-features --features demo -- demo",
+            "muster demo --once",
+        )
         .with("--config FILE", &format!("--config {settings}"));
     let readme = |heading| section("README.md", heading);
     let guide = |heading| section("docs/getting-started.md", heading);

@@ -1,0 +1,81 @@
+//! START, P12: the time of the quick start's first build, and the size of the edge agent.
+//!
+//! Each build takes minutes, so the quick form only counts their crates.
+
+use std::collections::BTreeSet;
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+
+use crate::support::figure::{Figure, Report};
+use crate::support::machine::monotonic;
+use crate::support::size::SMOKE_RUN;
+
+/// The features of the two builds, as the README gives them.
+const DEMO: &str = "--no-default-features --features demo";
+const EDGE: &str = "--no-default-features";
+
+/// The goals.
+const MAX_BUILD: Duration = Duration::from_secs(120);
+const MAX_EDGE_MB: f64 = 20.0;
+
+#[allow(clippy::cast_precision_loss, reason = "all counts are far below 2^52")]
+pub(crate) fn run() -> Result<()> {
+    let mut report = Report::start();
+    let all = crates("")? as f64;
+    for (goal, name, features) in [
+        ("START", "the quick start", DEMO),
+        ("P12", "the edge agent", EDGE),
+    ] {
+        let figure = Figure::new(
+            goal,
+            format!("crates in {name}"),
+            crates(features)? as f64,
+            "crates",
+        );
+        report.add(figure.below(all, "with all features"));
+    }
+    if SMOKE_RUN {
+        return Ok(());
+    }
+    let dir = tempfile::tempdir()?;
+    let target = format!("--target-dir {}", dir.path().display());
+    let started = monotonic();
+    cargo(&format!("build {DEMO} {target}"))?;
+    let took = monotonic().saturating_sub(started);
+    let name = "first build of the quick start, with its crates downloaded";
+    report.add(Figure::new("START", name, took.as_secs_f64(), "s").met(took <= MAX_BUILD));
+    cargo(&format!("run {DEMO} {target} -- demo --once"))?;
+
+    cargo(&format!("build --profile edge {EDGE} --target-dir target"))?;
+    let size = std::fs::metadata("target/edge/muster")?.len() as f64 / 1e6;
+    let figure = Figure::new("P12", "size of the edge agent", size, "MB");
+    report.add(
+        figure
+            .below(90.0, "OCM work agent, stripped, recorded")
+            .met(size <= MAX_EDGE_MB),
+    );
+    Ok(())
+}
+
+fn crates(features: &str) -> Result<usize> {
+    let tree = cargo(&format!(
+        "tree -p muster --edges normal,build --prefix none {features}"
+    ))?;
+    let names = tree.lines().map(|line| line.trim_end_matches(" (*)"));
+    Ok(names.collect::<BTreeSet<_>>().len())
+}
+
+fn cargo(arguments: &str) -> Result<String> {
+    let output = Command::new("cargo")
+        .arg("--locked")
+        .args(arguments.split_whitespace())
+        .output()?;
+    ensure!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+    Ok(String::from_utf8(output.stdout)?)
+}

@@ -1,0 +1,248 @@
+//! P14: the top of the scale, from 10,000 to a million works in one process.
+//!
+//! Ten replica sets select all clusters. The hub runs in a process of its own with durable storage,
+//! together with a fake agent for all clusters. It is then restarted after a status has changed, and
+//! must show that status.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail};
+use futures::{StreamExt, TryStreamExt, stream};
+use kube::api::ListParams;
+use kube::{Api, Client, ResourceExt};
+use muster_api::replicaset::ManifestWorkReplicaSet;
+use muster_api::work::RawManifestWork;
+use muster_apiserver::Storage;
+use muster_hub::register_cluster;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use crate::support::bare_hub::VALUE;
+use crate::support::figure::{Figure, Report};
+use crate::support::hub::{self, Hub, SET, cluster};
+use crate::support::instant_agents::{self, CONCURRENCY, InstantAgents};
+use crate::support::process::Process;
+use crate::support::rounds::exponent;
+use crate::support::size::sized;
+use crate::support::{fixtures, machine, servers, slow};
+
+/// The program's argument that makes it the hub.
+pub(crate) const HUB: &str = "scale_hub";
+
+const SETS: usize = sized(10, 2);
+const CLUSTERS: [usize; 3] = [sized(1_000, 10), sized(10_000, 30), sized(100_000, 90)];
+const LIMIT: Duration = Duration::from_secs(3600);
+const STEPS: [&str; 5] = [
+    "registering the clusters",
+    "the first rollout of all sets",
+    "a new status from every cluster",
+    "a changed template",
+    "a restart",
+];
+
+/// The goals: growth, the restart at the middle size, and memory at the largest.
+const MAX_EXPONENT: f64 = 1.05;
+const MAX_RESTART_SECONDS: f64 = 3.0;
+const MAX_RESTART_MB: f64 = 400.0;
+const MAX_MB: f64 = 12.0 * 1073.7;
+
+/// The cost of one step.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+struct Cost {
+    seconds: f64,
+    cpu_seconds: f64,
+    /// The most memory of the process so far.
+    peak_mb: f64,
+}
+
+#[allow(clippy::cast_precision_loss, reason = "a million at most")]
+pub(crate) fn run() -> Result<()> {
+    servers::block_on_for(LIMIT, async {
+        let mut report = Report::start();
+        let mut sizes = Vec::new();
+        for clusters in CLUSTERS {
+            let dir = tempfile::tempdir()?;
+            let file = dir.path().join("hub.redb");
+            let mut costs: Vec<Cost> = Vec::new();
+            for phase in ["fill", "restart"] {
+                let mut hub =
+                    Process::start(&[HUB, phase, &file.to_string_lossy(), &clusters.to_string()])?;
+                costs.extend(hub.answer::<Vec<Cost>>().await?);
+                hub.kill().await?;
+            }
+            add_size(&mut report, clusters, &costs);
+            sizes.push(((clusters * SETS) as f64, costs));
+        }
+        let mut add_growth = |what: &str, of: &dyn Fn(&[Cost]) -> f64| {
+            let points: Vec<_> = sizes
+                .iter()
+                .map(|(works, costs)| (*works, of(costs)))
+                .collect();
+            let growth = exponent(&points);
+            let figure = Figure::new("P14", format!("growth of {what}"), growth, "exponent");
+            report.add(
+                figure
+                    .met_in_full(growth <= MAX_EXPONENT)
+                    .params(json!({"by_works": points})),
+            );
+        };
+        for (step, name) in STEPS.into_iter().enumerate() {
+            add_growth(&format!("the CPU time of {name}"), &|costs| {
+                costs[step].cpu_seconds
+            });
+        }
+        add_growth("the peak memory", &peak_mb);
+        Ok(())
+    })
+}
+
+fn peak_mb(costs: &[Cost]) -> f64 {
+    costs.iter().map(|cost| cost.peak_mb).fold(0.0, f64::max)
+}
+
+fn add_size(report: &mut Report, clusters: usize, costs: &[Cost]) {
+    let size = format!("{} works in {clusters} clusters", clusters * SETS);
+    for (step, cost) in STEPS.into_iter().zip(costs) {
+        let figure = Figure::new("P14", format!("{step}, {size}"), cost.seconds, "s");
+        let figure = figure.params(json!({"cpu_s": cost.cpu_seconds, "peak_mb": cost.peak_mb}));
+        if step != STEPS[4] || clusters != CLUSTERS[1] {
+            report.add(figure);
+            continue;
+        }
+        report.add(figure.met_in_full(cost.seconds <= MAX_RESTART_SECONDS));
+        let name = format!("peak memory of {step}, {size}");
+        let figure = Figure::new("P14", name, cost.peak_mb, "MB");
+        report.add(figure.met_in_full(cost.peak_mb <= MAX_RESTART_MB));
+    }
+    let figure = Figure::new("P14", format!("peak memory, {size}"), peak_mb(costs), "MB");
+    report.add(if clusters == CLUSTERS[2] {
+        figure.met_in_full(peak_mb(costs) <= MAX_MB)
+    } else {
+        figure
+    });
+}
+
+/// Runs `scale_hub fill|restart FILE CLUSTERS`, and prints the cost of each step.
+pub(crate) fn run_hub() -> Result<()> {
+    let arguments: Vec<_> = std::env::args()
+        .skip_while(|arg| arg != HUB)
+        .skip(1)
+        .collect();
+    let [phase, file, clusters] = &arguments[..] else {
+        bail!("unexpected arguments: {arguments:?}");
+    };
+    let (storage, clusters) = (Storage::Redb(PathBuf::from(file)), clusters.parse()?);
+    servers::block_on_for(LIMIT, async {
+        let costs = if phase == "fill" {
+            Box::pin(fill(storage, clusters)).await?
+        } else {
+            vec![measure(Box::pin(restart(storage, clusters))).await?]
+        };
+        println!("{}", serde_json::to_string(&costs)?);
+        // The parent kills it, which is faster than freeing everything.
+        std::future::pending().await
+    })
+}
+
+#[allow(clippy::cast_precision_loss, reason = "no machine has that much")]
+async fn measure(step: impl Future<Output = Result<()>>) -> Result<Cost> {
+    let (started, cpu) = (Instant::now(), machine::process_cpu());
+    step.await?;
+    slow::spin(Duration::from_millis(100));
+    Ok(Cost {
+        seconds: started.elapsed().as_secs_f64(),
+        cpu_seconds: machine::process_cpu().saturating_sub(cpu).as_secs_f64(),
+        peak_mb: machine::peak_kib()? as f64 * 1.024e-3,
+    })
+}
+
+fn status(generation: i64) -> Value {
+    json!({"status": fixtures::event_status(generation)})
+}
+
+/// The status of the first generation with another number of ready replicas.
+fn status_with(ready: i64) -> Value {
+    let mut status = status(1);
+    let values =
+        &mut status["status"]["resourceStatus"]["manifests"][0]["statusFeedback"]["values"];
+    values[0]["fieldValue"]["integer"] = json!(ready);
+    status
+}
+
+fn shows(set: &ManifestWorkReplicaSet, sum: usize) -> bool {
+    let objects = set.status.iter().flat_map(|status| &status.feedback);
+    let mut values = objects.flat_map(|object| &object.values);
+    values.any(|value| value.name == VALUE && value.sum == sum.try_into().ok())
+}
+
+/// Runs a task for each cluster.
+async fn for_each_cluster<F>(clusters: usize, task: impl Fn(String) -> F) -> Result<()>
+where
+    F: Future<Output = Result<()>> + Send + 'static,
+{
+    let tasks = (0..clusters).map(|index| tokio::spawn(task(cluster(index))));
+    let results = stream::iter(tasks).buffer_unordered(CONCURRENCY);
+    results.map(|result| result?).try_collect().await
+}
+
+/// Returns the name of the first set's works.
+async fn work_name(client: &Client) -> Result<String> {
+    let works: Api<RawManifestWork> = Api::namespaced(client.clone(), &cluster(0));
+    let works = works.list(&ListParams::default()).await?;
+    let mut names = works.iter().map(ResourceExt::name_any);
+    names
+        .find(|name| name.starts_with(SET))
+        .context("the set has no work")
+}
+
+async fn fill(storage: Storage, clusters: usize) -> Result<Vec<Cost>> {
+    let hub = Hub::on(servers::hub_api_in(storage).await?);
+    let client = &hub.client;
+    let _agents = InstantAgents::start(client.clone(), status);
+    let register = for_each_cluster(clusters, |cluster| {
+        let client = client.clone();
+        async move { Ok(register_cluster(&client, &cluster, &[].into()).await?) }
+    });
+    let mut costs = vec![measure(register).await?];
+
+    let template = |name: &str| fixtures::work_spec_of(name, "default", 1);
+    let first_rollout = async {
+        hub::create_set(client, &template(SET)).await?;
+        hub::until_set(client, SET, |set| shows(set, 3 * clusters)).await?;
+        for name in (1..SETS).map(|number| format!("other-{number}")) {
+            hub::add_set(client, &name, &template(&name), &json!({"type": "All"})).await?;
+            hub::until_set(client, &name, |set| shows(set, 3 * clusters)).await?;
+        }
+        Ok(())
+    };
+    costs.push(measure(first_rollout).await?);
+
+    let name = work_name(client).await?;
+    let wave = async {
+        for_each_cluster(clusters, |cluster| {
+            let (client, name) = (client.clone(), name.clone());
+            async move { instant_agents::report(client, &cluster, &name, &status_with(2)).await }
+        })
+        .await?;
+        hub::until_set(client, SET, |set| shows(set, 2 * clusters)).await
+    };
+    costs.push(measure(wave).await?);
+
+    let change = async {
+        hub::change_template(client, "other-1", &template("changed")).await?;
+        hub::until_set(client, "other-1", hub::is_rolled_out).await
+    };
+    costs.push(measure(change).await?);
+    Ok(costs)
+}
+
+async fn restart(storage: Storage, clusters: usize) -> Result<()> {
+    let api = servers::hub_api_in(storage).await?;
+    let name = work_name(&api.client()).await?;
+    // The stored status of the set is now out of date.
+    instant_agents::report(api.client(), &cluster(0), &name, &status_with(3)).await?;
+    let hub = Hub::on(api);
+    hub::until_set(&hub.client, SET, |set| shows(set, 2 * clusters + 1)).await
+}

@@ -1,0 +1,102 @@
+//! START, P12: how soon the `muster` program is a ready hub, and how much memory it takes as an
+//! agent without works.
+
+use std::net::TcpListener;
+use std::process::Stdio;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::process::{Child, Command};
+use tokio::time::{Instant, sleep};
+
+use crate::support::agent::{CLUSTER, KUBECONFIGS, Servers};
+use crate::support::figure::{Figure, Report};
+use crate::support::machine::{millis, own_kib};
+use crate::support::rounds::median;
+use crate::support::size::{lasting, sized};
+use crate::support::{servers, slow};
+
+const PROGRAM: &str = env!("CARGO_BIN_EXE_muster");
+const ROUNDS: usize = sized(15, 1);
+const SETTLE: Duration = lasting(3_000, 100);
+
+/// The goals.
+const MAX_START_MILLIS: f64 = 20.0;
+const MAX_AGENT_MB: f64 = 8.0;
+
+#[allow(clippy::cast_precision_loss, reason = "memory of a process")]
+pub(crate) fn run() -> Result<()> {
+    servers::block_on(async {
+        let mut report = Report::start();
+        let mut starts = [Vec::new(), Vec::new()];
+        for _ in 0..ROUNDS {
+            let dir = tempfile::tempdir()?;
+            let data = format!("hub.data_dir={}", dir.path().display());
+            for (starts, more) in starts.iter_mut().zip([&[][..], &["--set", &data]]) {
+                let started = Instant::now();
+                slow::spin(Duration::from_millis(100));
+                let mut hub =
+                    ready(&[&["hub", "--set", "hub.listen=127.0.0.1:0"], more].concat()).await?;
+                starts.push(millis(started.elapsed()));
+                hub.kill().await?;
+            }
+        }
+        let [in_memory, durable] = starts.map(|starts| median(&starts));
+        let figure = Figure::new("START", "start of a hub, until ready", in_memory, "ms");
+        report.add(figure.met(in_memory <= MAX_START_MILLIS));
+        report.add(Figure::new(
+            "START",
+            "the same with a new data directory",
+            durable,
+            "ms",
+        ));
+
+        let servers = Servers::start(servers::spoke_api().await?).await?;
+        let [hub, spoke] = KUBECONFIGS.map(|name| servers.dir().join(name).display().to_string());
+        let agent = ready(&[
+            "agent",
+            "--spoke-cluster-name",
+            CLUSTER,
+            "--hub-kubeconfig",
+            &hub,
+            "--spoke-kubeconfig",
+            &spoke,
+        ])
+        .await?;
+        sleep(SETTLE).await;
+        let own = own_kib(agent.id().context("the agent has ended")?)? as f64 * 1.024e-3;
+        let name = "memory of a lone agent, without the pages of its program file";
+        report.add(Figure::new("P12", name, own, "MB").met_in_full(own <= MAX_AGENT_MB));
+        Ok(())
+    })
+}
+
+/// Starts the program and waits until it is ready.
+async fn ready(arguments: &[&str]) -> Result<Child> {
+    let address = TcpListener::bind("127.0.0.1:0")?.local_addr()?;
+    let mut child = Command::new(PROGRAM)
+        .args(arguments)
+        .args(["--set", &format!("telemetry.listen={address}")])
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        .kill_on_drop(true)
+        .spawn()?;
+    let probe = async || {
+        let mut stream = TcpStream::connect(address).await?;
+        stream
+            .write_all(b"GET /readyz HTTP/1.0\r\nHost: localhost\r\n\r\n")
+            .await?;
+        let mut status = [0; 12];
+        stream.read_exact(&mut status).await?;
+        std::io::Result::Ok(status.ends_with(b" 200"))
+    };
+    while !probe().await.unwrap_or(false) {
+        if let Some(status) = child.try_wait()? {
+            anyhow::bail!("muster {arguments:?} ended with {status}");
+        }
+        sleep(Duration::from_micros(100)).await;
+    }
+    Ok(child)
+}

@@ -1,0 +1,74 @@
+//! Stands in for the agents of all clusters, and reports every work as available at once.
+
+use anyhow::Result;
+use futures::StreamExt;
+use kube::api::{Patch, PatchParams};
+use kube::runtime::{WatchStreamExt, watcher};
+use kube::{Api, Client, ResourceExt};
+use muster_api::work::RawManifestWork;
+use serde_json::Value;
+use tokio::sync::watch;
+use tokio_util::task::AbortOnDropHandle;
+
+/// Writes in flight at a time: as many as one set has.
+pub const CONCURRENCY: usize = 32;
+
+/// The agents. They stop when this is dropped.
+pub struct InstantAgents {
+    written: watch::Receiver<usize>,
+    _task: AbortOnDropHandle<()>,
+}
+
+impl InstantAgents {
+    /// Answers each generation of each work with the merge patch that `status` makes for it.
+    pub fn start(client: Client, status: fn(i64) -> Value) -> Self {
+        let (count, written) = watch::channel(0);
+        let works: Api<RawManifestWork> = Api::all(client.clone());
+        let works = watcher(works, watcher::Config::default())
+            .default_backoff()
+            .applied_objects();
+        let unanswered =
+            works.filter_map(|work| std::future::ready(work.ok().filter(is_unanswered)));
+        let task = unanswered.for_each_concurrent(CONCURRENCY, move |work| {
+            let (client, count) = (client.clone(), count.clone());
+            // Each in a task of its own, as the hub's writes are.
+            let answer = tokio::spawn(async move {
+                let cluster = work.namespace().unwrap_or_default();
+                let patch = status(work.metadata.generation.unwrap_or_default());
+                match report(client, &cluster, &work.name_any(), &patch).await {
+                    Ok(()) => count.send_modify(|count| *count += 1),
+                    Err(error) => eprintln!("{cluster}: {error}"),
+                }
+            });
+            async move { drop(answer.await) }
+        });
+        let _task = AbortOnDropHandle::new(tokio::spawn(task));
+        Self { written, _task }
+    }
+
+    /// Returns how many statuses they have written.
+    pub fn written(&self) -> usize {
+        *self.written.borrow()
+    }
+
+    /// Waits until they have written this many statuses.
+    pub async fn have_written(&mut self, count: usize) -> Result<()> {
+        self.written.wait_for(|written| *written >= count).await?;
+        Ok(())
+    }
+}
+
+fn is_unanswered(work: &RawManifestWork) -> bool {
+    let generation = work.metadata.generation.unwrap_or_default();
+    let status = work.status.as_ref().map_or("", |status| status.get());
+    !status.contains(&format!("\"observedGeneration\":{generation},"))
+}
+
+/// Patches the status of a work.
+pub async fn report(client: Client, cluster: &str, name: &str, patch: &Value) -> Result<()> {
+    let works: Api<RawManifestWork> = Api::namespaced(client, cluster);
+    works
+        .patch_status(name, &PatchParams::default(), &Patch::Merge(patch))
+        .await?;
+    Ok(())
+}
