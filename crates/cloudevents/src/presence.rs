@@ -152,11 +152,13 @@ mod tests {
             let event = sent.event(Stamp::now(), "hub");
             assert_eq!(SourcePresence::read(&event), Ok(Some(sent)));
             assert_eq!(Presence::read(&event).unwrap(), None);
-            let malformed = Event {
-                kind: "x".to_owned(),
-                ..event
+            let of_type = |kind: &str| Event {
+                kind: kind.to_owned(),
+                ..event.clone()
             };
-            assert!(SourcePresence::read(&malformed).is_err());
+            assert!(SourcePresence::read(&of_type("dev.muster.x")).is_err());
+            // The protocol rejects other malformed types next.
+            assert_eq!(SourcePresence::read(&of_type("x")), Ok(None));
         }
     }
 

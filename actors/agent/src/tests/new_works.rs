@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::*;
 
-#[tokio::test(start_paused = true)]
+#[actix::test]
 async fn a_new_work_takes_two_requests_and_one_for_each_manifest() {
     let world = AgentFixture::start().await;
     world
@@ -26,7 +26,7 @@ async fn a_new_work_takes_two_requests_and_one_for_each_manifest() {
     world.end().await;
 }
 
-#[tokio::test(start_paused = true)]
+#[actix::test]
 async fn an_existing_object_is_applied_even_if_creating_it_is_forbidden() {
     let world = AgentFixture::start().await;
     world

@@ -5,10 +5,24 @@ use std::collections::HashSet;
 use muster_api::work::{FeedbackValue, FieldValue};
 
 use super::error::ValueError;
-use super::{Feedback, MAX_VALUE_BYTES};
+
+/// Maximum total size of a manifest's values. The API server cannot store a work larger than 1.5
+/// MB.
+pub const MAX_VALUE_BYTES: usize = 1 << 20;
 
 /// So many values are searched for a name one by one, which needs no allocation.
 const FEW: usize = 16;
+
+/// The result of evaluating a plan against an object.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Feedback {
+    /// The values in rule order, with unique names.
+    pub values: Vec<FeedbackValue>,
+    /// Error messages in rule order, without duplicates.
+    pub errors: Vec<String>,
+    /// Human-readable notes about the values and how they are collected.
+    pub notes: Vec<String>,
+}
 
 /// Keeps names and errors unique, and the values within their size limit.
 #[derive(Default)]

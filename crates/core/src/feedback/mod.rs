@@ -27,7 +27,7 @@ use muster_api::constants::{
     NO_STATUS_FEEDBACK_SYNCED, STATUS_FEEDBACK_SYNC_FAILED, STATUS_FEEDBACK_SYNCED,
     STATUS_FEEDBACK_SYNCED_REASON,
 };
-use muster_api::work::{FeedBackType, FeedbackRule, FeedbackValue, FieldValue, ManifestCondition};
+use muster_api::work::{FeedBackType, FeedbackRule, FieldValue, ManifestCondition};
 use muster_apimachinery::go_format::{NotExact, Numeric, write_exact_json};
 use muster_apimachinery::jsonpath::{Found, MAX_VISITS, Matches, Scalar, scan};
 use serde_json::Value;
@@ -37,6 +37,7 @@ use crate::conditions::{self, Status};
 use crate::manifest::Gvk;
 use crate::recent::Recent;
 use collector::{Collector, total_size_exceeded};
+pub use collector::{Feedback, MAX_VALUE_BYTES};
 use error::ValueError;
 pub use refused::RefusedValues;
 use secret::SecretGuard;
@@ -46,10 +47,6 @@ use value_query::ValueQuery;
 /// Maximum number of values that all paths of a manifest may visit in one object, about 40 ms of
 /// work. Any remaining paths report errors.
 pub const MAX_PLAN_VISITS: usize = 2 * MAX_VISITS;
-
-/// Maximum total size of a manifest's values. The API server cannot store a work larger than 1.5
-/// MB.
-pub const MAX_VALUE_BYTES: usize = 1 << 20;
 
 /// The feedback rules of a manifest, compiled.
 #[derive(Debug, Clone, Default)]
@@ -83,17 +80,6 @@ impl Default for FeedbackLimits {
             max_json_raw_bytes: 1024,
         }
     }
-}
-
-/// The result of evaluating a plan against an object.
-#[derive(Debug, Clone, Default, PartialEq)]
-pub struct Feedback {
-    /// The values in rule order, with unique names.
-    pub values: Vec<FeedbackValue>,
-    /// Error messages in rule order, without duplicates.
-    pub errors: Vec<String>,
-    /// Human-readable notes about the values and how they are collected.
-    pub notes: Vec<String>,
 }
 
 impl FeedbackPlan {

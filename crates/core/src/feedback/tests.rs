@@ -1,6 +1,8 @@
 use jiff::Timestamp;
 use serde_json::json;
 
+use muster_api::work::FeedbackValue;
+
 use super::*;
 
 fn paths(paths: &[(&str, &str)]) -> FeedbackPlan {
