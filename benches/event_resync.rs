@@ -167,7 +167,7 @@ impl Pair {
         match meanwhile {
             Meanwhile::Changes => _ = self.hub.command(&format!("change {CHANGED}")).await?,
             Meanwhile::Statuses(number) => {
-                _ = self.agent.command(&format!("report {number}")).await?
+                _ = self.agent.command(&format!("report {number}")).await?;
             }
             Meanwhile::Nothing | Meanwhile::NewAgent => {}
         }

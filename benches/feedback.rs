@@ -69,7 +69,7 @@ pub(crate) fn run() -> Result<()> {
     let mut results = Vec::new();
     for _ in 0..ROUNDS {
         floors.push(cpu_each(EVALUATIONS, || {
-            drop(black_box((skip(), values.clone())))
+            drop(black_box((skip(), values.clone())));
         }));
         results.push(cpu_each(EVALUATIONS, || drop(black_box(values.clone()))));
         from_bytes.push(cpu_each(EVALUATIONS, || {

@@ -82,7 +82,7 @@ pub(crate) fn run() -> Result<()> {
     servers::block_on_for(LIMIT, async {
         let mut report = Report::start();
         for strategy in [Strategy::All, Strategy::Progressive] {
-            let mut changes = Vec::new();
+            let mut points = Vec::new();
             for (clusters, rounds) in SIZES {
                 let [mut new, mut changed] = [Vec::new(), Vec::new()];
                 for _ in 0..rounds {
@@ -94,13 +94,13 @@ pub(crate) fn run() -> Result<()> {
                 add_figures(&mut report, strategy, clusters, "new", &new);
                 let millis = add_figures(&mut report, strategy, clusters, "changed", &changed);
                 #[allow(clippy::cast_precision_loss, reason = "at most 10,000")]
-                changes.push((clusters as f64, millis));
+                points.push((clusters as f64, millis));
             }
             let what = format!(
                 "growth of the time of a change over clusters, {}",
                 strategy.name()
             );
-            let value = exponent(&changes);
+            let value = exponent(&points);
             report.add(
                 Figure::new("P5", what, value, "")
                     .met_in_full(value <= MAX_EXPONENT)

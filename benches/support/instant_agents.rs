@@ -42,8 +42,10 @@ impl InstantAgents {
             });
             async move { drop(answer.await) }
         });
-        let _task = AbortOnDropHandle::new(tokio::spawn(task));
-        Self { written, _task }
+        Self {
+            written,
+            _task: AbortOnDropHandle::new(tokio::spawn(task)),
+        }
     }
 
     /// Returns how many statuses they have written.

@@ -43,8 +43,8 @@ impl<'de, T: Deserialize<'de>, const N: usize> Visitor<'de> for Fields<T, N> {
         while let Some(Key(key)) = map.next_key()? {
             let mut names = self.names.iter();
             if let Some(at) = names.position(|name| name.eq_ignore_ascii_case(&key)) {
-                let named = |error| A::Error::custom(format!("{}: {error}", self.names[at]));
-                self.values[at] = Some(map.next_value().map_err(named)?);
+                let in_field = |error| A::Error::custom(format!("{}: {error}", self.names[at]));
+                self.values[at] = Some(map.next_value().map_err(in_field)?);
             } else {
                 map.next_value::<IgnoredAny>()?;
             }

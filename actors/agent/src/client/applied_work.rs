@@ -67,22 +67,15 @@ pub(crate) async fn ensure(
         agent_id: identity.agent_id.clone(),
         manifest_work_name: work.name.to_string(),
     };
-    let existing = if unseen {
-        None
-    } else {
-        get(spoke, &name).await?
-    };
-    let existing = match existing {
-        Some(record) => record,
-        None => {
-            let mut record = AppliedManifestWork::new(&name, spec.clone());
-            record.metadata.labels = Some((*work.labels).clone());
-            record.metadata.finalizers = Some(vec![APPLIED_MANIFEST_WORK_FINALIZER.to_owned()]);
-            match spoke.create(target(&name), &record).await {
-                Err(error) if error.is_already_exists() => get(spoke, &name).await?.ok_or(error)?,
-                created => return Ok((created?, true)),
-            }
-        }
+    if !unseen && let Some(existing) = get(spoke, &name).await? {
+        return Ok((update(spoke, existing, &spec, work).await?, false));
+    }
+    let mut record = AppliedManifestWork::new(&name, spec.clone());
+    record.metadata.labels = Some((*work.labels).clone());
+    record.metadata.finalizers = Some(vec![APPLIED_MANIFEST_WORK_FINALIZER.to_owned()]);
+    let existing = match spoke.create(target(&name), &record).await {
+        Err(error) if error.is_already_exists() => get(spoke, &name).await?.ok_or(error)?,
+        created => return Ok((created?, true)),
     };
     Ok((update(spoke, existing, &spec, work).await?, false))
 }

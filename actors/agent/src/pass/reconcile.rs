@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use muster_api::conditions as read;
 use muster_api::constants::{WORK_APPLIED, WORK_AVAILABLE, WORK_COMPLETE, WORK_PROGRESSING};
 use muster_api::work::{
@@ -178,11 +179,7 @@ async fn apply_and_report(
         settings: settings_for(&work, env.settings()),
         memory,
         requeue: RequeueReasons::default(),
-        complete: read::is_true(&before.conditions, WORK_COMPLETE)
-            && spec
-                .manifest_configs
-                .iter()
-                .any(|config| completes(&config.condition_rules)),
+        complete: is_complete(spec, &before.conditions),
         executor: spec.executor.as_ref().map(Executor::from_spec),
         expects_new_objects: is_new,
         lost: None,
@@ -251,6 +248,13 @@ async fn apply_and_report(
         outcome.settled_at = Some(reads);
     }
     outcome
+}
+
+/// Returns whether a work has completed, and still has a rule that can complete it.
+fn is_complete(spec: &ManifestWorkSpec, conditions: &[Condition]) -> bool {
+    let mut configs = spec.manifest_configs.iter();
+    read::is_true(conditions, WORK_COMPLETE)
+        && configs.any(|config| completes(&config.condition_rules))
 }
 
 /// Returns whether a work depends on more than its objects and its record.

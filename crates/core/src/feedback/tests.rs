@@ -1,7 +1,6 @@
 use jiff::Timestamp;
-use serde_json::json;
-
 use muster_api::work::FeedbackValue;
+use serde_json::json;
 
 use super::*;
 
