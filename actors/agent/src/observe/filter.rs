@@ -72,6 +72,8 @@ impl ObjectFilter for FeedbackFilter {
             _ if plan.is_empty() => (hash_of_values(&Feedback::default()), None),
             _ => {
                 let feedback = match &parts.fields[..] {
+                    // List items lack these, so they must be filled in.
+                    _ if wanted("kind") || wanted("apiVersion") => None,
                     [(name, status)] if name == "status" => {
                         plan.scan(&[r#"{"status":"#, status.get(), "}"].concat(), gvk)
                     }

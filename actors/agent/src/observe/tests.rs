@@ -442,3 +442,25 @@ async fn a_watched_group_counts_its_reports() {
     informer.flush();
     assert_eq!(reports.recv().await, Some(1));
 }
+
+#[test]
+fn values_from_the_type_are_reported_even_for_list_items() {
+    use muster_informers::ObjectFilter;
+
+    let resource = muster_core::watch_plan::Resource::new("apps", "v1", "deployments");
+    let item = json!({"metadata": {"name": "web"}, "status": {"replicas": 2}});
+    let item: WatchedObject = serde_json::from_str(&item.to_string()).unwrap();
+    for (path, expected) in [(".kind", "Deployment"), (".apiVersion", "apps/v1")] {
+        let rule = json!({"type": "JSONPaths", "jsonPaths": [
+            {"name": "type", "path": path}, {"name": "replicas", "path": ".status.replicas"}]});
+        let plans = Plans {
+            feedback: FeedbackPlan::shared(&[serde_json::from_value(rule).unwrap()]),
+            ..Plans::default()
+        };
+        let limits = FeedbackLimits::default();
+        let filter = filter::FeedbackFilter::new(resource.clone(), "Deployment", plans, limits);
+        let values = filter.fingerprint(&item, None).1.unwrap().values;
+        assert_eq!(values[0].value.string.as_deref(), Some(expected));
+        assert_eq!(values[1].value.integer, Some(2));
+    }
+}
