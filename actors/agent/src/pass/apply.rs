@@ -131,6 +131,16 @@ pub(crate) enum Wanted {
     ServerSideApply(Box<Intent>),
 }
 
+impl Wanted {
+    pub(crate) const fn strategy(&self) -> Strategy {
+        match self {
+            Self::Update(_) => Strategy::Update,
+            Self::CreateOnly(_) => Strategy::CreateOnly,
+            Self::ServerSideApply(_) => Strategy::ServerSideApply,
+        }
+    }
+}
+
 /// The state to keep after an apply.
 #[derive(Debug)]
 pub(crate) enum Last {
@@ -197,7 +207,7 @@ pub(crate) async fn create_new(
     };
     match update(spoke, target, desired, None, owner, History::Unapplied).await {
         Ok(live) => {
-            let is_update = matches!(wanted, Wanted::Update(_));
+            let is_update = wanted.strategy() == Strategy::Update;
             let last = is_update.then(|| Last::Update(desired.applied(&live)));
             Ok(Some(Applied { live, last }))
         }

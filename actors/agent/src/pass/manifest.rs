@@ -520,30 +520,16 @@ impl<'a> Pass<'a> {
             None
         };
         self.expects_new_objects &= created.is_some();
+        let strategy = wanted.strategy();
         let outcome = match (created, wanted) {
             (Some(created), _) => created.map_err(ApplyError::from),
-            (None, Wanted::Update(desired)) => apply(
-                spoke,
-                target,
-                Strategy::Update,
-                &desired,
-                &owner,
-                history,
-                completion,
-            )
-            .await
-            .map_err(ApplyError::from),
-            (None, Wanted::CreateOnly(desired)) => apply(
-                spoke,
-                target,
-                Strategy::CreateOnly,
-                &desired,
-                &owner,
-                history,
-                completion,
-            )
-            .await
-            .map_err(ApplyError::from),
+            (None, Wanted::Update(desired) | Wanted::CreateOnly(desired)) => {
+                let applied = apply(
+                    spoke, target, strategy, &desired, &owner, history, completion,
+                )
+                .await;
+                applied.map_err(ApplyError::from)
+            }
             (None, Wanted::ServerSideApply(intent)) => {
                 let last = last.and_then(Last::intent).cloned();
                 let first_pass = last.is_none() && history != History::AppliedBefore;
