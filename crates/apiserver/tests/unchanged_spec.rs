@@ -116,3 +116,17 @@ async fn a_hook_sees_the_spec_unless_it_opts_out() {
         assert_eq!(set_status(&api, json!(1)).await.is_ok(), needs_it);
     }
 }
+
+#[tokio::test]
+async fn a_json_patch_that_fails_halfway_changes_nothing() {
+    let api = widgets(ApiServer::builder(), [&[], &[]]).await;
+    let before = api.get("a").await.unwrap();
+    for path in ["/data/n", "/spec/n"] {
+        let patch = json!([{"op": "replace", "path": path, "value": 9},
+            {"op": "remove", "path": "/data/absent"}]);
+        let patch = Patch::Json::<()>(serde_json::from_value(patch).unwrap());
+        let patched = api.patch("a", &PatchParams::default(), &patch).await;
+        assert!(patched.is_err());
+        assert_eq!(api.get("a").await.unwrap(), before);
+    }
+}

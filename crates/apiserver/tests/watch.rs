@@ -249,6 +249,22 @@ async fn a_watcher_that_cannot_keep_up_is_cut_off() {
 }
 
 #[tokio::test]
+async fn a_watcher_in_process_may_fall_further_behind_than_a_remote_one() {
+    let server = server().await;
+    let maps: Api<ConfigMap> = Api::namespaced(server.client(), "default");
+    let mut events = pin!(maps.watch(&WatchParams::default(), "0").await.unwrap());
+    let names = (0..5_000).map(|n| format!("m{n}"));
+    for name in names.clone() {
+        let map = config_map(&name, "1");
+        maps.create(&PostParams::default(), &map).await.unwrap();
+    }
+    for name in names {
+        let event = events.try_next().await.unwrap();
+        assert!(matches!(event, Some(WatchEvent::Added(map)) if map.name_any() == name));
+    }
+}
+
+#[tokio::test]
 async fn shutdown_ends_watches_and_refuses_requests() {
     let server = server().await;
     let maps: Api<ConfigMap> = Api::namespaced(server.client(), "default");
