@@ -20,7 +20,7 @@ const HIGHLIGHTS: [(&str, &str); 7] = [
         "spoke change to MWRS status, p50, 100 clusters, watched",
     ),
     (
-        "Hub CPU per status event, in a set of 100 clusters",
+        "Hub CPU per status event in a set of 100 clusters, without muster's status write",
         "CPU of one status event, 100 clusters",
     ),
     (
