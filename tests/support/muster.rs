@@ -66,13 +66,16 @@ impl Muster {
                 let mut args: Vec<OsString> = vec![role.into(), "--config".into(), file.into()];
                 args.extend_from_slice(flags);
                 let log = dir.join("muster.log");
+                let log = &log;
                 let is_ready = || async move {
+                    // Until then, the answer could come from a server that took the port first.
+                    ensure!(has_bound(log, telemetry), "not listening yet");
                     let (code, body) = get(telemetry, "/readyz").await?;
                     ensure!(ready(code, &body), "not ready: {body}");
                     Ok(())
                 };
                 let (process, ()) =
-                    Process::start("muster", Path::new(PROGRAM), &args, &log, is_ready).await?;
+                    Process::start("muster", Path::new(PROGRAM), &args, log, is_ready).await?;
                 Ok(Self { process, telemetry })
             }
         })
@@ -120,6 +123,15 @@ impl Muster {
     pub(crate) async fn kill(self) -> Result<()> {
         self.process.kill().await
     }
+}
+
+/// Returns whether the log shows that the process serves its probes on `port`.
+fn has_bound(log: &Path, port: u16) -> bool {
+    let address = format!("127.0.0.1:{port}");
+    std::fs::read_to_string(log).is_ok_and(|log| {
+        log.lines()
+            .any(|line| line.contains("metrics and probes") && line.contains(&address))
+    })
 }
 
 /// Returns whether only the deliberately unreachable cluster `away` is not ready.
