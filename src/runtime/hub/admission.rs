@@ -26,7 +26,7 @@ impl Admission for WorkAdmission {
         Ok(validate(request)?)
     }
 
-    fn needs_unchanged_spec(&self) -> bool {
+    fn needs_unchanged_fields(&self) -> bool {
         false
     }
 }

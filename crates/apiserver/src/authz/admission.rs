@@ -82,9 +82,10 @@ pub trait Admission: Send + Sync {
     /// Any error denies the request with status 400.
     fn admit(&self, request: &AdmissionRequest<'_>) -> Result<(), Denial>;
 
-    /// Returns whether the hook reads a spec that the request does not change. If not, the spec may
-    /// be missing from both objects of an update, which makes other patches much cheaper.
-    fn needs_unchanged_spec(&self) -> bool {
+    /// Returns whether the hook reads a spec, a status or managed fields that the request does not
+    /// change. If not, they may be missing from both objects of an update, which makes most patches
+    /// much cheaper.
+    fn needs_unchanged_fields(&self) -> bool {
         true
     }
 }

@@ -15,6 +15,8 @@ pub(crate) const MAX_BYTES: usize = 8 << 20;
 pub(crate) const ORPHAN: &str = "orphan";
 /// The finalizer that holds an owner until its blocking dependents are deleted.
 pub(crate) const FOREGROUND: &str = "foregroundDeletion";
+/// The field of the metadata that records who owns which field.
+pub(crate) const MANAGED_FIELDS: &str = "managedFields";
 
 /// Reads JSON as Go does: an absent value is the zero value of its type.
 pub(crate) trait Json {

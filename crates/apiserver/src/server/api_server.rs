@@ -4,8 +4,9 @@ use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use futures::future::try_join_all;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
-use kube::api::PostParams;
+use kube::api::{PostParams, Request};
 use kube::{Api, Resource};
 use serde_json::{Value, json};
 use tokio::sync::watch;
@@ -201,9 +202,8 @@ impl ApiServerBuilder {
         // As in kube-apiserver, `AlwaysAllow` disables anonymous access.
         let anonymous = self.anonymous && self.authorization == Authorization::Rbac;
         let server = ApiServer { inner, anonymous };
-        for crd in self.crds {
-            install(&server, crd).await?;
-        }
+        // Each is compiled on a thread, and all share a commit.
+        try_join_all(self.crds.into_iter().map(|crd| install(&server, crd))).await?;
         if let Some(options) = self.garbage_collection {
             controllers::spawn(&server.inner, options);
         }
@@ -216,14 +216,21 @@ async fn install(server: &ApiServer, mut crd: CustomResourceDefinition) -> Resul
     let name = crd.metadata.name.clone().unwrap_or_default();
     let api: Api<CustomResourceDefinition> = Api::all(server.client());
     let installed = async {
-        match api.get_opt(&name).await? {
-            None => api.create(&PostParams::default(), &crd).await,
-            Some(old) => {
-                crd.metadata.resource_version = old.metadata.resource_version;
-                crd.metadata.finalizers = old.metadata.finalizers;
-                api.replace(&name, &PostParams::default(), &crd).await
-            }
+        let old = api.get_metadata_opt(&name).await?;
+        let exists = old.is_some();
+        if let Some(old) = old {
+            crd.metadata.resource_version = old.metadata.resource_version;
+            crd.metadata.finalizers = old.metadata.finalizers;
         }
+        let (crds, params) = (Request::new(api.resource_url()), PostParams::default());
+        let body = serde_json::to_vec(&crd).map_err(kube::Error::SerdeError)?;
+        let request = if exists {
+            crds.replace(&name, &params, body)
+        } else {
+            crds.create(&params, body)
+        };
+        let request = request.map_err(kube::Error::BuildRequest)?;
+        server.client().request_text(request).await
     };
     match installed.await {
         Ok(_) => Ok(()),

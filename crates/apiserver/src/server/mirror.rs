@@ -8,9 +8,9 @@ use std::fmt;
 use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use crate::model::object;
+use crate::model::object::{self, Json};
 use crate::resources::registry::ResourceDef;
 use crate::store::{Expect, ObjectKey, Scope, Stored, WriteError};
 use crate::verbs::state::ServerState;
@@ -137,15 +137,14 @@ impl Mirror {
 
 /// Returns true if the object is unchanged, ignoring its resource version.
 fn same(old: Option<&Value>, new: &Value) -> bool {
-    let mut new = new.clone();
-    if let Some(old) = old {
-        let revision = object::meta_str(old, "resourceVersion");
-        object::set_meta(&mut new, "resourceVersion", json!(revision));
-        for field in ["kind", "apiVersion"] {
-            new[field] = old[field].clone();
-        }
+    fn equal_except(a: &Value, b: &Value, skipped: &[&str]) -> bool {
+        let is_kept = |(field, _): &(&String, &Value)| !skipped.contains(&field.as_str());
+        a.entries().filter(is_kept).eq(b.entries().filter(is_kept))
     }
-    old == Some(&new)
+    old.is_some_and(|old| {
+        equal_except(old, new, &["kind", "apiVersion", "metadata"])
+            && equal_except(&old["metadata"], &new["metadata"], &["resourceVersion"])
+    })
 }
 
 fn expect_place(key: &ObjectKey, object: &Value) -> Result<(), MirrorError> {
@@ -168,6 +167,7 @@ mod tests {
     use k8s_openapi::api::core::v1::{ConfigMap, Secret};
     use kube::api::{Patch, PatchParams, WatchEvent, WatchParams};
     use kube::{Api, Resource, ResourceExt};
+    use serde_json::json;
 
     use super::*;
     use crate::server::api_server::ApiServer;

@@ -10,6 +10,7 @@ pub(crate) mod durable;
 mod event;
 mod owners;
 mod packer;
+mod partial;
 mod snapshot;
 mod stored;
 #[cfg(test)]
@@ -28,6 +29,7 @@ use owners::Owners;
 pub(crate) use cache::{Limits, Scope};
 pub(crate) use change::{ObjectId, WriteError};
 pub(crate) use event::{Event, EventQueue};
+pub(crate) use partial::{Omitted, Partial};
 pub(crate) use snapshot::Snapshot;
 pub(crate) use stored::{ObjectKey, Stored, head};
 

@@ -6,10 +6,10 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use serde::Deserialize;
-use serde::de::{Deserializer as _, MapAccess, Visitor};
+use serde_json::Value;
 use serde_json::value::RawValue;
-use serde_json::{Map, Value};
 
+use super::partial::{Omitted, Partial};
 use crate::model::budget::{Budget, Lease};
 use crate::model::object::Json;
 
@@ -95,7 +95,7 @@ impl Stored {
     /// Serialises an object. Its metadata must be complete, including the resource version.
     pub(crate) fn new(mut object: Value, selectable: &[Arc<str>]) -> Self {
         crate::model::object::metadata_mut(&mut object);
-        let stored = Self::encode(&object, None, selectable);
+        let stored = Self::encode(&object, &Omitted::default(), selectable);
         Self {
             // Without the spare capacity.
             bytes: Bytes::copy_from_slice(&stored.bytes),
@@ -104,32 +104,12 @@ impl Stored {
     }
 
     /// Serialises an object whose `metadata` is a map, for [`Self::at_revision`].
-    ///
-    /// `spec` is the JSON of a spec that the object lacks; see [`Self::without_spec`].
-    pub(crate) fn encode(object: &Value, mut spec: Option<&[u8]>, selectable: &[Arc<str>]) -> Self {
-        fn write(json: &mut Vec<u8>, prefix: &str, value: &impl serde::Serialize) {
-            json.extend(prefix.as_bytes());
-            serde_json::to_writer(json, value).expect("a JSON tree serialises");
-        }
+    pub(crate) fn encode(object: &Value, omitted: &Omitted, selectable: &[Arc<str>]) -> Self {
         let head = head(object["kind"].text(), object["apiVersion"].text()) + METADATA_KEY;
-        let mut json = Vec::with_capacity(4096);
-        write(&mut json, &head, &object["metadata"]);
-        let mut write_spec = |json: &mut Vec<u8>| {
-            if let Some(spec) = spec.take() {
-                json.extend(br#","spec":"#);
-                json.extend(spec);
-            }
-        };
-        for (name, value) in object.entries() {
-            if name.as_str() > "spec" {
-                write_spec(&mut json);
-            }
-            if !matches!(name.as_str(), "kind" | "apiVersion" | "metadata") {
-                write(&mut json, ",", name);
-                write(&mut json, ":", value);
-            }
-        }
-        write_spec(&mut json);
+        let mut json = Vec::with_capacity(4096 + omitted.bytes());
+        json.extend(head.as_bytes());
+        omitted.write_metadata(&mut json, object);
+        omitted.write_rest(&mut json, object);
         json.push(b'}');
         let stored = Self::index(json.into(), head.len()).expect("it was just written");
         Self {
@@ -280,14 +260,9 @@ impl Stored {
         serde_json::from_str(text).expect("stored bytes are JSON")
     }
 
-    /// The object as a tree without its spec, and the spec as JSON if it has one.
-    pub(crate) fn without_spec(&self) -> (Value, Option<Bytes>) {
-        let bytes = self.bytes();
-        let text = str::from_utf8(&bytes).expect("stored bytes are UTF-8");
-        let parts = serde_json::Deserializer::from_str(text).deserialize_map(SplitSpec);
-        let (rest, spec) = parts.expect("stored bytes are a JSON object");
-        let spec = spec.map(|spec| bytes.slice_ref(spec.get().as_bytes()));
-        (rest.into(), spec)
+    /// The object as a tree without these top-level fields, or `managedFields`.
+    pub(crate) fn without(&self, fields: &[&'static str]) -> Partial {
+        Partial::decode(&self.bytes(), fields)
     }
 
     /// `metadata` as JSON.
@@ -357,28 +332,6 @@ impl Stored {
     }
 }
 
-struct SplitSpec;
-
-impl<'de> Visitor<'de> for SplitSpec {
-    type Value = (Map<String, Value>, Option<&'de RawValue>);
-
-    fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("an object")
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<Self::Value, A::Error> {
-        let (mut rest, mut spec) = (Map::new(), None);
-        while let Some(name) = fields.next_key::<String>()? {
-            if name == "spec" {
-                spec = Some(fields.next_value()?);
-            } else {
-                rest.insert(name, fields.next_value()?);
-            }
-        }
-        Ok((rest, spec))
-    }
-}
-
 /// Returns the start of an object's JSON, up to [`Stored::rest`].
 pub(crate) fn head(kind: &str, api_version: &str) -> String {
     [
@@ -437,7 +390,7 @@ mod tests {
         for metadata in [r#"{"name":"web","labels":{"a":"{"}}"#, "{}"] {
             let text = format!(r#"{{"kind":"Pod","apiVersion":"v1","metadata":{metadata},"z":1}}"#);
             let mut object: Value = text.parse().unwrap();
-            let stored = Stored::encode(&object, None, &[]).at_revision(12);
+            let stored = Stored::encode(&object, &Omitted::default(), &[]).at_revision(12);
             object["metadata"]["resourceVersion"] = "12".into();
             assert_eq!(stored.value(), object);
             let metadata: Value = serde_json::from_slice(&stored.metadata()).unwrap();

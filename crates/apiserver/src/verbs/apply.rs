@@ -50,7 +50,8 @@ pub(super) async fn apply_object(
             Some((current, live)) => {
                 write::check_uid(call, current, &merged)?;
                 let decoded = decode::object(call, (merged, Vec::new()), FieldValidation::Ignore)?;
-                let written = write::change_object(call, part, current, live.into(), decoded).await;
+                let written =
+                    write::change_object(call, part, current, live.into(), decoded.into()).await;
                 written.map(|written| (written, StatusCode::OK))
             }
             None => create(call, merged)

@@ -6,7 +6,7 @@ use serde_json::json;
 use super::apply;
 use super::call::{Answer, Call};
 use super::decode::{self, FieldValidation};
-use super::previous::Previous;
+use super::previous;
 use super::write::{check_name, check_uid, finish, update_object};
 use crate::model::api_error::{ApiError, ApiResult, Subject};
 use crate::model::field_error::FieldError;
@@ -19,11 +19,12 @@ pub(crate) async fn patch(call: &Call, part: Part) -> ApiResult<Answer> {
     }
     let kind = PatchKind::of(&call.content_type, call.def.builtin.is_some())?;
     call.reserve_for(&call.body, usize::MAX)?;
-    let (patch, duplicates) = Patch::parse(kind, &call.body)?;
-    let mode = FieldValidation::of(call)?;
     loop {
+        // A retry is rare, so it parses again instead of every patch keeping a copy.
+        let (patch, duplicates) = Patch::parse(kind, &call.body)?;
+        let mode = FieldValidation::of(call)?;
         let current = call.stored()?;
-        let old = Previous::for_patch(call, &current, &patch);
+        let old = previous::for_patch(call, &current, &patch);
         let mut new = old.object.clone();
         patch.apply(&mut new, call.version().schema.merging(), &|json| {
             call.reserve_added(json)
@@ -33,8 +34,8 @@ pub(crate) async fn patch(call: &Call, part: Part) -> ApiResult<Answer> {
         }
         check_name(call, &new)?;
         check_uid(call, &current, &new)?;
-        let new = decode::object(call, (new, duplicates.clone()), mode)
-            .map_err(|e| invalid_result(call, e))?;
+        let new =
+            decode::object(call, (new, duplicates), mode).map_err(|e| invalid_result(call, e))?;
         match update_object(call, part, &current, old, new).await {
             Err(error) if call.lost_race(&error, Some(&current)) => {}
             other => return finish(call, other?, StatusCode::OK).await,

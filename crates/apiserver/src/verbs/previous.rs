@@ -1,54 +1,45 @@
-//! The state of an object that an update starts from.
+//! The state of an object that a patch starts from.
 //!
-//! Most patches change a status or a finalizer, and most of a custom object is its spec. Such a
-//! patch carries the spec over as JSON, without decoding, comparing or validating it. kube-apiserver
-//! does not reject an unchanged value either (validation ratcheting).
-
-use bytes::Bytes;
-use serde_json::Value;
+//! Most patches change either the spec, the status or a finalizer. The other large fields of a
+//! custom object are carried over as JSON, without being decoded, compared or validated.
+//! kube-apiserver does not reject an unchanged value either (validation ratcheting).
 
 use super::call::Call;
 use super::policies::Policies;
+use crate::model::object::MANAGED_FIELDS;
 use crate::resources::conversion;
 use crate::resources::patch::Patch;
-use crate::store::Stored;
+use crate::store::{Partial, Stored};
 use crate::wire::encoding::Encoding;
 
-/// A stored object in the request's version.
-pub(super) struct Previous {
-    pub(super) object: Value,
-    /// The spec, if it is left out of `object`.
-    pub(super) spec: Option<Bytes>,
-}
+/// The paths of the fields that are worth omitting.
+const LARGE_FIELDS: [&[&str]; 3] = [&["spec"], &["status"], &["metadata", MANAGED_FIELDS]];
 
-impl From<Value> for Previous {
-    fn from(object: Value) -> Self {
-        Self { object, spec: None }
+/// Decodes as much of an object as a patch needs, in the request's version.
+pub(super) fn for_patch(call: &Call, stored: &Stored, patch: &Patch) -> Partial {
+    if needs_whole_object(call, stored) {
+        return call.load(stored).into();
     }
+    let schema = call.version().schema.get();
+    let is_needed = |path: &[&str]| {
+        patch.mentions(path) || schema.is_some_and(|schema| schema.depends_on_unchanged(path[0]))
+    };
+    let unneeded = LARGE_FIELDS.into_iter().filter(|path| !is_needed(path));
+    let names: Vec<_> = unneeded.filter_map(|path| path.last().copied()).collect();
+    let mut partial = stored.without(&names);
+    conversion::convert(&mut partial.object, &call.api_version);
+    partial
 }
 
-impl Previous {
-    /// Decodes as much of an object as a patch needs.
-    pub(super) fn for_patch(call: &Call, stored: &Stored, patch: &Patch) -> Self {
-        if patch.mentions("spec") || needs_spec(call, stored) {
-            return call.load(stored).into();
-        }
-        let (mut object, spec) = stored.without_spec();
-        conversion::convert(&mut object, &call.api_version);
-        Self { object, spec }
-    }
-}
-
-/// Returns whether any step of the write looks at a spec that has not changed.
-fn needs_spec(call: &Call, stored: &Stored) -> bool {
+/// Returns whether any step of the write looks at fields that have not changed.
+fn needs_whole_object(call: &Call, stored: &Stored) -> bool {
     // These respond with the decoded object.
     let responds_with_tree =
         call.dry_run() || stored.deleting || call.media.encoding != Encoding::Json;
-    let (schema, hook) = (call.version().schema.get(), call.server.admission.as_ref());
+    let hook = call.server.admission.as_ref();
     responds_with_tree
         || call.def.builtin.is_some()
         || !call.def.selectable.is_empty()
-        || schema.is_some_and(|schema| schema.depends_on_unchanged("spec"))
-        || hook.is_some_and(|hook| hook.needs_unchanged_spec())
+        || hook.is_some_and(|hook| hook.needs_unchanged_fields())
         || Policies::in_use(&call.server.store)
 }

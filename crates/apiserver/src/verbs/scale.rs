@@ -68,7 +68,7 @@ async fn finish(call: &Call, paths: &Scale, written: &Written) -> ApiResult<Answ
     if let Written::Stored(stored, _) = written {
         crd_lifecycle::after_write(&call.server, &call.def, stored).await?;
     }
-    Ok(Answer::Value(StatusCode::OK, view(paths, written.value())))
+    Ok(Answer::Value(StatusCode::OK, view(paths, &written.value())))
 }
 
 fn paths(call: &Call) -> ApiResult<&Scale> {

@@ -16,7 +16,7 @@ use crate::model::budget::Budget;
 use crate::model::object;
 use crate::resources::conversion;
 use crate::resources::registry::{Registry, ResourceDef};
-use crate::store::{Expect, ObjectKey, Store, Stored, WriteError};
+use crate::store::{Expect, ObjectKey, Omitted, Store, Stored, WriteError};
 
 /// How many events may wait for one watch before it is closed as too slow.
 #[derive(Clone, Copy, Debug)]
@@ -86,31 +86,26 @@ impl ServerState {
         expect: Expect,
         object: &mut Value,
     ) -> Result<Arc<Stored>, WriteError> {
-        self.put_with_spec(def, key, expect, object, None).await
-    }
-
-    /// Like [`Self::put`], for an object whose spec is still JSON.
-    pub(super) async fn put_with_spec(
-        &self,
-        def: &ResourceDef,
-        key: &ObjectKey,
-        expect: Expect,
-        object: &mut Value,
-        spec: Option<&[u8]>,
-    ) -> Result<Arc<Stored>, WriteError> {
-        let draft = draft(def, object, spec);
-        let stored = self
-            .store
-            .put(&def.key, key, expect, |revision| {
-                draft.at_revision(revision)
-            })
-            .await?;
+        let draft = draft(def, object, &Omitted::default());
+        let stored = self.put_draft(def, key, expect, draft).await?;
         object::set_meta(
             object,
             "resourceVersion",
             stored.revision.to_string().into(),
         );
         Ok(stored)
+    }
+
+    /// Stores the result of [`draft`].
+    pub(super) async fn put_draft(
+        &self,
+        def: &ResourceDef,
+        key: &ObjectKey,
+        expect: Expect,
+        draft: Stored,
+    ) -> Result<Arc<Stored>, WriteError> {
+        let build = |revision| draft.at_revision(revision);
+        self.store.put(&def.key, key, expect, build).await
     }
 
     /// Removes an object of a type; `object` is its last state.
@@ -121,7 +116,7 @@ impl ServerState {
         revision: u64,
         mut object: Value,
     ) -> Result<Arc<Stored>, WriteError> {
-        let draft = draft(def, &mut object, None);
+        let draft = draft(def, &mut object, &Omitted::default());
         self.store
             .remove(&def.key, key, revision, |revision| {
                 draft.at_revision(revision)
@@ -131,9 +126,9 @@ impl ServerState {
 }
 
 /// Serialises an object in the storage version, without a resource version.
-fn draft(def: &ResourceDef, object: &mut Value, spec: Option<&[u8]>) -> Stored {
+pub(super) fn draft(def: &ResourceDef, object: &mut Value, omitted: &Omitted) -> Stored {
     object["kind"] = json!(def.kind);
     conversion::convert(object, &def.storage_api_version);
     object::set_meta(object, "resourceVersion", Value::Null);
-    Stored::encode(object, spec, &def.selectable)
+    Stored::encode(object, omitted, &def.selectable)
 }

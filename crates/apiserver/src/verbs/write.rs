@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::call::{Answer, Call};
 use super::decode::{self, FieldValidation};
 use super::graceful_deletion::is_finished;
-use super::previous::Previous;
+use super::state::draft;
 use super::{access_review, builtin_admission, crd_lifecycle, escalation, policies};
 use crate::authz::admission::Operation;
 use crate::authz::attributes::{Attributes, ResourceAccess};
@@ -19,7 +19,7 @@ use crate::model::{object, validation};
 use crate::resources::managed;
 use crate::resources::strategy::{self, Part};
 use crate::schema;
-use crate::store::{Expect, ObjectKey, Stored, WriteError};
+use crate::store::{Expect, ObjectKey, Omitted, Partial, Stored, WriteError};
 use crate::wire::encoding::Encoding;
 use crate::wire::negotiate::Form;
 
@@ -28,8 +28,8 @@ const GENERATE_NAME_ATTEMPTS: usize = 8;
 
 /// The result of a write.
 pub(crate) enum Written {
-    /// The stored object, and the tree that it was encoded from.
-    Stored(Arc<Stored>, Value),
+    /// The stored object, and the tree that it was encoded from if the response needs one.
+    Stored(Arc<Stored>, Option<Value>),
     DryRun(Value),
     /// The write completed a pending deletion. Holds the last stored state and the client's
     /// version.
@@ -39,12 +39,7 @@ pub(crate) enum Written {
 impl Written {
     fn answer(self, call: &Call, code: StatusCode) -> Answer {
         match self {
-            // Other encodings would have to parse the stored JSON again.
-            Self::Stored(_, value)
-                if call.media.encoding != Encoding::Json
-                    && call.media.form == Form::Object
-                    && value["apiVersion"] == call.api_version =>
-            {
+            Self::Stored(_, Some(value)) if value["apiVersion"] == call.api_version => {
                 Answer::Value(code, value)
             }
             Self::Stored(stored, _) => Answer::Object(code, stored),
@@ -52,10 +47,36 @@ impl Written {
         }
     }
 
-    pub(crate) fn value(&self) -> &Value {
-        let (Self::Stored(_, value) | Self::DryRun(value) | Self::Gone(_, value)) = self;
-        value
+    pub(crate) fn value(&self) -> Value {
+        match self {
+            Self::Stored(stored, _) => stored.value(),
+            Self::DryRun(value) | Self::Gone(_, value) => value.clone(),
+        }
     }
+}
+
+/// Keeps a tree only for an encoding that would have to parse the stored JSON again.
+fn for_response(call: &Call, object: Value) -> Option<Value> {
+    (call.media.encoding != Encoding::Json && call.media.form == Form::Object).then_some(object)
+}
+
+/// Encodes and stores an object.
+///
+/// Trees are freed before the commit. After it they have left the CPU cache, and the task may have
+/// moved to another thread, which makes freeing them several times as expensive.
+async fn store(
+    call: &Call,
+    key: &ObjectKey,
+    expect: Expect,
+    mut new: Partial,
+) -> Result<Written, WriteError> {
+    let draft = draft(&call.def, &mut new.object, &new.omitted);
+    let mut tree = for_response(call, new.object);
+    let stored = call.server.put_draft(&call.def, key, expect, draft).await?;
+    if let Some(tree) = &mut tree {
+        object::set_meta(tree, "resourceVersion", stored.revision.to_string().into());
+    }
+    Ok(Written::Stored(stored, tree))
 }
 
 pub(crate) async fn create(call: &Call) -> ApiResult<Answer> {
@@ -138,10 +159,12 @@ pub(super) async fn create_object(call: &Call, mut object: Value) -> ApiResult<W
     escalation::check(call, &object, None)?;
     strategy::prepare_create(&call.def, call.version(), &mut object);
     builtin_admission::on_create(call, &mut object)?;
-    check_size(&object, None, 0)?;
-    validate(call, &object, None)?;
+    let new = Partial::from(object);
+    let object = &new.object;
+    check_size(&new, None)?;
+    validate(call, object, None)?;
     require_create(call)?;
-    call.admit(Operation::Create, &name, &object, None)?;
+    call.admit(Operation::Create, &name, object, None)?;
     let key = ObjectKey::new(call.namespace(), &name);
     if let Some(existing) = call.server.store.get(&call.def.key, &key) {
         let subject = call.subject(&name);
@@ -152,17 +175,15 @@ pub(super) async fn create_object(call: &Call, mut object: Value) -> ApiResult<W
         });
     }
     if call.dry_run() {
-        return Ok(Written::DryRun(object));
+        return Ok(Written::DryRun(new.object));
     }
     let expect = if call.def.namespaced {
         Expect::AbsentInActiveNamespace
     } else {
         Expect::Absent
     };
-    let stored = call.server.put(&call.def, &key, expect, &mut object).await;
-    stored
-        .map(|stored| Written::Stored(stored, object))
-        .map_err(|e| call.write_error(&name, e))
+    let written = store(call, &key, expect, new).await;
+    written.map_err(|e| call.write_error(&name, e))
 }
 
 /// Checks that the namespace exists and is not terminating.
@@ -263,8 +284,8 @@ pub(super) async fn finish(call: &Call, written: Written, code: StatusCode) -> A
     Ok(written.answer(call, code))
 }
 
-fn validate(call: &Call, object: &Value, old: Option<(Part, &Previous)>) -> ApiResult<()> {
-    let lacks_spec = old.is_some_and(|(_, old)| old.spec.is_some());
+fn validate(call: &Call, object: &Value, old: Option<(Part, &Partial)>) -> ApiResult<()> {
+    let omitted = old.map(|(_, old)| &old.omitted);
     let old = old.map(|(part, old)| (part, &old.object));
     let mut errors = Vec::new();
     validation::validate_metadata(object, call.def.name_rule, &mut errors);
@@ -272,8 +293,8 @@ fn validate(call: &Call, object: &Value, old: Option<(Part, &Previous)>) -> ApiR
         validation::validate_metadata_update(old, object, &mut errors);
     }
     strategy::validate(&call.def, call.version(), object, old, &mut errors);
-    if lacks_spec {
-        errors.retain(|error| error.field != "spec");
+    if let Some(omitted) = omitted {
+        errors.retain(|error| !omitted.has(&error.field));
     }
     // Rules may rely on the types of what they look at.
     if errors.is_empty()
@@ -305,10 +326,20 @@ pub(super) async fn update_object(
     call: &Call,
     part: Part,
     current: &Arc<Stored>,
-    old: Previous,
-    mut new: Value,
+    old: Partial,
+    mut object: Value,
 ) -> ApiResult<Written> {
-    call.tracker().update(Some(&old.object), &mut new);
+    let managed_fields = if let Some(json) = &old.omitted.managed_fields {
+        call.tracker().update_json(json, &old.object, &object)
+    } else {
+        call.tracker().update(Some(&old.object), &mut object);
+        None
+    };
+    let omitted = Omitted {
+        fields: old.omitted.fields.clone(),
+        managed_fields,
+    };
+    let new = Partial { object, omitted };
     change_object(call, part, current, old, new).await
 }
 
@@ -317,48 +348,42 @@ pub(super) async fn change_object(
     call: &Call,
     part: Part,
     current: &Arc<Stored>,
-    previous: Previous,
-    mut new: Value,
+    previous: Partial,
+    mut next: Partial,
 ) -> ApiResult<Written> {
-    let (name, old, spec) = (call.name(), &previous.object, previous.spec.as_deref());
-
-    check_preconditions(call, current, &new)?;
-    escalation::check(call, &new, Some(old))?;
-    builtin_admission::on_update(call, old, &mut new);
-    let managers = managed::take(&mut new);
-    strategy::prepare_update(&call.def, call.version(), part, old, &mut new);
-    managed::put(&mut new, managers);
-    object::set_meta(
-        &mut new,
-        "resourceVersion",
-        json!(current.revision.to_string()),
-    );
-    managed::keep_times(old, &mut new);
-    let gone = is_finished(&call.def.key, &new);
+    let (name, old, new) = (call.name(), &previous.object, &mut next.object);
+    check_preconditions(call, current, new)?;
+    escalation::check(call, new, Some(old))?;
+    builtin_admission::on_update(call, old, new);
+    let managers = managed::take(new);
+    strategy::prepare_update(&call.def, call.version(), part, old, new);
+    managed::put(new, managers);
+    object::set_meta(new, "resourceVersion", json!(current.revision.to_string()));
+    managed::keep_times(old, new);
+    let gone = is_finished(&call.def.key, new);
     if !gone {
-        fit_update(&mut new, old, spec.map_or(0, <[u8]>::len))?;
+        fit_update(&mut next, &previous)?;
     }
-    validate(call, &new, Some((part, &previous)))?;
-    call.admit(Operation::Update, name, &new, Some(old))?;
+    validate(call, &next.object, Some((part, &previous)))?;
+    call.admit(Operation::Update, name, &next.object, Some(old))?;
     if call.dry_run() {
-        return Ok(Written::DryRun(new));
+        return Ok(Written::DryRun(next.object));
     }
-    if new == *old && !gone {
-        return Ok(Written::Stored(current.clone(), new));
+    let [before, after] = [&previous, &next].map(|it| it.omitted.managed_fields.as_ref());
+    if !gone && next.object == *old && managed::differ_only_in_times(before, after) {
+        let tree = for_response(call, next.object);
+        return Ok(Written::Stored(current.clone(), tree));
     }
-    let server = &call.server;
     let written = if gone {
         // The final state is the one stored before this change.
-        let removed = server
+        let removed = call
+            .server
             .remove(&call.def, &current.key, current.revision, previous.object)
             .await;
-        removed.map(|stored| Written::Gone(stored, new))
+        removed.map(|stored| Written::Gone(stored, next.object))
     } else {
-        let expect = Expect::Revision(current.revision);
-        let stored = server
-            .put_with_spec(&call.def, &current.key, expect, &mut new, spec)
-            .await;
-        stored.map(|stored| Written::Stored(stored, new))
+        drop(previous);
+        store(call, &current.key, Expect::Revision(current.revision), next).await
     };
     written.map_err(|e| match e {
         // Changed or deleted between our read and our write.
@@ -368,28 +393,28 @@ pub(super) async fn change_object(
 }
 
 /// Rejects growth beyond the limit. An object that is already too large can still be cleaned up.
-/// Both objects have `omitted` more bytes than their trees.
-fn check_size(new: &Value, old: Option<&Value>, omitted: usize) -> ApiResult<()> {
-    if object::size_bound(new) + omitted <= MAX_BYTES {
+fn check_size(new: &Partial, old: Option<&Partial>) -> ApiResult<()> {
+    if object::size_bound(&new.object) + new.omitted.bytes() <= MAX_BYTES {
         return Ok(());
     }
-    let bytes = object::size(new) + omitted;
-    if bytes <= MAX_BYTES || old.is_some_and(|old| bytes <= object::size(old) + omitted) {
+    let size = |it: &Partial| object::size(&it.object) + it.omitted.bytes();
+    let bytes = size(new);
+    if bytes <= MAX_BYTES || old.is_some_and(|old| bytes <= size(old)) {
         return Ok(());
     }
     Err(ApiError::too_large_because(&format!(
         "object {:?} would be {bytes} bytes, limit is {MAX_BYTES}",
-        object::meta_str(new, "name")
+        object::meta_str(&new.object, "name")
     )))
 }
 
 /// Checks the size of an update. Removing a finalizer can add a field manager, so an object that is
 /// being deleted loses its managers rather than getting stuck.
-fn fit_update(new: &mut Value, old: &Value, omitted: usize) -> ApiResult<()> {
-    match check_size(new, Some(old), omitted) {
-        Err(_) if object::is_deleting(old) => {
-            object::set_meta(new, "managedFields", Value::Null);
-            check_size(new, Some(old), omitted)
+fn fit_update(new: &mut Partial, old: &Partial) -> ApiResult<()> {
+    match check_size(new, Some(old)) {
+        Err(_) if object::is_deleting(&old.object) => {
+            object::set_meta(&mut new.object, "managedFields", Value::Null);
+            check_size(new, Some(old))
         }
         other => other,
     }
@@ -535,9 +560,9 @@ mod tests {
             "metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z"},
             "spec": "x".repeat(MAX_BYTES),
         });
-        let mut new = old.clone();
-        new["metadata"]["managedFields"] = json!([{"manager": "cleanup"}]);
-        assert!(fit_update(&mut new, &old, 0).is_ok());
-        assert_eq!(new["metadata"], old["metadata"]);
+        let mut new = Partial::from(old.clone());
+        new.object["metadata"]["managedFields"] = json!([{"manager": "cleanup"}]);
+        assert!(fit_update(&mut new, &old.clone().into()).is_ok());
+        assert_eq!(new.object["metadata"], old["metadata"]);
     }
 }

@@ -1,9 +1,13 @@
 //! `metadata.managedFields`: who owns what, as objects carry it.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use muster_apimachinery::fieldpath::FieldSet;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+
+use crate::model::object::Json;
 
 /// Update managers that an object keeps apart. Beyond that the oldest are put together, as in
 /// the real server.
@@ -87,46 +91,70 @@ pub(super) type Managers = BTreeMap<Manager, Owned>;
 /// Reads `metadata.managedFields`, or returns `None` if an entry is invalid. Like kube-apiserver,
 /// callers ignore an invalid list.
 pub(super) fn read(list: &Value) -> Option<Managers> {
-    let mut managers = Managers::new();
-    for entry in list.as_array().into_iter().flatten() {
-        let text = |field: &str| {
-            entry
-                .get(field)
-                .and_then(Value::as_str)
-                .unwrap_or_default()
-                .to_owned()
+    let parse = |entry: &Value| {
+        let text = |field: &str| Cow::Borrowed(entry[field].text());
+        let entry = Entry {
+            api_version: text("apiVersion"),
+            fields_type: text("fieldsType"),
+            fields_v1: entry.get("fieldsV1").filter(|fields| !fields.is_null()),
+            manager: text("manager"),
+            operation: text("operation"),
+            subresource: text("subresource"),
+            time: text("time"),
         };
-        let operation = match text("operation").as_str() {
-            "Apply" => Operation::Apply,
-            "Update" => Operation::Update,
+        entry.parse(|fields| FieldSet::from_json(fields).ok())
+    };
+    list.items().iter().map(parse).collect()
+}
+
+/// One item of the list, with its field set as `F`. The fields are in the order of their names.
+#[derive(Deserialize, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Entry<'a, F> {
+    #[serde(borrow)]
+    api_version: Cow<'a, str>,
+    #[serde(borrow)]
+    fields_type: Cow<'a, str>,
+    fields_v1: Option<F>,
+    #[serde(borrow, default)]
+    manager: Cow<'a, str>,
+    #[serde(borrow)]
+    operation: Cow<'a, str>,
+    #[serde(borrow, default, skip_serializing_if = "str::is_empty")]
+    subresource: Cow<'a, str>,
+    #[serde(borrow, default, skip_serializing_if = "str::is_empty")]
+    time: Cow<'a, str>,
+}
+
+impl<F> Entry<'_, F> {
+    /// Returns `None` if the entry is invalid.
+    pub(super) fn parse(
+        self,
+        parse_set: impl FnOnce(F) -> Option<FieldSet>,
+    ) -> Option<(Manager, Owned)> {
+        let (operation, api_version) = match &*self.operation {
+            "Apply" => (Operation::Apply, String::new()),
+            "Update" => (Operation::Update, self.api_version.to_string()),
             _ => return None,
         };
-        let api_version = text("apiVersion");
-        if api_version.is_empty() || text("fieldsType") != "FieldsV1" {
+        if self.api_version.is_empty() || self.fields_type != "FieldsV1" {
             return None;
         }
-        let fields = match entry.get("fieldsV1") {
-            None | Some(Value::Null) => FieldSet::default(),
-            Some(fields) => FieldSet::from_json(fields).ok()?,
-        };
         let manager = Manager {
-            name: text("manager"),
+            name: self.manager.into_owned(),
             operation,
-            api_version: match operation {
-                Operation::Apply => String::new(),
-                Operation::Update => api_version.clone(),
-            },
-            subresource: text("subresource"),
-        };
-        let time = Some(text("time")).filter(|t| !t.is_empty());
-        let owned = Owned {
-            fields,
             api_version,
-            time,
+            subresource: self.subresource.into_owned(),
         };
-        managers.insert(manager, owned);
+        let owned = Owned {
+            fields: self
+                .fields_v1
+                .map_or(Some(FieldSet::default()), parse_set)?,
+            api_version: self.api_version.into_owned(),
+            time: Some(self.time.into_owned()).filter(|time| !time.is_empty()),
+        };
+        Some((manager, owned))
     }
-    Some(managers)
 }
 
 /// Returns whether a client asks for all entries to be forgotten: `[]`, or `[{}]`.
@@ -140,6 +168,26 @@ pub(super) fn is_reset(list: &Value) -> bool {
 
 /// The managers as `metadata.managedFields`; null when there are none.
 pub(super) fn write(managers: &Managers) -> Value {
+    if managers.is_empty() {
+        return Value::Null;
+    }
+    let entries = list(managers, FieldSet::to_json)
+        .into_iter()
+        .map(|mut entry| {
+            // Serialising the field set would copy it.
+            let fields = entry.fields_v1.take();
+            let mut entry = json!(entry);
+            entry["fieldsV1"] = fields.into();
+            entry
+        });
+    entries.collect()
+}
+
+/// Returns the entries in the order of the real server.
+pub(super) fn list<F>(
+    managers: &Managers,
+    encode_set: impl Fn(&FieldSet) -> F,
+) -> Vec<Entry<'_, F>> {
     let mut sorted: Vec<(&Manager, &Owned)> = managers.iter().collect();
     // Times have one form and one zone, so they sort as texts.
     sorted.sort_by(|(a, of_a), (b, of_b)| {
@@ -148,24 +196,14 @@ pub(super) fn write(managers: &Managers) -> Value {
             .then_with(|| of_a.api_version.cmp(&of_b.api_version))
             .then_with(|| a.subresource.cmp(&b.subresource))
     });
-    if sorted.is_empty() {
-        return Value::Null;
-    }
-    let entries = sorted.into_iter().map(|(manager, owned)| {
-        let mut entry = json!({
-            "manager": manager.name,
-            "operation": manager.operation.as_str(),
-            "apiVersion": owned.api_version,
-            "fieldsType": "FieldsV1",
-        });
-        entry["fieldsV1"] = owned.fields.to_json();
-        if let Some(time) = &owned.time {
-            entry["time"] = json!(time);
-        }
-        if !manager.subresource.is_empty() {
-            entry["subresource"] = json!(manager.subresource);
-        }
-        entry
+    let entries = sorted.into_iter().map(|(manager, owned)| Entry {
+        api_version: Cow::from(&owned.api_version),
+        fields_type: Cow::from("FieldsV1"),
+        fields_v1: Some(encode_set(&owned.fields)),
+        manager: Cow::from(&manager.name),
+        operation: Cow::from(manager.operation.as_str()),
+        subresource: Cow::from(&manager.subresource),
+        time: Cow::from(owned.time.as_deref().unwrap_or_default()),
     });
     entries.collect()
 }

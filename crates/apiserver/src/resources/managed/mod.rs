@@ -15,20 +15,23 @@ mod ownership;
 mod shape;
 #[cfg(test)]
 mod tests;
+mod text;
 
 use std::borrow::Cow;
 
+use bytes::Bytes;
 use muster_apimachinery::fieldpath::FieldSet;
 use serde_json::{Value, json};
 
 use super::conversion;
 use super::registry::{ResourceDef, api_version};
 use crate::model::go_types::{Struct, add_zeros};
-use crate::model::object::{self, Json};
+use crate::model::object::{self, Json, MANAGED_FIELDS};
 use conflict::Conflict;
 use entries::{Manager, Managers, Operation};
 use ownership::{Typing, Write};
 use shape::Place;
+pub(crate) use text::differ_only_in_times;
 
 /// Tracks field ownership for one write.
 #[derive(Debug)]
@@ -95,12 +98,24 @@ impl Tracker<'_> {
         let mut managers = self.managers_for(&live["metadata"][MANAGED_FIELDS], &sent);
         // After a reset, tracking resumes only with the next apply.
         if !managers.is_empty() || old.is_none() {
-            let write = WriteOf::new(self);
-            let manager = self.manager(Operation::Update);
-            write.get().update(&live, new, &mut managers, &manager);
-            entries::cap(&mut managers);
+            self.record(&live, new, &mut managers);
         }
         object::set_meta(new, MANAGED_FIELDS, entries::write(&managers));
+    }
+
+    /// Like [`Self::update`], for objects whose managed fields are `json` and not in their trees.
+    /// Returns the new managed fields, if there are any.
+    pub(crate) fn update_json(&self, json: &[u8], old: &Value, new: &Value) -> Option<Bytes> {
+        let mut managers = text::read(json).filter(|managers| !managers.is_empty())?;
+        self.record(old, new, &mut managers);
+        text::write(&managers)
+    }
+
+    fn record(&self, old: &Value, new: &Value, managers: &mut Managers) {
+        let manager = self.manager(Operation::Update);
+        let write = WriteOf::new(self);
+        write.get().update(old, new, managers, &manager);
+        entries::cap(managers);
     }
 
     /// The managers that an update starts from. A client may send them, to correct them; one
@@ -247,8 +262,6 @@ impl<'a> WriteOf<'a> {
         }
     }
 }
-
-const MANAGED_FIELDS: &str = "managedFields";
 
 /// Takes `metadata.managedFields` out of an object; null when there are none.
 pub(crate) fn take(object: &mut Value) -> Value {

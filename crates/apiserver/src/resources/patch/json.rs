@@ -46,9 +46,9 @@ pub(super) fn parse(body: &[u8]) -> ApiResult<Patch> {
     Ok(patch)
 }
 
-/// Returns whether an operation refers to a top-level field, or to the whole object.
-pub(super) fn mentions(patch: &Patch, field: &str) -> bool {
-    let covers = |path: &str| path.split('/').nth(1).is_none_or(|first| first == field);
+/// Returns whether an operation refers to a nested field, to its parents or to its children.
+pub(super) fn mentions(patch: &Patch, field: &[&str]) -> bool {
+    let covers = |pointer: &str| pointer.split('/').skip(1).zip(field).all(|(a, b)| a == *b);
     patch.0.iter().any(|operation| {
         covers(operation.path().as_str())
             || match operation {
@@ -60,14 +60,14 @@ pub(super) fn mentions(patch: &Patch, field: &str) -> bool {
 }
 
 /// Changes `target`. After an error it must be discarded.
-pub(super) fn apply(patch: &Patch, target: &mut Value, reserve: Reserve<'_>) -> ApiResult<()> {
+pub(super) fn apply(patch: Patch, target: &mut Value, reserve: Reserve<'_>) -> ApiResult<()> {
     let mut bounds = Bounds {
         copied: MAX_COPIED_BYTES,
         steps: MAX_STEPS,
         depth: depth(target),
     };
-    for operation in &patch.0 {
-        if let PatchOperation::Copy(copy) = operation
+    for operation in patch.0 {
+        if let PatchOperation::Copy(copy) = &operation
             && let Some(value) = target.pointer(copy.from.as_str())
         {
             reserve(&value.to_string())?;
@@ -88,11 +88,11 @@ struct Bounds {
 }
 
 impl Bounds {
-    fn apply(&mut self, operation: &PatchOperation, target: &mut Value) -> Result<(), Refused> {
+    fn apply(&mut self, operation: PatchOperation, target: &mut Value) -> Result<(), Refused> {
         if muster_watchdog::is_cancelled() {
             return Err(Refused::Cancelled);
         }
-        match operation {
+        match &operation {
             PatchOperation::Add(add) => {
                 self.shift(target, add.path.as_str())?;
                 self.place(target, add.path.as_str(), depth(&add.value))?;
@@ -118,8 +118,20 @@ impl Bounds {
             // Costs no more than the value in the patch is long.
             PatchOperation::Test(_) => {}
         }
-        json_patch::patch_unsafe(target, std::slice::from_ref(operation))
-            .map_err(|e| Refused::Operation(e.to_string()))
+        // The library would copy the value, which may be a whole spec or status.
+        let mut operation = operation;
+        let moved = match &mut operation {
+            PatchOperation::Add(add) if !add.path.as_str().ends_with("/-") => {
+                Some(add.value.take())
+            }
+            _ => None,
+        };
+        json_patch::patch_unsafe(target, std::slice::from_ref(&operation))
+            .map_err(|e| Refused::Operation(e.to_string()))?;
+        if let Some((value, place)) = moved.zip(target.pointer_mut(operation.path().as_str())) {
+            *place = value;
+        }
+        Ok(())
     }
 
     fn step(&mut self, steps: usize) -> Result<(), Refused> {
@@ -172,7 +184,7 @@ mod tests {
     fn patched(target: &Value, operations: &Value) -> Result<Value, String> {
         let patch = parse(operations.to_string().as_bytes()).map_err(|e| e.message)?;
         let mut changed = target.clone();
-        match apply(&patch, &mut changed, &|_| Ok(())) {
+        match apply(patch, &mut changed, &|_| Ok(())) {
             Ok(()) => Ok(changed),
             Err(error) => {
                 assert_eq!(error.code, StatusCode::UNPROCESSABLE_ENTITY);
@@ -269,7 +281,7 @@ mod tests {
     #[test]
     fn copies_are_reserved() {
         let patch = parse(br#"[{"op": "copy", "from": "/a", "path": "/b"}]"#).unwrap();
-        let result = apply(&patch, &mut json!({"a": [1]}), &|json| {
+        let result = apply(patch, &mut json!({"a": [1]}), &|json| {
             Err(ApiError::bad_request(json))
         });
         assert_eq!(result.unwrap_err().message, "[1]");

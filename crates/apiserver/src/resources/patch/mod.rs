@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use crate::model::api_error::{ApiError, ApiResult};
 use crate::model::budget::Reserve;
+use crate::model::object::as_object_mut;
 use crate::schema::Schema;
 
 /// The kinds of patch, named by content type.
@@ -54,11 +55,17 @@ impl Patch {
         object(body).map(|(object, duplicates)| (patch(object), duplicates))
     }
 
-    /// Returns whether the patch reads or changes a top-level field.
-    pub(crate) fn mentions(&self, field: &str) -> bool {
+    /// Returns whether the patch reads or changes a nested field, or anything in it.
+    pub(crate) fn mentions(&self, field: &[&str]) -> bool {
         match self {
             Self::Json(patch) => json::mentions(patch, field),
-            Self::Merge(patch) => patch.get(field).is_some(),
+            Self::Merge(patch) => {
+                let found = field.iter().try_fold(patch, |patch, name| match patch {
+                    Value::Object(fields) => fields.get(*name),
+                    replacement => Some(replacement),
+                });
+                found.is_some()
+            }
             // A directive can replace the whole object.
             Self::Strategic(_) => true,
         }
@@ -66,7 +73,7 @@ impl Patch {
 
     /// Changes `target`, whose type has this schema. After an error it must be discarded.
     pub(crate) fn apply(
-        &self,
+        self,
         target: &mut Value,
         schema: Option<&Schema>,
         reserve: Reserve<'_>,
@@ -74,11 +81,27 @@ impl Patch {
         match self {
             Self::Json(patch) => json::apply(patch, target, reserve),
             Self::Merge(patch) => {
-                json_patch::merge(target, patch);
+                merge(target, patch);
                 Ok(())
             }
-            Self::Strategic(patch) => strategic::apply(schema, target, patch)
+            Self::Strategic(patch) => strategic::apply(schema, target, &patch)
                 .map_err(|error| ApiError::bad_request(error.to_string())),
+        }
+    }
+}
+
+/// Applies a merge patch. Unlike `json_patch::merge`, it moves the values instead of copying them.
+fn merge(target: &mut Value, patch: Value) {
+    let Value::Object(changes) = patch else {
+        *target = patch;
+        return;
+    };
+    let fields = as_object_mut(target);
+    for (name, value) in changes {
+        if value.is_null() {
+            fields.remove(&name);
+        } else {
+            merge(fields.entry(name).or_insert(Value::Null), value);
         }
     }
 }
@@ -114,6 +137,56 @@ mod tests {
         ] {
             let error = PatchKind::of(content_type, builtin).unwrap_err();
             assert_eq!(error.code, StatusCode::UNSUPPORTED_MEDIA_TYPE);
+        }
+    }
+
+    #[test]
+    fn a_patch_mentions_the_fields_in_and_around_its_targets() {
+        let field = ["metadata", "managedFields"];
+        for (patch, expected) in [
+            (json!({"metadata": {"managedFields": null}}), true),
+            (json!({"metadata": null}), true),
+            (
+                json!({"metadata": {"labels": {}}, "managedFields": 1}),
+                false,
+            ),
+            (
+                json!([{"op": "remove", "path": "/metadata/managedFields/0"}]),
+                true,
+            ),
+            (
+                json!([{"op": "copy", "from": "/metadata", "path": "/a"}]),
+                true,
+            ),
+            (json!([{"op": "test", "path": "", "value": 1}]), true),
+            (json!([{"op": "remove", "path": "/metadata/labels"}]), false),
+        ] {
+            let kind = if patch.is_array() {
+                PatchKind::Json
+            } else {
+                PatchKind::Merge
+            };
+            let (parsed, _) = Patch::parse(kind, patch.to_string().as_bytes()).unwrap();
+            assert_eq!(parsed.mentions(&field), expected, "{patch}");
+        }
+    }
+
+    #[test]
+    fn merging_agrees_with_the_library() {
+        let values = [
+            json!({"a": {"b": 1, "c": null}, "d": [null]}),
+            json!({"a": {"b": null, "e": {"f": null}}, "d": {}}),
+            json!({"a": 1, "d": null}),
+            json!([1]),
+        ];
+        for (target, patch) in values
+            .iter()
+            .flat_map(|a| values.iter().map(move |b| (a, b)))
+        {
+            let (mut ours, mut theirs) = (target.clone(), target.clone());
+            merge(&mut ours, patch.clone());
+            json_patch::merge(&mut theirs, patch);
+            assert_eq!(ours, theirs, "{patch} on {target}");
         }
     }
 

@@ -1,4 +1,5 @@
-//! Patches that do not mention the spec of a custom object carry it over without decoding it.
+//! Patches carry over the spec, status and managed fields of a custom object without decoding them,
+//! unless they mention them.
 
 #![allow(clippy::unwrap_used, reason = "test helpers panic")]
 
@@ -106,7 +107,7 @@ async fn a_hook_sees_the_spec_unless_it_opts_out() {
                 .ok_or_else(|| "no spec".into())
         }
 
-        fn needs_unchanged_spec(&self) -> bool {
+        fn needs_unchanged_fields(&self) -> bool {
             self.0
         }
     }
@@ -128,5 +129,76 @@ async fn a_json_patch_that_fails_halfway_changes_nothing() {
         let patched = api.patch("a", &PatchParams::default(), &patch).await;
         assert!(patched.is_err());
         assert_eq!(api.get("a").await.unwrap(), before);
+    }
+}
+
+/// A hook that reads everything, so that the server decodes whole objects.
+struct ReadsAll;
+
+impl Admission for ReadsAll {
+    fn name(&self) -> &'static str {
+        "reads-all"
+    }
+
+    fn admit(&self, _: &AdmissionRequest<'_>) -> Result<(), Denial> {
+        Ok(())
+    }
+}
+
+#[tokio::test]
+async fn the_results_are_those_of_decoding_everything() {
+    let lean = widgets(ApiServer::builder(), [&[], &[]]).await;
+    let builder = ApiServer::builder().admission(Arc::new(ReadsAll));
+    let whole = widgets(builder, [&[], &[]]).await;
+    let steps = [
+        ("a", true, json!({"status": {"n": 1}})),
+        ("b", true, json!({"status": {"n": 2, "unknown": 1}})),
+        ("b", true, json!({"metadata": {"labels": {"ignored": "x"}}})),
+        ("c", false, json!({"spec": {"n": 3}, "data": null})),
+        ("c", false, json!({"status": {"n": 4}})),
+        ("c", false, json!({"metadata": {"generation": 9}})),
+        (
+            "d",
+            false,
+            json!([{"op": "add", "path": "/metadata/finalizers", "value": ["a.b/c"]}]),
+        ),
+        (
+            "d",
+            false,
+            json!([{"op": "add", "path": "/metadata/finalizers/0", "value": "a.b/d"}]),
+        ),
+        (
+            "e",
+            false,
+            json!([{"op": "add", "path": "/metadata/finalizers/-", "value": "a.b/e"}]),
+        ),
+        ("e", true, json!([{"op": "remove", "path": "/status"}])),
+        ("f", false, json!({"metadata": {"managedFields": [{}]}})),
+        ("f", false, json!({"spec": {"n": 5}})),
+    ];
+    for (manager, of_status, patch) in steps {
+        let result = async |api: &Api<DynamicObject>| {
+            let params = PatchParams::apply(manager);
+            let patch = match serde_json::from_value(patch.clone()) {
+                Ok(operations) => Patch::Json(operations),
+                Err(_) => Patch::Merge(&patch),
+            };
+            let patched = if of_status {
+                api.patch_status("a", &params, &patch).await
+            } else {
+                api.patch("a", &params, &patch).await
+            };
+            let mut widget = patched.unwrap();
+            let meta = &mut widget.metadata;
+            (meta.uid, meta.creation_timestamp) = (None, None);
+            if let Some(entries) = &mut meta.managed_fields {
+                for entry in &mut *entries {
+                    entry.time = None;
+                }
+                entries.sort_by_key(|entry| (entry.manager.clone(), entry.subresource.clone()));
+            }
+            widget
+        };
+        assert_eq!(result(&lean).await, result(&whole).await, "{patch}");
     }
 }
