@@ -7,6 +7,7 @@ pub(crate) mod builtin_schema;
 pub(crate) mod column;
 pub(crate) mod conversion;
 pub(crate) mod crd;
+#[cfg_attr(not(feature = "descriptions"), path = "no_descriptions.rs")]
 pub(crate) mod descriptions;
 pub(crate) mod managed;
 pub(crate) mod patch;
