@@ -3,11 +3,10 @@
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     CustomResourceDefinition, CustomResourceValidation,
 };
-use kube::core::crd::CustomResourceExt;
-use schemars::JsonSchema;
 use thiserror::Error;
 
 use crate::cluster::ManagedCluster;
+pub use crate::kinds::Kind;
 use crate::placement::{Placement, PlacementDecision};
 use crate::replicaset::ManifestWorkReplicaSet;
 use crate::rules::{ClusterWatchRule, WatchRule};
@@ -65,14 +64,12 @@ pub fn rules() -> Vec<CustomResourceDefinition> {
 }
 
 /// Returns the CRD of one kind.
-pub fn definition<K: CustomResourceExt + JsonSchema>() -> CustomResourceDefinition {
+pub fn definition<K: Kind>() -> CustomResourceDefinition {
     let mut crd = K::crd();
     crd.spec.names.list_kind = Some(format!("{}List", crd.spec.names.kind));
-    let schema = schema::typed(schema::structural::<K>());
     for version in &mut crd.spec.versions {
-        // kube's schema would turn every serde default into a CRD default.
         version.schema = Some(CustomResourceValidation {
-            open_api_v3_schema: Some(schema.clone()),
+            open_api_v3_schema: Some(schema::typed(K::schema())),
         });
     }
     crd

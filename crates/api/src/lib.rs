@@ -49,6 +49,7 @@ pub mod conditions;
 pub mod constants;
 pub mod crds;
 pub mod identity;
+mod kinds;
 pub mod metadata;
 pub mod placement;
 pub mod replicaset;
@@ -64,7 +65,11 @@ pub use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, LabelSelecto
 ///
 /// Go encodes a nil slice without `omitempty` as `null`. API servers drop such nulls, event
 /// payloads carry them.
-fn null_as_default<'de, D, T>(deserializer: D) -> Result<T, D::Error>
+///
+/// # Errors
+///
+/// Fails if the value is neither null nor a `T`.
+pub fn null_as_default<'de, D, T>(deserializer: D) -> Result<T, D::Error>
 where
     D: serde::Deserializer<'de>,
     T: Default + serde::Deserialize<'de>,

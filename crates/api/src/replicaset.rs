@@ -28,6 +28,7 @@ use crate::{null_as_default, schema};
     plural = "manifestworkreplicasets",
     shortname = "mwrs",
     doc = "Gives every cluster that its placements select a ManifestWork made from a template, keeps these works up to date as template and placements change, and sums up their status.",
+    schema = "disabled",
     namespaced,
     status = "ManifestWorkReplicaSetStatus",
     derive = "PartialEq",
