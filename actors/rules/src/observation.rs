@@ -77,6 +77,9 @@ pub(crate) fn object_key(
 pub(crate) struct DecodedObject {
     key: ObjectKey,
     version: u64,
+    uid: Arc<str>,
+    deleting: bool,
+    /// The object, until it is sanitized.
     value: Value,
     labels: BTreeMap<String, String>,
     /// The sanitized JSON and its hash, once a rule has matched.
@@ -103,6 +106,8 @@ impl DecodedObject {
         Some(Self {
             key,
             version: object.version(),
+            uid: value["metadata"]["uid"].as_str().unwrap_or_default().into(),
+            deleting: !value["metadata"]["deletionTimestamp"].is_null(),
             value,
             labels,
             sanitized: None,
@@ -112,10 +117,9 @@ impl DecodedObject {
     /// Matches the object against the rules of `route`.
     pub(crate) fn observe(&mut self, route: &Route) -> Observation {
         let (key, version) = (self.key.clone(), self.version);
-        let metadata = &self.value["metadata"];
         let namespace = Some(&*key.namespace).filter(|namespace| !namespace.is_empty());
         let interest = route.audience.of(namespace, &self.labels);
-        let Some(interest) = interest.filter(|_| metadata["deletionTimestamp"].is_null()) else {
+        let Some(interest) = interest.filter(|_| !self.deleting) else {
             return Observation::Unmatched { key, version };
         };
         let (json, hash) = self.sanitized.get_or_insert_with(|| {
@@ -124,11 +128,11 @@ impl DecodedObject {
                 version: key.resource.version(),
                 kind: &route.kind,
             };
-            let object = sanitize(&self.value, gvk);
+            let object = sanitize(self.value.take(), gvk);
             (ordered_json(&object), content_hash(&object))
         });
         let state = State {
-            uid: metadata["uid"].as_str().unwrap_or_default().into(),
+            uid: Arc::clone(&self.uid),
             version,
             hash: *hash,
             on_delete: Arc::clone(interest.of(Operation::Delete)),

@@ -191,8 +191,9 @@ impl Writer {
                 max_bytes,
                 keep,
             } => {
-                for line in lines {
-                    let written = self.write_to(&path, line, max_bytes, keep);
+                let mut rest = lines;
+                while !rest.is_empty() {
+                    let written = self.write_to(&path, &mut rest, max_bytes, keep);
                     if let Err(error) = written {
                         self.file = None; // reopen it, in case it was moved
                         return Err(SinkError::new(format!("{}: {error}", path.display())));
@@ -203,8 +204,15 @@ impl Writer {
         }
     }
 
-    fn write_to(&mut self, path: &Path, line: &str, max_bytes: u64, keep: u32) -> io::Result<()> {
-        let length = line.len() as u64;
+    /// Writes and removes the first line, and those after it that fit into the same file.
+    fn write_to(
+        &mut self,
+        path: &Path,
+        lines: &mut &[String],
+        max_bytes: u64,
+        keep: u32,
+    ) -> io::Result<()> {
+        let mut length = lines.first().map_or(0, String::len) as u64;
         let (mut file, mut size) = if let Some(open) = self.file.take() {
             open
         } else {
@@ -224,8 +232,17 @@ impl Writer {
             file.write_all(b"\n")?;
             self.partial_line = false;
         }
+        // One write for all the lines that fit.
+        let mut count = 1;
+        while let Some(next) = lines.get(count)
+            && size + length + next.len() as u64 <= max_bytes
+        {
+            length += next.len() as u64;
+            count += 1;
+        }
+        let fitting = lines.split_off(..count).unwrap_or_default();
         self.partial_line = true;
-        file.write_all(line.as_bytes())?;
+        file.write_all(fitting.concat().as_bytes())?;
         self.partial_line = false;
         self.file = Some((file, size + length));
         Ok(())
@@ -351,9 +368,10 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("events.log");
         let mut sink = sink(&path, 600, 2);
-        for sequence in 1..=8 {
-            let event = event(sequence, Operation::Update, None);
-            sink.deliver(&[event]).await.unwrap();
+        // The second batch spans several files.
+        for batch in [1..=1, 2..=7, 8..=8] {
+            let events = batch.map(|sequence| event(sequence, Operation::Update, None));
+            sink.deliver(&events.collect::<Vec<_>>()).await.unwrap();
         }
         let sequences = |path: &Path| -> Vec<u64> {
             let lines = lines(path);

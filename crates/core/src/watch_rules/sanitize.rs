@@ -150,18 +150,13 @@ fn server_set(gvk: Gvk<'_>) -> &'static [(&'static [&'static str], When)] {
 /// list items omit them.
 ///
 /// A value that is not an object is returned unchanged.
-pub fn sanitize(object: &Value, gvk: Gvk<'_>) -> Value {
-    let Value::Object(fields) = object else {
-        return object.clone();
+pub fn sanitize(object: Value, gvk: Gvk<'_>) -> Value {
+    let Value::Object(mut clean) = object else {
+        return object;
     };
-    // Field by field, so that neither the status nor the managed fields are even copied.
-    let mut clean: Map<String, Value> = fields
-        .iter()
-        .filter(|(field, _)| !matches!(field.as_str(), "status" | "metadata"))
-        .map(|(field, value)| (field.clone(), value.clone()))
-        .collect();
-    if let Some(metadata) = fields.get("metadata") {
-        clean.insert("metadata".to_owned(), clean_metadata(metadata));
+    clean.remove("status");
+    if let Some(Value::Object(metadata)) = clean.get_mut("metadata") {
+        clean_metadata(metadata);
     }
     for (path, when) in server_set(gvk) {
         remove(&mut clean, path, *when);
@@ -179,31 +174,21 @@ pub fn sanitize(object: &Value, gvk: Gvk<'_>) -> Value {
     clean
 }
 
-fn clean_metadata(metadata: &Value) -> Value {
-    let Value::Object(fields) = metadata else {
-        return metadata.clone();
-    };
-    let mut clean = Map::new();
-    for (field, value) in fields {
-        let value = match field.as_str() {
-            field if METADATA.contains(&field) => continue,
-            "annotations" => without(value, &ANNOTATIONS),
-            "labels" => without(value, &LABELS),
-            _ => value.clone(),
-        };
-        let may_be_absent = matches!(field.as_str(), "annotations" | "labels");
-        if may_be_absent && is_empty_value(&value) {
-            continue;
+fn clean_metadata(metadata: &mut Map<String, Value>) {
+    metadata.retain(|field, value| {
+        match field.as_str() {
+            "annotations" => remove_listed(value, &ANNOTATIONS),
+            "labels" => remove_listed(value, &LABELS),
+            field => return !METADATA.contains(&field),
         }
-        clean.insert(field.clone(), value);
-    }
-    Value::Object(clean)
+        !is_empty_value(value)
+    });
 }
 
-/// Returns the map without the listed keys and prefixes.
-fn without(map: &Value, list: &[&str]) -> Value {
+/// Removes the listed keys and prefixes from a map.
+fn remove_listed(map: &mut Value, list: &[&str]) {
     let Value::Object(entries) = map else {
-        return map.clone();
+        return;
     };
     let is_listed = |key: &str| {
         list.iter().any(|one| match one.strip_suffix('/') {
@@ -213,11 +198,7 @@ fn without(map: &Value, list: &[&str]) -> Value {
             None => key == *one,
         })
     };
-    entries
-        .iter()
-        .filter(|(key, _)| !is_listed(key))
-        .map(|(key, value)| (key.clone(), value.clone()))
-        .collect()
+    entries.retain(|key, _| !is_listed(key));
 }
 
 fn is_empty_value(value: &Value) -> bool {

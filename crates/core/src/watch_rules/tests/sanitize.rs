@@ -2,7 +2,7 @@ use super::*;
 use crate::manifest::Gvk;
 
 fn clean(object: &Value) -> Value {
-    sanitize(object, Gvk::of(object))
+    sanitize(object.clone(), Gvk::of(object))
 }
 
 /// Asserts that sanitizing does not change the object.
@@ -263,15 +263,15 @@ fn content_outside_of_spec_stays() {
 #[test]
 fn type_and_version_are_those_of_the_watch() {
     let object = json!({"metadata": {"name": "a"}, "spec": {"clusterIP": "10.0.0.1"}});
-    let seen = sanitize(&object, Gvk::new("v1", "Service"));
+    let seen = sanitize(object, Gvk::new("v1", "Service"));
     let wanted = json!({
         "apiVersion": "v1", "kind": "Service", "metadata": {"name": "a"},
     });
     assert_eq!(seen, wanted);
-    let seen = sanitize(&json!({}), Gvk::new("apps/v1", "Deployment"));
+    let seen = sanitize(json!({}), Gvk::new("apps/v1", "Deployment"));
     assert_eq!(seen, json!({"apiVersion": "apps/v1", "kind": "Deployment"}));
     for odd in [json!(null), json!([1]), json!("text")] {
-        assert_eq!(sanitize(&odd, Gvk::new("v1", "ConfigMap")), odd);
+        assert_eq!(sanitize(odd.clone(), Gvk::new("v1", "ConfigMap")), odd);
     }
     assert_kept(&json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": "odd"}));
     let odd = json!({"apiVersion": "v1", "kind": "Service", "metadata": {"labels": 5}, "spec": 5});
