@@ -10,11 +10,12 @@ use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta};
 use muster_api::constants as names;
 use muster_api::metadata::without_managed_fields;
+use muster_api::null_as_default;
 use muster_api::replicaset::{
     CascadeDeletionPolicy, LocalPlacementReference, ManifestWorkReplicaSet,
     ManifestWorkReplicaSetStatus,
 };
-use muster_api::work::{FieldValue, ManifestWork, ManifestWorkStatus};
+use muster_api::work::{FieldValue, ManifestResourceMeta, ManifestWork, StatusFeedbackResult};
 use muster_core::apply::raw_spec_hash;
 use muster_core::departures::is_unanswered;
 use muster_core::explain::work_problem;
@@ -64,9 +65,33 @@ pub(super) struct WorkView {
     #[serde(default)]
     spec: Option<Box<RawValue>>,
     #[serde(default)]
-    pub(super) status: ManifestWorkStatus,
+    pub(super) status: StatusView,
 }
 view_of!(WorkView, ManifestWork);
+
+/// A work's status without the conditions of its manifests, which are most of it.
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(super) struct StatusView {
+    #[serde(deserialize_with = "null_as_default")]
+    pub(super) conditions: Vec<Condition>,
+    resource_status: ResourcesView,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+struct ResourcesView {
+    #[serde(default, deserialize_with = "null_as_default")]
+    manifests: Vec<ManifestView>,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct ManifestView {
+    #[serde(default)]
+    resource_meta: ManifestResourceMeta,
+    #[serde(default)]
+    status_feedback: StatusFeedbackResult,
+}
 
 /// The parts of a ManifestWork that govern its deletion. Skips manifests and feedback.
 #[derive(Debug, Clone, Deserialize)]
@@ -274,8 +299,8 @@ fn deletion_blocker(all: &[Condition]) -> Option<Box<str>> {
     Some(condition.message.as_str().into())
 }
 
-fn report(status: ManifestWorkStatus) -> Report {
-    let truncated = is_truncated(&status);
+fn report(status: StatusView) -> Report {
+    let truncated = is_truncated(&status.conditions);
     let value = |value: FieldValue| -> Option<Value> {
         let text = value.string.or(value.json_raw).map(Value::Text);
         value

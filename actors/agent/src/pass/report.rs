@@ -77,7 +77,7 @@ pub(crate) async fn report(
     let written = hub.patch_feedback(&work, &before, refused, compose).await;
     let mut outcome = Outcome::new(Some(work), memory, ReconcileResult::Ok);
     // Only a full pass can update a truncated status.
-    outcome.again = is_truncated(&before);
+    outcome.again = is_truncated(&before.conditions);
     match written {
         Ok(work) => {
             for (_, observation) in observations {

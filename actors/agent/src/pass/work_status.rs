@@ -109,7 +109,7 @@ pub(crate) fn observe(
     generation: i64,
     now: Timestamp,
 ) -> ManifestWorkStatus {
-    if feedback::is_truncated(before) {
+    if feedback::is_truncated(&before.conditions) {
         // The conditions of the work cannot be derived from only some of its manifests.
         return before.clone();
     }

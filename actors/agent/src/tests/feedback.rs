@@ -460,7 +460,7 @@ async fn an_oversized_status_is_sent_again_without_its_large_values() {
     let work = world.settled("w").await;
     assert_eq!(values(&work, 0), [("small", json!("x"))]);
     assert_eq!(manifest_statuses(&work, STATUS_FEEDBACK_SYNCED), ["False"]);
-    assert!(!is_truncated(status(&work)));
+    assert!(!is_truncated(&status(&work).conditions));
     world.end().await;
 }
 
@@ -472,7 +472,7 @@ async fn an_oversized_status_without_large_values_is_truncated() {
     world.create_work("w", workload(objects.clone())).await;
     let work = world.settled("w").await;
     assert_eq!(manifest_statuses(&work, WORK_APPLIED), ["True"; 2]);
-    assert!(is_truncated(status(&work)));
+    assert!(is_truncated(&status(&work).conditions));
     world.polls(1).await;
     world.hub_gate.clear();
     world.polls(3).await;
@@ -484,6 +484,6 @@ async fn an_oversized_status_without_large_values_is_truncated() {
     world.edit_work("w", workload(&objects[..4])).await;
     let work = world.settled("w").await;
     assert_eq!(manifest_statuses(&work, WORK_APPLIED), ["True"; 4]);
-    assert!(!is_truncated(status(&work)));
+    assert!(!is_truncated(&status(&work).conditions));
     world.end().await;
 }

@@ -47,6 +47,8 @@ pub(super) struct StatusSchedule {
     pub(super) timer: Option<SpawnHandle>,
     /// When the budget of writes will be full again.
     pub(super) refilled_at: Instant,
+    /// Set for a while after a write that competed with writes of works.
+    pub(super) yields_to_works: bool,
     pub(super) backoff: Backoff,
 }
 
@@ -57,6 +59,7 @@ impl Default for StatusSchedule {
             in_flight: false,
             dirty: false,
             timer: None,
+            yields_to_works: false,
             refilled_at: Instant::now(),
             backoff,
         }

@@ -20,8 +20,8 @@ use crate::write_error::WriteError;
 
 /// The status writes that a set may make without a pause. It earns one per coalescing interval.
 const BURST: u32 = 20;
-/// How many writes one counts as while it competes with writes of works.
-const ROLLOUT_COST: u32 = 4;
+/// The time between two status writes while they compete with writes of works.
+const ROLLOUT_INTERVAL: Duration = Duration::from_millis(100);
 
 impl ReplicaSetAggregator {
     /// Writes the status as soon as the previous write has returned and the budget allows it. A
@@ -30,6 +30,7 @@ impl ReplicaSetAggregator {
         if self.status_schedule.in_flight
             || self.status_schedule.timer.is_some()
             || !self.status_schedule.dirty
+            || self.status_schedule.yields_to_works && self.is_writing_works()
         {
             return;
         }
@@ -40,6 +41,10 @@ impl ReplicaSetAggregator {
         } else {
             self.schedule_status_after(delay, ctx);
         }
+    }
+
+    fn is_writing_works(&self) -> bool {
+        self.in_flight.len() > 1
     }
 
     fn schedule_status_after(&mut self, delay: Duration, ctx: &mut Context<Self>) {
@@ -59,10 +64,15 @@ impl ReplicaSetAggregator {
             return;
         }
         self.status_schedule.in_flight = true;
-        let is_rolling_out = self.in_flight.len() > 1;
-        let cost = self.deps.settings.coalesce * if is_rolling_out { ROLLOUT_COST } else { 1 };
         let refilled_at = &mut self.status_schedule.refilled_at;
-        *refilled_at = Instant::now().max(*refilled_at) + cost;
+        *refilled_at = Instant::now().max(*refilled_at) + self.deps.settings.coalesce;
+        if self.is_writing_works() {
+            self.status_schedule.yields_to_works = true;
+            ctx.run_later(ROLLOUT_INTERVAL, |actor, ctx| {
+                actor.status_schedule.yields_to_works = false;
+                actor.schedule_status(ctx);
+            });
+        }
         let task = self.patch_status(next);
         ctx.spawn(task.into_actor(self).map(|result, actor, ctx| {
             actor.status_written(result, ctx);

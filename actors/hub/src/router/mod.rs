@@ -6,6 +6,7 @@
 
 mod placement_cache;
 mod watches;
+mod work_owners;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -27,6 +28,7 @@ use tracing::{info, warn};
 
 use self::placement_cache::PlacementCache;
 use self::watches::{AgentsChanged, Event, open_watches, presence_changes};
+use self::work_owners::WorkOwners;
 use crate::HubDeps;
 use crate::aggregator::ReplicaSetAggregator;
 use crate::known_keys::KnownKeys;
@@ -67,7 +69,7 @@ struct SetEntry {
     addr: Addr<ReplicaSetAggregator>,
     view: Arc<SetView>,
     template_hash: SpecHash,
-    label: String,
+    label: Arc<str>,
 }
 
 /// The router. Runs one aggregator per replica set and forwards watch events to it.
@@ -76,15 +78,13 @@ pub struct ReplicaSets {
     deps: HubDeps,
     sets: HashMap<ObjectName, SetEntry>,
     /// Sets by owner label.
-    by_label: HashMap<String, ObjectName>,
+    by_label: HashMap<Arc<str>, ObjectName>,
     placements: PlacementCache,
     deletions: DeletionTracker,
-    /// Owner label of each work.
-    owners: HashMap<WorkKey, String>,
+    owners: WorkOwners,
     /// Works whose set has not been seen.
-    unowned: HashMap<String, HashMap<WorkKey, WorkFacts>>,
+    unowned: HashMap<Arc<str>, HashMap<WorkKey, WorkFacts>>,
     known_sets: KnownKeys<ObjectName>,
-    known_works: KnownKeys<WorkKey>,
     /// Clusters that are paused or offline.
     known_clusters: KnownKeys<ClusterName>,
     clusters: HashMap<ClusterName, ClusterView>,
@@ -119,10 +119,9 @@ impl ReplicaSets {
             by_label: HashMap::new(),
             placements: PlacementCache::default(),
             deletions: DeletionTracker::default(),
-            owners: HashMap::new(),
+            owners: WorkOwners::default(),
             unowned: HashMap::new(),
             known_sets: KnownKeys::default(),
-            known_works: KnownKeys::default(),
             known_clusters: KnownKeys::default(),
             clusters: HashMap::new(),
             cluster_error: None,
@@ -139,7 +138,7 @@ impl ReplicaSets {
     const fn synced(&self) -> bool {
         self.known_sets.synced
             && self.placements.synced()
-            && self.known_works.synced
+            && self.owners.synced
             && self.known_clusters.synced
     }
 
@@ -364,7 +363,7 @@ impl ReplicaSets {
             }
             return;
         }
-        let label = owner_label(&id.namespace, &id.name);
+        let label = Arc::<str>::from(owner_label(&id.namespace, &id.name));
         let router = ctx.address().recipient();
         // An earlier set of the same name may have left works behind, and the router does not cache
         // them. During the initial list, the watch will still deliver them.
@@ -406,17 +405,16 @@ impl ReplicaSets {
             // The owner label was removed, or a fake server ignored the selector.
             Err(key) => return self.work_deleted(&key),
         };
-        self.known_works.insert(&key);
-        if self.owners.get(&key).is_some_and(|before| *before != owner) {
-            self.work_deleted(&key);
-            self.known_works.insert(&key);
+        let (owner, set) = match self.by_label.get_key_value(owner.as_str()) {
+            Some((label, set)) => (Arc::clone(label), Some(set.clone())),
+            None => (owner.into(), None),
+        };
+        if let Some(previous) = self.owners.insert(&key, &owner) {
+            self.work_left(&key, &previous);
         }
         self.deletions
             .update(&key.cluster, &key.name, deletion_pending);
-        if !self.owners.contains_key(&key) {
-            self.owners.insert(key.clone(), owner.clone());
-        }
-        match self.by_label.get(&owner).cloned() {
+        match set {
             Some(set) => self.send(&set, SetUpdate::Work(key, Some(Box::new(facts)))),
             None => {
                 self.unowned.entry(owner).or_default().insert(key, facts);
@@ -425,17 +423,19 @@ impl ReplicaSets {
     }
 
     fn work_deleted(&mut self, key: &WorkKey) {
-        self.known_works.remove(key);
         self.deletions.update(&key.cluster, &key.name, false);
-        let Some(owner) = self.owners.remove(key) else {
-            return;
-        };
-        if let Some(set) = self.by_label.get(&owner).cloned() {
+        if let Some(owner) = self.owners.remove(key) {
+            self.work_left(key, &owner);
+        }
+    }
+
+    fn work_left(&mut self, key: &WorkKey, owner: &str) {
+        if let Some(set) = self.by_label.get(owner).cloned() {
             self.send(&set, SetUpdate::Work(key.clone(), None));
-        } else if let Some(works) = self.unowned.get_mut(&owner) {
+        } else if let Some(works) = self.unowned.get_mut(owner) {
             works.remove(key);
             if works.is_empty() {
-                self.unowned.remove(&owner);
+                self.unowned.remove(owner);
             }
         }
     }
@@ -473,13 +473,13 @@ impl Supervised for ReplicaSets {
         let mut fresh = Self::new(self.deps.clone());
         // The aggregators keep running. The relist reveals what was deleted in the meantime.
         fresh.known_sets.all = self.sets.keys().cloned().collect();
-        fresh.known_works.all = self.owners.keys().cloned().collect();
         fresh.known_clusters.all = std::mem::take(&mut self.known_clusters.all);
         fresh.clusters = std::mem::take(&mut self.clusters);
         fresh.offline = Arc::clone(&self.offline);
         fresh.offline_agents = std::mem::take(&mut self.offline_agents);
         fresh.paused = Arc::clone(&self.paused);
         fresh.owners = std::mem::take(&mut self.owners);
+        fresh.owners.synced = false;
         fresh.by_label = std::mem::take(&mut self.by_label);
         fresh.sets = std::mem::take(&mut self.sets);
         *self = fresh;
@@ -508,7 +508,7 @@ impl StreamHandler<Event> for ReplicaSets {
             Event::Placement(event) => self.placements.observe_placement(event),
             Event::Decision(event) => self.placements.observe_decision(event),
             Event::Cluster(event) => self.cluster_changed(event),
-            Event::Work(WatchEvent::Listing) => self.known_works.begin_list(),
+            Event::Work(WatchEvent::Listing) => self.owners.begin_list(),
             Event::Work(WatchEvent::Item(work) | WatchEvent::Changed(work)) => {
                 self.work_changed(work);
             }
@@ -517,7 +517,7 @@ impl StreamHandler<Event> for ReplicaSets {
                 self.work_deleted(&key);
             }
             Event::Work(WatchEvent::Listed) => {
-                for key in self.known_works.finish_list() {
+                for key in self.owners.finish_list() {
                     self.work_deleted(&key);
                 }
             }
@@ -577,7 +577,7 @@ impl Handler<Snapshot> for ReplicaSets {
                 .take(MAX_SNAPSHOT_NAMES)
                 .map(|name| &**name)
                 .collect(),
-            works: self.owners.len(),
+            works: self.owners.keys().len(),
             unowned_works: self.unowned.values().map(HashMap::len).sum(),
             synced: self.synced(),
         })

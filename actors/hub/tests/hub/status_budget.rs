@@ -34,3 +34,32 @@ async fn changes_are_written_at_once_until_the_budget_is_spent() {
     assert_eq!(writes(), 20);
     hub.stop().await;
 }
+
+#[actix::test]
+async fn changes_are_batched_but_still_shown_while_writes_of_works_hang() {
+    let gate = Gate::default();
+    for cluster in ["c2", "c3"] {
+        gate.slow_down(
+            &format!("{cluster}/manifestworks"),
+            Duration::from_secs(3_600),
+        );
+    }
+    let hub = Hub::start_with(3, gate, HubSettings::default()).await;
+    hub.create_placement("all", json!({})).await;
+    hub.create_set("web", &["all"], json!({})).await;
+    let work = hub.wait_for_works(&["c1"]).await.remove(0);
+    let started = std::time::Instant::now();
+    let available = [("Applied", "True"), ("Available", "True")];
+    for ready in 1..=5 {
+        hub.report(&work, &available, ready).await;
+        eventually("the change is written", || async {
+            let status = json!(hub.status("web").await);
+            let is_shown = status["feedback"][0]["values"][0]["sum"] == ready;
+            is_shown.then_some(()).ok_or(status)
+        })
+        .await;
+    }
+    // Five writes have four pauses between them, however fast the machine is.
+    assert!(started.elapsed() >= 4 * Duration::from_millis(100));
+    hub.stop().await;
+}

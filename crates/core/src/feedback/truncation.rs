@@ -32,8 +32,8 @@ const ESSENTIAL: [&str; 5] = [
 ];
 
 /// Returns whether parts of a status were left out.
-pub fn is_truncated(status: &ManifestWorkStatus) -> bool {
-    read::find(&status.conditions, STATUS_TRUNCATED).is_some()
+pub fn is_truncated(conditions: &[Condition]) -> bool {
+    read::find(conditions, STATUS_TRUNCATED).is_some()
 }
 
 /// The size limit for a work's status.
@@ -180,7 +180,7 @@ mod tests {
 
         let mut first = full.clone();
         budget.truncate(&mut first, &full, start);
-        assert!(is_truncated(&first));
+        assert!(is_truncated(&first.conditions));
         let condition = read::find(&first.conditions, "StatusTruncated").unwrap();
         assert_eq!(condition.status, "True");
         assert_eq!(first.resource_status.manifests, [entry(MANIFEST_COMPLETE)]);
@@ -212,7 +212,7 @@ mod tests {
             let mut sent = full.clone();
             budget.truncate(&mut sent, on_hub, Timestamp::UNIX_EPOCH);
             if serde_json::to_vec(&sent).unwrap().len() <= 8192 {
-                assert!(is_truncated(&sent));
+                assert!(is_truncated(&sent.conditions));
                 for mut next in [full.clone(), sent.clone()] {
                     budget.truncate(&mut next, &sent, Timestamp::MAX);
                     assert_eq!(next, sent);

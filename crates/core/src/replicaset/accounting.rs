@@ -7,6 +7,7 @@ use muster_api::ClusterName;
 
 use super::counts::{Counts, PackedCounts};
 use super::inputs::{PlacementFacts, Template, WorkFacts};
+use super::naming::work_labels;
 use super::problems::WorkProblem;
 use super::scheduling;
 use super::state::{Replan, ReplicaSet, Work};
@@ -33,6 +34,9 @@ impl ReplicaSet {
         }
         self.retired_labels
             .retain(|key| !template.labels.contains_key(key));
+        for (name, placement) in &mut self.placements {
+            placement.labels = work_labels(&self.namespace, &self.name, name, &template.labels);
+        }
         self.template = Some(template);
         self.rebuild(spec_changed);
     }
@@ -86,19 +90,15 @@ impl ReplicaSet {
             .as_ref()
             .and_then(|name| self.placements.get_mut(name))
         {
-            placement
-                .works
-                .entry(cluster.clone())
-                .or_default()
-                .insert(key.name.clone());
+            placement.add_work(&key);
         }
         self.works.insert(
             key,
-            Work {
+            Box::new(Work {
                 facts,
                 contribution: PackedCounts::default(),
                 reported: false,
-            },
+            }),
         );
         let placement = placement.unwrap_or_default();
         self.recount_cluster(&cluster);
@@ -117,7 +117,7 @@ impl ReplicaSet {
             facts: known,
             contribution,
             reported,
-        } = work;
+        } = &mut **work;
         if *known == facts {
             return None;
         }
@@ -197,7 +197,7 @@ impl ReplicaSet {
         if let Some(placement) = name.as_ref().and_then(|name| self.placements.get_mut(name)) {
             placement.count.subtract(work.contribution.unpack());
             if let Some(names) = placement.works.get_mut(&key.cluster) {
-                names.remove(&key.name);
+                names.retain(|name| *name != key.name);
                 if names.is_empty() {
                     placement.works.remove(&key.cluster);
                 }
@@ -208,7 +208,7 @@ impl ReplicaSet {
 
     /// Updates a cluster's contribution to the counters. One live work counts for each placement
     /// that selects the cluster.
-    fn recount_cluster(&mut self, cluster: &str) {
+    fn recount_cluster(&mut self, cluster: &ClusterName) {
         let Some(template) = &self.template else {
             return;
         };
@@ -228,7 +228,7 @@ impl ReplicaSet {
             let mut progress = None;
             for name in placement.works.get(cluster).into_iter().flatten() {
                 let key = WorkKey {
-                    cluster: cluster.into(),
+                    cluster: cluster.clone(),
                     name: name.clone(),
                 };
                 let Some(work) = self.works.get_mut(&key) else {
@@ -302,11 +302,7 @@ impl ReplicaSet {
             }
             let name = placement.unwrap_or_default();
             if let Some(placement) = self.placements.get_mut(&name) {
-                placement
-                    .works
-                    .entry(key.cluster.clone())
-                    .or_default()
-                    .insert(key.name);
+                placement.add_work(&key);
             }
             self.dirty.insert((name, key.cluster));
         }

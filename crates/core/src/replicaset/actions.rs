@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use muster_api::WorkName;
-use muster_api::constants as names;
+use muster_api::{ClusterName, WorkName};
 
-use super::naming::{owner_label, placement_label, work_name};
-use super::state::{ReplicaSet, Work};
+use super::naming::{work_labels, work_name};
+use super::state::ReplicaSet;
 use super::work_key::WorkKey;
 
 /// A write to one of the set's works.
@@ -88,20 +87,9 @@ impl ReplicaSet {
 
     /// Returns the labels required on a work of `placement`. Other labels are left alone.
     pub fn work_labels(&self, placement: &str) -> BTreeMap<String, String> {
-        let mut labels = self
-            .template
-            .as_ref()
-            .map(|template| template.labels.clone())
-            .unwrap_or_default();
-        labels.insert(
-            names::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY.to_owned(),
-            owner_label(&self.namespace, &self.name),
-        );
-        labels.insert(
-            names::MANIFEST_WORK_REPLICA_SET_PLACEMENT_NAME_LABEL_KEY.to_owned(),
-            placement_label(placement),
-        );
-        labels
+        let none = BTreeMap::new();
+        let of_template = self.template.as_ref().map_or(&none, |it| &it.labels);
+        work_labels(&self.namespace, &self.name, placement, of_template)
     }
 
     /// Returns the keys in `labels` that were dropped from the template.
@@ -117,7 +105,7 @@ impl ReplicaSet {
     fn reconcile_cluster(
         &self,
         placement_name: &str,
-        cluster: &str,
+        cluster: &ClusterName,
         actions: &mut Vec<WorkAction>,
     ) {
         let Some(template) = &self.template else {
@@ -129,7 +117,7 @@ impl ReplicaSet {
         let Some(placement) = self.placements.get(placement_name) else {
             // Delete works whose placement is no longer referenced.
             let orphans = self.works.iter().filter(|(key, work)| {
-                key.cluster == cluster
+                key.cluster == *cluster
                     && !work.facts.deleting
                     && self.placement_of(&work.facts.placement).is_none()
             });
@@ -141,9 +129,9 @@ impl ReplicaSet {
         let Some(facts) = &placement.facts else {
             return;
         };
-        let key_of = |name: &str| WorkKey {
-            cluster: cluster.into(),
-            name: name.into(),
+        let key_of = |name: &WorkName| WorkKey {
+            cluster: cluster.clone(),
+            name: name.clone(),
         };
         let live: Vec<&WorkName> = placement
             .works
@@ -167,7 +155,7 @@ impl ReplicaSet {
             None if !has_started => {}
             None => {
                 let name = work_name(&self.namespace, &self.name, placement_name);
-                let key = key_of(&name);
+                let key = key_of(&name.into());
                 // Wait until a terminating work of this name is gone. Its removal marks the cluster
                 // dirty again.
                 if !self.works.contains_key(&key) {
@@ -177,9 +165,9 @@ impl ReplicaSet {
             }
             Some(name) => {
                 let key = key_of(name);
-                let desired = self.work_labels(placement_name);
-                if let Some(Work { facts, .. }) = self.works.get(&key) {
-                    let labelled = desired
+                if let Some(facts) = self.work(&key) {
+                    let labelled = placement
+                        .labels
                         .iter()
                         .all(|(key, value)| facts.labels.get(key) == Some(value))
                         && self.stale_labels(&facts.labels).next().is_none();

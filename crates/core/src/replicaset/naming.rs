@@ -1,5 +1,8 @@
 //! Deterministic identity of the works of a replica set.
 
+use std::collections::BTreeMap;
+
+use muster_api::constants as names;
 use std::fmt::Write as _;
 
 use muster_apimachinery::validation::{MAX_DNS_SUBDOMAIN, MAX_LABEL_VALUE};
@@ -87,6 +90,25 @@ pub fn placement_label(placement: &str) -> String {
         "{}-{hash}",
         truncate_str(placement, MAX_LABEL_VALUE - HASH_DIGITS - 1)
     )
+}
+
+/// Returns the labels of the works of a set's placement: the template's, and those that name both.
+pub(super) fn work_labels(
+    namespace: &str,
+    set: &str,
+    placement: &str,
+    of_template: &BTreeMap<String, String>,
+) -> BTreeMap<String, String> {
+    let mut labels = of_template.clone();
+    labels.insert(
+        names::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY.to_owned(),
+        owner_label(namespace, set),
+    );
+    labels.insert(
+        names::MANIFEST_WORK_REPLICA_SET_PLACEMENT_NAME_LABEL_KEY.to_owned(),
+        placement_label(placement),
+    );
+    labels
 }
 
 #[cfg(test)]

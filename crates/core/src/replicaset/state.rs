@@ -49,7 +49,9 @@ pub(super) struct Placement {
     pub(super) rollout: Option<Result<Rollout, PlanError>>,
     pub(super) count: Counts,
     /// Work names by cluster. The first one that is not being deleted represents the cluster.
-    pub(super) works: BTreeMap<ClusterName, BTreeSet<WorkName>>,
+    pub(super) works: BTreeMap<ClusterName, Vec<WorkName>>,
+    /// The labels that its works must have.
+    pub(super) labels: BTreeMap<String, String>,
 }
 
 /// The state of one replica set. See the module documentation.
@@ -61,7 +63,8 @@ pub struct ReplicaSet {
     /// Label keys dropped from the template, which must be removed from the works.
     pub(super) retired_labels: BTreeSet<String>,
     pub(super) placements: BTreeMap<String, Placement>,
-    pub(super) works: HashMap<WorkKey, Work>,
+    /// Boxed, because up to half of the table is empty.
+    pub(super) works: HashMap<WorkKey, Box<Work>>,
     pub(super) sums: FeedbackSums,
     /// The works in `sums` whose status is truncated.
     pub(super) truncated: BTreeSet<WorkKey>,
@@ -86,6 +89,16 @@ pub struct ReplicaSet {
 }
 
 impl Placement {
+    /// Adds a work, keeping the names of its cluster in order.
+    pub(super) fn add_work(&mut self, key: &WorkKey) {
+        // Nearly every cluster has one work.
+        let names = self.works.entry(key.cluster.clone());
+        let names = names.or_insert_with(|| Vec::with_capacity(1));
+        if let Err(at) = names.binary_search(&key.name) {
+            names.insert(at, key.name.clone());
+        }
+    }
+
     pub(super) fn rollout(&self) -> Option<&Rollout> {
         self.rollout.as_ref()?.as_ref().ok()
     }
