@@ -265,7 +265,7 @@ async fn carry(
                     drop(delivery);
                     meter.count(&meter.handled, 1);
                 };
-                BusEvent::Message(Delivery::new(topic, message, Some(Box::new(handled))))
+                Delivery::new(topic, message, Some(Box::new(handled))).into()
             }
             lost @ BusEvent::Lost { .. } => lost,
         };

@@ -109,7 +109,7 @@ async fn subscribed(connection: &mut Connection) {
 
 async fn delivery(connection: &mut Connection) -> Delivery {
     match next(connection).await {
-        BusEvent::Message(delivery) => delivery,
+        BusEvent::Message(delivery) => *delivery,
         other => panic!("no message but {other:?}"),
     }
 }

@@ -60,7 +60,7 @@ impl Subscriber {
 }
 
 fn event(topic: &str, message: &Message) -> BusEvent {
-    BusEvent::Message(Delivery::new(topic.to_owned(), message.clone(), None))
+    Delivery::new(topic.to_owned(), message.clone(), None).into()
 }
 
 impl Loopback {

@@ -58,7 +58,9 @@ pub enum BusEvent {
     /// All filters are subscribed. Repeated after every reconnect.
     Subscribed,
     /// A message arrived.
-    Message(Delivery),
+    ///
+    /// It is boxed, because every connection reserves room for 32 events.
+    Message(Box<Delivery>),
     /// The connection was lost.
     Lost {
         /// The cause.
@@ -75,6 +77,12 @@ pub struct Delivery {
     /// The message.
     pub message: Message,
     done: Option<Box<dyn FnOnce() + Send>>,
+}
+
+impl From<Delivery> for BusEvent {
+    fn from(delivery: Delivery) -> Self {
+        Self::Message(Box::new(delivery))
+    }
 }
 
 impl Delivery {

@@ -167,7 +167,8 @@ impl<S: Side> Core<S> {
                         burst.add(delivery.message.payload.len());
                     }
                     working_on(delivery.topic.as_str());
-                    let result = self.side.handle(&mut delivery, &self.outbox).await;
+                    // Boxed, so that an idle client does not hold its memory.
+                    let result = Box::pin(self.side.handle(&mut delivery, &self.outbox)).await;
                     let label = result.as_ref().map_or("failed", |label| *label);
                     self.meter.received(event, label);
                     if let Err(error) = result {

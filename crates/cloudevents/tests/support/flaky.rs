@@ -124,19 +124,19 @@ impl Flaky {
                         out.push(BusEvent::Lost { reason, retry_in });
                         connection = self.inner.open(session.clone());
                     } else if self.state.inject(0.1) {
-                        late.push_back(delivery);
+                        late.push_back(*delivery);
                     } else {
                         if self.state.inject(0.1) {
-                            out.push(BusEvent::Message(copy()));
+                            out.push(copy().into());
                         }
                         out.push(BusEvent::Message(delivery));
                         if late.len() > 2 {
-                            out.extend(late.pop_front().map(BusEvent::Message));
+                            out.extend(late.pop_front().map(BusEvent::from));
                         }
                     }
                 }
                 Some(other) => out.push(other),
-                None => out.extend(late.pop_front().map(BusEvent::Message)),
+                None => out.extend(late.pop_front().map(BusEvent::from)),
             }
             for event in out {
                 if sender.send(event).await.is_err() {

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::collections::hash_map::Entry;
 use std::convert::Infallible;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -35,6 +36,9 @@ const MAX_IN_FLIGHT: u16 = 256;
 
 /// The size at which a batch of packets is written.
 const WRITE_BATCH_BYTES: usize = 64 * 1024;
+/// The size of a read follows the traffic, so that an idle connection holds little memory and a
+/// busy one makes few system calls.
+const READ_BYTES: RangeInclusive<usize> = 512..=64 * 1024;
 
 /// Size of unhandled messages at which reading stops. Only reached if the broker ignores our
 /// Receive Maximum, or if messages need no acknowledgement.
@@ -212,7 +216,8 @@ async fn dial(
     write.flush().await?;
     let mut reader = Reader {
         io: read,
-        buffer: BytesMut::with_capacity(4096),
+        buffer: BytesMut::new(),
+        read_bytes: *READ_BYTES.start(),
         max_bytes: usize::try_from(options.max_bytes).unwrap_or(usize::MAX),
         idle_timeout: Duration::ZERO,
         last_read: Instant::now(),
@@ -235,6 +240,8 @@ async fn dial(
 struct Reader {
     io: ReadHalf<Box<dyn Stream>>,
     buffer: BytesMut,
+    /// The room for the next read.
+    read_bytes: usize,
     max_bytes: usize,
     /// Maximum time without incoming data. Zero disables the timeout.
     idle_timeout: Duration,
@@ -249,6 +256,11 @@ impl Reader {
             if let Some(packet) = wire::take(&mut self.buffer, self.max_bytes)? {
                 return Ok(packet);
             }
+            if self.buffer.is_empty() && self.read_bytes == *READ_BYTES.start() {
+                // Releases what a large packet or a burst has left.
+                self.buffer = BytesMut::new();
+            }
+            self.buffer.reserve(self.read_bytes);
             let read = self.io.read_buf(&mut self.buffer);
             let read = if self.idle_timeout.is_zero() {
                 read.await
@@ -258,9 +270,11 @@ impl Reader {
                     .await
                     .map_err(silent)?
             };
-            if read? == 0 {
+            let read = read?;
+            if read == 0 {
                 return Err(SessionEnd::UnexpectedEof);
             }
+            self.read_bytes = (2 * read).clamp(*READ_BYTES.start(), *READ_BYTES.end());
             self.last_read = Instant::now();
         }
     }
@@ -372,7 +386,7 @@ impl Receiver<'_> {
                 let _ = commands.send(Command::Acknowledge(id));
             })
         });
-        BusEvent::Message(Delivery::new(packet.topic_name, message, done))
+        Delivery::new(packet.topic_name, message, done).into()
     }
 
     fn handle_puback(&self, ack: &PubAckPacket) {
@@ -410,7 +424,7 @@ fn size(event: &BusEvent) -> usize {
         .map(|(name, value)| size_of::<(String, String)>() + name.len() + value.len())
         .sum();
     let content_type = message.content_type.as_deref().map_or(0, str::len);
-    size_of::<BusEvent>() + delivery.topic.len() + content_type + message.payload.len() + properties
+    size_of::<Delivery>() + delivery.topic.len() + content_type + message.payload.len() + properties
 }
 
 /// The writer of outgoing packets.
@@ -593,7 +607,38 @@ mod tests {
             ..Message::default()
         };
         let delivery = Delivery::new("t".repeat(1_000), message, None);
-        assert!(size(&BusEvent::Message(delivery)) > 2_000);
+        assert!(size(&delivery.into()) > 2_000);
+    }
+
+    #[tokio::test]
+    async fn the_read_buffer_grows_with_a_burst_and_is_released_after_it() {
+        const PINGS: usize = 100_000;
+        const PING_RESPONSE: [u8; 2] = [0xD0, 0];
+        let (client, mut broker) = tokio::io::duplex(1 << 20);
+        let stream: Box<dyn Stream> = Box::new(client);
+        let mut reader = Reader {
+            io: tokio::io::split(stream).0,
+            buffer: BytesMut::new(),
+            read_bytes: *READ_BYTES.start(),
+            max_bytes: usize::MAX,
+            idle_timeout: Duration::ZERO,
+            last_read: Instant::now(),
+        };
+        broker
+            .write_all(&PING_RESPONSE.repeat(PINGS))
+            .await
+            .unwrap();
+        let mut largest = 0;
+        for _ in 0..PINGS {
+            assert!(matches!(reader.next().await, Ok(Packet::PingResp)));
+            largest = largest.max(reader.buffer.capacity());
+        }
+        assert!(largest > READ_BYTES.end() / 2, "{largest}");
+        for _ in 0..2 {
+            broker.write_all(&PING_RESPONSE).await.unwrap();
+            assert!(matches!(reader.next().await, Ok(Packet::PingResp)));
+        }
+        assert!(reader.buffer.capacity() <= *READ_BYTES.start());
     }
 
     #[tokio::test(start_paused = true)]
@@ -602,6 +647,7 @@ mod tests {
         let (client, mut broker) = tokio::io::duplex(MIB);
         let stream: Box<dyn Stream> = Box::new(client);
         let reader = Reader {
+            read_bytes: *READ_BYTES.start(),
             io: tokio::io::split(stream).0,
             buffer: BytesMut::new(),
             max_bytes: usize::MAX,

@@ -83,6 +83,11 @@ impl AgentIndex {
         self.held.get(uid)
     }
 
+    pub(super) fn held(&self, uid: &str) -> Option<AgentEntry> {
+        let (uid, entry) = self.held.get_key_value(uid)?;
+        Some(entry.held(uid))
+    }
+
     pub(super) fn iter(&self) -> impl Iterator<Item = (&ResourceId, &Entry)> {
         self.held.iter()
     }
@@ -219,10 +224,11 @@ impl AgentIndex {
     }
 
     fn insert(&mut self, uid: &str, entry: Entry) {
+        let uid = ResourceId::from(uid);
         if entry.gone.is_none() {
-            self.names.insert(entry.name.clone(), uid.into());
+            self.names.insert(entry.name.clone(), uid.clone());
         }
-        self.held.insert(uid.into(), entry);
+        self.held.insert(uid, entry);
     }
 
     pub(super) fn remove(&mut self, uid: &str) -> Option<Entry> {
@@ -253,9 +259,9 @@ impl Entry {
         }
     }
 
-    pub(super) fn held(&self, uid: &str) -> AgentEntry {
+    pub(super) fn held(&self, uid: &ResourceId) -> AgentEntry {
         AgentEntry {
-            uid: uid.into(),
+            uid: uid.clone(),
             source: self.source.clone(),
             version: self.version,
             deleting: self.deleting,

@@ -208,7 +208,7 @@ impl AgentStore for LocalWorks {
     }
 
     fn find(&self, uid: &str) -> Option<AgentEntry> {
-        self.index.borrow().get(uid).map(|entry| entry.held(uid))
+        self.index.borrow().held(uid)
     }
 
     async fn get(&self, uid: &str) -> Result<Option<Arc<ManifestWork>>, ReadError> {

@@ -36,7 +36,7 @@ pub(super) struct SourceIndex {
     listing: Option<HashSet<ResourceId>>,
 }
 
-/// The indexed fields of a work.
+/// The indexed fields of a work. Rare ones are boxed.
 struct Entry {
     cluster: ClusterName,
     name: WorkName,
@@ -48,18 +48,18 @@ struct Entry {
     /// Digest of the status in the hub's API.
     stored: u64,
     /// Hash of the status, as the agent will compare it.
-    hash: String,
-    last_sequence_id: Option<String>,
+    hash: Box<str>,
+    last_sequence_id: Option<Box<str>>,
     end: Deletion,
     /// When it left the hub API without its agent's confirmation. It counts as terminating until
     /// the agent confirms or the hub restarts.
-    lost: Option<Timestamp>,
+    lost: Option<Box<Timestamp>>,
     /// An unsendable version and the reason, until they are written to the hub API.
-    unsendable: Option<(i64, Arc<str>)>,
+    unsendable: Option<Box<(i64, Arc<str>)>>,
     /// A status that is not in the hub's API yet.
     pending: Option<Arc<ManifestWorkStatus>>,
     /// Kept until the work is sent, so that the agent's statuses do not hide the failure.
-    send_failure: Option<SendFailure>,
+    send_failure: Option<Box<SendFailure>>,
 }
 
 /// Why a version of a work cannot be sent.
@@ -114,7 +114,8 @@ impl SourceIndex {
     }
 
     pub(super) fn find(&self, uid: &str) -> Option<SourceEntry> {
-        self.works.get(uid).map(|entry| entry.known(uid))
+        let (uid, entry) = self.works.get_key_value(uid)?;
+        Some(entry.known(uid))
     }
 
     pub(super) fn clusters(&self) -> BTreeSet<ClusterName> {
@@ -126,7 +127,7 @@ impl SourceIndex {
         let hashes = uids.filter_map(|uid| {
             Some(StatusHash {
                 id: uid.clone(),
-                hash: self.works.get(uid)?.hash.clone(),
+                hash: self.works.get(uid)?.hash.to_string(),
             })
         });
         StatusHashes {
@@ -137,7 +138,7 @@ impl SourceIndex {
     /// Builds the deletion for a work that is no longer in the hub API.
     pub(super) fn lost(&self, uid: &str) -> Option<ManifestWork> {
         let entry = self.works.get(uid)?;
-        let since = entry.lost?;
+        let since = **entry.lost.as_ref()?;
         let mut work = ManifestWork::new(&entry.name, ManifestWorkSpec::default());
         work.metadata.namespace = Some(entry.cluster.to_string());
         work.metadata.uid = Some(uid.to_owned());
@@ -190,14 +191,14 @@ impl SourceIndex {
         let uid = work.uid.as_str();
         let listing = self.listing.is_some();
         if let Some(named) = &mut self.listing {
-            named.insert(uid.into());
+            named.insert(work.uid.clone());
         }
         if let Some(entry) = self.works.get_mut(uid) {
             if entry.needs_status(work) {
                 let status = work.decode_status();
                 entry.stored = work.status_digest;
                 entry.has_status = status.reported;
-                entry.hash.clone_from(&status.hash);
+                entry.hash = status.hash.as_str().into();
             }
             let same = (entry.version, entry.deleting, entry.metadata_digest)
                 == (version, deleting, metadata_digest);
@@ -221,7 +222,7 @@ impl SourceIndex {
             has_status: status.reported,
             metadata_digest,
             stored: work.status_digest,
-            hash: status.hash.clone(),
+            hash: status.hash.as_str().into(),
             last_sequence_id: None,
             end: Deletion::NotYet,
             lost: None,
@@ -229,9 +230,9 @@ impl SourceIndex {
             pending: None,
             send_failure: None,
         };
-        self.works.insert(uid.into(), entry);
+        self.works.insert(work.uid.clone(), entry);
         let uids = self.clusters.entry(cluster).or_default();
-        uids.insert(uid.into());
+        uids.insert(work.uid.clone());
         if listing {
             Change::Listed
         } else {
@@ -243,7 +244,7 @@ impl SourceIndex {
     pub(super) fn mark_removed(&mut self, uid: &str) -> Change {
         match self.works.get_mut(uid) {
             Some(entry) if entry.end == Deletion::NotYet => {
-                entry.lost = Some(Timestamp::now());
+                entry.lost = Some(Box::new(Timestamp::now()));
                 entry.deleting = true;
                 entry.pending = None;
                 Change::Changed
@@ -259,7 +260,7 @@ impl SourceIndex {
     pub(super) fn pending(&self, uid: &str) -> Option<StatusPatch> {
         let entry = self.works.get(uid)?;
         let update = match entry.end {
-            Deletion::NotYet => match (&entry.pending, &entry.unsendable) {
+            Deletion::NotYet => match (&entry.pending, entry.unsendable.as_deref()) {
                 (Some(status), _) => Update::Status(Arc::clone(status)),
                 (None, Some((version, why))) => Update::Unsendable(*version, Arc::clone(why)),
                 (None, None) => return None,
@@ -343,11 +344,11 @@ impl SourceIndex {
         let Some(entry) = self.works.get_mut(uid).filter(|entry| entry.lost.is_none()) else {
             return;
         };
-        entry.last_sequence_id = sequence_id;
-        if hash == entry.hash {
+        entry.last_sequence_id = sequence_id.map(Box::from);
+        if hash == *entry.hash {
             return;
         }
-        entry.hash = hash;
+        entry.hash = hash.into();
         if let Some(failure) = &entry.send_failure
             && failure.version == entry.version
         {
@@ -363,7 +364,7 @@ impl SourceIndex {
             entry.unsendable = None;
             if entry.send_failure.take().is_some() {
                 // The stored status is not the agent's, so a resync has to fetch that.
-                entry.hash.clear();
+                entry.hash = Box::default();
                 needs_resync = true;
             }
         }
@@ -373,13 +374,13 @@ impl SourceIndex {
     pub(super) fn record_unsendable(&mut self, uid: &str, why: &str) {
         if let Some(entry) = self.works.get_mut(uid) {
             warn!(cluster = %entry.cluster, name = entry.name.as_str(), why, "work cannot be sent");
-            entry.unsendable = Some((entry.version, Arc::from(why)));
+            entry.unsendable = Some(Box::new((entry.version, Arc::from(why))));
             let previous = entry.send_failure.take();
-            entry.send_failure = Some(SendFailure {
+            entry.send_failure = Some(Box::new(SendFailure {
                 version: entry.version,
                 why: why.to_owned(),
                 since: previous.map_or_else(Timestamp::now, |failure| failure.since),
-            });
+            }));
         }
     }
 }
@@ -390,13 +391,13 @@ impl Entry {
         self.pending.is_none() && self.stored != work.status_digest
     }
 
-    fn known(&self, uid: &str) -> SourceEntry {
+    fn known(&self, uid: &ResourceId) -> SourceEntry {
         SourceEntry {
-            uid: uid.into(),
+            uid: uid.clone(),
             cluster: self.cluster.clone(),
             version: self.version,
             deleting: self.deleting,
-            last_sequence_id: self.last_sequence_id.clone(),
+            last_sequence_id: self.last_sequence_id.as_deref().map(str::to_owned),
         }
     }
 }
