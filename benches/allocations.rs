@@ -14,6 +14,7 @@ use muster_cloudevents::{Action, Agent, Source};
 use muster_core::feedback::{FeedbackLimits, FeedbackPlan};
 use muster_core::manifest::Gvk;
 use muster_informers::WatchedObject;
+use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
 
@@ -197,7 +198,10 @@ fn main() -> Result<()> {
         |object: &Value| drop(black_box(plan.evaluate(object, FeedbackLimits::default())));
     let decoded = each(|| evaluate(&object));
     let values = plan.evaluate(&object, FeedbackLimits::default());
-    let result = each(|| drop(black_box(values.clone())));
+    let result = each(|| {
+        let skipped = serde_json::from_str::<IgnoredAny>(&text);
+        drop(black_box((skipped, values.clone())));
+    });
     let from_bytes = each(|| drop(black_box(plan.scan(&text, Gvk::of(&object)))));
     let params = json!({"object_bytes": text.len(), "evaluations": TIMES});
     report.add(
@@ -209,7 +213,11 @@ fn main() -> Result<()> {
         )
         .below(399.0, "OCM statusfeedback, recorded")
         .met(from_bytes <= MAX_FROM_BYTES)
-        .floor(MAX_FROM_BYTES, result, "copying the result")
+        .floor(
+            MAX_FROM_BYTES,
+            result,
+            "serde_json skipping over the object, and copying the result",
+        )
         .params(params.clone()),
     );
     report.add(

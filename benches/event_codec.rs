@@ -3,7 +3,7 @@
 //! A pure library bench. Subject: `Source` and `Agent` make MQTT messages of a work with one
 //! Deployment, and read them, with topic, attributes, extensions, hash and data; packets are not part
 //! of it. Peer: sdk-go's codec, as recorded. Floor, in the same rounds: `serde_json` alone, which
-//! skips over the event's JSON or writes its data, plus the SHA-256 of a status.
+//! skips over the event's JSON and copies the result, or writes its data, plus the SHA-256 of a status.
 
 use std::hint::black_box;
 use std::time::Duration;
@@ -45,7 +45,7 @@ struct Way {
 impl Way {
     fn new(name: &'static str, peer: f64, goal: Option<(f64, f64)>, decodes: bool) -> Self {
         let floor_is = if decodes {
-            "serde_json skipping over its data and metadata"
+            "serde_json skipping over its data and metadata, and copying the result"
         } else {
             "serde_json writing its data, and SHA-256 for a status"
         };
@@ -124,7 +124,7 @@ fn decode_each(outgoing: &Outgoing, mut decode: impl FnMut(&str, Message) -> boo
     Ok(each)
 }
 
-fn skip_each(message: &Message) -> Result<f64> {
+fn skip_each(message: &Message, result: &impl Clone) -> Result<f64> {
     let mut properties = message.properties.iter();
     let (_, metadata) = properties
         .find(|(name, _)| name == "ce-metadata")
@@ -134,6 +134,7 @@ fn skip_each(message: &Message) -> Result<f64> {
         drop(black_box(texts.map(|text| {
             serde_json::from_str::<IgnoredAny>(black_box(text))
         })));
+        drop(black_box(result.clone()));
     }))
 }
 
@@ -212,9 +213,9 @@ pub(crate) fn run() -> Result<()> {
     for _ in 0..ROUNDS {
         let floors = [
             write_each(&spec.message, false)?,
-            skip_each(&spec.message)?,
+            skip_each(&spec.message, &there)?,
             write_each(&status.message, true)?,
-            skip_each(&status.message)?,
+            skip_each(&status.message, &resource)?,
         ];
         let ours = [
             encode_each(|| Ok(source.send(Action::UpdateRequest, black_box(&work))?))?,

@@ -2,23 +2,28 @@
 //! changes, by strategy; and what that asks of the API server.
 //!
 //! The hub, its in-memory API and a fake agent for all clusters run in one process. The agent
-//! immediately marks each work as applied and available. For the floor, a bare client writes the
-//! works instead of the hub, and the same agent answers.
+//! immediately marks each work as applied and available. For the baseline, a bare client writes the
+//! works instead of the hub, and the same agent answers. For the floor, that client also watches the
+//! works until it has read every answer, as a hub must.
 
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use futures::{StreamExt, TryStreamExt, stream};
 use k8s_openapi::api::core::v1::Namespace;
-use kube::Api;
-use kube::api::{Patch, PatchParams, PostParams, Request};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::api::{ListParams, Patch, PatchParams, PostParams, Request, WatchEvent, WatchParams};
+use kube::{Api, Client};
 use muster_api::constants::{
     MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY as OWNER,
     MANIFEST_WORK_REPLICA_SET_PLACEMENT_NAME_LABEL_KEY as PLACEMENT,
     ROLLOUT_STARTED_ANNOTATION as STARTED,
 };
-use muster_api::work::RawManifestWork;
+use muster_api::metadata::without_managed_fields;
+use muster_api::work::{ManifestWorkStatus, RawManifestWork};
+use serde::Deserialize;
 use serde_json::{Value, json};
+use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
 use crate::support::figure::{Figure, Report};
@@ -40,7 +45,7 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(300);
 /// The goal: at most this many requests of the hub for each cluster that gets a template.
 const MAX_REQUESTS: f64 = 1.1;
 /// The goal: at most this many times as long as the bare writes.
-const MAX_OF_FLOOR: f64 = 1.1;
+const MAX_OF_BARE: f64 = 1.1;
 /// The goal: at most this exponent of the time over clusters.
 const MAX_EXPONENT: f64 = 1.05;
 
@@ -87,9 +92,10 @@ pub(crate) fn run() -> Result<()> {
                 let [mut new, mut changed] = [Vec::new(), Vec::new()];
                 for _ in 0..rounds {
                     let runs = roll_out(strategy, clusters).await?;
-                    let [creates, patches] = bare_writes(clusters).await?;
-                    new.push((runs.0, creates));
-                    changed.push((runs.1, patches));
+                    let [creates, patches] = bare_writes(clusters, false).await?;
+                    let floors = bare_writes(clusters, true).await?;
+                    new.push((runs.0, [creates, floors[0]]));
+                    changed.push((runs.1, [patches, floors[1]]));
                 }
                 add_figures(&mut report, strategy, clusters, "new", &new);
                 let millis = add_figures(&mut report, strategy, clusters, "changed", &changed);
@@ -162,7 +168,7 @@ fn status(generation: i64) -> Value {
 }
 
 /// Returns the milliseconds until this many new works have a status, and then as many changed ones.
-async fn bare_writes(clusters: usize) -> Result<[f64; 2]> {
+async fn bare_writes(clusters: usize, watches: bool) -> Result<[f64; 2]> {
     let client = servers::hub_api().await?.client();
     let namespaces: Api<Namespace> = Api::all(client.clone());
     for index in 0..clusters {
@@ -181,6 +187,10 @@ async fn bare_writes(clusters: usize) -> Result<[f64; 2]> {
         "spec": fixtures::work_spec("other", "default")});
     let mut millis = [0.0; 2];
     for (generation, millis) in (1..).zip(&mut millis) {
+        let mut answers = None;
+        if watches {
+            answers = Some(watch_answers(client.clone(), generation, clusters).await?);
+        }
         let started = Instant::now();
         let write = async |index| -> Result<()> {
             let works: Api<RawManifestWork> = Api::namespaced(client.clone(), &cluster(index));
@@ -199,23 +209,62 @@ async fn bare_writes(clusters: usize) -> Result<[f64; 2]> {
             .try_collect::<()>()
             .await?;
         agents.have_written(generation * clusters).await?;
+        if let Some(answers) = answers {
+            answers.await??;
+        }
         *millis = machine::millis(started.elapsed());
     }
     Ok(millis)
 }
 
-/// Reports rounds of a rollout and of its floor. Returns the rollout's median time.
+/// The least that a hub reads of a work.
+#[derive(Clone, Deserialize)]
+struct Answer {
+    #[serde(rename = "metadata", deserialize_with = "without_managed_fields")]
+    _metadata: ObjectMeta,
+    #[serde(default)]
+    status: ManifestWorkStatus,
+}
+
+/// Starts a task that ends when it has seen this many works with a status for `generation`.
+async fn watch_answers(
+    client: Client,
+    generation: usize,
+    works: usize,
+) -> Result<JoinHandle<Result<()>>> {
+    let api: Api<RawManifestWork> = Api::all(client.clone());
+    let list = api.list_metadata(&ListParams::default().limit(1)).await?;
+    let version = list.metadata.resource_version.unwrap_or_default();
+    let request = Request::new(api.resource_url()).watch(&WatchParams::default(), &version)?;
+    let generation = Some(i64::try_from(generation)?);
+    let is_answer = move |event: &WatchEvent<Answer>| {
+        let WatchEvent::Modified(Answer { status, .. }) = event else {
+            return false;
+        };
+        let mut conditions = status.conditions.iter();
+        conditions.any(|condition| condition.observed_generation == generation)
+    };
+    let mut events = client.request_events(request).await?.boxed();
+    Ok(tokio::spawn(async move {
+        let mut seen = 0;
+        while seen < works {
+            let event = events.next().await.context("the watch has ended")??;
+            seen += usize::from(is_answer(&event));
+        }
+        Ok(())
+    }))
+}
+
+/// Reports rounds of a rollout, its baseline and its floor. Returns the rollout's median time.
 fn add_figures(
     report: &mut Report,
     strategy: Strategy,
     clusters: usize,
     what: &str,
-    rounds: &[(Run, f64)],
+    rounds: &[(Run, [f64; 2])],
 ) -> f64 {
-    let (ours, floors): (Vec<_>, Vec<_>) = rounds
-        .iter()
-        .map(|(run, floor)| (run.millis, *floor))
-        .unzip();
+    let ours: Vec<_> = rounds.iter().map(|(run, _)| run.millis).collect();
+    let [bare, floors] = [0, 1].map(|at| rounds.iter().map(|it| it.1[at]).collect::<Vec<_>>());
     let (run, _) = &rounds[0];
     let of_hub = run
         .requests
@@ -223,7 +272,7 @@ fn add_figures(
         .saturating_sub(run.of_agents);
     #[allow(clippy::cast_precision_loss, reason = "no bench makes 2^52 requests")]
     let each = of_hub as f64 / clusters as f64;
-    let (name, ratio) = (strategy.name(), Ratio::of(&floors, &ours));
+    let (name, ratio) = (strategy.name(), Ratio::of(&bare, &ours));
     let params = json!({"clusters": clusters, "strategy": name, "requests": run.requests.params(),
         "writes_of_agents": run.of_agents, "writes_at_a_time": CONCURRENCY});
     report.add(
@@ -234,11 +283,16 @@ fn add_figures(
             "ms",
         )
         .in_rounds(
-            median(&floors),
+            median(&bare),
             "bare writes of as many works, same agents",
             ratio,
         )
-        .met_in_full(ratio.median * MAX_OF_FLOOR >= 1.0)
+        .met_in_full(ratio.median * MAX_OF_BARE >= 1.0)
+        .floor(
+            MAX_OF_BARE * median(&bare),
+            median(&floors),
+            "the same writes and a bare watch of the answers",
+        )
         .params(params.clone()),
     );
     let name = format!("writes of the hub for each of {clusters} clusters, {what} set, {name}");

@@ -1,8 +1,8 @@
 //! P11: what a new work costs an agent, from its arrival until it is reported as applied.
 //!
 //! The agent runs in its own process and reaches its cluster over HTTPS. Works arrive by a watch
-//! over HTTPS, and then over MQTT. The floor is a process that makes the three requests to the
-//! cluster for each event of a watch, and reports nothing.
+//! over HTTPS, and then over MQTT. The floor is a process that makes the five necessary requests for
+//! each new work, and decodes nothing but its name.
 
 use std::collections::HashSet;
 use std::ops::Range;
@@ -92,7 +92,7 @@ async fn measure(report: &mut Report, over_mqtt: bool, floor: f64) -> Result<()>
     deliver(&works, 0..1).await?;
 
     let (mut delivered, mut total, mut totals) = (1, 0.0, Vec::new());
-    let before = Requests::of_embedded("spoke", &servers.spoke);
+    let mut before = None;
     for step in STEPS {
         let started = agent.usage().await?.cpu_nanos;
         deliver(&works, delivered..step).await?;
@@ -101,6 +101,8 @@ async fn measure(report: &mut Report, over_mqtt: bool, floor: f64) -> Result<()>
         ));
         let each = used / f64::from(step - delivered);
         delivered = step;
+        // The watch of the first object opens, and reads it once, during the first step.
+        before.get_or_insert_with(|| Requests::of_embedded("spoke", &servers.spoke));
         total += used;
         totals.push((f64::from(step), total));
         let name = format!("CPU from arrival to applied, up to {step} works over {transport}");
@@ -112,7 +114,7 @@ async fn measure(report: &mut Report, over_mqtt: bool, floor: f64) -> Result<()>
                 .floor(
                     MAX_MICROS,
                     floor,
-                    "a bare watch and three bare requests over HTTPS",
+                    "a bare watch and five bare requests over HTTPS",
                 )
                 .params(calibration.params()),
         );
@@ -127,9 +129,10 @@ async fn measure(report: &mut Report, over_mqtt: bool, floor: f64) -> Result<()>
     report.add(figure.met_in_full(growth <= MAX_EXPONENT));
 
     // Lists and watches are per type, not per work.
-    let requests = Requests::of_embedded("spoke", &servers.spoke).since(&before);
+    let requests = Requests::of_embedded("spoke", &servers.spoke);
+    let requests = requests.since(&before.context("there is no step")?);
     let count = requests.count(|kind: &Kind| !matches!(&*kind.verb, "WATCH" | "LIST"));
-    let each = count as f64 / f64::from(delivered - 1);
+    let each = count as f64 / f64::from(delivered - STEPS[0]);
     report.add(
         Figure::new(
             "P11",

@@ -149,7 +149,8 @@ impl Costs {
         report.add(
             named("slope of log(cost of an event) over log(clusters)")
                 .below(slope_of(&self.recounts), "recount of everything, same run")
-                .met_in_full(slope <= MAX_SLOPE),
+                .met_in_full(slope <= MAX_SLOPE)
+                .floor(MAX_SLOPE, slope_of(&self.floors), "a bare hash map"),
         );
         report.add(named("the same slope beside a hash map's").control(
             slope_of(&self.floors),
@@ -212,9 +213,9 @@ fn wave() -> Figure {
     } else {
         SIZES
     };
-    let mut exponents = Vec::new();
+    let (mut exponents, mut floors) = (Vec::new(), Vec::new());
     for _ in 0..3 {
-        let mut points = Vec::new();
+        let (mut points, mut of_map) = (Vec::new(), Vec::new());
         for clusters in sizes.iter().copied() {
             let mut subject = Subject::new(clusters);
             // Small waves are repeated, so that each size measures for about as long.
@@ -225,8 +226,12 @@ fn wave() -> Figure {
                 spent += micros_of(&mut subject, events, 10);
             }
             points.push((clusters as f64, spent / repeats as f64));
+            let mut map = subject.wave().into_iter().collect();
+            let spent = (0..repeats).map(|_| micros_of_map(&mut map, subject.wave()));
+            of_map.push((clusters as f64, spent.sum::<f64>() / repeats as f64));
         }
         exponents.push(exponent(&points));
+        floors.push(exponent(&of_map));
     }
     let value = median(&exponents);
     Figure::new(
@@ -237,5 +242,6 @@ fn wave() -> Figure {
     )
     .below(2.0, "OCM controller, measured")
     .met_in_full(value <= MAX_WAVE_EXPONENT)
+    .floor(MAX_WAVE_EXPONENT, median(&floors), "a bare hash map")
     .params(json!({"clusters": sizes, "rounds": exponents.len(), "seed": 4}))
 }

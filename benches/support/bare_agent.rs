@@ -4,7 +4,9 @@ use anyhow::Result;
 use futures::StreamExt;
 use kube::Client;
 use kube::api::{Patch, PatchParams, PostParams, Request, WatchEvent, WatchParams};
-use serde::de::IgnoredAny;
+use muster_api::constants::MANIFEST_WORK_FINALIZER;
+use serde::Deserialize;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::json;
 use tokio::sync::watch;
 
@@ -26,22 +28,23 @@ fn works() -> Request {
     Request::new(format!("{WORK_API}/namespaces/{NAMESPACE}/manifestworks"))
 }
 
-/// Counts the events of a watch after handling each, without looking at its object.
-async fn for_each_event<F>(
+/// Counts the events of a watch that `handle` acts on, after it has done so.
+async fn for_each_event<K, F>(
     client: &Client,
     objects: &Request,
     seen: watch::Sender<usize>,
-    mut handle: impl FnMut(bool) -> F + Send + 'static,
+    mut handle: impl FnMut(WatchEvent<K>) -> Option<F> + Send + 'static,
 ) -> Result<()>
 where
+    K: Clone + DeserializeOwned + Send + 'static,
     F: Future<Output = kube::Result<()>> + Send + 'static,
 {
     // From version 0, existing objects arrive as added.
     let request = objects.watch(&WatchParams::default().disable_bookmarks(), "0")?;
-    let events = client.request_events::<IgnoredAny>(request).await?;
-    let handled = events.map(move |event| {
-        let handled = event.map(|event| handle(matches!(event, WatchEvent::Added(_))));
-        async { handled?.await }
+    let events = client.request_events::<K>(request).await?;
+    let handled = events.filter_map(move |event| {
+        let handled = event.map(&mut handle).transpose();
+        std::future::ready(handled.map(|handled| async { handled?.await }))
     });
     let results = handled.buffer_unordered(CONCURRENCY);
     tokio::spawn(results.for_each(move |result| {
@@ -64,7 +67,8 @@ async fn send(
 
 /// Receives the Deployments of a namespace and their changes.
 pub async fn receive(spoke: &Client, namespace: &str, seen: watch::Sender<usize>) -> Result<()> {
-    for_each_event(spoke, &deployments(namespace), seen, |_| async { Ok(()) }).await
+    let skip = |_: WatchEvent<IgnoredAny>| Some(async { Ok(()) });
+    for_each_event(spoke, &deployments(namespace), seen, skip).await
 }
 
 /// Patches the status of one work for each change of a Deployment.
@@ -75,37 +79,58 @@ pub async fn relay(
     seen: watch::Sender<usize>,
 ) -> Result<()> {
     let patch = Patch::Merge(json!({"status": fixtures::event_status(1)}));
-    let report = move |is_added: bool| {
+    let report = move |event: WatchEvent<IgnoredAny>| {
+        let is_added = matches!(event, WatchEvent::Added(_));
         let request = works().patch_subresource("status", WORK, &PatchParams::default(), &patch);
         let hub = hub.clone();
-        async move {
+        Some(async move {
             if is_added {
                 Ok(())
             } else {
                 send(&hub, request).await
             }
-        }
+        })
     };
     for_each_event(spoke, &deployments(namespace), seen, report).await
 }
 
-/// Makes three requests to the cluster for each new work: it creates a record and a Deployment, and
-/// adds the Deployment to the record.
+#[derive(Clone, Deserialize)]
+struct Named {
+    metadata: Name,
+}
+
+#[derive(Clone, Deserialize)]
+struct Name {
+    name: String,
+}
+
+/// Makes the five requests that OCM's protocol needs for each new work. It adds the finalizer,
+/// creates a record and a Deployment, adds the Deployment to the record, and reports a status.
 pub async fn deliver(hub: &Client, spoke: Client, seen: watch::Sender<usize>) -> Result<()> {
     const NAME: &str = "NAME";
     let record = json!({"apiVersion": "work.open-cluster-management.io/v1",
         "kind": "AppliedManifestWork", "metadata": {"name": NAME},
         "spec": {"hubHash": "other", "agentID": "other", "manifestWorkName": NAME}});
     let bodies = [record, fixtures::manifest(NAME, NAMESPACE)].map(|body| body.to_string());
-    let mut number = 0;
-    let apply = move |_| {
-        number += 1;
-        let name = format!("bare-{number}");
+    let [finalizer, status] = [
+        json!({"metadata": {"finalizers": [MANIFEST_WORK_FINALIZER]}}),
+        json!({"status": fixtures::event_status(1)}),
+    ]
+    .map(Patch::Merge);
+    let reporter = hub.clone();
+    let apply = move |event: WatchEvent<Named>| {
+        let WatchEvent::Added(work) = event else {
+            return None;
+        };
+        let (name, params) = (work.metadata.name, PatchParams::default());
+        let finalizer = works().patch(&name, &params, &finalizer);
+        let status = works().patch_subresource("status", &name, &params, &status);
         let [record, object] = bodies
             .each_ref()
             .map(|body| body.replace(NAME, &name).into_bytes());
-        let spoke = spoke.clone();
-        async move {
+        let (hub, spoke) = (reporter.clone(), spoke.clone());
+        Some(async move {
+            send(&hub, finalizer).await?;
             let records = Request::new(format!("{WORK_API}/appliedmanifestworks"));
             send(&spoke, records.create(&PostParams::default(), record)).await?;
             send(
@@ -117,10 +142,11 @@ pub async fn deliver(hub: &Client, spoke: Client, seen: watch::Sender<usize>) ->
                 "version": "v1", "resource": "deployments", "namespace": NAMESPACE, "name": name}]}}));
             send(
                 &spoke,
-                records.patch_subresource("status", &name, &PatchParams::default(), &applied),
+                records.patch_subresource("status", &name, &params, &applied),
             )
-            .await
-        }
+            .await?;
+            send(&hub, status).await
+        })
     };
     for_each_event(hub, &works(), seen, apply).await
 }
