@@ -37,8 +37,8 @@ use crate::support::{fixtures, machine, servers, slow};
 /// Numbers of clusters, and of rounds.
 const SIZES: [(usize, usize); 3] = [
     (sized(1_000, 10), sized(5, 1)),
-    (sized(5_000, 20), 1),
-    (sized(10_000, 40), 1),
+    (sized(5_000, 20), sized(3, 1)),
+    (sized(10_000, 40), sized(3, 1)),
 ];
 const LIMIT: Duration = Duration::from_secs(900);
 const WAIT_TIMEOUT: Duration = Duration::from_secs(300);
@@ -135,6 +135,9 @@ async fn roll_out(strategy: Strategy, clusters: usize) -> Result<(Run, Run)> {
         hub::change_template(&hub.client, SET, &second),
     )
     .await?;
+    // Otherwise the baseline would pay for fresh pages, and the next hub would reuse them.
+    drop(agents);
+    hub.stop().await?;
     Ok((new, change))
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::Addr;
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use futures::StreamExt;
 use kube::api::{ListParams, Patch, PatchParams, PostParams, WatchEvent, WatchParams};
 use kube::runtime::{WatchStreamExt, watcher};
@@ -19,7 +19,7 @@ use muster_apiserver::ApiServer;
 use muster_hub::{
     HubDeps, HubSettings, PlacementResolver, ReplicaSets, WorkSource, register_cluster,
 };
-use muster_runtime::supervision::{Health, Io, Registry};
+use muster_runtime::supervision::{Health, Io, Registry, stop};
 use serde_json::{Value, json};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::time::Instant;
@@ -39,7 +39,7 @@ pub struct Hub {
     pub client: Client,
     /// The dependencies of its actors.
     pub deps: HubDeps,
-    _actors: (Addr<PlacementResolver>, Addr<ReplicaSets>),
+    actors: (Addr<PlacementResolver>, Addr<ReplicaSets>),
 }
 
 /// Name of a cluster.
@@ -78,8 +78,17 @@ impl Hub {
             api,
             client,
             deps,
-            _actors: actors,
+            actors,
         }
+    }
+
+    /// Stops the actors and the API, which frees their memory.
+    pub async fn stop(self) -> Result<()> {
+        let ((resolver, sets), limit) = (&self.actors, Duration::from_secs(60));
+        let stopped = stop(sets, limit).await && stop(resolver, limit).await;
+        ensure!(stopped, "the hub did not stop");
+        self.api.shutdown().await;
+        Ok(())
     }
 
     /// Sends the hub's works through a broker.
