@@ -48,7 +48,7 @@ async fn changes_are_batched_but_still_shown_while_writes_of_works_hang() {
     hub.create_placement("all", json!({})).await;
     hub.create_set("web", &["all"], json!({})).await;
     let work = hub.wait_for_works(&["c1"]).await.remove(0);
-    let started = std::time::Instant::now();
+    let started = tokio::time::Instant::now();
     let available = [("Applied", "True"), ("Available", "True")];
     for ready in 1..=5 {
         hub.report(&work, &available, ready).await;
