@@ -26,17 +26,8 @@ const SLOTS: u64 = 512;
 /// The latest dictionaries.
 #[derive(Default)]
 pub(super) struct Packer {
-    slots: HashMap<u64, Group>,
-}
-
-/// Objects of one resource, name and size.
-struct Group {
-    hash: u64,
-    /// The namespace of its latest object that was not packed.
-    namespace: Arc<str>,
-    /// That object's JSON, once the group has shown up in two namespaces. Sharing JSON takes
-    /// memory, which objects without siblings should not pay.
-    dictionary: Option<Bytes>,
+    /// By slot: the hash of a resource, name and size; the dictionary's namespace; its JSON.
+    slots: HashMap<u64, (u64, Arc<str>, Bytes)>,
 }
 
 impl Packer {
@@ -46,26 +37,22 @@ impl Packer {
         if key.namespace.is_empty() || !PACKED_SIZES.contains(&length) {
             return None;
         }
-        let hash = self
+        let group = self
             .slots
             .hasher()
             .hash_one((resource, &key.name, length / SIZE_STEP));
-        let known = self.slots.get(&(hash % SLOTS));
-        let known = known.filter(|group| group.hash == hash);
-        let has_sibling = known.is_some_and(|group| group.namespace != key.namespace);
-        let dictionary = known.and_then(|group| group.dictionary.as_ref());
-        if let Some(dictionary) = dictionary.filter(|_| has_sibling) {
-            let block = lz4_flex::block::compress_with_dict(&object.bytes(), dictionary);
+        let json = object.bytes();
+        if let Some((known, namespace, dictionary)) = self.slots.get(&(group % SLOTS))
+            && *known == group
+            && *namespace != key.namespace
+        {
+            let block = lz4_flex::block::compress_with_dict(&json, dictionary);
             if block.len() * MIN_RATIO <= length {
                 return Some(object.packed(&block, dictionary.clone()));
             }
         }
-        let group = Group {
-            hash,
-            namespace: key.namespace.clone(),
-            dictionary: (has_sibling || dictionary.is_some()).then(|| object.bytes()),
-        };
-        self.slots.insert(hash % SLOTS, group);
+        self.slots
+            .insert(group % SLOTS, (group, key.namespace.clone(), json));
         None
     }
 }
@@ -95,9 +82,7 @@ mod tests {
     #[test]
     fn a_packed_object_reads_like_the_original() {
         let (mut packer, original) = (Packer::default(), work("b", "web", 0));
-        for namespace in ["z", "a"] {
-            assert!(packer.pack("works", &work(namespace, "web", 0)).is_none());
-        }
+        assert!(packer.pack("works", &work("a", "web", 0)).is_none());
         let copy = packer.pack("works", &original).unwrap();
         assert!(copy.resident_size() * 2 < original.resident_size());
         assert_eq!(copy.size(), original.size());
@@ -125,8 +110,7 @@ mod tests {
         let mut packer = Packer::default();
         let mut packs =
             |namespace, name, seed| packer.pack("works", &work(namespace, name, seed)).is_some();
-        assert!(!packs("z", "web", 0));
-        assert!(!packs("a", "web", 0), "it becomes the first dictionary");
+        assert!(!packs("a", "web", 0));
         assert!(!packs("a", "web", 0), "an object is no sibling of itself");
         assert!(!packs("b", "web", 1000), "the template has changed");
         assert!(packs("c", "web", 1000));
