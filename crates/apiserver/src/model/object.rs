@@ -108,6 +108,12 @@ pub(crate) fn is_zero(value: &Value) -> bool {
     value.is_null() || value == false || value == 0 || value == ""
 }
 
+/// Returns whether two maps differ at most in the `skipped` fields.
+pub(crate) fn equal_except(a: &Value, b: &Value, skipped: &[&str]) -> bool {
+    let is_kept = |(field, _): &(&String, &Value)| !skipped.contains(&field.as_str());
+    a.entries().filter(is_kept).eq(b.entries().filter(is_kept))
+}
+
 /// How many levels of lists and maps a value has, which the parser or [`MAX_DEPTH`] bounds.
 pub(crate) fn depth(value: &Value) -> usize {
     match value {

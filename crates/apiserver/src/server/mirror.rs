@@ -10,7 +10,7 @@ use std::sync::Arc;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::model::object::{self, Json};
+use crate::model::object::{self, equal_except};
 use crate::resources::registry::ResourceDef;
 use crate::store::{Expect, ObjectKey, Scope, Stored, WriteError};
 use crate::verbs::state::ServerState;
@@ -137,10 +137,6 @@ impl Mirror {
 
 /// Returns true if the object is unchanged, ignoring its resource version.
 fn same(old: Option<&Value>, new: &Value) -> bool {
-    fn equal_except(a: &Value, b: &Value, skipped: &[&str]) -> bool {
-        let is_kept = |(field, _): &(&String, &Value)| !skipped.contains(&field.as_str());
-        a.entries().filter(is_kept).eq(b.entries().filter(is_kept))
-    }
     old.is_some_and(|old| {
         equal_except(old, new, &["kind", "apiVersion", "metadata"])
             && equal_except(&old["metadata"], &new["metadata"], &["resourceVersion"])

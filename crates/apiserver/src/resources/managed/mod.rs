@@ -26,7 +26,7 @@ use serde_json::{Value, json};
 use super::conversion;
 use super::registry::{ResourceDef, api_version};
 use crate::model::go_types::{Struct, add_zeros};
-use crate::model::object::{self, Json, MANAGED_FIELDS};
+use crate::model::object::{self, Json, MANAGED_FIELDS, equal_except};
 use conflict::Conflict;
 use entries::{Manager, Managers, Operation};
 use ownership::{Typing, Write};
@@ -277,15 +277,11 @@ pub(crate) fn put(object: &mut Value, fields: Value) {
 
 /// Restores the old timestamps if nothing else changed, so that the update is a no-op.
 pub(crate) fn keep_times(old: &Value, new: &mut Value) {
-    fn same_without(a: &Value, b: &Value, skipped: &str) -> bool {
-        let is_kept = |(field, _): &(&String, &Value)| *field != skipped;
-        a.entries().filter(is_kept).eq(b.entries().filter(is_kept))
-    }
     let [before, after] = [old, new].map(|object| object["metadata"][MANAGED_FIELDS].items());
-    if same_without(old, new, "metadata")
-        && same_without(&old["metadata"], &new["metadata"], MANAGED_FIELDS)
+    if equal_except(old, new, &["metadata"])
+        && equal_except(&old["metadata"], &new["metadata"], &[MANAGED_FIELDS])
         && before.len() == after.len()
-        && std::iter::zip(before, after).all(|(a, b)| same_without(a, b, "time"))
+        && std::iter::zip(before, after).all(|(a, b)| equal_except(a, b, &["time"]))
     {
         put(new, old["metadata"][MANAGED_FIELDS].clone());
     }

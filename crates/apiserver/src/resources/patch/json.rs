@@ -88,7 +88,7 @@ struct Bounds {
 }
 
 impl Bounds {
-    fn apply(&mut self, operation: PatchOperation, target: &mut Value) -> Result<(), Refused> {
+    fn apply(&mut self, mut operation: PatchOperation, target: &mut Value) -> Result<(), Refused> {
         if muster_watchdog::is_cancelled() {
             return Err(Refused::Cancelled);
         }
@@ -119,7 +119,6 @@ impl Bounds {
             PatchOperation::Test(_) => {}
         }
         // The library would copy the value, which may be a whole spec or status.
-        let mut operation = operation;
         let moved = match &mut operation {
             PatchOperation::Add(add) if !add.path.as_str().ends_with("/-") => {
                 Some(add.value.take())
