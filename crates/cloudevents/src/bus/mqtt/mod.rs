@@ -7,6 +7,7 @@
 mod config;
 mod link;
 mod options;
+mod reader;
 mod session;
 mod session_end;
 mod size_limit;

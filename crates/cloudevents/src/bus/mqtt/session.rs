@@ -3,7 +3,6 @@
 use std::collections::VecDeque;
 use std::collections::hash_map::Entry;
 use std::convert::Infallible;
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -15,15 +14,16 @@ use mqtt5_protocol::packet::puback::PubAckPacket;
 use mqtt5_protocol::packet::publish::PublishPacket;
 use mqtt5_protocol::packet::suback::{SubAckPacket, SubAckReasonCode};
 use mqtt5_protocol::{QoS, ReasonCode};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadHalf, WriteHalf};
+use tokio::io::{AsyncWriteExt, WriteHalf};
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 use tracing::info;
 
 use super::link::{AwaitingAck, Command, InFlight, Link, LinkSlot, Nack, Sent, lock};
 use super::options::MqttOptions;
+use super::reader::{Reader, Stream};
 use super::session_end::SessionEnd;
 use super::size_limit::InferredSizeLimit;
 use super::tls::TlsSource;
@@ -36,9 +36,6 @@ const MAX_IN_FLIGHT: u16 = 256;
 
 /// The size at which a batch of packets is written.
 const WRITE_BATCH_BYTES: usize = 64 * 1024;
-/// The size of a read follows the traffic, so that an idle connection holds little memory and a
-/// busy one makes few system calls.
-const READ_BYTES: RangeInclusive<usize> = 512..=64 * 1024;
 
 /// Size of unhandled messages at which reading stops. Only reached if the broker ignores our
 /// Receive Maximum, or if messages need no acknowledgement.
@@ -46,9 +43,6 @@ const MAX_BACKLOG_BYTES: usize = 64 * 1024 * 1024;
 
 /// Timeout for the last reads and writes on a closing connection.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
-
-trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 /// Connects, subscribes and exchanges messages until the connection ends.
 pub(super) async fn run(
@@ -214,14 +208,10 @@ async fn dial(
         .write_all(&wire::connect(options, session, retains)?)
         .await?;
     write.flush().await?;
-    let mut reader = Reader {
-        io: read,
-        buffer: BytesMut::new(),
-        read_bytes: *READ_BYTES.start(),
-        max_bytes: usize::try_from(options.max_bytes).unwrap_or(usize::MAX),
-        idle_timeout: Duration::ZERO,
-        last_read: Instant::now(),
-    };
+    let mut reader = Reader::new(
+        read,
+        usize::try_from(options.max_bytes).unwrap_or(usize::MAX),
+    );
     match reader.next().await? {
         Packet::ConnAck(connack) if connack.reason_code == ReasonCode::Success => {
             Ok((reader, write, connack))
@@ -234,49 +224,6 @@ async fn dial(
             &connack.properties,
         ))),
         other => Err(SessionEnd::Unexpected(other.packet_type_name())),
-    }
-}
-
-struct Reader {
-    io: ReadHalf<Box<dyn Stream>>,
-    buffer: BytesMut,
-    /// The room for the next read.
-    read_bytes: usize,
-    max_bytes: usize,
-    /// Maximum time without incoming data. Zero disables the timeout.
-    idle_timeout: Duration,
-    /// Time of the last read.
-    last_read: Instant,
-}
-
-impl Reader {
-    /// Reads the next packet. Cancel safe: partial data stays in the buffer.
-    async fn next(&mut self) -> Result<Packet, SessionEnd> {
-        loop {
-            if let Some(packet) = wire::take(&mut self.buffer, self.max_bytes)? {
-                return Ok(packet);
-            }
-            if self.buffer.is_empty() && self.read_bytes == *READ_BYTES.start() {
-                // Releases what a large packet or a burst has left.
-                self.buffer = BytesMut::new();
-            }
-            self.buffer.reserve(self.read_bytes);
-            let read = self.io.read_buf(&mut self.buffer);
-            let read = if self.idle_timeout.is_zero() {
-                read.await
-            } else {
-                let silent = |_| SessionEnd::Silent(self.idle_timeout);
-                timeout_at(self.last_read + self.idle_timeout, read)
-                    .await
-                    .map_err(silent)?
-            };
-            let read = read?;
-            if read == 0 {
-                return Err(SessionEnd::UnexpectedEof);
-            }
-            self.read_bytes = (2 * read).clamp(*READ_BYTES.start(), *READ_BYTES.end());
-            self.last_read = Instant::now();
-        }
     }
 }
 
@@ -610,50 +557,12 @@ mod tests {
         assert!(size(&delivery.into()) > 2_000);
     }
 
-    #[tokio::test]
-    async fn the_read_buffer_grows_with_a_burst_and_is_released_after_it() {
-        const PINGS: usize = 100_000;
-        const PING_RESPONSE: [u8; 2] = [0xD0, 0];
-        let (client, mut broker) = tokio::io::duplex(1 << 20);
-        let stream: Box<dyn Stream> = Box::new(client);
-        let mut reader = Reader {
-            io: tokio::io::split(stream).0,
-            buffer: BytesMut::new(),
-            read_bytes: *READ_BYTES.start(),
-            max_bytes: usize::MAX,
-            idle_timeout: Duration::ZERO,
-            last_read: Instant::now(),
-        };
-        broker
-            .write_all(&PING_RESPONSE.repeat(PINGS))
-            .await
-            .unwrap();
-        let mut largest = 0;
-        for _ in 0..PINGS {
-            assert!(matches!(reader.next().await, Ok(Packet::PingResp)));
-            largest = largest.max(reader.buffer.capacity());
-        }
-        assert!(largest > READ_BYTES.end() / 2, "{largest}");
-        for _ in 0..2 {
-            broker.write_all(&PING_RESPONSE).await.unwrap();
-            assert!(matches!(reader.next().await, Ok(Packet::PingResp)));
-        }
-        assert!(reader.buffer.capacity() <= *READ_BYTES.start());
-    }
-
     #[tokio::test(start_paused = true)]
     async fn waiting_for_a_subscription_is_bounded_in_time_and_memory() {
         const MIB: usize = 1024 * 1024;
         let (client, mut broker) = tokio::io::duplex(MIB);
         let stream: Box<dyn Stream> = Box::new(client);
-        let reader = Reader {
-            read_bytes: *READ_BYTES.start(),
-            io: tokio::io::split(stream).0,
-            buffer: BytesMut::new(),
-            max_bytes: usize::MAX,
-            idle_timeout: Duration::ZERO,
-            last_read: Instant::now(),
-        };
+        let reader = Reader::new(tokio::io::split(stream).0, usize::MAX);
         let options = MqttOptions::new("broker:1883", "me");
         let link = Link {
             commands: mpsc::unbounded_channel().0,
