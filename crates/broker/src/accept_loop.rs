@@ -25,6 +25,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 use tracing::{debug, error, warn};
 
 use crate::client_auth::{ClientAuth, Rules};
+use crate::deadlock;
 use crate::metrics::{self, Reason};
 use crate::peers::{self, ClientSlot, ConnectionLimits, HalfOpen};
 use crate::stream::{Inspected, Refusal, Wire, end};
@@ -142,8 +143,12 @@ async fn serve_client(
         Arc::clone(&broker_state.monitor),
         stop,
     );
+    let running = deadlock::avoid(Box::pin(handler.run()), || {
+        let client_id = client_auth.client_id().filter(|_| wire.is_routing())?;
+        Some(broker_state.router.queue_handle(client_id))
+    });
     // A panic in mqtt5 must not leave the client id locked.
-    let running = AssertUnwindSafe(Box::pin(handler.run())).catch_unwind();
+    let running = AssertUnwindSafe(running).catch_unwind();
     let no_login = async {
         tokio::select! {
             () = seat.closed() => {}

@@ -192,6 +192,11 @@ impl ClientAuth {
         allowed
     }
 
+    /// Returns the id of an admitted client.
+    pub(crate) fn client_id(&self) -> Option<&str> {
+        Some(&self.admitted.get()?.client_id)
+    }
+
     /// Releases the client's state when the connection closes.
     pub(crate) async fn leave(&self) {
         if let Some(admitted) = self.admitted.get() {

@@ -47,6 +47,7 @@ mod accept_loop;
 pub mod broker;
 mod client_auth;
 mod client_ids;
+mod deadlock;
 mod frames;
 pub mod identity;
 pub mod limits;

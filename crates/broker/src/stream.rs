@@ -50,6 +50,8 @@ struct WireState {
     publishes: VecDeque<Publish>,
     /// The reason to put into the next refusal.
     refusal: Option<Refusal>,
+    /// Whether a message was authorized, and mqtt5 has not used the stream since.
+    routing: bool,
     connack: bool,
     disconnect: bool,
     violation: Option<Violation>,
@@ -62,7 +64,14 @@ impl Wire {
 
     /// Takes the next message to authorize. Returns `None` for a will.
     pub(crate) fn next_publish(&self) -> Option<Publish> {
-        self.shared().publishes.pop_front()
+        let mut shared = self.shared();
+        shared.routing = !shared.publishes.is_empty();
+        shared.publishes.pop_front()
+    }
+
+    /// Returns whether mqtt5 is passing a message of this client to its subscribers.
+    pub(crate) fn is_routing(&self) -> bool {
+        self.shared().routing
     }
 
     /// Sets the reason for the refusal that mqtt5 is about to send.
@@ -120,6 +129,7 @@ impl Inspected {
     fn begins(&mut self, bytes: &[u8]) {
         self.writing = length(bytes).unwrap_or(bytes.len());
         let mut shared = self.wire.shared();
+        shared.routing = false;
         let kind = bytes[0] & 0xF0;
         match kind {
             CONNACK => shared.connack = true,
@@ -150,6 +160,7 @@ impl AsyncRead for Inspected {
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let this = self.get_mut();
+        this.wire.shared().routing = false;
         if this.wire.violation().is_some() {
             return Poll::Ready(Err(not_for_clients()));
         }

@@ -328,3 +328,32 @@ async fn packets_before_connect_get_connack_with_a_reason() {
         assert_eq!(client.closed().await, None);
     }
 }
+
+#[tokio::test]
+async fn clients_that_flood_each_other_do_not_wait_for_a_timeout() {
+    const SPECS: &str = "sources/hub/clusters/edge-1/sourceevents";
+    const STATUSES: &str = "sources/hub/clusters/edge-1/agentevents";
+    let broker = limited(|_| {}).await;
+    let mut hub = connect(&broker, user("hub")).await.reads(STATUSES).await;
+    let mut edge = connect(&broker, user("edge-1")).await.reads(SPECS).await;
+    // Neither acknowledges, so this fills the window and the channel of each.
+    let room = 2 * Limits::default().receive_maximum;
+    for number in 0..room {
+        hub.publish(SPECS, &number.to_string()).await;
+        edge.publish(STATUSES, &number.to_string()).await;
+    }
+
+    // A paused clock stands still while a blocking task runs.
+    let (_hold, released) = std::sync::mpsc::channel::<()>();
+    tokio::task::spawn_blocking(move || released.recv_timeout(SOON));
+    tokio::time::pause();
+    let start = tokio::time::Instant::now();
+    let exchange = async |client: &mut Client, topic| {
+        client.publish(topic, &room.to_string()).await;
+        for number in 0..=room {
+            assert_eq!(client.text().await, number.to_string());
+        }
+    };
+    tokio::join!(exchange(&mut hub, SPECS), exchange(&mut edge, STATUSES));
+    assert_eq!(start.elapsed(), Duration::ZERO);
+}
