@@ -22,6 +22,7 @@ use muster_cloudevents::{Action, Agent, Dialect, Outgoing, Source, ToAgent, ToSo
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
+use tokio::sync::Semaphore;
 
 #[path = "support/flaky.rs"]
 mod flaky;
@@ -427,6 +428,8 @@ async fn a_resync_sends_only_statuses_that_differ() {
 /// A store whose writes can be made to fail.
 struct FailingStore {
     store: Arc<Store>,
+    /// If set, a write ends in the background, when it gets a permit. It fails once this is closed.
+    commits: Option<Arc<Semaphore>>,
     failing: AtomicBool,
     refused: AtomicUsize,
 }
@@ -455,7 +458,14 @@ impl AgentStore for FailingStore {
             self.refused.fetch_add(1, Ordering::SeqCst);
             return Err(WriteError::new("no space left on device"));
         }
-        self.store.store_spec(thing).await
+        let outcome = self.store.store_spec(thing).await?;
+        let Some(commits) = self.commits.clone() else {
+            return Ok(outcome);
+        };
+        Ok(SpecOutcome::Storing(tokio::spawn(async move {
+            commits.acquire().await.map_err(WriteError::new)?.forget();
+            Ok(())
+        })))
     }
 }
 
@@ -467,6 +477,7 @@ async fn a_store_failure_triggers_a_resync() {
     let _subscription = client.subscribe(&bus);
     let full = Arc::new(FailingStore {
         store: store(),
+        commits: None,
         failing: AtomicBool::new(true),
         refused: AtomicUsize::new(0),
     });
@@ -481,6 +492,42 @@ async fn a_store_failure_triggers_a_resync() {
     assert!((5..20).contains(&refused), "with backoff: {refused}");
     full.failing.store(false, Ordering::SeqCst);
     until(&full.store, "kept", |store| store.document("one").is_some()).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_bounded_number_of_specs_wait_for_their_commit_together() {
+    let (bus, desired, commits) = (Loopback::new(), store(), Arc::new(Semaphore::new(0)));
+    let slow = Arc::new(FailingStore {
+        store: store(),
+        commits: Some(Arc::clone(&commits)),
+        failing: AtomicBool::new(false),
+        refused: AtomicUsize::new(0),
+    });
+    let options = ClientOptions {
+        resync_interval: None,
+        ..ClientOptions::default()
+    };
+    let agent = AgentClient::new(edge("edge-a"), Arc::clone(&slow), options);
+    let client = source("hub", &desired);
+    let _subscriptions = [agent.subscribe(&bus), client.subscribe(&bus)];
+    let stored_when_idle = async || {
+        tokio::time::sleep(Duration::from_secs(100)).await;
+        slow.entries().len()
+    };
+    assert_eq!(stored_when_idle().await, 0);
+
+    for uid in (0..90).map(|number| format!("thing-{number}")) {
+        desired.put(thing(&uid, "edge-a"));
+        client.created(&uid);
+    }
+    assert_eq!(stored_when_idle().await, 64);
+    commits.add_permits(10);
+    assert_eq!(stored_when_idle().await, 74);
+
+    let mut wire = RawClient::open(&bus, &["/sources/clusters/edge-a/specresync"]);
+    commits.close();
+    assert_eq!(stored_when_idle().await, 90);
+    wire.next().await; // the failed writes cause a resync request
 }
 
 /// A bus whose broker refuses some messages.

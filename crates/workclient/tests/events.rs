@@ -409,6 +409,37 @@ async fn an_agent_starts_from_its_store_while_the_broker_is_down() {
     assert!(lost.contains("connection refused"), "{lost}");
 }
 
+#[tokio::test]
+async fn specs_that_arrive_during_a_commit_are_stored_in_order() {
+    const LAST: u32 = 100;
+    let dir = tempfile::tempdir().unwrap();
+    let (bus, api) = (Loopback::new(), hub_api().await);
+    let _hub = Hub::start(&bus, api.client()).await;
+    let edge = Edge::start(&bus, "edge-a", Some(dir.path().join("works.redb"))).await;
+    edge.hand.abort();
+    let (there, here) = (on_hub(&api, "edge-a"), edge.api("edge-a"));
+    let mut events = watcher(here, watcher::Config::default())
+        .applied_objects()
+        .boxed();
+    create(&there, "one", "first").await;
+    let first = events.next().await.unwrap().unwrap();
+    assert_eq!(first.finalizers(), [MANIFEST_WORK_FINALIZER]);
+
+    for number in 1..=LAST {
+        let labels = json!({"metadata": {"labels": {"number": number.to_string()}}});
+        change(&there, "one", labels).await;
+    }
+    let mut seen = 0;
+    while seen < LAST {
+        let work = events.next().await.unwrap().unwrap();
+        let number = work.labels().get("number");
+        let number = number.map_or(0, |number| number.parse().unwrap());
+        assert!(number >= seen, "{number} after {seen}");
+        seen = number;
+    }
+    edge.stop().await;
+}
+
 /// A deletion does not wait for an agent that has never reported. The agent learns of it when it
 /// connects.
 #[tokio::test(start_paused = true)]

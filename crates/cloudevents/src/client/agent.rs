@@ -8,13 +8,14 @@ use std::sync::Arc;
 use jiff::Timestamp;
 use muster_api::{ResourceId, SourceId};
 use tokio::sync::watch;
+use tokio::task::JoinHandle;
 use tracing::debug;
 
 use super::connection::{Core, Subscription};
 use super::drop_log::DropLog;
 use super::metrics::Meter;
 use super::outbox::{Outbox, OutboxEntry};
-use super::side::{Encoded, Side};
+use super::side::{Encoded, Handled, Side};
 use super::{ClientError, ClientOptions, ConnectionState, ReadError, WriteError};
 use crate::bus::{Bus, Delivery, Session};
 use crate::presence::SourcePresence;
@@ -50,10 +51,14 @@ impl Resource for AgentEntry {
 }
 
 /// The outcome of storing a received spec.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug)]
 pub enum SpecOutcome {
     /// The spec was stored.
     Stored,
+    /// [`AgentStore::find`] shows the spec, and this task is writing it. The client passes on
+    /// further specs meanwhile, so that they can share a commit, and acknowledges each message when
+    /// its task ends. The store must keep the writes of one resource in order.
+    Storing(JoinHandle<Result<(), WriteError>>),
     /// The status is already known and should be sent now.
     SendStatus,
 }
@@ -253,16 +258,16 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> AgentSide<C, S> {
             });
     }
 
-    /// Handles a received spec and returns the `result` metric label.
+    /// Handles a received spec.
     async fn handle_spec(
         &self,
         resource: C::Resource,
         outbox: &Outbox,
-    ) -> Result<&'static str, WriteError> {
+    ) -> Result<Handled, WriteError> {
         let codec = self.agent.codec();
         let uid = resource.uid();
         let Some(source) = codec.source_of(&resource) else {
-            return Ok("payload");
+            return Ok(Handled::Done("payload"));
         };
         if let Some(stored) = self.store.find(uid) {
             if stored.source != source {
@@ -280,28 +285,30 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> AgentSide<C, S> {
                     let error = format!("the resource {uid} belongs to {owner}");
                     self.drop_log.record("imposter", source, &error);
                 }
-                return Ok("imposter");
+                return Ok(Handled::Done("imposter"));
             }
             // A deletion cannot be undone, because the objects are already being removed.
             if stored.deleting && !resource.is_deleting() {
-                return Ok("deleting");
+                return Ok(Handled::Done("deleting"));
             }
             if !accepts_spec(
                 Some(stored.version),
                 resource.version(),
                 resource.is_deleting(),
             ) {
-                return Ok("stale");
+                return Ok(Handled::Done("stale"));
             }
         }
         if let Some(last) = codec.last_sequence_id(&resource) {
             self.agent.begin_after(last);
         }
         let uid = uid.to_owned();
-        if self.store.store_spec(resource).await? == SpecOutcome::SendStatus {
-            outbox.add(&uid, OutboxEntry::Change(Action::UpdateRequest));
+        match self.store.store_spec(resource).await? {
+            SpecOutcome::Stored => {}
+            SpecOutcome::Storing(write) => return Ok(Handled::Storing(write)),
+            SpecOutcome::SendStatus => outbox.add(&uid, OutboxEntry::Change(Action::UpdateRequest)),
         }
-        Ok("taken")
+        Ok(Handled::Done("taken"))
     }
 }
 
@@ -331,7 +338,7 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> Side for AgentSide<C, S> {
         &self,
         delivery: &mut Delivery,
         outbox: &Outbox,
-    ) -> Result<&'static str, WriteError> {
+    ) -> Result<Handled, WriteError> {
         let message = delivery.take();
         let received = self.agent.receive(&delivery.topic, message);
         if let Ok(received) = &received {
@@ -342,7 +349,7 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> Side for AgentSide<C, S> {
             self.set_source_online(!gone);
         }
         match received {
-            Ok(ToAgent::Presence(_)) => Ok("presence"),
+            Ok(ToAgent::Presence(_)) => Ok(Handled::Done("presence")),
             Ok(ToAgent::Spec(resource)) => self.handle_spec(*resource, outbox).await,
             Ok(ToAgent::ResyncRequest {
                 source,
@@ -368,7 +375,7 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> Side for AgentSide<C, S> {
                 for stored in answer_statuses(&own, &known, hash) {
                     outbox.add(&stored.uid, OutboxEntry::Change(Action::ResyncResponse));
                 }
-                Ok("asked")
+                Ok(Handled::Done("asked"))
             }
             Err(dropped) => {
                 let (reason, topic) = (dropped.reason(), &delivery.topic);
@@ -379,7 +386,7 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> Side for AgentSide<C, S> {
                 } else {
                     self.drop_log.record(reason, topic, &dropped);
                 }
-                Ok(reason)
+                Ok(Handled::Done(reason))
             }
         }
     }

@@ -1,11 +1,11 @@
 //! The tasks that serve a connection: receiving, resyncing and sending.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use futures::StreamExt;
-use futures::stream::FuturesUnordered;
+use futures::stream::{FuturesOrdered, FuturesUnordered};
+use futures::{FutureExt, StreamExt};
 use jiff::Timestamp;
 use muster_api::ResourceId;
 use muster_watchdog::{Task, working_on};
@@ -17,13 +17,13 @@ use tokio::time::Instant;
 use tracing::{debug, warn};
 
 use super::burst::Burst;
-use super::error::ResyncError;
+use super::error::{ResyncError, WriteError};
 use super::metrics::{Meter, event_name};
 use super::outbox::{Outbox, OutboxEntry};
 use super::retries::{INITIAL_BACKOFF, MAX_BACKOFF, Parked, RetryQueue, backoff};
-use super::side::{Encoded, Side};
+use super::side::{Encoded, Handled, Side};
 use super::{ClientOptions, ConnectionState};
-use crate::bus::{Bus, BusEvent, Connection, PublishError, Publisher};
+use crate::bus::{Bus, BusEvent, Connection, Delivery, PublishError, Publisher};
 use crate::{Action, Outgoing};
 
 /// Resources sent within this window are resent after a reconnect. Brokers deliver immediately, and
@@ -31,6 +31,10 @@ use crate::{Action, Outgoing};
 const RESEND_WINDOW: Duration = Duration::from_secs(60);
 /// Maximum number of sends remembered for resending.
 const MAX_RECENT: usize = 10_000;
+
+/// No further message is handled while this many, or this many bytes, are being stored.
+const MAX_STORING: usize = 64;
+const MAX_STORING_BYTES: usize = 1 << 20;
 
 /// State shared by the tasks of a client.
 pub(super) struct Core<S> {
@@ -139,9 +143,18 @@ impl<S: Side> Core<S> {
         mut events: mpsc::Receiver<BusEvent>,
     ) {
         let mut burst = Burst::default();
+        // MQTT requires acknowledgements in the order of the messages.
+        let (mut storing, mut storing_bytes) = (FuturesOrdered::new(), 0);
         loop {
+            let has_room = storing.len() < MAX_STORING && storing_bytes < MAX_STORING_BYTES;
             let event = tokio::select! {
-                event = events.recv() => event,
+                biased;
+                Some((delivery, bytes)) = storing.next() => {
+                    drop::<Box<Delivery>>(delivery);
+                    storing_bytes -= bytes;
+                    continue;
+                }
+                event = events.recv(), if has_room => event,
                 () = sleep_until(burst.ends_at()) => {
                     if burst.end() {
                         self.request_resync();
@@ -162,20 +175,17 @@ impl<S: Side> Core<S> {
                 }
                 BusEvent::Message(mut delivery) => {
                     let event = delivery.message.kind().map_or("other", event_name);
+                    let bytes = delivery.message.payload.len();
                     // A dropped request needs no resync, because its sender will repeat it.
                     if !event.ends_with("resync_request") {
-                        burst.add(delivery.message.payload.len());
+                        burst.add(bytes);
                     }
                     working_on(delivery.topic.as_str());
                     // Boxed, so that an idle client does not hold its memory.
-                    let result = Box::pin(self.side.handle(&mut delivery, &self.outbox)).await;
-                    let label = result.as_ref().map_or("failed", |label| *label);
-                    self.meter.received(event, label);
-                    if let Err(error) = result {
-                        let topic = &delivery.topic;
-                        warn!(topic, %error, "failed to store an event, requesting a resync");
-                        self.store_failures.send_modify(|count| *count += 1);
-                    }
+                    let handled = Box::pin(self.side.handle(&mut delivery, &self.outbox)).await;
+                    storing_bytes += bytes;
+                    let finished = self.finish(delivery, event, handled);
+                    storing.push_back(finished.map(move |delivery| (delivery, bytes)));
                 }
                 BusEvent::Lost { reason, .. } => {
                     self.side.connected(false);
@@ -191,6 +201,27 @@ impl<S: Side> Core<S> {
                 }
             }
         }
+    }
+
+    /// Waits until a message is stored and records the result. Returns it for acknowledgement.
+    async fn finish(
+        &self,
+        delivery: Box<Delivery>,
+        event: &'static str,
+        handled: Result<Handled, WriteError>,
+    ) -> Box<Delivery> {
+        let result = match handled {
+            Ok(handled) => handled.finished().await,
+            Err(error) => Err(error),
+        };
+        let label = result.as_ref().map_or("failed", |label| *label);
+        self.meter.received(event, label);
+        if let Err(error) = result {
+            let topic = &delivery.topic;
+            warn!(topic, %error, "failed to store an event, requesting a resync");
+            self.store_failures.send_modify(|count| *count += 1);
+        }
+        delivery
     }
 
     /// Queues recently sent resources again. The broker may have crashed before delivering them, or
@@ -264,7 +295,7 @@ impl<S: Side> Core<S> {
                 continue;
             }
             let session = *self.sessions.borrow();
-            match self.resync_now(announced_session < session).await {
+            match Box::pin(self.resync_now(announced_session < session)).await {
                 Ok(()) => {
                     announced_session = session;
                     backoff = self::backoff();
@@ -332,29 +363,29 @@ impl<S: Side> Core<S> {
         loop {
             let peers = self.outbox.take_resync_peers().await;
             // The next subscription resyncs with all peers.
-            let Some(publisher) = self.publisher() else {
-                continue;
-            };
-            // Repeat our presence, because not all brokers retain it.
-            if let Some(online_presence) = self.side.online_presence()
-                && let Err(error) = publisher.publish_retained(online_presence).await
-            {
-                debug!(%error, "failed to announce presence");
+            if let Some(publisher) = self.publisher() {
+                Box::pin(self.resync_peers(&publisher, &peers)).await;
             }
-            let requests = match self.side.requests(Some(&peers)).await {
-                Ok(requests) => requests,
-                Err(error) => {
-                    warn!(%error, "failed to build resync requests");
-                    continue;
-                }
-            };
-            for request in requests {
-                if let Err(error) = publisher.publish(request).await {
-                    debug!(%error, "failed to send a resync request");
-                }
-            }
-            self.meter.resync();
         }
+    }
+
+    async fn resync_peers(&self, publisher: &Publisher, peers: &BTreeSet<String>) {
+        // Repeat our presence, because not all brokers retain it.
+        if let Some(online_presence) = self.side.online_presence()
+            && let Err(error) = publisher.publish_retained(online_presence).await
+        {
+            debug!(%error, "failed to announce presence");
+        }
+        let requests = match self.side.requests(Some(peers)).await {
+            Ok(requests) => requests,
+            Err(error) => return warn!(%error, "failed to build resync requests"),
+        };
+        for request in requests {
+            if let Err(error) = publisher.publish(request).await {
+                debug!(%error, "failed to send a resync request");
+            }
+        }
+        self.meter.resync();
     }
 
     async fn send_loop(self: Arc<Self>, mut sessions: watch::Receiver<u64>) {
@@ -377,7 +408,8 @@ impl<S: Side> Core<S> {
                     parked.remove(&uid);
                 }
                 let refusal = parked.refusal(&uid);
-                let sending = self.send(publisher, uid, entry, refusal);
+                // Boxed, because an empty `FuturesUnordered` keeps room for one.
+                let sending = Box::pin(self.send(publisher, uid, entry, refusal));
                 in_flight.push(async move { (session, sending.await) });
                 continue;
             }

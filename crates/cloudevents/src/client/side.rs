@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use muster_workqueue::Retry;
+use tokio::task::JoinHandle;
 
 use super::error::{ReadError, WriteError};
 use super::outbox::{Outbox, OutboxEntry};
@@ -31,6 +32,24 @@ impl<T> From<ReadError> for Encoded<T> {
     }
 }
 
+/// The result of handling a message.
+pub(super) enum Handled {
+    /// The `result` metric label.
+    Done(&'static str),
+    /// The message was accepted, and this task is storing it.
+    Storing(JoinHandle<Result<(), WriteError>>),
+}
+
+impl Handled {
+    /// Waits until the message is stored, and returns the `result` metric label.
+    pub(super) async fn finished(self) -> Result<&'static str, WriteError> {
+        match self {
+            Self::Done(label) => Ok(label),
+            Self::Storing(write) => write.await.map_err(WriteError::new)?.map(|()| "taken"),
+        }
+    }
+}
+
 /// The role of a client: source or agent.
 pub(super) trait Side: Send + Sync + 'static {
     /// The resource type.
@@ -45,12 +64,12 @@ pub(super) trait Side: Send + Sync + 'static {
         &self,
         peers: Option<&BTreeSet<String>>,
     ) -> impl Future<Output = Result<Vec<Outgoing>, TopicError>> + Send;
-    /// Handles a message and returns the `result` metric label. An error triggers a resync.
+    /// Handles a message. An error triggers a resync.
     fn handle(
         &self,
         delivery: &mut Delivery,
         outbox: &Outbox,
-    ) -> impl Future<Output = Result<&'static str, WriteError>> + Send;
+    ) -> impl Future<Output = Result<Handled, WriteError>> + Send;
     /// Encodes a resource. `refusal` is why the broker refused the full message: if it is set, only
     /// a reduced message may be sent.
     fn encode(

@@ -13,7 +13,7 @@ use super::connection::{Core, Subscription};
 use super::drop_log::DropLog;
 use super::metrics::Meter;
 use super::outbox::{Outbox, OutboxEntry};
-use super::side::{Encoded, Side};
+use super::side::{Encoded, Handled, Side};
 use super::{ClientError, ClientOptions, ConnectionState, ReadError, WriteError};
 use crate::bus::{Bus, Delivery, Session};
 use crate::presence::Presence;
@@ -473,9 +473,9 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> Side for SourceSide<C, S>
         &self,
         delivery: &mut Delivery,
         outbox: &Outbox,
-    ) -> Result<&'static str, WriteError> {
+    ) -> Result<Handled, WriteError> {
         let message = delivery.take();
-        match self.source.receive(&delivery.topic, message) {
+        let result = match self.source.receive(&delivery.topic, message) {
             Ok(ToSource::Status { resource, mark }) => {
                 self.handle_status(*resource, mark, outbox).await
             }
@@ -515,7 +515,8 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> Side for SourceSide<C, S>
                 self.drop_log.record(reason, &delivery.topic, &dropped);
                 Ok(reason)
             }
-        }
+        };
+        result.map(Handled::Done)
     }
 
     async fn encode(

@@ -14,6 +14,12 @@ pub(super) struct NoReply;
 #[derive(Debug)]
 pub(super) struct Mailbox<M>(mpsc::Sender<M>);
 
+impl<M> Clone for Mailbox<M> {
+    fn clone(&self) -> Self {
+        Self(self.0.clone())
+    }
+}
+
 impl<M> Mailbox<M> {
     pub(super) fn new() -> (Self, mpsc::Receiver<M>) {
         let (sender, receiver) = mpsc::channel(CAPACITY);

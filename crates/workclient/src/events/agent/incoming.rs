@@ -59,7 +59,10 @@ impl Incoming {
         let mut new = self.object.clone();
         let changed = !is_there || old["spec"] != new["spec"];
         let metadata = &mut new["metadata"];
-        if !self.deleting {
+        if !is_there {
+            // The agent would add it first, which takes another commit.
+            metadata["finalizers"] = json!([MANIFEST_WORK_FINALIZER]);
+        } else if !self.deleting {
             metadata["finalizers"] = old["metadata"]["finalizers"].clone();
         }
         if metadata["creationTimestamp"].is_null() {

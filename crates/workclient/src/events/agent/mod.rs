@@ -1,5 +1,6 @@
 //! The agent side: keeps received works in a local API and sends their statuses.
 
+mod claims;
 mod incoming;
 mod index;
 mod local_api;

@@ -17,6 +17,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tracing::debug;
 
+use super::claims::Claims;
 use super::index::AgentIndex;
 use super::message::AgentMessage;
 use super::store::{LocalWorks, WithoutSpec};
@@ -67,6 +68,8 @@ impl AgentSession {
             codec: *agent.codec(),
             index: index.subscribe(),
             session,
+            uids: Claims::default(),
+            names: Claims::default(),
         });
         let mut tasks = JoinSet::new();
         tasks.spawn(Task::new("LocalWorks", agent.cluster()).watch(Arc::clone(&store).watch()));

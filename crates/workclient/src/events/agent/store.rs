@@ -10,19 +10,21 @@ use kube::api::ListParams;
 use kube::runtime::{WatchStreamExt, watcher};
 use muster_api::metadata::without_managed_fields;
 use muster_api::work::{ManifestWork, ManifestWorkSpec, RawManifestWork};
-use muster_api::{ClusterName, ResourceId};
+use muster_api::{ClusterName, ResourceId, WorkName};
 use muster_apiserver::{Mirror, MirrorError};
 use muster_cloudevents::client::{AgentEntry, AgentStore, ReadError, SpecOutcome, WriteError};
 use muster_cloudevents::protocol::Codec;
 use muster_cloudevents::resync::Resource;
 use muster_cloudevents::work::WorkCodec;
+use muster_watchdog::Task;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use tokio::sync::watch;
 use tracing::{debug, warn};
 
+use super::claims::Claims;
 use super::incoming::Incoming;
-use super::index::{Admission, AgentIndex};
+use super::index::{Admission, AgentIndex, Entry};
 use super::message::AgentMessage;
 use super::naming::restore_source_identity;
 use crate::events::digest::status_digest;
@@ -74,6 +76,9 @@ pub(super) struct LocalWorks {
     pub(super) codec: WorkCodec,
     pub(super) index: watch::Receiver<AgentIndex>,
     pub(super) session: Mailbox<AgentMessage>,
+    /// The UIDs and the local names of the works that are being written.
+    pub(super) uids: Claims,
+    pub(super) names: Claims,
 }
 
 impl LocalWorks {
@@ -87,6 +92,8 @@ impl LocalWorks {
             match event {
                 Ok(watcher::Event::Init) => {
                     missing = self.index.borrow().expected().into_iter().collect();
+                    // The list may not show these yet.
+                    missing.retain(|uid| !self.uids.contains(uid));
                 }
                 Ok(watcher::Event::InitApply(work)) => {
                     missing.remove(work.metadata.uid.as_deref().unwrap_or_default());
@@ -143,6 +150,10 @@ impl LocalWorks {
 
     async fn receive(&self, work: Arc<ManifestWork>) -> Result<SpecOutcome, ReceiveError> {
         let uid = work.uid().to_owned();
+        // A failed write undoes its admission, so the next one has to wait for the outcome.
+        let uid_claim = self.uids.take(&uid).await;
+        let name = work.metadata.name.as_deref().unwrap_or_default();
+        self.names.released(name).await;
         let message = |reply| AgentMessage::SpecReceived {
             work: Arc::clone(&work),
             reply,
@@ -158,27 +169,41 @@ impl LocalWorks {
                 })
             }
             Admission::Store { name, previous } => {
-                let result = self.write(Arc::unwrap_or_clone(work), &name).await;
-                if result.is_err() {
-                    self.session
-                        .send(AgentMessage::StoreFailed {
-                            uid: uid.into(),
-                            previous,
-                        })
-                        .await;
-                    self.barrier().await;
-                }
-                result.map(|()| SpecOutcome::Stored)
+                let claims = [uid_claim, self.names.take(&name).await];
+                let write = self.write(Arc::unwrap_or_clone(work), name, previous);
+                let task = Task::new("StoreSpec", self.cluster.as_str());
+                Ok(SpecOutcome::Storing(tokio::spawn(task.watch(async move {
+                    let _claims = claims;
+                    write.await.map_err(WriteError::new)
+                }))))
             }
         }
     }
 
-    async fn write(&self, work: ManifestWork, name: &str) -> Result<(), ReceiveError> {
-        let incoming = Incoming::new(work, name)?;
-        self.mirror
-            .update(&self.cluster, name, |old| Some(incoming.over(old)))
-            .await?;
-        Ok(())
+    /// Stores an admitted work, or else restores its `previous` index entry.
+    fn write(
+        &self,
+        work: ManifestWork,
+        name: WorkName,
+        previous: Option<Entry>,
+    ) -> impl Future<Output = Result<(), ReceiveError>> + use<> {
+        let (mirror, cluster) = (self.mirror.clone(), self.cluster.clone());
+        let (session, uid) = (self.session.clone(), work.uid().into());
+        let write = async move {
+            let incoming = Incoming::new(work, &name)?;
+            let change = |old| Some(incoming.over(old));
+            mirror.update(&cluster, &name, change).await?;
+            Ok(())
+        };
+        async move {
+            let result = write.await;
+            if result.is_err() {
+                let failed = AgentMessage::StoreFailed { uid, previous };
+                session.send(failed).await;
+                let _ = session.request(AgentMessage::Barrier).await;
+            }
+            result
+        }
     }
 
     /// Reads a work's metadata and status, with the name and version that its source uses. Also
