@@ -108,6 +108,8 @@ pub(super) async fn run(
         keep_alive,
         write_timeout: options.ack_timeout,
     };
+    // Its properties take more memory than the buffers of an idle connection.
+    drop(connack);
     let largest_acked = AtomicUsize::new(0);
     let receiver = Receiver {
         options,
@@ -434,6 +436,10 @@ impl Writer {
                 self.encode(command, &mut buffer, &mut written)?;
             }
             self.write_bytes(&buffer).await?;
+            if self.queue.is_empty() {
+                // An idle connection would otherwise keep room for its largest message.
+                buffer = BytesMut::new();
+            }
             buffer.clear();
             for (sent, outcome) in written.drain(..) {
                 // The publisher may have stopped waiting.
