@@ -7,12 +7,13 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use muster_api::conditions::{FALSE, find};
 use muster_api::constants::STATUS_FEEDBACK_SYNCED;
 use muster_api::work::{
-    DeleteOption, FeedbackValue, FieldValue, Manifest, ManifestCondition, ManifestConfigOption,
-    ManifestResourceMeta, ManifestResourceStatus, ManifestWorkExecutor, ManifestWorkSpec,
-    ManifestWorkStatus, ManifestsTemplate, StatusFeedbackResult,
+    DeleteOption, FeedbackScrapeType, FeedbackValue, FieldValue, Manifest, ManifestCondition,
+    ManifestConfigOption, ManifestResourceMeta, ManifestResourceStatus, ManifestWorkExecutor,
+    ManifestWorkSpec, ManifestWorkStatus, ManifestsTemplate, StatusFeedbackResult,
 };
 use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
 use serde::de::{DeserializeOwned, MapAccess, SeqAccess, Visitor};
+use serde::ser::SerializeMap;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -47,14 +48,28 @@ struct Config<'a>(Cow<'a, ManifestConfigOption>);
 
 impl Serialize for Config<'_> {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut text = serde_json::to_string(&self.0).map_err(serde::ser::Error::custom)?;
-        // The scrape type is the last field.
-        if let Some(rest) = text.strip_suffix(r#","feedbackScrapeType":"Poll"}"#) {
-            text.replace_range(rest.len().., "}");
+        let ManifestConfigOption {
+            resource_identifier,
+            feedback_rules,
+            update_strategy,
+            condition_rules,
+            feedback_scrape_type,
+        } = &*self.0;
+        let mut fields = serializer.serialize_map(None)?;
+        fields.serialize_entry("resourceIdentifier", resource_identifier)?;
+        if !feedback_rules.is_empty() {
+            fields.serialize_entry("feedbackRules", feedback_rules)?;
         }
-        let raw = RawValue::from_string(text);
-        raw.map_err(serde::ser::Error::custom)?
-            .serialize(serializer)
+        if let Some(strategy) = update_strategy {
+            fields.serialize_entry("updateStrategy", strategy)?;
+        }
+        if !condition_rules.is_empty() {
+            fields.serialize_entry("conditionRules", condition_rules)?;
+        }
+        if *feedback_scrape_type != FeedbackScrapeType::Poll {
+            fields.serialize_entry("feedbackScrapeType", feedback_scrape_type)?;
+        }
+        fields.end()
     }
 }
 
