@@ -3,6 +3,7 @@
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use futures::{FutureExt, StreamExt};
 use kube::Api;
@@ -24,6 +25,10 @@ use crate::object::WatchedObject;
 /// A batch ends when the watch has no event ready, or after this many events. At about 10 µs per
 /// event, a busy watch delays an observation by less than a millisecond.
 const MAX_BATCH: usize = 64;
+
+/// The minimum time between two batches for areas, unless one is full. A batch wakes three threads
+/// on its way to a sink, which costs more than an event does. A quiet area is not delayed.
+const AREA_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Event counters for `/debug/actors`.
 #[derive(Debug, Default)]
@@ -50,6 +55,8 @@ pub(super) struct Worker {
     areas: AreaForwarder,
     /// Events handled since the oldest unsent one.
     batch_len: usize,
+    /// When areas may get their next batch.
+    areas_due: Instant,
     counters: Arc<Counters>,
 }
 
@@ -71,6 +78,7 @@ impl Worker {
             objects: ObjectRouter::new(scope.objects),
             areas,
             batch_len: 0,
+            areas_due: Instant::now(),
             counters,
         }
     }
@@ -112,6 +120,15 @@ impl Worker {
                 sleep_until(resend_at?).await;
                 Some(())
             };
+            let may_flush = self.objects.batches.has_ready()
+                || self.batch_len >= MAX_BATCH
+                || self.areas_due <= Instant::now();
+            let flush_at = (!may_flush).then_some(self.areas_due);
+            let flush_due = async move {
+                if let Some(at) = flush_at {
+                    sleep_until(at).await;
+                }
+            };
             tokio::select! {
                 biased;
                 Some(()) = resend_due => {
@@ -132,7 +149,7 @@ impl Worker {
                         }
                     }
                 }
-                () = std::future::ready(()), if self.batch_len > 0 => self.flush().await,
+                () = flush_due, if self.batch_len > 0 => self.flush().await,
                 Some(delta) = self.deltas.recv() => self.apply(delta),
             }
         }
@@ -190,6 +207,9 @@ impl Worker {
     async fn flush(&mut self) {
         self.batch_len = 0;
         self.objects.flush();
-        self.areas.flush(self.informer).await;
+        if self.areas.has_ready() {
+            self.areas_due = Instant::now() + AREA_INTERVAL;
+            self.areas.flush(self.informer).await;
+        }
     }
 }

@@ -18,6 +18,7 @@ struct Known {
     /// Last versions of deleted objects, which a late state must not bring back.
     gone: BTreeMap<String, u64>,
     lists: usize,
+    batches: u128,
 }
 
 fn key(object: &WatchedObject) -> String {
@@ -27,6 +28,7 @@ fn key(object: &WatchedObject) -> String {
 impl AreaFilter for Mirror {
     fn forward<'a>(&'a self, _: u64, events: &'a [AreaEvent]) -> BoxFuture<'a, ()> {
         let mut known = self.state.lock().unwrap();
+        known.batches += 1;
         for event in events {
             match event {
                 AreaEvent::ListStarted => {}
@@ -159,6 +161,27 @@ async fn an_area_receives_only_its_own_objects() {
     assert_eq!(area.known().lists, 1);
     drop(area);
     world.open(&[]).await;
+    world.end().await;
+}
+
+#[actix::test]
+async fn a_busy_area_gets_at_most_one_batch_every_five_milliseconds() {
+    let world = WatchFixture::start(5).await;
+    let area = world.area(Some("a"));
+    area.watched().await;
+    let (started, before) = (tokio::time::Instant::now(), area.known().batches);
+    // Fewer than a full batch.
+    for value in 0..60 {
+        world.write("a", "busy", &value.to_string()).await;
+    }
+    let batches = area.known().batches - before;
+    assert!(
+        batches <= started.elapsed().as_millis() / 5 + 1,
+        "{batches}"
+    );
+    world.write("a", "last", "1").await;
+    area.holds(&["a/busy", "a/last"]).await;
+    drop(area);
     world.end().await;
 }
 
