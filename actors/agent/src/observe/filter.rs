@@ -11,7 +11,7 @@ use muster_core::feedback::{Feedback, FeedbackLimits};
 use muster_core::manifest::Gvk;
 use muster_core::watch_plan::Resource;
 use muster_informers::{Fingerprint, ObjectFilter, WatchedObject, api_version};
-use serde::de::{Deserializer as _, IgnoredAny, MapAccess, Visitor};
+use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, Visitor};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
@@ -178,22 +178,27 @@ impl<'de> Visitor<'de> for ObjectParts<'_> {
                 map.next_value::<IgnoredAny>()?;
                 continue;
             }
-            let value: &RawValue = map.next_value()?;
             let picked = (self.picks)(&key);
             let is_metadata = *key == *"metadata";
-            let whole = (!is_metadata || picked).then(|| hash_of(&key, value));
-            match (&*key, whole) {
-                ("metadata", _) => {
+            if is_metadata && !picked {
+                // In one pass, because the managed fields are half of an object.
+                let hash = map.next_value_seed(MetadataHash)?;
+                parts.content = parts.content.wrapping_add(hash);
+                continue;
+            }
+            let value: &RawValue = map.next_value()?;
+            let whole = hash_of(&key, value);
+            match &*key {
+                "metadata" => {
                     let mut metadata = serde_json::Deserializer::from_str(value.get());
-                    let hash = metadata.deserialize_map(MetadataHash);
-                    parts.content = parts.content.wrapping_add(hash.unwrap_or_default());
+                    let hash = MetadataHash.deserialize(&mut metadata).unwrap_or_default();
+                    parts.content = parts.content.wrapping_add(hash);
                 }
-                ("status", Some(hash)) => parts.status = hash,
-                (_, Some(hash)) => parts.content = parts.content.wrapping_add(hash),
-                (_, None) => {}
+                "status" => parts.status = whole,
+                _ => parts.content = parts.content.wrapping_add(whole),
             }
             if picked {
-                parts.inputs = parts.inputs.wrapping_add(whole.unwrap_or_default());
+                parts.inputs = parts.inputs.wrapping_add(whole);
                 parts.fields.push((key, value));
             }
         }
@@ -202,6 +207,14 @@ impl<'de> Visitor<'de> for ObjectParts<'_> {
 }
 
 struct MetadataHash;
+
+impl<'de> DeserializeSeed<'de> for MetadataHash {
+    type Value = u64;
+
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<u64, D::Error> {
+        deserializer.deserialize_map(self)
+    }
+}
 
 impl<'de> Visitor<'de> for MetadataHash {
     type Value = u64;

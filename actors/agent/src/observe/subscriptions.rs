@@ -152,7 +152,8 @@ impl SubscribedObject {
 /// The subscribed objects of a work, by key.
 #[derive(Debug, Default)]
 pub(crate) struct Subscriptions {
-    objects: HashTable<SubscribedObject>,
+    /// Boxed, because up to half of a table's slots are empty.
+    objects: HashTable<Box<SubscribedObject>>,
     hasher: RandomState,
     /// Consecutive manifests tend to have the same type, namespace and rules, and share their
     /// allocations.
@@ -216,12 +217,14 @@ impl Subscriptions {
     pub(crate) fn insert(&mut self, object: SubscribedObject) {
         self.remove(object.key());
         let hash = |object: &SubscribedObject| self.hasher.hash_one(object.key());
-        self.objects.insert_unique(hash(&object), object, hash);
+        self.objects
+            .insert_unique(hash(&object), Box::new(object), |other| hash(other));
     }
 
     pub(crate) fn get_mut(&mut self, key: &str) -> Option<&mut SubscribedObject> {
         let hash = self.hasher.hash_one(key);
-        self.objects.find_mut(hash, |object| object.key() == key)
+        let found = self.objects.find_mut(hash, |object| object.key() == key);
+        found.map(Box::as_mut)
     }
 
     /// Returns the object of a subscription, unless that has ended or been replaced.
