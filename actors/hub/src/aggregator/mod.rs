@@ -120,6 +120,7 @@ impl Handler<SetUpdate> for ReplicaSetAggregator {
         match update {
             SetUpdate::Set(view, template_hash) => self.set_changed(view, template_hash),
             SetUpdate::Placement(name, facts) => self.set.set_placement(&name, facts),
+            SetUpdate::Work(key, Some(facts)) if self.is_echo(&key, &facts) => return,
             SetUpdate::Work(key, facts) => self.work_changed(key, facts.map(|facts| *facts)),
             SetUpdate::OfflineClusters(clusters) => self.set.set_offline(clusters),
             SetUpdate::PausedClusters(clusters) => {

@@ -198,6 +198,12 @@ impl ReplicaSetAggregator {
         self.set.set_pause(pause);
     }
 
+    /// Returns whether a watch event repeats the response to a write.
+    pub(super) fn is_echo(&self, key: &WorkKey, facts: &WorkFacts) -> bool {
+        let known = self.set.work(key).and_then(|known| known.version);
+        self.listing == Listing::Idle && known.is_some() && known == facts.version
+    }
+
     pub(super) fn work_changed(&mut self, key: WorkKey, facts: Option<WorkFacts>) {
         self.set.tick(Timestamp::now());
         if self.listing != Listing::Idle {
