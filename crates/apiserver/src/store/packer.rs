@@ -1,17 +1,17 @@
-//! Compresses objects against others of the same name.
+//! Compresses objects against similar ones.
 //!
 //! A replica set gives every cluster a work with the same name, the same spec and nearly the same
-//! status. With one of them as the dictionary, the others take about a tenth of their size. Objects
-//! without such siblings stay as they are, and cost no attempt.
+//! status. With one of them as the dictionary, the others take about a tenth of their size. The
+//! first object of a name is tried against the latest one of its resource and size, which helps
+//! where a program generates them.
 
 use std::collections::HashMap;
 use std::hash::BuildHasher;
 use std::ops::RangeInclusive;
-use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::stored::Stored;
+use super::stored::{ObjectKey, Stored};
 
 /// Smaller objects have little to gain, and LZ4 refers back at most 64 KiB.
 const PACKED_SIZES: RangeInclusive<usize> = 1024..=48 << 10;
@@ -26,8 +26,15 @@ const SLOTS: u64 = 512;
 /// The latest dictionaries.
 #[derive(Default)]
 pub(super) struct Packer {
-    /// By slot: the hash of a resource, name and size; the dictionary's namespace; its JSON.
-    slots: HashMap<u64, (u64, Arc<str>, Bytes)>,
+    slots: HashMap<u64, Dictionary>,
+}
+
+/// The JSON of an object that others of its group are compressed against.
+struct Dictionary {
+    /// The hash of a resource and a size, with or without a name.
+    group: u64,
+    key: ObjectKey,
+    json: Bytes,
 }
 
 impl Packer {
@@ -37,22 +44,30 @@ impl Packer {
         if key.namespace.is_empty() || !PACKED_SIZES.contains(&length) {
             return None;
         }
-        let group = self
-            .slots
-            .hasher()
-            .hash_one((resource, &key.name, length / SIZE_STEP));
+        [Some(&key.name), None].into_iter().find_map(|name| {
+            let hasher = self.slots.hasher();
+            self.pack_in(
+                hasher.hash_one((resource, name, length / SIZE_STEP)),
+                object,
+            )
+        })
+    }
+
+    /// Compresses an object against the dictionary of a group, or else makes it that dictionary.
+    fn pack_in(&mut self, group: u64, object: &Stored) -> Option<Stored> {
         let json = object.bytes();
-        if let Some((known, namespace, dictionary)) = self.slots.get(&(group % SLOTS))
-            && *known == group
-            && *namespace != key.namespace
+        if let Some(dictionary) = self.slots.get(&(group % SLOTS))
+            && dictionary.group == group
+            && dictionary.key != object.key
         {
-            let block = lz4_flex::block::compress_with_dict(&json, dictionary);
-            if block.len() * MIN_RATIO <= length {
-                return Some(object.packed(&block, dictionary.clone()));
+            let block = lz4_flex::block::compress_with_dict(&json, &dictionary.json);
+            if block.len() * MIN_RATIO <= json.len() {
+                return Some(object.packed(&block, dictionary.json.clone()));
             }
         }
+        let key = object.key.clone();
         self.slots
-            .insert(group % SLOTS, (group, key.namespace.clone(), json));
+            .insert(group % SLOTS, Dictionary { group, key, json });
         None
     }
 }
@@ -106,7 +121,16 @@ mod tests {
     }
 
     #[test]
-    fn only_similar_objects_of_one_name_in_different_namespaces_are_packed() {
+    fn similar_objects_with_different_names_are_packed() {
+        let mut packer = Packer::default();
+        let works = (0..100).map(|number| work("a", &format!("web-{number}"), 0));
+        let packed = works.filter_map(|work| packer.pack("works", &work));
+        // The dictionary of a name may take the slot of the common one.
+        assert!(packed.count() > 90);
+    }
+
+    #[test]
+    fn only_similar_objects_are_packed() {
         let mut packer = Packer::default();
         let mut packs =
             |namespace, name, seed| packer.pack("works", &work(namespace, name, seed)).is_some();
@@ -114,6 +138,7 @@ mod tests {
         assert!(!packs("a", "web", 0), "an object is no sibling of itself");
         assert!(!packs("b", "web", 1000), "the template has changed");
         assert!(packs("c", "web", 1000));
-        assert!(!packs("d", "other", 1000));
+        assert!(!packs("d", "other", 2000));
+        assert!(packs("e", "web", 1000), "each name has its dictionary");
     }
 }
