@@ -1,6 +1,7 @@
 //! Compiles the regular expressions of a schema within a shared size limit.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
+use std::sync::{Mutex, PoisonError};
 
 use regex::{Error, Regex, RegexBuilder};
 
@@ -12,6 +13,11 @@ const MAX_BYTES: usize = 16 << 20;
 const SEARCH_BYTES: usize = 256 << 10;
 /// Each byte of text costs one validation step per this many bytes of compiled pattern.
 const PATTERN_BYTES_PER_STEP: usize = 2 << 10;
+
+/// How many compiled patterns the process remembers, and their maximum size. Most schemas have the
+/// patterns of a condition, and each is compiled once to validate it and once to serve it.
+const RECENT_PATTERNS: usize = 16;
+const RECENT_BYTES: usize = 512 << 10;
 
 /// A compiled pattern.
 #[derive(Clone, Debug)]
@@ -68,29 +74,47 @@ impl Patterns {
         if let Some(known) = self.known.get(text) {
             return Ok(known.clone());
         }
-        for size in SIZES {
-            let Some(left) = self.left.checked_sub(size) else {
-                return Err(PatternError::OverBudget);
-            };
-            let mut builder = RegexBuilder::new(&muster_cel::with_ascii_classes(text));
-            match builder
-                .size_limit(size)
-                .dfa_size_limit(SEARCH_BYTES)
-                .build()
-            {
-                Ok(regex) => {
-                    self.left = left;
-                    let pattern = Pattern { regex, size };
-                    self.known.insert(text.to_owned(), pattern.clone());
-                    return Ok(pattern);
-                }
-                // Counts as tried: the next size takes more time than all before it.
-                Err(Error::CompiledTooBig(_)) => {}
-                Err(e) => return Err(PatternError::Invalid(text.to_owned(), e)),
-            }
-        }
-        Err(PatternError::TooLarge(text.to_owned()))
+        let pattern = compile_or_reuse(text, self.left)?;
+        self.left -= pattern.size;
+        self.known.insert(text.to_owned(), pattern.clone());
+        Ok(pattern)
     }
+}
+
+fn compile_or_reuse(text: &str, max_size: usize) -> Result<Pattern, PatternError> {
+    static RECENT: Mutex<VecDeque<(String, Pattern)>> = Mutex::new(VecDeque::new());
+    let recent = || RECENT.lock().unwrap_or_else(PoisonError::into_inner);
+    let fits = |(known, pattern): &&(String, Pattern)| known == text && pattern.size <= max_size;
+    if let Some((_, pattern)) = recent().iter().find(fits) {
+        return Ok(pattern.clone());
+    }
+    let pattern = compile(text, max_size)?;
+    if pattern.size + text.len() <= RECENT_BYTES {
+        let mut recent = recent();
+        recent.truncate(RECENT_PATTERNS - 1);
+        recent.push_front((text.to_owned(), pattern.clone()));
+    }
+    Ok(pattern)
+}
+
+fn compile(text: &str, max_size: usize) -> Result<Pattern, PatternError> {
+    for size in SIZES {
+        if size > max_size {
+            return Err(PatternError::OverBudget);
+        }
+        let mut builder = RegexBuilder::new(&muster_cel::with_ascii_classes(text));
+        match builder
+            .size_limit(size)
+            .dfa_size_limit(SEARCH_BYTES)
+            .build()
+        {
+            Ok(regex) => return Ok(Pattern { regex, size }),
+            // Counts as tried: the next size takes more time than all before it.
+            Err(Error::CompiledTooBig(_)) => {}
+            Err(e) => return Err(PatternError::Invalid(text.to_owned(), e)),
+        }
+    }
+    Err(PatternError::TooLarge(text.to_owned()))
 }
 
 #[cfg(test)]
