@@ -1,4 +1,4 @@
-//! Evaluates simple paths in one pass over JSON text, without allocating.
+//! Evaluates simple paths without allocating: in one pass over JSON text, or in a decoded object.
 //!
 //! A simple path consists of field names and at most one filter like `[?(@.type=="Ready")]`. The
 //! scan gives up on whatever is not the common case: a result that is not a single scalar, a string
@@ -16,6 +16,9 @@ use super::ast::{Operator, Part, Step};
 pub const MAX_SCANNED_PATHS: usize = 16;
 /// Longer texts could exhaust the visit budget of [`JsonPath::eval`], which a scan does not count.
 const MAX_BYTES: usize = 32 << 10;
+
+/// Longer lists are left to [`JsonPath::eval`], which stops when its budget is spent.
+const MAX_LOOKED_UP_ITEMS: usize = 32;
 
 /// The result of a simple path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,14 +63,56 @@ pub fn scan<'a, 'p>(
     Some(results.map(|result| result.unwrap_or(Scalar::Missing)))
 }
 
+/// Returns the result of a simple path in a decoded object, and the number of values visited.
+/// Returns `None` if the caller has to use [`JsonPath::eval`] instead.
+pub(super) fn look_up<'a>(path: &JsonPath, object: &'a Value) -> Option<(Scalar<'a>, usize)> {
+    let steps = simple_steps(path)?;
+    let (mut value, mut visits) = (object, steps.len());
+    for step in steps {
+        value = match (step, value) {
+            (Step::Field(name), _) => &value[name],
+            (_, Value::Array(items)) if items.len() <= MAX_LOOKED_UP_ITEMS => {
+                visits += items.len();
+                only_match(items, equality(step)?)?
+            }
+            (_, Value::Null) => value,
+            _ => return None,
+        };
+    }
+    let scalar = match value {
+        Value::Null => Scalar::Missing,
+        Value::Bool(value) => Scalar::Boolean(*value),
+        Value::Number(number) => Scalar::Integer(number.as_i64()?),
+        Value::String(text) => Scalar::Text(text),
+        Value::Array(_) | Value::Object(_) => return None,
+    };
+    Some((scalar, visits))
+}
+
+/// Returns the item whose `field` is `text`, or null. Gives up if there are several, or if a field
+/// is not a string.
+fn only_match<'a>(items: &'a [Value], (field, text): (&str, &str)) -> Option<&'a Value> {
+    let mut found = &Value::Null;
+    for item in items {
+        match &item[field] {
+            Value::String(own) if own != text => {}
+            Value::String(_) if found.is_null() => found = item,
+            Value::Null => {}
+            _ => return None,
+        }
+    }
+    Some(found)
+}
+
 fn simple_steps(path: &JsonPath) -> Option<&[Step]> {
     let [Part::Action(steps)] = &path.parts[..] else {
         return None;
     };
-    let mut others = steps.iter().filter(|step| !matches!(step, Step::Field(_)));
+    let is_field = |step: &Step| matches!(step, Step::Field(_));
+    let mut others = steps.iter().filter(|step| !is_field(step));
     let has_one_filter_at_most =
         others.next().is_none_or(|step| equality(step).is_some()) && others.next().is_none();
-    (has_one_filter_at_most && matches!(steps.last(), Some(Step::Field(_)))).then_some(steps)
+    (has_one_filter_at_most && is_field(steps.last()?)).then_some(steps)
 }
 
 /// Returns the field and the text that a filter compares.
@@ -183,16 +228,28 @@ impl<'a> Visitor<'a> for Node<'_, 'a> {
     }
 
     fn visit_map<A: MapAccess<'a>>(self, mut map: A) -> Result<Paths, A::Error> {
-        let mut paths = self.active.iter();
-        if !paths.all(|path| matches!(self.step(path), Some(Step::Field(_)))) {
-            return Err(give_up());
+        // Most keys are of no interest, and most of those have another length than any that is.
+        let length_bit = |name: &str| 1_u64 << (name.len() % 64);
+        let filters = if self.is_item { self.active } else { Paths(0) };
+        let mut lengths = 0;
+        for path in self.active.iter() {
+            let Some(Step::Field(name)) = self.step(path) else {
+                return Err(give_up());
+            };
+            lengths |= length_bit(name);
+        }
+        for (name, _) in filters.iter().filter_map(|path| self.filter_of(path)) {
+            lengths |= length_bit(name);
         }
         let (mut entered, mut passed) = (0, Paths(0));
         while let Some(key) = map.next_key::<&str>()? {
+            if lengths & length_bit(key) == 0 {
+                map.next_value::<IgnoredAny>()?;
+                continue;
+            }
             let is_next = |path| matches!(self.step(path), Some(Step::Field(name)) if name == key);
             let is_compared = |path| self.filter_of(path).is_some_and(|(name, _)| name == key);
             let below = self.active.filter(is_next);
-            let filters = if self.is_item { self.active } else { Paths(0) };
             let compared = filters.filter(is_compared);
             // A repeated key, or one that is both compared and read.
             if entered & below.0 != 0 || !compared.is_empty() && !below.is_empty() {
@@ -253,7 +310,10 @@ mod tests {
 
     fn scanned(json: &str, path: &str) -> Option<Value> {
         let path = JsonPath::parse(path).unwrap();
-        scan(json, [&path]).map(|results| value_of(results[0]))
+        let found = value_of(scan(json, [&path])?[0]);
+        let object = serde_json::from_str(json).unwrap();
+        assert_eq!(value_of(look_up(&path, &object).unwrap().0), found);
+        Some(found)
     }
 
     fn value_of(scalar: Scalar<'_>) -> Value {
@@ -312,7 +372,9 @@ mod tests {
             let object = json!({"a": value});
             let text = object.to_string();
             let paths: Vec<_> = paths.iter().map(|path| JsonPath::parse(path).unwrap()).collect();
-            for (path, result) in paths.iter().zip(scan(&text, &paths).into_iter().flatten()) {
+            let scanned = paths.iter().zip(scan(&text, &paths).into_iter().flatten());
+            let looked_up = paths.iter().filter_map(|path| Some((path, look_up(path, &object)?.0)));
+            for (path, result) in scanned.chain(looked_up) {
                 let found = path.eval(&object).unwrap();
                 prop_assert!(found[0].len() <= 1);
                 let expected = found[0].first().map_or(&Value::Null, |found| found.value());

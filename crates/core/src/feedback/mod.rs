@@ -164,13 +164,9 @@ impl FeedbackPlan {
         let paths = queries.clone().filter_map(|query| query.path.as_ref().ok());
         let mut values = Collector::default();
         for (query, found) in queries.zip(scan(json, paths)?) {
-            let value = match found {
-                Scalar::Missing => continue,
-                Scalar::Boolean(value) => FieldValue::boolean(value),
-                Scalar::Integer(value) => FieldValue::integer(value),
-                Scalar::Text(value) => FieldValue::string(value),
-            };
-            values.report(&query.name, value);
+            if let Some(value) = scalar_value(found) {
+                values.report(&query.name, value);
+            }
         }
         Some(values.feedback)
     }
@@ -243,6 +239,17 @@ impl Evaluation<'_> {
             return Err(ValueError::VersionMismatch { name: name.clone() });
         }
         let path = query.path.as_ref().map_err(Clone::clone)?;
+        if self.secret.is_none()
+            && let Some(found) = path.look_up(self.object, &mut self.visits)
+        {
+            return match found {
+                // Check the size before copying.
+                Scalar::Text(text) if text.len() > self.values.bytes_left() => {
+                    Err(total_size_exceeded(name))
+                }
+                found => Ok(scalar_value(found)),
+            };
+        }
         let found = path.eval_within(self.object, &mut self.visits);
         if let Some(secret) = &self.secret
             && secret.is_exposed_by(&found, path)
@@ -260,6 +267,15 @@ impl Evaluation<'_> {
             self.limits,
             self.values.bytes_left(),
         )
+    }
+}
+
+fn scalar_value(found: Scalar<'_>) -> Option<FieldValue> {
+    match found {
+        Scalar::Missing => None,
+        Scalar::Boolean(value) => Some(FieldValue::boolean(value)),
+        Scalar::Integer(value) => Some(FieldValue::integer(value)),
+        Scalar::Text(value) => Some(FieldValue::string(value)),
     }
 }
 
