@@ -2,17 +2,19 @@
 //!
 //! A pure library bench. Subject: `Source` and `Agent` make MQTT messages of a work with one
 //! Deployment, and read them, with topic, attributes, extensions, hash and data; packets are not part
-//! of it. Peer: sdk-go's codec, as recorded. Floor, in the same rounds: `serde_json` alone, which
-//! skips over the event's JSON and copies the result, or writes its data, plus the SHA-256 of a status.
+//! of it. Peer: sdk-go's codec, as recorded. Floor, in the same rounds: what the wire format
+//! demands of `serde_json` and SHA-256, without topics, validation or the forms of other senders.
 
 use std::hint::black_box;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use muster_api::work::ManifestWork;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta};
+use muster_api::work::{Manifest, ManifestCondition, ManifestConfigOption, ManifestWork};
 use muster_cloudevents::work::WorkCodec;
 use muster_cloudevents::{Action, Agent, Message, Outgoing, Source, ToAgent, ToSource};
-use serde::de::IgnoredAny;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
@@ -45,9 +47,9 @@ struct Way {
 impl Way {
     fn new(name: &'static str, peer: f64, goal: Option<(f64, f64)>, decodes: bool) -> Self {
         let floor_is = if decodes {
-            "serde_json skipping over its data and metadata, and copying the result"
+            "serde_json decoding its data and metadata, and freeing the message"
         } else {
-            "serde_json writing its data, and SHA-256 for a status"
+            "serde_json writing its data and metadata, and for a status the hashed text and its SHA-256"
         };
         Self {
             name,
@@ -115,7 +117,6 @@ fn decode_each(outgoing: &Outgoing, mut decode: impl FnMut(&str, Message) -> boo
     let mut messages = messages.into_iter();
     let mut read = 0;
     let each = cpu_each(TIMES, || {
-        slow::spin(SLOWDOWN);
         if let Some(message) = messages.next() {
             read += usize::from(decode(&outgoing.topic, message));
         }
@@ -124,30 +125,58 @@ fn decode_each(outgoing: &Outgoing, mut decode: impl FnMut(&str, Message) -> boo
     Ok(each)
 }
 
-fn skip_each(message: &Message, result: &impl Clone) -> Result<f64> {
+/// The data of a spec event.
+#[derive(Deserialize)]
+#[allow(dead_code, reason = "it is only decoded")]
+#[serde(rename_all = "camelCase")]
+struct SpecData {
+    manifests: Vec<Manifest>,
+    manifest_configs: Vec<ManifestConfigOption>,
+}
+
+/// The data of a status event.
+#[derive(Deserialize)]
+#[allow(dead_code, reason = "it is only decoded")]
+#[serde(rename_all = "camelCase")]
+struct StatusData {
+    conditions: Vec<Condition>,
+    resource_status: Vec<ManifestCondition>,
+}
+
+fn parse<T: DeserializeOwned>(message: &Message) -> Result<(T, ObjectMeta)> {
     let mut properties = message.properties.iter();
     let (_, metadata) = properties
         .find(|(name, _)| name == "ce-metadata")
         .context("no metadata")?;
-    let texts = [str::from_utf8(&message.payload)?, metadata];
-    Ok(cpu_each(TIMES, || {
-        drop(black_box(texts.map(|text| {
-            serde_json::from_str::<IgnoredAny>(black_box(text))
-        })));
-        drop(black_box(result.clone()));
-    }))
+    let data = serde_json::from_str(str::from_utf8(&message.payload)?)?;
+    Ok((data, serde_json::from_str(metadata)?))
 }
 
-/// Writes JSON into a buffer that is already there.
+/// The least that an agent does with a spec event.
+pub(crate) fn parse_spec(message: &Message) {
+    drop(black_box(parse::<SpecData>(message)));
+}
+
+fn parse_each<T: DeserializeOwned>(outgoing: &Outgoing) -> Result<f64> {
+    decode_each(outgoing, |_, message| {
+        black_box(parse::<T>(&message)).is_ok()
+    })
+}
+
+/// Writes JSON into a buffer that is already there. sdk-go hashes a status in another shape and key
+/// order than it sends it, so that takes a second text.
 fn write_each(message: &Message, hashed: bool) -> Result<f64> {
-    let (data, mut json) = (
-        serde_json::from_slice::<Value>(&message.payload)?,
-        Vec::new(),
-    );
+    let ((data, metadata), mut json) = (parse::<Value>(message)?, Vec::new());
     Ok(cpu_each(TIMES, || {
         json.clear();
-        drop(serde_json::to_writer(&mut json, black_box(&data)));
-        black_box(hashed.then(|| Sha256::digest(&json)));
+        if hashed {
+            drop(serde_json::to_writer(&mut json, black_box(&data)));
+            black_box(Sha256::digest(&json));
+        }
+        drop(serde_json::to_writer(
+            &mut json,
+            black_box(&(&data, &metadata)),
+        ));
     }))
 }
 
@@ -165,7 +194,10 @@ fn large_work(
     manifest["data"] = settings.collect();
     work.spec.workload.manifests = vec![manifest.try_into()?];
     let spec = source.send(Action::UpdateRequest, &work)?;
-    let decode = |topic: &str, message| black_box(agent.receive(topic, message)).is_ok();
+    let decode = |topic: &str, message| {
+        slow::spin(SLOWDOWN);
+        black_box(agent.receive(topic, message)).is_ok()
+    };
     let rounds: Result<Vec<_>> = (0..ROUNDS).map(|_| decode_each(&spec, decode)).collect();
     let rate = spec.message.payload.len() as f64 / median(&rounds?) / 1e3;
     report
@@ -213,13 +245,14 @@ pub(crate) fn run() -> Result<()> {
     for _ in 0..ROUNDS {
         let floors = [
             write_each(&spec.message, false)?,
-            skip_each(&spec.message, &there)?,
+            parse_each::<SpecData>(&spec)?,
             write_each(&status.message, true)?,
-            skip_each(&status.message, &resource)?,
+            parse_each::<StatusData>(&status)?,
         ];
         let ours = [
             encode_each(|| Ok(source.send(Action::UpdateRequest, black_box(&work))?))?,
             decode_each(&spec, |topic, message| {
+                slow::spin(SLOWDOWN);
                 matches!(
                     black_box(agent.receive(topic, message)),
                     Ok(ToAgent::Spec(_))
@@ -227,6 +260,7 @@ pub(crate) fn run() -> Result<()> {
             })?,
             encode_each(|| Ok(status_of(black_box(&there))?))?,
             decode_each(&status, |topic, message| {
+                slow::spin(SLOWDOWN);
                 let read = black_box(source.receive(topic, message));
                 matches!(read, Ok(ToSource::Status { .. }))
             })?,

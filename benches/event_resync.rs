@@ -4,21 +4,23 @@
 //! one. The agent only writes status. Time runs from the later subscription until every work has a
 //! current status on the hub. The cases are: no changes, 1% of the specs or all statuses changed
 //! during the outage, and an empty agent. The baseline sends as many bare MQTT messages of the same size through the
-//! same broker and driver.
+//! same broker and driver. The floor of changed statuses also writes them to a hub's API meanwhile.
 
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
+use kube::Client;
 use muster_broker::Broker;
 use muster_cloudevents::Message;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use crate::support::bare_mqtt::Bare;
-use crate::support::event_side::{EventSide, State};
+use crate::support::event_side::{EventSide, State, hub_with_works, write_statuses};
 use crate::support::events::{Traffic, broker};
 use crate::support::figure::{Figure, Report};
+use crate::support::machine::millis;
 use crate::support::rounds::{Ratio, median, percentile};
 use crate::support::servers;
 use crate::support::size::{lasting, sized};
@@ -54,6 +56,8 @@ struct Pair {
     port: u16,
     hub: EventSide,
     agent: EventSide,
+    /// An API like the hub's, for the floor.
+    bare_hub: Client,
 }
 
 /// The state of both sides at one time.
@@ -63,14 +67,21 @@ struct Both {
     agent: State,
 }
 
+/// The milliseconds that a new spec took, and a bare message beside it if that has arrived.
+#[derive(Clone, Copy)]
+struct Ping {
+    spec: f64,
+    bare: Option<f64>,
+}
+
 /// One convergence.
 struct Converged {
     millis: f64,
     /// From the start of the broker on.
     since_broker_millis: f64,
     bare_millis: f64,
-    /// The milliseconds that each new spec took meanwhile.
-    pings: Vec<f64>,
+    floor_millis: Option<f64>,
+    pings: Vec<Ping>,
     before: Both,
     after: Both,
 }
@@ -90,6 +101,7 @@ impl Pair {
             hub: EventSide::start(&["hub", &address, &WORKS.to_string()])?,
             agent: EventSide::start(&["agent", &address])?,
             address,
+            bare_hub: hub_with_works(WORKS).await?,
         })
     }
 
@@ -142,15 +154,17 @@ impl Pair {
         }
     }
 
-    /// Changes a work on the hub, and returns the milliseconds until the agent has it.
-    async fn ping(&mut self) -> Result<f64> {
-        let (_, before) = self.agent.command("state").await?.ping;
+    /// Changes a work on the hub, and waits until the agent has it.
+    async fn ping(&mut self) -> Result<Ping> {
+        let before = self.agent.command("state").await?;
         self.hub.command("ping").await?;
         loop {
             sleep(Duration::from_millis(10)).await;
-            let (delay, count) = self.agent.command("state").await?.ping;
-            if count > before {
-                return Ok(delay.as_secs_f64() * 1e3);
+            let now = self.agent.command("state").await?;
+            let arrived = |(delay, count), (_, before)| (count > before).then(|| millis(delay));
+            if let Some(spec) = arrived(now.ping, before.ping) {
+                let bare = arrived(now.bare_ping, before.bare_ping);
+                return Ok(Ping { spec, bare });
             }
         }
     }
@@ -202,7 +216,18 @@ impl Pair {
         let (hub, agent) = (after.hub.traffic, after.agent.traffic);
         let subscribed = hub.subscribed_nanos.max(agent.subscribed_nanos);
         let last = hub.last_nanos.max(agent.last_nanos);
+        let mut floor_millis = None;
+        if let Meanwhile::Statuses(number) = meanwhile {
+            let started = Instant::now();
+            let bare = Bare::start(&self.address, 1).await?;
+            let (count, bytes) = sent(&before.agent, &after.agent);
+            let message = message_of(bytes / count.max(1))?;
+            let writes = write_statuses(&self.bare_hub, WORKS, number);
+            tokio::try_join!(bare.send(&message, WORKS), writes)?;
+            floor_millis = Some(millis(started.elapsed()));
+        }
         Ok(Converged {
+            floor_millis,
             millis: millis_between(subscribed, last),
             since_broker_millis,
             bare_millis: self.bare(before, after).await?,
@@ -219,15 +244,19 @@ impl Pair {
         for (before, after) in [(before.hub, after.hub), (before.agent, after.agent)] {
             let (count, bytes) = sent(&before, &after);
             if let Some(bytes) = bytes.checked_div(count) {
-                let message = Message {
-                    payload: Bytes::from(vec![b'x'; usize::try_from(bytes)?]),
-                    ..Message::default()
-                };
+                let message = message_of(bytes)?;
                 millis += bare.send(&message, usize::try_from(count)?).await? * 1e3;
             }
         }
         Ok(millis)
     }
+}
+
+fn message_of(bytes: u64) -> Result<Message> {
+    Ok(Message {
+        payload: Bytes::from(vec![b'x'; usize::try_from(bytes)?]),
+        ..Message::default()
+    })
 }
 
 #[derive(Clone, Copy)]
@@ -253,6 +282,12 @@ pub(crate) fn run() -> Result<()> {
         let mut report = Report::start();
         let mut pair = Pair::start().await?;
         pair.agree(1, 1).await?;
+        // The resyncs that follow a burst are over by then.
+        sleep(SILENCE / 10).await;
+        let mut idle = Vec::new();
+        for _ in 0..IDLE_PINGS {
+            idle.push(pair.ping().await?);
+        }
         sleep(SILENCE).await;
         let mut rounds = async |meanwhile: fn(usize) -> Meanwhile| {
             let mut rounds = Vec::new();
@@ -265,10 +300,6 @@ pub(crate) fn run() -> Result<()> {
         let specs = rounds(|_| Meanwhile::Changes).await?;
         let statuses = rounds(Meanwhile::Statuses).await?;
         let empty = rounds(|_| Meanwhile::NewAgent).await?;
-        let mut idle = Vec::new();
-        for _ in 0..IDLE_PINGS {
-            idle.push(pair.ping().await?);
-        }
 
         add_case(
             &mut report,
@@ -289,7 +320,11 @@ pub(crate) fn run() -> Result<()> {
             .iter()
             .flat_map(|round| round.pings.clone())
             .collect();
-        let [busy, idle] = [busy, idle].map(|pings| percentile(&pings, 0.99));
+        let bare: Vec<_> = busy.iter().filter_map(|ping| ping.bare).collect();
+        let [busy, idle] = [busy, idle].map(|pings| {
+            let delays: Vec<_> = pings.iter().map(|ping| ping.spec).collect();
+            percentile(&delays, 0.99)
+        });
         report.add(
             Figure::new(
                 "P10",
@@ -298,7 +333,12 @@ pub(crate) fn run() -> Result<()> {
                 "ms",
             )
             .below(idle, "the same while idle")
-            .met_in_full(busy <= MAX_DELAY * idle),
+            .met_in_full(busy <= MAX_DELAY * idle)
+            .floor(
+                MAX_DELAY * idle,
+                percentile(&bare, 0.99),
+                "a bare message between the same processes, meanwhile",
+            ),
         );
         let all: Vec<_> = [unchanged, specs, statuses, empty]
             .into_iter()
@@ -336,7 +376,13 @@ fn add_case(
         Ratio::of(&bare, &ours),
     );
     if let Some(most) = goal {
-        figure = figure.met_in_full(median(&ours) <= most(median(&bare)));
+        let most = most(median(&bare));
+        figure = figure.met_in_full(median(&ours) <= most);
+        let floors: Vec<_> = rounds.iter().filter_map(|it| it.floor_millis).collect();
+        if !floors.is_empty() {
+            let is = "one bare message and one bare status patch per work";
+            figure = figure.floor(most, median(&floors), is);
+        }
     }
     report.add(figure.params(params.clone()));
     report.add(

@@ -2,12 +2,14 @@
 //!
 //! All works change at once. Each agent decodes its specs into a store that keeps only versions. A
 //! round ends when all are acknowledged and stored. The baseline, in alternating rounds, sends bare
-//! QoS 1 messages of the same size to 100 subscribers that discard them.
+//! QoS 1 messages of the same size to 100 subscribers that discard them. For the ceiling, `serde_json`
+//! also writes and reads the spec and the metadata of each.
 //!
 //! Muster's own broker shares the process with both ends. mosquitto is a process of its own; it logs
 //! every message, for either side.
 
 use std::collections::{BTreeSet, HashMap};
+use std::hint::black_box;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -28,6 +30,7 @@ use serde_json::json;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
+use crate::event_codec::parse_spec;
 use crate::support::bare_mqtt::Bare;
 use crate::support::events::{CODEC, SOURCE, agent_of, broker, bytes_of, dialect, mqtt};
 use crate::support::figure::{Figure, Report};
@@ -36,7 +39,7 @@ use crate::support::size::sized;
 use crate::support::{fixtures, machine, servers, slow};
 use crate::tests_support::{MosquittoConf, Servers};
 
-const ROUNDS: usize = sized(7, 2);
+const ROUNDS: usize = sized(21, 2);
 const AGENTS: usize = sized(100, 10);
 const WORKS_EACH: usize = sized(20, 4);
 const WORKS: usize = AGENTS * WORKS_EACH;
@@ -299,13 +302,19 @@ async fn measure(report: &mut Report, name: &str, broker: &str) -> Result<()> {
     );
     let rate = |seconds: f64| WORKS as f64 / seconds;
     let (mut works, mut messages) = (Vec::new(), Vec::new());
-    let mut cpu = Vec::new();
+    let (mut cpu, mut ceilings) = (Vec::new(), Vec::new());
+    let work = fixtures::event_work("uid", "web", "c0")?;
+    let encode = || {
+        drop(black_box(serde_json::to_vec(&(&work.metadata, &work.spec))));
+        message.clone()
+    };
     for _ in 0..ROUNDS {
         let before = machine::process_cpu();
         works.push(rate(fleet.round().await?));
         let spent = machine::process_cpu().saturating_sub(before);
         cpu.push(machine::micros(spent) / WORKS as f64);
         messages.push(rate(bare.send(&message, WORKS).await?));
+        ceilings.push(rate(bare.exchange(encode, Some(parse_spec), WORKS).await?));
     }
     let ratio = Ratio::of(&works, &messages);
     let what = format!("works to {AGENTS} agents over {name} (part)");
@@ -315,6 +324,8 @@ async fn measure(report: &mut Report, name: &str, broker: &str) -> Result<()> {
         "bare MQTT messages of the same bytes, same broker and driver, alternating",
         ratio,
     );
+    let is = "the same messages, with their JSON written and read by serde_json";
+    let figure = figure.floor(MIN_RATIO * median(&messages), median(&ceilings), is);
     report.add(figure.met_in_full(ratio.median >= MIN_RATIO).params(json!({
         "agents": AGENTS, "works_each": WORKS_EACH, "message_bytes": bytes, "qos": 1,
         "cpu_us_each_in_this_process": median(&cpu),

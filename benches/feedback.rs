@@ -71,7 +71,11 @@ pub(crate) fn run() -> Result<()> {
         floors.push(cpu_each(EVALUATIONS, || {
             drop(black_box((skip(), values.clone())));
         }));
-        results.push(cpu_each(EVALUATIONS, || drop(black_box(values.clone()))));
+        results.push(cpu_each(EVALUATIONS, || {
+            let object = black_box(&object);
+            let found = well_known_by_hand(object) + filter_by_hand(object);
+            drop(black_box((Gvk::of(object), found, values.clone())));
+        }));
         from_bytes.push(cpu_each(EVALUATIONS, || {
             slow_down();
             drop(black_box(plan.scan(black_box(&text), gvk)));
@@ -92,7 +96,10 @@ pub(crate) fn run() -> Result<()> {
             "CPU of feedback from a decoded object",
             &decoded,
             DECODED,
-            (&results, "copying the result"),
+            (
+                &results,
+                "looking up its type and the fields by hand, and copying the result",
+            ),
         ),
     ] {
         let value = median(measured);
@@ -134,7 +141,7 @@ const SINGLES: [Single; 2] = [
     Single {
         name: "well-known values of a Deployment",
         by_hand: well_known_by_hand,
-        by_hand_is: "three JSON pointers into the object, same rounds",
+        by_hand_is: "three lookups in the status, same rounds",
         recorded: 6.8,
     },
     Single {
@@ -212,21 +219,15 @@ fn single_rules(
 }
 
 fn well_known_by_hand(object: &Value) -> usize {
-    let fields = [
-        "/status/readyReplicas",
-        "/status/replicas",
-        "/status/availableReplicas",
-    ];
-    fields
+    let status = &object["status"];
+    ["readyReplicas", "replicas", "availableReplicas"]
         .iter()
-        .filter_map(|field| object.pointer(field)?.as_i64())
+        .filter_map(|field| status[field].as_i64())
         .count()
 }
 
 fn filter_by_hand(object: &Value) -> usize {
-    let conditions = object
-        .pointer("/status/conditions")
-        .and_then(Value::as_array);
+    let conditions = object["status"]["conditions"].as_array();
     conditions
         .into_iter()
         .flatten()

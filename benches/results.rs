@@ -94,7 +94,14 @@ impl Figure {
             (Some(false), Some(Floor { value, is, target })) => {
                 let side = if target < value { "below" } else { "above" };
                 let [target, floor] = [*target, *value].map(|value| self.amount(value));
-                format!("**Not met**. The target, {target}, is {side} the floor of {floor} ({is})")
+                let limit = if self.unit.ends_with("/s") {
+                    "ceiling"
+                } else {
+                    "floor"
+                };
+                format!(
+                    "**Not met**. The target, {target}, is {side} the {limit} of {floor} ({is})"
+                )
             }
         }
     }

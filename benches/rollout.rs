@@ -3,8 +3,9 @@
 //!
 //! The hub, its in-memory API and a fake agent for all clusters run in one process. The agent
 //! immediately marks each work as applied and available. For the baseline, a bare client writes the
-//! works instead of the hub, and the same agent answers. For the floor, that client also watches the
-//! works until it has read every answer, as a hub must.
+//! works instead of the hub, and the same agent answers. For the floor, that client also does what
+//! any hub of actors must: it decodes each response, and watches the works on a worker that passes
+//! each event to the actors' thread.
 
 use std::time::Duration;
 
@@ -23,8 +24,10 @@ use muster_api::metadata::without_managed_fields;
 use muster_api::work::{ManifestWorkStatus, RawManifestWork};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::support::figure::{Figure, Report};
 use crate::support::hub::{self, Hub, SET, cluster};
@@ -48,6 +51,9 @@ const MAX_REQUESTS: f64 = 1.1;
 const MAX_OF_BARE: f64 = 1.1;
 /// The goal: at most this exponent of the time over clusters.
 const MAX_EXPONENT: f64 = 1.05;
+
+const FLOOR: &str =
+    "the same writes, and a bare watch that passes its events to the actors' thread";
 
 /// How the set rolls out.
 #[derive(Clone, Copy)]
@@ -87,7 +93,7 @@ pub(crate) fn run() -> Result<()> {
     servers::block_on_for(LIMIT, async {
         let mut report = Report::start();
         for strategy in [Strategy::All, Strategy::Progressive] {
-            let mut points = Vec::new();
+            let (mut points, mut floor_points) = (Vec::new(), Vec::new());
             for (clusters, rounds) in SIZES {
                 let [mut new, mut changed] = [Vec::new(), Vec::new()];
                 for _ in 0..rounds {
@@ -99,8 +105,11 @@ pub(crate) fn run() -> Result<()> {
                 }
                 add_figures(&mut report, strategy, clusters, "new", &new);
                 let millis = add_figures(&mut report, strategy, clusters, "changed", &changed);
+                let floors: Vec<_> = changed.iter().map(|(_, [_, floor])| *floor).collect();
                 #[allow(clippy::cast_precision_loss, reason = "at most 10,000")]
-                points.push((clusters as f64, millis));
+                let clusters = clusters as f64;
+                points.push((clusters, millis));
+                floor_points.push((clusters, median(&floors)));
             }
             let what = format!(
                 "growth of the time of a change over clusters, {}",
@@ -110,6 +119,7 @@ pub(crate) fn run() -> Result<()> {
             report.add(
                 Figure::new("P5", what, value, "")
                     .met_in_full(value <= MAX_EXPONENT)
+                    .floor(MAX_EXPONENT, exponent(&floor_points), FLOOR)
                     .params(json!({"clusters": SIZES.map(|(clusters, _)| clusters)})),
             );
         }
@@ -204,7 +214,14 @@ async fn bare_writes(clusters: usize, watches: bool) -> Result<[f64; 2]> {
                 works.patch("web", &PatchParams::default(), &Patch::Merge(&change))?
             };
             let client = client.clone();
-            tokio::spawn(async move { client.request_text(request).await }).await??;
+            let write = tokio::spawn(async move {
+                let response = client.request_text(request).await?;
+                if watches {
+                    serde_json::from_str::<Answer>(&response)?;
+                }
+                anyhow::Ok(())
+            });
+            write.await??;
             Ok(())
         };
         stream::iter((0..clusters).map(write))
@@ -248,11 +265,16 @@ async fn watch_answers(
         conditions.any(|condition| condition.observed_generation == generation)
     };
     let mut events = client.request_events(request).await?.boxed();
-    Ok(tokio::spawn(async move {
-        let mut seen = 0;
+    let (sender, mut received) = mpsc::channel(1_000);
+    let watch = AbortOnDropHandle::new(tokio::spawn(async move {
+        while let Some(Ok(event)) = events.next().await
+            && sender.send(is_answer(&event)).await.is_ok()
+        {}
+    }));
+    Ok(actix::spawn(async move {
+        let (_watch, mut seen) = (watch, 0);
         while seen < works {
-            let event = events.next().await.context("the watch has ended")??;
-            seen += usize::from(is_answer(&event));
+            seen += usize::from(received.recv().await.context("the watch has ended")?);
         }
         Ok(())
     }))
@@ -291,11 +313,7 @@ fn add_figures(
             ratio,
         )
         .met_in_full(ratio.median * MAX_OF_BARE >= 1.0)
-        .floor(
-            MAX_OF_BARE * median(&bare),
-            median(&floors),
-            "the same writes and a bare watch of the answers",
-        )
+        .floor(MAX_OF_BARE * median(&bare), median(&floors), FLOOR)
         .params(params.clone()),
     );
     let name = format!("writes of the hub for each of {clusters} clusters, {what} set, {name}");

@@ -153,7 +153,10 @@ async fn hub_leg(report: &mut Report, clusters: usize, rate: u32, changes: usize
             .params(params.clone());
         // The goal's p99 is one against a raw MQTT ping; in one process it names p50 alone.
         report.add(if share < 0.9 {
-            figure.met(value <= MAX_P50)
+            let floor = percentile(&floors.concat(), share);
+            figure
+                .met(value <= MAX_P50)
+                .floor(MAX_P50, floor, "the baseline")
         } else {
             figure
         });

@@ -243,9 +243,10 @@ async fn measure(client: &Client, dir: &Path) -> Result<[Cost; 3]> {
             round(client, &mut subjects, step, ready).await?;
         }
     }
-    let [mut muster, mut reflector, bare] = subjects.map(|subject| subject.cost);
+    let [mut muster, mut reflector, mut bare] = subjects.map(|subject| subject.cost);
     muster.watch = each_watch(Kind::Muster, dir).await?;
     reflector.watch = each_watch(Kind::Reflector, dir).await?;
+    bare.watch = each_watch(Kind::Receive, dir).await?;
     Ok([muster, reflector, bare])
 }
 
@@ -289,13 +290,14 @@ fn command(report: &mut Report, [muster, reflector, bare]: &[Cost; 3], object_by
     let params = json!({"objects": objects(STEPS[STEPS.len() - 1]), "watches": STEPS[STEPS.len() - 1],
         "object_bytes": object_bytes, "steps": STEPS.map(objects)});
 
-    let [(ours, our_watch), (theirs, their_watch)] =
-        [muster, reflector].map(|cost| apart(cost.watch, slope(&cost.resident)));
+    let [(ours, our_watch), (theirs, their_watch), (floor, _)] =
+        [muster, reflector, bare].map(|cost| apart(cost.watch, slope(&cost.resident)));
     let alone = |cost: &Cost| cost.resident.first().map_or(f64::NAN, |(_, bytes)| *bytes);
     report.add(
         Figure::new("P8", "memory of a watched object, slopes", ours, "B")
             .below(theirs, baseline)
             .met_in_full(ours <= MAX_BYTES && theirs / ours >= MIN_BYTES_RATIO)
+            .floor(MAX_BYTES, floor, FLOOR)
             .params(params.clone())
             .params(json!({"allocator": "mimalloc",
                 "resident_without_objects": alone(muster),
@@ -354,7 +356,7 @@ fn report_changes(report: &mut Report, costs: [&Cost; 3], baseline: &str, params
                 .params(json!({"changes": CHANGES, "ocm_recorded_us_at_3000": 13_200})),
         );
     }
-    let [ours, theirs] = [muster, reflector].map(|cost| {
+    let [ours, theirs, floor] = costs.map(|cost| {
         let medians = cost.changes.iter();
         exponent(
             &medians
@@ -366,6 +368,7 @@ fn report_changes(report: &mut Report, costs: [&Cost; 3], baseline: &str, params
         Figure::new("P8", "exponent of that over the objects watched", ours, "")
             .control(theirs, baseline)
             .met_in_full(ours <= MAX_CHANGE_EXPONENT)
+            .floor(MAX_CHANGE_EXPONENT, floor, FLOOR)
             .params(params.clone()),
     );
 }

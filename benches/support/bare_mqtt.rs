@@ -1,7 +1,7 @@
 //! Bare MQTT messages, QoS 1, through the same driver as works: the floor of everything over a broker.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -34,7 +34,23 @@ pub struct Bare {
 #[derive(Default)]
 struct Received {
     missing: AtomicUsize,
+    /// What the subscribers do with a message before they discard it.
+    read: Mutex<Option<fn(&Message)>>,
     all: Notify,
+}
+
+impl Received {
+    fn read(&self) -> MutexGuard<'_, Option<fn(&Message)>> {
+        self.read.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn add(&self, message: &Message) {
+        let read = *self.read();
+        read.inspect(|read| read(message));
+        if self.missing.fetch_sub(1, Ordering::SeqCst) == 1 {
+            self.all.notify_one();
+        }
+    }
 }
 
 async fn open(broker: &str, client_id: &str, filters: Vec<String>) -> Result<Connection> {
@@ -63,10 +79,8 @@ impl Bare {
             let delivered = Arc::clone(&delivered);
             tasks.spawn(async move {
                 while let Some(event) = connection.events.recv().await {
-                    if matches!(event, BusEvent::Message(_))
-                        && delivered.missing.fetch_sub(1, Ordering::SeqCst) == 1
-                    {
-                        delivered.all.notify_one();
+                    if let BusEvent::Message(delivery) = event {
+                        delivered.add(&delivery.message);
                     }
                 }
             });
@@ -84,13 +98,24 @@ impl Bare {
     /// Publishes to the subscribers in turn. Returns the seconds until all messages are
     /// acknowledged and received.
     pub async fn send(&self, message: &Message, count: usize) -> Result<f64> {
+        self.exchange(|| message.clone(), None, count).await
+    }
+
+    /// Like [`Self::send`], for messages that take work to make and to read.
+    pub async fn exchange(
+        &self,
+        make: impl Fn() -> Message,
+        read: Option<fn(&Message)>,
+        count: usize,
+    ) -> Result<f64> {
         ensure!(count > 0, "nothing to send");
+        *self.delivered.read() = read;
         self.delivered.missing.store(count, Ordering::SeqCst);
         let begin = Instant::now();
         let publish = |topic: &String| {
             let outgoing = Outgoing {
                 topic: topic.clone(),
-                message: message.clone(),
+                message: make(),
             };
             self.publisher.publish(outgoing)
         };

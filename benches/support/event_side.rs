@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use futures::{StreamExt, TryStreamExt, stream};
 use k8s_openapi::api::core::v1::Namespace;
-use kube::api::{ListParams, Patch, PatchParams, PostParams};
+use kube::api::{ListParams, Patch, PatchParams, PostParams, Request};
 use kube::runtime::{WatchStreamExt, watcher};
 use kube::{Api, Client, ResourceExt};
 use muster_api::constants::MANIFEST_WORK_FINALIZER;
@@ -21,8 +21,10 @@ use muster_cloudevents::client::ConnectionState;
 use muster_workclient::events::{AgentWorks, EventLink, SourceMessage};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use serde_json::value::RawValue;
 use tokio::time::{Instant, sleep};
 
+use super::bare_ping::BarePing;
 use super::events::{
     Counted, Meter, SOURCE, Traffic, agent_events, agent_of, mqtt, source_session,
 };
@@ -56,6 +58,8 @@ pub struct State {
     pub reported: usize,
     /// The latest time from a `ping` on the hub until the work was here, and how many there were.
     pub ping: (Duration, usize),
+    /// The same for a bare message that the hub's process sends at the same time.
+    pub bare_ping: (Duration, usize),
     /// Current resident memory.
     pub resident_kib: u64,
     /// Peak resident memory since the last reset.
@@ -173,6 +177,7 @@ async fn serve_commands(
     link: &EventLink,
     meter: &Meter,
     tally: &Tally,
+    bare: &BarePing,
     mut other: impl AsyncFnMut(&str) -> Result<()>,
 ) -> Result<()> {
     let mut commands = process::commands();
@@ -197,6 +202,7 @@ async fn serve_commands(
             done: tally.done.load(Ordering::SeqCst),
             reported: tally.reported.load(Ordering::SeqCst),
             ping: tally.ping().1,
+            bare_ping: bare.latest(),
             resident_kib: machine::resident_kib()?,
             peak_kib: machine::peak_kib()?,
         };
@@ -219,9 +225,9 @@ fn work_name(number: usize) -> String {
     format!("web-{number}")
 }
 
-async fn hub(broker: &str, works: usize) -> Result<()> {
-    let server = servers::hub_api().await?;
-    let client = server.client();
+/// Starts a hub's API with this many works for [`CLUSTER`].
+pub async fn hub_with_works(works: usize) -> Result<Client> {
+    let client = servers::hub_api().await?.client();
     let namespaces: Api<Namespace> = Api::all(client.clone());
     let namespace = serde_json::from_value(json!({"metadata": {"name": CLUSTER}}))?;
     let params = PostParams::default();
@@ -237,6 +243,32 @@ async fn hub(broker: &str, works: usize) -> Result<()> {
         .buffer_unordered(CONCURRENCY)
         .try_collect::<()>()
         .await?;
+    Ok(client)
+}
+
+/// Gives each of these works a status with this number, without decoding the responses.
+pub async fn write_statuses(client: &Client, works: usize, number: usize) -> Result<()> {
+    let mut status = fixtures::event_status(1);
+    status["conditions"][0]["message"] = json!(number.to_string());
+    let patch = RawValue::from_string(json!({"status": status}).to_string())?;
+    let api: Api<ManifestWork> = Api::namespaced(client.clone(), CLUSTER);
+    let write = async |number| -> Result<()> {
+        let (name, params) = (work_name(number), PatchParams::default());
+        let request = Request::new(api.resource_url());
+        let request = request.patch_subresource("status", &name, &params, &Patch::Merge(&patch))?;
+        let client = client.clone();
+        tokio::spawn(async move { client.request_text(request).await }).await??;
+        Ok(())
+    };
+    stream::iter((0..works).map(write))
+        .buffer_unordered(CONCURRENCY)
+        .try_collect()
+        .await
+}
+
+async fn hub(broker: &str, works: usize) -> Result<()> {
+    let client = hub_with_works(works).await?;
+    let api: Api<ManifestWork> = Api::namespaced(client.clone(), CLUSTER);
     let (meter, tally) = (Arc::new(Meter::default()), Arc::new(Tally::default()));
     let mut session = source_session(client.clone())?;
     let (counted, at) = (Arc::clone(&tally), Arc::clone(&meter));
@@ -250,8 +282,10 @@ async fn hub(broker: &str, works: usize) -> Result<()> {
     let link = session.join(&bus);
     tokio::spawn(session.run(events));
     let mut image = 0;
-    serve_commands(&link, &meter, &tally, async |command| {
+    let bare = BarePing::start(broker, false)?;
+    serve_commands(&link, &meter, &tally, &bare, async |command| {
         if command == "ping" {
+            bare.send();
             let now = machine::monotonic().as_nanos().to_string();
             let patch = Patch::Merge(json!({"metadata": {"annotations": {PING: now}}}));
             api.patch(&work_name(0), &PatchParams::default(), &patch)
@@ -290,7 +324,8 @@ async fn agent(broker: &str) -> Result<()> {
     let works = AgentWorks::start(agent_events(CLUSTER), &bus).await?;
     let api = Api::namespaced(works.client(), CLUSTER);
     tokio::spawn(apply(api.clone(), Arc::clone(&tally), Arc::clone(&meter)));
-    serve_commands(works.link(), &meter, &tally, async |command| {
+    let bare = BarePing::start(broker, true)?;
+    serve_commands(works.link(), &meter, &tally, &bare, async |command| {
         let number = command
             .strip_prefix("report ")
             .context("an agent reports")?;

@@ -111,7 +111,7 @@ impl Figure {
     #[must_use]
     pub fn floor(mut self, target: f64, floor: f64, is: &'static str) -> Self {
         let [value, target] = [floor, target].map(rounded);
-        self.floor = Some(Floor { value, is, target });
+        self.floor = value.is_finite().then_some(Floor { value, is, target });
         self
     }
 

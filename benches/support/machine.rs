@@ -25,6 +25,16 @@ pub fn process_cpu() -> Duration {
     clock(ClockId::ProcessCPUTime)
 }
 
+/// The CPU time of all children that have ended, and of theirs.
+pub fn children_cpu() -> std::io::Result<Duration> {
+    // `cutime` and `cstime` in proc_pid_stat(5), in hundredths of a second.
+    let stat = std::fs::read_to_string("/proc/self/stat")?;
+    let fields = stat.rsplit(')').next().unwrap_or_default();
+    let ticks = fields.split_whitespace().skip(13).take(2);
+    let ticks: u64 = ticks.filter_map(|ticks| ticks.parse::<u64>().ok()).sum();
+    Ok(Duration::from_millis(10 * ticks))
+}
+
 /// A clock that all processes of this machine share.
 pub fn monotonic() -> Duration {
     clock(ClockId::Monotonic)

@@ -12,6 +12,7 @@ pub mod api_process;
 pub mod bare_agent;
 pub mod bare_hub;
 pub mod bare_mqtt;
+pub mod bare_ping;
 pub mod event_side;
 pub mod events;
 pub mod figure;
