@@ -83,18 +83,6 @@ impl JsonPath {
         self.eval_within(object, &mut MAX_VISITS.clone())
     }
 
-    /// A shortcut for [`JsonPath::eval_within`] where the path is simple and finds at most one
-    /// scalar, as for [`scan()`]. Returns `None` in all other cases.
-    #[inline]
-    pub fn look_up<'a>(&self, object: &'a Value, visits: &mut usize) -> Option<Scalar<'a>> {
-        if *visits == 0 {
-            return None;
-        }
-        let (found, visited) = scan::look_up(self, object)?;
-        *visits = visits.checked_sub(visited)?;
-        Some(found)
-    }
-
     /// Like [`JsonPath::eval`], but deducts from the budget in `visits`.
     #[inline]
     pub fn eval_within<'a>(

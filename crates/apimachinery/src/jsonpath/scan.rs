@@ -63,9 +63,23 @@ pub fn scan<'a, 'p>(
     Some(results.map(|result| result.unwrap_or(Scalar::Missing)))
 }
 
+impl JsonPath {
+    /// A shortcut for [`JsonPath::eval_within`] where the path is simple and finds at most one
+    /// scalar, as for [`scan()`]. Returns `None` in all other cases.
+    #[inline]
+    pub fn look_up<'a>(&self, object: &'a Value, visits: &mut usize) -> Option<Scalar<'a>> {
+        if *visits == 0 {
+            return None;
+        }
+        let (found, visited) = look_up(self, object)?;
+        *visits = visits.checked_sub(visited)?;
+        Some(found)
+    }
+}
+
 /// Returns the result of a simple path in a decoded object, and the number of values visited.
 /// Returns `None` if the caller has to use [`JsonPath::eval`] instead.
-pub(super) fn look_up<'a>(path: &JsonPath, object: &'a Value) -> Option<(Scalar<'a>, usize)> {
+fn look_up<'a>(path: &JsonPath, object: &'a Value) -> Option<(Scalar<'a>, usize)> {
     let steps = simple_steps(path)?;
     let (mut value, mut visits) = (object, steps.len());
     for step in steps {
