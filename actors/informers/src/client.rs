@@ -14,6 +14,7 @@ use crate::supervisor::{ChangeMissed, Subscribe, Unsubscribe, WatchSupervisor};
 /// Subscribes to objects on behalf of one actor. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct SubscriptionClient {
+    supervisor: Arc<Addr<WatchSupervisor>>,
     subscriber: Arc<Subscriber>,
 }
 
@@ -24,7 +25,8 @@ impl SubscriptionClient {
         A: Actor<Context = Context<A>> + Handler<Observed> + Handler<CoverageChanged>,
     {
         Self {
-            subscriber: Arc::new(Subscriber::new(supervisor, subscriber)),
+            supervisor: Arc::new(supervisor),
+            subscriber: Arc::new(Subscriber::new(subscriber)),
         }
     }
 
@@ -53,9 +55,11 @@ impl SubscriptionClient {
             subscriber: Arc::clone(&self.subscriber),
         });
         // A new clone enqueues at once, so the guard's `Unsubscribe` cannot overtake this.
-        let supervisor = self.subscriber.supervisor.clone();
-        let request = supervisor.send(Subscribe(Arc::clone(&subscription)));
-        let guard = SubscriptionGuard { subscription };
+        let request = Addr::clone(&self.supervisor).send(Subscribe(Arc::clone(&subscription)));
+        let guard = SubscriptionGuard {
+            supervisor: Arc::clone(&self.supervisor),
+            subscription,
+        };
         async move { Ok((guard, request.await?)) }
     }
 }
@@ -63,6 +67,7 @@ impl SubscriptionClient {
 /// Unsubscribes when dropped, even if its owner panics or is cancelled.
 #[derive(Debug)]
 pub struct SubscriptionGuard {
+    supervisor: Arc<Addr<WatchSupervisor>>,
     subscription: Arc<Subscription>,
 }
 
@@ -81,7 +86,7 @@ impl SubscriptionGuard {
     /// Returns whether the supervisor's mailbox took the report.
     pub fn report_missed_change(&self) -> bool {
         let path = self.subscription.path.clone();
-        tell(&self.subscription.subscriber.supervisor, ChangeMissed(path)).is_ok()
+        tell(&*self.supervisor, ChangeMissed(path)).is_ok()
     }
 }
 
@@ -89,7 +94,7 @@ impl Drop for SubscriptionGuard {
     fn drop(&mut self) {
         // A destructor cannot retry. The number of subscriptions bounds these messages.
         tell_past_limit(
-            &self.subscription.subscriber.supervisor,
+            &self.supervisor,
             Unsubscribe(Arc::clone(&self.subscription)),
         );
     }

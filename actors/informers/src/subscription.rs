@@ -10,7 +10,6 @@ use muster_workqueue::Coalescer;
 use crate::coverage::Coverage;
 use crate::object::ObjectPath;
 use crate::observation::{ObjectFilter, Observation};
-use crate::supervisor::WatchSupervisor;
 
 /// The observations of one informer batch for one subscriber.
 #[derive(Debug, Default, Message)]
@@ -70,19 +69,17 @@ pub struct Subscription {
 #[derive(Debug)]
 pub(crate) struct Subscriber {
     pub(crate) id: u64,
-    pub(crate) supervisor: Addr<WatchSupervisor>,
     pub(crate) observed: Recipient<Observed>,
     pub(crate) coverage: Recipient<CoverageChanged>,
 }
 
 impl Subscriber {
-    pub(crate) fn new<A>(supervisor: Addr<WatchSupervisor>, addr: Addr<A>) -> Self
+    pub(crate) fn new<A>(addr: Addr<A>) -> Self
     where
         A: Actor<Context = Context<A>> + Handler<Observed> + Handler<CoverageChanged>,
     {
         Self {
             id: next_serial(),
-            supervisor,
             observed: addr.clone().recipient(),
             coverage: addr.recipient(),
         }

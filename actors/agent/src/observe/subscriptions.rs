@@ -48,6 +48,13 @@ struct Lag {
     overdue: bool,
 }
 
+/// Why a work is not notified of an object's changes at once.
+#[derive(Debug)]
+enum Delay {
+    Polled(Unwatched),
+    Lagging(Lag),
+}
+
 /// An object that a work subscribes to. Dropping it unsubscribes.
 #[derive(Debug)]
 pub(crate) struct SubscribedObject {
@@ -57,11 +64,9 @@ pub(crate) struct SubscribedObject {
     pub(crate) guard: SubscriptionGuard,
     pub(crate) last: LastSeen,
     is_watched: bool,
-    /// Boxed because it is rare.
-    poll_reason: Option<Box<Unwatched>>,
     reading: Option<Reading>,
     /// Boxed because it is rare.
-    lag: Option<Box<Lag>>,
+    delay: Option<Box<Delay>>,
 }
 
 impl SubscribedObject {
@@ -73,7 +78,7 @@ impl SubscribedObject {
     /// Records what a pass has read, and whether the informer is behind it.
     pub(crate) fn record_read(&mut self, reading: Reading, feedback: Option<&Feedback>) {
         self.reading = Some(reading);
-        if let Some(lag) = &mut self.lag {
+        if let Some(Delay::Lagging(lag)) = self.delay.as_deref_mut() {
             lag.overdue = lag.since.elapsed() >= MAX_LAG;
         } else if let (Reading::Version(version), Some(feedback)) = (reading, feedback)
             && version > self.last.version()
@@ -84,12 +89,12 @@ impl SubscribedObject {
             && let values = hash_of_values(feedback)
             && values != delivered.reported
         {
-            self.lag = Some(Box::new(Lag {
+            self.delay = Some(Box::new(Delay::Lagging(Lag {
                 version,
                 values,
                 since: Instant::now(),
                 overdue: false,
-            }));
+            })));
         }
     }
 
@@ -107,9 +112,11 @@ impl SubscribedObject {
         observation.change |= self.last.advance(observation.version, observation.state)?;
         // The polled version itself never arrives if its change was irrelevant. Its values do.
         let values = self.last.fingerprint().map(|it| it.reported);
-        self.lag.take_if(|lag| {
-            observation.version >= lag.version || values.is_none_or(|it| it == lag.values)
-        });
+        if let Some(lag) = self.lag()
+            && (observation.version >= lag.version || values.is_none_or(|it| it == lag.values))
+        {
+            self.delay = None;
+        }
         if !observation.change.is_relevant() {
             return None;
         }
@@ -131,17 +138,28 @@ impl SubscribedObject {
     /// Updates the coverage. Returns whether the status must change as a result.
     pub(crate) fn set_coverage(&mut self, coverage: Coverage) -> bool {
         self.is_watched = coverage == Coverage::Watched;
-        self.lag = None;
         let reason = match coverage {
             Coverage::Opening | Coverage::Watched => None,
-            Coverage::Polled(reason) => Some(Box::new(reason)),
+            Coverage::Polled(reason) => Some(reason),
         };
-        std::mem::replace(&mut self.poll_reason, reason) != self.poll_reason
+        let changed = self.poll_reason() != reason.as_ref();
+        self.delay = reason.map(|reason| Box::new(Delay::Polled(reason)));
+        changed
     }
 
     /// Returns why the object is polled instead of watched, if it is.
     pub(crate) fn poll_reason(&self) -> Option<&Unwatched> {
-        self.poll_reason.as_deref()
+        match self.delay.as_deref()? {
+            Delay::Polled(reason) => Some(reason),
+            Delay::Lagging(_) => None,
+        }
+    }
+
+    fn lag(&self) -> Option<&Lag> {
+        match self.delay.as_deref()? {
+            Delay::Polled(_) => None,
+            Delay::Lagging(lag) => Some(lag),
+        }
     }
 
     fn key(&self) -> &str {
@@ -181,9 +199,8 @@ impl Subscriptions {
                 guard,
                 last: LastSeen::default(),
                 is_watched: false,
-                poll_reason: None,
                 reading: None,
-                lag: None,
+                delay: None,
             };
             object.set_coverage(coverage);
             Ok(object)
@@ -250,7 +267,7 @@ impl Subscriptions {
 
     /// Returns whether a pass has read values that an informer has yet to deliver.
     pub(crate) fn is_lagging(&self) -> bool {
-        self.objects.iter().any(|object| object.lag.is_some())
+        self.objects.iter().any(|object| object.lag().is_some())
     }
 
     pub(crate) fn clear(&mut self) {
@@ -261,10 +278,10 @@ impl Subscriptions {
     /// A report that the supervisor has no room for is repeated after the next pass.
     pub(crate) fn report_missed_changes(&mut self) {
         for object in &mut self.objects {
-            let overdue = object.lag.as_ref().is_some_and(|lag| lag.overdue);
+            let overdue = object.lag().is_some_and(|lag| lag.overdue);
             if overdue && object.guard.report_missed_change() {
                 metrics::watch_missed();
-                object.lag = None;
+                object.delay = None;
             }
         }
     }

@@ -84,9 +84,7 @@ fn registry<const N: usize>(
     let mut registry = SubscriptionRegistry::default();
     let subscribers = objects.map(|(namespace, name)| {
         let (recorder, addr) = Recorder::spawn();
-        let subscriber =
-            Subscriber::new(actix::AsyncContext::address(&actix::Context::new()), addr);
-        let subscription = subscription(path(namespace, name), Arc::new(subscriber));
+        let subscription = subscription(path(namespace, name), Arc::new(Subscriber::new(addr)));
         registry.insert(Arc::clone(&subscription));
         (recorder, subscription)
     });
