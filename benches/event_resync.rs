@@ -230,7 +230,7 @@ impl Pair {
             floor_millis,
             millis: millis_between(subscribed, last),
             since_broker_millis,
-            bare_millis: self.bare(before, after).await?,
+            bare_millis: self.bare(&before, &after).await?,
             pings,
             before,
             after,
@@ -238,7 +238,7 @@ impl Pair {
     }
 
     /// Sends as much as both sides did.
-    async fn bare(&self, before: Both, after: Both) -> Result<f64> {
+    async fn bare(&self, before: &Both, after: &Both) -> Result<f64> {
         let bare = Bare::start(&self.address, 1).await?;
         let mut millis = 0.0;
         for (before, after) in [(before.hub, after.hub), (before.agent, after.agent)] {

@@ -325,8 +325,9 @@ mod tests {
     fn scanned(json: &str, path: &str) -> Option<Value> {
         let path = JsonPath::parse(path).unwrap();
         let found = value_of(scan(json, [&path])?[0]);
-        let object = serde_json::from_str(json).unwrap();
-        assert_eq!(value_of(look_up(&path, &object).unwrap().0), found);
+        let object = serde_json::from_str(json).unwrap_or_default();
+        let looked_up = look_up(&path, &object).map(|(found, _)| value_of(found));
+        assert_eq!(looked_up.as_ref(), Some(&found));
         Some(found)
     }
 

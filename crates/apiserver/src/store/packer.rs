@@ -124,9 +124,9 @@ mod tests {
     fn similar_objects_with_different_names_are_packed() {
         let mut packer = Packer::default();
         let works = (0..100).map(|number| work("a", &format!("web-{number}"), 0));
-        let packed = works.filter_map(|work| packer.pack("works", &work));
+        let copies = works.filter_map(|work| packer.pack("works", &work));
         // The dictionary of a name may take the slot of the common one.
-        assert!(packed.count() > 90);
+        assert!(copies.count() > 90);
     }
 
     #[test]
