@@ -6,7 +6,7 @@
 //! where a program generates them.
 
 use std::collections::HashMap;
-use std::hash::BuildHasher;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
@@ -45,11 +45,10 @@ impl Packer {
             return None;
         }
         [Some(&key.name), None].into_iter().find_map(|name| {
-            let hasher = self.slots.hasher();
-            self.pack_in(
-                hasher.hash_one((resource, name, length / SIZE_STEP)),
-                object,
-            )
+            let mut hasher = DefaultHasher::new();
+            (resource, name, length / SIZE_STEP).hash(&mut hasher);
+            // Names get the odd slots. In one slot, an object's two groups would evict each other.
+            self.pack_in((hasher.finish() << 1) | u64::from(name.is_some()), object)
         })
     }
 
@@ -123,10 +122,9 @@ mod tests {
     #[test]
     fn similar_objects_with_different_names_are_packed() {
         let mut packer = Packer::default();
-        let works = (0..100).map(|number| work("a", &format!("web-{number}"), 0));
+        let works = (1000..3000).map(|number| work("a", &format!("web-{number}"), 0));
         let copies = works.filter_map(|work| packer.pack("works", &work));
-        // The dictionary of a name may take the slot of the common one.
-        assert!(copies.count() > 90);
+        assert_eq!(copies.count(), 1999);
     }
 
     #[test]
