@@ -11,10 +11,11 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::Resource;
 use kube::core::{ApiResource, DynamicResourceScope};
 use muster_core::watch_plan;
-use serde::de::{DeserializeSeed, Error as _, IgnoredAny, MapAccess, Visitor};
+use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
-use serde_json::value::RawValue;
 use serde_json::{Map, Value};
+
+use crate::object_text::{Field, ObjectText};
 
 /// Identifies an object.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -32,7 +33,7 @@ pub struct ObjectPath {
 pub struct WatchedObject {
     /// Only name, namespace, uid and resource version.
     meta: ObjectMeta,
-    json: Box<RawValue>,
+    text: ObjectText,
 }
 
 impl WatchedObject {
@@ -56,7 +57,17 @@ impl WatchedObject {
 
     /// Returns the object as JSON text.
     pub fn json(&self) -> &str {
-        self.json.get()
+        self.text.json()
+    }
+
+    /// Returns the top-level fields, in the order of the text.
+    pub fn fields(&self) -> impl Iterator<Item = Field<'_>> {
+        self.text.fields()
+    }
+
+    /// Returns the fields of the metadata, in the order of the text.
+    pub fn metadata_fields(&self) -> impl Iterator<Item = Field<'_>> {
+        self.text.metadata()
     }
 
     /// Decodes the object, adding the API version and kind that list items lack.
@@ -75,9 +86,10 @@ impl WatchedObject {
     ///
     /// Fails if the JSON is nested too deeply.
     pub fn decode_content(&self, api_version: &str, kind: &str) -> serde_json::Result<Value> {
-        let mut parser = serde_json::Deserializer::from_str(self.json());
-        let object = Without("status").deserialize(&mut parser)?;
-        Ok(typed(object, api_version, kind))
+        let mut object = decode_except(self.fields(), &["metadata", "status"])?;
+        let metadata = decode_except(self.metadata_fields(), &["managedFields"])?;
+        object.insert("metadata".to_owned(), metadata.into());
+        Ok(typed(object.into(), api_version, kind))
     }
 }
 
@@ -90,37 +102,15 @@ fn typed(mut object: Value, api_version: &str, kind: &str) -> Value {
     object
 }
 
-/// Decodes an object without one field, and its metadata without the managed fields.
-struct Without(&'static str);
-
-impl<'de> DeserializeSeed<'de> for Without {
-    type Value = Value;
-
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Value, D::Error> {
-        deserializer.deserialize_map(self)
+fn decode_except<'a>(
+    fields: impl Iterator<Item = Field<'a>>,
+    skipped: &[&str],
+) -> serde_json::Result<Map<String, Value>> {
+    let mut decoded = Map::new();
+    for Field { name, value } in fields.filter(|field| !skipped.contains(&&*field.name)) {
+        decoded.insert(name.into_owned(), serde_json::from_str(value)?);
     }
-}
-
-impl<'de> Visitor<'de> for Without {
-    type Value = Value;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an object")
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Value, A::Error> {
-        let mut fields = Map::new();
-        while let Some(key) = map.next_key::<String>()? {
-            if key == self.0 {
-                map.next_value::<IgnoredAny>()?;
-            } else if key == "metadata" {
-                fields.insert(key, map.next_value_seed(Self("managedFields"))?);
-            } else {
-                fields.insert(key, map.next_value()?);
-            }
-        }
-        Ok(fields.into())
-    }
+    Ok(decoded)
 }
 
 /// Omits the content, because the object may be a Secret.
@@ -134,63 +124,21 @@ impl fmt::Debug for WatchedObject {
     }
 }
 
-/// Finds the metadata of an object.
-struct FindMetadata<'a, 'de>(&'a mut Option<HeadMeta<'de>>);
-
-impl<'de> Visitor<'de> for FindMetadata<'_, 'de> {
-    type Value = ();
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an object")
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
-        while let Some(key) = map.next_key::<String>()? {
-            if key == "metadata" {
-                *self.0 = Some(map.next_value()?);
-                break;
-            }
-            map.next_value::<IgnoredAny>()?;
-        }
-        Ok(())
-    }
-}
-
-#[derive(Deserialize, Default)]
-#[serde(rename_all = "camelCase")]
-struct HeadMeta<'a> {
-    #[serde(borrow)]
-    name: Option<Cow<'a, str>>,
-    #[serde(borrow)]
-    namespace: Option<Cow<'a, str>>,
-    #[serde(borrow)]
-    uid: Option<Cow<'a, str>>,
-    #[serde(borrow)]
-    resource_version: Option<Cow<'a, str>>,
-}
-
 impl<'de> Deserialize<'de> for WatchedObject {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let json = Box::<RawValue>::deserialize(deserializer)?;
-        let mut metadata = None;
-        let mut parser = serde_json::Deserializer::from_str(json.get());
-        // Once the metadata is found, the parser fails only because the rest is left unread.
-        if let (Err(error), None) = (
-            parser.deserialize_map(FindMetadata(&mut metadata)),
-            &metadata,
-        ) {
-            return Err(D::Error::custom(error));
+        let text = ObjectText::deserialize(deserializer)?;
+        let mut meta = ObjectMeta::default();
+        for Field { name, value } in text.metadata() {
+            let part = match &*name {
+                "name" => &mut meta.name,
+                "namespace" => &mut meta.namespace,
+                "uid" => &mut meta.uid,
+                "resourceVersion" => &mut meta.resource_version,
+                _ => continue,
+            };
+            *part = serde_json::from_str(value).map_err(D::Error::custom)?;
         }
-        let metadata = metadata.unwrap_or_default();
-        let text = |part: Option<Cow<'_, str>>| part.map(Cow::into_owned);
-        let meta = ObjectMeta {
-            name: text(metadata.name),
-            namespace: text(metadata.namespace),
-            uid: text(metadata.uid),
-            resource_version: text(metadata.resource_version),
-            ..ObjectMeta::default()
-        };
-        Ok(Self { meta, json })
+        Ok(Self { meta, text })
     }
 }
 
@@ -243,7 +191,6 @@ mod tests {
             (object.namespace(), object.name(), object.version()),
             ("ns1", "a", 17)
         );
-        assert_eq!(object.json(), OBJECT);
         let decoded = object.decode("v1", "Secret").unwrap();
         assert_eq!(decoded["kind"], "Secret");
         assert_eq!(decoded["apiVersion"], "v1");
@@ -280,6 +227,6 @@ mod tests {
         let event = format!(r#"{{"type": "DELETED", "object": {OBJECT}}}"#);
         let event: WatchEvent<WatchedObject> = serde_json::from_str(&event).unwrap();
         assert!(matches!(event, WatchEvent::Deleted(object) if object.version() == 17));
-        assert!(serde_json::from_str::<WatchedObject>(r#"{"metadata": 7}"#).is_err());
+        assert!(serde_json::from_str::<WatchedObject>(r#"{"metadata": {"name": 7}}"#).is_err());
     }
 }

@@ -3,16 +3,12 @@
 //! The filter hashes an object's JSON text field by field. It evaluates only the fields that feedback
 //! is read from, and only when they have changed.
 
-use std::borrow::Cow;
-use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use muster_core::feedback::{Feedback, FeedbackLimits};
 use muster_core::manifest::Gvk;
 use muster_core::watch_plan::Resource;
-use muster_informers::{Fingerprint, ObjectFilter, WatchedObject, api_version};
-use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, Visitor};
-use serde_json::value::RawValue;
+use muster_informers::{Field, Fingerprint, ObjectFilter, WatchedObject, api_version};
 use serde_json::{Map, Value};
 
 use crate::metrics::{self, Event};
@@ -64,7 +60,7 @@ impl ObjectFilter for FeedbackFilter {
         let gvk = Gvk::new(&api_version, &self.kind);
         let has_rules = !self.plans.rules.is_empty();
         let wanted = |field: &str| !has_rules && plan.may_read(gvk, field);
-        let parts = parts_of(object.json(), &wanted);
+        let parts = Parts::of(object, wanted);
         let (reported, feedback) = match previous {
             // Condition rules may read any field.
             _ if has_rules => (parts.content ^ parts.status, None),
@@ -74,8 +70,8 @@ impl ObjectFilter for FeedbackFilter {
                 let feedback = match &parts.fields[..] {
                     // List items lack these, so they must be filled in.
                     _ if wanted("kind") || wanted("apiVersion") => None,
-                    [(name, status)] if name == "status" => {
-                        plan.scan(&[r#"{"status":"#, status.get(), "}"].concat(), gvk)
+                    [Field { name, value }] if name == "status" => {
+                        plan.scan(&[r#"{"status":"#, value, "}"].concat(), gvk)
                     }
                     _ => plan.scan(object.json(), gvk),
                 };
@@ -97,12 +93,12 @@ impl ObjectFilter for FeedbackFilter {
 }
 
 /// Builds an object from the fields that feedback reads, plus its type.
-fn picked(fields: Vec<(Cow<'_, str>, &RawValue)>, gvk: Gvk<'_>) -> Value {
+fn picked(fields: Vec<Field<'_>>, gvk: Gvk<'_>) -> Value {
     let mut object: Map<String, Value> = fields
         .into_iter()
-        .filter_map(|(name, raw)| {
+        .filter_map(|Field { name, value }| {
             // A field that is nested too deeply counts as missing.
-            Some((name.into_owned(), serde_json::from_str(raw.get()).ok()?))
+            Some((name.into_owned(), serde_json::from_str(value).ok()?))
         })
         .collect();
     let api_version = match gvk.group {
@@ -138,104 +134,44 @@ struct Parts<'a> {
     status: u64,
     /// Hash of the fields that were picked.
     inputs: u64,
-    fields: Vec<(Cow<'a, str>, &'a RawValue)>,
+    fields: Vec<Field<'a>>,
 }
 
 /// Metadata that changes with each write, or records the writer.
 const BOOKKEEPING: [&str; 3] = ["resourceVersion", "managedFields", "generation"];
 
-/// Hashes the parts of an object and extracts the requested fields.
-fn parts_of<'a>(json: &'a str, picks: &dyn Fn(&str) -> bool) -> Parts<'a> {
-    let mut deserializer = serde_json::Deserializer::from_str(json);
-    // The text was already parsed as an object once.
-    deserializer
-        .deserialize_map(ObjectParts { picks })
-        .unwrap_or_default()
+impl<'a> Parts<'a> {
+    /// Hashes the parts of an object and extracts the requested fields.
+    fn of(object: &'a WatchedObject, picks: impl Fn(&str) -> bool) -> Self {
+        let mut parts = Self::default();
+        for field in object.metadata_fields() {
+            if !BOOKKEEPING.contains(&&*field.name) {
+                parts.content = parts.content.wrapping_add(hash_of(&field));
+            }
+        }
+        for field in object.fields() {
+            let hash = match &*field.name {
+                // List items lack these.
+                "apiVersion" | "kind" => continue,
+                "metadata" if !picks("metadata") => continue,
+                _ => hash_of(&field),
+            };
+            match &*field.name {
+                "metadata" => {}
+                "status" => parts.status = hash,
+                _ => parts.content = parts.content.wrapping_add(hash),
+            }
+            if picks(&field.name) {
+                parts.inputs = parts.inputs.wrapping_add(hash);
+                parts.fields.push(field);
+            }
+        }
+        parts
+    }
 }
 
-fn hash_of(key: &str, value: &RawValue) -> u64 {
+fn hash_of(field: &Field<'_>) -> u64 {
     let mut hasher = DefaultHasher::new();
-    (key, value.get()).hash(&mut hasher);
+    (&field.name, field.value).hash(&mut hasher);
     hasher.finish()
 }
-
-struct ObjectParts<'p> {
-    picks: &'p dyn Fn(&str) -> bool,
-}
-
-impl<'de> Visitor<'de> for ObjectParts<'_> {
-    type Value = Parts<'de>;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an object")
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Parts<'de>, A::Error> {
-        let mut parts = Parts::default();
-        while let Some(Key(key)) = map.next_key()? {
-            if matches!(&*key, "apiVersion" | "kind") {
-                // List items lack these.
-                map.next_value::<IgnoredAny>()?;
-                continue;
-            }
-            let picked = (self.picks)(&key);
-            let is_metadata = *key == *"metadata";
-            if is_metadata && !picked {
-                // In one pass, because the managed fields are half of an object.
-                let hash = map.next_value_seed(MetadataHash)?;
-                parts.content = parts.content.wrapping_add(hash);
-                continue;
-            }
-            let value: &RawValue = map.next_value()?;
-            let whole = hash_of(&key, value);
-            match &*key {
-                "metadata" => {
-                    let mut metadata = serde_json::Deserializer::from_str(value.get());
-                    let hash = MetadataHash.deserialize(&mut metadata).unwrap_or_default();
-                    parts.content = parts.content.wrapping_add(hash);
-                }
-                "status" => parts.status = whole,
-                _ => parts.content = parts.content.wrapping_add(whole),
-            }
-            if picked {
-                parts.inputs = parts.inputs.wrapping_add(whole);
-                parts.fields.push((key, value));
-            }
-        }
-        Ok(parts)
-    }
-}
-
-struct MetadataHash;
-
-impl<'de> DeserializeSeed<'de> for MetadataHash {
-    type Value = u64;
-
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<u64, D::Error> {
-        deserializer.deserialize_map(self)
-    }
-}
-
-impl<'de> Visitor<'de> for MetadataHash {
-    type Value = u64;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("metadata")
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<u64, A::Error> {
-        let mut sum = 0_u64;
-        while let Some(Key(key)) = map.next_key()? {
-            if BOOKKEEPING.contains(&&*key) {
-                map.next_value::<IgnoredAny>()?;
-            } else {
-                sum = sum.wrapping_add(hash_of(&key, map.next_value()?));
-            }
-        }
-        Ok(sum)
-    }
-}
-
-/// A key, borrowed where it has no escapes.
-#[derive(serde::Deserialize)]
-struct Key<'a>(#[serde(borrow)] Cow<'a, str>);
