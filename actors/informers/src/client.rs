@@ -44,7 +44,7 @@ impl SubscriptionClient {
     /// Dropping the future unsubscribes.
     pub fn subscribe(
         &self,
-        key: Arc<str>,
+        key: &str,
         path: ObjectPath,
         filter: Arc<dyn ObjectFilter>,
     ) -> impl Future<Output = Result<(SubscriptionGuard, Coverage), MailboxError>> + use<> {

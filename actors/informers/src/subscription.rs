@@ -27,30 +27,34 @@ pub struct CoverageChanged {
     pub coverage: Coalescer<SubscriptionId, Coverage>,
 }
 
-/// Identifies a subscription. Never reused, so late messages for an ended one can be recognized.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SubscriptionId {
-    serial: u64,
-    key: Arc<str>,
-}
+/// Identifies a subscription, so that late messages for an ended one can be recognized.
+///
+/// The identity is the address of the key, which cannot be reused while a clone of the ID exists.
+#[derive(Debug, Clone)]
+pub struct SubscriptionId(Arc<str>);
 
 impl SubscriptionId {
-    pub(crate) fn new(key: Arc<str>) -> Self {
-        Self {
-            serial: next_serial(),
-            key,
-        }
+    pub(crate) fn new(key: &str) -> Self {
+        Self(key.into())
     }
 
     /// Returns the subscriber's own key for the object.
     pub const fn key(&self) -> &Arc<str> {
-        &self.key
+        &self.0
     }
 }
 
+impl PartialEq for SubscriptionId {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+impl Eq for SubscriptionId {}
+
 impl Hash for SubscriptionId {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        self.serial.hash(state);
+        self.0.as_ptr().hash(state);
     }
 }
 

@@ -189,7 +189,7 @@ impl Subscriptions {
         limits: FeedbackLimits,
     ) -> impl Future<Output = Result<SubscribedObject, MailboxError>> + use<> {
         let (path, filter) = self.path_and_filter(meta, plans, limits);
-        let acknowledged = client.subscribe(key.into(), path, Arc::clone(&filter) as _);
+        let acknowledged = client.subscribe(key, path, Arc::clone(&filter) as _);
         let ordinal = meta.ordinal;
         async move {
             let (guard, coverage) = acknowledged.await?;

@@ -1,20 +1,18 @@
 //! Filters an informer's events for the subscribers of single objects.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use crate::batches::Batches;
 use crate::by_name::ByName;
 use crate::object::WatchedObject;
 use crate::observation::{LastSeen, ObjectState, Observation};
-use crate::subscription::{Observed, Subscription};
+use crate::subscription::{Observed, Subscription, SubscriptionId};
 
 #[derive(Debug)]
 struct Route {
     subscription: Arc<Subscription>,
     last: LastSeen,
-    /// Whether the object has appeared since the latest list started.
-    listed: bool,
 }
 
 impl Route {
@@ -41,7 +39,8 @@ impl AsRef<Subscription> for Route {
 #[derive(Debug)]
 pub struct ObjectRouter {
     namespaces: HashMap<Arc<str>, ByName<Route>>,
-    listing: bool,
+    /// During a list, the subscriptions whose objects it has contained.
+    listed: Option<HashSet<SubscriptionId>>,
     pub(crate) batches: Batches<Observed>,
 }
 
@@ -50,7 +49,7 @@ impl ObjectRouter {
     pub fn new(subscriptions: impl IntoIterator<Item = Arc<Subscription>>) -> Self {
         let mut router = Self {
             namespaces: HashMap::new(),
-            listing: false,
+            listed: None,
             batches: Batches::new(|subscriber| &subscriber.observed),
         };
         for subscription in subscriptions {
@@ -68,7 +67,6 @@ impl ObjectRouter {
         names.insert(Route {
             subscription,
             last: LastSeen::default(),
-            listed: false,
         });
     }
 
@@ -96,7 +94,9 @@ impl ObjectRouter {
         let version = object.version();
         for route in routes {
             is_wanted = true;
-            route.listed = true;
+            if let Some(listed) = &mut self.listed {
+                listed.insert(route.subscription.id.clone());
+            }
             if route.last.is_stale(version) {
                 continue;
             }
@@ -105,7 +105,7 @@ impl ObjectRouter {
             let state = ObjectState::Present(fingerprint);
             let change = route.last.advance(version, state).unwrap_or_default();
             // A list follows a gap, in which another informer may have delivered a different state.
-            if change.is_relevant() || self.listing {
+            if change.is_relevant() || self.listed.is_some() {
                 let observation = Observation {
                     object: Some(Arc::clone(object)),
                     feedback,
@@ -133,18 +133,14 @@ impl ObjectRouter {
 
     /// Handles the start of a list.
     pub fn list_started(&mut self) {
-        self.listing = true;
-        let routes = self.namespaces.values_mut().flat_map(ByName::iter_mut);
-        for route in routes {
-            route.listed = false;
-        }
+        self.listed = Some(HashSet::new());
     }
 
     /// Handles the end of a list: objects that it lacked are absent.
     pub fn list_finished(&mut self) {
-        self.listing = false;
+        let listed = self.listed.take().unwrap_or_default();
         let routes = self.namespaces.values_mut().flat_map(ByName::iter_mut);
-        for route in routes.filter(|route| !route.listed) {
+        for route in routes.filter(|route| !listed.contains(&route.subscription.id)) {
             route.gone(0, ObjectState::Absent, &mut self.batches);
         }
     }

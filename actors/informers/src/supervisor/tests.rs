@@ -69,7 +69,7 @@ fn object(namespace: &str, name: &str, version: u64) -> Arc<WatchedObject> {
 
 fn subscription(path: ObjectPath, subscriber: Arc<Subscriber>) -> Arc<Subscription> {
     Arc::new(Subscription {
-        id: SubscriptionId::new(Arc::clone(&path.name)),
+        id: SubscriptionId::new(&path.name),
         path,
         filter: Arc::new(AnyChange),
         subscriber,

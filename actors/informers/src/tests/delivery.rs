@@ -80,7 +80,7 @@ async fn a_cancelled_subscribe_leaves_nothing_behind() {
         name: "y".into(),
         ..x.guard.subscription().path.clone()
     };
-    let request = client.subscribe("y".into(), path, Arc::new(AnyChange));
+    let request = client.subscribe("y", path, Arc::new(AnyChange));
     assert_eq!(world.supervisor.send(CountObjects).await.unwrap(), 2);
     drop(request);
     assert_eq!(world.supervisor.send(CountObjects).await.unwrap(), 1);

@@ -84,7 +84,7 @@ impl WatchFixture {
             name: name.into(),
         };
         let client = SubscriptionClient::new(self.supervisor.clone(), addr.clone());
-        let request = client.subscribe(name.into(), path, Arc::new(AnyChange));
+        let request = client.subscribe(name, path, Arc::new(AnyChange));
         let (guard, coverage) = request.await.unwrap();
         recorder.0.lock().unwrap().coverage.get_or_insert(coverage);
         Subscriber {
