@@ -4,6 +4,7 @@
 //! it needs, through a bounded channel, so a slow actor slows down its own watch and nothing else.
 
 mod accepted;
+mod read_ahead;
 
 use std::any::Any;
 use std::fmt::Debug;
@@ -25,6 +26,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tracing::{debug, error, warn};
 
 use self::accepted::tracked_watcher;
+use self::read_ahead::{Events, read_ahead};
 use crate::supervision::{Io, StreamHealth, metrics, panic_text};
 use muster_workclient::api_text::{text, with_cause};
 
@@ -140,7 +142,7 @@ where
     let task = io.run(async move {
         loop {
             let follow = async {
-                let mut watch = watch_inline(&api, &config, &health, &mut pick);
+                let mut watch = retrying(&api, &config, &health, read_ahead, &mut pick);
                 while let Some(picked) = watch.next().await {
                     if events.send(picked).await.is_err() {
                         break;
@@ -190,9 +192,25 @@ where
     K: Resource + Clone + Debug + DeserializeOwned + Send + 'static,
     T: Send + 'a,
 {
+    retrying(api, config, health, |events| events, pick)
+}
+
+/// Starts a [`RetryingWatch`] that reads its watcher through `adapt`.
+fn retrying<'a, K, T>(
+    api: &Api<K>,
+    config: &watcher::Config,
+    health: &'a StreamHealth,
+    adapt: fn(Events<K>) -> Events<K>,
+    pick: impl FnMut(Result<watcher::Event<K>, &watcher::Error>) -> Option<T> + Send + 'a,
+) -> BoxStream<'a, T>
+where
+    K: Resource + Clone + Debug + DeserializeOwned + Send + 'static,
+    T: Send + 'a,
+{
     let accepted = Arc::new(AtomicBool::new(false));
+    let events = tracked_watcher(api.clone(), config.clone(), Arc::clone(&accepted));
     let watch = RetryingWatch {
-        events: tracked_watcher(api.clone(), config.clone(), Arc::clone(&accepted)).boxed(),
+        events: adapt(events.boxed()),
         accepted,
         health,
         backoff: Backoff::new(BackoffPolicy::REQUEST),
@@ -209,7 +227,7 @@ where
 
 /// A watch that backs off after errors and reports its health.
 struct RetryingWatch<'a, K> {
-    events: BoxStream<'static, watcher::Result<watcher::Event<K>>>,
+    events: Events<K>,
     /// Whether the server accepted the latest request.
     accepted: Arc<AtomicBool>,
     health: &'a StreamHealth,
