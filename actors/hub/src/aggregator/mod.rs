@@ -118,6 +118,10 @@ impl Handler<SetUpdate> for ReplicaSetAggregator {
 
     fn handle(&mut self, update: SetUpdate, ctx: &mut Self::Context) {
         match update {
+            SetUpdate::Set(view, hash) if self.is_status_echo(&view, hash) => {
+                self.view = Some(view);
+                return;
+            }
             SetUpdate::Set(view, template_hash) => self.set_changed(view, template_hash),
             SetUpdate::Placement(name, facts) => self.set.set_placement(&name, facts),
             SetUpdate::Work(key, Some(facts)) if self.is_echo(&key, &facts) => return,

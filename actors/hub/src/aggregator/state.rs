@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use actix::{Recipient, SpawnHandle};
 use jiff::Timestamp;
+use kube::api::ObjectMeta;
 use muster_api::ClusterName;
 use muster_api::constants as names;
 use muster_api::replicaset::ManifestWorkReplicaSetStatus;
@@ -196,6 +197,20 @@ impl ReplicaSetAggregator {
         let mut pause = Pause::read(annotations);
         pause.clusters.extend(self.paused.iter().cloned());
         self.set.set_pause(pause);
+    }
+
+    /// Returns whether a watch event only repeats the status that the aggregator has written.
+    pub(super) fn is_status_echo(&self, view: &SetView, template_hash: SpecHash) -> bool {
+        let inputs = |view: &SetView| ObjectMeta {
+            resource_version: None,
+            ..view.metadata.clone()
+        };
+        view.status == self.status
+            && self.set.template_hash() == Some(template_hash)
+            && self
+                .view
+                .as_ref()
+                .is_some_and(|old| inputs(old) == inputs(view))
     }
 
     /// Returns whether a watch event repeats the response to a write.

@@ -5,10 +5,11 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use muster_api::conditions::{self, FALSE, TRUE};
 use muster_api::replicaset::{
     AggregatedValue, ManifestWorkReplicaSetStatus, ManifestWorkReplicaSetSummary, PlacementSummary,
-    ResourceFeedback, ValueCount,
+    ReplicaSetPhase, ResourceFeedback, ValueCount,
 };
 use muster_core::conditions::truncate_message;
 use muster_core::replicaset::{ResourceSum, StatusDraft, SummaryDraft, ValueSum};
+use serde::Serialize;
 
 fn summary(draft: SummaryDraft) -> ManifestWorkReplicaSetSummary {
     ManifestWorkReplicaSetSummary {
@@ -95,16 +96,61 @@ pub(super) fn build_status(
     }
 }
 
-/// Returns the merge patch that turns any status into `status`. Absent fields are set to null,
-/// because a merge patch keeps the fields it omits.
-pub(super) fn merge_patch(status: &ManifestWorkReplicaSetStatus) -> serde_json::Value {
-    let mut body = serde_json::to_value(status).unwrap_or_default();
-    if let Some(fields) = body.as_object_mut() {
-        for optional in ["phase", "message", "feedback"] {
-            fields.entry(optional).or_insert(serde_json::Value::Null);
+/// A merge patch that borrows from the status, which is therefore encoded only once.
+#[derive(Debug, Serialize)]
+pub(super) struct StatusPatch<'a> {
+    status: Fields<'a>,
+}
+
+/// Absent fields are set to null, because a merge patch keeps the fields it omits.
+#[derive(Debug, Serialize)]
+struct Fields<'a> {
+    #[serde(flatten)]
+    rollout: Option<Rollout<'a>>,
+    feedback: Option<&'a [ResourceFeedback]>,
+}
+
+/// Everything in a status except the feedback, which changes much more often.
+#[derive(Debug, PartialEq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Rollout<'a> {
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    conditions: &'a [Condition],
+    summary: &'a ManifestWorkReplicaSetSummary,
+    placement_summary: &'a [PlacementSummary],
+    phase: Option<&'a ReplicaSetPhase>,
+    message: Option<&'a str>,
+}
+
+impl<'a> Rollout<'a> {
+    pub(super) fn of(status: &'a ManifestWorkReplicaSetStatus) -> Self {
+        let ManifestWorkReplicaSetStatus {
+            conditions,
+            summary,
+            placements_summary,
+            phase,
+            message,
+            feedback: _,
+        } = status;
+        Self {
+            conditions,
+            summary,
+            placement_summary: placements_summary,
+            phase: phase.as_ref(),
+            message: (!message.is_empty()).then_some(message),
         }
     }
-    serde_json::json!({ "status": body })
+}
+
+impl<'a> StatusPatch<'a> {
+    /// Returns the patch that turns any status into `status`, or else only its feedback.
+    pub(super) fn new(status: &'a ManifestWorkReplicaSetStatus, only_feedback: bool) -> Self {
+        let status = Fields {
+            rollout: (!only_feedback).then(|| Rollout::of(status)),
+            feedback: (!status.feedback.is_empty()).then_some(&status.feedback),
+        };
+        Self { status }
+    }
 }
 
 #[cfg(test)]
@@ -189,7 +235,10 @@ mod tests {
 
     #[test]
     fn absent_fields_are_null_in_the_patch() {
-        let body = merge_patch(&ManifestWorkReplicaSetStatus::default());
+        let status = ManifestWorkReplicaSetStatus::default();
+        let body = serde_json::json!(StatusPatch::new(&status, true));
+        assert_eq!(body, serde_json::json!({"status": {"feedback": null}}));
+        let body = serde_json::json!(StatusPatch::new(&status, false));
         assert!(body["status"].as_object().unwrap().contains_key("phase"));
         assert!(body["status"]["phase"].is_null() && body["status"]["feedback"].is_null());
     }

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use super::state::ReplicaSetAggregator;
-use super::status_builder;
+use super::status_builder::{self, Rollout, StatusPatch};
 use crate::metrics;
 use crate::views::SetView;
 use crate::write_error::WriteError;
@@ -63,7 +63,6 @@ impl ReplicaSetAggregator {
         if next == self.status {
             return;
         }
-        self.status_schedule.in_flight = true;
         let refilled_at = &mut self.status_schedule.refilled_at;
         *refilled_at = Instant::now().max(*refilled_at) + self.deps.settings.coalesce;
         if self.is_writing_works() {
@@ -74,6 +73,7 @@ impl ReplicaSetAggregator {
             });
         }
         let task = self.patch_status(next);
+        self.status_schedule.in_flight = true;
         ctx.spawn(task.into_actor(self).map(|result, actor, ctx| {
             actor.status_written(result, ctx);
         }));
@@ -87,8 +87,9 @@ impl ReplicaSetAggregator {
         let client = self.deps.client.clone();
         let url = SetView::url_path(&(), Some(&self.id.namespace));
         let name = self.id.name.clone();
+        let only_feedback = self.has_stored(&Rollout::of(&next));
         let task = self.deps.io.run(async move {
-            let patch = Patch::Merge(status_builder::merge_patch(&next));
+            let patch = Patch::Merge(StatusPatch::new(&next, only_feedback));
             let params = PatchParams::default();
             let request = Request::new(url).patch_subresource("status", &name, &params, &patch)?;
             // The watch delivers the same object, so the response is not decoded.
@@ -96,6 +97,16 @@ impl ReplicaSetAggregator {
             Ok::<_, WriteError>(next)
         });
         async move { task.await? }
+    }
+
+    /// Returns whether the last write and the watch agree that the set's status shows `rollout`.
+    fn has_stored(&self, rollout: &Rollout<'_>) -> bool {
+        let mut watched = self.view.iter().map(|view| Rollout::of(&view.status));
+        // A write that is in flight or has failed may have stored something else.
+        !self.status_schedule.in_flight
+            && self.status_schedule.backoff.failures() == 0
+            && Rollout::of(&self.status) == *rollout
+            && watched.any(|watched| watched == *rollout)
     }
 
     /// Records a Kubernetes Event for the set.

@@ -63,3 +63,33 @@ async fn changes_are_batched_but_still_shown_while_writes_of_works_hang() {
     assert!(started.elapsed() >= 4 * Duration::from_millis(100));
     hub.stop().await;
 }
+
+#[actix::test]
+async fn a_change_of_feedback_also_restores_what_others_have_overwritten() {
+    let hub = Hub::start(1).await;
+    hub.create_placement("all", json!({})).await;
+    hub.create_set("web", &["all"], json!({})).await;
+    let work = hub.wait_for_works(&["c1"]).await.remove(0);
+    let available = [("Applied", "True"), ("Available", "True")];
+    let mut statuses = Vec::new();
+    for ready in 1..=3 {
+        if ready == 3 {
+            let patch = Patch::Merge(json!({"status": {"message": "edited", "conditions": null}}));
+            let (sets, params) = (hub.sets(), PatchParams::default());
+            sets.patch_status("web", &params, &patch).await.unwrap();
+            hub.catch_up("other").await;
+        }
+        hub.report(&work, &available, ready).await;
+        let mut status = eventually("the change is written", || async {
+            let status = json!(hub.status("web").await);
+            let is_shown = status["feedback"][0]["values"][0]["sum"] == ready;
+            if is_shown { Ok(status) } else { Err(status) }
+        })
+        .await;
+        status["feedback"].take();
+        statuses.push(status);
+    }
+    assert_eq!(statuses[0]["phase"], "Ready");
+    assert_eq!([&statuses[1], &statuses[2]], [&statuses[0]; 2]);
+    hub.stop().await;
+}
