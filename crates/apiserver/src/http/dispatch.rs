@@ -36,7 +36,7 @@ pub(super) async fn run(method: &Method, call: Call) -> ApiResult<Response<ApiBo
     }
     let server = call.server.clone();
     let stored = server.store.get(&call.def.key, &call.key());
-    if let Some(stored) = &stored {
+    if let Some(stored) = stored.as_ref().filter(|_| call.remote) {
         // Capped, so that an object that is stored can always be deleted.
         call.reserve_for(&stored.bytes(), call.budget.limit() / 2)?;
     }

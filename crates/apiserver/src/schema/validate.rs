@@ -17,6 +17,8 @@ const OBJECT_FIELDS: [&str; 3] = ["apiVersion", "kind", "metadata"];
 const MAX_STEPS: usize = 20_000_000;
 /// Characters of a text that count as one step.
 const STEP_BYTES: usize = 64;
+/// So many items are compared pairwise, which needs no allocation.
+const FEW_ITEMS: usize = 8;
 
 /// The errors so far, and the remaining budget.
 struct Errors {
@@ -253,6 +255,7 @@ fn check_array(schema: &Schema, items: &[Value], path: Path<'_>, errors: &mut Er
     match &schema.list_type {
         ListType::Atomic => {}
         ListType::Set => check_unique(items.iter().cloned(), path, errors),
+        ListType::Map(keys) if has_few_distinct_names(items, keys) => {}
         ListType::Map(keys) => {
             // A key that is absent takes its default for the comparison.
             let key_of = |item: &Value| {
@@ -270,6 +273,19 @@ fn check_array(schema: &Schema, items: &[Value], path: Path<'_>, errors: &mut Er
             }
         }
     }
+}
+
+/// A shortcut for lists such as conditions, whose few items differ in one short string.
+fn has_few_distinct_names(items: &[Value], keys: &[String]) -> bool {
+    let ([key], 0..=FEW_ITEMS) = (keys, items.len()) else {
+        return false;
+    };
+    let mut names = [""; FEW_ITEMS];
+    items.iter().enumerate().all(|(at, item)| {
+        let name = item[key].as_str().filter(|name| name.len() <= STEP_BYTES);
+        names[at] = name.unwrap_or_default();
+        name.is_some_and(|name| !names[..at].contains(&name))
+    })
 }
 
 fn check_unique(keys: impl Iterator<Item = Value>, path: Path<'_>, errors: &mut Errors) {

@@ -134,6 +134,10 @@ impl Call {
 
     /// Reserves the memory for working on a document, but no more than `at_most` bytes.
     pub(crate) fn reserve_for(&self, json: &[u8], at_most: usize) -> ApiResult<()> {
+        // In-process clients have no limit, and the estimate takes a pass over the text.
+        if !self.remote {
+            return Ok(());
+        }
         let bytes = at_most.min(COPIES * tree_bytes(json));
         self.memory
             .lock()
