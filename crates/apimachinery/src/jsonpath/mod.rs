@@ -46,6 +46,8 @@ pub use scan::{MAX_SCANNED_PATHS, Scalar, scan};
 #[derive(Debug, Clone)]
 pub struct JsonPath {
     parts: Vec<Part>,
+    /// Whether [`scan()`] and [`JsonPath::look_up`] can evaluate it.
+    is_simple: bool,
 }
 
 impl JsonPath {
@@ -70,9 +72,9 @@ impl JsonPath {
         if path.len() > MAX_PATH_BYTES {
             return Err(ParseError::TooLong(path.len()));
         }
-        Ok(Self {
-            parts: parse::template(&format!("{{{path}}}"))?,
-        })
+        let parts = parse::template(&format!("{{{path}}}"))?;
+        let is_simple = ast::is_simple(&parts);
+        Ok(Self { parts, is_simple })
     }
 
     /// Finds the values of the path in `object`: one list for each action or text of the

@@ -10,7 +10,7 @@ use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, Seq
 use serde_json::Value;
 
 use super::JsonPath;
-use super::ast::{Operator, Part, Step};
+use super::ast::{Part, Step, equality};
 
 /// Maximum number of paths in one scan.
 pub const MAX_SCANNED_PATHS: usize = 16;
@@ -119,27 +119,8 @@ fn only_match<'a>(items: &'a [Value], (field, text): (&str, &str)) -> Option<&'a
 }
 
 fn simple_steps(path: &JsonPath) -> Option<&[Step]> {
-    let [Part::Action(steps)] = &path.parts[..] else {
-        return None;
-    };
-    let is_field = |step: &Step| matches!(step, Step::Field(_));
-    let mut others = steps.iter().filter(|step| !is_field(step));
-    let has_one_filter_at_most =
-        others.next().is_none_or(|step| equality(step).is_some()) && others.next().is_none();
-    (has_one_filter_at_most && is_field(steps.last()?)).then_some(steps)
-}
-
-/// Returns the field and the text that a filter compares.
-fn equality(step: &Step) -> Option<(&str, &str)> {
-    match step {
-        Step::Filter {
-            left,
-            operator: Operator::Equal,
-            right,
-        } => match (&left[..], &right[..]) {
-            ([Step::Field(field)], [Step::Text(Value::String(text))]) => Some((field, text)),
-            _ => None,
-        },
+    match &path.parts[..] {
+        [Part::Action(steps)] if path.is_simple => Some(steps),
         _ => None,
     }
 }

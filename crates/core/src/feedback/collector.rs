@@ -1,6 +1,6 @@
 //! Collects the values and errors of one evaluation.
 
-use std::collections::HashSet;
+use std::collections::BTreeSet;
 
 use muster_api::work::{FeedbackValue, FieldValue};
 
@@ -30,8 +30,8 @@ pub(super) struct Collector {
     pub(super) feedback: Feedback,
     bytes: usize,
     /// The names of the values after the first few.
-    later_names: HashSet<String>,
-    errors: HashSet<String>,
+    later_names: BTreeSet<String>,
+    errors: BTreeSet<String>,
 }
 
 impl Collector {
@@ -45,8 +45,8 @@ impl Collector {
             let name = name.to_owned();
             return self.fail(&ValueError::DuplicateName { name });
         }
-        let texts = [&value.string, &value.json_raw].into_iter().flatten();
-        let bytes = name.len() + texts.map(String::len).sum::<usize>();
+        let length = |text: &Option<String>| text.as_ref().map_or(0, String::len);
+        let bytes = name.len() + length(&value.string) + length(&value.json_raw);
         if bytes > self.bytes_left() {
             return self.fail(&total_size_exceeded(name));
         }
