@@ -18,6 +18,7 @@ use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
 
+use support::event_side::Index;
 use support::events::{CODEC, SOURCE, dialect};
 use support::figure::{Figure, Report};
 use support::fixtures;
@@ -68,6 +69,23 @@ async fn kept<T>(count: usize, make: impl Future<Output = Result<T>>) -> Result<
         .bytes_allocated
         .saturating_sub(change.bytes_deallocated);
     Ok(kept as f64 / count as f64)
+}
+
+/// Unlike resident memory, this is exact even for a few works, so it can have a gate.
+async fn indexed(report: &mut Report) -> Result<()> {
+    let mut index = Index::start().await?;
+    // The first works also pay for the server's caches and the client's buffers.
+    index.add(OBJECTS).await?;
+    let bytes = kept(OBJECTS, index.add(OBJECTS)).await?;
+    report.add(
+        Figure::new("P9", "bytes of a work in the hub's index", bytes, "B")
+            .below(
+                4_400.0,
+                "OCM's informer store on the hub, Go heap, recorded",
+            )
+            .params(json!({"works": OBJECTS})),
+    );
+    Ok(())
 }
 
 async fn watched(report: &mut Report) -> Result<()> {
@@ -233,5 +251,8 @@ fn main() -> Result<()> {
         .params(params),
     );
     codec(&mut report)?;
-    servers::block_on(watched(&mut report))
+    servers::block_on(async {
+        watched(&mut report).await?;
+        indexed(&mut report).await
+    })
 }

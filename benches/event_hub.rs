@@ -102,8 +102,7 @@ async fn restart(report: &mut Report) -> Result<()> {
     let seconds = |rounds: &[Started]| of(rounds, |it| it.joined);
     let peak = |rounds: &[Started]| of(rounds, |it| it.peak_kib as f64 * 1024.0);
     let params = json!({"works": WORKS, "works_in_cluster": 100, "storage": "redb",
-        "s_until_opened": median(&of(&joined, |it| it.opened)),
-        "s_until_listed": median(&of(&joined, |it| it.listed))});
+        "s_until_opened": median(&of(&joined, |it| it.opened))});
     let ratio = Ratio::of(&seconds(&bare), &seconds(&joined));
     let took = median(&seconds(&joined));
     let name = format!("start of a hub with {WORKS} works over events, until joined");

@@ -4,16 +4,20 @@
 //! one. The agent only writes status. Time runs from the later subscription until every work has a
 //! current status on the hub. The cases are: no changes, 1% of the specs or all statuses changed
 //! during the outage, and an empty agent. The baseline sends as many bare MQTT messages of the same size through the
-//! same broker and driver. The floor of changed statuses also writes them to a hub's API meanwhile.
+//! same broker and driver. The floor of changed statuses also encodes and decodes them, and writes
+//! them to a hub's API that is being watched.
 
+use std::hint::black_box;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use kube::Client;
+use muster_api::work::ManifestWorkStatus;
 use muster_broker::Broker;
 use muster_cloudevents::Message;
 use serde_json::json;
+use sha2::{Digest, Sha256};
 use tokio::time::{Instant, sleep};
 
 use crate::support::bare_mqtt::Bare;
@@ -22,8 +26,8 @@ use crate::support::events::{Traffic, broker};
 use crate::support::figure::{Figure, Report};
 use crate::support::machine::millis;
 use crate::support::rounds::{Ratio, median, percentile};
-use crate::support::servers;
 use crate::support::size::{lasting, sized};
+use crate::support::{fixtures, servers};
 
 const WORKS: usize = sized(10_000, 200);
 const CHANGED: usize = WORKS / 100;
@@ -218,13 +222,7 @@ impl Pair {
         let last = hub.last_nanos.max(agent.last_nanos);
         let mut floor_millis = None;
         if let Meanwhile::Statuses(number) = meanwhile {
-            let started = Instant::now();
-            let bare = Bare::start(&self.address, 1).await?;
-            let (count, bytes) = sent(&before.agent, &after.agent);
-            let message = message_of(bytes / count.max(1))?;
-            let writes = write_statuses(&self.bare_hub, WORKS, number);
-            tokio::try_join!(bare.send(&message, WORKS), writes)?;
-            floor_millis = Some(millis(started.elapsed()));
+            floor_millis = Some(self.floor(number).await?);
         }
         Ok(Converged {
             floor_millis,
@@ -235,6 +233,30 @@ impl Pair {
             before,
             after,
         })
+    }
+
+    /// Returns the milliseconds that libraries and an API server need for all statuses. They work
+    /// side by side in one process, and no step waits for another.
+    async fn floor(&self, number: usize) -> Result<f64> {
+        let bare = Bare::start(&self.address, 1).await?;
+        let status: ManifestWorkStatus = serde_json::from_value(fixtures::event_status(1))?;
+        let encode = || {
+            let payload = serde_json::to_vec(&status).unwrap_or_default();
+            black_box(Sha256::digest(&payload));
+            Message {
+                payload: payload.into(),
+                ..Message::default()
+            }
+        };
+        let decode = |message: &Message| {
+            drop(black_box(serde_json::from_slice::<ManifestWorkStatus>(
+                &message.payload,
+            )));
+        };
+        let started = Instant::now();
+        let writes = write_statuses(&self.bare_hub, WORKS, number);
+        tokio::try_join!(bare.exchange(encode, Some(decode), WORKS), writes)?;
+        Ok(millis(started.elapsed()))
     }
 
     /// Sends as much as both sides did.
@@ -320,26 +342,7 @@ pub(crate) fn run() -> Result<()> {
             .iter()
             .flat_map(|round| round.pings.clone())
             .collect();
-        let bare: Vec<_> = busy.iter().filter_map(|ping| ping.bare).collect();
-        let [busy, idle] = [busy, idle].map(|pings| {
-            let delays: Vec<_> = pings.iter().map(|ping| ping.spec).collect();
-            percentile(&delays, 0.99)
-        });
-        report.add(
-            Figure::new(
-                "P10",
-                "delay of a new spec while all statuses resync, p99",
-                busy,
-                "ms",
-            )
-            .below(idle, "the same while idle")
-            .met_in_full(busy <= MAX_DELAY * idle)
-            .floor(
-                MAX_DELAY * idle,
-                percentile(&bare, 0.99),
-                "a bare message between the same processes, meanwhile",
-            ),
-        );
+        report_delay(&mut report, &busy, &idle);
         let all: Vec<_> = [unchanged, specs, statuses, empty]
             .into_iter()
             .flatten()
@@ -347,6 +350,22 @@ pub(crate) fn run() -> Result<()> {
         report_memory(&mut report, &all);
         Ok(())
     })
+}
+
+fn report_delay(report: &mut Report, busy: &[Ping], idle: &[Ping]) {
+    let specs = |pings: &[Ping]| pings.iter().map(|ping| ping.spec).collect::<Vec<_>>();
+    let bare: Vec<_> = busy.iter().filter_map(|ping| ping.bare).collect();
+    let all = [specs(busy), specs(idle), bare];
+    let [busy, idle, bare] = all.each_ref().map(|delays| percentile(delays, 0.99));
+    let name = "delay of a new spec while all statuses resync, p99";
+    let floor = "a bare message between the same processes, meanwhile";
+    report.add(
+        Figure::new("P10", name, busy, "ms")
+            .below(idle, "the same while idle")
+            .met_in_full(busy <= MAX_DELAY * idle)
+            .floor(MAX_DELAY * idle, bare, floor)
+            .params(json!({"p50_ms": median(&all[0]), "idle_p50_ms": median(&all[1])})),
+    );
 }
 
 /// `goal` returns the most milliseconds, given those of the bare messages.
@@ -380,7 +399,7 @@ fn add_case(
         figure = figure.met_in_full(median(&ours) <= most);
         let floors: Vec<_> = rounds.iter().filter_map(|it| it.floor_millis).collect();
         if !floors.is_empty() {
-            let is = "one bare message and one bare status patch per work";
+            let is = "for each status: JSON and its hash, a bare message, a bare patch and a watch event";
             figure = figure.floor(most, median(&floors), is);
         }
     }

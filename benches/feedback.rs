@@ -1,8 +1,9 @@
 //! P7: what it costs to read the feedback values of an object.
 //!
 //! Subject: `muster_core::feedback` reads the three well-known values of a Deployment and one path
-//! with a filter, from the object's bytes and from the decoded object. Floor, in the same rounds:
-//! `serde_json` skipping over the bytes, and a copy of the result. Peer: upstream's evaluation, as recorded.
+//! with a filter, from the object's bytes and from the decoded object. Floors, in the same rounds:
+//! code that is written for just these values, and a copy of the result. Peer: upstream's
+//! evaluation, as recorded.
 //!
 //! Each rule is then measured alone, from the decoded object and from bytes. The floors are a
 //! direct field lookup and `serde_json` alone.
@@ -13,6 +14,7 @@ use anyhow::{Result, ensure};
 use muster_api::work::FeedbackRule;
 use muster_core::feedback::{FeedbackLimits, FeedbackPlan};
 use muster_core::manifest::Gvk;
+use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
@@ -52,6 +54,7 @@ pub(crate) fn run() -> Result<()> {
         plan.scan(&text, gvk).as_ref() == Some(&values),
         "the scan differs"
     );
+    ensure!(typed_by_hand(&text) == 4, "the floor finds other values");
     let slow_down = || {
         if slow::injected() {
             // What upstream does, many times over: paths are parsed again for each object.
@@ -66,7 +69,7 @@ pub(crate) fn run() -> Result<()> {
     };
     let skip = || serde_json::from_str::<IgnoredAny>(black_box(&text));
     let (mut floors, mut from_bytes, mut decoded) = (Vec::new(), Vec::new(), Vec::new());
-    let mut results = Vec::new();
+    let (mut results, mut typed) = (Vec::new(), Vec::new());
     for _ in 0..ROUNDS {
         floors.push(cpu_each(EVALUATIONS, || {
             drop(black_box((skip(), values.clone())));
@@ -75,6 +78,9 @@ pub(crate) fn run() -> Result<()> {
             let object = black_box(&object);
             let found = well_known_by_hand(object) + filter_by_hand(object);
             drop(black_box((Gvk::of(object), found, values.clone())));
+        }));
+        typed.push(cpu_each(EVALUATIONS, || {
+            drop(black_box((typed_by_hand(black_box(&text)), values.clone())));
         }));
         from_bytes.push(cpu_each(EVALUATIONS, || {
             slow_down();
@@ -90,7 +96,10 @@ pub(crate) fn run() -> Result<()> {
             "CPU of feedback from an object's bytes",
             &from_bytes,
             FROM_BYTES,
-            (&floors, FLOOR),
+            (
+                &typed,
+                "serde_json decoding a struct of just these fields, and copying the result",
+            ),
         ),
         (
             "CPU of feedback from a decoded object",
@@ -234,4 +243,36 @@ fn filter_by_hand(object: &Value) -> usize {
         .filter(|condition| condition["type"] == "Available")
         .filter_map(|condition| condition["status"].as_str())
         .count()
+}
+
+fn typed_by_hand(text: &str) -> usize {
+    #[derive(Deserialize)]
+    struct Object<'a> {
+        #[serde(borrow)]
+        status: Status<'a>,
+    }
+    #[derive(Deserialize)]
+    #[serde(rename_all = "camelCase")]
+    struct Status<'a> {
+        ready_replicas: Option<i64>,
+        replicas: Option<i64>,
+        available_replicas: Option<i64>,
+        #[serde(borrow)]
+        conditions: [Condition<'a>; 2],
+    }
+    #[derive(Deserialize)]
+    struct Condition<'a> {
+        r#type: &'a str,
+        status: &'a str,
+    }
+    serde_json::from_str(text).map_or(0, |Object { status }| {
+        let numbers = [
+            status.ready_replicas,
+            status.replicas,
+            status.available_replicas,
+        ];
+        let available = status.conditions.iter().find(|it| it.r#type == "Available");
+        numbers.iter().flatten().count()
+            + usize::from(available.is_some_and(|it| !it.status.is_empty()))
+    })
 }

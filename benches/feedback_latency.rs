@@ -9,10 +9,12 @@
 //! beside a bare message.
 
 use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
-use actix::Addr;
+use actix::{Addr, Arbiter, ArbiterHandle};
 use anyhow::{Context, Result};
+use bytes::Bytes;
 use futures::stream::select;
 use futures::{FutureExt, StreamExt, TryStreamExt};
 use k8s_openapi::api::apps::v1::Deployment;
@@ -25,6 +27,7 @@ use muster_cloudevents::Message;
 use muster_hub::WorkSource;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use tokio::sync::Mutex;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::time::Instant;
 
@@ -43,7 +46,7 @@ use crate::support::{fixtures, slow};
 const MAX_P50: f64 = 0.2;
 /// The goals beside the floor: how many times as long its p50 and p99 may take.
 const MAX_OF_FLOOR: [f64; 2] = [1.5, 2.0];
-const ROUNDS: usize = sized(5, 2);
+const ROUNDS: usize = sized(9, 2);
 /// Clusters, which is also changes a second over all of them: each work changes once a second.
 const CLUSTERS: [usize; 2] = [sized(10, 2), sized(100, 4)];
 const MQTT_CLUSTERS: usize = sized(1_000, 4);
@@ -51,7 +54,8 @@ const MQTT_CLUSTERS: usize = sized(1_000, 4);
 const MAX_RATE: usize = 100;
 /// The goals over MQTT: how many times as long as a bare message its p50 and p99 may take.
 const MAX_OF_MESSAGE: [f64; 2] = [4.0, 3.0];
-const FLOOR: &str = "bare watches and bare patches, without a broker";
+const FLOOR: &str =
+    "two bare watches and patches, each through the actors' thread, and a bare message";
 /// Seconds of changes in a round, and of changes by poll.
 const ROUND: usize = sized(2, 1);
 const BY_POLL: usize = sized(8, 2);
@@ -126,8 +130,15 @@ impl System {
     }
 
     /// Starts the minimal agent and hub that form the floor.
-    async fn bare(clusters: usize) -> Result<Self> {
-        let hub = bare_hub::start(clusters).await?;
+    async fn bare(clusters: usize, broker: Option<&str>) -> Result<Self> {
+        let hub = bare_hub::start(clusters, broker.map(|_| Arbiter::current())).await?;
+        let link = match broker {
+            Some(broker) => Some(Arc::new(BareLink {
+                mqtt: Mutex::new(Bare::start(broker, 1).await?),
+                actors: Arbiter::current(),
+            })),
+            None => None,
+        };
         let mut deployments = Vec::new();
         for index in 0..clusters {
             let spoke = servers::spoke_api().await?.client();
@@ -135,7 +146,11 @@ impl System {
             let manifest = serde_json::from_value(fixtures::manifest("web", "default"))?;
             of_spoke.create(&PostParams::default(), &manifest).await?;
             let works = Api::namespaced(hub.clone(), &cluster(index));
-            tokio::spawn(relay(changes_of(of_spoke.clone()).await?, works));
+            tokio::spawn(relay(
+                changes_of(of_spoke.clone()).await?,
+                link.clone(),
+                works,
+            ));
             deployments.push(of_spoke);
         }
         Self::new(&hub, deployments, None, Vec::new()).await
@@ -221,12 +236,35 @@ where
     Ok(changed.boxed())
 }
 
+/// The least that an agent of actors does to get a status to a hub over MQTT.
+struct BareLink {
+    mqtt: Mutex<Bare>,
+    actors: ArbiterHandle,
+}
+
+impl BareLink {
+    /// Sends a complete status, and returns the patch that the hub makes of it.
+    async fn send(&self, ready: i64) -> Result<Value> {
+        bare_hub::pass_through(&self.actors).await?;
+        let patch = fixtures::status_patch_with(ready);
+        self.mqtt.lock().await.send(&status_message(), 1).await?;
+        Ok(patch)
+    }
+}
+
 /// The least that an agent has to do: for each event of an object, one patch of its work.
-async fn relay(mut changes: Changes<Deployment>, works: Api<ManifestWork>) -> Result<()> {
+async fn relay(
+    mut changes: Changes<Deployment>,
+    link: Option<Arc<BareLink>>,
+    works: Api<ManifestWork>,
+) -> Result<()> {
     while let Some(deployment) = changes.try_next().await? {
         let status = deployment.status.unwrap_or_default();
         let ready = status.ready_replicas.unwrap_or_default();
-        let patch = Patch::Merge(work_status(u64::try_from(ready)?));
+        let patch = Patch::Merge(match &link {
+            Some(link) => link.send(ready.into()).await?,
+            None => work_status(u64::try_from(ready)?),
+        });
         works
             .patch_status(bare_hub::WORK, &PatchParams::default(), &patch)
             .await?;
@@ -351,7 +389,7 @@ fn judged(figure: Figure, share: f64, value: f64, floor: f64) -> Figure {
 
 async fn watched(report: &mut Report, clusters: usize) -> Result<()> {
     let mut muster = System::muster(clusters, "Watch", NEVER, None).await?;
-    let mut bare = System::bare(clusters).await?;
+    let mut bare = System::bare(clusters, None).await?;
     let (mut ours, mut floors) = (Vec::new(), Vec::new());
     for _ in 0..ROUNDS {
         ours.push(muster.round(ROUND).await?);
@@ -410,18 +448,21 @@ async fn polled(report: &mut Report, clusters: usize) -> Result<()> {
     Ok(())
 }
 
+/// Returns a message of the size of a status event with one object.
+fn status_message() -> Message {
+    Message {
+        payload: Bytes::from_static(&[b'x'; 2_500]),
+        ..Message::default()
+    }
+}
+
 async fn over_mqtt(report: &mut Report) -> Result<()> {
-    /// The size of a status event with one object.
-    const MESSAGE_BYTES: usize = 2_500;
-    let broker = broker(0).await?;
+    let (broker, bare_broker) = (broker(0).await?, broker(0).await?);
     let address = broker.address().to_string();
     let mut muster = System::muster(MQTT_CLUSTERS, "Watch", NEVER, Some(&address)).await?;
-    let mut bare = System::bare(CLUSTERS[1]).await?;
+    let mut bare = System::bare(MQTT_CLUSTERS, Some(&bare_broker.address().to_string())).await?;
     let pings = Bare::start(&address, 1).await?;
-    let message = Message {
-        payload: vec![b'x'; MESSAGE_BYTES].into(),
-        ..Message::default()
-    };
+    let message = status_message();
     let (mut ours, mut floors, mut messages) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..ROUNDS {
         let ping = async {

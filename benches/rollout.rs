@@ -92,6 +92,7 @@ struct Run {
 pub(crate) fn run() -> Result<()> {
     servers::block_on_for(LIMIT, async {
         let mut report = Report::start();
+        let mut all = [Vec::new(), Vec::new()];
         for strategy in [Strategy::All, Strategy::Progressive] {
             let (mut points, mut floor_points) = (Vec::new(), Vec::new());
             for (clusters, rounds) in SIZES {
@@ -110,6 +111,8 @@ pub(crate) fn run() -> Result<()> {
                 let clusters = clusters as f64;
                 points.push((clusters, millis));
                 floor_points.push((clusters, median(&floors)));
+                all[0].extend(new);
+                all[1].extend(changed);
             }
             let what = format!(
                 "growth of the time of a change over clusters, {}",
@@ -123,8 +126,25 @@ pub(crate) fn run() -> Result<()> {
                     .params(json!({"clusters": SIZES.map(|(clusters, _)| clusters)})),
             );
         }
+        add_overall(&mut report, "new", &all[0]);
+        add_overall(&mut report, "changed", &all[1]);
         Ok(())
     })
+}
+
+/// Reports the median over all sizes and strategies. The few rounds of one size vary too much to
+/// tell whether the floor is above the target.
+fn add_overall(report: &mut Report, what: &str, rounds: &[(Run, [f64; 2])]) {
+    let ours: Vec<_> = rounds.iter().map(|(run, _)| run.millis).collect();
+    let [bare, floors] = [0, 1].map(|at| rounds.iter().map(|it| it.1[at]).collect::<Vec<_>>());
+    let [ours, floor] = [ours, floors].map(|millis| Ratio::of(&millis, &bare).median);
+    let name = format!("{what} set beside bare writes, all sizes and strategies");
+    report.add(
+        Figure::new("P5", name, ours, "times")
+            .met_in_full(ours <= MAX_OF_BARE)
+            .floor(MAX_OF_BARE, floor, FLOOR)
+            .params(json!({"rounds": rounds.len()})),
+    );
 }
 
 /// Rolls out a set, and then a second template.

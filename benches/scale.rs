@@ -2,14 +2,16 @@
 //!
 //! Ten replica sets select all clusters. The hub runs in a process of its own with durable storage,
 //! together with a fake agent for all clusters. It is then restarted after a status has changed, and
-//! must show that status.
+//! must show that status. For the floors, a third process uses the same file without a hub.
 
+use std::future::ready;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use futures::{StreamExt, TryStreamExt, stream};
 use kube::api::ListParams;
+use kube::runtime::watcher;
 use kube::{Api, Client, ResourceExt};
 use muster_api::replicaset::ManifestWorkReplicaSet;
 use muster_api::work::RawManifestWork;
@@ -41,6 +43,8 @@ const STEPS: [&str; 5] = [
     "a changed template",
     "a restart",
 ];
+/// The steps that also run without a hub, in the order of [`bare`].
+const BARE_STEPS: [usize; 2] = [4, 2];
 
 /// The goals: growth, the restart at the middle size, and memory at the largest.
 const MAX_EXPONENT: f64 = 1.05;
@@ -61,41 +65,54 @@ struct Cost {
 pub(crate) fn run() -> Result<()> {
     servers::block_on_for(LIMIT, async {
         let mut report = Report::start();
-        let mut sizes = Vec::new();
+        let (mut sizes, mut floors) = (Vec::new(), Vec::new());
         for clusters in CLUSTERS {
             let dir = tempfile::tempdir()?;
             let file = dir.path().join("hub.redb");
-            let mut costs: Vec<Cost> = Vec::new();
-            for phase in ["fill", "restart"] {
+            let run = async |phase: &str| -> Result<Vec<Cost>> {
                 let mut hub =
                     Process::start(&[HUB, phase, &file.to_string_lossy(), &clusters.to_string()])?;
-                costs.extend(hub.answer::<Vec<Cost>>().await?);
+                let costs = hub.answer().await?;
                 hub.kill().await?;
-            }
+                Ok(costs)
+            };
+            let costs = [run("fill").await?, run("restart").await?].concat();
+            floors.push(((clusters * SETS) as f64, run("bare").await?));
             add_size(&mut report, clusters, &costs);
             sizes.push(((clusters * SETS) as f64, costs));
         }
-        let mut add_growth = |what: &str, of: &dyn Fn(&[Cost]) -> f64| {
-            let points: Vec<_> = sizes
-                .iter()
-                .map(|(works, costs)| (*works, of(costs)))
-                .collect();
-            let growth = exponent(&points);
-            let figure = Figure::new("P14", format!("growth of {what}"), growth, "exponent");
-            report.add(
-                figure
-                    .met_in_full(growth <= MAX_EXPONENT)
-                    .params(json!({"by_works": points})),
-            );
-        };
         for (step, name) in STEPS.into_iter().enumerate() {
-            add_growth(&format!("the CPU time of {name}"), &|costs| {
-                costs[step].cpu_seconds
-            });
+            let cpu = points(&sizes, |costs| costs[step].cpu_seconds);
+            let mut figure = growth(&format!("the CPU time of {name}"), &cpu);
+            if let Some(bare) = BARE_STEPS.iter().position(|bare| *bare == step) {
+                let cpu = points(&floors, |costs| costs[bare].cpu_seconds);
+                figure = figure
+                    .floor(
+                        MAX_EXPONENT,
+                        exponent(&cpu),
+                        "the API server alone, with a bare client",
+                    )
+                    .params(json!({"floor_by_works": cpu}));
+            }
+            report.add(figure);
         }
-        add_growth("the peak memory", &peak_mb);
+        report.add(growth("the peak memory", &points(&sizes, peak_mb)));
         Ok(())
     })
+}
+
+fn points(sizes: &[(f64, Vec<Cost>)], of: impl Fn(&[Cost]) -> f64) -> Vec<(f64, f64)> {
+    sizes
+        .iter()
+        .map(|(works, costs)| (*works, of(costs)))
+        .collect()
+}
+
+fn growth(what: &str, points: &[(f64, f64)]) -> Figure {
+    let growth = exponent(points);
+    Figure::new("P14", format!("growth of {what}"), growth, "exponent")
+        .met_in_full(growth <= MAX_EXPONENT)
+        .params(json!({"by_works": points}))
 }
 
 fn peak_mb(costs: &[Cost]) -> f64 {
@@ -124,7 +141,7 @@ fn add_size(report: &mut Report, clusters: usize, costs: &[Cost]) {
     });
 }
 
-/// Runs `scale_hub fill|restart FILE CLUSTERS`, and prints the cost of each step.
+/// Runs `scale_hub fill|restart|bare FILE CLUSTERS`, and prints the cost of each step.
 pub(crate) fn run_hub() -> Result<()> {
     let arguments: Vec<_> = std::env::args()
         .skip_while(|arg| arg != HUB)
@@ -135,10 +152,10 @@ pub(crate) fn run_hub() -> Result<()> {
     };
     let (storage, clusters) = (Storage::Redb(PathBuf::from(file)), clusters.parse()?);
     servers::block_on_for(LIMIT, async {
-        let costs = if phase == "fill" {
-            Box::pin(fill(storage, clusters)).await?
-        } else {
-            vec![measure(Box::pin(restart(storage, clusters))).await?]
+        let costs = match phase.as_str() {
+            "fill" => Box::pin(fill(storage, clusters)).await?,
+            "bare" => Box::pin(bare(storage, clusters)).await?,
+            _ => vec![measure(Box::pin(restart(storage, clusters))).await?],
         };
         println!("{}", serde_json::to_string(&costs)?);
         // The parent kills it, which is faster than freeing everything.
@@ -160,15 +177,6 @@ async fn measure(step: impl Future<Output = Result<()>>) -> Result<Cost> {
 
 fn status(generation: i64) -> Value {
     json!({"status": fixtures::event_status(generation)})
-}
-
-/// The status of the first generation with another number of ready replicas.
-fn status_with(ready: i64) -> Value {
-    let mut status = status(1);
-    let values =
-        &mut status["status"]["resourceStatus"]["manifests"][0]["statusFeedback"]["values"];
-    values[0]["fieldValue"]["integer"] = json!(ready);
-    status
 }
 
 fn shows(set: &ManifestWorkReplicaSet, sum: usize) -> bool {
@@ -197,6 +205,18 @@ async fn work_name(client: &Client) -> Result<String> {
         .context("the set has no work")
 }
 
+/// Gives the work of this name in each cluster another number of ready replicas.
+async fn report_everywhere(client: &Client, clusters: usize, name: &str, ready: i64) -> Result<()> {
+    for_each_cluster(clusters, |cluster| {
+        let (client, name) = (client.clone(), name.to_owned());
+        async move {
+            instant_agents::report(client, &cluster, &name, &fixtures::status_patch_with(ready))
+                .await
+        }
+    })
+    .await
+}
+
 async fn fill(storage: Storage, clusters: usize) -> Result<Vec<Cost>> {
     let hub = Hub::on(servers::hub_api_in(storage).await?);
     let client = &hub.client;
@@ -221,11 +241,7 @@ async fn fill(storage: Storage, clusters: usize) -> Result<Vec<Cost>> {
 
     let name = work_name(client).await?;
     let wave = async {
-        for_each_cluster(clusters, |cluster| {
-            let (client, name) = (client.clone(), name.clone());
-            async move { instant_agents::report(client, &cluster, &name, &status_with(2)).await }
-        })
-        .await?;
+        report_everywhere(client, clusters, &name, 2).await?;
         hub::until_set(client, SET, |set| shows(set, 2 * clusters)).await
     };
     costs.push(measure(wave).await?);
@@ -242,7 +258,33 @@ async fn restart(storage: Storage, clusters: usize) -> Result<()> {
     let api = servers::hub_api_in(storage).await?;
     let name = work_name(&api.client()).await?;
     // The stored status of the set is now out of date.
-    instant_agents::report(api.client(), &cluster(0), &name, &status_with(3)).await?;
+    instant_agents::report(
+        api.client(),
+        &cluster(0),
+        &name,
+        &fixtures::status_patch_with(3),
+    )
+    .await?;
     let hub = Hub::on(api);
     hub::until_set(&hub.client, SET, |set| shows(set, 2 * clusters + 1)).await
+}
+
+/// Opens the file and lists the works, and then writes a status in each cluster. No hub runs.
+async fn bare(storage: Storage, clusters: usize) -> Result<Vec<Cost>> {
+    let mut api = None;
+    let list = async {
+        let client = api.insert(servers::hub_api_in(storage).await?).client();
+        let events = watcher(
+            Api::<RawManifestWork>::all(client),
+            watcher::Config::default(),
+        );
+        let listed = events.try_any(|event| ready(matches!(event, watcher::Event::InitDone)));
+        ensure!(listed.await?, "the list has not ended");
+        Ok(())
+    };
+    let listed = measure(Box::pin(list)).await?;
+    let client = api.as_ref().context("the file is open")?.client();
+    let name = work_name(&client).await?;
+    let written = measure(report_everywhere(&client, clusters, &name, 1)).await?;
+    Ok(vec![listed, written])
 }

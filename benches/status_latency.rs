@@ -68,7 +68,7 @@ impl Side {
 
     /// A hub without actors.
     async fn floor(clusters: usize) -> Result<Self> {
-        let client = bare_hub::start(clusters).await?;
+        let client = bare_hub::start(clusters, None).await?;
         Self::new(client, bare_hub::WORK.to_owned(), clusters, false).await
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use actix::ArbiterHandle;
 use anyhow::{Context, Result};
 use futures::StreamExt;
 use k8s_openapi::api::core::v1::Namespace;
@@ -10,6 +11,7 @@ use kube::{Api, Client};
 use muster_api::replicaset::ManifestWorkReplicaSet;
 use muster_api::work::{FieldValue, ManifestWork};
 use serde_json::{Value, json};
+use tokio::sync::oneshot;
 
 use super::fixtures;
 use super::hub::{self, cluster};
@@ -20,8 +22,9 @@ pub const WORK: &str = "web";
 /// The value that works report.
 pub const VALUE: &str = "ReadyReplicas";
 
-/// Starts a hub with one work per cluster, and a task that patches the set for each work event.
-pub async fn start(clusters: usize) -> Result<Client> {
+/// Starts a hub with one work per cluster, and a task that patches the set for each work event. With
+/// `actors`, each event passes through their thread.
+pub async fn start(clusters: usize, actors: Option<ArbiterHandle>) -> Result<Client> {
     let client = servers::hub_api().await?.client();
     hub::create_set(&client, &fixtures::work_spec(WORK, "default")).await?;
     let namespaces: Api<Namespace> = Api::all(client.clone());
@@ -46,7 +49,7 @@ pub async fn start(clusters: usize) -> Result<Client> {
         .metadata
         .resource_version;
     let version = version.context("a list has a version")?;
-    tokio::spawn(relay(client.clone(), version));
+    tokio::spawn(relay(client.clone(), version, actors));
     Ok(client)
 }
 
@@ -78,8 +81,15 @@ pub fn reported(work: &ManifestWork) -> Option<i64> {
     *integer
 }
 
+/// Wakes the actors' thread and is woken by it, as when an actor turns an event into a request.
+pub async fn pass_through(actors: &ArbiterHandle) -> Result<()> {
+    let (reply, replied) = oneshot::channel();
+    actors.spawn_fn(|| _ = reply.send(()));
+    Ok(replied.await?)
+}
+
 /// The least that a hub has to do: for each event of a work, one patch of the replica set.
-async fn relay(client: Client, version: String) -> Result<()> {
+async fn relay(client: Client, version: String, actors: Option<ArbiterHandle>) -> Result<()> {
     let works: Api<ManifestWork> = Api::all(client.clone());
     let sets: Api<ManifestWorkReplicaSet> = Api::namespaced(client, "default");
     let mut events = works
@@ -95,6 +105,9 @@ async fn relay(client: Client, version: String) -> Result<()> {
         let Some(ready) = reported(&work) else {
             continue;
         };
+        if let Some(actors) = &actors {
+            pass_through(actors).await?;
+        }
         let before = by_cluster.insert(work.metadata.namespace, ready);
         sum += ready - before.unwrap_or_default();
         let patch = json!({"status": {"feedback": [{

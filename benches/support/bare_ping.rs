@@ -1,5 +1,5 @@
-//! A bare MQTT message from one process to another, each with a thread and a connection for it
-//! alone. Its delay is what the broker and the operating system's scheduler take.
+//! A bare MQTT message from one process to another, each with a task and a connection for it alone.
+//! Its delay is what the broker, the runtime and the operating system's scheduler take.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -15,7 +15,7 @@ const TOPIC: &str = "bare/ping";
 /// Short, so that both ends are back before the clients for works are.
 const RECONNECT: Duration = Duration::from_millis(50);
 
-/// One end. Its thread ends with it.
+/// One end. Its task ends with it.
 pub struct BarePing {
     /// The times at which pings were due.
     requests: mpsc::UnboundedSender<Duration>,
@@ -34,14 +34,10 @@ impl BarePing {
             filters: Vec::from_iter(listens.then(|| TOPIC.to_owned())),
             will: None,
         };
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()?;
         let (requests, due) = mpsc::unbounded_channel();
         let latest = Arc::default();
         let shared = Arc::clone(&latest);
-        let run = async move { serve(bus.open(session), due, &shared).await };
-        std::thread::spawn(move || runtime.block_on(run));
+        tokio::spawn(async move { serve(bus.open(session), due, &shared).await });
         Ok(Self { requests, latest })
     }
 

@@ -7,21 +7,24 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use actix::Addr;
+use anyhow::{Context, Result, bail, ensure};
 use futures::{StreamExt, TryStreamExt, stream};
 use k8s_openapi::api::core::v1::Namespace;
-use kube::api::{ListParams, Patch, PatchParams, PostParams, Request};
+use kube::api::{ListParams, Patch, PatchParams, PostParams, Request, WatchParams};
 use kube::runtime::{WatchStreamExt, watcher};
 use kube::{Api, Client, ResourceExt};
 use muster_api::constants::MANIFEST_WORK_FINALIZER;
 use muster_api::work::{ManifestWork, RawManifestWork};
 use muster_apiserver::Storage;
 use muster_cloudevents::bus::{Bus, Loopback};
-use muster_cloudevents::client::ConnectionState;
-use muster_workclient::events::{AgentWorks, EventLink, SourceMessage};
+use muster_hub::WorkSource;
+use muster_runtime::supervision::Snapshot;
+use muster_workclient::events::{AgentWorks, EventLink, SourceMessage, SourceSession};
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 use serde_json::value::RawValue;
+use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use super::bare_ping::BarePing;
@@ -29,7 +32,7 @@ use super::events::{
     Counted, Meter, SOURCE, Traffic, agent_events, agent_of, mqtt, source_session,
 };
 use super::process::{self, Process, Usage};
-use super::{fixtures, machine, servers, slow};
+use super::{fixtures, hub, machine, servers, slow};
 
 /// The program's argument that makes it a side.
 pub const ARGUMENT: &str = "event_side";
@@ -71,9 +74,7 @@ pub struct State {
 pub struct Started {
     /// Seconds until its API has opened its file.
     pub opened: f64,
-    /// Seconds until works have been listed.
-    pub listed: f64,
-    /// Seconds until it has joined the broker; as `listed` where it does not join.
+    /// Seconds until it has joined the broker; without one, until it has listed the works.
     pub joined: f64,
     /// Works.
     pub works: usize,
@@ -246,12 +247,18 @@ pub async fn hub_with_works(works: usize) -> Result<Client> {
     Ok(client)
 }
 
-/// Gives each of these works a status with this number, without decoding the responses.
+/// Gives each of these works a status with this number, and waits until a watch has shown them all.
+/// Decodes neither the responses nor the events.
 pub async fn write_statuses(client: &Client, works: usize, number: usize) -> Result<()> {
     let mut status = fixtures::event_status(1);
     status["conditions"][0]["message"] = json!(number.to_string());
     let patch = RawValue::from_string(json!({"status": status}).to_string())?;
     let api: Api<ManifestWork> = Api::namespaced(client.clone(), CLUSTER);
+    let list = api.list_metadata(&ListParams::default().limit(1)).await?;
+    let version = list.metadata.resource_version.unwrap_or_default();
+    let request = Request::new(api.resource_url()).watch(&WatchParams::default(), &version)?;
+    let events = client.request_events::<IgnoredAny>(request).await?;
+    let echoes = tokio::spawn(events.into_stream().take(works).count());
     let write = async |number| -> Result<()> {
         let (name, params) = (work_name(number), PatchParams::default());
         let request = Request::new(api.resource_url());
@@ -262,8 +269,10 @@ pub async fn write_statuses(client: &Client, works: usize, number: usize) -> Res
     };
     stream::iter((0..works).map(write))
         .buffer_unordered(CONCURRENCY)
-        .try_collect()
-        .await
+        .try_collect::<()>()
+        .await?;
+    ensure!(echoes.await? == works, "the watch has ended");
+    Ok(())
 }
 
 async fn hub(broker: &str, works: usize) -> Result<()> {
@@ -384,7 +393,7 @@ fn hub_cluster(number: usize) -> String {
 }
 
 /// Returns a delivered work with its agent's status.
-fn settled(number: usize) -> serde_json::Result<serde_json::Value> {
+fn settled(number: usize) -> serde_json::Result<Value> {
     let (cluster, name) = (hub_cluster(number), work_name(number));
     let uid = muster_cloudevents::work::uid(SOURCE, &cluster, &name);
     let mut work = fixtures::event_work(&uid, &name, &cluster)?;
@@ -419,37 +428,23 @@ async fn restart(begun: Instant, file: PathBuf, broker: Option<&str>) -> Result<
     let server = servers::hub_api_in(Storage::Redb(file)).await?;
     let opened = begun.elapsed();
     let client = server.client();
-    let works = Arc::new(AtomicUsize::new(0));
-    let mut session = source_session(client.clone())?;
-    let count = Arc::clone(&works);
-    let mut events = watch(client).inspect(move |step| {
-        if let watcher::Event::InitApply(_) = step {
-            count.fetch_add(1, Ordering::SeqCst);
-        }
-    });
-    if broker.is_some() {
-        session.load(&mut events).await;
+    let (mut source, mut works) = (None, 0);
+    if let Some(broker) = broker {
+        slow::spin(Duration::from_secs(3));
+        let source = source.insert(hub::publish(hub::deps(client), broker)?);
+        works = source_state(source, |state| state["link"] == "Subscribed").await?;
     } else {
-        while !matches!(events.next().await, Some(watcher::Event::InitDone) | None) {}
-    }
-    let listed = begun.elapsed();
-    let link = match broker {
-        Some(broker) => {
-            slow::spin(Duration::from_secs(3));
-            let link = session.join(&mqtt(broker, "hub-source")?);
-            let mut state = link.state();
-            let joined = state.wait_for(|state| *state == ConnectionState::Subscribed);
-            joined.await?;
-            Some(link)
+        let mut events = watch(client);
+        while let Some(watcher::Event::Init | watcher::Event::InitApply(_)) = events.next().await {
+            works += 1;
         }
-        None => None,
-    };
-    let running = tokio::spawn(session.run(events));
+        // The start of the list is no work.
+        works -= 1;
+    }
     let started = Started {
         opened: opened.as_secs_f64(),
-        listed: listed.as_secs_f64(),
         joined: begun.elapsed().as_secs_f64(),
-        works: works.load(Ordering::SeqCst),
+        works,
         resident_kib: machine::resident_kib()?,
         peak_kib: machine::peak_kib()?,
     };
@@ -458,8 +453,8 @@ async fn restart(begun: Instant, file: PathBuf, broker: Option<&str>) -> Result<
         match command.as_str() {
             "started" => println!("{}", serde_json::to_string(&started)?),
             "sent" => {
-                while link.as_ref().is_some_and(|link| link.waiting() > 0) {
-                    sleep(Duration::from_millis(5)).await;
+                if let Some(source) = &source {
+                    source_state(source, |state| state["waiting"] == 0).await?;
                 }
                 let sent = Started {
                     joined: begun.elapsed().as_secs_f64(),
@@ -472,37 +467,69 @@ async fn restart(begun: Instant, file: PathBuf, broker: Option<&str>) -> Result<
             other => bail!("a hub that starts does not know {other}"),
         }
     }
-    running.abort();
     server.shutdown().await;
     Ok(())
 }
 
-/// Keeps an index of works that are in no API: `add COUNT` adds this many.
-async fn index() -> Result<()> {
-    let server = servers::hub_api().await?;
-    let mut session = source_session(server.uncounted_client())?;
-    session.handle(SourceMessage::ListFinished);
-    let link = session.join(&Loopback::new() as &dyn Bus);
-    let mut added = 0;
-    let mut ballast = Vec::new();
-    let mut commands = process::commands();
-    while let Some(command) = commands.recv().await {
-        let count: usize = command.strip_prefix("add ").context("odd")?.parse()?;
-        for number in added..added + count {
+/// Waits until the snapshot of a source satisfies `is_done`, and returns its number of works.
+async fn source_state(source: &Addr<WorkSource>, is_done: fn(&Value) -> bool) -> Result<usize> {
+    loop {
+        let mut state = source.send(Snapshot).await?;
+        if is_done(&state) {
+            return Ok(serde_json::from_value(state["works"].take())?);
+        }
+        sleep(Duration::from_millis(5)).await;
+    }
+}
+
+/// A hub's index of works that are in no API.
+pub struct Index {
+    session: SourceSession,
+    link: EventLink,
+    ballast: Vec<Vec<u8>>,
+}
+
+impl Index {
+    /// Starts an empty one.
+    pub async fn start() -> Result<Self> {
+        let mut session = source_session(servers::hub_api().await?.uncounted_client())?;
+        session.handle(SourceMessage::ListFinished);
+        Ok(Self {
+            link: session.join(&Loopback::new() as &dyn Bus),
+            session,
+            ballast: Vec::new(),
+        })
+    }
+
+    /// Adds this many works.
+    pub async fn add(&mut self, count: usize) -> Result<()> {
+        let known = self.session.works();
+        for number in known..known + count {
             let work = settled(number)?.to_string();
             let event = watcher::Event::Apply(serde_json::from_str(&work)?);
-            if let Some(message) = session.store().summarize(event) {
-                session.handle(message);
+            if let Some(message) = self.session.store().summarize(event) {
+                self.session.handle(message);
             }
             if slow::injected() {
-                ballast.push(vec![1_u8; 1 << 10]);
+                self.ballast.push(vec![1_u8; 1 << 10]);
             }
         }
-        added += count;
         // Nothing of them can be sent.
-        while link.waiting() > 0 {
+        while self.link.waiting() > 0 {
             sleep(Duration::from_millis(5)).await;
         }
+        Ok(())
+    }
+}
+
+/// Keeps an [`Index`]: `add COUNT` adds this many works.
+async fn index() -> Result<()> {
+    let mut index = Index::start().await?;
+    let mut commands = process::commands();
+    while let Some(command) = commands.recv().await {
+        index
+            .add(command.strip_prefix("add ").context("odd")?.parse()?)
+            .await?;
         println!("{}", serde_json::to_string(&Usage::now()?)?);
     }
     Ok(())

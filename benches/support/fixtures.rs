@@ -212,5 +212,13 @@ pub fn event_status(generation: i64) -> Value {
     })
 }
 
+/// A merge patch for the status of the first generation, with another number of ready replicas.
+pub fn status_patch_with(ready: i64) -> Value {
+    let mut status = event_status(1);
+    let values = &mut status["resourceStatus"]["manifests"][0]["statusFeedback"]["values"];
+    values[0]["fieldValue"]["integer"] = json!(ready);
+    Value::from_iter([("status", status)])
+}
+
 /// The agent's cluster.
 pub const CLUSTER: &str = "c1";

@@ -47,6 +47,25 @@ pub fn cluster(index: usize) -> String {
     format!("c{index}")
 }
 
+/// Returns the dependencies of a hub's actors, with the default settings.
+pub fn deps(client: Client) -> HubDeps {
+    HubDeps {
+        client,
+        io: Io::current(),
+        registry: Registry::new(),
+        health: Health::new(),
+        agents: None,
+        events: None,
+        settings: HubSettings::default(),
+    }
+}
+
+/// Sends a hub's works through a broker.
+pub fn publish(deps: HubDeps, broker: &str) -> Result<Addr<WorkSource>> {
+    let (session, bus) = (source_session(deps.client.clone())?, mqtt(broker, "hub")?);
+    Ok(WorkSource::start(deps, session, Arc::new(bus)))
+}
+
 impl Hub {
     /// Starts a hub that knows `clusters` clusters.
     pub async fn start(clusters: usize) -> Result<Self> {
@@ -61,15 +80,7 @@ impl Hub {
     /// Starts the actors of a hub on an existing API.
     pub fn on(api: ApiServer) -> Self {
         let client = api.client();
-        let deps = HubDeps {
-            client: client.clone(),
-            io: Io::current(),
-            registry: Registry::new(),
-            health: Health::new(),
-            agents: None,
-            events: None,
-            settings: HubSettings::default(),
-        };
+        let deps = deps(client.clone());
         let actors = (
             PlacementResolver::start(deps.clone()),
             ReplicaSets::start(deps.clone()),
@@ -93,8 +104,7 @@ impl Hub {
 
     /// Sends the hub's works through a broker.
     pub fn publish(&self, broker: &str) -> Result<Addr<WorkSource>> {
-        let (session, bus) = (source_session(self.client.clone())?, mqtt(broker, "hub")?);
-        Ok(WorkSource::start(self.deps.clone(), session, Arc::new(bus)))
+        publish(self.deps.clone(), broker)
     }
 
     /// Returns the dependencies of an agent in this process that reads its works from the hub's API.

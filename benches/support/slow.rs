@@ -2,13 +2,17 @@
 //! figures that have a goal must then miss it.
 
 use std::env;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use super::machine::thread_cpu;
 
 /// Whether a slowdown is asked for.
 pub fn injected() -> bool {
-    env::var_os("MUSTER_BENCH_SLOW").is_some_and(|value| value == "1")
+    // Timed loops call this, and searching the environment takes longer than some of them.
+    static INJECTED: LazyLock<bool> =
+        LazyLock::new(|| env::var_os("MUSTER_BENCH_SLOW").is_some_and(|value| value == "1"));
+    *INJECTED
 }
 
 /// Keeps the thread busy for `time`, if a slowdown is asked for.
