@@ -20,7 +20,8 @@ ok expose deployment web --port=80 --cluster-ip=10.0.0.20
 
 ok get deployments,jobs,cronjobs,pods,hpa,ingresses,pdb,roles,rolebindings,secrets,sa -o wide
 ok get deployment web -o yaml
-ok get events -o wide
+# A kube-apiserver that starts slowly records an event about its own service.
+ok get events -o wide --field-selector=involvedObject.name!=kubernetes
 ok events --for deployment/web
 for object in deployment/web service/web pod/shell job/once hpa/web secret/password namespace/shop; do
   ok describe "$object"
