@@ -26,7 +26,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::support::figure::{Figure, Report};
@@ -34,7 +34,7 @@ use crate::support::hub::{self, Hub, SET, cluster};
 use crate::support::instant_agents::{CONCURRENCY, InstantAgents};
 use crate::support::requests::Requests;
 use crate::support::rounds::{Ratio, exponent, median};
-use crate::support::size::sized;
+use crate::support::size::{SMOKE_RUN, sized};
 use crate::support::{fixtures, machine, servers, slow};
 
 /// Numbers of clusters, and of rounds.
@@ -147,6 +147,16 @@ fn add_overall(report: &mut Report, what: &str, rounds: &[(Run, [f64; 2])]) {
     );
 }
 
+/// The quick form counts CPU time. It shares its cores with the tests, and waiting for them would
+/// decide its gates.
+fn clock() -> Duration {
+    if SMOKE_RUN {
+        machine::process_cpu()
+    } else {
+        machine::monotonic()
+    }
+}
+
 /// Rolls out a set, and then a second template.
 async fn roll_out(strategy: Strategy, clusters: usize) -> Result<(Run, Run)> {
     let hub = Hub::start(clusters).await?;
@@ -178,7 +188,7 @@ async fn time(
     begin: impl Future<Output = Result<()>>,
 ) -> Result<Run> {
     let (before, written) = (Requests::of_embedded("", &hub.api), agents.written());
-    let started = Instant::now();
+    let started = clock();
     begin.await?;
     slow::spin(Duration::from_millis(500));
     let rolled_out = hub::until_set(&hub.client, SET, hub::is_rolled_out);
@@ -186,7 +196,7 @@ async fn time(
         .await
         .context("the set was not rolled out")??;
     Ok(Run {
-        millis: machine::millis(started.elapsed()),
+        millis: machine::millis(clock().saturating_sub(started)),
         requests: Requests::of_embedded("", &hub.api).since(&before),
         of_agents: (agents.written() - written).try_into()?,
     })
@@ -224,7 +234,7 @@ async fn bare_writes(clusters: usize, watches: bool) -> Result<[f64; 2]> {
         if watches {
             answers = Some(watch_answers(client.clone(), generation, clusters).await?);
         }
-        let started = Instant::now();
+        let started = clock();
         let write = async |index| -> Result<()> {
             let works: Api<RawManifestWork> = Api::namespaced(client.clone(), &cluster(index));
             let works = Request::new(works.resource_url());
@@ -252,7 +262,7 @@ async fn bare_writes(clusters: usize, watches: bool) -> Result<[f64; 2]> {
         if let Some(answers) = answers {
             answers.await??;
         }
-        *millis = machine::millis(started.elapsed());
+        *millis = machine::millis(clock().saturating_sub(started));
     }
     Ok(millis)
 }
