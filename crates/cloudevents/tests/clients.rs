@@ -1147,6 +1147,22 @@ async fn a_newly_connected_peer_triggers_a_resync() {
     assert!((3..20).contains(&requests), "{requests}");
 }
 
+/// The agent's retained presence arrives with the subscription, whose resync already covers it.
+#[tokio::test(start_paused = true)]
+async fn a_source_that_connects_last_sends_one_request_to_each_agent() {
+    let (bus, desired, pause) = (Loopback::new(), store(), Duration::from_secs(1));
+    desired.put(thing("known", "edge-a"));
+    let agents = ["edge-a", "edge-b"].map(|cluster| agent_of(cluster, &store()).subscribe(&bus));
+    let mut wire = RawClient::open(&bus, &["/sources/+/clusters/statusresync"]);
+    tokio::time::sleep(pause).await;
+    let _source = source("hub", &desired).subscribe(&bus);
+    let mut requests = 0;
+    while tokio::time::timeout(pause, wire.next()).await.is_ok() {
+        requests += 1;
+    }
+    assert_eq!(requests, agents.len());
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_status_request_in_parts_triggers_one_spec_request() {
     use muster_cloudevents::resync::{StatusHash, StatusHashes};

@@ -1,6 +1,5 @@
 //! The client of an agent.
 
-use std::collections::BTreeSet;
 use std::fmt;
 use std::future::Future;
 use std::sync::Arc;
@@ -15,7 +14,7 @@ use super::connection::{Core, Subscription};
 use super::drop_log::DropLog;
 use super::metrics::Meter;
 use super::outbox::{Outbox, OutboxEntry};
-use super::side::{Encoded, Handled, Side};
+use super::side::{Encoded, Handled, Recipients, Side};
 use super::{ClientError, ClientOptions, ConnectionState, ReadError, WriteError};
 use crate::bus::{Bus, Delivery, Session};
 use crate::presence::SourcePresence;
@@ -81,7 +80,8 @@ pub trait AgentStore: Send + Sync + 'static {
         &self,
         uid: &str,
     ) -> impl Future<Output = Result<Option<Arc<Self::Resource>>, ReadError>> + Send;
-    /// Returns the hash of a resource's current status.
+    /// Returns the hash of a resource's current status. Every resync calls it for every resource
+    /// whose status is not about to be sent.
     fn status_hash(&self, uid: &str) -> String;
     /// Stores a spec or a deletion request, which may be a duplicate. The deletion of an unknown
     /// resource must still be confirmed, because its source waits for that.
@@ -95,10 +95,6 @@ pub trait AgentStore: Send + Sync + 'static {
     ) -> impl Future<Output = Result<SpecOutcome, WriteError>> + Send;
     /// Runs after the broker has accepted the resource's status.
     fn sent(&self, _resource: &Self::Resource) -> impl Future<Output = ()> + Send {
-        async {}
-    }
-    /// Runs before a resync reads the status hashes, so that the store can cache them.
-    fn cache_status_hashes(&self) -> impl Future<Output = ()> + Send {
         async {}
     }
 }
@@ -327,10 +323,7 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> Side for AgentSide<C, S> {
         self.agent.presence(true)
     }
 
-    async fn requests(
-        &self,
-        _peers: Option<&BTreeSet<String>>,
-    ) -> Result<Vec<Outgoing>, TopicError> {
+    async fn requests(&self, _: Recipients<'_>) -> Result<Vec<Outgoing>, TopicError> {
         self.request()
     }
 
@@ -359,7 +352,6 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> Side for AgentSide<C, S> {
                 // The source may have just connected and missed our earlier request.
                 if !is_continuation {
                     outbox.request_resync(&source);
-                    self.store.cache_status_hashes().await;
                 }
                 // Each part of a large request costs only as much as it lists.
                 let mut own = if known.hashes.is_empty() {
@@ -370,7 +362,8 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> Side for AgentSide<C, S> {
                         .filter_map(|known| self.store.find(&known.id))
                         .collect()
                 };
-                own.retain(|stored| stored.source == source);
+                // A queued status is sent anyway, and hashing it would hold up the specs that follow.
+                own.retain(|stored| stored.source == source && !outbox.contains(&stored.uid));
                 let hash = |stored: &AgentEntry| self.store.status_hash(&stored.uid);
                 for stored in answer_statuses(&own, &known, hash) {
                     outbox.add(&stored.uid, OutboxEntry::Change(Action::ResyncResponse));

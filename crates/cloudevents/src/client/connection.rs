@@ -21,7 +21,7 @@ use super::error::{ResyncError, WriteError};
 use super::metrics::{Meter, event_name};
 use super::outbox::{Outbox, OutboxEntry};
 use super::retries::{INITIAL_BACKOFF, MAX_BACKOFF, Parked, RetryQueue, backoff};
-use super::side::{Encoded, Handled, Side};
+use super::side::{Encoded, Handled, Recipients, Side};
 use super::{ClientOptions, ConnectionState};
 use crate::bus::{Bus, BusEvent, Connection, Delivery, PublishError, Publisher};
 use crate::{Action, Outgoing};
@@ -46,6 +46,8 @@ pub(super) struct Core<S> {
     state: watch::Sender<ConnectionState>,
     /// Counts resync triggers, including subscriptions.
     resync_triggers: watch::Sender<u64>,
+    /// Whether the resync after a subscription has yet to choose its recipients.
+    first_resync_due: watch::Sender<bool>,
     /// Counts subscriptions.
     sessions: watch::Sender<u64>,
     /// Counts received events that could not be stored.
@@ -79,6 +81,7 @@ impl<S: Side> Core<S> {
             publisher: Mutex::new(None),
             state: watch::Sender::new(ConnectionState::Connecting),
             resync_triggers: watch::Sender::new(0),
+            first_resync_due: watch::Sender::new(false),
             sessions: watch::Sender::new(0),
             store_failures: watch::Sender::new(0),
             recent: Mutex::default(),
@@ -167,6 +170,7 @@ impl<S: Side> Core<S> {
                 BusEvent::Subscribed => {
                     self.side.connected(true);
                     self.resend_recent();
+                    self.first_resync_due.send_replace(true);
                     self.set_publisher(Some(publisher.clone()));
                     self.state.send_replace(ConnectionState::Subscribed);
                     self.meter.connected(true);
@@ -340,7 +344,14 @@ impl<S: Side> Core<S> {
                 warn!(%error, "failed to announce presence");
             }
         }
-        let requests = self.side.requests(None).await?;
+        // The broker has delivered the retained presence of peers by now. One request each is enough.
+        let new_peers = &self.outbox.take_resync_peers();
+        self.first_resync_due.send_replace(false);
+        if !new_peers.is_empty() {
+            self.repeat_presence(&publisher).await;
+        }
+        let all = true;
+        let requests = self.side.requests(Recipients { new_peers, all }).await?;
         let mut result = Ok(());
         for request in requests {
             match publisher.publish(request).await {
@@ -360,23 +371,32 @@ impl<S: Side> Core<S> {
     /// Sends resync requests to peers that have just connected. After a broker restart, the request
     /// of the side that reconnects first reaches no one, and earlier messages are lost.
     async fn peer_resync_loop(self: Arc<Self>) {
+        let mut first_resync_due = self.first_resync_due.subscribe();
         loop {
-            let peers = self.outbox.take_resync_peers().await;
+            self.outbox.has_resync_peers().await;
+            // The sender is part of `self`.
+            let _ = first_resync_due.wait_for(|due| !due).await;
+            let peers = self.outbox.take_resync_peers();
             // The next subscription resyncs with all peers.
-            if let Some(publisher) = self.publisher() {
+            if let Some(publisher) = self.publisher().filter(|_| !peers.is_empty()) {
                 Box::pin(self.resync_peers(&publisher, &peers)).await;
             }
         }
     }
 
-    async fn resync_peers(&self, publisher: &Publisher, peers: &BTreeSet<String>) {
-        // Repeat our presence, because not all brokers retain it.
+    /// Announces this client to new peers, because not all brokers retain messages.
+    async fn repeat_presence(&self, publisher: &Publisher) {
         if let Some(online_presence) = self.side.online_presence()
             && let Err(error) = publisher.publish_retained(online_presence).await
         {
             debug!(%error, "failed to announce presence");
         }
-        let requests = match self.side.requests(Some(peers)).await {
+    }
+
+    async fn resync_peers(&self, publisher: &Publisher, new_peers: &BTreeSet<String>) {
+        self.repeat_presence(publisher).await;
+        let all = false;
+        let requests = match self.side.requests(Recipients { new_peers, all }).await {
             Ok(requests) => requests,
             Err(error) => return warn!(%error, "failed to build resync requests"),
         };

@@ -92,6 +92,12 @@ impl Outbox {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn resync_peers(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        self.resync_peers
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Queues an event for a resource.
     pub(super) fn add(&self, uid: &str, entry: OutboxEntry) {
         self.state().push(uid, entry);
@@ -101,29 +107,25 @@ impl Outbox {
     /// Queues a resync with a peer that may have just connected. Either side may have missed
     /// events.
     pub(super) fn request_resync(&self, name: &str) {
-        let mut resync_peers = self
-            .resync_peers
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        resync_peers.insert(name.to_owned());
-        drop(resync_peers);
+        self.resync_peers().insert(name.to_owned());
         self.peer_added.notify_one();
     }
 
-    /// Waits until there are peers to resync with, and takes them all.
-    pub(super) async fn take_resync_peers(&self) -> BTreeSet<String> {
-        loop {
-            let resync_peers = std::mem::take(
-                &mut *self
-                    .resync_peers
-                    .lock()
-                    .unwrap_or_else(PoisonError::into_inner),
-            );
-            if !resync_peers.is_empty() {
-                return resync_peers;
-            }
+    /// Waits until there are peers to resync with.
+    pub(super) async fn has_resync_peers(&self) {
+        while self.resync_peers().is_empty() {
             self.peer_added.notified().await;
         }
+    }
+
+    /// Takes the peers to resync with.
+    pub(super) fn take_resync_peers(&self) -> BTreeSet<String> {
+        std::mem::take(&mut *self.resync_peers())
+    }
+
+    /// Returns whether an event for this resource is queued.
+    pub(super) fn contains(&self, uid: &str) -> bool {
+        self.state().waiting(uid).is_some()
     }
 
     /// Removes the next entry and marks its resource as in flight.
@@ -251,8 +253,9 @@ mod tests {
             outbox.request_resync(name);
         }
         let both = BTreeSet::from(["a".to_owned(), "b".to_owned()]);
-        assert_eq!(outbox.take_resync_peers().await, both);
-        assert!(outbox.resync_peers.lock().unwrap().is_empty());
+        outbox.has_resync_peers().await;
+        assert_eq!(outbox.take_resync_peers(), both);
+        assert!(outbox.take_resync_peers().is_empty());
     }
 
     #[tokio::test]

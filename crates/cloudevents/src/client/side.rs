@@ -50,6 +50,15 @@ impl Handled {
     }
 }
 
+/// The recipients of resync requests.
+#[derive(Clone, Copy)]
+pub(super) struct Recipients<'a> {
+    /// Peers that have just connected. The store may know nothing of them.
+    pub(super) new_peers: &'a BTreeSet<String>,
+    /// Whether all known peers are included.
+    pub(super) all: bool,
+}
+
 /// The role of a client: source or agent.
 pub(super) trait Side: Send + Sync + 'static {
     /// The resource type.
@@ -59,10 +68,10 @@ pub(super) trait Side: Send + Sync + 'static {
     fn session(&self) -> Session;
     /// Returns the retained message that announces this client as online.
     fn online_presence(&self) -> Option<Outgoing>;
-    /// Builds resync requests for the given peers, or for all.
+    /// Builds resync requests.
     fn requests(
         &self,
-        peers: Option<&BTreeSet<String>>,
+        recipients: Recipients<'_>,
     ) -> impl Future<Output = Result<Vec<Outgoing>, TopicError>> + Send;
     /// Handles a message. An error triggers a resync.
     fn handle(

@@ -13,7 +13,7 @@ use super::connection::{Core, Subscription};
 use super::drop_log::DropLog;
 use super::metrics::Meter;
 use super::outbox::{Outbox, OutboxEntry};
-use super::side::{Encoded, Handled, Side};
+use super::side::{Encoded, Handled, Recipients, Side};
 use super::{ClientError, ClientOptions, ConnectionState, ReadError, WriteError};
 use crate::bus::{Bus, Delivery, Session};
 use crate::presence::Presence;
@@ -438,23 +438,20 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> Side for SourceSide<C, S>
         self.source.presence(true)
     }
 
-    async fn requests(
-        &self,
-        peers: Option<&BTreeSet<String>>,
-    ) -> Result<Vec<Outgoing>, TopicError> {
-        let clusters = peers.map_or_else(
-            || self.store.clusters(),
-            |peers| peers.iter().map(ClusterName::from).collect(),
-        );
-        if clusters.is_empty() {
-            // Broadcast, so that a source that lost its state learns what the agents have. Without
-            // a broadcast topic, no request is sent.
-            let to_all = self.source.resync_requests("", StatusHashes::default());
-            return Ok(to_all.unwrap_or_default());
+    async fn requests(&self, recipients: Recipients<'_>) -> Result<Vec<Outgoing>, TopicError> {
+        let (mut clusters, mut requests) = (BTreeSet::new(), Vec::new());
+        if recipients.all {
+            clusters = self.store.clusters();
+            if clusters.is_empty() {
+                // Broadcast, so that a source that lost its state learns what the agents have.
+                // Without a broadcast topic, no request is sent.
+                let to_all = self.source.resync_requests("", StatusHashes::default());
+                requests = to_all.unwrap_or_default();
+            }
         }
+        clusters.extend(recipients.new_peers.iter().map(ClusterName::from));
         // One request per cluster, because a broadcast would expose every cluster's list to all
         // agents. A cluster without works gets an empty list, which requests everything.
-        let mut requests = Vec::new();
         for cluster in clusters {
             match self
                 .source

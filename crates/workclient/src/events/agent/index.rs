@@ -32,7 +32,7 @@ pub struct Entry {
     pub(super) gone: Option<Arc<ManifestWork>>,
     /// Digest of the status that was last seen here.
     pub(super) status: u64,
-    /// The hash of that status, computed on demand.
+    /// The hash of that status, once it has been sent.
     pub(super) hash: Option<String>,
 }
 
@@ -114,6 +114,7 @@ impl AgentIndex {
         let entry = Entry {
             name: name.clone(),
             status: previous.as_ref().map_or(0, |entry| entry.status),
+            hash: previous.as_ref().and_then(|entry| entry.hash.clone()),
             ..Entry::of(work)
         };
         self.insert(uid, entry);

@@ -262,24 +262,6 @@ impl AgentStore for LocalWorks {
             .unwrap_or_default()
     }
 
-    /// Every resync compares all hashes, and few statuses change between two resyncs.
-    async fn cache_status_hashes(&self) {
-        let missing: Vec<_> = self
-            .index
-            .borrow()
-            .iter()
-            .filter(|(_, entry)| entry.hash.is_none())
-            .map(|(uid, entry)| (uid.clone(), entry.status))
-            .collect();
-        for (uid, digest) in missing {
-            let hash = self.status_hash(&uid);
-            self.session
-                .send(AgentMessage::StatusHashed { uid, digest, hash })
-                .await;
-        }
-        self.barrier().await;
-    }
-
     async fn store_spec(&self, work: ManifestWork) -> Result<SpecOutcome, WriteError> {
         self.receive(Arc::new(work)).await.map_err(WriteError::new)
     }
