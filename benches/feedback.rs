@@ -113,10 +113,11 @@ pub(crate) fn run() -> Result<()> {
     ] {
         let value = median(measured);
         let peer = calibration.scaled(recorded);
+        let most = most.min(peer / wanted_ratio);
         report.add(
             Figure::new("P7", figure, value, "µs")
                 .below(peer, "OCM statusfeedback, recorded, scaled by calibration")
-                .met(value <= most && peer / value >= wanted_ratio)
+                .met(value <= most)
                 .floor(most, median(floor), is)
                 .params(calibration.params())
                 .params(params.clone()),

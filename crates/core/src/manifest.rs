@@ -40,10 +40,13 @@ impl<'a> Gvk<'a> {
 
     /// Splits an `apiVersion`. With more than one slash, both group and version are empty.
     pub fn new(api_version: &'a str, kind: &'a str) -> Self {
-        let (group, version) = match api_version.split_once('/') {
-            None => ("", api_version),
-            Some((_, version)) if version.contains('/') => ("", ""),
-            Some(parts) => parts,
+        // For so short a text, this is faster than `str::split_once`.
+        let bytes = api_version.bytes().enumerate();
+        let mut slashes = bytes.filter(|(_, byte)| *byte == b'/');
+        let (group, version) = match (slashes.next(), slashes.next()) {
+            (None, _) => ("", api_version),
+            (Some((at, _)), None) => (&api_version[..at], &api_version[at + 1..]),
+            (Some(_), Some(_)) => ("", ""),
         };
         Self {
             group,

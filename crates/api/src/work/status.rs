@@ -142,6 +142,7 @@ pub struct FieldValue {
 
 impl FieldValue {
     /// An integer value.
+    #[inline]
     pub fn integer(value: i64) -> Self {
         Self {
             integer: Some(value),
@@ -158,6 +159,7 @@ impl FieldValue {
     }
 
     /// A boolean value.
+    #[inline]
     pub fn boolean(value: bool) -> Self {
         Self {
             boolean: Some(value),
@@ -173,6 +175,7 @@ impl FieldValue {
         }
     }
 
+    #[inline]
     fn empty(type_: ValueType) -> Self {
         Self {
             type_,

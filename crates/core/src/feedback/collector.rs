@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use muster_api::work::{FeedbackValue, FieldValue};
+use muster_apimachinery::jsonpath::Scalar;
 
 use super::error::ValueError;
 
@@ -40,13 +41,28 @@ impl Collector {
     }
 
     pub(super) fn report(&mut self, name: &str, value: FieldValue) {
+        let length = |text: &Option<String>| text.as_ref().map_or(0, String::len);
+        let bytes = length(&value.string) + length(&value.json_raw);
+        self.push(name, bytes, || value);
+    }
+
+    /// Like [`Self::report`], but copies a string only if it is accepted.
+    pub(super) fn report_scalar(&mut self, name: &str, found: Scalar<'_>) {
+        match found {
+            Scalar::Missing => {}
+            Scalar::Boolean(value) => self.push(name, 0, || FieldValue::boolean(value)),
+            Scalar::Integer(value) => self.push(name, 0, || FieldValue::integer(value)),
+            Scalar::Text(text) => self.push(name, text.len(), || FieldValue::string(text)),
+        }
+    }
+
+    fn push(&mut self, name: &str, value_bytes: usize, value: impl FnOnce() -> FieldValue) {
         let mut first = self.feedback.values.iter().take(FEW);
         if first.any(|known| known.name == name) || self.later_names.contains(name) {
             let name = name.to_owned();
             return self.fail(&ValueError::DuplicateName { name });
         }
-        let length = |text: &Option<String>| text.as_ref().map_or(0, String::len);
-        let bytes = name.len() + length(&value.string) + length(&value.json_raw);
+        let bytes = name.len() + value_bytes;
         if bytes > self.bytes_left() {
             return self.fail(&total_size_exceeded(name));
         }
@@ -54,7 +70,7 @@ impl Collector {
         if self.feedback.values.len() >= FEW {
             self.later_names.insert(name.to_owned());
         }
-        let name = name.to_owned();
+        let (name, value) = (name.to_owned(), value());
         self.feedback.values.push(FeedbackValue { name, value });
     }
 

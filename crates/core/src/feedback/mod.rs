@@ -29,7 +29,7 @@ use muster_api::constants::{
 };
 use muster_api::work::{FeedBackType, FeedbackRule, FieldValue, ManifestCondition};
 use muster_apimachinery::go_format::{NotExact, Numeric, write_exact_json};
-use muster_apimachinery::jsonpath::{Found, MAX_VISITS, Matches, Scalar, scan};
+use muster_apimachinery::jsonpath::{Found, MAX_VISITS, Matches, scan};
 use serde_json::Value;
 
 use crate::apply::value_hash;
@@ -164,9 +164,7 @@ impl FeedbackPlan {
         let paths = queries.clone().filter_map(|query| query.path.as_ref().ok());
         let mut values = Collector::default();
         for (query, found) in queries.zip(scan(json, paths)?) {
-            if let Some(value) = scalar_value(found) {
-                values.report(&query.name, value);
-            }
+            values.report_scalar(&query.name, found);
         }
         Some(values.feedback)
     }
@@ -209,10 +207,8 @@ struct Evaluation<'o> {
 impl Evaluation<'_> {
     fn read_all(&mut self, queries: &[ValueQuery]) {
         for query in queries {
-            match self.read(query) {
-                Ok(None) => {}
-                Ok(Some(value)) => self.values.report(&query.name, value),
-                Err(error) => self.values.fail(&error),
+            if let Err(error) = self.read(query) {
+                self.values.fail(&error);
             }
         }
     }
@@ -233,7 +229,7 @@ impl Evaluation<'_> {
         }
     }
 
-    fn read(&mut self, query: &ValueQuery) -> Result<Option<FieldValue>, ValueError> {
+    fn read(&mut self, query: &ValueQuery) -> Result<(), ValueError> {
         let name = &query.name;
         if !query.version.is_empty() && query.version != self.version {
             return Err(ValueError::VersionMismatch { name: name.clone() });
@@ -242,13 +238,8 @@ impl Evaluation<'_> {
         if self.secret.is_none()
             && let Some(found) = path.look_up(self.object, &mut self.visits)
         {
-            return match found {
-                // Check the size before copying.
-                Scalar::Text(text) if text.len() > self.values.bytes_left() => {
-                    Err(total_size_exceeded(name))
-                }
-                found => Ok(scalar_value(found)),
-            };
+            self.values.report_scalar(name, found);
+            return Ok(());
         }
         let found = path.eval_within(self.object, &mut self.visits);
         if let Some(secret) = &self.secret
@@ -260,22 +251,12 @@ impl Evaluation<'_> {
             name: name.clone(),
             source,
         })?;
-        field_value(
-            name,
-            &blocks,
-            query.first_only,
-            self.limits,
-            self.values.bytes_left(),
-        )
-    }
-}
-
-fn scalar_value(found: Scalar<'_>) -> Option<FieldValue> {
-    match found {
-        Scalar::Missing => None,
-        Scalar::Boolean(value) => Some(FieldValue::boolean(value)),
-        Scalar::Integer(value) => Some(FieldValue::integer(value)),
-        Scalar::Text(value) => Some(FieldValue::string(value)),
+        let bytes_left = self.values.bytes_left();
+        if let Some(value) = field_value(name, &blocks, query.first_only, self.limits, bytes_left)?
+        {
+            self.values.report(name, value);
+        }
+        Ok(())
     }
 }
 
