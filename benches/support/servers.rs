@@ -71,6 +71,7 @@ pub async fn serve(api: &ApiServer) -> Result<Serving> {
             dir: None,
             tokens: BTreeMap::new(),
             limits: ConnectionLimits::default(),
+            ..ServeOptions::default()
         })
         .await?)
 }

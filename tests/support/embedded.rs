@@ -39,6 +39,7 @@ impl EmbeddedApiServer {
                 dir: None,
                 tokens: BTreeMap::new(),
                 limits: muster_apiserver::ConnectionLimits::default(),
+                ..ServeOptions::default()
             })
             .await?;
         let kubeconfig = dir.join(format!("embedded-{name}.kubeconfig"));

@@ -7,4 +7,5 @@ pub mod go_duration;
 pub mod go_format;
 pub mod jsonpath;
 pub mod labels;
+pub mod quantity;
 pub mod validation;

@@ -16,6 +16,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         dir: None,
         tokens: BTreeMap::new(),
         limits: ConnectionLimits::default(),
+        ..ServeOptions::default()
     };
     let serving = server.serve(options).await?;
     println!("{}", serde_json::to_string(&serving.kubeconfig())?);

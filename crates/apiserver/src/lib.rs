@@ -13,9 +13,11 @@
 //!   ↓
 //! http        routing, discovery, OpenAPI, responses
 //!   ↓
-//! controllers garbage collection, namespace termination
+//! controllers garbage collection, namespace termination, the signer
 //!   ↓
 //! verbs       get, list, watch, create, update, patch, apply, delete; their shared state
+//!   ↓
+//! authn       the CA, tokens and their users
 //!   ↓
 //! authz       users, impersonation, RBAC, the admission hook
 //!   ↓
@@ -32,6 +34,7 @@
 
 #![warn(clippy::missing_errors_doc)]
 
+mod authn;
 mod authz;
 mod controllers;
 mod http;
@@ -43,15 +46,20 @@ mod store;
 mod verbs;
 mod wire;
 
-pub use authz::admission::{Admission, AdmissionRequest, Denial, Operation};
+pub use authn::identity::{Identity, IdentityError};
+pub use authn::oidc::Oidc;
+pub use authn::static_tokens::{TokenFileError, parse_token_file};
+pub use authz::admission::{Admission, AdmissionRequest, Denial, Forbidden, Operation};
+pub use authz::audit_policy::{AuditPolicy, AuditPolicyError};
 pub use authz::{Authorization, Authorize, Decision, UserInfo};
 pub use controllers::GarbageCollection;
+pub use http::audit::AuditLog;
 pub use muster_net::http::ConnectionLimits;
 pub use server::api_server::{ApiServer, ApiServerBuilder, BuildError, Storage};
+pub use server::credentials::Revocation;
 pub use server::https::{ServeError, ServeOptions, Serving};
 pub use server::memory::Memory;
 pub use server::mirror::{Mirror, MirrorError};
-pub use server::tls::IdentityError;
 pub use store::durable::OpenError;
 pub use verbs::backup::{BACKUP_PATH, RestoreError, restore};
 pub use verbs::stats::Stats;

@@ -31,6 +31,7 @@ fn options(dir: Option<&std::path::Path>) -> ServeOptions {
         dir: dir.map(std::path::Path::to_owned),
         tokens: BTreeMap::new(),
         limits: muster_apiserver::ConnectionLimits::default(),
+        ..ServeOptions::default()
     }
 }
 
@@ -112,6 +113,7 @@ async fn a_taken_address_is_named() {
         dir: None,
         tokens: BTreeMap::new(),
         limits: muster_apiserver::ConnectionLimits::default(),
+        ..ServeOptions::default()
     };
     let error = server.serve(taken).await.unwrap_err().to_string();
     assert!(error.contains(&serving.addr().to_string()), "{error}");

@@ -570,6 +570,7 @@ async fn tokens_tell_users_apart() {
             dir: None,
             tokens: BTreeMap::from([("secret".to_owned(), user)]),
             limits: muster_apiserver::ConnectionLimits::default(),
+            ..ServeOptions::default()
         })
         .await
         .unwrap();

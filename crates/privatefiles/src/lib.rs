@@ -57,6 +57,26 @@ pub fn open(path: &Path, options: &mut OpenOptions) -> io::Result<File> {
     Ok(file)
 }
 
+/// Replaces the contents of a private file. After a crash, it has either the old or the new ones.
+///
+/// # Errors
+///
+/// Fails if the file or a temporary file beside it cannot be written.
+pub fn replace(path: &Path, contents: &[u8]) -> io::Result<()> {
+    let mut draft = path.as_os_str().to_owned();
+    draft.push(".new");
+    let mut options = OpenOptions::new();
+    let mut file = open(
+        draft.as_ref(),
+        options.write(true).create(true).truncate(true),
+    )?;
+    io::Write::write_all(&mut file, contents)?;
+    file.sync_all()?;
+    fs::rename(draft, path)?;
+    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty());
+    File::open(dir.unwrap_or(Path::new(".")))?.sync_all()
+}
+
 /// Removes the permissions of group and others. Only logs a message if that is not allowed or the
 /// directory is meant to be shared.
 ///

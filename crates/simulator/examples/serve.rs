@@ -25,6 +25,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
             dir: None,
             tokens: BTreeMap::new(),
             limits: muster_apiserver::ConnectionLimits::default(),
+            ..ServeOptions::default()
         })
         .await?;
     // JSON is YAML.

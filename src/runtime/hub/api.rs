@@ -128,6 +128,7 @@ impl Api {
             dir: data_dir.as_ref().map(|dir| dir.join(IDENTITY)),
             tokens: BTreeMap::new(),
             limits: connection_limits(settings.hub.max_connections),
+            ..ServeOptions::default()
         };
         let serving = api.serve(options).await?;
         let mut runtime_file = None;

@@ -48,6 +48,11 @@ pub struct AdmissionRequest<'a> {
 /// The error with which a hook denies a request. The client receives its message.
 pub type Denial = Box<dyn std::error::Error + Send + Sync>;
 
+/// A [`Denial`] because of who the user is.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct Forbidden(pub String);
+
 /// Admits or denies writes after validation. It runs on the request's task, so it must be fast and
 /// must not block.
 ///
@@ -79,7 +84,7 @@ pub trait Admission: Send + Sync {
     ///
     /// # Errors
     ///
-    /// Any error denies the request with status 400.
+    /// Any error denies the request with status 400, or 403 if it is [`Forbidden`].
     fn admit(&self, request: &AdmissionRequest<'_>) -> Result<(), Denial>;
 
     /// Returns whether the hook reads a spec, a status or managed fields that the request does not

@@ -78,6 +78,11 @@ impl Attributes {
         })
     }
 
+    pub(crate) fn verb(&self) -> &str {
+        let (Self::Resource(ResourceAccess { verb, .. }) | Self::Path { verb, .. }) = self;
+        verb
+    }
+
     pub(crate) fn namespace(&self) -> &str {
         match self {
             Self::Resource(access) => &access.namespace,

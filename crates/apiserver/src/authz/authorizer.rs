@@ -47,8 +47,18 @@ impl fmt::Debug for dyn Authorize + '_ {
 pub(crate) struct Authorizer {
     pub(crate) mode: Authorization,
     store: Arc<Store>,
-    /// The cached policy and the store's change counters when it was built.
-    read: Mutex<Option<([u64; 4], Arc<Policy>)>>,
+    cached: Mutex<Cached>,
+}
+
+const RESOURCES: [&str; 4] = [CLUSTER_ROLES, ROLES, CLUSTER_BINDINGS, BINDINGS];
+
+/// The policy, and how far it has followed each of [`RESOURCES`].
+#[derive(Default)]
+struct Cached {
+    policy: Arc<Policy>,
+    /// The store's change counters.
+    changes: Option<[u64; 4]>,
+    revisions: [u64; 4],
 }
 
 impl Authorizer {
@@ -56,32 +66,43 @@ impl Authorizer {
         Self {
             mode,
             store,
-            read: Mutex::default(),
+            cached: Mutex::default(),
         }
     }
 
-    /// Returns the current policy, rebuilding it only after a role or binding has changed.
+    /// Returns the current policy. A change costs only its own object, because a hub has roles and
+    /// bindings for each of its clusters.
     pub(crate) fn policy(&self) -> Arc<Policy> {
-        // Read the counters first: a concurrent change then causes another rebuild instead of being
+        let cached = &mut *self.cached.lock().unwrap_or_else(PoisonError::into_inner);
+        // Read the counters first: a concurrent change then causes another update instead of being
         // missed.
-        let changes = self
-            .store
-            .changes([CLUSTER_ROLES, ROLES, CLUSTER_BINDINGS, BINDINGS]);
-        let mut read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((at, policy)) = &*read
-            && *at == changes
-        {
-            return policy.clone();
+        let changes = Some(self.store.changes(RESOURCES));
+        if cached.changes != changes {
+            let policy = Arc::make_mut(&mut cached.policy);
+            for (resource, revision) in RESOURCES.into_iter().zip(&mut cached.revisions) {
+                *revision = self.catch_up(policy, resource, *revision);
+            }
+            policy.aggregate();
+            cached.changes = changes;
         }
-        let list = |resource| self.store.list(resource, &Scope::All).0;
-        let policy = Arc::new(Policy::new(
-            &list(CLUSTER_ROLES),
-            &list(ROLES),
-            &list(CLUSTER_BINDINGS),
-            &list(BINDINGS),
-        ));
-        *read = Some((changes, policy.clone()));
-        policy
+        cached.policy.clone()
+    }
+
+    /// Applies a resource's changes after `revision`, and returns the new revision.
+    fn catch_up(&self, policy: &mut Policy, resource: &str, revision: u64) -> u64 {
+        if let Ok((events, revision)) = self.store.events_since(resource, revision) {
+            for event in events {
+                let object = (!event.removed).then_some(&*event.object);
+                policy.set(resource, &event.object.key, object);
+            }
+            return revision;
+        }
+        let (objects, revision) = self.store.list(resource, &Scope::All);
+        policy.clear(resource);
+        for object in objects {
+            policy.set(resource, &object.key, Some(&object));
+        }
+        revision
     }
 
     /// Decides whether the user may perform the action.

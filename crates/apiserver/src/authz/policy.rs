@@ -1,20 +1,19 @@
 //! Evaluates RBAC against a snapshot of roles and bindings.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::fmt;
 use std::sync::Arc;
 
-use k8s_openapi::api::rbac::v1::{
-    ClusterRole, ClusterRoleBinding, PolicyRule, Role, RoleBinding, RoleRef, Subject,
-};
+use k8s_openapi::api::rbac::v1::{AggregationRule, PolicyRule, RoleRef, Subject};
 use muster_apimachinery::labels::{Selector, selector_text};
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use super::attributes::Attributes;
 use super::rule;
-use super::user::UserInfo;
-use crate::store::Stored;
+use super::user::{UserInfo, split_service_account};
+use crate::store::{ObjectKey, Stored};
 
 pub(crate) const ROLES: &str = "roles.rbac.authorization.k8s.io";
 pub(crate) const CLUSTER_ROLES: &str = "clusterroles.rbac.authorization.k8s.io";
@@ -22,24 +21,54 @@ pub(crate) const BINDINGS: &str = "rolebindings.rbac.authorization.k8s.io";
 pub(crate) const CLUSTER_BINDINGS: &str = "clusterrolebindings.rbac.authorization.k8s.io";
 
 /// A snapshot of all roles and bindings.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Policy {
-    /// Rules by role name, after aggregation.
-    cluster_roles: HashMap<String, Vec<PolicyRule>>,
+    cluster_roles: BTreeMap<Arc<str>, Arc<Role>>,
+    /// The cluster roles that aggregate others.
+    aggregated: HashMap<Arc<str>, Aggregate>,
+    /// A role that takes part in an aggregation has changed.
+    needs_aggregation: bool,
+    roles: HashMap<ObjectKey, Arc<Role>>,
+    cluster_bindings: HashMap<Arc<str>, Arc<Binding>>,
+    /// The names of cluster bindings, by the bare names of their subjects.
+    by_subject: HashMap<String, BTreeSet<Arc<str>>>,
     /// By namespace and name.
-    roles: HashMap<(String, String), Vec<PolicyRule>>,
-    cluster_bindings: Vec<Binding>,
-    /// By namespace.
-    bindings: BTreeMap<String, Vec<Binding>>,
+    bindings: HashMap<Arc<str>, BTreeMap<Arc<str>, Arc<Binding>>>,
 }
 
-#[derive(Debug)]
+/// A `Role` or `ClusterRole`.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Role {
+    metadata: Metadata,
+    rules: Option<Vec<PolicyRule>>,
+    aggregation_rule: Option<AggregationRule>,
+}
+
+/// A `RoleBinding` or `ClusterRoleBinding`.
+#[derive(Debug, Deserialize)]
 struct Binding {
-    name: String,
-    /// Empty for a `ClusterRoleBinding`.
-    namespace: String,
+    metadata: Metadata,
+    #[serde(default)]
     subjects: Vec<Subject>,
+    #[serde(rename = "roleRef")]
     role: RoleRef,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct Metadata {
+    name: String,
+    /// Empty for a cluster-wide object.
+    namespace: String,
+    labels: BTreeMap<String, String>,
+}
+
+/// The selectors of an aggregating role, and the rules that they yield.
+#[derive(Clone, Debug)]
+struct Aggregate {
+    selectors: Vec<Selector>,
+    rules: Vec<PolicyRule>,
 }
 
 /// The rules that one binding grants.
@@ -60,51 +89,111 @@ pub(crate) enum RoleError {
     Kind { kind: String },
 }
 
-fn read<T: DeserializeOwned>(stored: &[Arc<Stored>]) -> impl Iterator<Item = T> {
+fn read<T: DeserializeOwned>(stored: Option<&Stored>) -> Option<Arc<T>> {
     // Objects were validated when stored. One that still fails to decode grants nothing.
-    stored
-        .iter()
-        .filter_map(|stored| serde_json::from_slice(&stored.bytes()).ok())
+    serde_json::from_slice(&stored?.bytes()).ok().map(Arc::new)
 }
 
 impl Policy {
-    /// Builds a policy from the objects of the four RBAC types.
-    pub(crate) fn new(
-        cluster_roles: &[Arc<Stored>],
-        roles: &[Arc<Stored>],
-        cluster_bindings: &[Arc<Stored>],
-        bindings: &[Arc<Stored>],
-    ) -> Self {
-        let mut policy = Self {
-            cluster_roles: aggregated(&read(cluster_roles).collect::<Vec<_>>()),
-            ..Self::default()
+    /// Records an object of an RBAC resource, or its removal. Call [`Self::aggregate`] afterwards.
+    pub(super) fn set(&mut self, resource: &str, key: &ObjectKey, object: Option<&Stored>) {
+        match resource {
+            CLUSTER_ROLES => self.set_cluster_role(&key.name, read(object)),
+            CLUSTER_BINDINGS => self.set_cluster_binding(&key.name, read(object)),
+            ROLES => {
+                self.roles.remove(key);
+                self.roles
+                    .extend(read(object).map(|role| (key.clone(), role)));
+            }
+            _ => {
+                let local = self.bindings.entry(key.namespace.clone()).or_default();
+                local.remove(&key.name);
+                local.extend(read(object).map(|binding| (key.name.clone(), binding)));
+                if local.is_empty() {
+                    self.bindings.remove(&key.namespace);
+                }
+            }
+        }
+    }
+
+    /// Forgets all objects of an RBAC resource.
+    pub(super) fn clear(&mut self, resource: &str) {
+        match resource {
+            CLUSTER_ROLES => (self.cluster_roles, self.aggregated) = Default::default(),
+            CLUSTER_BINDINGS => (self.cluster_bindings, self.by_subject) = Default::default(),
+            ROLES => self.roles.clear(),
+            _ => self.bindings.clear(),
+        }
+    }
+
+    fn set_cluster_role(&mut self, name: &Arc<str>, role: Option<Arc<Role>>) {
+        let old = self.cluster_roles.remove(name);
+        self.needs_aggregation |= old.iter().chain(&role).any(|role| {
+            let mut selectors = self.aggregated.values().flat_map(|it| &it.selectors);
+            role.aggregation_rule.is_some() || selectors.any(|it| it.matches(&role.metadata.labels))
+        });
+        self.cluster_roles
+            .extend(role.map(|role| (name.clone(), role)));
+    }
+
+    fn set_cluster_binding(&mut self, name: &Arc<str>, binding: Option<Arc<Binding>>) {
+        let old = self.cluster_bindings.remove(name);
+        for subject in old.iter().flat_map(|old| &old.subjects) {
+            let names = self.by_subject.get_mut(&subject.name);
+            if names.is_some_and(|names| names.remove(name) && names.is_empty()) {
+                self.by_subject.remove(&subject.name);
+            }
+        }
+        let Some(binding) = binding else { return };
+        for subject in &binding.subjects {
+            self.by_subject
+                .entry(subject.name.clone())
+                .or_default()
+                .insert(name.clone());
+        }
+        self.cluster_bindings.insert(name.clone(), binding);
+    }
+
+    /// Brings the rules of aggregating roles up to date.
+    ///
+    /// In Kubernetes a controller writes the aggregated rules into the role. Here they take effect
+    /// immediately and the stored role is unchanged.
+    pub(super) fn aggregate(&mut self) {
+        if !std::mem::take(&mut self.needs_aggregation) {
+            return;
+        }
+        let aggregated = self.cluster_roles.iter().filter_map(|(name, role)| {
+            let (selectors, mut rules) = (role.selectors()?, Vec::new());
+            self.gather(role, &mut HashSet::new(), &mut rules);
+            Some((name.clone(), Aggregate { selectors, rules }))
+        });
+        self.aggregated = aggregated.collect();
+    }
+
+    fn gather<'a>(
+        &'a self,
+        role: &'a Role,
+        seen: &mut HashSet<&'a str>,
+        rules: &mut Vec<PolicyRule>,
+    ) {
+        if !seen.insert(&role.metadata.name) {
+            return;
+        }
+        let Some(selectors) = role.selectors() else {
+            for rule in role.rules() {
+                if !rules.contains(rule) {
+                    rules.push(rule.clone());
+                }
+            }
+            return;
         };
-        for role in read::<Role>(roles) {
-            let key = (
-                role.metadata.namespace.unwrap_or_default(),
-                role.metadata.name.unwrap_or_default(),
-            );
-            policy.roles.insert(key, role.rules.unwrap_or_default());
+        for selector in selectors {
+            for other in self.cluster_roles.values() {
+                if selector.matches(&other.metadata.labels) {
+                    self.gather(other, seen, rules);
+                }
+            }
         }
-        for binding in read::<ClusterRoleBinding>(cluster_bindings) {
-            policy.cluster_bindings.push(Binding {
-                name: binding.metadata.name.unwrap_or_default(),
-                namespace: String::new(),
-                subjects: binding.subjects.unwrap_or_default(),
-                role: binding.role_ref,
-            });
-        }
-        for binding in read::<RoleBinding>(bindings) {
-            let namespace = binding.metadata.namespace.unwrap_or_default();
-            let binding = Binding {
-                name: binding.metadata.name.unwrap_or_default(),
-                namespace: namespace.clone(),
-                subjects: binding.subjects.unwrap_or_default(),
-                role: binding.role_ref,
-            };
-            policy.bindings.entry(namespace).or_default().push(binding);
-        }
-        policy
     }
 
     /// Resolves the role reference of a binding in `namespace` (empty: cluster-wide).
@@ -113,16 +202,23 @@ impl Policy {
         role: &RoleRef,
         namespace: &str,
     ) -> Result<&[PolicyRule], RoleError> {
+        let name = role.name.as_str();
         let found = match role.kind.as_str() {
-            "Role" => self.roles.get(&(namespace.to_owned(), role.name.clone())),
-            "ClusterRole" => self.cluster_roles.get(&role.name),
+            "Role" => self
+                .roles
+                .get(&ObjectKey::new(namespace, name))
+                .map(|role| role.rules()),
+            "ClusterRole" => match self.aggregated.get(name) {
+                Some(aggregate) => Some(&aggregate.rules[..]),
+                None => self.cluster_roles.get(name).map(|role| role.rules()),
+            },
             other => {
                 return Err(RoleError::Kind {
                     kind: other.to_owned(),
                 });
             }
         };
-        found.map(Vec::as_slice).ok_or_else(|| RoleError::NotFound {
+        found.ok_or_else(|| RoleError::NotFound {
             kind: role.kind.clone(),
             name: role.name.clone(),
         })
@@ -134,14 +230,29 @@ impl Policy {
         user: &'a UserInfo,
         namespace: &str,
     ) -> impl Iterator<Item = Result<Grant<'a>, RoleError>> {
-        let local = self.bindings.get(namespace).map(Vec::as_slice);
-        self.cluster_bindings
+        let account = split_service_account(&user.username).map(|(_, name)| name);
+        let names = user
+            .groups
             .iter()
-            .chain(local.unwrap_or_default())
+            .chain([&user.username])
+            .map(String::as_str);
+        let candidates = names
+            .chain(account)
+            .filter_map(|name| self.by_subject.get(name));
+        let candidates: BTreeSet<_> = candidates.flatten().collect();
+        let local = self
+            .bindings
+            .get(namespace)
+            .into_iter()
+            .flat_map(BTreeMap::values);
+        candidates
+            .into_iter()
+            .filter_map(|name| self.cluster_bindings.get(name))
+            .chain(local)
             .filter_map(move |binding| {
                 let subject = binding.subjects.iter().find(|s| is(user, s, binding))?;
                 Some(
-                    self.rules_of(&binding.role, &binding.namespace)
+                    self.rules_of(&binding.role, &binding.metadata.namespace)
                         .map(|rules| Grant {
                             binding,
                             subject,
@@ -217,7 +328,7 @@ fn is(user: &UserInfo, subject: &Subject, binding: &Binding) -> bool {
 /// A service account subject without a namespace defaults to that of the binding.
 fn account_namespace<'a>(subject: &'a Subject, binding: &'a Binding) -> &'a str {
     match subject.namespace.as_deref() {
-        None | Some("") => &binding.namespace,
+        None | Some("") => &binding.metadata.namespace,
         Some(namespace) => namespace,
     }
 }
@@ -225,8 +336,9 @@ fn account_namespace<'a>(subject: &'a Subject, binding: &'a Binding) -> &'a str 
 impl fmt::Display for Grant<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Binding {
-            name,
-            namespace,
+            metadata: Metadata {
+                name, namespace, ..
+            },
             role,
             ..
         } = self.binding;
@@ -250,57 +362,20 @@ impl fmt::Display for Grant<'_> {
     }
 }
 
-/// Returns the rules of each cluster role, after aggregation.
-///
-/// In Kubernetes a controller writes the aggregated rules into the role. Here they take effect
-/// immediately and the stored role is unchanged.
-fn aggregated(roles: &[ClusterRole]) -> HashMap<String, Vec<PolicyRule>> {
-    roles
-        .iter()
-        .map(|role| {
-            let mut gathered = Vec::new();
-            gather(role, roles, &mut HashSet::new(), &mut gathered);
-            (name(role).to_owned(), gathered)
-        })
-        .collect()
-}
-
-fn name(role: &ClusterRole) -> &str {
-    role.metadata.name.as_deref().unwrap_or_default()
-}
-
-fn gather<'a>(
-    role: &'a ClusterRole,
-    all: &'a [ClusterRole],
-    seen: &mut HashSet<&'a str>,
-    rules: &mut Vec<PolicyRule>,
-) {
-    if !seen.insert(name(role)) {
-        return;
+impl Role {
+    fn rules(&self) -> &[PolicyRule] {
+        self.rules.as_deref().unwrap_or_default()
     }
-    let selectors = role
-        .aggregation_rule
-        .as_ref()
-        .and_then(|a| a.cluster_role_selectors.as_deref());
-    let Some(selectors) = selectors else {
-        for rule in role.rules.iter().flatten() {
-            if !rules.contains(rule) {
-                rules.push(rule.clone());
-            }
-        }
-        return;
-    };
-    for selector in selectors {
-        let text = selector_text(&json!(selector));
-        let Ok(selector) = Selector::parse(&text) else {
-            continue;
-        };
-        for other in all {
-            let labels = other.metadata.labels.clone().unwrap_or_default();
-            if selector.matches(&labels) {
-                gather(other, all, seen, rules);
-            }
-        }
+
+    /// Returns the valid selectors of an aggregating role.
+    fn selectors(&self) -> Option<Vec<Selector>> {
+        let selectors = self
+            .aggregation_rule
+            .as_ref()?
+            .cluster_role_selectors
+            .as_ref()?;
+        let parse = |selector| Selector::parse(&selector_text(&json!(selector))).ok();
+        Some(selectors.iter().filter_map(parse).collect())
     }
 }
 
@@ -330,7 +405,7 @@ mod tests {
         let selects =
             |label: &str| json!({"clusterRoleSelectors": [{"matchLabels": {label: "true"}}]});
         let role_ref = |kind: &str, name: &str| json!({"apiGroup": "rbac.authorization.k8s.io", "kind": kind, "name": name});
-        Policy::new(
+        policy_of([
             &stored(
                 "ClusterRole",
                 json!([
@@ -365,7 +440,32 @@ mod tests {
                         "subjects": [{"kind": "User", "name": "u"}]},
                 ]),
             ),
-        )
+        ])
+    }
+
+    fn policy_of(objects: [&[Arc<Stored>]; 4]) -> Policy {
+        let mut policy = Policy::default();
+        let resources = [CLUSTER_ROLES, ROLES, CLUSTER_BINDINGS, BINDINGS];
+        for (resource, objects) in resources.into_iter().zip(objects) {
+            for object in objects {
+                policy.set(resource, &object.key, Some(object));
+            }
+        }
+        policy.aggregate();
+        policy
+    }
+
+    #[test]
+    fn removals_end_their_grants() {
+        let root = UserInfo::new("root");
+        let rules = |policy: &Policy| policy.rules_for(&root, "").0.len();
+        let mut policy = policy();
+        assert_eq!(rules(&policy), 2);
+        policy.set(CLUSTER_ROLES, &ObjectKey::new("", "writer"), None);
+        policy.aggregate();
+        assert_eq!(rules(&policy), 1);
+        policy.set(CLUSTER_BINDINGS, &ObjectKey::new("", "admins"), None);
+        assert_eq!((rules(&policy), policy.by_subject.get("root")), (0, None));
     }
 
     fn decide(user: &UserInfo, verb: &str, namespace: &str) -> (bool, String) {

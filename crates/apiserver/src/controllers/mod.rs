@@ -1,9 +1,11 @@
-//! The controllers that finish deletions: garbage collection and namespace termination.
+//! The controllers that finish deletions: garbage collection and namespace termination. The
+//! [`signer`] runs beside them.
 //!
 //! They read the store directly, so they need no watches or caches and cost nothing while idle.
 
 mod garbage;
 mod namespace;
+pub(crate) mod signer;
 
 use std::collections::HashMap;
 use std::sync::Arc;

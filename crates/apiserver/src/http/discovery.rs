@@ -105,7 +105,13 @@ fn subresources(def: &ResourceDef, version: &VersionDef) -> Vec<(&'static str, V
         .builtin
         .iter()
         .flat_map(|b| b.other_subresources())
-        .map(|(name, _)| (*name, own(&def.kind)))
+        .map(|(name, _)| match *name {
+            "token" => (
+                *name,
+                json!({"group": "authentication.k8s.io", "version": "v1", "kind": "TokenRequest"}),
+            ),
+            _ => (*name, own(&def.kind)),
+        })
         .collect();
     if version.scale.is_some() {
         found.push((

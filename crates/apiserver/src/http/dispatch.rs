@@ -13,7 +13,7 @@ use crate::resources::strategy::Part;
 use crate::verbs::call::{Answer, Call, NEEDS_THREAD};
 use crate::verbs::policies::{POLICIES, Policies};
 use crate::verbs::table::Table;
-use crate::verbs::{delete, field_manager, patch, read, scale, watch, write};
+use crate::verbs::{delete, field_manager, patch, read, scale, token_request, watch, write};
 use crate::wire::body::ApiBody;
 use crate::wire::encoding::Encoding;
 use crate::wire::negotiate::Form;
@@ -107,7 +107,10 @@ impl Verb {
             }
             Some(_) => return Err(ApiError::no_such_path()),
         }
-        let on_subresource = matches!(verb, Self::Get | Self::Update | Self::Patch);
+        let on_subresource = match subresource.as_deref() {
+            Some("token") => verb == Self::Create,
+            _ => matches!(verb, Self::Get | Self::Update | Self::Patch),
+        };
         if subresource.is_some() && !on_subresource {
             return Err(not_allowed());
         }
@@ -189,6 +192,7 @@ async fn dispatch(verb: Verb, call: Arc<Call>) -> ApiResult<Response<ApiBody>> {
         Verb::Get => read::get(&call)?,
         Verb::List => Box::pin(read::list(&call)).await?,
         Verb::Watch => watch::watch(call.clone())?,
+        Verb::Create if call.subresource() == Some("token") => token_request::create(&call)?,
         Verb::Create => Box::pin(write::create(&call)).await?,
         Verb::Update => Box::pin(write::update(&call, part)).await?,
         Verb::Patch => Box::pin(patch::patch(&call, part)).await?,

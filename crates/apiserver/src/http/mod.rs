@@ -1,5 +1,6 @@
 //! Routes HTTP requests to verbs and non-resource endpoints, and encodes the responses.
 
+pub(crate) mod audit;
 mod discovery;
 mod dispatch;
 mod non_resource;

@@ -1,6 +1,7 @@
 //! The server as a tower service: parses, authorizes and routes each request.
 
 use std::convert::Infallible;
+use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -12,14 +13,16 @@ use http_body::Body;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use muster_watchdog::Task;
 
+use super::audit::{AuditLog, Record};
 use super::response::error_response;
 use super::{dispatch, non_resource};
+use crate::authz::attributes::Attributes;
 use crate::authz::{self, UserInfo};
 use crate::model::api_error::{ApiError, ApiResult};
 use crate::model::budget::{Budget, Lease};
 use crate::model::warnings::Warnings;
 use crate::resources::registry::{ResourceDef, Types, api_version};
-use crate::verbs::call::Call;
+use crate::verbs::call::{Call, Recheck};
 use crate::verbs::field_manager;
 use crate::verbs::state::ServerState;
 use crate::wire::body::ApiBody;
@@ -48,8 +51,24 @@ pub(crate) struct ApiService {
     pub(crate) counted: bool,
     /// The authenticated user.
     pub(crate) user: Arc<UserInfo>,
-    /// The client is in another process, so its requests have a memory budget and a timeout.
-    pub(crate) remote: bool,
+    /// Set if the client is in another process. Its requests have a memory budget and a timeout.
+    pub(crate) remote: Option<Remote>,
+}
+
+/// A client in another process.
+#[derive(Clone)]
+pub(crate) struct Remote {
+    pub(crate) address: IpAddr,
+    pub(crate) audit: Option<Arc<AuditLog>>,
+    /// Whether its certificate is still valid, if it has one.
+    pub(crate) is_valid: Option<Recheck>,
+}
+
+impl Remote {
+    /// Starts the audit event of a request, if it gets one.
+    pub(crate) fn record(&self, user: &UserInfo, request: &request::Parts) -> Option<Record> {
+        Record::begin(self.audit.as_ref()?, self.address, user, request)
+    }
 }
 
 impl<B> tower::Service<Request<B>> for ApiService
@@ -72,8 +91,10 @@ where
         Box::pin(Task::new("Request", name).watch(async move {
             let (parts, body) = request.into_parts();
             let warnings = Warnings::default();
-            let handling = service.handle(&parts, body, &warnings);
-            let handled = if service.remote {
+            let remote = service.remote.as_ref();
+            let mut record = remote.and_then(|remote| remote.record(&service.user, &parts));
+            let handling = service.handle(&parts, body, &warnings, record.as_mut());
+            let handled = if remote.is_some() {
                 tokio::time::timeout(REQUEST_TIMEOUT, handling).await
             } else {
                 Ok(handling.await)
@@ -88,6 +109,9 @@ where
                     error_response(&error, negotiate::encoding(&parts.headers))
                 });
             warnings.write_to(response.headers_mut());
+            if let Some(record) = record {
+                record.finish(&mut response);
+            }
             if let ApiBody::Whole(Some(bytes)) = response.body_mut() {
                 *bytes = service.budget().track(std::mem::take(bytes));
             }
@@ -98,11 +122,19 @@ where
 
 impl ApiService {
     fn budget(&self) -> &Arc<Budget> {
-        if self.remote {
+        if self.remote.is_some() {
             &self.server.remote_budget
         } else {
             &self.server.local_budget
         }
+    }
+
+    fn recheck(&self, remote: &Remote, user: Arc<UserInfo>, asked: Attributes) -> Recheck {
+        let (server, is_valid) = (self.server.clone(), remote.is_valid.clone());
+        Arc::new(move || {
+            is_valid.as_ref().is_none_or(|is_valid| is_valid())
+                && server.authorizer.decide(&user, &asked).allowed
+        })
     }
 
     async fn handle<B>(
@@ -110,6 +142,7 @@ impl ApiService {
         parts: &request::Parts,
         body: B,
         warnings: &Warnings,
+        mut record: Option<&mut Record>,
     ) -> ApiResult<Response<ApiBody>>
     where
         B: Body + Send + 'static,
@@ -122,8 +155,16 @@ impl ApiService {
         }
         let target = path::parse(parts.uri.path());
         let query = Query::parse(parts.uri.query());
-        let user =
-            authz::authorize_request(&server.authorizer, &self.user, parts, &target, &query)?;
+        let user = authz::authorize_request(&server.authorizer, &self.user, parts, &target, &query);
+        if let Some(record) = &mut record {
+            record.authorized(user.as_deref().ok());
+        }
+        let user = user?;
+        let is_watch = matches!(&target, Target::Resource(path) if path.is_watch(&query));
+        let still_allowed = self.remote.as_ref().filter(|_| is_watch).map(|remote| {
+            let asked = Attributes::of(&parts.method, parts.uri.path(), &target, &query);
+            self.recheck(remote, user.clone(), asked)
+        });
         let path = match target {
             Target::Resource(path) => path,
             other => {
@@ -147,15 +188,18 @@ impl ApiService {
             .filter(|d| d.namespaced || path.namespace.is_none())
             .cloned()
             .ok_or_else(|| no_such_resource(&types, &path.group))?;
-        let media = media(&parts.headers, &def, path.is_watch(&query))?;
+        let media = media(&parts.headers, &def, is_watch)?;
         // Parsed selectors are much larger than their text.
         let mut memory = self
             .budget()
             .reserve(REQUEST_BYTES + 100 * parts.uri.query().map_or(0, str::len))?;
-        if path.is_watch(&query) {
+        if is_watch {
             memory.grow(WATCH_BYTES)?;
         }
         let body = collect(body, &mut memory).await?;
+        if let Some(record) = record {
+            record.received(&body);
+        }
         let call = Call {
             server: server.clone(),
             def,
@@ -171,7 +215,8 @@ impl ApiService {
             body,
             user,
             counted: self.counted,
-            remote: self.remote,
+            still_allowed,
+            remote: self.remote.is_some(),
             on_worker: true.into(),
         };
         dispatch::run(&parts.method, call).await
@@ -266,7 +311,11 @@ mod tests {
         let began = tokio::time::Instant::now();
         let server = crate::ApiServer::builder().build().await.unwrap().inner;
         let mut service = ApiService {
-            remote: true,
+            remote: Some(Remote {
+                address: [127, 0, 0, 1].into(),
+                audit: None,
+                is_valid: None,
+            }),
             server,
             counted: false,
             user: Arc::new(UserInfo::admin()),

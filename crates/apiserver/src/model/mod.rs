@@ -6,7 +6,6 @@ pub(crate) mod field_error;
 pub(crate) mod go_types;
 pub(crate) mod object;
 pub(crate) mod path;
-pub(crate) mod quantity;
 pub(crate) mod selector;
 pub(crate) mod validation;
 pub(crate) mod warnings;

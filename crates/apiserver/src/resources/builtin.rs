@@ -81,6 +81,7 @@ impl Builtin {
         match self.kind {
             "Namespace" => &[("finalize", &["update"])],
             "CertificateSigningRequest" => &[("approval", WRITABLE)],
+            "ServiceAccount" => &[("token", &["create"])],
             "Pod" => &[
                 ("attach", STREAM),
                 ("ephemeralcontainers", WRITABLE),

@@ -81,7 +81,7 @@ pub enum BuildError {
 #[must_use]
 pub struct ApiServerBuilder {
     storage: Storage,
-    admission: Option<Arc<dyn Admission>>,
+    admission: Vec<Arc<dyn Admission>>,
     authorization: Authorization,
     anonymous: bool,
     crds: Vec<CustomResourceDefinition>,
@@ -98,9 +98,9 @@ impl ApiServerBuilder {
         self
     }
 
-    /// Sets the admission hook.
+    /// Adds an admission hook. Hooks run in this order until one denies.
     pub fn admission(mut self, admission: Arc<dyn Admission>) -> Self {
-        self.admission = Some(admission);
+        self.admission.push(admission);
         self
     }
 
@@ -265,7 +265,7 @@ impl ApiServer {
     pub fn builder() -> ApiServerBuilder {
         ApiServerBuilder {
             storage: Storage::Memory,
-            admission: None,
+            admission: Vec::new(),
             authorization: Authorization::default(),
             anonymous: true,
             crds: Vec::new(),
@@ -326,7 +326,7 @@ impl ApiServer {
         kube::Client::new(
             ApiService {
                 server: self.inner.clone(),
-                remote: false,
+                remote: None,
                 counted,
                 user: Arc::new(user),
             },

@@ -1,18 +1,18 @@
-//! Serves the API over HTTPS with bearer token authentication.
+//! Serves the API over HTTPS to clients with a certificate or a bearer token.
 
 use std::collections::{BTreeMap, HashMap};
 use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use http::header::{AUTHORIZATION, HOST};
-use http::{HeaderMap, Request, Response, StatusCode, Version};
+use http::header::HOST;
+use http::{Request, Response, StatusCode, Version};
 use hyper::body::Incoming;
 use kube::config::Kubeconfig;
 use muster_net::http::{ConnectionLimits, Connections, Visitor};
@@ -25,11 +25,16 @@ use tokio_util::sync::CancellationToken;
 use tower::Service;
 
 use super::api_server::ApiServer;
-use super::tls::{Identity, IdentityError};
+use super::credentials::{ClientCertificate, Credentials, Revocation};
+use crate::authn::Authenticator;
+use crate::authn::identity::{Identity, IdentityError};
+use crate::authn::oidc::Oidc;
+use crate::authn::static_tokens::Tokens;
 use crate::authz::UserInfo;
-use crate::authz::tokens::Tokens;
+use crate::controllers::signer::Signer;
+use crate::http::audit::AuditLog;
 use crate::http::response::{error_response, text_response};
-use crate::http::service::ApiService;
+use crate::http::service::{ApiService, Remote};
 use crate::model::api_error::ApiError;
 use crate::wire::body::ApiBody;
 use crate::wire::negotiate;
@@ -45,7 +50,39 @@ pub struct ServeOptions {
     pub tokens: BTreeMap<String, UserInfo>,
     /// Limits on connections.
     pub limits: ConnectionLimits,
+    /// Further DNS names and IP addresses for the server's certificate.
+    pub names: Vec<String>,
+    /// If set, approved requests for the signer `kubernetes.io/kube-apiserver-client` get a
+    /// certificate that is valid for at most this long. Old requests and expired bootstrap tokens
+    /// are then removed, too.
+    pub certificate_lifetime: Option<Duration>,
+    /// Rejects client certificates before they expire.
+    pub revocation: Option<Revocation>,
+    /// A provider whose ID tokens are accepted.
+    pub oidc: Option<Oidc>,
+    /// Records the requests to this listener.
+    pub audit: Option<AuditLog>,
 }
+
+impl Default for ServeOptions {
+    /// A free port on the loopback address, with a new identity.
+    fn default() -> Self {
+        Self {
+            listen: ([127, 0, 0, 1], 0).into(),
+            dir: None,
+            tokens: BTreeMap::new(),
+            limits: ConnectionLimits::default(),
+            names: Vec::new(),
+            certificate_lifetime: None,
+            revocation: None,
+            oidc: None,
+            audit: None,
+        }
+    }
+}
+
+/// The names under which pods reach their API server.
+const IN_CLUSTER_NAMES: [&str; 3] = ["kubernetes", "kubernetes.default", "kubernetes.default.svc"];
 
 /// The HTTPS listener failed to start.
 #[derive(Debug, thiserror::Error)]
@@ -67,8 +104,7 @@ pub enum ServeError {
 #[derive(Debug)]
 pub struct Serving {
     addr: SocketAddr,
-    ca_pem: String,
-    token: String,
+    identity: Arc<Identity>,
     stop: CancellationToken,
     connections: Connections,
     task: JoinHandle<()>,
@@ -87,7 +123,12 @@ impl Serving {
 
     /// Returns the administrator's bearer token.
     pub fn token(&self) -> &str {
-        &self.token
+        &self.identity.token
+    }
+
+    /// Returns the trusted CAs as PEM.
+    pub fn ca_bundle(&self) -> String {
+        self.identity.ca_bundle()
     }
 
     /// Returns a kubeconfig with the address, CA and token.
@@ -104,9 +145,9 @@ impl Serving {
             "apiVersion": "v1", "kind": "Config", "current-context": "muster",
             "clusters": [{"name": "muster", "cluster": {
                 "server": format!("https://{address}"),
-                "certificate-authority-data": STANDARD.encode(&self.ca_pem),
+                "certificate-authority-data": STANDARD.encode(self.ca_bundle()),
             }}],
-            "users": [{"name": "admin", "user": {"token": self.token}}],
+            "users": [{"name": "admin", "user": {"token": self.token()}}],
             "contexts": [{"name": "muster", "context": {
                 "cluster": "muster", "user": "admin", "namespace": "default",
             }}],
@@ -123,7 +164,10 @@ impl Serving {
 }
 
 impl ApiServer {
-    /// Serves HTTPS with a certificate of the server's own CA; every request needs the token.
+    /// Serves HTTPS with a certificate of the server's own CA.
+    ///
+    /// A client authenticates with a certificate of that CA, or with a token: the administrator's, a
+    /// bootstrap token, that of a service account, or one from `options`.
     ///
     /// # Errors
     ///
@@ -137,21 +181,19 @@ impl ApiServer {
     /// use muster_apiserver::{ApiServer, ServeOptions};
     ///
     /// let server = ApiServer::builder().build().await?;
-    /// let options = ServeOptions {
-    ///     listen: "127.0.0.1:0".parse()?,
-    ///     dir: None,
-    ///     tokens: Default::default(),
-    ///     limits: Default::default(),
-    /// };
-    /// let serving = server.serve(options).await?;
+    /// let serving = server.serve(ServeOptions::default()).await?;
     /// assert_eq!(serving.kubeconfig().clusters.len(), 1);
     /// serving.stop().await;
     /// # Ok(())
     /// # }
     /// ```
     pub async fn serve(&self, options: ServeOptions) -> Result<Serving, ServeError> {
-        let identity = Identity::load(options.dir.as_deref())?;
-        let config = identity.server_config(options.listen.ip())?;
+        let identity = Arc::new(Identity::load(options.dir.as_deref())?);
+        let mut names = options.names;
+        names.extend(IN_CLUSTER_NAMES.map(str::to_owned));
+        names.push(options.listen.ip().to_string());
+        let mut config = identity.server_config(&names)?;
+        config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         let listen_error = |source| ServeError::Listen {
             listen: options.listen,
             source,
@@ -161,15 +203,29 @@ impl ApiServer {
             .map_err(listen_error)?;
         let addr = listener.local_addr().map_err(listen_error)?;
         let stop = self.inner.stopping.child_token();
-        let users = Users::new(&identity.token, options.tokens, self.anonymous);
-        self.inner
-            .tokens
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .push(Arc::downgrade(&users.tokens));
+        if let Some(lifetime) = options.certificate_lifetime {
+            let (server, identity) = (self.inner.clone(), identity.clone());
+            let signer = Signer {
+                server,
+                identity,
+                lifetime,
+            };
+            tokio::spawn(stop.clone().run_until_cancelled_owned(signer.run()));
+        }
+        let authenticator = Arc::new(Authenticator {
+            tokens: Tokens::new(&identity.token, options.tokens),
+            identity: identity.clone(),
+            oidc: options.oidc,
+        });
+        self.inner.add_authenticator(&authenticator);
         let shared = Arc::new(Shared {
             server: self.clone(),
-            users,
+            credentials: Credentials {
+                authenticator,
+                revocation: options.revocation,
+                anonymous: self.anonymous.then(|| Arc::new(UserInfo::anonymous())),
+            },
+            audit: options.audit.map(Arc::new),
             auth_failures: AuthFailures::default(),
         });
         let connections = Connections::new(options.limits);
@@ -178,6 +234,7 @@ impl ApiServer {
             shared: shared.clone(),
             peer,
             visitor,
+            certificate: Arc::default(),
         };
         let serving = connections
             .clone()
@@ -185,8 +242,7 @@ impl ApiServer {
         let task = tokio::spawn(serving);
         Ok(Serving {
             addr,
-            ca_pem: identity.ca_pem,
-            token: identity.token,
+            identity,
             stop,
             connections,
             task,
@@ -235,7 +291,8 @@ impl AuthFailures {
 /// State shared by all connections.
 struct Shared {
     server: ApiServer,
-    users: Users,
+    credentials: Credentials,
+    audit: Option<Arc<AuditLog>>,
     auth_failures: AuthFailures,
 }
 
@@ -245,6 +302,39 @@ struct ConnectionService {
     shared: Arc<Shared>,
     peer: SocketAddr,
     visitor: Visitor,
+    /// Parsed at the first request.
+    certificate: Arc<OnceLock<Option<Arc<ClientCertificate>>>>,
+}
+
+impl ConnectionService {
+    fn valid_certificate(&self) -> Option<Arc<ClientCertificate>> {
+        let read = || {
+            self.shared
+                .credentials
+                .read_certificate(self.visitor.certificate()?)
+        };
+        let certificate = self.certificate.get_or_init(|| read().map(Arc::new));
+        certificate
+            .clone()
+            .filter(|certificate| certificate.is_valid())
+    }
+
+    fn refuse(&self, remote: &Remote, request: Request<Incoming>) -> Response<ApiBody> {
+        self.visitor.count_unauthorized();
+        if let Some(count) = self.shared.auth_failures.record(self.peer.ip()) {
+            let peer = self.peer;
+            tracing::warn!(%peer, count, "refused requests without a valid token or certificate");
+        }
+        let (parts, _) = request.into_parts();
+        let mut refused = error_response(
+            &ApiError::unauthorized(),
+            negotiate::encoding(&parts.headers),
+        );
+        if let Some(record) = remote.record(&UserInfo::default(), &parts) {
+            record.finish(&mut refused);
+        }
+        refused
+    }
 }
 
 impl Service<Request<Incoming>> for ConnectionService {
@@ -264,64 +354,38 @@ impl Service<Request<Incoming>> for ConnectionService {
             );
             return Box::pin(std::future::ready(Ok(refused)));
         }
-        let Some(user) = self.shared.users.of(request.headers()) else {
-            self.visitor.count_unauthorized();
-            if let Some(count) = self.shared.auth_failures.record(self.peer.ip()) {
-                let peer = self.peer;
-                tracing::warn!(%peer, count, "refused requests without a valid token");
-            }
-            let refused = error_response(
-                &ApiError::unauthorized(),
-                negotiate::encoding(request.headers()),
-            );
-            return Box::pin(std::future::ready(Ok(refused)));
+        let Shared {
+            server,
+            credentials,
+            audit,
+            ..
+        } = &*self.shared;
+        let mut remote = Remote {
+            address: self.peer.ip(),
+            audit: audit.clone(),
+            is_valid: None,
         };
-        if request.headers().contains_key(AUTHORIZATION) {
+        let user = if let Some(certificate) = self.valid_certificate() {
+            let user = certificate.user.clone();
+            remote.is_valid = Some(Arc::new(move || certificate.is_valid()));
+            Some(user)
+        } else {
+            let has_certificate = self.visitor.certificate().is_some();
+            credentials.user(&server.inner.store, request.headers(), has_certificate)
+        };
+        let Some(user) = user else {
+            return Box::pin(std::future::ready(Ok(self.refuse(&remote, request))));
+        };
+        if credentials.anonymous.as_ref() != Some(&user) {
             self.visitor.mark_authenticated();
         }
         let mut service = ApiService {
-            server: self.shared.server.inner.clone(),
-            remote: true,
+            server: server.inner.clone(),
+            remote: Some(remote),
             counted: true,
             user,
         };
         service.call(request)
-    }
-}
-
-/// Maps tokens to users.
-struct Users {
-    tokens: Arc<Tokens>,
-    /// The user for requests without a token, if those are accepted.
-    anonymous: Option<Arc<UserInfo>>,
-}
-
-impl Users {
-    fn new(admin: &str, tokens: BTreeMap<String, UserInfo>, anonymous: bool) -> Self {
-        let listed = tokens
-            .into_iter()
-            .map(|(token, user)| (token, Arc::new(user.authenticated())));
-        let admin = (admin.to_owned(), Arc::new(UserInfo::admin()));
-        let anonymous = anonymous.then(|| Arc::new(UserInfo::anonymous()));
-        Self {
-            tokens: Arc::new(Tokens(std::iter::once(admin).chain(listed).collect())),
-            anonymous,
-        }
-    }
-
-    /// Authenticates a request. Returns `None` if the token is unknown, or required and missing.
-    fn of(&self, headers: &HeaderMap) -> Option<Arc<UserInfo>> {
-        let token = headers
-            .get(AUTHORIZATION)
-            .and_then(|v| v.to_str().ok())
-            .and_then(|v| v.split_once(' '))
-            .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"))
-            .map(|(_, token)| token.trim())
-            .filter(|token| !token.is_empty());
-        let Some(token) = token else {
-            return self.anonymous.clone();
-        };
-        self.tokens.user(token)
     }
 }
 

@@ -144,6 +144,17 @@ impl Store {
         (state.select(resource, scope), state.revision)
     }
 
+    /// Returns a resource's events after a revision, and the current revision.
+    pub(crate) fn events_since(
+        &self,
+        resource: &str,
+        revision: u64,
+    ) -> Result<(Vec<Arc<Event>>, u64), TooOld> {
+        let (resource, mut state) = (resource.into(), self.cache.lock());
+        let events = events_after(&mut state, &resource, &Scope::All, revision)?;
+        Ok((events.cloned().collect(), state.revision))
+    }
+
     /// Returns the objects in scope at an earlier revision, if the history covers it.
     pub(crate) fn list_at(
         &self,

@@ -1,5 +1,7 @@
 //! Access and token reviews, which are evaluated but never stored.
 
+use std::sync::Arc;
+
 use http::StatusCode;
 use k8s_openapi::api::authorization::v1::{SelfSubjectRulesReviewSpec, SubjectAccessReviewSpec};
 use k8s_openapi::api::rbac::v1::PolicyRule;
@@ -8,11 +10,15 @@ use serde_json::{Value, json};
 
 use super::call::{Answer, Call};
 use super::decode;
+use crate::authn::service_account::ISSUER;
 use crate::authz::policy::joined;
 use crate::authz::{Authorization, Authorize};
 use crate::model::api_error::{ApiError, ApiResult, Subject};
 use crate::model::field_error::FieldError;
-use crate::model::object;
+use crate::model::object::{self, Json};
+
+/// Each audience of a token review costs a signature check. Further ones are ignored.
+const MAX_AUDIENCES: usize = 16;
 
 /// Returns the review with its status filled in.
 pub(crate) fn answer(call: &Call, mut review: Value) -> ApiResult<Answer> {
@@ -21,7 +27,7 @@ pub(crate) fn answer(call: &Call, mut review: Value) -> ApiResult<Answer> {
             object::set_meta(&mut review, "creationTimestamp", json!(object::now()));
             review["status"] = json!({"userInfo": &*call.user});
         }
-        "TokenReview" => review["status"] = authenticate(call, review["spec"]["token"].as_str())?,
+        "TokenReview" => review["status"] = authenticate(call, &review["spec"])?,
         "SelfSubjectRulesReview" => {
             review["status"] = rules(call, &spec(call, &review)?)?;
             // kube-apiserver does not echo the spec.
@@ -45,24 +51,27 @@ pub(crate) fn answer(call: &Call, mut review: Value) -> ApiResult<Answer> {
     Ok(Answer::Value(StatusCode::CREATED, review))
 }
 
-fn authenticate(call: &Call, token: Option<&str>) -> ApiResult<Value> {
-    let token = token.ok_or_else(|| {
+fn authenticate(call: &Call, spec: &Value) -> ApiResult<Value> {
+    let token = spec["token"].as_str().ok_or_else(|| {
         ApiError::bad_request("token is required for TokenReview in authentication")
     })?;
-    let listeners = call
-        .server
-        .tokens
-        .lock()
-        .unwrap_or_else(std::sync::PoisonError::into_inner);
-    Ok(
-        match listeners
-            .iter()
-            .find_map(|tokens| tokens.upgrade()?.user(token))
-        {
-            Some(user) => json!({"authenticated": true, "user": user}),
-            None => json!({"user": {}, "error": "invalid bearer token"}),
-        },
-    )
+    let (store, own) = (&call.server.store, [json!(ISSUER)]);
+    let audiences = match spec["audiences"].items() {
+        [] => &own,
+        asked => &asked[..asked.len().min(MAX_AUDIENCES)],
+    };
+    for listener in call.server.authenticators() {
+        for audience in audiences.iter().map(Json::text) {
+            let user = match audience {
+                ISSUER => listener.user(store, token),
+                other => listener.service_account(store, token, other).map(Arc::new),
+            };
+            if let Some(user) = user {
+                return Ok(json!({"authenticated": true, "user": user, "audiences": [audience]}));
+            }
+        }
+    }
+    Ok(json!({"user": {}, "error": "invalid bearer token"}))
 }
 
 fn set_namespace(call: &Call, review: &mut Value) -> ApiResult<()> {

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::state::ServerState;
 use crate::authz::UserInfo;
-use crate::authz::admission::{AdmissionRequest, Operation};
+use crate::authz::admission::{AdmissionRequest, Forbidden, Operation};
 use crate::model::api_error::{ApiError, ApiResult, Subject};
 use crate::model::budget::{Budget, Lease};
 use crate::model::field_error::FieldError;
@@ -29,6 +29,9 @@ const COPIES: usize = 3;
 
 /// The reason of the error of [`Call::require_thread`]. Clients never see it.
 pub(crate) const NEEDS_THREAD: &str = "NeedsThread";
+
+/// A check that is repeated while a request runs.
+pub(crate) type Recheck = Arc<dyn Fn() -> bool + Send + Sync>;
 
 /// A parsed and authorized resource request.
 pub(crate) struct Call {
@@ -51,6 +54,8 @@ pub(crate) struct Call {
     pub(crate) manager: String,
     /// The requesting user, after impersonation.
     pub(crate) user: Arc<UserInfo>,
+    /// For a watch whose access can end while it runs: whether the user still has it.
+    pub(crate) still_allowed: Option<Recheck>,
     /// The request appears in the statistics.
     pub(crate) counted: bool,
     /// The client is in another process.
@@ -109,6 +114,7 @@ impl Call {
             body: Bytes::new(),
             manager: String::new(),
             user: Arc::new(UserInfo::server()),
+            still_allowed: None,
             counted: false,
             remote: false,
             on_worker: false.into(),
@@ -264,7 +270,7 @@ impl Call {
             .ok_or_else(|| ApiError::not_found(&self.subject(self.name())))
     }
 
-    /// Evaluates the admission policies, then calls the admission hook.
+    /// Evaluates the admission policies, then calls the admission hooks.
     pub(crate) fn admit(
         &self,
         operation: Operation,
@@ -293,14 +299,18 @@ impl Call {
             self.dry_run(),
             &self.warnings,
         )?;
-        let Some(admission) = &server.admission else {
-            return Ok(());
-        };
-        admission.admit(&request).map_err(|why| {
-            ApiError::bad_request(format!(
-                "admission webhook {:?} denied the request: {why}",
-                admission.name()
-            ))
+        server.admission.iter().try_for_each(|hook| {
+            hook.admit(&request).map_err(|why| {
+                let message = format!(
+                    "admission webhook {:?} denied the request: {why}",
+                    hook.name()
+                );
+                if why.is::<Forbidden>() {
+                    ApiError::forbidden(&self.subject(name), &message)
+                } else {
+                    ApiError::bad_request(message)
+                }
+            })
         })
     }
 

@@ -5,6 +5,7 @@ use serde_json::Value;
 use super::call::Call;
 use crate::model::api_error::{ApiError, ApiResult, Subject};
 use crate::model::field_error::FieldError;
+use crate::model::go_types::Struct;
 use crate::model::object::{self, Json};
 use crate::model::validation;
 use crate::resources::strategy;
@@ -47,6 +48,11 @@ pub(super) type Parsed = (Value, Vec<String>);
 
 /// Parses the body according to its content type.
 pub(super) fn body(call: &Call) -> ApiResult<Parsed> {
+    body_of_type(call, call.version().go_type())
+}
+
+/// Like [`body`], for a subresource with a type of its own.
+pub(super) fn body_of_type(call: &Call, go_type: Option<&'static Struct>) -> ApiResult<Parsed> {
     let is_builtin = call.def.builtin.is_some();
     let unrecognized = |why: &dyn std::fmt::Display| {
         let start = &call.body[..call.body.len().min(30)];
@@ -68,8 +74,7 @@ pub(super) fn body(call: &Call) -> ApiResult<Parsed> {
         Some(Encoding::Yaml) => yaml_body(call, |e| unrecognized(&e)),
         Some(Encoding::Protobuf) if is_builtin => {
             let decoder = call.budget.reserve(PROTOBUF_EXPANSION * call.body.len())?;
-            let text = protobuf::to_json(&call.body, call.version().go_type())
-                .map_err(|e| unrecognized(&e))?;
+            let text = protobuf::to_json(&call.body, go_type).map_err(|e| unrecognized(&e))?;
             drop(decoder);
             parse_json(&text)
         }

@@ -36,10 +36,13 @@ fn needs_whole_object(call: &Call, stored: &Stored) -> bool {
     // These respond with the decoded object.
     let responds_with_tree =
         call.dry_run() || stored.deleting || call.media.encoding != Encoding::Json;
-    let hook = call.server.admission.as_ref();
     responds_with_tree
         || call.def.builtin.is_some()
         || !call.def.selectable.is_empty()
-        || hook.is_some_and(|hook| hook.needs_unchanged_fields())
+        || call
+            .server
+            .admission
+            .iter()
+            .any(|hook| hook.needs_unchanged_fields())
         || Policies::in_use(&call.server.store)
 }

@@ -1,6 +1,6 @@
 //! The state that all requests to one server share.
 
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
@@ -9,8 +9,8 @@ use super::blocking_pool::BlockingPool;
 use super::pages::Pages;
 use super::policies::Policies;
 use super::stats::Meter;
+use crate::authn::Authenticator;
 use crate::authz::admission::Admission;
-use crate::authz::tokens::Tokens;
 use crate::authz::{Authorization, Authorizer};
 use crate::model::budget::Budget;
 use crate::model::object;
@@ -29,11 +29,11 @@ pub(crate) struct WatchQueues {
 pub(crate) struct ServerState {
     pub(crate) store: Arc<Store>,
     pub(crate) registry: Registry,
-    pub(crate) admission: Option<Arc<dyn Admission>>,
+    pub(crate) admission: Vec<Arc<dyn Admission>>,
     pub(crate) authorizer: Authorizer,
     pub(crate) policies: Policies,
-    /// The tokens of each listener.
-    pub(crate) tokens: Mutex<Vec<Weak<Tokens>>>,
+    /// One for each listener.
+    authenticators: Mutex<Vec<Weak<Authenticator>>>,
     /// The memory of requests over HTTPS.
     pub(crate) remote_budget: Arc<Budget>,
     /// The memory of requests in process. It has no limit, so remote clients cannot starve them.
@@ -55,7 +55,7 @@ impl ServerState {
     pub(crate) fn new(
         store: Store,
         registry: Registry,
-        admission: Option<Arc<dyn Admission>>,
+        admission: Vec<Arc<dyn Admission>>,
         authorization: Authorization,
         request_bytes: usize,
         watch_queues: WatchQueues,
@@ -67,7 +67,7 @@ impl ServerState {
             registry,
             admission,
             policies: Policies::default(),
-            tokens: Mutex::default(),
+            authenticators: Mutex::default(),
             remote_budget: Budget::new(request_bytes),
             local_budget: Budget::new(usize::MAX),
             watch_queues,
@@ -76,6 +76,23 @@ impl ServerState {
             blocking_pool: BlockingPool::default(),
             stopping: CancellationToken::new(),
         }
+    }
+
+    /// Makes a listener's tokens known to token reviews and requests, while it runs.
+    pub(crate) fn add_authenticator(&self, authenticator: &Arc<Authenticator>) {
+        let mut all = self
+            .authenticators
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        all.push(Arc::downgrade(authenticator));
+    }
+
+    pub(super) fn authenticators(&self) -> Vec<Arc<Authenticator>> {
+        let all = self
+            .authenticators
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        all.iter().filter_map(Weak::upgrade).collect()
     }
 
     /// Stores an object of a type. It is left in the storage version, with its new revision.

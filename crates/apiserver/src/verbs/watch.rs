@@ -191,6 +191,15 @@ impl Watch {
             }
             self.call.budget.available().await;
             let event = self.subscription.events.pop()?;
+            // Unlike in kube-apiserver, a watch ends with the access that began it.
+            if self
+                .call
+                .still_allowed
+                .as_ref()
+                .is_some_and(|allowed| !allowed())
+            {
+                return None;
+            }
             if let Some(frame) = self.event(&event) {
                 self.seen = event.revision();
                 return Some(frame);

@@ -9,7 +9,7 @@ use super::call::{Answer, Call};
 use super::decode::{self, FieldValidation};
 use super::graceful_deletion::is_finished;
 use super::state::draft;
-use super::{access_review, builtin_admission, crd_lifecycle, escalation, policies};
+use super::{access_review, builtin_admission, certificates, crd_lifecycle, escalation, policies};
 use crate::authz::admission::Operation;
 use crate::authz::attributes::{Attributes, ResourceAccess};
 use crate::model::api_error::{ApiError, ApiResult};
@@ -164,6 +164,7 @@ pub(super) async fn create_object(call: &Call, mut object: Value) -> ApiResult<W
     check_size(&new, None)?;
     validate(call, object, None)?;
     require_create(call)?;
+    certificates::admit(call, object, None)?;
     call.admit(Operation::Create, &name, object, None)?;
     let key = ObjectKey::new(call.namespace(), &name);
     if let Some(existing) = call.server.store.get(&call.def.key, &key) {
@@ -365,6 +366,7 @@ pub(super) async fn change_object(
         fit_update(&mut next, &previous)?;
     }
     validate(call, &next.object, Some((part, &previous)))?;
+    certificates::admit(call, &next.object, Some(old))?;
     call.admit(Operation::Update, name, &next.object, Some(old))?;
     if call.dry_run() {
         return Ok(Written::DryRun(next.object));

@@ -2,8 +2,8 @@
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -24,7 +24,7 @@ use super::activity::{Activity, RequestGuard};
 use super::eviction::LongestIdle;
 use super::limits::ConnectionLimits;
 use crate::accept::{AcceptError, AcceptLoop};
-use crate::handshake::{Handshake, HandshakeError, Stream};
+use crate::handshake::{Handshake, HandshakeError, Stream, peer_certificate};
 use crate::limiter::{Limiter, Slot};
 
 /// Pause after a failed accept (out of file descriptors), so that the loop does not spin.
@@ -72,9 +72,15 @@ fn count(counter: &AtomicU64) {
 pub struct Visitor {
     slot: Arc<Slot<LongestIdle>>,
     counters: Arc<Counters>,
+    certificate: Arc<OnceLock<Box<[u8]>>>,
 }
 
 impl Visitor {
+    /// Returns the client's verified certificate as DER, if it presented one.
+    pub fn certificate(&self) -> Option<&[u8]> {
+        self.certificate.get().map(AsRef::as_ref)
+    }
+
     /// Marks the connection as authenticated. It is then evicted last, and only while idle.
     pub fn mark_authenticated(&self) {
         self.slot.state().mark_authenticated();
@@ -163,6 +169,7 @@ impl Connections {
         Visitor {
             slot: Arc::new(slot),
             counters: Arc::clone(&self.counters),
+            certificate: Arc::default(),
         }
     }
 
@@ -224,6 +231,9 @@ impl Connections {
         B: Body<Data = Bytes> + Send + Unpin + 'static,
         B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
     {
+        if let Some(certificate) = peer_certificate(&stream) {
+            visitor.certificate.get_or_init(|| certificate[..].into());
+        }
         let slot = Arc::clone(&visitor.slot);
         let counted = service_fn(move |request: Request<Incoming>| {
             let (guard, mut service) = (visitor.begin(), service.clone());

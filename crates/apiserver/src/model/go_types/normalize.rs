@@ -4,13 +4,13 @@ use base64::alphabet;
 use base64::engine::general_purpose::{GeneralPurpose, PAD};
 use base64::{DecodeError, Engine};
 use jiff::Timestamp;
+use muster_apimachinery::quantity::{InvalidQuantity, Quantity};
 use serde_json::{Map, Value, json};
 
 use super::table::{Field, Shape, Struct, Type};
 use crate::model::field_error::MAX_ERRORS;
 use crate::model::object;
 use crate::model::path::Path;
-use crate::model::quantity::{InvalidQuantity, Quantity};
 use crate::model::validation::go_kind;
 
 const LENIENT_BASE64: GeneralPurpose = GeneralPurpose::new(

@@ -2,11 +2,11 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use muster_apimachinery::quantity::Quantity;
 use serde_json::{Value, json};
 
 use crate::model::go_types::{Shape, Struct, Type};
 use crate::model::object::{Json, is_zero};
-use crate::model::quantity::Quantity;
 use crate::resources::{conversion, crd};
 
 pub(super) const TEMPLATE_GENERATION: &str = "deprecated.daemonset.template.generation";

@@ -2,13 +2,13 @@
 
 use std::collections::HashSet;
 
+use muster_apimachinery::quantity::Quantity;
 use serde_json::Value;
 
 use crate::model::field_error::{FieldError, MAX_ERRORS};
 use crate::model::go_types::{Field, Shape, Struct, Type};
 use crate::model::object::{Json, is_zero};
 use crate::model::path::Path;
-use crate::model::quantity::Quantity;
 use crate::model::validation::NameRule;
 
 /// The fields that must not be empty. OpenAPI's `required` would also name some that may be.

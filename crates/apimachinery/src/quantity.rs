@@ -7,15 +7,18 @@ const DECIMAL: [&str; 10] = ["n", "u", "m", "", "k", "M", "G", "T", "P", "E"];
 const BINARY: [&str; 7] = ["", "Ki", "Mi", "Gi", "Ti", "Pi", "Ei"];
 const NANO: i32 = -9;
 
-/// The messages are apimachinery's.
+/// A text is not a quantity. The messages are apimachinery's.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum InvalidQuantity {
+pub enum InvalidQuantity {
+    /// It does not have the form of one.
     #[error(
         "quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'"
     )]
     Format,
+    /// Its number is too large.
     #[error("unable to parse numeric part of quantity")]
     Number,
+    /// Its suffix is unknown.
     #[error("unable to parse quantity's suffix")]
     Suffix,
 }
@@ -29,7 +32,7 @@ enum Notation {
 
 /// `digits` × 10^`exponent`. It displays in canonical form.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Quantity {
+pub struct Quantity {
     negative: bool,
     digits: u128,
     exponent: i32,
@@ -37,7 +40,12 @@ pub(crate) struct Quantity {
 }
 
 impl Quantity {
-    pub(crate) fn parse(text: &str) -> Result<Self, InvalidQuantity> {
+    /// Parses a quantity.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the text is not one.
+    pub fn parse(text: &str) -> Result<Self, InvalidQuantity> {
         fn split_digits(text: &str) -> (&str, &str) {
             text.split_at(text.bytes().take_while(u8::is_ascii_digit).count())
         }
@@ -82,7 +90,8 @@ impl Quantity {
     }
 
     /// Rounds away from zero to a multiple of 10^`exponent`.
-    pub(crate) fn round_up(mut self, exponent: i32) -> Self {
+    #[must_use]
+    pub fn round_up(mut self, exponent: i32) -> Self {
         if let Ok(places) = u32::try_from(exponent - self.exponent) {
             self.digits = self.digits.div_ceil(10_u128.saturating_pow(places));
             self.exponent = exponent;
@@ -94,8 +103,26 @@ impl Quantity {
         self
     }
 
+    /// Returns the sum in this quantity's notation, or `None` if one is negative or it overflows.
+    pub fn checked_add(self, other: Self) -> Option<Self> {
+        let exponent = self.exponent.min(other.exponent);
+        let digits = |it: Self| {
+            let factor = 10_u128.checked_pow(it.exponent.abs_diff(exponent))?;
+            it.digits.checked_mul(factor).filter(|_| !it.negative)
+        };
+        let digits = digits(self)?.checked_add(digits(other)?)?;
+        Some(
+            Self {
+                digits,
+                exponent,
+                ..self
+            }
+            .round_up(NANO),
+        )
+    }
+
     /// Returns the nearest floating-point number, for comparisons.
-    pub(crate) fn approximate(self) -> f64 {
+    pub fn approximate(self) -> f64 {
         let size: f64 = format!("{}e{}", self.digits, self.exponent)
             .parse()
             .unwrap_or_default();
@@ -137,6 +164,23 @@ impl fmt::Display for Quantity {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn sums_are_exact() {
+        let sum = |a, b| {
+            Quantity::parse(a)
+                .unwrap()
+                .checked_add(Quantity::parse(b).unwrap())
+        };
+        for (a, b, expected) in [
+            ("1500m", "500m", "2"),
+            ("1Gi", "512Mi", "1536Mi"),
+            ("0", "1k", "1k"),
+        ] {
+            assert_eq!(sum(a, b).unwrap().to_string(), expected);
+        }
+        assert!(sum("1e99", "1n").is_none() && sum("1", "-1").is_none());
+    }
 
     #[test]
     fn quantities_display_in_canonical_form() {
