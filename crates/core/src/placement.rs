@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use muster_api::LabelSelector;
 use muster_api::cluster::{ManagedClusterClaim, Taint, TaintEffect};
+use muster_api::constants::{MANAGED_CLUSTER_TAINT_UNAVAILABLE, MANAGED_CLUSTER_TAINT_UNREACHABLE};
 use muster_api::placement::{
     ClusterClaimSelector, ClusterPredicate, PlacementDecisionStatus, PlacementSpec, Toleration,
     TolerationOperator,
@@ -13,6 +14,13 @@ use muster_apimachinery::labels::{Selector, SelectorError};
 
 /// Label that assigns a cluster to a cluster set.
 pub const CLUSTER_SET_LABEL: &str = "cluster.open-cluster-management.io/clusterset";
+
+/// These keep a cluster from being newly selected, but do not remove it. Differs from upstream,
+/// where a minute without a network deletes a cluster's workloads once it is back.
+const OUTAGE_TAINTS: [&str; 2] = [
+    MANAGED_CLUSTER_TAINT_UNAVAILABLE,
+    MANAGED_CLUSTER_TAINT_UNREACHABLE,
+];
 
 /// Limit on predicate, cluster set and toleration checks per selection. It allows 100 requirements
 /// for each of 10,000 clusters, which takes a few tenths of a second.
@@ -124,6 +132,7 @@ pub fn select(
                 }
                 match taint.effect {
                     TaintEffect::NoSelectIfNew if selected => {}
+                    TaintEffect::NoSelect if selected && OUTAGE_TAINTS.contains(&&*taint.key) => {}
                     TaintEffect::PreferNoSelect => deprioritized = true,
                     _ => return None,
                 }
@@ -387,6 +396,20 @@ mod tests {
 
     fn with_selector(selector: &Value) -> Value {
         json!({ "predicates": [{ "requiredClusterSelector": selector }] })
+    }
+
+    #[test]
+    fn an_outage_keeps_a_cluster_out_of_new_decisions_only() {
+        for key in OUTAGE_TAINTS {
+            let mut all = clusters();
+            all.get_mut("c1").unwrap().taints =
+                serde_json::from_value(json!([{"key": key, "effect": "NoSelect"}])).unwrap();
+            assert_eq!(select_from(&all, json!({}), &[]).unwrap(), ["c2", "c3"]);
+            assert_eq!(
+                select_from(&all, json!({}), &["c1"]).unwrap(),
+                ["c1", "c2", "c3"]
+            );
+        }
     }
 
     #[test]

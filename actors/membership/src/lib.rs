@@ -1,0 +1,22 @@
+//! The actors through which clusters join a fleet. Their rules are in [`muster_registration`].
+//!
+//! ```text
+//!   Member (agent)                    hub API                    Registrar (hub)
+//!   ──────────────                    ───────                    ───────────────
+//!   bootstrap token ──► ManagedCluster, certificate request ──► namespace, rights, approval
+//!   certificate     ──► renewal request                     ──► approval
+//!   heartbeat       ──► Lease, ManagedCluster status        ──► Available=Unknown, taints
+//! ```
+//!
+//! Either side can be OCM's.
+
+mod member;
+mod objects;
+mod registrar;
+
+pub use member::{
+    Bootstrap, Connection, CredentialStore, Enrollment, EnrollmentError, Member, MemberDeps, Probe,
+    StoreError, probe,
+};
+pub use objects::{approve, create_if_absent, for_each};
+pub use registrar::{Registrar, RegistrarDeps};

@@ -1,0 +1,292 @@
+//! The agent's side of registration: three loops per cluster, which never wait for each other.
+//!
+//! ```text
+//! Enrollment ──Connection──► the hub client of the heartbeat and of the works
+//! Heartbeat ──ManagedCluster──► Reporter
+//! ```
+
+mod enrollment;
+mod heartbeat;
+mod probe;
+mod status;
+mod store;
+
+use std::fmt::{self, Display};
+use std::time::Duration;
+
+use actix::{
+    Actor, ActorContext, ActorFutureExt, Addr, AsyncContext, Context, Handler, MessageResult,
+    Supervised, WrapFuture,
+};
+use kube::Client;
+use muster_api::cluster::ManagedCluster;
+use muster_registration::liveness;
+use muster_runtime::supervision::{Health, Io, Registry, Snapshot, Stop, StreamHealth};
+use muster_workclient::api_text::text;
+use muster_workqueue::{Backoff, BackoffPolicy};
+use serde_json::json;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+use tracing::{debug, info, warn};
+
+pub use self::enrollment::{Bootstrap, Connection, Enrollment, EnrollmentError};
+use self::heartbeat::Heartbeat;
+pub use self::probe::{Probe, probe};
+use self::status::Reporter;
+pub use self::store::{CredentialStore, StoreError};
+
+/// The mailbox carries only queries.
+const MAILBOX_CAPACITY: usize = 16;
+/// An agent that returns is available again within the upper bound.
+const RETRY: BackoffPolicy =
+    BackoffPolicy::new(Duration::from_millis(100), Duration::from_secs(10));
+/// Keeps a signer with very short certificates from causing a tight loop.
+const MIN_REFRESH_INTERVAL: Duration = Duration::from_millis(500);
+/// How often a failing spoke is probed, as upstream.
+const PROBE_INTERVAL: Duration = Duration::from_secs(5);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Dependencies of a [`Member`].
+#[derive(Clone)]
+pub struct MemberDeps {
+    /// The name of the cluster.
+    pub cluster: String,
+    /// The hub's API.
+    pub hub: Client,
+    /// The spoke's API. `None` turns the heartbeat off.
+    pub spoke: Option<Client>,
+    /// How the cluster gets its certificates, and where each new connection goes. `None` if `hub` has
+    /// credentials from elsewhere.
+    pub enrollment: Option<(Enrollment, watch::Sender<Option<Connection>>)>,
+    /// Worker threads for requests.
+    pub io: Io,
+    /// Starts and tracks the actor.
+    pub registry: Registry,
+    /// The health of its loops.
+    pub health: Health,
+}
+
+/// Omits the clients.
+impl fmt::Debug for MemberDeps {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("MemberDeps")
+            .field("cluster", &self.cluster)
+            .finish_non_exhaustive()
+    }
+}
+
+impl MemberDeps {
+    fn connection(&self) -> Option<Connection> {
+        self.enrollment.as_ref()?.1.borrow().clone()
+    }
+}
+
+/// Keeps one cluster in the fleet: its certificate fresh, its lease renewed and its status true.
+#[derive(Debug)]
+pub struct Member(MemberDeps);
+
+impl Member {
+    /// Starts the actor on the current arbiter.
+    pub fn start(deps: MemberDeps) -> Addr<Self> {
+        let _span = muster_runtime::spans::cluster(&deps.cluster).entered();
+        deps.registry
+            .clone()
+            .start("Member", deps.cluster.clone(), Self(deps))
+    }
+
+    /// Returns a client that sends each request through the newest connection. Requests wait until
+    /// there is a first one, and those in flight finish on their old one.
+    pub fn client(connections: watch::Receiver<Option<Connection>>) -> Client {
+        let service = tower::service_fn(move |request| {
+            let mut connections = connections.clone();
+            async move {
+                let newest = connections
+                    .wait_for(Option::is_some)
+                    .await
+                    .ok()
+                    .and_then(|it| it.clone());
+                let stopped = || kube::Error::Service(EnrollmentError::NoCredentials.into());
+                newest.ok_or_else(stopped)?.client.send(request).await
+            }
+        });
+        Client::new(service, "default")
+    }
+
+    /// Runs a loop on the workers. A panic in it restarts the actor.
+    fn spawn(&self, ctx: &mut Context<Self>, task: impl Future<Output = ()> + Send + 'static) {
+        let running = self.0.io.run(Box::pin(task));
+        ctx.spawn(running.into_actor(self).map(|result, _, _| {
+            if let Err(muster_runtime::supervision::IoError::Panicked(message)) = result {
+                std::panic::resume_unwind(Box::new(message));
+            }
+        }));
+    }
+}
+
+/// Reports the failures of a loop, and spaces out its attempts.
+struct Attempts {
+    what: &'static str,
+    health: StreamHealth,
+    backoff: Backoff,
+    /// The last error logged as a warning. Repeats are logged at debug level.
+    logged: Option<String>,
+}
+
+impl Attempts {
+    const fn new(what: &'static str, health: StreamHealth) -> Self {
+        Self {
+            what,
+            health,
+            backoff: Backoff::new(RETRY),
+            logged: None,
+        }
+    }
+
+    fn succeeded(&mut self) {
+        self.health.alive();
+        self.backoff.succeeded();
+        self.logged = None;
+    }
+
+    /// Returns the delay before the next attempt.
+    fn failed(&mut self, error: &dyn Display) -> Duration {
+        let (what, error) = (self.what, error.to_string());
+        self.health
+            .failing(format_args!("failed to {what}: {error}"));
+        if self.logged.as_ref() == Some(&error) {
+            debug!(error, "failed to {what} again, retrying");
+        } else {
+            warn!(error, "failed to {what}, retrying");
+        }
+        self.logged = Some(error);
+        self.backoff.failed()
+    }
+}
+
+async fn keep_certificate(
+    enrollment: Enrollment,
+    connections: watch::Sender<Option<Connection>>,
+    health: StreamHealth,
+) {
+    let mut attempts = Attempts::new("get a certificate", health);
+    loop {
+        let publish = |connection| drop(connections.send_replace(Some(connection)));
+        let waiting = |request: &str| {
+            let command = format!(
+                "muster accept {} --request {request}",
+                enrollment.store.cluster()
+            );
+            info!(command, "waiting for the hub to accept the cluster");
+            attempts
+                .health
+                .failing(format_args!("waiting for the hub to run: {command}"));
+        };
+        let delay = match enrollment.refresh(publish, waiting).await {
+            Ok(delay) => {
+                attempts.succeeded();
+                delay.max(MIN_REFRESH_INTERVAL)
+            }
+            Err(error) => attempts.failed(&error),
+        };
+        sleep(delay).await;
+    }
+}
+
+async fn keep_lease(deps: MemberDeps, beats: watch::Sender<ManagedCluster>) {
+    let health = deps.health.stream(format!("{} heartbeat", deps.cluster));
+    let mut attempts = Attempts::new("renew the lease", health);
+    let mut heartbeat = Heartbeat::new(&deps.hub, &deps.cluster);
+    if let Some((_, connections)) = &deps.enrollment {
+        let _ = connections.subscribe().wait_for(Option::is_some).await;
+    }
+    loop {
+        let certificate = deps.connection().map(|connection| connection.certificate);
+        let delay = match heartbeat.beat(certificate.as_ref()).await {
+            Ok(cluster) => {
+                attempts.succeeded();
+                let interval = liveness::interval(&cluster);
+                beats.send_replace(cluster);
+                interval.mul_f64(rand::random_range(1.0..1.25))
+            }
+            Err(error) => attempts.failed(&error),
+        };
+        sleep(delay).await;
+    }
+}
+
+/// Reports only after a heartbeat. With an expired lease, the hub would revert the status.
+async fn keep_status(
+    mut reporter: Reporter,
+    mut beats: watch::Receiver<ManagedCluster>,
+    health: StreamHealth,
+) {
+    let mut attempts = Attempts::new("report the cluster's status", health);
+    let mut retry = None;
+    loop {
+        tokio::select! {
+            Ok(()) = beats.changed() => {}
+            () = sleep(retry.unwrap_or_default()), if retry.is_some() => {}
+            else => return,
+        }
+        let cluster = beats.borrow_and_update().clone();
+        retry = match timeout(REPORT_TIMEOUT, reporter.report(&cluster)).await {
+            Ok(Ok(())) => {
+                attempts.succeeded();
+                reporter.is_failing().then_some(PROBE_INTERVAL)
+            }
+            Ok(Err(kube::Error::Api(status))) if status.is_conflict() => {
+                Some(attempts.backoff.failed())
+            }
+            Ok(Err(error)) => Some(attempts.failed(&text(&error))),
+            Err(elapsed) => Some(attempts.failed(&elapsed)),
+        };
+    }
+}
+
+impl Actor for Member {
+    type Context = Context<Self>;
+
+    fn started(&mut self, ctx: &mut Self::Context) {
+        ctx.set_mailbox_capacity(MAILBOX_CAPACITY);
+        let deps = &self.0;
+        if let Some((enrollment, connections)) = deps.enrollment.clone() {
+            let health = deps.health.stream(format!("{} certificate", deps.cluster));
+            self.spawn(ctx, keep_certificate(enrollment, connections, health));
+        }
+        if let Some(spoke) = deps.spoke.clone() {
+            let (sender, beats) = watch::channel(ManagedCluster::default());
+            let health = deps
+                .health
+                .optional_stream(format!("{} status", deps.cluster));
+            self.spawn(ctx, keep_lease(deps.clone(), sender));
+            self.spawn(
+                ctx,
+                keep_status(Reporter::new(deps.hub.clone(), spoke), beats, health),
+            );
+        }
+    }
+}
+
+/// The loops own all state, and `started` starts them again.
+impl Supervised for Member {}
+
+impl Handler<Snapshot> for Member {
+    type Result = MessageResult<Snapshot>;
+
+    fn handle(&mut self, _: Snapshot, _: &mut Self::Context) -> Self::Result {
+        let certificate = self.0.connection().map(|connection| connection.certificate);
+        Snapshot::of(&json!({
+            "user": certificate.as_ref().map(|it| &it.subject.common_name),
+            "expires": certificate.as_ref().map(|it| it.not_after),
+        }))
+    }
+}
+
+impl Handler<Stop> for Member {
+    type Result = ();
+
+    /// Stops immediately. The hub notices when the lease expires.
+    fn handle(&mut self, _: Stop, ctx: &mut Self::Context) {
+        ctx.stop();
+    }
+}

@@ -1,0 +1,246 @@
+//! The hub's side of registration.
+//!
+//! ```text
+//! clusters, requests, leases, roles ──watches──► Fleet ──► Queue ──► one Pass per cluster
+//! ```
+//!
+//! All state comes from the API, so a restart loses nothing.
+
+mod access;
+mod cache;
+mod fleet;
+mod pass;
+mod queue;
+
+use std::fmt::{self, Debug};
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix::{
+    Actor, ActorContext, ActorFutureExt, Addr, AsyncContext, Context, Handler, MessageResult,
+    StreamHandler, Supervised, WrapFuture,
+};
+use futures::StreamExt;
+use k8s_openapi::api::certificates::v1::CertificateSigningRequest;
+use k8s_openapi::api::coordination::v1::Lease;
+use k8s_openapi::api::rbac::v1::{ClusterRole, ClusterRoleBinding, RoleBinding};
+use kube::runtime::watcher::Config;
+use kube::{Api, Client, Resource};
+use muster_api::cluster::ManagedCluster;
+use muster_registration::names;
+use muster_registration::request::AgentRequest;
+use muster_runtime::supervision::{Health, Io, Registry, Snapshot, Stop};
+use muster_runtime::watching::{WatchEvent, watch_steps};
+use muster_workclient::api_text::text;
+use serde::de::DeserializeOwned;
+use serde_json::json;
+use tokio::time::timeout;
+use tracing::{debug, warn};
+
+use self::access::Progress;
+use self::fleet::{ClusterView, Event, Fleet, LeaseView};
+use self::pass::Pass;
+use self::queue::Queue;
+
+/// The mailbox carries only queries. Watch events arrive through streams.
+const MAILBOX_CAPACITY: usize = 16;
+/// The resolution of lease expiry and of requeues.
+const TICK: Duration = Duration::from_secs(1);
+/// How often a cluster that waits for its works is checked.
+const WORKS_INTERVAL: Duration = Duration::from_secs(2);
+/// A pass that takes longer is cancelled and repeated.
+const PASS_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Dependencies of the [`Registrar`].
+#[derive(Clone)]
+pub struct RegistrarDeps {
+    /// The hub's API.
+    pub client: Client,
+    /// Worker threads for requests.
+    pub io: Io,
+    /// Starts and tracks the actor.
+    pub registry: Registry,
+    /// The health of its watches.
+    pub health: Health,
+    /// Users whose new clusters are accepted automatically.
+    pub auto_accept_users: Arc<[String]>,
+}
+
+/// Omits the client.
+impl Debug for RegistrarDeps {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RegistrarDeps").finish_non_exhaustive()
+    }
+}
+
+/// Grants accepted clusters their rights, approves their requests, follows their leases, and cleans
+/// up after them.
+#[derive(Debug)]
+pub struct Registrar {
+    deps: RegistrarDeps,
+    fleet: Fleet,
+    queue: Queue,
+}
+
+impl Registrar {
+    /// Starts the actor on the current arbiter.
+    pub fn start(deps: RegistrarDeps) -> Addr<Self> {
+        deps.registry
+            .clone()
+            .start("Registrar", "hub", Self::new(deps))
+    }
+
+    fn new(deps: RegistrarDeps) -> Self {
+        Self {
+            deps,
+            fleet: Fleet::default(),
+            queue: Queue::default(),
+        }
+    }
+
+    fn watch<K, T>(
+        &self,
+        ctx: &mut Context<Self>,
+        config: Config,
+        wrap: fn(WatchEvent<T>) -> Event,
+        reduce: fn(WatchEvent<K>) -> WatchEvent<T>,
+    ) where
+        K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned + Send + 'static,
+        T: Send + 'static,
+    {
+        let RegistrarDeps {
+            client, io, health, ..
+        } = &self.deps;
+        let stream = health.stream(format!("registration/{}", K::plural(&())));
+        ctx.add_stream(watch_steps(io, Api::all(client.clone()), config, stream, reduce).map(wrap));
+    }
+
+    fn tick(&mut self, ctx: &mut Context<Self>) {
+        self.queue.wake();
+        let expired = self.fleet.expire_leases();
+        self.reconcile(expired, ctx);
+    }
+
+    fn reconcile(&mut self, clusters: Vec<String>, ctx: &mut Context<Self>) {
+        for cluster in clusters {
+            self.queue.push(&cluster);
+        }
+        while self.fleet.is_synced()
+            && let Some(name) = self.queue.take()
+        {
+            let removed = self.fleet.removed.contains(&name);
+            let pass = Pass {
+                client: self.deps.client.clone(),
+                name: name.clone(),
+                requests: self.fleet.requests(&name).cloned().collect(),
+                lease: self.fleet.lease(&name),
+                removed,
+                auto_accept_users: self.deps.auto_accept_users.clone(),
+            };
+            let running = self
+                .deps
+                .io
+                .run(async { timeout(PASS_TIMEOUT, Box::pin(pass.run())).await.ok() });
+            ctx.spawn(running.into_actor(self).map(move |result, actor, ctx| {
+                actor.pass_finished(&name, removed, result.ok().flatten());
+                actor.reconcile(Vec::new(), ctx);
+            }));
+        }
+    }
+
+    fn pass_finished(
+        &mut self,
+        cluster: &str,
+        removed: bool,
+        result: Option<kube::Result<Progress>>,
+    ) {
+        match result {
+            Some(Ok(Progress::Done)) => {
+                if removed {
+                    self.fleet.removed.remove(cluster);
+                }
+                return self.queue.succeeded(cluster, None);
+            }
+            Some(Ok(Progress::WaitingForWorks)) => {
+                return self.queue.succeeded(cluster, Some(WORKS_INTERVAL));
+            }
+            Some(Err(kube::Error::Api(status))) if status.is_conflict() => {
+                debug!(cluster, "cluster changed, requeuing");
+            }
+            Some(Err(error)) => warn!(
+                cluster,
+                error = text(&error),
+                "failed to reconcile a cluster, retrying"
+            ),
+            None => warn!(cluster, "failed to reconcile a cluster in time, retrying"),
+        }
+        self.queue.failed(cluster);
+    }
+}
+
+fn owner<K: Resource>(event: WatchEvent<K>) -> WatchEvent<String> {
+    event.map(|object| names::owner(object.meta()).unwrap_or_default().to_owned())
+}
+
+impl Actor for Registrar {
+    type Context = Context<Self>;
+
+    fn started(&mut self, ctx: &mut Self::Context) {
+        ctx.set_mailbox_capacity(MAILBOX_CAPACITY);
+        let labelled = || Config::default().labels(names::SELECTOR);
+        self.watch(ctx, Config::default(), Event::Cluster, |event| {
+            event.map(|cluster: ManagedCluster| ClusterView::read(&cluster))
+        });
+        self.watch(ctx, labelled(), Event::Request, |event| {
+            event.map(|request: CertificateSigningRequest| {
+                AgentRequest::read(&request).map(|it| ((it.cluster.clone(), it.name.clone()), it))
+            })
+        });
+        let leases = Config::default().fields(&format!("metadata.name={}", names::LEASE));
+        self.watch(ctx, leases, Event::Lease, |event| {
+            let is_live = matches!(event, WatchEvent::Changed(_));
+            event.map(|lease: Lease| LeaseView::read(&lease, is_live))
+        });
+        self.watch(ctx, labelled(), Event::Rights, owner::<ClusterRole>);
+        self.watch(ctx, labelled(), Event::Rights, owner::<ClusterRoleBinding>);
+        self.watch(ctx, labelled(), Event::Rights, owner::<RoleBinding>);
+        ctx.run_interval(TICK, Self::tick);
+    }
+}
+
+impl Supervised for Registrar {
+    fn restarting(&mut self, _: &mut Self::Context) {
+        *self = Self::new(self.deps.clone());
+    }
+}
+
+impl StreamHandler<Event> for Registrar {
+    fn handle(&mut self, event: Event, ctx: &mut Self::Context) {
+        let clusters = self.fleet.apply(event);
+        self.reconcile(clusters, ctx);
+    }
+
+    /// Keeps the actor running, unlike the default. The streams end only with the runtime.
+    fn finished(&mut self, _: &mut Self::Context) {}
+}
+
+impl Handler<Snapshot> for Registrar {
+    type Result = MessageResult<Snapshot>;
+
+    fn handle(&mut self, _: Snapshot, _: &mut Self::Context) -> Self::Result {
+        Snapshot::of(&json!({
+            "synced": self.fleet.is_synced(),
+            "clusters": self.fleet.managed().count(),
+            "unfinished": self.queue.unfinished(),
+        }))
+    }
+}
+
+impl Handler<Stop> for Registrar {
+    type Result = ();
+
+    /// Stops immediately. An interrupted pass is repeated after the next start.
+    fn handle(&mut self, _: Stop, ctx: &mut Self::Context) {
+        ctx.stop();
+    }
+}

@@ -1,0 +1,237 @@
+//! One pass over one cluster. It runs on a worker, and can be repeated at any point.
+
+use std::sync::Arc;
+
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::api::coordination::v1::Lease;
+use kube::api::{Patch, PatchParams};
+use kube::{Api, Client, ResourceExt};
+use muster_api::Condition;
+use muster_api::cluster::ManagedCluster;
+use muster_api::constants::MANAGED_CLUSTER_FINALIZER as FINALIZER;
+use muster_core::conditions::set;
+use muster_registration::cluster::{self, Acceptance, has_finalizer};
+use muster_registration::request::AgentRequest;
+use muster_registration::{approval, liveness, names};
+use muster_workclient::api_text::text;
+use serde_json::{Value, json};
+use tracing::{info, warn};
+
+use super::access::{Access, Progress, remove_finalizer};
+use crate::objects::approve;
+
+/// What the hub has seen of a cluster's lease.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct LeaseFacts {
+    /// The last renewal, by the agent's clock.
+    pub(super) renewed: Option<Timestamp>,
+    /// Whether it has stayed the same for the grace period, by the hub's clock.
+    pub(super) expired: bool,
+    /// How far the agent's clock was ahead at a renewal that the hub saw as it happened.
+    pub(super) skew: Option<SignedDuration>,
+}
+
+/// The inputs of a pass.
+pub(super) struct Pass {
+    pub(super) client: Client,
+    pub(super) name: String,
+    pub(super) requests: Vec<AgentRequest>,
+    pub(super) lease: LeaseFacts,
+    /// Whether the hub saw the cluster disappear after it had been granted its rights.
+    pub(super) removed: bool,
+    pub(super) auto_accept_users: Arc<[String]>,
+}
+
+impl Pass {
+    pub(super) async fn run(self) -> kube::Result<Progress> {
+        let Some(mut cluster) = self.clusters().get_opt(&self.name).await? else {
+            // A cluster that was never seen may be about to be restored from a backup.
+            return self.clean_up(self.removed).await;
+        };
+        if cluster.metadata.deletion_timestamp.is_some() {
+            return self.finalize(&cluster).await;
+        }
+        let is_managed = approval::is_managed(&cluster, &self.requests);
+        let mut updates = self.liveness(&cluster).await?;
+        let mut result = Ok(Progress::Done);
+        if is_managed {
+            cluster = self.adopt(cluster).await?;
+            result = self.apply_acceptance(&cluster, &mut updates).await;
+        }
+        cluster = self.write_conditions(cluster, updates).await?;
+        if (is_managed || cluster::has_joined(&cluster))
+            && let Some(taints) = cluster::taints(&cluster, Timestamp::now())
+        {
+            self.patch(&cluster, json!({"spec": {"taints": taints}}))
+                .await?;
+        }
+        result
+    }
+
+    fn clusters(&self) -> Api<ManagedCluster> {
+        Api::all(self.client.clone())
+    }
+
+    fn access(&self) -> Access<'_> {
+        Access {
+            client: &self.client,
+            cluster: &self.name,
+        }
+    }
+
+    /// Fails with a conflict if the cluster has changed.
+    async fn patch(
+        &self,
+        cluster: &ManagedCluster,
+        mut patch: Value,
+    ) -> kube::Result<ManagedCluster> {
+        patch["metadata"]["resourceVersion"] = json!(cluster.resource_version());
+        self.clusters()
+            .patch(&self.name, &PatchParams::default(), &Patch::Merge(patch))
+            .await
+    }
+
+    /// Adds the finalizer, and accepts the cluster if a trusted user asks for it.
+    async fn adopt(&self, mut cluster: ManagedCluster) -> kube::Result<ManagedCluster> {
+        if !has_finalizer(&cluster.metadata, FINALIZER) {
+            let finalizers = [cluster.finalizers(), &[FINALIZER.to_owned()]].concat();
+            cluster = self
+                .patch(&cluster, json!({"metadata": {"finalizers": finalizers}}))
+                .await?;
+        }
+        let Some(request) = approval::accepts(&cluster, &self.requests, &self.auto_accept_users)
+        else {
+            return Ok(cluster);
+        };
+        if self.access().namespace_is_foreign().await? {
+            warn!(
+                cluster = self.name,
+                "not accepting a cluster automatically, because a namespace has its name"
+            );
+            return Ok(cluster);
+        }
+        let annotations = json!({
+            names::AUTO_ACCEPTED_ON: format!("{:.0}", Timestamp::now()),
+            names::AUTO_ACCEPTED_FOR: request.uid});
+        let patch =
+            json!({"metadata": {"annotations": annotations}, "spec": {"hubAcceptsClient": true}});
+        let accepted = self.patch(&cluster, patch).await?;
+        info!(
+            cluster = self.name,
+            requester = request.requester,
+            "accepted a cluster automatically"
+        );
+        Ok(accepted)
+    }
+
+    /// Grants or withdraws the rights. Requests are approved last, so a new certificate works at once.
+    async fn apply_acceptance(
+        &self,
+        cluster: &ManagedCluster,
+        updates: &mut Vec<Condition>,
+    ) -> kube::Result<Progress> {
+        let now = Timestamp::now();
+        if !cluster.spec.hub_accepts_client {
+            if !cluster::was_granted(cluster) {
+                return Ok(Progress::Done);
+            }
+            let progress = self.access().deny().await?;
+            updates.extend((progress == Progress::Done).then(|| Acceptance::Denied.condition(now)));
+            return Ok(progress);
+        }
+        let granted = self.access().grant().await;
+        let failed =
+            |error: &kube::Error| updates.push(Acceptance::Failed(&text(error)).condition(now));
+        let progress = granted.inspect_err(failed)?;
+        updates.push(Acceptance::Accepted.condition(now));
+        for request in &self.requests {
+            if approval::approves(cluster, request, &self.auto_accept_users)
+                && approve(&self.client, request, approval::REASON).await?
+            {
+                info!(
+                    cluster = self.name,
+                    request = request.name,
+                    "approved a certificate request"
+                );
+            }
+        }
+        Ok(progress)
+    }
+
+    /// Returns the conditions that follow from the lease.
+    async fn liveness(&self, cluster: &ManagedCluster) -> kube::Result<Vec<Condition>> {
+        let now = Timestamp::now();
+        let mut updates = Vec::from_iter(
+            self.lease
+                .skew
+                .map(|skew| liveness::clock(cluster, skew, now)),
+        );
+        if self.lease.expired {
+            // A stalled watch must not make the whole fleet unknown.
+            let lease = self.access().local::<Lease>().get_opt(names::LEASE).await?;
+            if lease.is_some_and(|lease| liveness::renewed(&lease) == self.lease.renewed) {
+                updates.push(liveness::lease_expired(now));
+            }
+        }
+        Ok(updates)
+    }
+
+    async fn write_conditions(
+        &self,
+        cluster: ManagedCluster,
+        updates: Vec<Condition>,
+    ) -> kube::Result<ManagedCluster> {
+        let mut conditions = cluster::conditions(&cluster).to_vec();
+        let changed: Vec<_> = updates
+            .into_iter()
+            .filter(|update| set(&mut conditions, update.clone()))
+            .collect();
+        if changed.is_empty() {
+            return Ok(cluster);
+        }
+        let patch = json!({
+            "metadata": {"resourceVersion": cluster.resource_version()},
+            "status": {"conditions": conditions}});
+        let written = self
+            .clusters()
+            .patch_status(&self.name, &PatchParams::default(), &Patch::Merge(patch))
+            .await?;
+        for Condition {
+            type_,
+            status,
+            reason,
+            ..
+        } in changed
+        {
+            info!(
+                cluster = self.name,
+                condition = type_,
+                status,
+                reason,
+                "cluster condition changed"
+            );
+        }
+        Ok(written)
+    }
+
+    async fn finalize(&self, cluster: &ManagedCluster) -> kube::Result<Progress> {
+        if !has_finalizer(&cluster.metadata, FINALIZER) {
+            return Ok(Progress::Done);
+        }
+        // Any token can create a cluster with the name of a namespace that holds works of others.
+        let progress = self.clean_up(cluster::was_granted(cluster)).await?;
+        if progress == Progress::Done {
+            remove_finalizer(&self.clusters(), cluster, FINALIZER).await?;
+            info!(cluster = self.name, "removed a cluster");
+        }
+        Ok(progress)
+    }
+
+    async fn clean_up(&self, with_works: bool) -> kube::Result<Progress> {
+        let progress = self.access().remove().await?;
+        if with_works && self.access().delete_works().await? == Progress::WaitingForWorks {
+            return Ok(Progress::WaitingForWorks);
+        }
+        Ok(progress)
+    }
+}

@@ -1,0 +1,109 @@
+//! The names of a cluster's users, groups and objects. Those without `muster` are OCM's.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use muster_api::constants::CLUSTER_NAME_LABEL_KEY;
+use muster_pki::Subject;
+
+const PREFIX: &str = "system:open-cluster-management:";
+/// The last parts of the names of the shared ClusterRoles.
+pub(crate) const REGISTRATION: &str = "registration";
+pub(crate) const WORK: &str = "work";
+
+/// The group of all agents.
+pub const AGENTS_GROUP: &str = "system:open-cluster-management:managed-clusters";
+/// The group of tokens that may ask to join.
+pub const BOOTSTRAP_GROUP: &str = "system:bootstrappers:managedcluster";
+/// The group of tokens whose new clusters are accepted automatically.
+pub const AUTO_ACCEPT_GROUP: &str = "system:bootstrappers:muster-auto-accept";
+/// The signer of agent certificates.
+pub const SIGNER: &str = "kubernetes.io/kube-apiserver-client";
+/// The Lease that an agent renews, in the namespace of its cluster.
+pub const LEASE: &str = "managed-cluster-lease";
+/// Selects the objects that belong to a cluster and not to one of its add-ons.
+pub const SELECTOR: &str =
+    "open-cluster-management.io/cluster-name,!open-cluster-management.io/addon-name";
+/// Annotation on a ManagedCluster: when it was accepted automatically (RFC 3339).
+pub const AUTO_ACCEPTED_ON: &str = "open-cluster-management.io/automatically-accepted-on";
+/// Annotation on a ManagedCluster: the UID of the request for which it was accepted automatically.
+pub const AUTO_ACCEPTED_FOR: &str = "muster.dev/accepted-request";
+/// Annotation on a Lease: the agent's version.
+pub const AGENT_VERSION: &str = "muster.dev/agent-version";
+/// Annotation on a Lease: the key ID of the CA that signed the agent's certificate.
+pub const CERTIFICATE_ISSUER: &str = "muster.dev/certificate-issuer";
+/// Annotation on a Lease: when the agent's certificate expires (RFC 3339).
+pub const CERTIFICATE_EXPIRY: &str = "muster.dev/certificate-expiry";
+/// The namespace of [`CA_CONFIG_MAP`].
+pub const CA_NAMESPACE: &str = "kube-public";
+/// The ConfigMap in which an embedded hub publishes its CAs during and after a rotation.
+pub const CA_CONFIG_MAP: &str = "muster-ca";
+/// Its key. The last CA signs new certificates.
+pub const CA_KEY: &str = "ca.crt";
+
+/// Returns whether a cluster can have this name, which is also that of its namespace. Three names
+/// are reserved, because the cluster's group or ClusterRole would be one that all agents share.
+pub fn is_cluster_name(name: &str) -> bool {
+    use muster_apimachinery::validation::{MAX_DNS_LABEL, is_dns_label};
+    name.len() <= MAX_DNS_LABEL
+        && is_dns_label(name)
+        && !["managed-clusters", REGISTRATION, WORK].contains(&name)
+}
+
+/// Returns the group of a cluster's agents.
+pub fn cluster_group(cluster: &str) -> String {
+    format!("{PREFIX}{cluster}")
+}
+
+/// Returns the subject of an agent's certificate.
+pub fn agent_subject(cluster: &str, agent: &str) -> Subject {
+    let groups = [cluster_group(cluster), AGENTS_GROUP.to_owned()];
+    Subject::new(format!("{PREFIX}{cluster}:{agent}"), groups)
+}
+
+/// Returns the cluster of an agent's user name, or `None` for any other user.
+pub fn cluster_of(user: &str) -> Option<&str> {
+    let (cluster, agent) = user.strip_prefix(PREFIX)?.split_once(':')?;
+    (!cluster.is_empty() && !agent.is_empty() && !agent.contains(':')).then_some(cluster)
+}
+
+/// Returns the metadata of an object that belongs to `cluster`.
+pub fn metadata(cluster: &str, name: &str) -> ObjectMeta {
+    let label = (CLUSTER_NAME_LABEL_KEY.to_owned(), cluster.to_owned());
+    ObjectMeta {
+        name: Some(name.to_owned()),
+        labels: Some(BTreeMap::from([label])),
+        ..ObjectMeta::default()
+    }
+}
+
+/// Returns the cluster that an object is labelled with.
+pub fn owner(metadata: &ObjectMeta) -> Option<&str> {
+    Some(metadata.labels.as_ref()?.get(CLUSTER_NAME_LABEL_KEY)?)
+}
+
+/// Returns an annotation.
+pub fn annotation<'a>(metadata: &'a ObjectMeta, key: &str) -> Option<&'a str> {
+    Some(metadata.annotations.as_ref()?.get(key)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_cluster_has_a_shared_group_or_role() {
+        assert!(is_cluster_name("edge-1"));
+        for name in [
+            "managed-clusters",
+            "work",
+            "registration",
+            "",
+            "a.b",
+            "a:b",
+            &"a".repeat(64),
+        ] {
+            assert!(!is_cluster_name(name), "{name}");
+        }
+    }
+}
