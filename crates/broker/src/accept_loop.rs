@@ -28,7 +28,8 @@ use crate::client_auth::{ClientAuth, Rules};
 use crate::deadlock;
 use crate::metrics::{self, Reason};
 use crate::peers::{self, ClientSlot, ConnectionLimits, HalfOpen};
-use crate::stream::{Inspected, Refusal, Wire, end};
+use crate::revocation::{CertificateCheck, Revocable};
+use crate::stream::{Duplex, Inspected, Refusal, Wire, end};
 use crate::tls::common_name;
 
 /// Timeout for the TLS handshake and the login together.
@@ -43,6 +44,7 @@ const HOUSEKEEPING: Duration = Duration::from_secs(5);
 /// The parts of mqtt5's broker that all connections share.
 pub(crate) struct BrokerState {
     pub(crate) rules: Arc<Rules>,
+    pub(crate) certificate_check: Option<CertificateCheck>,
     pub(crate) config: Arc<BrokerConfig>,
     pub(crate) router: Arc<MessageRouter>,
     pub(crate) storage: Arc<DynamicStorage>,
@@ -122,9 +124,18 @@ async fn serve_client(
         }
     };
     let common_name = peer_certificate(&stream).and_then(common_name);
+    let check = broker_state.certificate_check.as_ref();
+    let stream: Box<dyn Duplex> = match check
+        .zip(peer_certificate(&stream))
+        .map(|(check, der)| check(der))
+    {
+        None => Box::new(stream),
+        Some(Some(revoked)) => Box::new(Revocable::new(stream, revoked)),
+        Some(None) => return broker_state.refuse(Reason::Certificate, from, "revoked certificate"),
+    };
     let seat = Arc::new(ClientSlot::new(slot));
     let wire = Arc::new(Wire::default());
-    let (inspected, comes_back) = Inspected::new(Box::new(stream), from, Arc::clone(&wire));
+    let (inspected, comes_back) = Inspected::new(stream, from, Arc::clone(&wire));
     let client_auth = ClientAuth::new(
         Arc::clone(&broker_state.rules),
         common_name,

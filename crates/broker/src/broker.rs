@@ -22,6 +22,7 @@ use crate::identity::Identities;
 use crate::limits::Limits;
 use crate::refusals::Refusals;
 use crate::retained::Retained;
+use crate::revocation::SharedTls;
 use crate::sessions::Sessions;
 use crate::tls::{TlsError, TlsFiles};
 
@@ -112,20 +113,42 @@ impl Broker {
     /// # Errors
     ///
     /// Fails if the settings are invalid or the address cannot be bound.
-    pub async fn start(mut settings: BrokerSettings) -> Result<Self, BrokerError> {
+    pub async fn start(settings: BrokerSettings) -> Result<Self, BrokerError> {
+        Self::start_with(settings, None).await
+    }
+
+    /// Like [`Self::start`], with `shared` instead of the TLS files if it is set.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the settings are invalid or the address cannot be bound.
+    pub async fn start_with(
+        mut settings: BrokerSettings,
+        shared: Option<SharedTls>,
+    ) -> Result<Self, BrokerError> {
         settings.check()?;
-        if settings
-            .tls
-            .as_ref()
-            .is_some_and(|tls| tls.client_ca.is_some())
+        if shared.is_some()
+            || settings
+                .tls
+                .as_ref()
+                .is_some_and(|tls| tls.client_ca.is_some())
         {
             settings.identities.expect_unlisted();
         }
-        let tls = settings
-            .tls
-            .as_ref()
-            .map(TlsFiles::server_config)
-            .transpose()?;
+        let (tls, certificate_check) = match shared {
+            Some(SharedTls { mut config, check }) => {
+                config.alpn_protocols = vec![b"mqtt".to_vec()];
+                (Some(Arc::new(config)), Some(check))
+            }
+            None => (
+                settings
+                    .tls
+                    .as_ref()
+                    .map(TlsFiles::server_config)
+                    .transpose()?,
+                None,
+            ),
+        };
         let listen = |source| BrokerError::Listen {
             address: settings.listen,
             source,
@@ -136,7 +159,10 @@ impl Broker {
             warn!(%address, "MQTT broker has no TLS, passwords are sent in plain text");
         }
         let limits = settings.limits;
-        let broker_state = broker_state(&limits, settings.access, settings.identities);
+        let broker_state = BrokerState {
+            certificate_check,
+            ..broker_state(&limits, settings.access, settings.identities)
+        };
         let (stop, stopped) = broadcast::channel(1);
         let files = muster_net::open_file_limit();
         let connection_limits = limits.connection_limits(files);
@@ -218,6 +244,7 @@ fn broker_state(limits: &Limits, access: Access, identities: Identities) -> Brok
             retained: Retained::new(limits.max_retained_of_user),
             refusals: Refusals::default(),
         }),
+        certificate_check: None,
         config: Arc::new(limits.config()),
         router: Arc::new(router),
         storage,
