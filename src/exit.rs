@@ -5,7 +5,7 @@
 //! | 0 | success; `demo --once`, `rollout status`: all clusters are done; `status`: no failures |
 //! | 1 | runtime failure |
 //! | 2 | invalid arguments or settings |
-//! | 3 | `demo --once`: timeout; `rollout status`: timeout or failure; `status`: something failed |
+//! | 3 | `demo --once`: timeout; `rollout status`: timeout or failure; `status`, `check`: something failed |
 
 use std::fmt::Display;
 use std::io::{self, ErrorKind};

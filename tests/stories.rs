@@ -32,6 +32,7 @@ mod stories {
     pub(crate) mod gauges;
     pub(crate) mod hub_lease;
     pub(crate) mod image;
+    pub(crate) mod joining;
     pub(crate) mod kubectl;
     pub(crate) mod mosquitto;
     pub(crate) mod parts;
@@ -74,6 +75,7 @@ fn main() -> anyhow::Result<ExitCode> {
         stories::gauges::stories(),
         stories::hub_lease::stories(),
         stories::image::stories(),
+        stories::joining::stories(),
         stories::kubectl::stories(),
         stories::mosquitto::stories(),
         stories::parts::stories(),

@@ -90,15 +90,24 @@ impl HubArgs {
         Ok(Client::try_from(self.client_config().await?)?)
     }
 
-    async fn client_config(&self) -> Result<Config, AccessError> {
+    /// Returns the hub's settings, if they are what locates it.
+    pub(super) fn settings(&self) -> Result<Option<Settings>, AccessError> {
+        let sources = self.config.sources();
+        let is_inferred =
+            !self.config.is_given() && (sources.file().is_none() || self.context.is_some());
+        if self.kubeconfig.is_some() || is_inferred {
+            return Ok(None);
+        }
+        Ok(Some(Settings::load(&sources)?))
+    }
+
+    pub(super) async fn client_config(&self) -> Result<Config, AccessError> {
         if let Some(file) = &self.kubeconfig {
             return read(file.clone(), self.context.clone(), "").await;
         }
-        let sources = self.config.sources();
-        if !self.config.is_given() && (sources.file().is_none() || self.context.is_some()) {
+        let Some(Settings { hub, .. }) = self.settings()? else {
             return infer(self.context.clone()).await;
-        }
-        let hub = Settings::load(&sources)?.hub;
+        };
         if hub.api == HubApi::Embedded {
             let hint = " (has the hub been started?)";
             if let Some(dir) = hub.data_dir {

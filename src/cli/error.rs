@@ -82,6 +82,18 @@ pub(super) enum CommandError {
         file: PathBuf,
         source: std::io::Error,
     },
+    /// A file could not be written.
+    #[error("failed to write {}: {source}", file.display())]
+    Write {
+        file: PathBuf,
+        source: std::io::Error,
+    },
+    /// A cluster got no certificate.
+    #[error("failed to join: {0}")]
+    Join(Box<muster_membership::EnrollmentError>),
+    /// The files of the hub's CA are unusable.
+    #[error(transparent)]
+    Identity(#[from] muster_apiserver::IdentityError),
     /// A cluster to resume is not paused.
     #[error("{set} is not paused in cluster {cluster}; {}", paused_clusters(.paused))]
     NotPaused {
@@ -112,6 +124,14 @@ pub(super) enum CommandError {
     /// Printing failed before the rollout succeeded.
     #[error("failed to print: {0}")]
     Unfinished(std::io::Error),
+}
+
+/// Returns the conversion for the error of a request.
+pub(super) fn failed_to(what: &'static str) -> impl FnOnce(kube::Error) -> CommandError {
+    move |source| CommandError::Api {
+        what: what.to_owned(),
+        source,
+    }
 }
 
 fn paused_clusters(paused: &[String]) -> String {

@@ -3,10 +3,12 @@
 mod access;
 mod agent;
 mod backup;
+mod check;
 mod commands;
 mod config_args;
 mod error;
 mod explain;
+mod fleet;
 #[cfg(feature = "broker")]
 mod hash_password;
 mod manual;
@@ -55,6 +57,22 @@ enum Command {
     Agent(AgentArgs),
     /// Run a demo rollout on simulated clusters (no Kubernetes required).
     Demo(DemoArgs),
+    /// Manage the tokens with which clusters ask to join.
+    #[command(subcommand)]
+    Token(fleet::token::TokenCommand),
+    /// Join a cluster to a hub, and run its agent.
+    Join(fleet::join::JoinArgs),
+    /// Accept a cluster that has asked to join.
+    Accept(fleet::accept::AcceptArgs),
+    /// List the clusters and their heartbeats.
+    Clusters(fleet::clusters::ClustersArgs),
+    /// Take a cluster out of the fleet, together with its works.
+    Detach(fleet::detach::DetachArgs),
+    /// Replace the CA of an embedded hub.
+    #[command(subcommand)]
+    Ca(fleet::ca::CaCommand),
+    /// Check an installation; exit code 3 if something is wrong.
+    Check(check::CheckArgs),
     /// Print the CustomResourceDefinitions as YAML.
     Crds {
         /// CRDs to print.
@@ -214,6 +232,13 @@ impl Cli {
                 pace: demo.pace,
                 fail: demo.fail,
             }),
+            Command::Token(command) => command.run(),
+            Command::Join(args) => args.run(),
+            Command::Accept(args) => args.run(),
+            Command::Clusters(args) => args.run(),
+            Command::Detach(args) => args.run(),
+            Command::Ca(command) => command.run(),
+            Command::Check(args) => args.run(),
             Command::Backup(args) => args.run(),
             #[cfg(not(feature = "hub"))]
             Command::Restore(_) => unreachable!("restore is rejected above"),

@@ -28,6 +28,15 @@ pub(super) fn cluster_name(text: &str) -> Result<String, ValueError> {
     parse_name(text, "cluster")
 }
 
+pub(super) fn request_name(text: &str) -> Result<String, ValueError> {
+    parse_name(text, "CertificateSigningRequest")
+}
+
+/// Drops the secret part, so that no message can contain it.
+pub(super) fn token_id(text: &str) -> Result<String, ValueError> {
+    parse_name(text.split('.').next().unwrap_or_default(), "token")
+}
+
 pub(super) fn set_name(text: &str) -> Result<String, ValueError> {
     let name = strip_kind(text, &["mwrs", "manifestworkreplicaset"]).unwrap_or(text);
     parse_name(name, "ManifestWorkReplicaSet")

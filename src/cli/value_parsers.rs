@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+
 /// An invalid value on the command line.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum ValueError {
@@ -13,6 +16,10 @@ pub(super) enum ValueError {
     Name { text: String, kind: &'static str },
     #[error("\"{0}\" is not a revision number (1 or higher)")]
     Revision(String),
+    #[error("\"{0}\" is not an HTTPS URL")]
+    Url(String),
+    #[error("not a certificate in base64; copy the whole line that muster token create prints")]
+    Certificate,
 }
 
 pub(super) fn key_value(text: &str) -> Result<(String, String), ValueError> {
@@ -24,6 +31,28 @@ pub(super) fn key_value(text: &str) -> Result<(String, String), ValueError> {
 /// Parses a duration such as `20ms` or `1m30s`.
 pub(super) fn duration(text: &str) -> Result<Duration, ValueError> {
     crate::settings::parse_duration(text).ok_or_else(|| ValueError::Duration(text.to_owned()))
+}
+
+/// Rejects plain HTTP, which would reveal the token.
+pub(super) fn https_url(text: &str) -> Result<String, ValueError> {
+    let is_https = text
+        .parse::<http::Uri>()
+        .is_ok_and(|url| url.scheme_str() == Some("https"));
+    is_https
+        .then(|| text.to_owned())
+        .ok_or_else(|| ValueError::Url(text.to_owned()))
+}
+
+/// Converts a certificate from DER in base64 to PEM.
+pub(super) fn ca_data(text: &str) -> Result<String, ValueError> {
+    let der = STANDARD
+        .decode(text)
+        .ok()
+        .filter(|der| muster_pki::Certificate::from_der(der).is_ok());
+    Ok(pem::encode(&pem::Pem::new(
+        "CERTIFICATE",
+        der.ok_or(ValueError::Certificate)?,
+    )))
 }
 
 #[cfg(test)]

@@ -41,6 +41,19 @@ impl Context {
         reasons
     }
 
+    /// Runs a background task until it ends or the process stops.
+    #[cfg_attr(
+        not(feature = "hub"),
+        allow(dead_code, reason = "only the hub has such tasks")
+    )]
+    pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.tasks.spawn(
+            self.shutdown
+                .clone()
+                .run_until_cancelled_owned(Box::pin(task)),
+        );
+    }
+
     /// Starts reporting the health of a store, if it is on disk.
     pub(super) fn report_storage(
         &self,

@@ -12,6 +12,11 @@ pub fn kubeconfig_file(data_dir: &Path) -> PathBuf {
     data_dir.join(KUBECONFIG)
 }
 
+/// Returns the directory of the CA and the token of an embedded hub with this data directory.
+pub fn identity_dir(data_dir: &Path) -> PathBuf {
+    data_dir.join("pki")
+}
+
 /// Returns the kubeconfig path of a running in-memory hub, derived from `hub.listen`. Returns
 /// `None` for port 0, because other commands cannot know the actual port.
 pub fn runtime_kubeconfig(listen: SocketAddr) -> Option<PathBuf> {

@@ -7,6 +7,7 @@
 //! | `agents` | the agents, their spokes and their sinks |
 //! | `events` | the embedded broker and the MQTT connections |
 //! | `telemetry_server` | metrics, probes and the dashboard |
+//! | `revocation` | the end of a deleted cluster's certificates |
 //! | `lease` | leader election |
 //! | `preflight`, `reload` | checking settings before a start, and applying changes after it |
 //!
@@ -31,19 +32,24 @@ mod probe_thread;
 mod process;
 mod reload;
 mod required_features;
+mod revocation;
 mod roles;
 mod start_error;
 mod storage_health;
 mod telemetry_server;
 
-pub use agents::ClusterError;
 #[cfg(feature = "demo")]
 pub use agents::SimulatedCluster;
+pub(crate) use agents::spoke_config;
+pub(crate) use agents::work_drivers::kube_driver;
+pub use agents::{ClusterError, enrollment};
 pub use events::LinkError;
 pub use file_changes::wait_for_change;
 #[cfg(feature = "hub")]
 pub use hub::{MEMORY_METRICS, restore, temporary_kubeconfig};
-pub use kubeconfig_files::{kubeconfig_file, read_runtime_kubeconfig, runtime_kubeconfig};
+pub use kubeconfig_files::{
+    identity_dir, kubeconfig_file, read_runtime_kubeconfig, runtime_kubeconfig,
+};
 pub use lifecycle::{RunError, Runtime};
 pub use preflight::preflight;
 pub use process::{EXIT_TIMEOUT, block_on, exit_after, stop_signal};

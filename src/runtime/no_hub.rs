@@ -10,7 +10,7 @@ use kube::{Client, Config};
 use super::context::Context;
 use super::events::Links;
 use crate::features::{Feature, MissingFeature};
-use crate::settings::Settings;
+use crate::settings::{Auth, Settings};
 
 /// Cannot be constructed.
 #[derive(Debug)]
@@ -48,4 +48,9 @@ impl Hub {
 
 pub(super) fn hub_config(_: &Settings) -> Ready<Result<Config, MissingFeature>> {
     ready(Err(Feature::Hub.missing("running a hub")))
+}
+
+#[allow(clippy::unnecessary_wraps, reason = "the signature of the real module")]
+pub(super) fn read_auth_files(_: &Auth) -> Result<(), super::HubError> {
+    Ok(())
 }

@@ -9,10 +9,10 @@ use std::fmt::Display;
 use muster_workclient::WorkClient;
 
 use super::agents::work_drivers::kube_driver;
-use super::agents::{git_sink, spoke_config};
+use super::agents::{enrollment, git_sink, spoke_config};
 use super::events::{LinkError, Links};
-use super::hub::hub_config;
-use super::{Roles, check_features};
+use super::hub::{hub_config, read_auth_files};
+use super::{HubError, Roles, check_features};
 use crate::features::ENABLED;
 use crate::settings::{
     ClusterAccess, Driver, HubApi, Settings, SettingsError, SinkKind, Sources, Unusable,
@@ -41,6 +41,11 @@ async fn unusable(settings: &Settings, roles: Roles) -> Vec<Unusable> {
         && let Err(error) = hub_config(settings).await
     {
         findings.add("hub.kubeconfig", &error);
+    }
+    if roles.hub()
+        && let Err(error @ HubError::Auth { key, .. }) = read_auth_files(&settings.auth)
+    {
+        findings.add(key, &error);
     }
     if Links::needed(settings)
         && let Err(error) = Links::check(settings)
@@ -97,6 +102,12 @@ impl Findings {
                 cluster.access,
                 ClusterAccess::Kubeconfig { file: Some(_), .. }
             );
+            if let Some(Err(error)) = enrollment(settings, cluster).map(|it| it.server()) {
+                self.add(
+                    "registration.dir",
+                    &format_args!("cluster {}: {error}", cluster.name),
+                );
+            }
             if is_file && let Err(error) = spoke_config(&cluster.access).await {
                 let message = format_args!("cluster {}: {error}", cluster.name);
                 self.add(format!("clusters[{index}].kubeconfig"), &message);

@@ -71,6 +71,16 @@ pub enum HubError {
     /// The embedded API server cannot start, for example because its store is corrupt.
     #[error("failed to start the embedded hub API: {0}")]
     Build(#[from] muster_apiserver::BuildError),
+    /// A file of the section `[auth]` is unusable.
+    #[error("{key}: {path}: {source}")]
+    Auth {
+        /// The setting that names it.
+        key: &'static str,
+        /// The file.
+        path: PathBuf,
+        /// The cause.
+        source: Box<dyn std::error::Error + Send + Sync>,
+    },
     /// The embedded API server cannot be served.
     #[error("hub.listen: {0}")]
     Serve(#[from] muster_apiserver::ServeError),

@@ -103,6 +103,7 @@ macro_rules! keys {
 const KEYS: &[Key] = keys![
     hub.api,
     hub.listen,
+    hub.names,
     hub.max_connections,
     hub.max_objects_mib,
     hub.max_history_mib,
@@ -118,6 +119,22 @@ const KEYS: &[Key] = keys![
     hub.lease_duration,
     hub.lease_renew_deadline,
     hub.lease_retry_period,
+    auth.certificate_lifetime,
+    auth.token_file,
+    auth.oidc_issuer,
+    auth.oidc_audience,
+    auth.oidc_jwks,
+    auth.oidc_username_claim,
+    auth.oidc_groups_claim,
+    auth.oidc_prefix,
+    auth.audit_log,
+    auth.audit_policy_file,
+    registration.controller,
+    registration.auto_accept_users,
+    registration.dir,
+    registration.bootstrap_kubeconfig,
+    registration.heartbeat,
+    registration.heartbeat_interval,
     transport.driver,
     mqtt.broker,
     mqtt.username,
@@ -140,6 +157,7 @@ const KEYS: &[Key] = keys![
     broker.cert_file,
     broker.key_file,
     broker.client_ca_file,
+    broker.use_hub_ca,
     broker.allow_anonymous,
     broker.max_packet_bytes,
     broker.max_connections,
@@ -198,6 +216,7 @@ pub(super) mod tests {
     const CHANGED: &[(&str, &str, bool)] = &[
         ("hub.api", "kubeconfig", false),
         ("hub.listen", "127.0.0.1:1", false),
+        ("hub.names", "hub", false),
         ("hub.max_connections", "1", false),
         ("hub.max_objects_mib", "1", false),
         ("hub.max_history_mib", "1", false),
@@ -213,6 +232,22 @@ pub(super) mod tests {
         ("hub.lease_duration", "200s", false),
         ("hub.lease_renew_deadline", "100s", false),
         ("hub.lease_retry_period", "1s", false),
+        ("auth.certificate_lifetime", "1h", false),
+        ("auth.token_file", "/f", false),
+        ("auth.oidc_issuer", "x", false),
+        ("auth.oidc_audience", "a", false),
+        ("auth.oidc_jwks", "/f", false),
+        ("auth.oidc_username_claim", "email", false),
+        ("auth.oidc_groups_claim", "roles", false),
+        ("auth.oidc_prefix", "p:", false),
+        ("auth.audit_log", "/f", false),
+        ("auth.audit_policy_file", "/f", false),
+        ("registration.controller", "true", false),
+        ("registration.auto_accept_users", "a", false),
+        ("registration.dir", "x", false),
+        ("registration.bootstrap_kubeconfig", "x", false),
+        ("registration.heartbeat", "true", false),
+        ("registration.heartbeat_interval", "1s", false),
         ("transport.driver", "kube", false),
         ("mqtt.broker", "x", false),
         ("mqtt.username", "x", false),
@@ -235,6 +270,7 @@ pub(super) mod tests {
         ("broker.cert_file", "/f", false),
         ("broker.key_file", "/f", false),
         ("broker.client_ca_file", "/f", false),
+        ("broker.use_hub_ca", "true", false),
         ("broker.allow_anonymous", "true", false),
         ("broker.max_packet_bytes", "1", false),
         ("broker.max_connections", "1", false),
@@ -299,8 +335,16 @@ pub(super) mod tests {
         let keys: Vec<_> = CHANGED.iter().map(|(key, ..)| *key).collect();
         assert_eq!(keys, check::keys().collect::<Vec<_>>());
         for (key, value, live) in CHANGED {
-            let new = settings(&[(key, value)]);
-            let mut running = ActiveSettings::new(settings(&[]), false);
+            let needed: &[_] = match *key {
+                "auth.oidc_issuer" => &[("auth.oidc_audience", "a"), ("auth.oidc_jwks", "/f")],
+                "registration.dir" => &[("transport.driver", "kube")],
+                "registration.bootstrap_kubeconfig" => {
+                    &[("transport.driver", "kube"), ("registration.dir", "/d")]
+                }
+                _ => &[],
+            };
+            let new = settings(&[needed, &[(key, value)]].concat());
+            let mut running = ActiveSettings::new(settings(needed), false);
             let changes = running.apply(&new);
             let (applied, waiting) = if *live {
                 (vec![*key], vec![])

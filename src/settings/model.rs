@@ -4,6 +4,7 @@ use config::Config;
 use serde::Deserialize;
 
 use super::cluster::Cluster;
+use super::identities::{self, Auth, Registration};
 use super::lookup::origin_of;
 use super::merged::merge;
 use super::mqtt::{self, Broker, Mqtt};
@@ -17,6 +18,10 @@ use super::sources::Sources;
 pub struct Settings {
     /// The hub and its API server.
     pub hub: Hub,
+    /// The credentials that the embedded API server accepts.
+    pub auth: Auth,
+    /// How clusters join the fleet.
+    pub registration: Registration,
     /// The transport for works and status.
     pub transport: Transport,
     /// Settings for sending works as CloudEvents over MQTT.
@@ -74,6 +79,12 @@ impl Settings {
             settings.has_mqtt_sinks(),
         ));
         conflicts.extend(settings.watch.conflicts());
+        conflicts.extend(identities::conflicts(
+            &settings.auth,
+            &settings.registration,
+            settings.transport.driver,
+        ));
+        conflicts.extend(identities::broker_conflict(&settings.broker, &settings.hub));
         let conflict = |conflict: Conflict| {
             let mut keys = std::iter::once(&conflict.key).chain(conflict.others);
             let set = keys.find_map(|key| origin_of(&origins, key));

@@ -85,6 +85,8 @@ pub struct Broker {
     pub key_file: Option<PathBuf>,
     /// CA that verifies client certificates.
     pub client_ca_file: Option<PathBuf>,
+    /// Whether the hub's CA signs the server certificate and verifies client certificates.
+    pub use_hub_ca: bool,
     /// Whether anonymous clients may connect.
     pub allow_anonymous: bool,
     /// Maximum packet size in bytes.

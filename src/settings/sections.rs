@@ -17,6 +17,9 @@ pub struct Hub {
     pub api: HubApi,
     /// Listen address of the embedded API server.
     pub listen: SocketAddr,
+    /// DNS names and IP addresses under which clients reach the embedded API server.
+    #[serde(default, deserialize_with = "list::deserialize")]
+    pub names: Vec<String>,
     /// Connection limit of the embedded API server. By default, derived from the file descriptor
     /// limit.
     pub max_connections: Option<NonZeroUsize>,

@@ -57,7 +57,28 @@ fn defaults_match_the_design() {
     assert_eq!(
         settings,
         Settings {
+            auth: Auth {
+                certificate_lifetime: Duration::from_secs(8760 * 3600),
+                token_file: None,
+                oidc_issuer: None,
+                oidc_audience: None,
+                oidc_jwks: None,
+                oidc_username_claim: "sub".to_owned(),
+                oidc_groups_claim: "groups".to_owned(),
+                oidc_prefix: "oidc:".to_owned(),
+                audit_log: None,
+                audit_policy_file: None
+            },
+            registration: Registration {
+                controller: None,
+                auto_accept_users: Vec::new(),
+                dir: None,
+                bootstrap_kubeconfig: None,
+                heartbeat: None,
+                heartbeat_interval: Duration::from_secs(10)
+            },
             hub: Hub {
+                names: Vec::new(),
                 api: HubApi::Embedded,
                 listen: "127.0.0.1:6443".parse().unwrap(),
                 max_connections: None,
@@ -98,6 +119,7 @@ fn defaults_match_the_design() {
                 except_clusters: Vec::new(),
             },
             broker: Broker {
+                use_hub_ca: false,
                 listen: None,
                 users_file: None,
                 cert_file: None,

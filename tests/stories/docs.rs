@@ -70,6 +70,9 @@ const SECTIONS: &[(&str, &str, Tried)] = &[
     ("docs/migration.md", "Before", Here),
     ("docs/migration.md", "The agent of a cluster", Here),
     ("docs/commands.md", "Commands", By("agent_flags")),
+    ("docs/joining.md", "From nothing to a fleet", By("joining")),
+    ("docs/joining.md", "Checking an installation", By("joining")),
+    ("docs/joining.md", "Removing a cluster", By("joining")),
     ("docs/rollouts.md", "Revisions", Here),
     ("docs/rollouts.md", "Following a rollout", Here),
     (

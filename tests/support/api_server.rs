@@ -130,6 +130,13 @@ impl RealApiServer {
         &self.cluster
     }
 
+    /// Like [`Self::restart`], with more flags.
+    #[allow(dead_code, reason = "not for benches")]
+    pub(crate) async fn restart_with(mut self, flags: &[String]) -> Result<Self> {
+        self.args.extend(flags.iter().map(OsString::from));
+        self.restart().await
+    }
+
     /// Kills the server with SIGKILL, starts it again on the same port with the same
     /// etcd, and waits until it is ready. Clients made before go on working.
     pub(crate) async fn restart(self) -> Result<Self> {

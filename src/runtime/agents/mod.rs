@@ -3,6 +3,7 @@
 mod agent_settings;
 #[cfg_attr(not(feature = "git"), path = "no_git_sink.rs")]
 pub(super) mod git_sink;
+mod membership;
 mod rule_settings;
 #[cfg_attr(not(feature = "demo"), path = "no_simulator.rs")]
 mod simulated_cluster;
@@ -17,19 +18,21 @@ use actix::Addr;
 use futures::future::join_all;
 use kube::Client;
 use muster_agent::{AgentDeps, ChangeSettings, ClusterAgent, WorkReceiver};
+use muster_membership::Member;
 use muster_runtime::supervision::stop;
 use muster_workclient::WorkClient;
 use tokio::sync::watch;
 
+pub use membership::enrollment;
 #[cfg(feature = "demo")]
 pub use simulated_cluster::SimulatedCluster;
 pub use spoke_api::ClusterError;
-pub(super) use spoke_api::spoke_config;
+pub(crate) use spoke_api::spoke_config;
 
 use self::agent_settings::agent_settings;
 use self::rule_settings::rules_deps;
 use self::spoke_api::Cluster;
-use self::work_drivers::{hub_works, mqtt_driver};
+use self::work_drivers::{hub_works, mqtt_driver, with_limits};
 use super::StartError;
 use super::context::Context;
 use super::events::Links;
@@ -40,6 +43,7 @@ use crate::settings::{Driver, Settings};
 pub(super) struct Agents {
     actors: Vec<Addr<ClusterAgent>>,
     receivers: Vec<Addr<WorkReceiver>>,
+    members: Vec<Addr<Member>>,
     works: Vec<WorkClient>,
     spokes: Vec<Cluster>,
 }
@@ -56,7 +60,7 @@ impl Agents {
     ) -> Result<(), StartError> {
         let rules = rules_deps(settings, links)?;
         let links = links.filter(|_| settings.transport.driver == Driver::Mqtt);
-        // Without MQTT, all agents share one work client.
+        // Without MQTT or credentials of their own, all agents share one work client.
         let mut shared: Option<(WorkClient, Client)> = None;
         for cluster in &settings.clusters {
             let spoke = Cluster::start(cluster, settings, &context.shutdown)
@@ -65,6 +69,10 @@ impl Agents {
                     name: cluster.name.clone(),
                     source,
                 })?;
+            let membership =
+                membership::prepare(settings, cluster, spoke.client(), local_hub, context);
+            let membership = Box::pin(membership).await?;
+            self.members.extend(membership.member.map(Member::start));
             let (works, hub) = if let Some(links) = links {
                 let driver = mqtt_driver(links, &cluster.name)?;
                 let (works, session) = WorkClient::builder(driver).build_parts().await?;
@@ -75,6 +83,8 @@ impl Agents {
                 }
                 let hub = works.client();
                 (works, hub)
+            } else if let Some(works) = membership.works {
+                with_limits(works, settings)
             } else if let Some(shared) = &shared {
                 shared.clone()
             } else {
@@ -125,10 +135,12 @@ impl Agents {
         std::future::pending().await // the sender is gone
     }
 
-    /// Stops all agents and then their receivers, waiting at most `limit` for each group.
+    /// Stops all agents and then their receivers and members, waiting at most `limit` for each step.
     pub(super) async fn stop_actors(&self, limit: Duration) {
         join_all(self.actors.iter().map(|agent| stop(agent, limit))).await;
-        join_all(self.receivers.iter().map(|receiver| stop(receiver, limit))).await;
+        let receivers = join_all(self.receivers.iter().map(|receiver| stop(receiver, limit)));
+        let members = join_all(self.members.iter().map(|member| stop(member, limit)));
+        tokio::join!(receivers, members);
     }
 
     /// Closes the connections to the hub and the local work stores.

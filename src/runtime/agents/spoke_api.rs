@@ -31,6 +31,9 @@ pub enum ClusterError {
         "agent.leader_election: cannot choose a cluster for the lease; set agent.lease_kubeconfig"
     )]
     Lease,
+    /// The cluster has neither credentials nor a way to get them.
+    #[error(transparent)]
+    Enrollment(Box<muster_membership::EnrollmentError>),
     /// This build lacks simulated clusters.
     #[error(transparent)]
     Feature(#[from] MissingFeature),
@@ -123,9 +126,7 @@ impl Cluster {
 }
 
 /// Returns the client configuration of a real cluster, or `None` for a simulated one.
-pub(in crate::runtime) async fn spoke_config(
-    access: &ClusterAccess,
-) -> Result<Option<Config>, ClusterError> {
+pub(crate) async fn spoke_config(access: &ClusterAccess) -> Result<Option<Config>, ClusterError> {
     let mut config = match access {
         ClusterAccess::Simulated => return Ok(None),
         ClusterAccess::InCluster => Config::incluster()?,

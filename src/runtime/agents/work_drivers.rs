@@ -10,7 +10,7 @@ use crate::runtime::events::{LinkError, Links};
 use crate::settings::{self, Settings};
 
 /// Returns the driver for the API of a remote hub.
-pub(in crate::runtime) fn kube_driver(settings: &Settings) -> Driver {
+pub(crate) fn kube_driver(settings: &Settings) -> Driver {
     Driver::Kube(HubConfig::Kubeconfig {
         path: settings.hub.kubeconfig.clone(),
         context: settings.hub.context.clone(),
@@ -66,7 +66,12 @@ pub(super) async fn hub_works(
         return Ok((works, client));
     }
     let works = WorkClient::builder(kube_driver(settings)).build().await?;
+    Ok(with_limits(works, settings))
+}
+
+/// Returns a work client, and its client under the agents' rate limit for the hub.
+pub(super) fn with_limits(works: WorkClient, settings: &Settings) -> (WorkClient, Client) {
     let agent = &settings.agent;
     let client = throttled(works.client(), agent.hub_qps, agent.hub_burst.get());
-    Ok((works, client))
+    (works, client)
 }

@@ -1,15 +1,23 @@
 //! The MQTT broker of this process.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
 
-use muster_broker::{Broker, BrokerSettings, Identities, Limits, TlsFiles, hash_password};
+use muster_apiserver::Identity;
+use muster_broker::{
+    Broker, BrokerSettings, Identities, Limits, Revoked, SharedTls, TlsFiles, hash_password,
+};
 use muster_cloudevents::access::{Access, Principal};
-use muster_cloudevents::bus::mqtt::MqttOptions;
+use muster_cloudevents::bus::mqtt::{MqttOptions, Pem, Tls};
+use muster_pki::Certificate;
 
 use super::bus_config::BusConfig;
 use super::link_error::{LinkError, read};
 use super::users_file;
+use crate::runtime::identity_dir;
 use crate::runtime::limits::to_usize;
+use crate::runtime::revocation::Revocations;
 use crate::settings;
 
 /// A running broker.
@@ -18,13 +26,24 @@ pub(super) struct EmbeddedBroker {
     broker: Broker,
     /// The password of this process's own clients.
     password: String,
+    /// The CAs that those clients trust, if the broker uses the hub's.
+    ca_bundle: Option<String>,
 }
 
 impl EmbeddedBroker {
-    pub(super) async fn start(config: &BusConfig, listen: SocketAddr) -> Result<Self, LinkError> {
+    pub(super) async fn start(
+        config: &BusConfig,
+        listen: SocketAddr,
+        revocations: &Revocations,
+    ) -> Result<Self, LinkError> {
         let password = random_password();
-        let broker = Broker::start(broker_settings(config, listen, &password)?).await?;
-        Ok(Self { broker, password })
+        let (tls, ca_bundle) = hub_tls(&config.settings, listen, revocations.clone())?.unzip();
+        let broker = Broker::start_with(broker_settings(config, listen, &password)?, tls).await?;
+        Ok(Self {
+            broker,
+            password,
+            ca_bundle,
+        })
     }
 
     /// Validates users and certificates without starting a broker.
@@ -38,16 +57,56 @@ impl EmbeddedBroker {
 
     /// Returns the connection options for a client in this process.
     pub(super) fn login(&self, client_id: &str, principal: &Principal) -> MqttOptions {
+        let mut address = self.address();
+        if self.ca_bundle.is_some() && address.ip().is_unspecified() {
+            address.set_ip([127, 0, 0, 1].into());
+        }
         MqttOptions {
+            tls: self.ca_bundle.clone().map(|bundle| Tls {
+                ca: Some(Pem::Data(bundle.into_bytes())),
+                identity: None,
+                check_interval: Duration::from_secs(3600),
+            }),
             username: Some(internal_user(principal)),
             password: Some(self.password.clone()),
-            ..MqttOptions::new(self.address().to_string(), client_id)
+            ..MqttOptions::new(address.to_string(), client_id)
         }
     }
 
     pub(super) async fn stop(self) {
         self.broker.stop().await;
     }
+}
+
+/// Returns TLS with the hub's CA, and that CA as PEM, if `broker.use_hub_ca` asks for it.
+fn hub_tls(
+    settings: &settings::Settings,
+    listen: SocketAddr,
+    revocations: Revocations,
+) -> Result<Option<(SharedTls, String)>, LinkError> {
+    let Some(dir) = settings
+        .hub
+        .data_dir
+        .as_ref()
+        .filter(|_| settings.broker.use_hub_ca)
+    else {
+        return Ok(None);
+    };
+    let identity = Identity::load(Some(&identity_dir(dir)))?;
+    let names = [&settings.hub.names[..], &[listen.ip().to_string()]].concat();
+    let check = Arc::new(move |der: &[u8]| {
+        let certificate = Certificate::from_der(der)
+            .ok()
+            .filter(|it| !revocations.is_barred(it))?;
+        Some(Box::pin(revocations.clone().barred(certificate)) as Revoked)
+    });
+    Ok(Some((
+        SharedTls {
+            config: identity.server_config(&names)?,
+            check,
+        },
+        identity.ca_bundle(),
+    )))
 }
 
 fn random_password() -> String {

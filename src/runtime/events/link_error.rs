@@ -49,6 +49,9 @@ pub enum LinkError {
     #[cfg(feature = "broker")]
     #[error("broker: {0}")]
     Broker(#[from] muster_broker::BrokerError),
+    /// The hub's CA cannot be used.
+    #[error("broker.use_hub_ca: {0}")]
+    HubCa(#[from] muster_apiserver::IdentityError),
     /// The certificates for the broker cannot be used.
     #[error("mqtt: {0}")]
     Tls(#[from] TlsError),
@@ -79,6 +82,7 @@ impl LinkError {
             #[cfg(feature = "broker")]
             Self::Broker(_) => "broker.listen",
             Self::Feature(_) => "", // the message names the setting
+            Self::HubCa(_) => "broker.use_hub_ca",
             Self::Tls(_) => "mqtt.broker",
             Self::SourceId(_) | Self::Events(_) => "mqtt.source",
             Self::DataDir { .. } => "mqtt.data_dir",

@@ -13,6 +13,7 @@ use tracing::warn;
 use super::bus_config::BusConfig;
 use super::embedded_broker::EmbeddedBroker;
 use super::link_error::{LinkError, read};
+use crate::runtime::revocation::Revocations;
 use crate::settings::{Driver, Settings};
 
 /// How often certificate files are checked for changes.
@@ -23,6 +24,7 @@ const CERTIFICATE_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 pub(in crate::runtime) struct Links {
     pub(in crate::runtime) config: BusConfig,
     broker: Option<EmbeddedBroker>,
+    revocations: Revocations,
 }
 
 impl Links {
@@ -35,11 +37,16 @@ impl Links {
     pub(in crate::runtime) async fn start(settings: &Settings) -> Result<Self, LinkError> {
         let mut config = BusConfig::read(settings)?;
         config.choose_source()?;
+        let revocations = Revocations::default();
         let broker = match settings.broker.listen {
-            Some(listen) => Some(EmbeddedBroker::start(&config, listen).await?),
+            Some(listen) => Some(EmbeddedBroker::start(&config, listen, &revocations).await?),
             None => None,
         };
-        Ok(Self { config, broker })
+        Ok(Self {
+            config,
+            broker,
+            revocations,
+        })
     }
 
     /// Validates the configuration and its files without starting anything.
@@ -56,6 +63,7 @@ impl Links {
             let links = Self {
                 config,
                 broker: None,
+                revocations: Revocations::default(),
             };
             links.bus("check", &Principal::Source(source))?;
         }
@@ -116,6 +124,15 @@ impl Links {
     ) -> Result<Arc<Mqtt>, LinkError> {
         let client_id = format!("{cluster}-rules-{sink}");
         self.bus(&client_id, &Principal::Everything)
+    }
+
+    /// Returns the revocations that the broker follows, for the hub to provide.
+    #[cfg_attr(
+        not(feature = "hub"),
+        allow(dead_code, reason = "only the hub revokes")
+    )]
+    pub(in crate::runtime) fn revocations(&self) -> Revocations {
+        self.revocations.clone()
     }
 
     /// Returns the address of the embedded broker, if there is one.

@@ -9,13 +9,18 @@ use muster_cloudevents::bus::mqtt::MqttOptions;
 
 use super::bus_config::BusConfig;
 use crate::features::{Feature, MissingFeature};
+use crate::runtime::revocation::Revocations;
 
 /// Cannot be constructed.
 #[derive(Debug)]
 pub(super) struct EmbeddedBroker(Infallible);
 
 impl EmbeddedBroker {
-    pub(super) fn start(_: &BusConfig, _: SocketAddr) -> Ready<Result<Self, MissingFeature>> {
+    pub(super) fn start(
+        _: &BusConfig,
+        _: SocketAddr,
+        _: &Revocations,
+    ) -> Ready<Result<Self, MissingFeature>> {
         ready(Err(Feature::Broker.missing("broker.listen")))
     }
 

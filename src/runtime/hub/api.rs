@@ -1,29 +1,32 @@
 //! The hub's API: embedded in this process, or a Kubernetes cluster.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
 use kube::Client;
 use kube::config::{KubeConfigOptions, Kubeconfig};
+use muster_api::cluster::ManagedCluster;
 use muster_api::constants::MANIFEST_WORK_REPLICA_SET_FINALIZER;
 use muster_apiserver::{
-    ApiServer, Authorization, GarbageCollection, RestoreError, ServeOptions, Serving, Storage,
+    ApiServer, Authorization, GarbageCollection, RestoreError, Revocation, ServeOptions, Serving,
+    Storage,
 };
 use tokio::sync::watch;
-use tracing::info;
+use tracing::{info, warn};
 
 use super::admission::WorkAdmission;
+use super::cluster_admission::ClusterAdmission;
 use super::kubeconfig_writer::{RuntimeKubeconfig, write_kubeconfig};
+use super::{auth, ca_bundle};
+use crate::runtime::context::Context;
 use crate::runtime::events::source_id;
 use crate::runtime::limits::connection_limits;
-use crate::runtime::{HubError, runtime_kubeconfig};
+use crate::runtime::revocation::Revocations;
+use crate::runtime::{HubError, identity_dir, runtime_kubeconfig};
 use crate::settings::{HubApi, Settings};
 
 /// File in the data directory that holds the embedded hub's objects.
 const STORE: &str = "hub.redb";
-/// Directory in the data directory that holds CA and token.
-const IDENTITY: &str = "pki";
 
 /// The hub's API and the resources that keep it running.
 pub(super) enum Api {
@@ -89,14 +92,23 @@ impl Api {
         }
     }
 
-    pub(super) async fn start(settings: &Settings) -> Result<Self, HubError> {
+    pub(super) async fn start(
+        settings: &Settings,
+        revocations: Revocations,
+        context: &Context,
+    ) -> Result<Self, HubError> {
         match settings.hub.api {
-            HubApi::Embedded => Self::embedded(settings).await,
+            HubApi::Embedded => Box::pin(Self::embedded(settings, revocations, context)).await,
             HubApi::Kubeconfig => Self::kubernetes(settings).await,
         }
     }
 
-    async fn embedded(settings: &Settings) -> Result<Self, HubError> {
+    async fn embedded(
+        settings: &Settings,
+        revocations: Revocations,
+        context: &Context,
+    ) -> Result<Self, HubError> {
+        let auth = auth::serve_options(&settings.auth, context)?;
         let data_dir = settings.hub.data_dir.clone();
         if let Some(path) = &data_dir {
             muster_privatefiles::create_dir_all(path)
@@ -112,25 +124,40 @@ impl Api {
         let mut builder = ApiServer::builder()
             .storage(storage)
             .authorization(Authorization::Rbac)
-            .anonymous(false)
+            // RBAC leaves anonymous clients only the health and version endpoints.
+            .anonymous(true)
             .memory_limits(super::memory::limits(&settings.hub))
             // Works are in other namespaces than their set, so they have no owner reference.
             .garbage_collection(GarbageCollection {
                 orphan_after: vec![MANIFEST_WORK_REPLICA_SET_FINALIZER.to_owned()],
             })
-            .admission(Arc::new(WorkAdmission));
+            .admission(Arc::new(WorkAdmission))
+            .admission(Arc::new(ClusterAdmission));
         for crd in muster_api::crds::hub() {
             builder = builder.crd(crd);
         }
         let api = builder.build().await?;
+        if let Ok(clusters) = api.mirror::<ManagedCluster>() {
+            revocations.attach(clusters);
+        }
+        if settings.broker.use_hub_ca {
+            let health = context.health.stream("broker/managedclusters");
+            context.spawn(revocations.clone().follow(api.client(), health));
+        }
         let options = ServeOptions {
             listen: settings.hub.listen,
-            dir: data_dir.as_ref().map(|dir| dir.join(IDENTITY)),
-            tokens: BTreeMap::new(),
+            names: settings.hub.names.clone(),
+            dir: data_dir.as_deref().map(identity_dir),
             limits: connection_limits(settings.hub.max_connections),
-            ..ServeOptions::default()
+            revocation: Some(Revocation(Arc::new(move |certificate| {
+                revocations.is_revoked(certificate)
+            }))),
+            ..auth
         };
         let serving = api.serve(options).await?;
+        if let Err(error) = ca_bundle::publish(api.uncounted_client(), serving.ca_bundle()).await {
+            warn!(%error, "failed to publish the CAs; agents will not follow a rotation");
+        }
         let mut runtime_file = None;
         if let Some(path) = data_dir {
             write_kubeconfig(&path, &serving.kubeconfig())

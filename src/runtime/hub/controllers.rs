@@ -1,5 +1,5 @@
-//! The hub's actors: PlacementResolver, ReplicaSets, FinishedWorks, Departures and, with the MQTT
-//! driver, WorkSource.
+//! The hub's actors: PlacementResolver, ReplicaSets, FinishedWorks, Departures, Registrar and, with
+//! the MQTT driver, WorkSource.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,6 +10,7 @@ use kube::Client;
 use muster_hub::{
     Departures, FinishedWorks, HubDeps, HubSettings, PlacementResolver, ReplicaSets, WorkSource,
 };
+use muster_membership::{Registrar, RegistrarDeps};
 use muster_runtime::events::{Recorder, Reporter};
 use muster_runtime::supervision::stop;
 use muster_workclient::Bus;
@@ -26,6 +27,8 @@ pub(super) struct Plan {
     deps: HubDeps,
     /// Whether this hub resolves placements.
     resolves_placements: bool,
+    /// Present if this hub registers clusters.
+    registrar: Option<RegistrarDeps>,
     /// The CloudEvents source, and the bus that it joins once the works are listed.
     source: Option<(SourceSession, Arc<dyn Bus>)>,
 }
@@ -56,7 +59,17 @@ impl Plan {
             }
             _ => None,
         };
+        let registration = &settings.registration;
         Ok(Self {
+            registrar: registration
+                .runs_controller(&settings.hub)
+                .then(|| RegistrarDeps {
+                    client: client.clone(),
+                    io: context.io.clone(),
+                    registry: context.registry.clone(),
+                    health: context.health.clone(),
+                    auto_accept_users: registration.auto_accept_users.clone().into(),
+                }),
             deps: HubDeps {
                 events: Some(Recorder::start(
                     &context.io,
@@ -89,6 +102,7 @@ impl Plan {
         let Self {
             deps,
             resolves_placements,
+            registrar,
             source,
         } = self;
         let resolver = resolves_placements.then(|| PlacementResolver::start(deps.clone()));
@@ -96,6 +110,7 @@ impl Plan {
         let finished = FinishedWorks::start(deps.clone());
         let work_watchers = vec![sets.clone().recipient(), finished.clone().recipient()];
         Controllers {
+            registrar: registrar.map(Registrar::start),
             resolver,
             sets,
             finished,
@@ -108,6 +123,7 @@ impl Plan {
 /// The running controllers.
 #[derive(Debug)]
 pub(super) struct Controllers {
+    registrar: Option<Addr<Registrar>>,
     resolver: Option<Addr<PlacementResolver>>,
     sets: Addr<ReplicaSets>,
     finished: Addr<FinishedWorks>,
@@ -120,6 +136,9 @@ impl Controllers {
     pub(super) async fn stop(&self, limit: Duration) {
         if let Some(source) = &self.source {
             stop(source, limit).await;
+        }
+        if let Some(registrar) = &self.registrar {
+            stop(registrar, limit).await;
         }
         stop(&self.departures, limit).await;
         stop(&self.finished, limit).await;

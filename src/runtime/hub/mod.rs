@@ -2,9 +2,14 @@
 
 mod admission;
 mod api;
+mod audit_file;
+mod auth;
+mod ca_bundle;
+mod cluster_admission;
 mod controllers;
 mod kubeconfig_writer;
 mod memory;
+mod oidc_keys;
 mod registration;
 mod source_link;
 
@@ -15,6 +20,7 @@ use kube::config::Kubeconfig;
 
 pub(super) use api::hub_config;
 pub use api::restore;
+pub(super) use auth::read_auth_files;
 pub use kubeconfig_writer::temporary_kubeconfig;
 pub use memory::METRICS as MEMORY_METRICS;
 
@@ -42,13 +48,11 @@ impl Hub {
         links: Option<&Links>,
         context: &Context,
     ) -> Result<Self, StartError> {
-        let api = Api::start(settings).await?;
+        let revocations = links.map(Links::revocations).unwrap_or_default();
+        let api = Api::start(settings, revocations, context).await?;
         context.report_storage("hub".to_owned(), api.storage_failure());
         if let Api::Embedded { api, serving, .. } = &api {
-            let report = memory::report(api.clone(), memory::limits(&settings.hub));
-            context
-                .tasks
-                .spawn(context.shutdown.clone().run_until_cancelled_owned(report));
+            context.spawn(memory::report(api.clone(), memory::limits(&settings.hub)));
             context.ports.register("hub", serving.connections());
         }
         let plan = match Plan::new(api.client(), settings, links, context) {

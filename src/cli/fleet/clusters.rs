@@ -1,0 +1,83 @@
+//! `muster clusters`: the members of the fleet and their heartbeats.
+
+use std::process::ExitCode;
+
+use clap::Args;
+use jiff::Timestamp;
+use muster_apiserver::age;
+
+use super::roster::{self, Entry};
+use crate::cli::access::HubArgs;
+use crate::cli::error::finish;
+use crate::cli::output::{Output, document, print_line};
+use crate::cli::table::table;
+use crate::runtime;
+
+const HEADER: [&str; 7] = [
+    "NAME",
+    "ACCEPTED",
+    "JOINED",
+    "AVAILABLE",
+    "SINCE",
+    "LAST SEEN",
+    "NOTE",
+];
+const WIDE_HEADER: [&str; 3] = ["KUBERNETES", "AGENT", "CERTIFICATE EXPIRES"];
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct ClustersArgs {
+    /// Output format. wide adds versions and the expiry of each certificate.
+    #[arg(short, long, value_enum, value_name = "FORMAT")]
+    output: Option<Output>,
+    #[command(flatten)]
+    hub: HubArgs,
+}
+
+impl ClustersArgs {
+    pub(in crate::cli) fn run(self) -> ExitCode {
+        finish(runtime::block_on(async {
+            let entries = roster::read(&self.hub.client().await?).await?;
+            let extra = match self.output {
+                None => 0,
+                Some(Output::Wide) => WIDE_HEADER.len(),
+                Some(output) => return print_line(document(&entries, "the clusters", output)?),
+            };
+            let header = [&HEADER[..], &WIDE_HEADER[..extra]].concat();
+            let rows = entries
+                .into_iter()
+                .map(|entry| row(entry)[..HEADER.len() + extra].to_vec());
+            print_line(table(header, rows))
+        }))
+    }
+}
+
+fn row(entry: Entry) -> [String; 10] {
+    let ago = |time| age(time, Timestamp::now());
+    let note = if entry.deleting {
+        Some("being deleted".to_owned())
+    } else if entry.pending_requests.is_empty() {
+        entry
+            .clock_out_of_sync
+            .then(|| "clock out of sync".to_owned())
+    } else {
+        Some(format!("pending: {}", entry.pending_requests.join(", ")))
+    };
+    [
+        Some(entry.name),
+        Some(entry.accepted.to_string()),
+        Some(entry.joined.to_string()),
+        entry
+            .available
+            .as_ref()
+            .map(|condition| condition.status.clone()),
+        entry
+            .available
+            .map(|condition| ago(condition.last_transition_time.0)),
+        entry.last_seen.map(ago),
+        note,
+        entry.kubernetes_version,
+        entry.agent_version,
+        entry.certificate_expiry.map(|time| time.to_string()),
+    ]
+    .map(|cell| cell.unwrap_or_else(|| "-".to_owned()))
+}

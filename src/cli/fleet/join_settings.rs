@@ -1,0 +1,82 @@
+//! The settings file that `muster join` writes.
+
+use std::path::Path;
+
+use muster_membership::CredentialStore;
+use serde_json::json;
+
+use crate::settings::{Cluster, ClusterAccess};
+
+/// Returns the settings of an agent that keeps its files in `dir`, which must be absolute.
+pub(super) fn render(dir: &Path, cluster: &Cluster, broker: Option<&str>) -> String {
+    // A JSON string is also a TOML string.
+    let path = |key: &str, path: &Path| format!("{key} = {}", json!(path.to_string_lossy()));
+    let mut lines = vec![
+        "# Written by `muster join`. Start the agent with `muster agent --config` and this file."
+            .to_owned(),
+        format!(
+            "\n[transport]\ndriver = \"{}\"",
+            if broker.is_some() { "mqtt" } else { "kube" }
+        ),
+        format!("\n[registration]\n{}", path("dir", dir)),
+    ];
+    if let Some(broker) = broker {
+        let [ca, certificate, key] = CredentialStore::new(dir, &cluster.name).tls_files();
+        lines.extend([
+            format!("\n[mqtt]\nbroker = {}", json!(broker)),
+            path("ca_file", &ca),
+            path("client_cert_file", &certificate),
+            path("client_key_file", &key),
+            path("data_dir", dir),
+        ]);
+    }
+    lines.push(format!("\n[[clusters]]\nname = {}", json!(cluster.name)));
+    match &cluster.access {
+        ClusterAccess::Kubeconfig { file, context } => {
+            lines.extend(file.iter().map(|file| path("kubeconfig", file)));
+            lines.extend(
+                context
+                    .iter()
+                    .map(|context| format!("context = {}", json!(context))),
+            );
+        }
+        ClusterAccess::InCluster => lines.push("in_cluster = true".to_owned()),
+        ClusterAccess::Simulated => lines.push("simulated = true".to_owned()),
+    }
+    lines.extend(
+        cluster
+            .labels
+            .iter()
+            .map(|(key, value)| format!("labels.{} = {}", json!(key), json!(value))),
+    );
+    lines.join("\n") + "\n"
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::settings::{Driver, Settings, Sources};
+
+    #[test]
+    fn the_written_settings_load_as_they_were_given() {
+        let cluster = Cluster {
+            name: "edge-1".to_owned(),
+            access: ClusterAccess::Kubeconfig {
+                file: Some("/a \"b\"/c".into()),
+                context: Some("x\\y".to_owned()),
+            },
+            labels: [("example.com/tier".to_owned(), "edge".to_owned())].into(),
+        };
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("agent.toml");
+        for (broker, driver) in [(None, Driver::Kube), (Some("hub:8883"), Driver::Mqtt)] {
+            std::fs::write(&file, render(dir.path(), &cluster, broker)).unwrap();
+            let settings = Settings::load(&Sources::default().with_file(&file)).unwrap();
+            assert_eq!(
+                (&settings.clusters[0], settings.transport.driver),
+                (&cluster, driver)
+            );
+            assert_eq!(settings.registration.dir.as_deref(), Some(dir.path()));
+        }
+    }
+}

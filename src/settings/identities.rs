@@ -1,0 +1,171 @@
+//! The sections `[auth]` and `[registration]`.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use serde::Deserialize;
+
+use super::mqtt::Broker;
+use super::problem::Conflict;
+use super::sections::{Driver, Hub, HubApi};
+use super::{duration, list};
+
+/// The credentials that the embedded API server accepts, and its audit log.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+pub struct Auth {
+    /// The longest validity of a client certificate.
+    #[serde(deserialize_with = "duration::deserialize")]
+    pub certificate_lifetime: Duration,
+    /// A file of static tokens.
+    pub token_file: Option<PathBuf>,
+    /// The issuer of OIDC tokens. `None` disables them.
+    pub oidc_issuer: Option<String>,
+    /// Their required audience.
+    pub oidc_audience: Option<String>,
+    /// The file or HTTPS URL of the issuer's keys.
+    pub oidc_jwks: Option<String>,
+    /// The claim with the user name.
+    pub oidc_username_claim: String,
+    /// The claim with the groups.
+    pub oidc_groups_claim: String,
+    /// Precedes the user name and each group.
+    pub oidc_prefix: String,
+    /// The file of the audit log. `None` disables it.
+    pub audit_log: Option<PathBuf>,
+    /// The audit policy. `None` records the metadata of every request.
+    pub audit_policy_file: Option<PathBuf>,
+}
+
+/// How clusters join the fleet.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+pub struct Registration {
+    /// Whether the hub accepts clusters and follows their leases. On by default with the embedded API
+    /// server.
+    pub controller: Option<bool>,
+    /// Users whose new clusters are accepted automatically.
+    #[serde(default, deserialize_with = "list::deserialize")]
+    pub auto_accept_users: Vec<String>,
+    /// The directory of the agents' own credentials. `None` makes them use `hub.kubeconfig`.
+    pub dir: Option<PathBuf>,
+    /// The kubeconfig with which an agent without a working certificate asks to join.
+    pub bootstrap_kubeconfig: Option<PathBuf>,
+    /// Whether agents renew a lease and report their cluster's status. On by default with `dir`.
+    pub heartbeat: Option<bool>,
+    /// The heartbeat interval of the ManagedClusters that agents create.
+    #[serde(deserialize_with = "duration::deserialize")]
+    pub heartbeat_interval: Duration,
+}
+
+impl Registration {
+    /// Returns [`Self::controller`] or its default.
+    pub fn runs_controller(&self, hub: &Hub) -> bool {
+        self.controller.unwrap_or(hub.api == HubApi::Embedded)
+    }
+
+    /// Returns [`Self::heartbeat`] or its default.
+    pub fn has_heartbeat(&self) -> bool {
+        self.heartbeat.unwrap_or(self.dir.is_some())
+    }
+}
+
+fn conflict(key: &'static str, found: &dyn std::fmt::Debug, rule: &str) -> Conflict {
+    Conflict {
+        key,
+        found: format!("{found:?}"),
+        rule: rule.to_owned(),
+        others: &[],
+    }
+}
+
+/// Finds settings of these sections that lack another one.
+pub(super) fn conflicts(auth: &Auth, registration: &Registration, driver: Driver) -> Vec<Conflict> {
+    let mut conflicts = Vec::new();
+    if let Some(issuer) = &auth.oidc_issuer
+        && (auth.oidc_audience.is_none() || auth.oidc_jwks.is_none())
+    {
+        conflicts.push(conflict(
+            "auth.oidc_issuer",
+            issuer,
+            "needs auth.oidc_audience and auth.oidc_jwks",
+        ));
+    }
+    if let Some(url) = auth
+        .oidc_jwks
+        .as_ref()
+        .filter(|url| url.starts_with("http://"))
+    {
+        conflicts.push(conflict(
+            "auth.oidc_jwks",
+            url,
+            "must be a file or an HTTPS URL",
+        ));
+    }
+    if let (Some(dir), Driver::Loopback) = (&registration.dir, driver) {
+        conflicts.push(conflict(
+            "registration.dir",
+            dir,
+            "needs transport.driver \"kube\" or \"mqtt\"",
+        ));
+    }
+    if let (Some(file), None) = (&registration.bootstrap_kubeconfig, &registration.dir) {
+        conflicts.push(conflict(
+            "registration.bootstrap_kubeconfig",
+            file,
+            "needs registration.dir",
+        ));
+    }
+    conflicts
+}
+
+/// Checks that a broker that is to use the hub's CA can do so.
+pub(super) fn broker_conflict(broker: &Broker, hub: &Hub) -> Option<Conflict> {
+    let rule = if hub.api != HubApi::Embedded || hub.data_dir.is_none() {
+        "needs the embedded API server with hub.data_dir"
+    } else if broker.cert_file.is_some() {
+        "conflicts with broker.cert_file: set only one of them"
+    } else {
+        return None;
+    };
+    (broker.use_hub_ca && broker.listen.is_some())
+        .then(|| conflict("broker.use_hub_ca", &true, rule))
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::settings::{Settings, Sources};
+
+    #[test]
+    fn settings_that_lack_another_one_name_it() {
+        let (listen, shared) = (
+            ("broker.listen", "127.0.0.1:0"),
+            ("broker.use_hub_ca", "true"),
+        );
+        for (set, rule) in [
+            (
+                &[("auth.oidc_issuer", "https://id")][..],
+                "needs auth.oidc_audience",
+            ),
+            (&[("auth.oidc_jwks", "http://id/keys")], "an HTTPS URL"),
+            (&[("registration.dir", "/d")], "needs transport.driver"),
+            (
+                &[("registration.bootstrap_kubeconfig", "/k")],
+                "needs registration.dir",
+            ),
+            (&[listen, shared], "hub.data_dir"),
+            (
+                &[
+                    listen,
+                    shared,
+                    ("hub.data_dir", "/d"),
+                    ("broker.cert_file", "/f"),
+                ],
+                "conflicts with broker.cert_file",
+            ),
+        ] {
+            let with =
+                |sources: Sources, (key, value): &(&str, &str)| sources.with_flag(*key, *value);
+            let error = Settings::load(&set.iter().fold(Sources::default(), with)).unwrap_err();
+            assert!(error.to_string().contains(rule), "{error}");
+        }
+    }
+}

@@ -1,0 +1,270 @@
+//! What each kind of credential can do at an embedded hub.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use anyhow::{Context, Result, ensure};
+use http::Method;
+use jiff::Timestamp;
+use muster_pki::Key;
+use muster_pki::jwt::Signer;
+use serde_json::{Value, json};
+
+use super::fixture::{CLUSTERS, Hub, LIMIT, REQUESTS, answers, expect, run};
+use crate::support::{Rest, Servers, Story, eventually, unique_name};
+
+pub(super) fn stories() -> Vec<Story> {
+    once![
+        a_cluster_reads_and_writes_nothing_of_another,
+        a_token_can_only_ask_to_join,
+        each_kind_of_token_names_its_user_and_is_audited,
+        an_unusable_file_is_reported_with_its_setting,
+    ]
+}
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+/// Tries every verb on every kind and subresource for the objects of `cluster`, and returns what is
+/// not forbidden.
+async fn not_forbidden(hub: &Hub, user: &Rest, cluster: &str) -> Result<BTreeSet<String>> {
+    let groups = hub.rest.get("/apis").await?.ok()?;
+    let versions = items(&groups["groups"])
+        .filter_map(|group| group["preferredVersion"]["groupVersion"].as_str());
+    let (mut allowed, mut tried) = (BTreeSet::new(), 0);
+    for prefix in versions
+        .map(|version| format!("/apis/{version}"))
+        .chain(["/api/v1".to_owned()])
+    {
+        for resource in items(&hub.rest.get(&prefix).await?.ok()?["resources"]) {
+            let name = resource["name"].as_str().context("no name")?;
+            let (plural, subresource) = name.split_at(name.find('/').unwrap_or(name.len()));
+            let scope = if resource["namespaced"] == true {
+                format!("/namespaces/{cluster}")
+            } else {
+                String::new()
+            };
+            let (all, one) = (
+                format!("{prefix}{scope}/{plural}"),
+                format!("{prefix}{scope}/{plural}/{cluster}{subresource}"),
+            );
+            for verb in items(&resource["verbs"]).filter_map(Value::as_str) {
+                let (method, path) = match verb {
+                    "get" => (Method::GET, one.clone()),
+                    "list" => (Method::GET, all.clone()),
+                    "watch" => (Method::GET, format!("{all}?watch=true&timeoutSeconds=1")),
+                    "create" if subresource.is_empty() => (Method::POST, all.clone()),
+                    "create" => (Method::POST, one.clone()),
+                    "update" => (Method::PUT, one.clone()),
+                    "patch" => (Method::PATCH, one.clone()),
+                    "delete" => (Method::DELETE, one.clone()),
+                    _ => (Method::DELETE, all.clone()),
+                };
+                tried += 1;
+                if user.send(method, &path, None, None).await?.code != 403 {
+                    allowed.insert(format!("{verb} {name}"));
+                }
+            }
+        }
+    }
+    ensure!(tried > 300, "only {tried} requests");
+    // Every user may ask about itself.
+    allowed.retain(|right| !right.starts_with("create selfsubject"));
+    Ok(allowed)
+}
+
+fn rights(table: &[(&str, &str)]) -> BTreeSet<String> {
+    table
+        .iter()
+        .flat_map(|(resource, verbs)| {
+            verbs
+                .split(' ')
+                .map(move |verb| format!("{verb} {resource}"))
+        })
+        .collect()
+}
+
+/// OCM's agents need these. A request holds a public key and no secret.
+const REQUEST_RIGHTS: (&str, &str) = ("certificatesigningrequests", "create get list watch");
+
+async fn a_cluster_reads_and_writes_nothing_of_another(servers: Arc<Servers>) -> Result<()> {
+    let hub = Hub::start(&servers, "").await?;
+    let _agents = (hub.member("edge-1").await?, hub.member("edge-2").await?);
+    let own = hub.as_agent("edge-1").await?;
+    let allowed = not_forbidden(&hub, &own, "edge-2").await?;
+    ensure!(allowed == rights(&[REQUEST_RIGHTS]), "{allowed:?}");
+    answers(
+        &own,
+        "/apis/work.open-cluster-management.io/v1/manifestworks",
+        403,
+    )
+    .await?;
+
+    let path = format!("{CLUSTERS}/edge-1");
+    eventually(LIMIT, "an update without a conflict", || async {
+        let mut cluster = own.get(&path).await?.ok()?;
+        cluster["metadata"]["labels"] =
+            json!({"cluster.open-cluster-management.io/clusterset": "prod"});
+        let answer = own.put(&path, &cluster).await?;
+        ensure!(
+            answer.code == 403 && answer.body.to_string().contains("cluster set"),
+            "{}",
+            answer.body
+        );
+        Ok(())
+    })
+    .await
+}
+
+async fn a_token_can_only_ask_to_join(servers: Arc<Servers>) -> Result<()> {
+    let hub = Hub::start(&servers, "").await?;
+    let token = hub
+        .as_token(hub.token("").await?.rsplit(' ').next())
+        .await?;
+    let allowed = not_forbidden(&hub, &token, "default").await?;
+    ensure!(
+        allowed == rights(&[REQUEST_RIGHTS, ("managedclusters", "create get list watch")]),
+        "{allowed:?}"
+    );
+    let cluster = json!({"apiVersion": "cluster.open-cluster-management.io/v1", "kind": "ManagedCluster",
+        "metadata": {"name": "edge-1"}, "spec": {"hubAcceptsClient": true}});
+    let answer = token.post(CLUSTERS, &cluster).await?;
+    ensure!(
+        answer.code == 403 && answer.body.to_string().contains("HubAcceptsClient"),
+        "{}",
+        answer.body
+    );
+
+    let subject = muster_pki::Subject::new("admin", ["system:masters"]);
+    let mut request = muster_registration::request::new("r", "edge-1", "a", &Key::generate()?)?;
+    request.spec.request.0 =
+        muster_pki::SigningRequest::create(&subject, &Key::generate()?)?.into_bytes();
+    ensure!(token.post(REQUESTS, &json!(request)).await?.code == 403);
+
+    let anonymous = hub.as_token(None).await?;
+    ensure!(not_forbidden(&hub, &anonymous, "default").await?.is_empty());
+    for (path, code) in [
+        ("/version", 200),
+        ("/livez", 200),
+        ("/readyz", 200),
+        ("/api", 403),
+        ("/metrics", 403),
+        (muster_apiserver::BACKUP_PATH, 403),
+    ] {
+        ensure!(anonymous.get(path).await?.code == code, "{path}");
+    }
+    Ok(())
+}
+
+/// Returns the user of a token, or the status code if there is none.
+async fn user_of(hub: &Hub, token: &str) -> Result<Value> {
+    let review = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview"});
+    let answer = hub
+        .as_token(Some(token))
+        .await?
+        .post("/apis/authentication.k8s.io/v1/selfsubjectreviews", &review)
+        .await?;
+    Ok(answer
+        .body
+        .pointer("/status/userInfo")
+        .cloned()
+        .unwrap_or(json!(answer.code)))
+}
+
+async fn each_kind_of_token_names_its_user_and_is_audited(servers: Arc<Servers>) -> Result<()> {
+    let (dir, provider) = (
+        servers.new_dir(&unique_name("joining"))?,
+        Signer::new(&Key::generate()?)?,
+    );
+    std::fs::write(dir.join("keys.json"), provider.jwks().to_string())?;
+    std::fs::write(dir.join("tokens.csv"), "s3cret,alice,1,\"dev,ops\"\n")?;
+    let settings = r#"[auth]
+        token_file = "DIR/tokens.csv"
+        oidc_issuer = "https://id.example.org"
+        oidc_audience = "muster"
+        oidc_jwks = "DIR/keys.json"
+        audit_log = "DIR/audit.log""#;
+    let hub = Hub::start_in(dir, settings).await?;
+    let alice = user_of(&hub, "s3cret").await?;
+    ensure!(
+        alice["username"] == "alice" && alice["groups"][1] == "ops",
+        "{alice}"
+    );
+
+    let claims = json!({"iss": "https://id.example.org", "aud": "muster", "sub": "bob",
+        "groups": ["system:masters"], "exp": Timestamp::now().as_second() + 3600});
+    let bob = user_of(&hub, &provider.sign(&claims)?).await?;
+    ensure!(
+        bob["username"] == "oidc:bob" && bob["groups"][0] == "oidc:system:masters",
+        "{bob}"
+    );
+    for (claim, value) in [
+        ("aud", json!("other")),
+        ("iss", json!("https://other")),
+        ("exp", json!(1)),
+    ] {
+        let mut wrong = claims.clone();
+        wrong[claim] = value;
+        ensure!(
+            user_of(&hub, &provider.sign(&wrong)?).await? == 401,
+            "{claim}"
+        );
+    }
+    ensure!(user_of(&hub, &Signer::new(&Key::generate()?)?.sign(&claims)?).await? == 401);
+
+    let accounts = "/api/v1/namespaces/default/serviceaccounts";
+    let account = json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "ci"}});
+    hub.rest.post(accounts, &account).await?.created()?;
+    let request =
+        json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {}});
+    let issued = hub
+        .rest
+        .post(&format!("{accounts}/ci/token"), &request)
+        .await?
+        .created()?;
+    let token = issued["status"]["token"].as_str().context("no token")?;
+    ensure!(user_of(&hub, token).await?["username"] == "system:serviceaccount:default:ci");
+    hub.rest.delete(&format!("{accounts}/ci")).await?.ok()?;
+    hub.rest.post(accounts, &account).await?.created()?;
+    ensure!(
+        user_of(&hub, token).await? == 401,
+        "the token of a deleted account works for its namesake"
+    );
+
+    answers(&hub.as_token(Some("s3cret")).await?, "/api/v1/secrets", 403).await?;
+    eventually(LIMIT, "the refusal to be audited", || async {
+        let log = std::fs::read_to_string(hub.dir.join("audit.log"))?;
+        let event: Value = serde_json::from_str(
+            log.lines()
+                .find(|line| line.contains("/api/v1/secrets"))
+                .context("no event")?,
+        )?;
+        ensure!(
+            event["user"]["username"] == "alice"
+                && event["verb"] == "list"
+                && event["responseStatus"]["code"] == 403,
+            "{event}"
+        );
+        ensure!(!log.contains("s3cret") && !log.contains(token));
+        Ok(())
+    })
+    .await
+}
+
+async fn an_unusable_file_is_reported_with_its_setting(servers: Arc<Servers>) -> Result<()> {
+    let file = servers.new_dir(&unique_name("joining"))?.join("invalid");
+    std::fs::write(&file, "nonsense")?;
+    for key in [
+        "auth.token_file",
+        "auth.oidc_jwks",
+        "auth.audit_policy_file",
+    ] {
+        expect(
+            run(&format!("hub --set {key}={}", file.display())).await?,
+            2,
+            key,
+        )?;
+    }
+    Ok(())
+}

@@ -1,0 +1,309 @@
+//! Joining, heartbeats, denial and departure.
+
+use std::sync::Arc;
+
+use anyhow::{Context, Result, ensure};
+use jiff::{SignedDuration, Timestamp};
+use serde_json::{Value, json};
+
+use super::fixture::{AVAILABLE, CLUSTERS, Hub, LIMIT, answers, expect, lease, run, words, works};
+use crate::stories::rollout::config_map;
+use crate::support::own_process::OwnProcess;
+use crate::support::works::manifests;
+use crate::support::{Servers, Story, eventually};
+
+pub(super) fn stories() -> Vec<Story> {
+    once![
+        a_cluster_joins_goes_silent_returns_and_is_detached,
+        a_name_is_never_given_to_a_second_agent_by_accident,
+        a_wrong_or_expired_token_is_reported,
+        a_denied_cluster_loses_its_rights_until_it_is_accepted_again,
+        a_deleted_cluster_takes_its_works_along_in_order,
+        the_certificate_is_the_login_at_the_broker_until_it_is_revoked,
+        a_clock_that_is_an_hour_off_is_reported,
+        an_agent_with_a_bootstrap_kubeconfig_joins_by_itself,
+    ]
+}
+
+const WAITING: &str = "waiting for the hub to run: muster ";
+const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
+const ROLE: &str = "open-cluster-management:managedcluster:edge-1";
+
+async fn a_cluster_joins_goes_silent_returns_and_is_detached(servers: Arc<Servers>) -> Result<()> {
+    let hub = Hub::start(&servers, "").await?;
+    let token = hub.token("--ttl 1h").await?;
+    let mut agent = hub.join(&format!("{token} --label tier=edge"), "edge-1", "edge-1")?;
+    agent.says(WAITING).await?;
+    hub.has_taints("edge-1", &["unreachable"]).await?;
+    hub.run("clusters", 0, "pending: edge-1-").await?;
+    hub.run("accept edge-1", 0, "approved request edge-1-")
+        .await?;
+    let cluster = hub.shows("edge-1", AVAILABLE, "True").await?;
+    ensure!(
+        cluster["metadata"]["labels"]["tier"] == "edge"
+            && cluster["status"]["version"]["kubernetes"].is_string(),
+        "{cluster}"
+    );
+    hub.shows("edge-1", "ManagedClusterJoined", "True").await?;
+    hub.has_taints("edge-1", &[]).await?;
+    hub.deliver("edge-1", "first").await?;
+    hub.run("check hub", 0, "1 of 1 report that they are available")
+        .await?;
+    let check = format!("check agent {}", hub.agent_flags("edge-1"));
+    expect(run(&check).await?, 0, "edge-1: hub rights: all are granted")?;
+    let secret = token.rsplit(' ').next().context("no token")?;
+    for file in ["agent.toml", "edge-1/kubeconfig"] {
+        ensure!(!std::fs::read_to_string(hub.dir.join("edge-1").join(file))?.contains(secret));
+    }
+
+    agent.kill().await?;
+    hub.shows("edge-1", AVAILABLE, "Unknown").await?;
+    hub.has_taints("edge-1", &["unreachable"]).await?;
+    hub.run("check hub", 3, "not available: edge-1").await?;
+    hub.run(&format!("token delete {secret}"), 0, "deleted")
+        .await?;
+    let _agent = hub.agent("edge-1")?;
+    hub.shows("edge-1", AVAILABLE, "True").await?;
+
+    let own = hub.as_agent("edge-1").await?;
+    hub.run("detach edge-1", 0, "cluster edge-1 detached")
+        .await?;
+    ensure!(hub.rest.get(&works("edge-1")).await?.ok()?["items"] == json!([]));
+    ensure!(
+        hub.rest
+            .get(&format!("{RBAC}/clusterroles/{ROLE}"))
+            .await?
+            .code
+            == 404
+    );
+    ensure!(
+        own.get("/api").await?.code == 401,
+        "the certificate still works"
+    );
+    let report: Value = serde_json::from_str(&expect(
+        run(&format!("{check} -o json")).await?,
+        3,
+        "muster join",
+    )?)?;
+    ensure!(report["checks"][0]["status"] == "ok", "{report}");
+    hub.run("detach edge-1", 1, "cluster edge-1 not found")
+        .await
+        .map(drop)
+}
+
+async fn a_name_is_never_given_to_a_second_agent_by_accident(servers: Arc<Servers>) -> Result<()> {
+    let hub = Hub::start(&servers, "").await?;
+    let token = hub.token("").await?;
+    let (first, second) = (
+        hub.join(&token, "edge-1", "a")?,
+        hub.join(&token, "edge-1", "b")?,
+    );
+    let (accept_first, _) = (first.says(WAITING).await?, second.says(WAITING).await?);
+    hub.run("accept edge-1", 1, "has requests from several agents")
+        .await?;
+    hub.run(&accept_first, 0, "approved").await?;
+    hub.shows("edge-1", AVAILABLE, "True").await?;
+    hub.run("accept edge-1", 1, "is already accepted").await?;
+
+    // Not even with a token that accepts by itself, which also opens no foreign namespace.
+    let trusted = hub.token("--auto-accept").await?;
+    let (_third, _system) = (
+        hub.join(&trusted, "edge-1", "c")?,
+        hub.join(&trusted, "kube-system", "d")?,
+    );
+    hub.process
+        .says("not accepting a cluster automatically")
+        .await?;
+    let _other = hub.member("edge-2").await?;
+    ensure!(
+        !hub.dir.join("c/edge-1/tls.crt").exists() && !hub.dir.join("b/edge-1/tls.crt").exists()
+    );
+
+    // Removing the pending cluster must not touch the works in the namespace of its name.
+    let work = json!({"apiVersion": "work.open-cluster-management.io/v1", "kind": "ManifestWork", "metadata": {"name": "kept"},
+        "spec": manifests([config_map("kept")])});
+    hub.rest
+        .post(&works("kube-system"), &work)
+        .await?
+        .created()?;
+    hub.run("detach kube-system", 0, "detached").await?;
+    hub.rest
+        .get(&format!("{}/kept", works("kube-system")))
+        .await?
+        .ok()
+        .map(drop)
+}
+
+async fn a_wrong_or_expired_token_is_reported(servers: Arc<Servers>) -> Result<()> {
+    let hub = Hub::start(&servers, "").await?;
+    let join = |token: &str, name: &str| {
+        format!(
+            "join {} --simulated --no-run",
+            hub.join_flags(token, name, "a")
+        )
+    };
+    let (valid, expired) = (
+        hub.token("--auto-accept").await?,
+        hub.token("--ttl 0s").await?,
+    );
+    for token in [&expired, &format!("{valid}x")] {
+        expect(
+            run(&join(token, "edge-1")).await?,
+            1,
+            "the hub rejected the token",
+        )?;
+    }
+    expect(run(&join(&valid, "work")).await?, 1, "is reserved")?;
+    expect(
+        run(&join(&valid, "edge-2")).await?,
+        1,
+        "is not for cluster edge-2",
+    )?;
+    expect(
+        run(&join(&valid.replace("https:", "http:"), "edge-1")).await?,
+        2,
+        "not an HTTPS URL",
+    )?;
+    expect(
+        run(&format!("agent {}", hub.agent_flags("a"))).await?,
+        2,
+        "run muster join again",
+    )?;
+    expect(
+        run(&join(&valid, "edge-1")).await?,
+        0,
+        "cluster edge-1 has joined",
+    )?;
+    let secret = valid.rsplit('.').next().context("no secret")?;
+    ensure!(!hub.run("token list", 0, "true").await?.contains(secret));
+    hub.run("token delete abcdef", 1, "token abcdef not found")
+        .await
+        .map(drop)
+}
+
+async fn a_denied_cluster_loses_its_rights_until_it_is_accepted_again(
+    servers: Arc<Servers>,
+) -> Result<()> {
+    let hub = Hub::start(&servers, "").await?;
+    let agent = hub.member("edge-1").await?;
+    let own = hub.as_agent("edge-1").await?;
+    for binding in ["registration", "work"] {
+        let path = format!("{RBAC}/namespaces/edge-1/rolebindings/{ROLE}:{binding}");
+        let uid = hub.rest.get(&path).await?.ok()?["metadata"]["uid"].clone();
+        hub.rest.delete(&path).await?.ok()?;
+        eventually(LIMIT, "the binding to return", || async {
+            ensure!(hub.rest.get(&path).await?.ok()?["metadata"]["uid"] != uid);
+            Ok(())
+        })
+        .await?;
+    }
+    hub.set_accepted("edge-1", false).await?;
+    hub.shows("edge-1", "HubAcceptedManagedCluster", "False")
+        .await?;
+    for (path, code) in [
+        (works("edge-1"), 403),
+        (lease("edge-1"), 403),
+        (format!("{CLUSTERS}/edge-1"), 200),
+    ] {
+        answers(&own, &path, code).await?;
+    }
+    agent.says("the hub does not accept the cluster").await?;
+    hub.run("accept edge-1", 0, "accepted").await?;
+    hub.deliver("edge-1", "again").await
+}
+
+async fn a_deleted_cluster_takes_its_works_along_in_order(servers: Arc<Servers>) -> Result<()> {
+    let hub = Hub::start(&servers, "").await?;
+    let _agent = hub.member("edge-1").await?;
+    let path = |name: &str| format!("{}/{name}", works("edge-1"));
+    hub.deliver("edge-1", "app").await?;
+    hub.deliver("edge-1", "operator").await?;
+    let late =
+        json!({"metadata": {"annotations": {"open-cluster-management.io/cleanup-priority": "10"}}});
+    hub.rest.merge_patch(&path("operator"), &late).await?.ok()?;
+    let hold =
+        json!([{"op": "add", "path": "/metadata/finalizers/-", "value": "example.org/hold"}]);
+    hub.rest.json_patch(&path("app"), &hold).await?.ok()?;
+    let cluster = format!("{CLUSTERS}/edge-1");
+    hub.rest.delete(&cluster).await?.ok()?;
+    let release = json!([{"op": "test", "path": "/metadata/finalizers", "value": ["example.org/hold"]},
+        {"op": "remove", "path": "/metadata/finalizers"}]);
+    eventually(LIMIT, "the agent to clean up the first work", || async {
+        let operator = hub.rest.get(&path("operator")).await?.ok()?;
+        ensure!(
+            operator["metadata"]["deletionTimestamp"].is_null(),
+            "deleted too early"
+        );
+        hub.rest.json_patch(&path("app"), &release).await?.ok()
+    })
+    .await?;
+    answers(&hub.rest, &cluster, 404).await?;
+    ensure!(hub.rest.get(&path("operator")).await?.code == 404);
+    Ok(())
+}
+
+async fn the_certificate_is_the_login_at_the_broker_until_it_is_revoked(
+    servers: Arc<Servers>,
+) -> Result<()> {
+    let hub = Hub::start(
+        &servers,
+        "transport.driver = \"mqtt\"\nbroker.listen = \"BROKER\"\nbroker.use_hub_ca = true",
+    )
+    .await?;
+    let (mut stolen, _other) = (hub.member("edge-1").await?, hub.member("edge-2").await?);
+    hub.deliver("edge-1", "first").await?;
+    hub.process
+        .says("system:open-cluster-management:edge-1:")
+        .await?;
+    let old = hub.as_agent("edge-1").await?;
+    hub.run("detach edge-1 --revoke", 0, "detached").await?;
+    // The agent can only have come back because the broker closed its connection.
+    hub.process.says("revoked certificate").await?;
+    stolen.kill().await?;
+    hub.deliver("edge-2", "unaffected").await?;
+
+    // The name can be used again, but not with the old certificate.
+    let _agent = hub.member("edge-1").await?;
+    hub.deliver("edge-1", "second").await?;
+    ensure!(old.get("/api").await?.code == 401);
+    Ok(())
+}
+
+async fn a_clock_that_is_an_hour_off_is_reported(servers: Arc<Servers>) -> Result<()> {
+    let hub = Hub::start(&servers, "").await?;
+    hub.member("edge-1").await?.kill().await?;
+    for (hours, synced) in [(1, "False"), (0, "True"), (-1, "False")] {
+        let time = Timestamp::now() + SignedDuration::from_hours(hours);
+        hub.rest
+            .merge_patch(
+                &lease("edge-1"),
+                &json!({"spec": {"renewTime": format!("{time:.6}")}}),
+            )
+            .await?
+            .ok()?;
+        hub.shows("edge-1", "ManagedClusterConditionClockSynced", synced)
+            .await?;
+    }
+    hub.run("clusters", 0, "clock out of sync").await.map(drop)
+}
+
+async fn an_agent_with_a_bootstrap_kubeconfig_joins_by_itself(servers: Arc<Servers>) -> Result<()> {
+    let hub = Hub::start(&servers, "").await?;
+    let line = hub.token("--auto-accept").await?;
+    let admin = std::fs::read_to_string(hub.dir.join("data/kubeconfig"))?;
+    let mut kubeconfig = json!(kube::config::Kubeconfig::from_yaml(&admin)?);
+    kubeconfig["users"][0]["user"] = json!({"token": line.rsplit(' ').next()});
+    std::fs::write(hub.dir.join("bootstrap"), kubeconfig.to_string())?;
+    let dir = hub.dir.display();
+    let settings = format!(
+        "transport.driver = \"kube\"\nregistration.dir = \"{dir}/agent\"\nregistration.bootstrap_kubeconfig = \"{dir}/bootstrap\"\n\
+         clusters = [{{ name = \"a\", simulated = true }}, {{ name = \"b\", simulated = true }}]"
+    );
+    std::fs::write(hub.dir.join("agent.toml"), settings)?;
+    let _agent = OwnProcess::of_role("agent", &words(&format!("--config {dir}/agent.toml")))?;
+    for cluster in ["a", "b"] {
+        hub.shows(cluster, AVAILABLE, "True").await?;
+        hub.deliver(cluster, "first").await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,122 @@
+//! Certificates and the CA are replaced while works keep flowing.
+
+use std::sync::Arc;
+
+use anyhow::{Context, Result, ensure};
+use futures::future::select_all;
+use muster_membership::{CredentialStore, Enrollment, Member};
+use tokio::sync::watch;
+
+use super::fixture::{Hub, LIMIT, expect, run, works};
+use crate::support::{Answer, Rest, Servers, Story, eventually};
+
+pub(super) fn stories() -> Vec<Story> {
+    once![
+        an_agent_outlives_its_first_certificate,
+        no_request_is_lost_in_ten_rotations,
+        the_hubs_ca_is_replaced
+    ]
+}
+
+async fn an_agent_outlives_its_first_certificate(servers: Arc<Servers>) -> Result<()> {
+    // The last fifth must be enough for a renewal on a busy machine.
+    let hub = Hub::start(&servers, "auth.certificate_lifetime = \"40s\"").await?;
+    let agent = hub.member("edge-1").await?;
+    let first = hub.as_agent("edge-1").await?;
+    let mut watch = first
+        .watch(&format!("{}?watch=true", works("edge-1")))
+        .await?;
+    eventually(LIMIT, "the first certificate to expire", || async {
+        ensure!(
+            !first
+                .get("/api")
+                .await
+                .is_ok_and(|answer| answer.code == 200)
+        );
+        Ok(())
+    })
+    .await?;
+    hub.deliver("edge-1", "after")
+        .await
+        .with_context(|| agent.log())?;
+    watch.has_ended().await
+}
+
+async fn no_request_is_lost_in_ten_rotations(servers: Arc<Servers>) -> Result<()> {
+    let hub = Hub::start(&servers, "").await?;
+    hub.member("edge-1").await?.kill().await?;
+    let enrollment = Enrollment {
+        store: CredentialStore::new(&hub.dir.join("edge-1"), "edge-1"),
+        bootstrap: None,
+        labels: [].into(),
+        heartbeat_interval: LIMIT,
+    };
+    let (sender, connections) = watch::channel(enrollment.connect().await?);
+    let rest = Rest::new(Member::client(connections));
+    let load = (0..4).map(|_| async {
+        loop {
+            if let Err(error) = rest.get(&works("edge-1")).await.and_then(Answer::ok) {
+                return error;
+            }
+        }
+    });
+    let rotations = async {
+        for _ in 0..10 {
+            enrollment.renew().await?;
+            let old = sender
+                .send_replace(enrollment.connect().await?)
+                .context("no certificate")?;
+            ensure!(Some(old.certificate) != enrollment.store.certificate()?);
+            rest.get(&works("edge-1")).await?.ok()?;
+        }
+        Ok(())
+    };
+    tokio::select! {
+        (error, ..) = select_all(load.map(Box::pin)) => Err(error),
+        rotated = Box::pin(rotations) => rotated,
+    }
+}
+
+async fn the_hubs_ca_is_replaced(servers: Arc<Servers>) -> Result<()> {
+    let hub = Hub::start(&servers, "").await?;
+    hub.member("edge-1").await?.kill().await?;
+    hub.member("left-behind").await?.kill().await?;
+    hub.run("ca finish", 1, "no rotation has begun").await?;
+    hub.run("ca rotate", 0, "created the next CA").await?;
+    let hub = hub.restart().await?;
+    hub.run("ca finish", 1, "new CA: edge-1, left-behind;")
+        .await?;
+    let agent = hub.agent("edge-1")?;
+    agent.says("updated the hub's CAs").await?;
+    eventually(LIMIT, "the agent to switch", || {
+        hub.run("ca finish", 1, "new CA: left-behind;")
+    })
+    .await?;
+    hub.run("ca finish --force", 0, "dropped the old CA")
+        .await?;
+    let hub = hub.restart().await?;
+    hub.deliver("edge-1", "after")
+        .await
+        .with_context(|| agent.log())?;
+
+    ensure!(
+        hub.as_agent("left-behind")
+            .await?
+            .get("/api")
+            .await
+            .is_err()
+    );
+    expect(
+        run(&format!("check agent {}", hub.agent_flags("left-behind"))).await?,
+        3,
+        "FAILED",
+    )?;
+    let late = hub.join(&hub.token("").await?, "left-behind", "left-behind")?;
+    hub.run(
+        &late.says("waiting for the hub to run: muster ").await?,
+        0,
+        "approved",
+    )
+    .await?;
+    hub.deliver("left-behind", "after").await
+}
