@@ -74,7 +74,9 @@ pub(super) enum Event {
     /// Keyed by cluster and name.
     Request(WatchEvent<Option<((String, String), AgentRequest)>>),
     Lease(WatchEvent<Option<(String, LeaseView)>>),
-    /// The cluster of a role or binding. It is empty for the shared roles.
+    /// The ClusterRoleBinding of a cluster.
+    Binding(WatchEvent<Option<(String, ())>>),
+    /// The cluster of another role or binding. It is empty for the shared roles.
     Rights(WatchEvent<String>),
 }
 
@@ -84,13 +86,14 @@ pub(super) struct Fleet {
     clusters: Cache<String, ClusterView>,
     requests: Cache<(String, String), AgentRequest>,
     leases: Cache<String, LeaseView>,
+    bindings: Cache<String, ()>,
     /// Clusters that disappeared and whose works may remain.
     pub(super) removed: BTreeSet<String>,
 }
 
 impl Fleet {
     pub(super) const fn is_synced(&self) -> bool {
-        self.clusters.synced && self.requests.synced && self.leases.synced
+        self.clusters.synced && self.requests.synced && self.leases.synced && self.bindings.synced
     }
 
     /// Returns the clusters that need a pass.
@@ -123,6 +126,12 @@ impl Fleet {
                     })
                     .collect()
             }
+            Event::Binding(event) => self
+                .bindings
+                .apply(event)
+                .into_iter()
+                .map(|(name, _)| name)
+                .collect(),
             Event::Rights(WatchEvent::Listing) => Vec::new(),
             Event::Rights(
                 WatchEvent::Item(name) | WatchEvent::Changed(name) | WatchEvent::Gone(name),
@@ -136,10 +145,11 @@ impl Fleet {
         let Some(current) = self.clusters.items.get(name) else {
             let needs_cleanup = previous.is_some_and(|previous| previous.needs_cleanup);
             self.removed.extend(needs_cleanup.then(|| name.to_owned()));
-            return needs_cleanup;
+            return needs_cleanup || self.is_bound(name);
         };
         self.removed.remove(name);
         current.has_finalizer
+            || self.is_bound(name)
             || self.leases.items.contains_key(name)
             || self.requests(name).next().is_some()
     }
@@ -172,6 +182,11 @@ impl Fleet {
             lease.facts.expired = is_expired;
         }
         expired
+    }
+
+    /// Returns whether a cluster has been given rights.
+    pub(super) fn is_bound(&self, cluster: &str) -> bool {
+        self.bindings.items.contains_key(cluster)
     }
 
     pub(super) fn managed(&self) -> impl Iterator<Item = &String> {

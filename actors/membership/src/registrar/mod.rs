@@ -27,8 +27,8 @@ use k8s_openapi::api::rbac::v1::{ClusterRole, ClusterRoleBinding, RoleBinding};
 use kube::runtime::watcher::Config;
 use kube::{Api, Client, Resource};
 use muster_api::cluster::ManagedCluster;
-use muster_registration::names;
 use muster_registration::request::AgentRequest;
+use muster_registration::{names, rbac};
 use muster_runtime::supervision::{Health, Io, Registry, Snapshot, Stop};
 use muster_runtime::watching::{WatchEvent, watch_steps};
 use muster_workclient::api_text::text;
@@ -135,6 +135,7 @@ impl Registrar {
                 requests: self.fleet.requests(&name).cloned().collect(),
                 lease: self.fleet.lease(&name),
                 removed,
+                is_bound: self.fleet.is_bound(&name),
                 auto_accept_users: self.deps.auto_accept_users.clone(),
             };
             let running = self
@@ -202,7 +203,14 @@ impl Actor for Registrar {
             event.map(|lease: Lease| LeaseView::read(&lease, is_live))
         });
         self.watch(ctx, labelled(), Event::Rights, owner::<ClusterRole>);
-        self.watch(ctx, labelled(), Event::Rights, owner::<ClusterRoleBinding>);
+        self.watch(ctx, labelled(), Event::Binding, |event| {
+            event.map(|binding: ClusterRoleBinding| {
+                let cluster =
+                    names::owner(&binding.metadata).filter(|it| names::is_cluster_name(it))?;
+                (rbac::cluster_binding(cluster).metadata.name == binding.metadata.name)
+                    .then(|| (cluster.to_owned(), ()))
+            })
+        });
         self.watch(ctx, labelled(), Event::Rights, owner::<RoleBinding>);
         ctx.run_interval(TICK, Self::tick);
     }

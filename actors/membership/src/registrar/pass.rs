@@ -39,6 +39,8 @@ pub(super) struct Pass {
     pub(super) lease: LeaseFacts,
     /// Whether the hub saw the cluster disappear after it had been granted its rights.
     pub(super) removed: bool,
+    /// Whether the cluster has rights. Its agent can edit the ManagedCluster, but cannot hide this.
+    pub(super) is_bound: bool,
     pub(super) auto_accept_users: Arc<[String]>,
 }
 
@@ -51,7 +53,7 @@ impl Pass {
         if cluster.metadata.deletion_timestamp.is_some() {
             return self.finalize(&cluster).await;
         }
-        let is_managed = approval::is_managed(&cluster, &self.requests);
+        let is_managed = self.is_bound || approval::is_managed(&cluster, &self.requests);
         let mut updates = self.liveness(&cluster).await?;
         let mut result = Ok(Progress::Done);
         if is_managed {
@@ -132,7 +134,7 @@ impl Pass {
     ) -> kube::Result<Progress> {
         let now = Timestamp::now();
         if !cluster.spec.hub_accepts_client {
-            if !cluster::was_granted(cluster) {
+            if !self.is_bound && !cluster::was_granted(cluster) {
                 return Ok(Progress::Done);
             }
             let progress = self.access().deny().await?;
@@ -215,12 +217,13 @@ impl Pass {
     }
 
     async fn finalize(&self, cluster: &ManagedCluster) -> kube::Result<Progress> {
-        if !has_finalizer(&cluster.metadata, FINALIZER) {
+        let is_held = has_finalizer(&cluster.metadata, FINALIZER);
+        if !is_held && !self.is_bound {
             return Ok(Progress::Done);
         }
         // Any token can create a cluster with the name of a namespace that holds works of others.
         let progress = self.clean_up(cluster::was_granted(cluster)).await?;
-        if progress == Progress::Done {
+        if is_held && progress == Progress::Done {
             remove_finalizer(&self.clusters(), cluster, FINALIZER).await?;
             info!(cluster = self.name, "removed a cluster");
         }
