@@ -8,7 +8,8 @@ use kube::api::{DeleteParams, ListParams, Patch, PatchParams, Preconditions};
 use kube::{Api, Client, ResourceExt};
 use muster_api::cluster::ManagedCluster;
 use muster_api::constants::{ABANDONED, PAUSED_ANNOTATION};
-use muster_api::work::RawManifestWork;
+use muster_api::work::ManifestWork;
+use muster_core::explain::agent_verdict;
 use muster_registration::cluster::was_accepted;
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
@@ -48,14 +49,18 @@ impl DetachArgs {
         finish(runtime::block_on(async {
             let (client, name) = (self.hub.client().await?, &self.cluster);
             let cluster = get_cluster(&client, name).await?;
-            match timeout(self.timeout, Box::pin(self.detach(client, &cluster))).await {
-                Ok(detached) => detached.map_err(failed_to("detach the cluster"))?,
-                Err(_) => {
-                    return Err(CommandError::Incomplete(format!(
-                        "cluster {name} still has works; the hub removes them after hub.abandon_after"
-                    )));
-                }
-            }
+            let Ok(detached) = timeout(self.timeout, Box::pin(self.detach(client, &cluster))).await
+            else {
+                let hint = if self.orphan {
+                    "its agent must confirm --orphan; if the agent is gone, detach without it"
+                } else {
+                    "the hub removes them after hub.abandon_after"
+                };
+                return Err(CommandError::Incomplete(format!(
+                    "cluster {name} still has works: {hint}"
+                )));
+            };
+            detached.map_err(failed_to("detach the cluster"))?;
             print_line(format_args!("cluster {name} detached"))
         }))
     }
@@ -72,7 +77,10 @@ impl DetachArgs {
         }
         clusters.patch(name, &params, &Patch::Merge(patch)).await?;
         if let Some(works) = works.as_ref().filter(|_| self.orphan) {
-            while self.delete_works(works).await?.0 > 0 {}
+            let is_online = agent_verdict(cluster).is_ok();
+            while self.delete_works(works, is_online).await?.0 > 0 {
+                sleep(POLL_INTERVAL).await;
+            }
         }
         clusters.delete(name, &DeleteParams::default()).await?;
         if self.revoke {
@@ -88,7 +96,7 @@ impl DetachArgs {
             sleep(POLL_INTERVAL).await;
         }
         while let Some(works) = &works
-            && self.delete_works(works).await?.1 > 0
+            && self.delete_works(works, false).await?.1 > 0
         {
             sleep(POLL_INTERVAL).await;
         }
@@ -96,7 +104,11 @@ impl DetachArgs {
     }
 
     /// Deletes all works. Returns how many were not terminating yet, and how many there were.
-    async fn delete_works(&self, works: &Api<RawManifestWork>) -> kube::Result<(usize, usize)> {
+    async fn delete_works(
+        &self,
+        works: &Api<ManifestWork>,
+        await_agent: bool,
+    ) -> kube::Result<(usize, usize)> {
         let (mut live, mut total) = (Vec::new(), 0);
         list_each(works, &ListParams::default(), |work| {
             total += 1;
@@ -109,20 +121,30 @@ impl DetachArgs {
         })
         .await?;
         for name in &live {
-            ignore_races(self.delete_work(works, name).await)?;
+            ignore_races(self.delete_work(works, name, await_agent).await)?;
         }
         Ok((live.len(), total))
     }
 
-    async fn delete_work(&self, works: &Api<RawManifestWork>, name: &str) -> kube::Result<()> {
+    async fn delete_work(
+        &self,
+        works: &Api<ManifestWork>,
+        name: &str,
+        await_agent: bool,
+    ) -> kube::Result<()> {
         let mut preconditions = Preconditions::default();
         if self.orphan {
             let option = json!({"propagationPolicy": "Orphan", "selectivelyOrphans": Value::Null});
             let patch = Patch::Merge(json!({"spec": {"deleteOption": option}}));
-            preconditions.resource_version = works
-                .patch(name, &PatchParams::default(), &patch)
-                .await?
-                .resource_version();
+            let work = works.patch(name, &PatchParams::default(), &patch).await?;
+            // A deletion event has no spec, so the agent must have this one beforehand.
+            let mut conditions = work.status.iter().flat_map(|status| &status.conditions);
+            if await_agent
+                && !conditions.any(|it| it.observed_generation == work.metadata.generation)
+            {
+                return Ok(());
+            }
+            preconditions.resource_version = work.resource_version();
         }
         works
             .delete(name, &DeleteParams::default().preconditions(preconditions))
