@@ -8,21 +8,22 @@
 //! | `/` | the dashboard |
 //! | `/debug/actors` | the actors and their state as JSON |
 //!
-//! The HTTPS port is open to the network, so it omits the last two. The HTTP port accepts only IP
-//! addresses and allowed names as the host.
+//! Over HTTP, the last two are only served to this machine, and the host must be an IP address or an
+//! allowed name. Over HTTPS they need a [`Login`].
 //!
 //! This module does not depend on actors. Its data comes from the closures in [`Probes`].
 
 #[cfg(feature = "dashboard")]
 pub(crate) mod dashboard;
 mod hosts;
+mod login;
 mod metrics;
 mod ports;
 mod probes;
 pub mod tls;
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -37,6 +38,7 @@ use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
+pub use login::Login;
 pub use metrics::METRICS;
 pub use ports::Ports;
 pub use probes::{Probes, SnapshotFn};
@@ -57,11 +59,30 @@ pub async fn serve(
     probes: Probes,
     shutdown: CancellationToken,
 ) -> io::Result<(SocketAddr, JoinHandle<io::Result<()>>)> {
-    let (allowed, limits) = (probes.allowed_hosts.clone(), probes.limits.clone());
-    let connections = Connections::new(limits);
-    let routes = router(with_connection_metrics(probes, "telemetry", &connections));
+    let connections = Connections::new(probes.limits.clone());
+    let routes = routes_by_peer(&with_connection_metrics(probes, "telemetry", &connections));
+    start(listen, connections, None, routes, shutdown).await
+}
+
+/// Returns the routes of the HTTP port for a client's address.
+fn routes_by_peer(probes: &Probes) -> impl Fn(IpAddr) -> Router + Clone + use<> {
+    let allowed = probes.allowed_hosts.clone();
     let guard = axum::middleware::from_fn_with_state(allowed, hosts::guard);
-    start(listen, connections, None, routes.layer(guard), shutdown).await
+    let [local, remote] = [true, probes.open_dashboard].map(|is_open| {
+        let pages = if is_open {
+            private(probes)
+        } else {
+            Router::new().fallback(login::only_local)
+        };
+        public(probes).merge(pages).layer(guard.clone())
+    });
+    move |peer: IpAddr| {
+        if peer.to_canonical().is_loopback() {
+            local.clone()
+        } else {
+            remote.clone()
+        }
+    }
 }
 
 /// Registers a port, and returns probes whose metrics include the connections of all ports.
@@ -86,12 +107,14 @@ async fn start(
     listen: SocketAddr,
     connections: Connections,
     tls: Option<Arc<ServerConfig>>,
-    routes: Router,
+    routes: impl Fn(IpAddr) -> Router + Clone + Send + Sync + 'static,
     shutdown: CancellationToken,
 ) -> io::Result<(SocketAddr, JoinHandle<io::Result<()>>)> {
     let listener = bind(listen).await?;
     let bound = listener.local_addr()?;
-    let serving = connections.serve(listener, tls, shutdown, move |_, _| routes.clone());
+    let serving = connections.serve(listener, tls, shutdown, move |peer: SocketAddr, _| {
+        routes(peer.ip())
+    });
     let served = tokio::spawn(async move {
         serving.await;
         Ok(())
@@ -99,7 +122,7 @@ async fn start(
     Ok((bound, served))
 }
 
-/// Serves the endpoints over HTTPS, without the dashboard and `/debug/actors`.
+/// Serves the endpoints over HTTPS. Without a login, it omits the dashboard and `/debug/actors`.
 ///
 /// # Errors
 ///
@@ -111,8 +134,20 @@ pub async fn serve_tls(
     shutdown: CancellationToken,
 ) -> io::Result<(SocketAddr, JoinHandle<io::Result<()>>)> {
     let connections = Connections::new(probes.limits.clone());
-    let routes = public().with_state(with_connection_metrics(probes, "https", &connections));
-    start(listen, connections, Some(Arc::new(tls)), routes, shutdown).await
+    let probes = with_connection_metrics(probes, "https", &connections);
+    let mut routes = public(&probes);
+    if let Some(login) = probes.login.clone() {
+        let guard = axum::middleware::from_fn_with_state(login, login::guard);
+        routes = routes.merge(private(&probes).route_layer(guard));
+    }
+    start(
+        listen,
+        connections,
+        Some(Arc::new(tls)),
+        move |_| routes.clone(),
+        shutdown,
+    )
+    .await
 }
 
 async fn bind(listen: SocketAddr) -> io::Result<TcpListener> {
@@ -124,21 +159,22 @@ async fn bind(listen: SocketAddr) -> io::Result<TcpListener> {
     })
 }
 
-fn router(probes: Probes) -> Router {
-    let dashboard = probes.dashboard.clone();
-    public()
+/// Returns the routes that reveal names and error messages.
+fn private(probes: &Probes) -> Router {
+    Router::new()
         .route("/debug/actors", get(actors))
-        .with_state(probes)
-        .merge(dashboard)
+        .with_state(probes.clone())
+        .merge(probes.dashboard.clone())
 }
 
 /// Returns the routes that are safe to expose.
-fn public() -> Router<Probes> {
+fn public(probes: &Probes) -> Router {
     Router::new()
         .route("/metrics", get(metrics))
         .route("/healthz", get(|| async { "ok\n" }))
         .route("/livez", get(|| async { "ok\n" }))
         .route("/readyz", get(ready))
+        .with_state(probes.clone())
 }
 
 async fn metrics(State(probes): State<Probes>) -> Response {
@@ -184,6 +220,8 @@ mod tests {
             readiness: Arc::new(|| reasons.iter().map(|reason| (*reason).to_owned()).collect()),
             actors: Arc::new(|| Box::pin(async { json!([{"actor": "WorkSource", "mailbox": 0}]) })),
             dashboard: Router::new(),
+            open_dashboard: false,
+            login: None,
             allowed_hosts: Arc::new(["muster".to_owned()]),
             limits: ConnectionLimits::default(),
         }
@@ -206,6 +244,32 @@ mod tests {
         stream.read_to_string(&mut response).await.unwrap();
         let (status, rest) = response.split_once("\r\n").unwrap();
         (status.to_owned(), rest.to_owned())
+    }
+
+    #[tokio::test]
+    async fn other_machines_get_only_metrics_and_probes_unless_the_dashboard_is_open() {
+        use tower::ServiceExt;
+
+        for (peer, open_dashboard, expected) in [
+            ("192.0.2.1", false, [200, 403]),
+            ("192.0.2.1", true, [200, 200]),
+            ("::ffff:127.0.0.1", false, [200, 200]),
+        ] {
+            let routes = routes_by_peer(&Probes {
+                open_dashboard,
+                ..probes(&[])
+            });
+            for (path, code) in ["/metrics", "/debug/actors"].into_iter().zip(expected) {
+                let request = http::Request::get(path)
+                    .body(axum::body::Body::empty())
+                    .unwrap();
+                let response = routes(peer.parse().unwrap())
+                    .oneshot(request)
+                    .await
+                    .unwrap();
+                assert_eq!(response.status(), code, "{peer} {path}");
+            }
+        }
     }
 
     #[tokio::test]

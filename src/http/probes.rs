@@ -8,6 +8,7 @@ use futures::future::BoxFuture;
 use muster_net::http::ConnectionLimits;
 use serde_json::Value;
 
+use super::login::Login;
 use super::ports::Ports;
 
 /// Queries the state of the process as JSON.
@@ -24,6 +25,10 @@ pub struct Probes {
     pub actors: SnapshotFn,
     /// Routes of the dashboard.
     pub dashboard: Router,
+    /// Whether other machines may see the dashboard and `/debug` over HTTP.
+    pub open_dashboard: bool,
+    /// Who may see them over HTTPS. `None` omits them there.
+    pub login: Option<Login>,
     /// Host names accepted in addition to IP addresses and `localhost`. Not checked over HTTPS,
     /// where a browser would not trust the certificate.
     pub allowed_hosts: Arc<[String]>,

@@ -1,5 +1,8 @@
 //! Services shared by all components of a process.
 
+use std::sync::{Arc, OnceLock};
+
+use kube::Client;
 use muster_runtime::supervision::{Health, Io, Registry, stalled};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -9,8 +12,10 @@ use super::storage_health;
 use crate::http::Ports;
 
 /// Handles to the shared services. Cheap to clone.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub(super) struct Context {
+    /// The API of this process's hub, once it has started.
+    pub(super) hub: Arc<OnceLock<Client>>,
     pub(super) io: Io,
     pub(super) registry: Registry,
     pub(super) health: Health,
@@ -21,10 +26,18 @@ pub(super) struct Context {
     pub(super) tasks: TaskTracker,
 }
 
+/// Omits the client, which does not implement `Debug`.
+impl std::fmt::Debug for Context {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Context").finish_non_exhaustive()
+    }
+}
+
 impl Context {
     /// Creates the services on the current Tokio runtime.
     pub(super) fn new() -> Self {
         Self {
+            hub: Arc::default(),
             io: Io::current(),
             registry: Registry::new(),
             health: Health::new(),

@@ -27,6 +27,7 @@ mod lifecycle;
 mod limits;
 #[cfg_attr(not(feature = "dashboard"), path = "no_dashboard.rs")]
 mod overview;
+mod page_login;
 mod preflight;
 mod probe_thread;
 mod process;

@@ -80,6 +80,8 @@ mod tests {
         wait_held.recv().unwrap();
 
         let probes = Probes {
+            open_dashboard: false,
+            login: None,
             ports: http::Ports::default(),
             metrics: Arc::new(String::new),
             readiness: Arc::new(|| {

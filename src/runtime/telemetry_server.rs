@@ -12,7 +12,7 @@ use tracing::info;
 use super::context::Context;
 use super::limits::connection_limits;
 use super::probe_thread::ProbeThread;
-use super::{Roles, StartError, lease, overview};
+use super::{Roles, StartError, lease, overview, page_login};
 use crate::http::{self, Probes};
 use crate::settings::Settings;
 use crate::telemetry::Telemetry;
@@ -103,6 +103,8 @@ fn probes(settings: &Settings, roles: Roles, telemetry: Telemetry, context: &Con
                 serde_json::to_value(report).unwrap_or_default()
             })
         }),
+        open_dashboard: settings.telemetry.open_dashboard,
+        login: roles.hub().then(|| page_login::login(context.hub.clone())),
         dashboard: overview::routes(roles, context),
     }
 }

@@ -166,6 +166,7 @@ const KEYS: &[(&str, ValueType)] = &[
     ),
     ("telemetry.tls_cipher_suites", ValueType::Strings),
     ("telemetry.allowed_hosts", ValueType::Strings),
+    ("telemetry.open_dashboard", ValueType::Boolean),
     ("telemetry.max_connections", ValueType::Count),
     ("telemetry.log_format", ValueType::OneOf(&["text", "json"])),
     ("telemetry.log_level", ValueType::LogFilter),

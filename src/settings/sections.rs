@@ -241,6 +241,8 @@ pub struct Telemetry {
     /// Host names accepted over HTTP in addition to IP addresses and `localhost`.
     #[serde(default, deserialize_with = "list::deserialize")]
     pub allowed_hosts: Vec<String>,
+    /// Whether other machines may see the dashboard and `/debug` over HTTP, without a login.
+    pub open_dashboard: bool,
     /// Connection limit per port. By default, derived from the file descriptor limit.
     pub max_connections: Option<NonZeroUsize>,
     /// Log format.

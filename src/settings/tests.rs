@@ -177,6 +177,7 @@ fn defaults_match_the_design() {
                 https_listen: None,
                 tls_min_version: None,
                 tls_cipher_suites: Vec::new(),
+                open_dashboard: false,
                 allowed_hosts: Vec::new(),
                 max_connections: None,
                 log_format: LogFormat::Text,

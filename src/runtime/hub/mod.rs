@@ -50,6 +50,7 @@ impl Hub {
     ) -> Result<Self, StartError> {
         let revocations = links.map(Links::revocations).unwrap_or_default();
         let api = Api::start(settings, revocations, context).await?;
+        context.hub.get_or_init(|| api.client());
         context.report_storage("hub".to_owned(), api.storage_failure());
         if let Api::Embedded { api, serving, .. } = &api {
             context.spawn(memory::report(api.clone(), memory::limits(&settings.hub)));
