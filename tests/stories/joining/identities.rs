@@ -19,6 +19,7 @@ pub(super) fn stories() -> Vec<Story> {
         a_token_can_only_ask_to_join,
         each_kind_of_token_names_its_user_and_is_audited,
         an_unusable_file_is_reported_with_its_setting,
+        the_dashboard_asks_for_a_login_over_https,
     ]
 }
 
@@ -265,6 +266,46 @@ async fn an_unusable_file_is_reported_with_its_setting(servers: Arc<Servers>) ->
             2,
             key,
         )?;
+    }
+    Ok(())
+}
+
+async fn the_dashboard_asks_for_a_login_over_https(servers: Arc<Servers>) -> Result<()> {
+    let dir = servers.new_dir(&unique_name("joining"))?;
+    std::fs::write(dir.join("tokens.csv"), "a,alice,1\nb,bob,2\n")?;
+    let settings = "auth.token_file = \"DIR/tokens.csv\"\ntelemetry.https_listen = \"127.0.0.1:0\"";
+    let hub = Hub::start_in(dir, settings).await?;
+    let rbac = "/apis/rbac.authorization.k8s.io/v1";
+    let role = json!({"metadata": {"name": "viewer"}, "rules": [{"verbs": ["get"], "nonResourceURLs": ["/", "/dashboard/*", "/debug/*"]}]});
+    hub.rest
+        .post(&format!("{rbac}/clusterroles"), &role)
+        .await?
+        .created()?;
+    let binding = json!({"metadata": {"name": "viewer"}, "roleRef": {"kind": "ClusterRole", "name": "viewer"},
+        "subjects": [{"kind": "User", "name": "alice"}]});
+    hub.rest
+        .post(&format!("{rbac}/clusterrolebindings"), &binding)
+        .await?
+        .created()?;
+    let port = hub.process.port("probes over HTTPS").await?;
+    for (token, code) in [
+        (None, 401),
+        (Some("wrong"), 401),
+        (Some("b"), 403),
+        (Some("a"), 200),
+    ] {
+        let mut config = kube::Config::new(format!("https://127.0.0.1:{port}").parse()?);
+        config.accept_invalid_certs = true;
+        config.auth_info.token = token.map(|token| token.to_owned().into());
+        let rest = Rest::new(config.try_into()?);
+        for (path, code) in [
+            ("/", code),
+            ("/dashboard/overview", code),
+            ("/debug/actors", code),
+            ("/livez", 200),
+        ] {
+            ensure!(rest.get(path).await?.code == code, "{token:?} {path}");
+        }
     }
     Ok(())
 }

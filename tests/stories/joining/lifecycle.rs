@@ -6,11 +6,14 @@ use anyhow::{Context, Result, ensure};
 use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 
-use super::fixture::{AVAILABLE, CLUSTERS, Hub, LIMIT, answers, expect, lease, run, words, works};
-use crate::stories::rollout::config_map;
+use super::fixture::{
+    AVAILABLE, CLUSTERS, Hub, LIMIT, REQUESTS, answers, expect, lease, run, words, works,
+};
+use crate::stories::rollout::{config_map, placement, set};
+use crate::support::muster::Muster;
 use crate::support::own_process::OwnProcess;
 use crate::support::works::manifests;
-use crate::support::{Servers, Story, eventually};
+use crate::support::{Servers, Story, eventually, unique_name};
 
 pub(super) fn stories() -> Vec<Story> {
     once![
@@ -22,10 +25,16 @@ pub(super) fn stories() -> Vec<Story> {
         the_certificate_is_the_login_at_the_broker_until_it_is_revoked,
         a_clock_that_is_an_hour_off_is_reported,
         an_agent_with_a_bootstrap_kubeconfig_joins_by_itself,
+        a_deleted_request_is_repeated_and_a_denied_one_is_reported,
+        a_set_names_a_silent_cluster_and_keeps_its_work,
+        orphaned_objects_stay_when_works_go_over_mqtt,
+        an_agent_in_the_hubs_process_can_have_a_heartbeat,
     ]
 }
 
 const WAITING: &str = "waiting for the hub to run: muster ";
+const BROKER: &str =
+    "transport.driver = \"mqtt\"\nbroker.listen = \"BROKER\"\nbroker.use_hub_ca = true";
 const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
 const ROLE: &str = "open-cluster-management:managedcluster:edge-1";
 
@@ -197,6 +206,13 @@ async fn a_denied_cluster_loses_its_rights_until_it_is_accepted_again(
         })
         .await?;
     }
+    // An agent may edit its ManagedCluster. With its old requests gone, that must not hide it.
+    hub.rest.delete(REQUESTS).await?.ok()?;
+    let path = format!("{CLUSTERS}/edge-1");
+    hub.rest
+        .merge_patch(&path, &json!({"metadata": {"finalizers": null}}))
+        .await?
+        .ok()?;
     hub.set_accepted("edge-1", false).await?;
     hub.shows("edge-1", "HubAcceptedManagedCluster", "False")
         .await?;
@@ -245,11 +261,7 @@ async fn a_deleted_cluster_takes_its_works_along_in_order(servers: Arc<Servers>)
 async fn the_certificate_is_the_login_at_the_broker_until_it_is_revoked(
     servers: Arc<Servers>,
 ) -> Result<()> {
-    let hub = Hub::start(
-        &servers,
-        "transport.driver = \"mqtt\"\nbroker.listen = \"BROKER\"\nbroker.use_hub_ca = true",
-    )
-    .await?;
+    let hub = Hub::start(&servers, BROKER).await?;
     let (mut stolen, _other) = (hub.member("edge-1").await?, hub.member("edge-2").await?);
     hub.deliver("edge-1", "first").await?;
     hub.process
@@ -306,4 +318,117 @@ async fn an_agent_with_a_bootstrap_kubeconfig_joins_by_itself(servers: Arc<Serve
         hub.deliver(cluster, "first").await?;
     }
     Ok(())
+}
+
+async fn a_deleted_request_is_repeated_and_a_denied_one_is_reported(
+    servers: Arc<Servers>,
+) -> Result<()> {
+    let hub = Hub::start(&servers, "").await?;
+    let mut agent = hub.join(&hub.token("").await?, "edge-1", "edge-1")?;
+    let command = agent.says(WAITING).await?;
+    let path = format!(
+        "{REQUESTS}/{}",
+        command.rsplit(' ').next().context("no request")?
+    );
+    hub.rest.delete(&path).await?.ok()?;
+    answers(&hub.rest, &path, 200).await?;
+    let denied = json!({"status": {"conditions": [{"type": "Denied", "status": "True"}]}});
+    hub.rest
+        .merge_patch(&format!("{path}/approval"), &denied)
+        .await?
+        .ok()?;
+    agent
+        .says("the hub refused CertificateSigningRequest")
+        .await?;
+    ensure!(agent.ended().await?.code() == Some(1));
+    hub.run(&command, 1, "not found").await.map(drop)
+}
+
+async fn a_set_names_a_silent_cluster_and_keeps_its_work(servers: Arc<Servers>) -> Result<()> {
+    let hub = Hub::start(&servers, "").await?;
+    let (mut silent, _other) = (hub.member("edge-1").await?, hub.member("edge-2").await?);
+    let sets =
+        "/apis/work.open-cluster-management.io/v1alpha1/namespaces/default/manifestworkreplicasets";
+    let placements =
+        "/apis/cluster.open-cluster-management.io/v1beta1/namespaces/default/placements";
+    hub.rest.post(placements, &placement()).await?.created()?;
+    hub.rest
+        .post(sets, &set(&json!([config_map("web")])))
+        .await?
+        .created()?;
+    let shows = async |available: u64, text: &str| {
+        eventually(LIMIT, "the set to count its clusters", || async {
+            let status = hub.rest.get(sets).await?.ok()?["items"][0]["status"].clone();
+            let summary = &status["summary"];
+            ensure!(
+                summary["total"] == 2
+                    && summary["available"] == available
+                    && status["message"].to_string().contains(text),
+                "{status}"
+            );
+            Ok(())
+        })
+        .await
+    };
+    shows(2, "2/2").await?;
+    silent.kill().await?;
+    hub.has_taints("edge-1", &["unreachable"]).await?;
+    shows(1, "edge-1").await?;
+    hub.run("status", 0, "offline").await?;
+    hub.run("detach edge-1", 0, "detached").await.map(drop)
+}
+
+async fn orphaned_objects_stay_when_works_go_over_mqtt(servers: Arc<Servers>) -> Result<()> {
+    let (hub, spoke) = (
+        Hub::start(&servers, BROKER).await?,
+        servers.own_embedded().await?,
+    );
+    let flags = hub.join_flags(&hub.token("--auto-accept").await?, "edge-1", "edge-1");
+    let _agent = OwnProcess::of_role(
+        "join",
+        &words(&format!(
+            "{flags} --kubeconfig {}",
+            spoke.cluster().kubeconfig().display()
+        )),
+    )?;
+    hub.shows("edge-1", AVAILABLE, "True").await?;
+    let names = ["a", "b", "c", "d", "e"];
+    for name in names {
+        hub.deliver("edge-1", name).await?;
+    }
+    hub.run("detach edge-1 --orphan", 0, "detached").await?;
+    for name in names {
+        spoke
+            .cluster()
+            .rest()
+            .get(&format!("/api/v1/namespaces/default/configmaps/{name}"))
+            .await?
+            .ok()?;
+    }
+    spoke.stop().await;
+    Ok(())
+}
+
+async fn an_agent_in_the_hubs_process_can_have_a_heartbeat(servers: Arc<Servers>) -> Result<()> {
+    let dir = servers.new_dir(&unique_name("joining"))?;
+    let settings = format!(
+        "registration.heartbeat = true\nclusters = [{{ name = \"a\", simulated = true }}]\n\
+         [hub]\nlisten = \"HUB\"\ndata_dir = \"{}/data\"",
+        dir.display()
+    );
+    let _muster = Muster::start(&dir, "run", &settings).await?;
+    eventually(LIMIT, "the cluster to be available", || async {
+        let listed = run(&format!(
+            "clusters -o json --config {}/muster.toml",
+            dir.display()
+        ))
+        .await?;
+        let listed: Value = serde_json::from_str(&listed.stdout)?;
+        ensure!(
+            listed[0]["available"]["status"] == "True" && listed[0]["lastSeen"].is_string(),
+            "{listed}"
+        );
+        Ok(())
+    })
+    .await
 }
