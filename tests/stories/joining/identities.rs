@@ -20,6 +20,7 @@ pub(super) fn stories() -> Vec<Story> {
         each_kind_of_token_names_its_user_and_is_audited,
         an_unusable_file_is_reported_with_its_setting,
         the_dashboard_asks_for_a_login_over_https,
+        the_signer_issues_only_client_certificates,
     ]
 }
 
@@ -308,4 +309,25 @@ async fn the_dashboard_asks_for_a_login_over_https(servers: Arc<Servers>) -> Res
         }
     }
     Ok(())
+}
+
+async fn the_signer_issues_only_client_certificates(servers: Arc<Servers>) -> Result<()> {
+    let hub = Hub::start(&servers, "").await?;
+    let mut request = muster_registration::request::new("r", "edge-1", "a", &Key::generate()?)?;
+    request.spec.usages = Some(vec!["client auth".to_owned(), "server auth".to_owned()]);
+    hub.rest.post(REQUESTS, &json!(request)).await?.created()?;
+    let approved = json!({"status": {"conditions": [{"type": "Approved", "status": "True"}]}});
+    hub.rest
+        .merge_patch(&format!("{REQUESTS}/r/approval"), &approved)
+        .await?
+        .ok()?;
+    eventually(LIMIT, "the signer to refuse", || async {
+        let status = hub.rest.get(&format!("{REQUESTS}/r")).await?.ok()?["status"].clone();
+        ensure!(
+            status["conditions"][1]["type"] == "Failed" && status["certificate"].is_null(),
+            "{status}"
+        );
+        Ok(())
+    })
+    .await
 }

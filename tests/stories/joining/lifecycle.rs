@@ -27,6 +27,7 @@ pub(super) fn stories() -> Vec<Story> {
         an_agent_with_a_bootstrap_kubeconfig_joins_by_itself,
         a_deleted_request_is_repeated_and_a_denied_one_is_reported,
         a_set_names_a_silent_cluster_and_keeps_its_work,
+        a_cluster_that_is_removed_by_force_leaves_nothing,
         orphaned_objects_stay_when_works_go_over_mqtt,
         an_agent_in_the_hubs_process_can_have_a_heartbeat,
     ]
@@ -431,4 +432,26 @@ async fn an_agent_in_the_hubs_process_can_have_a_heartbeat(servers: Arc<Servers>
         Ok(())
     })
     .await
+}
+
+async fn a_cluster_that_is_removed_by_force_leaves_nothing(servers: Arc<Servers>) -> Result<()> {
+    let hub = Hub::start(&servers, "").await?;
+    let mut agent = hub.member("edge-1").await?;
+    hub.deliver("edge-1", "left").await?;
+    agent.kill().await?;
+    let cluster = format!("{CLUSTERS}/edge-1");
+    hub.rest.delete(&cluster).await?.ok()?;
+    // The hub may have finished first.
+    hub.rest
+        .merge_patch(&cluster, &json!({"metadata": {"finalizers": null}}))
+        .await?;
+    for path in [
+        format!("{}/left", works("edge-1")),
+        format!("{RBAC}/namespaces/edge-1/rolebindings/{ROLE}:work"),
+        format!("{RBAC}/clusterrolebindings/{ROLE}"),
+        lease("edge-1"),
+    ] {
+        answers(&hub.rest, &path, 404).await?;
+    }
+    Ok(())
 }

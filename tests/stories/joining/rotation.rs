@@ -14,6 +14,7 @@ pub(super) fn stories() -> Vec<Story> {
     once![
         an_agent_outlives_its_first_certificate,
         no_request_is_lost_in_ten_rotations,
+        an_agent_works_from_an_old_disk,
         the_hubs_ca_is_replaced
     ]
 }
@@ -45,12 +46,7 @@ async fn an_agent_outlives_its_first_certificate(servers: Arc<Servers>) -> Resul
 async fn no_request_is_lost_in_ten_rotations(servers: Arc<Servers>) -> Result<()> {
     let hub = Hub::start(&servers, "").await?;
     hub.member("edge-1").await?.kill().await?;
-    let enrollment = Enrollment {
-        store: CredentialStore::new(&hub.dir.join("edge-1"), "edge-1"),
-        bootstrap: None,
-        labels: [].into(),
-        heartbeat_interval: LIMIT,
-    };
+    let enrollment = enrollment(&hub);
     let (sender, connections) = watch::channel(enrollment.connect().await?);
     let rest = Rest::new(Member::client(connections));
     let load = (0..4).map(|_| async {
@@ -119,4 +115,28 @@ async fn the_hubs_ca_is_replaced(servers: Arc<Servers>) -> Result<()> {
     )
     .await?;
     hub.deliver("left-behind", "after").await
+}
+
+fn enrollment(hub: &Hub) -> Enrollment {
+    Enrollment {
+        store: CredentialStore::new(&hub.dir.join("edge-1"), "edge-1"),
+        bootstrap: None,
+        labels: [].into(),
+        heartbeat_interval: LIMIT,
+    }
+}
+
+async fn an_agent_works_from_an_old_disk(servers: Arc<Servers>) -> Result<()> {
+    let hub = Hub::start(&servers, "").await?;
+    hub.member("edge-1").await?.kill().await?;
+    let enrollment = enrollment(&hub);
+    let files = enrollment.store.tls_files();
+    let old: Result<Vec<_>, _> = files.iter().map(std::fs::read).collect();
+    enrollment.renew().await?;
+    for (file, contents) in files.iter().zip(old?) {
+        std::fs::write(file, contents)?;
+    }
+    let _agent = hub.agent("edge-1")?;
+    hub.deliver("edge-1", "after").await?;
+    Ok(enrollment.renew().await?)
 }

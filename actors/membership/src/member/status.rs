@@ -183,3 +183,68 @@ fn optional(listed: kube::Result<()>) -> kube::Result<()> {
         other => other,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::convert::Infallible;
+
+    use http::{Request, Response};
+    use kube::client::Body;
+    use tokio::sync::watch;
+    use tokio::time::advance;
+
+    use super::*;
+
+    /// Returns a reporter whose spoke answers `/livez` with the sender's code, and the rest with 200.
+    fn reporter(code: u16) -> (watch::Sender<u16>, Reporter) {
+        let (sender, livez) = watch::channel(code);
+        let service = tower::service_fn(move |request: Request<Body>| {
+            let code = if request.uri() == "/livez" {
+                *livez.borrow()
+            } else {
+                200
+            };
+            std::future::ready(Ok::<_, Infallible>(
+                Response::builder()
+                    .status(code)
+                    .body(Body::empty())
+                    .unwrap(),
+            ))
+        });
+        let client = Client::new(service, "default");
+        (sender, Reporter::new(client.clone(), client))
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_spoke_is_unavailable_after_twenty_seconds_without_a_successful_probe() {
+        let (livez, mut reporter) = reporter(200);
+        for (seconds, code, expected) in [
+            (0, 403, Some("True")),
+            (0, 500, None),
+            (15, 200, Some("True")),
+            (0, 500, None),
+            (15, 500, None),
+            (5, 500, Some("False")),
+        ] {
+            advance(Duration::from_secs(seconds)).await;
+            livez.send_replace(code);
+            let status = reporter
+                .availability()
+                .await
+                .map(|condition| condition.status);
+            assert_eq!(status.as_deref(), expected, "{seconds} {code}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_patch_removes_what_the_spoke_no_longer_has() {
+        let (_livez, mut reporter) = reporter(200);
+        reporter.inventory = Some(Inventory::new("v1".to_owned()));
+        let old = json!({"status": {"allocatable": {"gpu": "1"}, "clusterClaims": [{"name": "a", "value": "b"}]}});
+        let patch = reporter
+            .patch(&serde_json::from_value(old).unwrap(), None)
+            .unwrap();
+        assert_eq!(patch["status"]["allocatable"], json!({"gpu": null}));
+        assert_eq!(patch["status"]["clusterClaims"], json!([]));
+    }
+}
