@@ -40,13 +40,13 @@ pub use eval::{EvalError, MAX_RANGES, MAX_VISITS};
 pub use few::Few;
 pub use found::{Found, Matches};
 pub use parse::{MAX_PATH_BYTES, ParseError};
-pub use scan::{MAX_SCANNED_PATHS, Scalar, scan};
+pub use scan::{Lookup, MAX_SCANNED_PATHS, Scalar, scan};
 
 /// A compiled path.
 #[derive(Debug, Clone)]
 pub struct JsonPath {
     parts: Vec<Part>,
-    /// Whether [`scan()`] and [`JsonPath::look_up`] can evaluate it.
+    /// Whether [`scan()`] and [`Lookup`] can evaluate it.
     is_simple: bool,
 }
 

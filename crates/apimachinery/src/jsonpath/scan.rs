@@ -63,25 +63,54 @@ pub fn scan<'a, 'p>(
     Some(results.map(|result| result.unwrap_or(Scalar::Missing)))
 }
 
-impl JsonPath {
+/// Evaluates simple paths in a decoded object.
+#[derive(Debug)]
+pub struct Lookup<'a> {
+    object: &'a Value,
+    /// The top-level field of the previous path, and its value. Most paths start with `status`.
+    previous: Option<(&'a str, &'a Value)>,
+}
+
+impl<'a> Lookup<'a> {
+    /// Starts with this object.
+    pub const fn new(object: &'a Value) -> Self {
+        Self {
+            object,
+            previous: None,
+        }
+    }
+
     /// A shortcut for [`JsonPath::eval_within`] where the path is simple and finds at most one
     /// scalar, as for [`scan()`]. Returns `None` in all other cases.
     #[inline]
-    pub fn look_up<'a>(&self, object: &'a Value, visits: &mut usize) -> Option<Scalar<'a>> {
+    pub fn find(&mut self, path: &JsonPath, visits: &mut usize) -> Option<Scalar<'a>> {
         if *visits == 0 {
             return None;
         }
-        let (found, visited) = look_up(self, object)?;
-        *visits = visits.checked_sub(visited)?;
+        let steps = simple_steps(path)?;
+        let (found, items) = match steps {
+            [Step::Field(name), rest @ ..] => follow(rest, self.field(name))?,
+            _ => follow(steps, self.object)?,
+        };
+        *visits = visits.checked_sub(steps.len() + items)?;
         Some(found)
+    }
+
+    #[inline]
+    fn field(&mut self, name: &str) -> &'a Value {
+        if self.previous.is_none_or(|(previous, _)| previous != name) {
+            let fields = self.object.as_object();
+            let found = fields.and_then(|fields| fields.get_key_value(name));
+            self.previous = found.map(|(name, value)| (name.as_str(), value));
+        }
+        self.previous.map_or(&Value::Null, |(_, value)| value)
     }
 }
 
-/// Returns the result of a simple path in a decoded object, and the number of values visited.
-/// Returns `None` if the caller has to use [`JsonPath::eval`] instead.
-fn look_up<'a>(path: &JsonPath, object: &'a Value) -> Option<(Scalar<'a>, usize)> {
-    let steps = simple_steps(path)?;
-    let (mut value, mut visits) = (object, steps.len());
+/// Returns the result of simple steps, and the number of list items visited. Returns `None` if the
+/// caller has to use [`JsonPath::eval`] instead.
+fn follow<'a>(steps: &[Step], mut value: &'a Value) -> Option<(Scalar<'a>, usize)> {
+    let mut visits = 0;
     for step in steps {
         value = match (step, value) {
             (Step::Field(name), _) => &value[name],
@@ -307,9 +336,20 @@ mod tests {
         let path = JsonPath::parse(path).unwrap();
         let found = value_of(scan(json, [&path])?[0]);
         let object = serde_json::from_str(json).unwrap_or_default();
-        let looked_up = look_up(&path, &object).map(|(found, _)| value_of(found));
+        let looked_up = Lookup::new(&object).find(&path, &mut 1_000).map(value_of);
         assert_eq!(looked_up.as_ref(), Some(&found));
         Some(found)
+    }
+
+    #[test]
+    fn a_lookup_follows_each_path_from_its_own_first_field() {
+        let object = json!({"a": {"x": 1}, "b": {"x": 2}});
+        let mut lookup = Lookup::new(&object);
+        let found = [".a.x", ".a.x", ".b.x", ".c.x", ".a.x"].map(|path| {
+            let path = JsonPath::parse(path).unwrap();
+            value_of(lookup.find(&path, &mut 10).unwrap())
+        });
+        assert_eq!(json!(found), json!([1, 1, 2, null, 1]));
     }
 
     fn value_of(scalar: Scalar<'_>) -> Value {
@@ -369,7 +409,8 @@ mod tests {
             let text = object.to_string();
             let paths: Vec<_> = paths.iter().map(|path| JsonPath::parse(path).unwrap()).collect();
             let scanned = paths.iter().zip(scan(&text, &paths).into_iter().flatten());
-            let looked_up = paths.iter().filter_map(|path| Some((path, look_up(path, &object)?.0)));
+            let mut lookup = Lookup::new(&object);
+            let looked_up = paths.iter().filter_map(|path| Some((path, lookup.find(path, &mut 1_000)?)));
             for (path, result) in scanned.chain(looked_up) {
                 let found = path.eval(&object).unwrap();
                 prop_assert!(found[0].len() <= 1);

@@ -29,7 +29,7 @@ use muster_api::constants::{
 };
 use muster_api::work::{FeedBackType, FeedbackRule, FieldValue, ManifestCondition};
 use muster_apimachinery::go_format::{NotExact, Numeric, write_exact_json};
-use muster_apimachinery::jsonpath::{Found, MAX_VISITS, Matches, scan};
+use muster_apimachinery::jsonpath::{Found, Lookup, MAX_VISITS, Matches, scan};
 use serde_json::Value;
 
 use crate::apply::value_hash;
@@ -174,6 +174,7 @@ impl FeedbackPlan {
         let gvk = Gvk::of(object);
         let mut evaluation = Evaluation {
             object,
+            lookup: Lookup::new(object),
             version: gvk.version,
             limits,
             secret: SecretGuard::new(object, gvk),
@@ -196,6 +197,7 @@ impl FeedbackPlan {
 
 struct Evaluation<'o> {
     object: &'o Value,
+    lookup: Lookup<'o>,
     version: &'o str,
     limits: FeedbackLimits,
     secret: Option<SecretGuard>,
@@ -236,7 +238,7 @@ impl Evaluation<'_> {
         }
         let path = query.path.as_ref().map_err(Clone::clone)?;
         if self.secret.is_none()
-            && let Some(found) = path.look_up(self.object, &mut self.visits)
+            && let Some(found) = self.lookup.find(path, &mut self.visits)
         {
             self.values.report_scalar(name, found);
             return Ok(());
