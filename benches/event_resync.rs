@@ -358,7 +358,7 @@ fn report_delay(report: &mut Report, busy: &[Ping], idle: &[Ping]) {
     let all = [specs(busy), specs(idle), bare];
     let [busy, idle, bare] = all.each_ref().map(|delays| percentile(delays, 0.99));
     let name = "delay of a new spec while all statuses resync, p99";
-    let floor = "a bare message between the same processes, meanwhile";
+    let floor = "a bare patch, its watch event and a bare message to the agent, meanwhile";
     report.add(
         Figure::new("P10", name, busy, "ms")
             .below(idle, "the same while idle")

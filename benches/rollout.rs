@@ -5,8 +5,10 @@
 //! immediately marks each work as applied and available. For the baseline, a bare client writes the
 //! works instead of the hub, and the same agent answers. For the floor, that client also does what
 //! any hub of actors must: it decodes each response, and watches the works on a worker that passes
-//! each event to the actors' thread.
+//! each event to the actors' thread. For a Progressive rollout, it also waits for these events, so
+//! that at most a tenth of the works is unanswered.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -24,7 +26,7 @@ use muster_api::metadata::without_managed_fields;
 use muster_api::work::{ManifestWorkStatus, RawManifestWork};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tokio::sync::mpsc;
+use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
@@ -71,6 +73,14 @@ impl Strategy {
         }
     }
 
+    /// Returns how many works may be unanswered at a time.
+    const fn window(self, clusters: usize) -> usize {
+        match self {
+            Self::All => clusters,
+            Self::Progressive => clusters / 10,
+        }
+    }
+
     fn of_api(self) -> Value {
         match self {
             Self::All => json!({"type": "All"}),
@@ -99,8 +109,8 @@ pub(crate) fn run() -> Result<()> {
                 let [mut new, mut changed] = [Vec::new(), Vec::new()];
                 for _ in 0..rounds {
                     let runs = roll_out(strategy, clusters).await?;
-                    let [creates, patches] = bare_writes(clusters, false).await?;
-                    let floors = bare_writes(clusters, true).await?;
+                    let [creates, patches] = bare_writes(clusters, None).await?;
+                    let floors = bare_writes(clusters, Some(strategy)).await?;
                     new.push((runs.0, [creates, floors[0]]));
                     changed.push((runs.1, [patches, floors[1]]));
                 }
@@ -211,7 +221,8 @@ fn status(generation: i64) -> Value {
 }
 
 /// Returns the milliseconds until this many new works have a status, and then as many changed ones.
-async fn bare_writes(clusters: usize, watches: bool) -> Result<[f64; 2]> {
+/// With a strategy, this is the floor, and otherwise the baseline.
+async fn bare_writes(clusters: usize, strategy: Option<Strategy>) -> Result<[f64; 2]> {
     let client = servers::hub_api().await?.client();
     let namespaces: Api<Namespace> = Api::all(client.clone());
     for index in 0..clusters {
@@ -230,12 +241,17 @@ async fn bare_writes(clusters: usize, watches: bool) -> Result<[f64; 2]> {
         "spec": fixtures::work_spec("other", "default")});
     let mut millis = [0.0; 2];
     for (generation, millis) in (1..).zip(&mut millis) {
+        let watches = strategy.is_some();
+        let window = strategy.map_or(clusters, |strategy| strategy.window(clusters));
+        let window = Arc::new(Semaphore::new(window));
         let mut answers = None;
         if watches {
-            answers = Some(watch_answers(client.clone(), generation, clusters).await?);
+            let window = Arc::clone(&window);
+            answers = Some(watch_answers(client.clone(), generation, clusters, window).await?);
         }
         let started = clock();
         let write = async |index| -> Result<()> {
+            window.acquire().await?.forget();
             let works: Api<RawManifestWork> = Api::namespaced(client.clone(), &cluster(index));
             let works = Request::new(works.resource_url());
             let request = if generation == 1 {
@@ -276,11 +292,13 @@ struct Answer {
     status: ManifestWorkStatus,
 }
 
-/// Starts a task that ends when it has seen this many works with a status for `generation`.
+/// Starts a task that ends when it has seen this many works with a status for `generation`. Each
+/// adds a permit to `window`.
 async fn watch_answers(
     client: Client,
     generation: usize,
     works: usize,
+    window: Arc<Semaphore>,
 ) -> Result<JoinHandle<Result<()>>> {
     let api: Api<RawManifestWork> = Api::all(client.clone());
     let list = api.list_metadata(&ListParams::default().limit(1)).await?;
@@ -304,7 +322,10 @@ async fn watch_answers(
     Ok(actix::spawn(async move {
         let (_watch, mut seen) = (watch, 0);
         while seen < works {
-            seen += usize::from(received.recv().await.context("the watch has ended")?);
+            if received.recv().await.context("the watch has ended")? {
+                seen += 1;
+                window.add_permits(1);
+            }
         }
         Ok(())
     }))

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::Result;
+use futures::{Stream, StreamExt};
 use muster_cloudevents::bus::{Bus, BusEvent, Connection, Mqtt, MqttOptions, Session};
 use muster_cloudevents::{Message, Outgoing};
 use tokio::sync::mpsc;
@@ -41,9 +42,13 @@ impl BarePing {
         Ok(Self { requests, latest })
     }
 
-    /// Sends a ping, unless the broker is away.
-    pub fn send(&self) {
-        let _ = self.requests.send(monotonic());
+    /// Sends a ping for each of these times, unless the broker is away.
+    pub fn send_each(&self, times: impl Stream<Item = Duration> + Send + 'static) {
+        let requests = self.requests.clone();
+        tokio::spawn(times.for_each(move |due| {
+            let _ = requests.send(due);
+            std::future::ready(())
+        }));
     }
 
     /// Returns the delay of the latest ping that has arrived, and how many have.

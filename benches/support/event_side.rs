@@ -10,7 +10,7 @@ use std::time::Duration;
 use actix::Addr;
 use anyhow::{Context, Result, bail, ensure};
 use futures::{StreamExt, TryStreamExt, stream};
-use k8s_openapi::api::core::v1::Namespace;
+use k8s_openapi::api::core::v1::{ConfigMap, Namespace};
 use kube::api::{ListParams, Patch, PatchParams, PostParams, Request, WatchParams};
 use kube::runtime::{WatchStreamExt, watcher};
 use kube::{Api, Client, ResourceExt};
@@ -61,7 +61,7 @@ pub struct State {
     pub reported: usize,
     /// The latest time from a `ping` on the hub until the work was here, and how many there were.
     pub ping: (Duration, usize),
-    /// The same for a bare message that the hub's process sends at the same time.
+    /// The same for a bare patch at the same time, its watch event and a bare message.
     pub bare_ping: (Duration, usize),
     /// Current resident memory.
     pub resident_kib: u64,
@@ -275,12 +275,27 @@ pub async fn write_statuses(client: &Client, works: usize, number: usize) -> Res
     Ok(())
 }
 
+/// Creates the ConfigMap [`PING`], and sends a bare message whenever a watch shows it changed.
+async fn relay_pings(client: Client, bare: &BarePing) -> Result<Api<ConfigMap>> {
+    let api: Api<ConfigMap> = Api::namespaced(client, CLUSTER);
+    let map = serde_json::from_value(json!({"metadata": {"name": PING}}))?;
+    api.create(&PostParams::default(), &map).await?;
+    let maps = watcher(api.clone(), watcher::Config::default()).default_backoff();
+    bare.send_each(maps.applied_objects().filter_map(async |map| {
+        let nanos = map.ok()?.annotations().get(PING)?.parse().ok()?;
+        Some(Duration::from_nanos(nanos))
+    }));
+    Ok(api)
+}
+
 async fn hub(broker: &str, works: usize) -> Result<()> {
     let client = hub_with_works(works).await?;
     let api: Api<ManifestWork> = Api::namespaced(client.clone(), CLUSTER);
     let (meter, tally) = (Arc::new(Meter::default()), Arc::new(Tally::default()));
     let mut session = source_session(client.clone())?;
     let (counted, at) = (Arc::clone(&tally), Arc::clone(&meter));
+    let bare = BarePing::start(broker, false)?;
+    let bare_pings = relay_pings(client.clone(), &bare).await?;
     let mut events = watch(client).inspect(move |step| {
         if let watcher::Event::InitApply(work) | watcher::Event::Apply(work) = step {
             counted.seen(work, &at);
@@ -291,14 +306,15 @@ async fn hub(broker: &str, works: usize) -> Result<()> {
     let link = session.join(&bus);
     tokio::spawn(session.run(events));
     let mut image = 0;
-    let bare = BarePing::start(broker, false)?;
     serve_commands(&link, &meter, &tally, &bare, async |command| {
         if command == "ping" {
-            bare.send();
             let now = machine::monotonic().as_nanos().to_string();
             let patch = Patch::Merge(json!({"metadata": {"annotations": {PING: now}}}));
-            api.patch(&work_name(0), &PatchParams::default(), &patch)
-                .await?;
+            let (name, params) = (work_name(0), PatchParams::default());
+            tokio::try_join!(
+                api.patch(&name, &params, &patch),
+                bare_pings.patch(PING, &params, &patch)
+            )?;
             return Ok(());
         }
         let count: usize = command
