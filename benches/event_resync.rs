@@ -338,11 +338,7 @@ pub(crate) fn run() -> Result<()> {
             &empty,
             Some(&|_| MAX_EMPTY_MILLIS),
         );
-        let busy: Vec<_> = statuses
-            .iter()
-            .flat_map(|round| round.pings.clone())
-            .collect();
-        report_delay(&mut report, &busy, &idle);
+        report_delay(&mut report, &statuses, &idle);
         let all: Vec<_> = [unchanged, specs, statuses, empty]
             .into_iter()
             .flatten()
@@ -352,7 +348,16 @@ pub(crate) fn run() -> Result<()> {
     })
 }
 
-fn report_delay(report: &mut Report, busy: &[Ping], idle: &[Ping]) {
+fn report_delay(report: &mut Report, rounds: &[Converged], idle: &[Ping]) {
+    let busy: &Vec<_> = &rounds
+        .iter()
+        .flat_map(|round| round.pings.clone())
+        .collect();
+    // The first specs of a round meet the resync requests.
+    let first: Vec<Vec<_>> = rounds
+        .iter()
+        .map(|round| round.pings.iter().take(5).map(|ping| ping.spec).collect())
+        .collect();
     let specs = |pings: &[Ping]| pings.iter().map(|ping| ping.spec).collect::<Vec<_>>();
     let bare: Vec<_> = busy.iter().filter_map(|ping| ping.bare).collect();
     let all = [specs(busy), specs(idle), bare];
@@ -364,7 +369,8 @@ fn report_delay(report: &mut Report, busy: &[Ping], idle: &[Ping]) {
             .below(idle, "the same while idle")
             .met_in_full(busy <= MAX_DELAY * idle)
             .floor(MAX_DELAY * idle, bare, floor)
-            .params(json!({"p50_ms": median(&all[0]), "idle_p50_ms": median(&all[1])})),
+            .params(json!({"p50_ms": median(&all[0]), "idle_p50_ms": median(&all[1]),
+                "p90_ms": percentile(&all[0], 0.9), "specs": all[0].len(), "first_ms_of_rounds": first})),
     );
 }
 

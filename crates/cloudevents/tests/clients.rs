@@ -3,8 +3,8 @@
 #![allow(clippy::unwrap_used, clippy::panic, reason = "tests fail by panicking")]
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Barrier};
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -17,7 +17,7 @@ use muster_cloudevents::client::{
     AgentClient, AgentEntry, AgentStore, ClientOptions, ConnectionState, ReadError, SourceClient,
     SpecOutcome, Subscription, WriteError,
 };
-use muster_cloudevents::resync::{ResourceVersion, ResourceVersions, StatusHashes};
+use muster_cloudevents::resync::{ResourceVersion, ResourceVersions, StatusHash, StatusHashes};
 use muster_cloudevents::{Action, Agent, Dialect, Outgoing, Source, ToAgent, ToSource, Topics};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -1201,4 +1201,75 @@ async fn a_status_request_in_parts_triggers_one_spec_request() {
         requests += usize::from(matches!(received, ToSource::ResyncRequest { .. }));
     }
     assert_eq!(requests, 1);
+}
+
+/// A store whose lookup of `slow` waits for the test.
+struct SlowStore(Arc<Store>, Barrier);
+
+impl AgentStore for SlowStore {
+    type Resource = Thing;
+
+    fn entries(&self) -> Vec<AgentEntry> {
+        self.0.entries()
+    }
+
+    fn find(&self, uid: &str) -> Option<AgentEntry> {
+        if uid == "slow" {
+            tokio::task::block_in_place(|| self.1.wait());
+        }
+        AgentStore::find(&*self.0, uid)
+    }
+
+    async fn get(&self, uid: &str) -> Result<Option<Arc<Thing>>, ReadError> {
+        AgentStore::get(&*self.0, uid).await
+    }
+
+    fn status_hash(&self, uid: &str) -> String {
+        self.0.status_hash(uid)
+    }
+
+    async fn store_spec(&self, thing: Thing) -> Result<SpecOutcome, WriteError> {
+        self.0.store_spec(thing).await
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_spec_does_not_wait_for_the_answer_to_a_resync_request() {
+    let (bus, slow) = (
+        Loopback::new(),
+        Arc::new(SlowStore(store(), Barrier::new(2))),
+    );
+    let agent = agent_of("edge-a", &slow);
+    let _subscription = agent.subscribe(&bus);
+    let mut state = agent.state();
+    state
+        .wait_for(|it| *it == ConnectionState::Subscribed)
+        .await
+        .unwrap();
+    let mut hub = bus.open(Session {
+        filters: Vec::new(),
+        will: None,
+    });
+    hub.events.recv().await.unwrap();
+
+    let source = Source::new("hub", Dialect::Enhancement, codec()).unwrap();
+    let hashes = vec![StatusHash {
+        id: "slow".into(),
+        hash: String::new(),
+    }];
+    let mut messages = source
+        .resync_requests("edge-a", StatusHashes { hashes })
+        .unwrap();
+    messages.push(
+        source
+            .send(Action::CreateRequest, &thing("new", "edge-a"))
+            .unwrap(),
+    );
+    for message in messages {
+        hub.publisher.publish(message).await.unwrap();
+    }
+    let stored = until(&slow.0, "stored", |store| store.document("new").is_some());
+    let stored = tokio::time::timeout(DEADLINE / 10, stored).await;
+    slow.1.wait();
+    stored.unwrap();
 }

@@ -11,7 +11,7 @@ use muster_api::ResourceId;
 use muster_watchdog::{Task, working_on};
 use muster_workqueue::Retry;
 use rand::Rng;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tracing::{debug, warn};
@@ -35,6 +35,8 @@ const MAX_RECENT: usize = 10_000;
 /// No further message is handled while this many, or this many bytes, are being stored.
 const MAX_STORING: usize = 64;
 const MAX_STORING_BYTES: usize = 1 << 20;
+
+const STATUS_RESYNC_REQUEST: &str = "status.resync_request";
 
 /// State shared by the tasks of a client.
 pub(super) struct Core<S> {
@@ -148,6 +150,8 @@ impl<S: Side> Core<S> {
         let mut burst = Burst::default();
         // MQTT requires acknowledgements in the order of the messages.
         let (mut storing, mut storing_bytes) = (FuturesOrdered::new(), 0);
+        // Completes when all status resync requests so far have been answered.
+        let mut answered = None;
         loop {
             let has_room = storing.len() < MAX_STORING && storing_bytes < MAX_STORING_BYTES;
             let event = tokio::select! {
@@ -166,6 +170,11 @@ impl<S: Side> Core<S> {
                 }
             };
             let Some(event) = event else { return };
+            if !may_overtake_request(&event)
+                && let Some(answered) = answered.take()
+            {
+                let _ = answered.await;
+            }
             match event {
                 BusEvent::Subscribed => {
                     self.side.connected(true);
@@ -177,8 +186,15 @@ impl<S: Side> Core<S> {
                     self.sessions.send_modify(|count| *count += 1);
                     self.request_resync();
                 }
+                BusEvent::Message(delivery) if name_of(&delivery) == STATUS_RESYNC_REQUEST => {
+                    let (done, next) = oneshot::channel();
+                    let answer = self.clone().answer(delivery, answered.replace(next), done);
+                    let (task, finished) = Box::pin(answer).remote_handle();
+                    tokio::spawn(Task::new("EventClient", self.meter.name()).watch(task));
+                    storing.push_back(finished.map(|delivery| (delivery, 0)).left_future());
+                }
                 BusEvent::Message(mut delivery) => {
-                    let event = delivery.message.kind().map_or("other", event_name);
+                    let event = name_of(&delivery);
                     let bytes = delivery.message.payload.len();
                     // A dropped request needs no resync, because its sender will repeat it.
                     if !event.ends_with("resync_request") {
@@ -189,7 +205,11 @@ impl<S: Side> Core<S> {
                     let handled = Box::pin(self.side.handle(&mut delivery, &self.outbox)).await;
                     storing_bytes += bytes;
                     let finished = self.finish(delivery, event, handled);
-                    storing.push_back(finished.map(move |delivery| (delivery, bytes)));
+                    storing.push_back(
+                        finished
+                            .map(move |delivery| (delivery, bytes))
+                            .right_future(),
+                    );
                 }
                 BusEvent::Lost { reason, .. } => {
                     self.side.connected(false);
@@ -205,6 +225,23 @@ impl<S: Side> Core<S> {
                 }
             }
         }
+    }
+
+    /// Answers a status resync request once `previous` has completed, and then drops `done`. It runs
+    /// in a task of its own, because comparing thousands of statuses would delay the specs behind it.
+    async fn answer(
+        self: Arc<Self>,
+        mut delivery: Box<Delivery>,
+        previous: Option<oneshot::Receiver<()>>,
+        done: oneshot::Sender<()>,
+    ) -> Box<Delivery> {
+        if let Some(previous) = previous {
+            let _ = previous.await;
+        }
+        working_on(delivery.topic.as_str());
+        let handled = self.side.handle(&mut delivery, &self.outbox).await;
+        drop(done);
+        self.finish(delivery, STATUS_RESYNC_REQUEST, handled).await
     }
 
     /// Waits until a message is stored and records the result. Returns it for acknowledgement.
@@ -533,6 +570,21 @@ impl<S: Side> Core<S> {
             }
         }
     }
+}
+
+fn name_of(delivery: &Delivery) -> &'static str {
+    delivery.message.kind().map_or("other", event_name)
+}
+
+/// Returns whether the receive loop can take an event while an earlier status resync request is being
+/// answered. Presence and connection changes cannot, because a request also shows that its source is
+/// online.
+fn may_overtake_request(event: &BusEvent) -> bool {
+    let BusEvent::Message(delivery) = event else {
+        return false;
+    };
+    let name = name_of(delivery);
+    name.starts_with("spec.") || name == STATUS_RESYNC_REQUEST
 }
 
 /// The triggers of a resync.
