@@ -1,4 +1,4 @@
-//! Detects file changes that require a restart.
+//! Detects changes of files that are read only once.
 //!
 //! Kubeconfigs and their certificates are replaced when a Secret is rotated, but clients read them
 //! only once.

@@ -44,6 +44,7 @@
 #[macro_use]
 mod string_enum;
 
+pub mod agent_user;
 pub mod cluster;
 pub mod conditions;
 pub mod constants;

@@ -18,7 +18,6 @@ use mqtt5::broker::transport::BrokerTransport;
 use mqtt5::protocol::v5::reason_codes::ReasonCode;
 use muster_net::{AcceptError, AcceptLoop, Handshake, HandshakeError, Slot, peer_certificate};
 use muster_watchdog::Task;
-use rustls::ServerConfig;
 use tokio::net::TcpListener;
 use tokio::sync::broadcast;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
@@ -66,14 +65,13 @@ pub(crate) struct Counted {
 pub(crate) async fn serve(
     broker_state: Arc<BrokerState>,
     listener: TcpListener,
-    tls: Option<Arc<ServerConfig>>,
     connection_limits: ConnectionLimits,
     mut stop: broadcast::Receiver<()>,
 ) {
     let accept = AcceptLoop {
         listener,
         limiter: connection_limits.limiter(),
-        tls,
+        tls: None, // set for each connection, because it can be reloaded
         handshake_timeout: LOGIN_TIMEOUT,
         error_pause: ACCEPT_PAUSE,
         drain_timeout: DRAIN_TIMEOUT,
@@ -115,7 +113,8 @@ async fn serve_client(
 ) {
     let until = Instant::now() + LOGIN_TIMEOUT;
     let from = handshake.address();
-    let stream = match handshake.complete(&slot).await {
+    let tls = broker_state.rules.credentials.borrow().tls.clone();
+    let stream = match handshake.with_tls(tls).complete(&slot).await {
         Ok(stream) => stream,
         Err(HandshakeError::Evicted) => return,
         Err(error) => {
@@ -125,24 +124,22 @@ async fn serve_client(
     };
     let common_name = peer_certificate(&stream).and_then(common_name);
     let check = broker_state.certificate_check.as_ref();
-    let stream: Box<dyn Duplex> = match check
-        .zip(peer_certificate(&stream))
-        .map(|(check, der)| check(der))
-    {
-        None => Box::new(stream),
-        Some(Some(revoked)) => Box::new(Revocable::new(stream, revoked)),
+    let certificate = check.zip(peer_certificate(&stream));
+    let revoked = match certificate.map(|(check, der)| check(der)) {
         Some(None) => return broker_state.refuse(Reason::Certificate, from, "revoked certificate"),
+        revoked => revoked.flatten(),
     };
     let seat = Arc::new(ClientSlot::new(slot));
     let wire = Arc::new(Wire::default());
-    let (inspected, comes_back) = Inspected::new(stream, from, Arc::clone(&wire));
-    let client_auth = ClientAuth::new(
+    let client_auth = Arc::new(ClientAuth::new(
         Arc::clone(&broker_state.rules),
         common_name,
         Arc::clone(&seat),
         Arc::clone(&wire),
-    );
-    let client_auth = Arc::new(client_auth);
+    ));
+    let stream = Revocable::new(stream, Box::pin(Arc::clone(&client_auth).revoked(revoked)));
+    let stream: Box<dyn Duplex> = Box::new(stream);
+    let (inspected, comes_back) = Inspected::new(stream, from, Arc::clone(&wire));
     let handler = ClientHandler::new(
         BrokerTransport::WebSocket(Box::new(inspected)),
         from,

@@ -1,6 +1,5 @@
 //! Starts and stops a broker.
 
-use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -9,102 +8,30 @@ use mqtt5::broker::resource_monitor::{ResourceLimits, ResourceMonitor};
 use mqtt5::broker::router::MessageRouter;
 use mqtt5::broker::storage::{DynamicStorage, QueueLimits};
 use mqtt5::broker::sys_topics::BrokerStats;
-use muster_cloudevents::access::{Access, Principal, Rights};
+use muster_cloudevents::access::Access;
 use muster_watchdog::Task;
 use tokio::net::TcpListener;
-use tokio::sync::broadcast;
+use tokio::sync::{broadcast, watch};
 use tokio::task::JoinHandle;
 use tracing::{error, info, warn};
 
 use crate::accept_loop::{self, BrokerState, Counted};
 use crate::client_auth::Rules;
-use crate::identity::Identities;
+use crate::credentials::{Credentials, Reloader};
 use crate::limits::Limits;
 use crate::refusals::Refusals;
 use crate::retained::Retained;
 use crate::revocation::SharedTls;
 use crate::sessions::Sessions;
-use crate::tls::{TlsError, TlsFiles};
-
-/// Broker configuration.
-#[derive(Debug)]
-pub struct BrokerSettings {
-    /// The listen address. Port 0 picks a free port.
-    pub listen: SocketAddr,
-    /// TLS files. Without them, the broker uses plain TCP.
-    pub tls: Option<TlsFiles>,
-    /// Accepted identities.
-    pub identities: Identities,
-    /// Topic permissions.
-    pub access: Access,
-    /// Resource limits.
-    pub limits: Limits,
-}
+use crate::settings::{BrokerError, BrokerSettings};
 
 /// A running broker. It stops when this is dropped.
 #[derive(Debug)]
 pub struct Broker {
     address: SocketAddr,
+    reloader: Reloader,
     stop: broadcast::Sender<()>,
     accept_loop: Option<JoinHandle<()>>,
-}
-
-/// Failure to start a broker.
-#[derive(Debug, thiserror::Error)]
-pub enum BrokerError {
-    /// The named limit is zero.
-    #[error("the MQTT broker's limit {0} is zero")]
-    Limit(&'static str),
-    /// The TLS files are unusable.
-    #[error("TLS of the MQTT broker: {0}")]
-    Tls(#[from] TlsError),
-    /// Certificate identities are configured without a client CA.
-    #[error("the MQTT broker knows clients by certificate, but has no CA for them (client_ca)")]
-    NoClientCa,
-    /// A principal matches no topic, because its name is invalid or the topics name another one.
-    #[error("{who} of the MQTT broker has no permissions: no topic matches {principal:?}")]
-    NoPermissions {
-        /// The user or certificate.
-        who: String,
-        /// Its principal.
-        principal: Principal,
-    },
-    /// The address is in use or not local.
-    #[error("the MQTT broker cannot listen on {address}: {source}")]
-    Listen {
-        /// The address.
-        address: SocketAddr,
-        /// The I/O error.
-        source: io::Error,
-    },
-}
-
-impl BrokerSettings {
-    /// Validates the settings and reads the TLS files, without binding the address.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the settings or files are invalid.
-    pub fn check(&self) -> Result<(), BrokerError> {
-        self.tls.as_ref().map(TlsFiles::server_config).transpose()?;
-        if let Some(limit) = self.limits.zero() {
-            return Err(BrokerError::Limit(limit));
-        }
-        let client_ca = self.tls.as_ref().and_then(|tls| tls.client_ca.as_ref());
-        if self.identities.has_certificates() && client_ca.is_none() {
-            return Err(BrokerError::NoClientCa);
-        }
-        for (who, principal) in self.identities.principals() {
-            if let Rights::Topics { publish, subscribe } = self.access.rights(principal)
-                && publish.is_empty()
-                && subscribe.is_empty()
-            {
-                let principal = principal.clone();
-                return Err(BrokerError::NoPermissions { who, principal });
-            }
-        }
-        Ok(())
-    }
 }
 
 impl Broker {
@@ -123,45 +50,31 @@ impl Broker {
     ///
     /// Fails if the settings are invalid or the address cannot be bound.
     pub async fn start_with(
-        mut settings: BrokerSettings,
+        settings: BrokerSettings,
         shared: Option<SharedTls>,
     ) -> Result<Self, BrokerError> {
-        settings.check()?;
-        if shared.is_some()
-            || settings
-                .tls
-                .as_ref()
-                .is_some_and(|tls| tls.client_ca.is_some())
-        {
-            settings.identities.expect_unlisted();
-        }
-        let (tls, certificate_check) = match shared {
-            Some(SharedTls { mut config, check }) => {
+        let (address, limits, access) = (
+            settings.listen,
+            settings.limits.clone(),
+            settings.access.clone(),
+        );
+        let (shared, certificate_check) = shared
+            .map(|SharedTls { mut config, check }| {
                 config.alpn_protocols = vec![b"mqtt".to_vec()];
-                (Some(Arc::new(config)), Some(check))
-            }
-            None => (
-                settings
-                    .tls
-                    .as_ref()
-                    .map(TlsFiles::server_config)
-                    .transpose()?,
-                None,
-            ),
-        };
-        let listen = |source| BrokerError::Listen {
-            address: settings.listen,
-            source,
-        };
-        let listener = TcpListener::bind(settings.listen).await.map_err(listen)?;
+                (Arc::new(config), check)
+            })
+            .unzip();
+        let credentials = Credentials::load(settings, shared.clone())?;
+        let listen = |source| BrokerError::Listen { address, source };
+        let listener = TcpListener::bind(address).await.map_err(listen)?;
         let address = listener.local_addr().map_err(listen)?;
-        if tls.is_none() && !address.ip().is_loopback() {
+        if credentials.tls.is_none() && !address.ip().is_loopback() {
             warn!(%address, "MQTT broker has no TLS, passwords are sent in plain text");
         }
-        let limits = settings.limits;
+        let credentials = watch::Sender::new(Arc::new(credentials));
         let broker_state = BrokerState {
             certificate_check,
-            ..broker_state(&limits, settings.access, settings.identities)
+            ..broker_state(&limits, access, credentials.clone())
         };
         let (stop, stopped) = broadcast::channel(1);
         let files = muster_net::open_file_limit();
@@ -173,17 +86,16 @@ impl Broker {
                 wanted, most, "lowered the MQTT connection limit to fit the open file limit"
             );
         }
-        let accept_loop = accept_loop::serve(
-            Arc::new(broker_state),
-            listener,
-            tls,
-            connection_limits,
-            stopped,
-        );
+        let accept_loop =
+            accept_loop::serve(Arc::new(broker_state), listener, connection_limits, stopped);
         let accept_loop = tokio::spawn(Task::new("Broker", "listener").watch(accept_loop));
         info!(%address, "MQTT broker started");
         Ok(Self {
             address,
+            reloader: Reloader {
+                credentials,
+                shared,
+            },
             stop,
             accept_loop: Some(accept_loop),
         })
@@ -192,6 +104,11 @@ impl Broker {
     /// Returns the bound address.
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// Returns a handle that replaces its users and certificates.
+    pub fn reloader(&self) -> Reloader {
+        self.reloader.clone()
     }
 
     /// Sends DISCONNECT to every client and waits until the port is free.
@@ -216,7 +133,11 @@ impl Drop for Broker {
     }
 }
 
-fn broker_state(limits: &Limits, access: Access, identities: Identities) -> BrokerState {
+fn broker_state(
+    limits: &Limits,
+    access: Access,
+    credentials: watch::Sender<Arc<Credentials>>,
+) -> BrokerState {
     let queues = QueueLimits {
         max_messages: limits.max_queued_messages,
         max_bytes: limits.max_queued_bytes,
@@ -235,7 +156,7 @@ fn broker_state(limits: &Limits, access: Access, identities: Identities) -> Brok
     BrokerState {
         rules: Arc::new(Rules {
             access,
-            identities,
+            credentials,
             sessions: Sessions::new(
                 Arc::clone(&storage),
                 limits.max_sessions,
@@ -258,8 +179,10 @@ fn broker_state(limits: &Limits, access: Access, identities: Identities) -> Brok
 #[cfg(test)]
 mod tests {
     use muster_cloudevents::Dialect;
+    use muster_cloudevents::access::Principal;
 
     use super::*;
+    use crate::Identities;
 
     fn settings(identities: Identities) -> BrokerSettings {
         BrokerSettings {

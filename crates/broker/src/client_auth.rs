@@ -9,20 +9,23 @@ use mqtt5::broker::{AuthProvider, AuthResult};
 use mqtt5::packet::connect::ConnectPacket;
 use mqtt5::protocol::v5::reason_codes::ReasonCode;
 use muster_cloudevents::access::{Access, Principal, Rights};
+use tokio::sync::watch;
 use tracing::info;
 
-use crate::identity::{Identities, Unknown};
+use crate::credentials::Credentials;
+use crate::identity::{Identity, Unknown};
 use crate::metrics::{self, Reason};
 use crate::peers::ClientSlot;
 use crate::refusals::Refusals;
 use crate::retained::Retained;
+use crate::revocation::Revoked;
 use crate::sessions::Sessions;
 use crate::stream::Wire;
 
 /// The state that all connections share.
 pub(crate) struct Rules {
     pub(crate) access: Access,
-    pub(crate) identities: Identities,
+    pub(crate) credentials: watch::Sender<Arc<Credentials>>,
     pub(crate) sessions: Sessions,
     pub(crate) retained: Retained,
     pub(crate) refusals: Refusals,
@@ -34,6 +37,8 @@ pub(crate) struct ClientAuth {
     common_name: Option<String>,
     seat: Arc<ClientSlot>,
     wire: Arc<Wire>,
+    /// Set once the client has been authenticated.
+    identity: OnceLock<Identity>,
     /// Set by a successful CONNECT.
     admitted: OnceLock<Admitted>,
 }
@@ -60,7 +65,22 @@ impl ClientAuth {
             common_name,
             seat,
             wire,
+            identity: OnceLock::new(),
             admitted: OnceLock::new(),
+        }
+    }
+
+    /// Completes when `certificate` does, or when a reload removes or changes the client's entry.
+    pub(crate) async fn revoked(self: Arc<Self>, certificate: Option<Revoked>) {
+        let mut credentials = self.rules.credentials.subscribe();
+        let is_dropped = |current: &Arc<Credentials>| {
+            let identity = self.identity.get();
+            identity.is_some_and(|identity| !current.identities.accepts(identity))
+        };
+        let certificate = certificate.unwrap_or_else(|| Box::pin(std::future::pending()));
+        tokio::select! {
+            () = certificate => {}
+            () = async { drop(credentials.wait_for(is_dropped).await) } => {}
         }
     }
 
@@ -74,7 +94,8 @@ impl ClientAuth {
             let text = format!("MQTT 5 is needed, not {}", connect.protocol_version);
             return Err((Reason::Version, text));
         }
-        let identities = &self.rules.identities;
+        let credentials = Arc::clone(&self.rules.credentials.borrow());
+        let identities = &credentials.identities;
         let user = connect.username.as_deref();
         let password = connect.password.as_deref();
         let name = self.common_name.as_deref();
@@ -88,9 +109,14 @@ impl ClientAuth {
             };
             (reason, text.to_owned())
         })?;
+        let identity = self.identity.get_or_init(|| identity);
+        // A reload during the verification has not seen this client.
+        if !self.rules.credentials.borrow().identities.accepts(identity) {
+            return Err((Reason::Credentials, "the users have changed".to_owned()));
+        }
         let principal = identity.principal.clone();
         let client_id = connect.client_id.clone();
-        if !identities.may_use(&identity, &client_id) {
+        if !identities.may_use(identity, &client_id) {
             let text = format!("the client id does not belong to {}", user_id(&principal));
             return Err((Reason::ClientId, text));
         }

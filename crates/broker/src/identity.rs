@@ -17,6 +17,7 @@
 use std::collections::HashMap;
 use std::net::IpAddr;
 
+use muster_api::agent_user::cluster_of;
 use muster_cloudevents::access::Principal;
 
 use crate::client_ids::ClientIds;
@@ -63,6 +64,8 @@ pub(crate) struct Identity {
     pub(crate) name: Option<String>,
     /// Whether that is the name in a certificate.
     pub(crate) certified: bool,
+    /// The hash that its password has matched.
+    hash: Option<Hash>,
     pub(crate) principal: Principal,
 }
 
@@ -203,6 +206,7 @@ impl Identities {
             return Ok(Identity {
                 name: Some(name.to_owned()),
                 certified: true,
+                hash: None,
                 principal,
             });
         }
@@ -216,11 +220,25 @@ impl Identities {
             Some(principal) => Ok(Identity {
                 name: None,
                 certified: false,
+                hash: None,
                 principal: principal.clone(),
             }),
             None if common_name.is_some() => Err(Unknown::Certificate),
             None => Err(Unknown::Anonymous),
         }
+    }
+
+    /// Returns whether a client that other identities have authenticated has the same entry here.
+    pub(crate) fn accepts(&self, identity: &Identity) -> bool {
+        let principal = match (&identity.name, &identity.hash) {
+            (Some(user), Some(hash)) => {
+                let entry = self.users.get(user).filter(|(own, _)| own == hash);
+                entry.map(|(_, principal)| principal.clone())
+            }
+            (Some(common_name), None) => self.holder(common_name),
+            (None, _) => self.anonymous.clone(),
+        };
+        principal.as_ref() == Some(&identity.principal)
     }
 
     fn holder(&self, common_name: &str) -> Option<Principal> {
@@ -240,6 +258,7 @@ impl Identities {
             (Verdict::Right, Some((_, principal))) => Ok(Identity {
                 name: Some(user.to_owned()),
                 certified: false,
+                hash: Some(hash.clone()),
                 principal: principal.clone(),
             }),
             (Verdict::Busy, _) => Err(Unknown::Busy),
@@ -249,13 +268,6 @@ impl Identities {
             }
         }
     }
-}
-
-/// The cluster in the common name of an agent's certificate, as OCM's hub signs them.
-fn cluster_of(common_name: &str) -> Option<&str> {
-    let rest = common_name.strip_prefix("system:open-cluster-management:")?;
-    let (cluster, agent) = rest.split_once(':')?;
-    (!cluster.is_empty() && !agent.is_empty() && !agent.contains(':')).then_some(cluster)
 }
 
 #[cfg(test)]

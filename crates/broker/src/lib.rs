@@ -10,6 +10,7 @@
 //! | [`password`] | password hashes |
 //! | [`tls`] | certificates and keys in files |
 //! | [`limits`] | resource limits |
+//! | `credentials` | replacing users and certificates without a restart |
 //! | `client_ids` | ownership of client ids |
 //! | `verifier` | a bounded queue for password verification |
 //! | `sessions`, `retained` | quotas of sessions and retained topics |
@@ -47,6 +48,7 @@ mod accept_loop;
 pub mod broker;
 mod client_auth;
 mod client_ids;
+mod credentials;
 mod deadlock;
 mod frames;
 pub mod identity;
@@ -58,14 +60,17 @@ mod refusals;
 mod retained;
 mod revocation;
 mod sessions;
+mod settings;
 mod stream;
 pub mod tls;
 mod verifier;
 
-pub use broker::{Broker, BrokerError, BrokerSettings};
+pub use broker::Broker;
+pub use credentials::Reloader;
 pub use identity::{Identities, IdentityError};
 pub use limits::Limits;
 pub use metrics::METRICS;
 pub use password::hash_password;
 pub use revocation::{CertificateCheck, Revoked, SharedTls};
+pub use settings::{BrokerError, BrokerSettings};
 pub use tls::{TlsError, TlsFiles};

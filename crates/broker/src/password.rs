@@ -29,7 +29,7 @@ pub fn hash_password(password: &str) -> String {
 }
 
 /// A hash that can be verified.
-#[derive(Clone)]
+#[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Hash(pub(crate) Arc<PasswordHashString>);
 
 impl std::fmt::Debug for Hash {

@@ -29,7 +29,7 @@ impl fmt::Debug for SharedTls {
     }
 }
 
-/// A connection that breaks when its certificate is revoked. To the broker that is a lost
+/// A connection that breaks when its credentials are revoked. To the broker that is a lost
 /// connection, so it publishes the client's will.
 pub(crate) struct Revocable<S> {
     stream: S,
@@ -52,7 +52,7 @@ impl<S> Revocable<S> {
             Some(_) => Ok(()),
             None => Err(io::Error::new(
                 ErrorKind::ConnectionAborted,
-                "the certificate was revoked",
+                "the credentials were revoked",
             )),
         }
     }

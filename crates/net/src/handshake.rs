@@ -48,6 +48,12 @@ pub struct Handshake {
 }
 
 impl Handshake {
+    /// Replaces the accept loop's TLS configuration, for a server whose certificate changes.
+    #[must_use]
+    pub fn with_tls(self, tls: Option<Arc<ServerConfig>>) -> Self {
+        Self { tls, ..self }
+    }
+
     /// The remote address.
     pub fn address(&self) -> SocketAddr {
         self.address

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use muster_api::agent_user::PREFIX;
+pub use muster_api::agent_user::cluster_of;
 use muster_api::constants::CLUSTER_NAME_LABEL_KEY;
 use muster_pki::Subject;
 
-const PREFIX: &str = "system:open-cluster-management:";
 /// The last parts of the names of the shared ClusterRoles.
 pub(crate) const REGISTRATION: &str = "registration";
 pub(crate) const WORK: &str = "work";
@@ -59,12 +60,6 @@ pub fn cluster_group(cluster: &str) -> String {
 pub fn agent_subject(cluster: &str, agent: &str) -> Subject {
     let groups = [cluster_group(cluster), AGENTS_GROUP.to_owned()];
     Subject::new(format!("{PREFIX}{cluster}:{agent}"), groups)
-}
-
-/// Returns the cluster of an agent's user name, or `None` for any other user.
-pub fn cluster_of(user: &str) -> Option<&str> {
-    let (cluster, agent) = user.strip_prefix(PREFIX)?.split_once(':')?;
-    (!cluster.is_empty() && !agent.is_empty() && !agent.contains(':')).then_some(cluster)
 }
 
 /// Returns the metadata of an object that belongs to `cluster`.

@@ -13,7 +13,7 @@ use crate::settings::{Driver, EventDialect, Settings};
 const SOURCE: &str = "hub";
 
 /// The settings at startup, combined with OCM's driver file.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(in crate::runtime) struct BusConfig {
     pub(in crate::runtime) settings: Settings,
     /// The contents of `mqtt.config_file`.

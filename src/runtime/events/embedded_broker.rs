@@ -11,10 +11,13 @@ use muster_broker::{
 use muster_cloudevents::access::{Access, Principal};
 use muster_cloudevents::bus::mqtt::{MqttOptions, Pem, Tls};
 use muster_pki::Certificate;
+use tokio_util::task::AbortOnDropHandle;
+use tracing::{info, warn};
 
 use super::bus_config::BusConfig;
 use super::link_error::{LinkError, read};
 use super::users_file;
+use crate::runtime::file_changes::wait_for_change;
 use crate::runtime::identity_dir;
 use crate::runtime::limits::to_usize;
 use crate::runtime::revocation::Revocations;
@@ -28,6 +31,7 @@ pub(super) struct EmbeddedBroker {
     password: String,
     /// The CAs that those clients trust, if the broker uses the hub's.
     ca_bundle: Option<String>,
+    _reloading: AbortOnDropHandle<()>,
 }
 
 impl EmbeddedBroker {
@@ -38,17 +42,42 @@ impl EmbeddedBroker {
     ) -> Result<Self, LinkError> {
         let password = random_password();
         let (tls, ca_bundle) = hub_tls(&config.settings, listen, revocations.clone())?.unzip();
-        let broker = Broker::start_with(broker_settings(config, listen, &password)?, tls).await?;
+        // Hashed once, because a reload closes the connections of a user whose hash has changed.
+        let hash = config
+            .uses_embedded_broker()
+            .then(|| hash_password(&password));
+        let (files, config) = (watched_files(&config.settings.broker), config.clone());
+        let changed = wait_for_change(&files);
+        let load = move || broker_settings(&config, listen, hash.as_deref());
+        let broker = Broker::start_with(load()?, tls).await?;
+        let reloader = broker.reloader();
+        let reloading = tokio::spawn(async move {
+            let mut file = changed.await;
+            loop {
+                let changed = wait_for_change(&files);
+                match load().and_then(|settings| Ok(reloader.reload(settings)?)) {
+                    Ok(()) => info!(file, "reloaded the broker's users and certificates"),
+                    Err(error) => {
+                        warn!(%error, "failed to reload the broker, keeping its users and certificates");
+                    }
+                }
+                file = changed.await;
+            }
+        });
         Ok(Self {
             broker,
             password,
             ca_bundle,
+            _reloading: AbortOnDropHandle::new(reloading),
         })
     }
 
     /// Validates users and certificates without starting a broker.
     pub(super) fn check(config: &BusConfig, listen: SocketAddr) -> Result<(), LinkError> {
-        Ok(broker_settings(config, listen, &random_password())?.check()?)
+        let hash = config
+            .uses_embedded_broker()
+            .then(|| hash_password(&random_password()));
+        Ok(broker_settings(config, listen, hash.as_deref())?.check()?)
     }
 
     pub(super) fn address(&self) -> SocketAddr {
@@ -113,10 +142,24 @@ fn random_password() -> String {
     format!("{:032x}", rand::random::<u128>())
 }
 
+fn watched_files(broker: &settings::Broker) -> Vec<String> {
+    let files = [
+        &broker.users_file,
+        &broker.cert_file,
+        &broker.key_file,
+        &broker.client_ca_file,
+    ];
+    let files = files.into_iter().flatten();
+    files
+        .map(|file| file.to_string_lossy().into_owned())
+        .collect()
+}
+
+/// `own_hash` is that of the password of this process's clients, if they use the broker.
 fn broker_settings(
     config: &BusConfig,
     listen: SocketAddr,
-    password: &str,
+    own_hash: Option<&str>,
 ) -> Result<BrokerSettings, LinkError> {
     let broker = &config.settings.broker;
     let mut identities = Identities::default();
@@ -133,7 +176,7 @@ fn broker_settings(
     if broker.allow_anonymous {
         identities = identities.allow_anonymous(Principal::Everything);
     }
-    if config.uses_embedded_broker() {
+    if let Some(hash) = own_hash {
         let clusters = config.settings.clusters.iter();
         let mut clients: Vec<_> = clusters
             .map(|cluster| Principal::Agent(cluster.name.clone()))
@@ -142,7 +185,6 @@ fn broker_settings(
         if config.settings.has_mqtt_sinks() {
             clients.push(Principal::Everything);
         }
-        let hash = hash_password(password);
         // `mqtt.client_id` belongs to the only agent, or to the hub if there are no agents.
         if let (Some(id), Some(client)) = (&config.settings.mqtt.client_id, clients.first())
             && config.settings.clusters.len() <= 1
@@ -150,7 +192,7 @@ fn broker_settings(
             identities = identities.client_id(id, client)?;
         }
         for principal in clients {
-            identities = identities.user(&internal_user(&principal), &hash, principal)?;
+            identities = identities.user(&internal_user(&principal), hash, principal)?;
         }
     }
     let tls = broker.cert_file.as_ref().zip(broker.key_file.as_ref());

@@ -3,8 +3,8 @@
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, mpsc};
 
 use tracing::warn;
 
@@ -16,7 +16,7 @@ const MAX_FILE_BYTES: u64 = 100 << 20;
 /// Opens the log, and returns a function that queues one line. The thread ends with that function.
 pub(super) fn start(path: &Path) -> io::Result<Arc<dyn Fn(String) + Send + Sync>> {
     let mut log = LogFile::open(path.to_owned(), MAX_FILE_BYTES)?;
-    let (sender, lines) = mpsc::channel::<String>();
+    let (sender, lines) = crossbeam_channel::unbounded::<String>();
     let (queued, dropped) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
     let counters = (queued.clone(), dropped.clone());
     std::thread::Builder::new()
