@@ -71,6 +71,9 @@ pub enum HubError {
     /// The embedded API server cannot start, for example because its store is corrupt.
     #[error("failed to start the embedded hub API: {0}")]
     Build(#[from] muster_apiserver::BuildError),
+    /// The embedded API server lacks a type that access control reads.
+    #[error("failed to start the embedded hub API: {0}")]
+    Mirror(#[from] muster_apiserver::MirrorError),
     /// A file of the section `[auth]` is unusable.
     #[error("{key}: {path}: {source}")]
     Auth {

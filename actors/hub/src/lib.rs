@@ -40,7 +40,7 @@ pub use finished_works::FinishedWorks;
 pub use metrics::METRICS;
 pub use pending_deletions::{ListPendingDeletions, PendingDeletions};
 pub use placement_resolver::PlacementResolver;
-pub use registration::register_cluster;
+pub use registration::{register_cluster, register_cluster_with};
 pub use router::ReplicaSets;
 pub use work_source::{WorkSource, WorkSourceState};
 
@@ -91,6 +91,8 @@ pub struct HubSettings {
     pub abandon_after: Duration,
     /// Interval at which works waiting for offline agents are checked.
     pub departures_interval: Duration,
+    /// Whether the API has the ManagedClusterSets of muster, for the resolver to maintain.
+    pub cluster_sets: bool,
 }
 
 impl Default for HubSettings {
@@ -101,6 +103,7 @@ impl Default for HubSettings {
             self_check: Duration::from_secs(600),
             abandon_after: Duration::from_secs(300),
             departures_interval: Duration::from_secs(10),
+            cluster_sets: false,
         }
     }
 }

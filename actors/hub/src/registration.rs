@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::api::{ListParams, ObjectMeta, Patch, PatchParams, PostParams};
 use kube::{Api, Client};
-use muster_api::cluster::ManagedCluster;
+use muster_api::cluster::{ManagedCluster, ManagedClusterSpec};
 use muster_api::constants as names;
 use serde_json::json;
 use tracing::info;
@@ -20,6 +20,20 @@ pub async fn register_cluster(
     client: &Client,
     name: &str,
     labels: &BTreeMap<String, String>,
+) -> Result<(), kube::Error> {
+    register_cluster_with(client, name, labels, ManagedClusterSpec::default()).await
+}
+
+/// Like [`register_cluster`], with this spec if the ManagedCluster is new.
+///
+/// # Errors
+///
+/// Returns an error if a request to the API server fails.
+pub async fn register_cluster_with(
+    client: &Client,
+    name: &str,
+    labels: &BTreeMap<String, String>,
+    spec: ManagedClusterSpec,
 ) -> Result<(), kube::Error> {
     let namespaces: Api<Namespace> = Api::all(client.clone());
     let namespace = Namespace {
@@ -51,7 +65,10 @@ pub async fn register_cluster(
         }
         return Ok(());
     }
-    let mut cluster = ManagedCluster::default();
+    let mut cluster = ManagedCluster {
+        spec,
+        ..ManagedCluster::default()
+    };
     cluster.metadata.name = Some(name.to_owned());
     cluster.metadata.labels = Some(labels.clone());
     cluster.spec.hub_accepts_client = true;

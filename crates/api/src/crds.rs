@@ -6,6 +6,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
 use thiserror::Error;
 
 use crate::cluster::ManagedCluster;
+use crate::cluster_set::{ManagedClusterSet, ManagedClusterSetBinding};
 pub use crate::kinds::Kind;
 use crate::placement::{Placement, PlacementDecision};
 use crate::replicaset::ManifestWorkReplicaSet;
@@ -22,7 +23,7 @@ pub struct YamlError {
     source: serde_saphyr::ser::Error,
 }
 
-/// Returns all CRDs, in the order in which they are printed and installed.
+/// Returns the CRDs that muster may install on a Kubernetes cluster, in the order in which they are printed and installed.
 ///
 /// ```
 /// let names: Vec<_> =
@@ -50,6 +51,14 @@ pub fn hub() -> Vec<CustomResourceDefinition> {
         definition::<Placement>(),
         definition::<PlacementDecision>(),
         definition::<ManagedCluster>(),
+    ]
+}
+
+/// Returns the CRDs of cluster sets. Only the embedded hub has them.
+pub fn cluster_sets() -> Vec<CustomResourceDefinition> {
+    vec![
+        definition::<ManagedClusterSet>(),
+        definition::<ManagedClusterSetBinding>(),
     ]
 }
 

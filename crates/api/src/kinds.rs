@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use serde_json::{Value, json};
 
 use crate::schema::structural;
-use crate::{cluster, placement, replicaset, rules, work};
+use crate::{cluster, cluster_set, placement, replicaset, rules, work};
 
 /// A kind whose CRD [`definition`](crate::crds::definition) can build.
 pub trait Kind: CustomResourceExt {
@@ -87,6 +87,22 @@ impl Kind for cluster::ManagedCluster {
         with_spec::<cluster::ManagedClusterSpec, cluster::ManagedClusterStatus>(
             "A cluster that the hub manages. Its name is also the name of the hub namespace that \
              holds the cluster's works.",
+        )
+    }
+}
+
+impl Kind for cluster_set::ManagedClusterSet {
+    fn schema() -> Value {
+        with_spec::<cluster_set::ManagedClusterSetSpec, cluster_set::ClusterSetStatus>(
+            "A group of managed clusters that placements can choose from.",
+        )
+    }
+}
+
+impl Kind for cluster_set::ManagedClusterSetBinding {
+    fn schema() -> Value {
+        with_required_spec::<cluster_set::ManagedClusterSetBindingSpec, cluster_set::ClusterSetStatus>(
+            "Binds a ManagedClusterSet to a namespace. muster's placements do not require one.",
         )
     }
 }

@@ -7,6 +7,7 @@
 //! | [`rollout`] | embedded in ManifestWorkReplicaSet | rollout strategies |
 //! | [`placement`] | `cluster.open-cluster-management.io/v1beta1` | Placement, PlacementDecision |
 //! | [`cluster`] | `cluster.open-cluster-management.io/v1` | ManagedCluster |
+//! | [`cluster_set`] | `cluster.open-cluster-management.io/v1beta2` | ManagedClusterSet, ManagedClusterSetBinding |
 //! | [`rules`] | `rules.muster.dev/v1alpha1` | WatchRule, ClusterWatchRule: muster's own |
 //!
 //! The crate also provides [`constants`], helpers for [`conditions`], and the [`crds`]. It does no
@@ -46,6 +47,7 @@ mod string_enum;
 
 pub mod agent_user;
 pub mod cluster;
+pub mod cluster_set;
 pub mod conditions;
 pub mod constants;
 pub mod crds;

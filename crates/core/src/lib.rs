@@ -5,6 +5,7 @@
 pub mod applied_work;
 pub mod apply;
 pub mod availability;
+pub mod cluster_sets;
 pub mod condition_rules;
 pub mod conditions;
 pub mod debouncer;

@@ -12,9 +12,6 @@ use muster_api::placement::{
 };
 use muster_apimachinery::labels::{Selector, SelectorError};
 
-/// Label that assigns a cluster to a cluster set.
-pub const CLUSTER_SET_LABEL: &str = "cluster.open-cluster-management.io/clusterset";
-
 /// These keep a cluster from being newly selected, but do not remove it. Differs from upstream,
 /// where a minute without a network deletes a cluster's workloads once it is back.
 const OUTAGE_TAINTS: [&str; 2] = [
@@ -31,6 +28,8 @@ pub const MAX_COMPARISONS: usize = 1_000_000;
 pub struct ClusterFacts {
     /// Labels of the ManagedCluster.
     pub labels: BTreeMap<String, String>,
+    /// The cluster sets that it belongs to.
+    pub sets: Vec<String>,
     /// `status.clusterClaims`.
     pub claims: Vec<ManagedClusterClaim>,
     /// `spec.taints`.
@@ -112,9 +111,9 @@ pub fn select(
         .filter(|(_, cluster)| {
             spec.cluster_sets.is_empty()
                 || cluster
-                    .labels
-                    .get(CLUSTER_SET_LABEL)
-                    .is_some_and(|set| spec.cluster_sets.contains(set))
+                    .sets
+                    .iter()
+                    .any(|set| spec.cluster_sets.contains(set))
         })
         .filter(|(_, cluster)| {
             predicates.is_empty() || predicates.iter().any(|p| p.matches(cluster))
@@ -248,7 +247,6 @@ fn comparisons(spec: &PlacementSpec, clusters: &BTreeMap<String, ClusterFacts>) 
         1 + labels + claims.map_or(0, |claims| claims.match_expressions.len())
     };
     let requirements: usize = spec.predicates.iter().map(requirements).sum();
-    let per_cluster = spec.cluster_sets.len() + requirements;
     let tolerations = spec.tolerations.len();
     // Each predicate scans all claims of a cluster.
     let predicates = spec.predicates.len();
@@ -257,7 +255,12 @@ fn comparisons(spec: &PlacementSpec, clusters: &BTreeMap<String, ClusterFacts>) 
         .map(|cluster| {
             let taints = tolerations.saturating_mul(cluster.taints.len());
             let claims = predicates.saturating_mul(cluster.claims.len());
-            per_cluster + taints + claims
+            // The set of all clusters does not count.
+            let sets = spec
+                .cluster_sets
+                .len()
+                .saturating_mul(cluster.sets.len().saturating_sub(1).max(1));
+            sets + requirements + taints + claims
         })
         .fold(0, usize::saturating_add)
 }
@@ -492,10 +495,7 @@ mod tests {
         all.get_mut("c2").unwrap().accepted = false;
         all.get_mut("c3").unwrap().deleting = true;
         assert_eq!(select_from(&all, json!({}), &[]).unwrap(), ["c1"]);
-        all.get_mut("c1")
-            .unwrap()
-            .labels
-            .insert(CLUSTER_SET_LABEL.into(), "blue".into());
+        all.get_mut("c1").unwrap().sets.push("blue".into());
         assert_eq!(
             select_from(&all, json!({"clusterSets": ["blue"]}), &[]).unwrap(),
             ["c1"]

@@ -3,13 +3,14 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use k8s_openapi::api::core::v1::Namespace;
 use kube::Client;
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use muster_api::cluster::ManagedCluster;
 use muster_api::constants::MANIFEST_WORK_REPLICA_SET_FINALIZER;
 use muster_apiserver::{
-    ApiServer, Authorization, GarbageCollection, RestoreError, Revocation, ServeOptions, Serving,
-    Storage,
+    ApiServer, Authorization, GarbageCollection, Mirror, RestoreError, Revocation, ServeOptions,
+    Serving, Storage,
 };
 use tokio::sync::watch;
 use tracing::{info, warn};
@@ -35,6 +36,8 @@ pub(super) enum Api {
         serving: Box<Serving>,
         /// The kubeconfig for other commands if there is no data directory.
         _kubeconfig: Option<RuntimeKubeconfig>,
+        /// Read by [`ClusterAdmission`].
+        _namespaces: Arc<Mirror>,
     },
     Kubernetes(Client),
 }
@@ -121,6 +124,7 @@ impl Api {
         let storage = data_dir
             .as_ref()
             .map_or(Storage::Memory, |dir| Storage::Redb(dir.join(STORE)));
+        let cluster_admission = Arc::new(ClusterAdmission::default());
         let mut builder = ApiServer::builder()
             .storage(storage)
             .authorization(Authorization::Rbac)
@@ -132,14 +136,17 @@ impl Api {
                 orphan_after: vec![MANIFEST_WORK_REPLICA_SET_FINALIZER.to_owned()],
             })
             .admission(Arc::new(WorkAdmission))
-            .admission(Arc::new(ClusterAdmission));
-        for crd in muster_api::crds::hub() {
+            .admission(cluster_admission.clone());
+        for crd in [muster_api::crds::hub(), muster_api::crds::cluster_sets()]
+            .into_iter()
+            .flatten()
+        {
             builder = builder.crd(crd);
         }
         let api = builder.build().await?;
-        if let Ok(clusters) = api.mirror::<ManagedCluster>() {
-            revocations.attach(clusters);
-        }
+        revocations.attach(api.mirror::<ManagedCluster>()?);
+        let namespaces = Arc::new(api.mirror::<Namespace>()?);
+        cluster_admission.attach(&namespaces);
         if settings.broker.use_hub_ca {
             let health = context.health.stream("broker/managedclusters");
             context.spawn(revocations.clone().follow(api.client(), health));
@@ -174,6 +181,7 @@ impl Api {
             api,
             serving: Box::new(serving),
             _kubeconfig: runtime_file,
+            _namespaces: namespaces,
         })
     }
 

@@ -1,15 +1,36 @@
 //! Admission control for ManagedClusters, equivalent to OCM's validating webhook.
 
+use std::sync::{Arc, OnceLock, Weak};
+
 use k8s_openapi::api::authorization::v1::{ResourceAttributes, SubjectAccessReviewSpec};
-use muster_apiserver::{Admission, AdmissionRequest, Denial, Forbidden, Operation};
-use muster_core::placement::CLUSTER_SET_LABEL;
+use k8s_openapi::api::core::v1::Namespace;
+use muster_apiserver::{Admission, AdmissionRequest, Denial, Forbidden, Mirror, Operation};
+use muster_core::cluster_sets::{CLUSTER_SET_LABEL, DEFAULT};
 use muster_registration::rbac::{CLUSTER_GROUP, REGISTER_GROUP};
 use serde_json::Value;
 
 /// Keeps tokens and agents, which may write their ManagedCluster, from accepting it or moving it to
 /// another cluster set.
-#[derive(Debug)]
-pub(super) struct ClusterAdmission;
+#[derive(Debug, Default)]
+pub(super) struct ClusterAdmission {
+    /// Weak, because a mirror holds the server, which holds this hook.
+    namespaces: OnceLock<Weak<Mirror>>,
+}
+
+impl ClusterAdmission {
+    /// Provides the namespaces of the server that runs this hook.
+    pub(super) fn attach(&self, namespaces: &Arc<Mirror>) {
+        self.namespaces.get_or_init(|| Arc::downgrade(namespaces));
+    }
+
+    fn is_terminating(&self, namespace: &str) -> bool {
+        let found = self
+            .namespaces
+            .get()
+            .and_then(|all| all.upgrade()?.get::<Namespace>("", namespace));
+        found.is_some_and(|found| found.metadata.deletion_timestamp.is_some())
+    }
+}
 
 impl Admission for ClusterAdmission {
     fn name(&self) -> &'static str {
@@ -27,8 +48,12 @@ impl Admission for ClusterAdmission {
         let (new, old) = (request.object, request.old.unwrap_or(&Value::Null));
         let user = &request.user.username;
         let is_accepted = |cluster: &Value| cluster["spec"]["hubAcceptsClient"] == true;
-        if is_accepted(new)
-            && !is_accepted(old)
+        let accepts = is_accepted(new) && !is_accepted(old);
+        if accepts && self.is_terminating(request.name) {
+            let name = request.name;
+            return Err(Forbidden(format!("cluster namespace {name:?} is terminating")).into());
+        }
+        if accepts
             && !may(
                 request,
                 "update",
@@ -43,14 +68,10 @@ impl Admission for ClusterAdmission {
             .into());
         }
         let sets = [old, new].map(|cluster| {
-            cluster["metadata"]["labels"][CLUSTER_SET_LABEL]
-                .as_str()
-                .unwrap_or_default()
+            let named = cluster["metadata"]["labels"][CLUSTER_SET_LABEL].as_str();
+            (!cluster.is_null()).then(|| named.filter(|name| !name.is_empty()).unwrap_or(DEFAULT))
         });
-        for set in sets
-            .into_iter()
-            .filter(|set| sets[0] != sets[1] && !set.is_empty())
-        {
+        for set in sets.into_iter().flatten().filter(|_| sets[0] != sets[1]) {
             if !may(
                 request,
                 "create",

@@ -89,6 +89,7 @@ impl Plan {
                     coalesce: settings.feedback.coalesce,
                     away_after: settings.mqtt.away_after,
                     abandon_after: settings.hub.abandon_after,
+                    cluster_sets: settings.hub.api == HubApi::Embedded,
                     ..HubSettings::default()
                 },
             },

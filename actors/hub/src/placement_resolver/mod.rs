@@ -3,7 +3,10 @@
 //! Watches ManagedClusters, Placements and PlacementDecisions. On each change, it evaluates the
 //! affected placements with [`muster_core::placement`] and updates their decisions and status. All
 //! state comes from the API, so a restart loses nothing.
+//!
+//! On an embedded hub, it also maintains the ManagedClusterSets and their bindings.
 
+mod cluster_sets;
 mod decision_plan;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -18,8 +21,10 @@ use jiff::Timestamp;
 use kube::Api;
 use kube::runtime::watcher;
 use muster_api::cluster::ManagedCluster;
+use muster_api::cluster_set::{ManagedClusterSet, ManagedClusterSetBinding};
 use muster_api::constants as names;
 use muster_api::placement::{Placement, PlacementDecision};
+use muster_core::cluster_sets::Membership;
 use muster_core::placement::ClusterFacts;
 use muster_runtime::supervision::{Backoff, BackoffPolicy, IoError, Registry, Snapshot, Stop};
 use muster_runtime::watching::{WatchEvent, watch};
@@ -27,6 +32,7 @@ use muster_workclient::api_text;
 use serde::Serialize;
 use tracing::warn;
 
+use self::cluster_sets::ClusterSets;
 use self::decision_plan::{DecisionPlan, decide, is_current};
 use crate::HubDeps;
 use crate::views::ObjectName;
@@ -35,6 +41,8 @@ use crate::views::ObjectName;
 const MAILBOX_CAPACITY: usize = 16;
 /// Batches a burst of events, such as at startup, into one reconcile.
 const BATCH_WINDOW: Duration = Duration::from_millis(5);
+/// Counting the clusters of the sets takes a pass over the fleet, so it is done at most this often.
+const SETS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A write failed.
 #[derive(Debug, thiserror::Error)]
@@ -62,6 +70,8 @@ enum Event {
     Cluster(WatchEvent<ManagedCluster>),
     Placement(WatchEvent<Placement>),
     Decision(WatchEvent<PlacementDecision>),
+    Set(WatchEvent<ManagedClusterSet>),
+    Binding(WatchEvent<ManagedClusterSetBinding>),
 }
 
 /// The resolver's snapshot.
@@ -78,6 +88,8 @@ struct ResolverSnapshot {
 pub struct PlacementResolver {
     deps: HubDeps,
     clusters: BTreeMap<String, ClusterFacts>,
+    sets: ClusterSets,
+    membership: Membership,
     placements: HashMap<ObjectName, Placement>,
     /// Decisions by placement and by name.
     decisions: HashMap<ObjectName, BTreeMap<String, PlacementDecision>>,
@@ -101,6 +113,8 @@ impl PlacementResolver {
         Self {
             deps,
             clusters: BTreeMap::new(),
+            sets: ClusterSets::default(),
+            membership: Membership::default(),
             placements: HashMap::new(),
             decisions: HashMap::new(),
             synced: [false; 3],
@@ -113,12 +127,15 @@ impl PlacementResolver {
 
     fn synced(&self) -> bool {
         self.synced.iter().all(|synced| *synced)
+            && (self.sets.sets.synced || !self.deps.settings.cluster_sets)
     }
 
     fn cluster_changed(&mut self, cluster: ManagedCluster) {
         let name = cluster.metadata.name.unwrap_or_default();
+        let labels = cluster.metadata.labels.unwrap_or_default();
         let facts = ClusterFacts {
-            labels: cluster.metadata.labels.unwrap_or_default(),
+            sets: self.membership.sets_of(&labels),
+            labels,
             claims: cluster.status.unwrap_or_default().cluster_claims,
             taints: cluster.spec.taints,
             accepted: cluster.spec.hub_accepts_client,
@@ -130,7 +147,48 @@ impl PlacementResolver {
         }
     }
 
+    fn set_changed(&mut self, event: WatchEvent<ManagedClusterSet>) {
+        if self.sets.sets.apply(event) {
+            self.membership = self.sets.membership();
+            for cluster in self.clusters.values_mut() {
+                cluster.sets = self.membership.sets_of(&cluster.labels);
+            }
+            self.requeue_all();
+        }
+        self.sets.dirty = true;
+    }
+
+    fn reconcile_sets(&mut self, ctx: &mut Context<Self>) {
+        if !self.sets.dirty || self.sets.in_flight || !self.synced() || !self.sets.bindings.synced {
+            return;
+        }
+        (self.sets.dirty, self.sets.in_flight) = (false, true);
+        let (writes, client) = (
+            self.sets.plan(&self.membership, &self.clusters),
+            self.deps.client.clone(),
+        );
+        let task = self.deps.io.run(async move {
+            let mut result = Ok(());
+            for write in writes {
+                result = result.and(Box::pin(write.send(client.clone())).await);
+            }
+            result
+        });
+        let done = async move { Ok::<_, ResolveError>(task.await??) };
+        ctx.spawn(done.into_actor(self).map(|result, actor, _| {
+            actor.sets.in_flight = false;
+            if let Err(error) = result {
+                warn!(
+                    error = error.text(),
+                    "failed to write cluster sets, retrying"
+                );
+                actor.sets.dirty = true;
+            }
+        }));
+    }
+
     fn requeue_all(&mut self) {
+        self.sets.dirty = true;
         self.waiting.extend(self.placements.keys().cloned());
     }
 
@@ -275,6 +333,23 @@ impl Actor for PlacementResolver {
         ctx.add_stream(
             watch(io, decisions, all(), stream("placementdecisions"), |d| d).map(Event::Decision),
         );
+        if self.deps.settings.cluster_sets {
+            let (sets, bindings) = (Api::all(client.clone()), Api::all(client.clone()));
+            ctx.add_stream(
+                watch(io, sets, all(), stream("managedclustersets"), |s| s).map(Event::Set),
+            );
+            ctx.add_stream(
+                watch(
+                    io,
+                    bindings,
+                    all(),
+                    stream("managedclustersetbindings"),
+                    |b| b,
+                )
+                .map(Event::Binding),
+            );
+            ctx.run_interval(SETS_INTERVAL, Self::reconcile_sets);
+        }
     }
 }
 
@@ -287,6 +362,11 @@ impl Supervised for PlacementResolver {
 impl StreamHandler<Event> for PlacementResolver {
     fn handle(&mut self, event: Event, ctx: &mut Self::Context) {
         match event {
+            Event::Set(event) => self.set_changed(event),
+            Event::Binding(event) => {
+                self.sets.bindings.apply(event);
+                self.sets.dirty = true;
+            }
             // A list replaces the cache. Nothing is reconciled until it is complete.
             Event::Cluster(WatchEvent::Listing) => {
                 self.synced[0] = false;
