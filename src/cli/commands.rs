@@ -100,7 +100,7 @@ pub(super) fn serve_with(
                 RunError::Lost { grace, .. } => {
                     let _ = tokio::time::timeout(*grace, stopping).await;
                 }
-                RunError::Start(_) => {
+                RunError::Start(_) | RunError::HubSwitched => {
                     stopping.await; // the lease, if there is one, is kept until then
                 }
             }

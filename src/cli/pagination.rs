@@ -1,38 +1,8 @@
 //! Paginated lists and optional reads.
 
-use std::fmt::Debug;
-
-use kube::api::{Api, ListParams};
-use serde::de::DeserializeOwned;
+pub(super) use muster_runtime::listing::{PAGE_SIZE, list_each};
 
 use super::error::{CommandError, api_message, is_forbidden_or_not_found};
-
-/// Objects per page, as in client-go.
-pub(super) const PAGE_SIZE: u32 = 500;
-
-/// Lists objects page by page and passes each to `visit`.
-pub(super) async fn list_each<K: Clone + DeserializeOwned + Debug>(
-    api: &Api<K>,
-    params: &ListParams,
-    visit: impl FnMut(K),
-) -> kube::Result<()> {
-    list_pages(api, params.clone().limit(PAGE_SIZE), visit).await
-}
-
-async fn list_pages<K: Clone + DeserializeOwned + Debug>(
-    api: &Api<K>,
-    mut params: ListParams,
-    mut visit: impl FnMut(K),
-) -> kube::Result<()> {
-    loop {
-        let page = api.list(&params).await?;
-        page.items.into_iter().for_each(&mut visit);
-        match page.metadata.continue_.filter(|token| !token.is_empty()) {
-            Some(token) => params = params.continue_token(&token),
-            None => return Ok(()),
-        }
-    }
-}
 
 /// Notes on omitted data, printed at the end of the output.
 pub(super) type Notes = Vec<String>;
@@ -62,7 +32,7 @@ pub(super) fn optional<T>(
 mod tests {
     use k8s_openapi::api::core::v1::ConfigMap;
     use kube::ResourceExt;
-    use kube::api::PostParams;
+    use kube::api::{Api, ListParams, PostParams};
     use kube::core::Status;
     use muster_api::cluster::ManagedCluster;
     use muster_apiserver::{ApiServer, Storage};
@@ -81,7 +51,7 @@ mod tests {
         }
         for page in [1, 2, 5, 6] {
             let mut names = Vec::new();
-            list_pages(&api, ListParams::default().limit(page), |map| {
+            list_each(&api, &ListParams::default().limit(page), |map| {
                 names.push(map.name_any());
             })
             .await

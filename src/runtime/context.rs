@@ -16,6 +16,8 @@ use crate::http::Ports;
 pub(super) struct Context {
     /// The API of this process's hub, once it has started.
     pub(super) hub: Arc<OnceLock<Client>>,
+    /// Set when an agent has chosen another hub.
+    pub(super) hub_switched: watch::Sender<bool>,
     pub(super) io: Io,
     pub(super) registry: Registry,
     pub(super) health: Health,
@@ -38,6 +40,7 @@ impl Context {
     pub(super) fn new() -> Self {
         Self {
             hub: Arc::default(),
+            hub_switched: watch::Sender::default(),
             io: Io::current(),
             registry: Registry::new(),
             health: Health::new(),

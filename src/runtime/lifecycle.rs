@@ -49,6 +49,9 @@ pub enum RunError {
     /// The agents failed to start after the lease was acquired.
     #[error(transparent)]
     Start(#[from] StartError),
+    /// An agent has chosen another hub, which it joins at the next start.
+    #[error("switched to another hub; start the agent again")]
+    HubSwitched,
     /// The lease was lost, so another process may take over soon.
     #[error("{reason}")]
     Lost {
@@ -168,7 +171,7 @@ impl Runtime {
     }
 
     /// Starts the component that waits for the lease and forwards changed settings to the agents.
-    /// Returns why the process must exit; without a lease it never returns.
+    /// Returns why the process must exit. It may never return.
     pub async fn run(&mut self, mut settings: watch::Receiver<Settings>) -> RunError {
         let waiting = self.waiting.take();
         if waiting == Some(Waiting::Agents) && acquired(&mut self.lease).await {
@@ -188,8 +191,10 @@ impl Runtime {
             }
             lost(lease).await
         };
+        let mut switched = self.context.hub_switched.subscribe();
         tokio::select! {
             lost = leadership => lost,
+            _ = switched.wait_for(|switched| *switched) => RunError::HubSwitched,
             never = agents.follow(settings) => match never {},
         }
     }

@@ -8,6 +8,7 @@
 //! | `events` | the embedded broker and the MQTT connections |
 //! | `telemetry_server` | metrics, probes and the dashboard |
 //! | `revocation` | the end of a deleted cluster's certificates |
+//! | `checks` | what `muster check` and the dashboard find wrong |
 //! | `lease` | leader election |
 //! | `preflight`, `reload` | checking settings before a start, and applying changes after it |
 //!
@@ -15,6 +16,7 @@
 //! stub fails to start, so callers need no `cfg`.
 
 mod agents;
+pub(crate) mod checks;
 mod context;
 mod crds;
 mod events;
@@ -41,8 +43,6 @@ mod telemetry_server;
 
 #[cfg(feature = "demo")]
 pub use agents::SimulatedCluster;
-pub(crate) use agents::spoke_config;
-pub(crate) use agents::work_drivers::kube_driver;
 pub use agents::{ClusterError, enrollment};
 pub use events::LinkError;
 pub use file_changes::wait_for_change;

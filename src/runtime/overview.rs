@@ -6,12 +6,16 @@ use std::time::Duration;
 
 use axum::Router;
 use jiff::Timestamp;
+use kube::Client;
 use muster_runtime::supervision::{ActorReport, Health, Registry, StreamReport};
 use serde::Serialize;
+use serde_json::json;
 
 use super::Roles;
+use super::checks::{Report, check_agents, check_data_dir, check_hub};
 use super::context::Context;
 use crate::http::{SnapshotFn, dashboard};
+use crate::settings::Settings;
 
 /// Timeout for an actor's snapshot. A slower actor is shown without its state.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -36,7 +40,7 @@ const SHOWN_ROLES: [&str; 9] = [
 ];
 
 /// Returns the routes of a dashboard that shows this process.
-pub(super) fn routes(roles: Roles, context: &Context) -> Router {
+pub(super) fn routes(settings: &Settings, roles: Roles, context: &Context) -> Router {
     let collector = Collector {
         roles,
         started_at: Timestamp::now(),
@@ -49,7 +53,28 @@ pub(super) fn routes(roles: Roles, context: &Context) -> Router {
             async move { serde_json::to_value(collector.snapshot().await).unwrap_or_default() },
         )
     });
-    dashboard::router(overview, context.shutdown.clone())
+    let (settings, hub) = (Arc::new(settings.clone()), context.hub.clone());
+    let checks: SnapshotFn = Arc::new(move || {
+        let (settings, hub) = (settings.clone(), hub.get().cloned());
+        Box::pin(async move { json!(check(&settings, roles, hub).await) })
+    });
+    dashboard::router(overview, checks, context.shutdown.clone())
+}
+
+/// Runs the checks of `muster check` for the parts of this process.
+async fn check(settings: &Settings, roles: Roles, hub: Option<Client>) -> Report {
+    let mut report = Report::default();
+    if roles.hub() {
+        check_data_dir(settings, &mut report);
+        match hub {
+            Some(hub) => Box::pin(check_hub(hub, Some(settings), &mut report)).await,
+            None => report.fail("hub API", "it is still starting", "try again in a moment"),
+        }
+    }
+    if roles.agents() {
+        Box::pin(check_agents(settings, roles.hub(), &mut report)).await;
+    }
+    report
 }
 
 /// The sources of an [`Overview`].

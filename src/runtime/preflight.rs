@@ -102,7 +102,10 @@ impl Findings {
                 cluster.access,
                 ClusterAccess::Kubeconfig { file: Some(_), .. }
             );
-            if let Some(Err(error)) = enrollment(settings, cluster).map(|it| it.server()) {
+            // A Secret is only read at the start.
+            if settings.registration.secret.is_none()
+                && let Some(Err(error)) = enrollment(settings, cluster).map(|it| it.server())
+            {
                 self.add(
                     "registration.dir",
                     &format_args!("cluster {}: {error}", cluster.name),

@@ -105,6 +105,6 @@ fn probes(settings: &Settings, roles: Roles, telemetry: Telemetry, context: &Con
         }),
         open_dashboard: settings.telemetry.open_dashboard,
         login: roles.hub().then(|| page_login::login(context.hub.clone())),
-        dashboard: overview::routes(roles, context),
+        dashboard: overview::routes(settings, roles, context),
     }
 }

@@ -132,7 +132,10 @@ const KEYS: &[Key] = keys![
     registration.controller,
     registration.auto_accept_users,
     registration.dir,
+    registration.secret,
     registration.bootstrap_kubeconfig,
+    registration.fallback_kubeconfigs,
+    registration.hub_timeout,
     registration.heartbeat,
     registration.heartbeat_interval,
     transport.driver,
@@ -246,7 +249,10 @@ pub(super) mod tests {
         ("registration.controller", "true", false),
         ("registration.auto_accept_users", "a", false),
         ("registration.dir", "x", false),
+        ("registration.secret", "a/b", false),
         ("registration.bootstrap_kubeconfig", "x", false),
+        ("registration.fallback_kubeconfigs", "x", false),
+        ("registration.hub_timeout", "1s", false),
         ("registration.heartbeat", "true", false),
         ("registration.heartbeat_interval", "1s", false),
         ("transport.driver", "kube", false),
@@ -339,8 +345,13 @@ pub(super) mod tests {
         for (key, value, live) in CHANGED {
             let needed: &[_] = match *key {
                 "auth.oidc_issuer" => &[("auth.oidc_audience", "a"), ("auth.oidc_jwks", "/f")],
+                "registration.fallback_kubeconfigs" => &[
+                    ("transport.driver", "kube"),
+                    ("registration.dir", "/d"),
+                    ("registration.bootstrap_kubeconfig", "/k"),
+                ],
                 "registration.dir" => &[("transport.driver", "kube")],
-                "registration.bootstrap_kubeconfig" => {
+                "registration.bootstrap_kubeconfig" | "registration.secret" => {
                     &[("transport.driver", "kube"), ("registration.dir", "/d")]
                 }
                 _ => &[],

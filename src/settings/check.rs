@@ -83,7 +83,13 @@ const KEYS: &[(&str, ValueType)] = &[
     ("registration.controller", ValueType::Boolean),
     ("registration.auto_accept_users", ValueType::Strings),
     ("registration.dir", ValueType::Text),
+    ("registration.secret", ValueType::Text),
     ("registration.bootstrap_kubeconfig", ValueType::Text),
+    ("registration.fallback_kubeconfigs", ValueType::Strings),
+    (
+        "registration.hub_timeout",
+        ValueType::Duration { min: SECOND },
+    ),
     ("registration.heartbeat", ValueType::Boolean),
     (
         "registration.heartbeat_interval",

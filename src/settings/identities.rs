@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use muster_apimachinery::validation::is_dns_label;
 use serde::Deserialize;
 
 use super::mqtt::Broker;
@@ -47,11 +48,20 @@ pub struct Registration {
     pub auto_accept_users: Vec<String>,
     /// The directory of the agents' own credentials. `None` makes them use `hub.kubeconfig`.
     pub dir: Option<PathBuf>,
+    /// `NAMESPACE/NAME` of a Secret on each spoke that keeps a copy of these credentials.
+    pub secret: Option<String>,
     /// The kubeconfig with which an agent without a working certificate asks to join.
     pub bootstrap_kubeconfig: Option<PathBuf>,
-    /// Whether agents renew a lease and report their cluster's status. On by default with `dir`.
+    /// The same for other hubs, in order of preference.
+    #[serde(default, deserialize_with = "list::deserialize")]
+    pub fallback_kubeconfigs: Vec<String>,
+    /// How long a hub may be unreachable before an agent turns to another.
+    #[serde(deserialize_with = "duration::deserialize")]
+    pub hub_timeout: Duration,
+    /// Whether agents renew a lease and report their cluster's status. On by default with `dir`,
+    /// and with the loopback driver.
     pub heartbeat: Option<bool>,
-    /// The heartbeat interval of the ManagedClusters that agents create.
+    /// The heartbeat interval of the ManagedClusters that this process creates.
     #[serde(deserialize_with = "duration::deserialize")]
     pub heartbeat_interval: Duration,
 }
@@ -62,7 +72,15 @@ impl Registration {
         self.controller.unwrap_or(hub.api == HubApi::Embedded)
     }
 
-    /// Returns [`Self::heartbeat`] or its default.
+    /// Returns the namespace and name in [`Self::secret`], if it has both.
+    pub fn secret_name(&self) -> Option<(&str, &str)> {
+        let names = self.secret.as_ref()?.split_once('/');
+        names.filter(|(namespace, name)| {
+            is_dns_label(namespace) && name.split('.').all(is_dns_label)
+        })
+    }
+
+    /// Returns [`Self::heartbeat`] or its default, for agents of a remote hub.
     pub fn has_heartbeat(&self) -> bool {
         self.heartbeat.unwrap_or(self.dir.is_some())
     }
@@ -114,6 +132,32 @@ pub(super) fn conflicts(auth: &Auth, registration: &Registration, driver: Driver
             "needs registration.dir",
         ));
     }
+    let fallbacks = &registration.fallback_kubeconfigs;
+    if !fallbacks.is_empty()
+        && (registration.bootstrap_kubeconfig.is_none() || driver != Driver::Kube)
+    {
+        let rule = "needs registration.bootstrap_kubeconfig and transport.driver \"kube\"";
+        conflicts.push(conflict(
+            "registration.fallback_kubeconfigs",
+            fallbacks,
+            rule,
+        ));
+    }
+    if let Some(secret) = &registration.secret {
+        if registration.secret_name().is_none() {
+            conflicts.push(conflict(
+                "registration.secret",
+                secret,
+                "must be NAMESPACE/NAME",
+            ));
+        } else if registration.dir.is_none() {
+            conflicts.push(conflict(
+                "registration.secret",
+                secret,
+                "needs registration.dir",
+            ));
+        }
+    }
     conflicts
 }
 
@@ -150,6 +194,12 @@ mod tests {
             (
                 &[("registration.bootstrap_kubeconfig", "/k")],
                 "needs registration.dir",
+            ),
+            (&[("registration.secret", "a/b")], "needs registration.dir"),
+            (&[("registration.secret", "a/b/c")], "NAMESPACE/NAME"),
+            (
+                &[("registration.fallback_kubeconfigs", "/k")],
+                "needs registration.bootstrap_kubeconfig",
             ),
             (&[listen, shared], "hub.data_dir"),
             (

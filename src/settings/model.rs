@@ -49,6 +49,14 @@ pub struct Settings {
 }
 
 impl Settings {
+    /// Returns whether agents in the hub's process send heartbeats. By default they do with the
+    /// loopback driver, if the hub follows them.
+    pub fn has_local_heartbeat(&self) -> bool {
+        let is_followed = self.transport.driver == super::sections::Driver::Loopback
+            && self.registration.runs_controller(&self.hub);
+        self.registration.has_heartbeat() || self.registration.heartbeat.is_none() && is_followed
+    }
+
     /// Loads and merges all layers.
     ///
     /// # Errors

@@ -73,7 +73,10 @@ fn defaults_match_the_design() {
                 controller: None,
                 auto_accept_users: Vec::new(),
                 dir: None,
+                secret: None,
                 bootstrap_kubeconfig: None,
+                fallback_kubeconfigs: Vec::new(),
+                hub_timeout: Duration::from_secs(600),
                 heartbeat: None,
                 heartbeat_interval: Duration::from_secs(10)
             },

@@ -13,10 +13,11 @@
 mod member;
 mod objects;
 mod registrar;
+pub mod roster;
 
 pub use member::{
     Bootstrap, Connection, CredentialStore, Enrollment, EnrollmentError, Member, MemberDeps, Probe,
-    StoreError, probe,
+    SecretCopy, SecretError, StoreError, probe,
 };
-pub use objects::{approve, create_if_absent, for_each};
+pub use objects::{approve, create_if_absent};
 pub use registrar::{Registrar, RegistrarDeps};

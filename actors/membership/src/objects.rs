@@ -4,15 +4,12 @@ use std::fmt::Debug;
 
 use jiff::Timestamp;
 use k8s_openapi::api::certificates::v1::CertificateSigningRequest;
-use kube::api::{ListParams, Patch, PatchParams, PostParams};
+use kube::api::{Patch, PatchParams, PostParams};
 use kube::{Api, Client};
 use muster_registration::request::{self, AgentRequest, State};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
-
-/// Objects per page, as in client-go.
-const PAGE_SIZE: u32 = 500;
 
 /// Creates an object, unless one of its name exists.
 ///
@@ -29,27 +26,11 @@ where
     }
 }
 
-/// Lists objects page by page and passes each to `visit`.
-///
-/// # Errors
-///
-/// Fails if a page cannot be read.
-pub async fn for_each<K>(
-    api: &Api<K>,
-    params: &ListParams,
-    mut visit: impl FnMut(K),
-) -> kube::Result<()>
-where
-    K: Clone + Debug + DeserializeOwned,
-{
-    let mut params = params.clone().limit(PAGE_SIZE);
-    loop {
-        let page = api.list(&params).await?;
-        page.items.into_iter().for_each(&mut visit);
-        match page.metadata.continue_.filter(|token| !token.is_empty()) {
-            Some(token) => params = params.continue_token(&token),
-            None => return Ok(()),
-        }
+/// Turns the error for a type that is not served, or not allowed, into `None`.
+pub(crate) fn unless_absent<T>(result: kube::Result<T>) -> kube::Result<Option<T>> {
+    match result {
+        Err(kube::Error::Api(status)) if [403, 404].contains(&status.code) => Ok(None),
+        other => other.map(Some),
     }
 }
 

@@ -44,6 +44,11 @@ pub fn was_granted(cluster: &ManagedCluster) -> bool {
     read::find(conditions(cluster), MANAGED_CLUSTER_CONDITION_HUB_ACCEPTED).is_some()
 }
 
+/// Returns whether a cluster has lost its acceptance, as opposed to still waiting for it.
+pub fn is_denied(cluster: &ManagedCluster) -> bool {
+    !cluster.spec.hub_accepts_client && was_granted(cluster)
+}
+
 /// Returns whether the cluster is accepted, or was before it was denied.
 pub fn was_accepted(cluster: &ManagedCluster) -> bool {
     cluster.spec.hub_accepts_client

@@ -20,6 +20,8 @@ use crate::names;
 pub const FAILURE_THRESHOLD: Duration = Duration::from_secs(20);
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(60);
 const MISSED_BEATS: u32 = 5;
+/// Introduces what muster adds to upstream's message.
+const DIFFERENCE: &str = " The agent's clock is ";
 const SKIP_CLOCK_CHECK: &str = "registration.open-cluster-management.io/skip-clock-sync-check";
 
 /// Returns the time between two renewals of a cluster's lease.
@@ -70,10 +72,21 @@ pub fn clock(cluster: &ManagedCluster, skew: SignedDuration, now: Timestamp) -> 
     let skipped = names::annotation(&cluster.metadata, SKIP_CLOCK_CHECK) == Some("true");
     let (status, reason, message) = if skipped || skew.unsigned_abs() <= grace(cluster) {
         let message = "The clock of the managed cluster is synced with the hub.";
-        (Status::True, "ManagedClusterClockSynced", message)
+        (
+            Status::True,
+            "ManagedClusterClockSynced",
+            message.to_owned(),
+        )
     } else {
         let message = "The clock of hub and agent is out of sync. This may cause the Unknown status \
                        and affect agent functionalities.";
+        let direction = if skew.is_negative() {
+            "behind"
+        } else {
+            "ahead"
+        };
+        let seconds = SignedDuration::from_secs(skew.abs().as_secs());
+        let message = format!("{message}{DIFFERENCE}{seconds:#} {direction}.");
         (Status::False, "ManagedClusterClockOutOfSync", message)
     };
     new(
@@ -84,6 +97,15 @@ pub fn clock(cluster: &ManagedCluster, skew: SignedDuration, now: Timestamp) -> 
         None,
         now,
     )
+}
+
+/// Returns the difference in a condition from [`clock`], such as `1h 5s ahead`.
+pub fn clock_difference(condition: &Condition) -> Option<&str> {
+    condition
+        .message
+        .split_once(DIFFERENCE)?
+        .1
+        .strip_suffix('.')
 }
 
 /// Returns the agent's condition for its first report.

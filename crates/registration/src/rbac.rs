@@ -14,7 +14,8 @@ pub const REGISTER_GROUP: &str = "register.open-cluster-management.io";
 /// The API group of ManagedClusters.
 pub const CLUSTER_GROUP: &str = "cluster.open-cluster-management.io";
 const WORK_GROUP: &str = "work.open-cluster-management.io";
-const ADDON_GROUP: &str = "addon.open-cluster-management.io";
+/// The API group of add-ons.
+pub const ADDON_GROUP: &str = "addon.open-cluster-management.io";
 const RBAC_GROUP: &str = "rbac.authorization.k8s.io";
 const PREFIX: &str = "open-cluster-management:managedcluster:";
 const BOOTSTRAP: &str = "open-cluster-management:bootstrap";

@@ -7,12 +7,14 @@ use kube::api::{Patch, PatchParams};
 use kube::{Api, ResourceExt};
 use muster_api::cluster::ManagedCluster;
 use muster_membership::approve;
+use muster_membership::roster::pending_requests;
 use muster_registration::cluster::was_accepted;
 use muster_registration::request::AgentRequest;
 use serde_json::json;
 
-use super::roster::{get_cluster, pending_requests};
+use super::cluster::get_cluster;
 use crate::cli::access::HubArgs;
+use crate::cli::completion;
 use crate::cli::error::{CommandError, failed_to, finish};
 use crate::cli::names::{cluster_name, request_name};
 use crate::cli::output::print_line;
@@ -21,7 +23,7 @@ use crate::runtime;
 #[derive(Debug, Args)]
 pub(in crate::cli) struct AcceptArgs {
     /// Name of the cluster.
-    #[arg(value_parser = cluster_name)]
+    #[arg(value_parser = cluster_name, add = completion::clusters())]
     cluster: String,
     /// The request to approve, as the agent prints it. Required if several agents ask for this name,
     /// or if the name is taken.
@@ -39,7 +41,9 @@ impl AcceptArgs {
     async fn accept(self) -> Result<(), CommandError> {
         let (client, name) = (self.hub.client().await?, &self.cluster);
         let cluster = get_cluster(&client, name).await?;
-        let mut pending = pending_requests(&client).await?;
+        let mut pending = pending_requests(&client)
+            .await
+            .map_err(failed_to("list CertificateSigningRequests"))?;
         pending.retain(|request| request.cluster == *name);
         let request = choose(&cluster, &pending, self.request.as_deref())?;
         let patch = json!({"metadata": {"uid": cluster.uid()}, "spec": {"hubAcceptsClient": true}});

@@ -5,10 +5,10 @@ use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 use muster_apiserver::Identity;
+use muster_membership::roster;
 
-use super::roster;
 use crate::cli::access::HubArgs;
-use crate::cli::error::{CommandError, finish};
+use crate::cli::error::{CommandError, failed_to, finish};
 use crate::cli::output::print_line;
 use crate::runtime;
 
@@ -60,7 +60,9 @@ impl FinishArgs {
             || CommandError::Refused("no rotation has begun; run muster ca rotate".to_owned());
         let next = Identity::next_ca(dir)?.ok_or_else(missing)?.key_id();
         if !self.force {
-            let mut behind = roster::read(&self.hub.client().await?).await?;
+            let mut behind = roster::read(&self.hub.client().await?)
+                .await
+                .map_err(failed_to("list the clusters"))?;
             behind.retain(|it| {
                 it.accepted && it.joined && it.certificate_issuer.as_ref() != Some(&next)
             });

@@ -5,10 +5,10 @@ use std::process::ExitCode;
 use clap::Args;
 use jiff::Timestamp;
 use muster_apiserver::age;
+use muster_membership::roster::{self, Entry};
 
-use super::roster::{self, Entry};
 use crate::cli::access::HubArgs;
-use crate::cli::error::finish;
+use crate::cli::error::{failed_to, finish};
 use crate::cli::output::{Output, document, print_line};
 use crate::cli::table::table;
 use crate::runtime;
@@ -36,7 +36,9 @@ pub(in crate::cli) struct ClustersArgs {
 impl ClustersArgs {
     pub(in crate::cli) fn run(self) -> ExitCode {
         finish(runtime::block_on(async {
-            let entries = roster::read(&self.hub.client().await?).await?;
+            let entries = roster::read(&self.hub.client().await?)
+                .await
+                .map_err(failed_to("list the clusters"))?;
             let extra = match self.output {
                 None => 0,
                 Some(Output::Wide) => WIDE_HEADER.len(),
@@ -58,7 +60,10 @@ fn row(entry: Entry) -> [String; 10] {
     } else if entry.pending_requests.is_empty() {
         entry
             .clock_out_of_sync
-            .then(|| "clock out of sync".to_owned())
+            .then(|| match &entry.clock_difference {
+                Some(difference) => format!("clock out of sync: {difference}"),
+                None => "clock out of sync".to_owned(),
+            })
     } else {
         Some(format!("pending: {}", entry.pending_requests.join(", ")))
     };

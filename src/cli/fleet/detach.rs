@@ -14,8 +14,9 @@ use muster_registration::cluster::was_accepted;
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
-use super::roster::get_cluster;
+use super::cluster::get_cluster;
 use crate::cli::access::HubArgs;
+use crate::cli::completion;
 use crate::cli::error::{CommandError, failed_to, finish};
 use crate::cli::names::cluster_name;
 use crate::cli::output::print_line;
@@ -28,7 +29,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 #[derive(Debug, Args)]
 pub(in crate::cli) struct DetachArgs {
     /// Name of the cluster.
-    #[arg(value_parser = cluster_name)]
+    #[arg(value_parser = cluster_name, add = completion::clusters())]
     cluster: String,
     /// Leave the objects of its works running in the cluster.
     #[arg(long)]

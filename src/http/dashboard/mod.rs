@@ -6,8 +6,11 @@
 //! | `/dashboard/style.css`, `/dashboard/page.js` | its only assets |
 //! | `/dashboard/overview` | its data as JSON |
 //! | `/dashboard/events` | the same data as server-sent events, one per change |
+//! | `/dashboard/checks` | the findings of `muster check` as JSON |
 //!
 //! All viewers share one polling task, which runs only while a viewer is connected.
+
+mod checks;
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -55,7 +58,11 @@ struct Dashboard {
 
 /// Returns the dashboard routes. Event streams end on `shutdown`, so they cannot block a graceful
 /// stop.
-pub(crate) fn router(snapshot: SnapshotFn, shutdown: CancellationToken) -> Router {
+pub(crate) fn router(
+    snapshot: SnapshotFn,
+    check: SnapshotFn,
+    shutdown: CancellationToken,
+) -> Router {
     let dashboard = Dashboard {
         snapshot,
         latest: watch::Sender::new(Arc::from("")),
@@ -78,6 +85,7 @@ pub(crate) fn router(snapshot: SnapshotFn, shutdown: CancellationToken) -> Route
         .route("/dashboard/overview", get(overview))
         .route("/dashboard/events", get(events))
         .with_state(dashboard)
+        .route("/dashboard/checks", checks::route(check))
 }
 
 fn asset(kind: &'static str, text: &'static str) -> MethodRouter<Dashboard> {
@@ -181,8 +189,11 @@ mod tests {
             .await
             .unwrap();
         let address = listener.local_addr().unwrap();
-        let server = axum::serve(listener, router(snapshot, shutdown.clone()))
-            .with_graceful_shutdown(shutdown.clone().cancelled_owned());
+        let server = axum::serve(
+            listener,
+            router(snapshot.clone(), snapshot, shutdown.clone()),
+        )
+        .with_graceful_shutdown(shutdown.clone().cancelled_owned());
         tokio::spawn(server.into_future());
         (address, polls, shutdown)
     }

@@ -23,7 +23,10 @@ const MAX_ROWS = 100;
 const page = document.getElementById("page");
 const connection = document.getElementById("connection");
 const filter = document.getElementById("filter");
+const checkButton = document.getElementById("check");
 let state;
+/** The findings of the last run of the checks, if there was one. */
+let findings;
 
 /** Creates an element. Other values among the children become text, and empty ones are skipped. */
 function make(tag, attributes = {}, ...children) {
@@ -313,6 +316,27 @@ function streams() {
   return section("Streams", "No streams", content.length ? [make("div", { class: "card" }, content)] : []);
 }
 
+/** The statuses of findings, worst first, and the style of each. */
+const FINDINGS = { failed: "failed", warning: "away", ok: "alive" };
+
+function checks() {
+  if (!findings) return [];
+  const sorted = Object.keys(FINDINGS).flatMap((status) => findings.filter((one) => one.status === status && matchesFilter(one.name)));
+  const rows = sorted.map((one) => [nameCell(one.name), cell(chip(FINDINGS[one.status], one.status)), cell(one.message), cell(one.hint)]);
+  return section("Checks", "", [make("div", { class: "card" }, table(["Check", "Result", "Finding", "Hint"], rows))]);
+}
+
+async function runChecks() {
+  checkButton.disabled = true;
+  try {
+    findings = (await (await fetch("dashboard/checks")).json()).checks;
+  } catch (error) {
+    findings = [{ name: "checks", status: "failed", message: String(error) }];
+  }
+  checkButton.disabled = false;
+  draw();
+}
+
 function section(title, emptyText, content) {
   const body = content.length ? content : [make("p", { class: "faint" }, emptyText)];
   return [make("section", { "data-key": title }, make("h2", {}, title), body)];
@@ -333,7 +357,7 @@ function draw() {
   const about = [`${state.version}, ${state.parts}, up `, since(state.started_at)];
   if (lease) about.push(" ", chip(lease.standing === "Leading" ? "Leading" : "Waiting", lease.standing === "Leading" ? "holds the lease" : `standby${lease.holder ? ` (leader: ${lease.holder})` : ""}`));
   morph(document.getElementById("process"), make("span", { id: "process" }, about));
-  const parts = [tiles(snapshots)];
+  const parts = [tiles(snapshots), checks()];
   if (snapshots.router || snapshots.sets.length) parts.push(rollouts(snapshots.sets), fleet(snapshots.sets, snapshots.router));
   parts.push(localAgents(snapshots), rules(snapshots), streams());
   morph(page, make("main", { id: "page", class: page.className || undefined }, parts.flat()));
@@ -356,6 +380,7 @@ events.onerror = () => {
   connection.textContent = `disconnected since ${disconnectedAt.toLocaleTimeString()}`;
 };
 filter.addEventListener("input", draw);
+checkButton.addEventListener("click", runChecks);
 // Relative times must advance even without events.
 setInterval(() => {
   for (const time of document.querySelectorAll("time")) time.textContent = formatDuration(Date.now() - new Date(time.dateTime));

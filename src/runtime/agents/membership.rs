@@ -1,7 +1,7 @@
 //! Connects the settings of a cluster to its `Member`.
 
 use kube::Client;
-use muster_membership::{Bootstrap, CredentialStore, Enrollment, Member, MemberDeps};
+use muster_membership::{Bootstrap, CredentialStore, Enrollment, Member, MemberDeps, SecretCopy};
 use muster_workclient::{Driver, WorkClient};
 use tokio::sync::watch;
 
@@ -16,10 +16,10 @@ pub fn enrollment(settings: &Settings, cluster: &Cluster) -> Option<Enrollment> 
     let registration = &settings.registration;
     Some(Enrollment {
         store: CredentialStore::new(registration.dir.as_ref()?, &cluster.name),
-        bootstrap: registration
-            .bootstrap_kubeconfig
-            .clone()
-            .map(Bootstrap::File),
+        bootstrap: registration.bootstrap_kubeconfig.clone().map(|first| {
+            let others = registration.fallback_kubeconfigs.iter().map(Into::into);
+            Bootstrap::Files([first].into_iter().chain(others).collect())
+        }),
         labels: cluster.labels.clone(),
         heartbeat_interval: registration.heartbeat_interval,
     })
@@ -41,19 +41,32 @@ pub(super) async fn prepare(
     local_hub: Option<&Client>,
     context: &Context,
 ) -> Result<Membership, StartError> {
-    let spoke = settings.registration.has_heartbeat().then_some(spoke);
+    let has_heartbeat = match local_hub {
+        Some(_) => settings.has_local_heartbeat(),
+        None => settings.registration.has_heartbeat(),
+    };
+    let failed = |source| StartError::Cluster {
+        name: cluster.name.clone(),
+        source,
+    };
+    let mut secret = None;
     let (hub, enrollment, works) = match (enrollment(settings, cluster), local_hub) {
         (Some(enrollment), _) => {
-            let server = enrollment.server().map_err(|error| StartError::Cluster {
-                name: cluster.name.clone(),
-                source: ClusterError::Enrollment(Box::new(error)),
-            })?;
+            if let Some((namespace, name)) = settings.registration.secret_name() {
+                let copy =
+                    SecretCopy::new(spoke.clone(), namespace, name, enrollment.store.clone());
+                let restored = secret.insert(copy).restore().await;
+                restored.map_err(|error| failed(ClusterError::Secret(Box::new(error))))?;
+            }
+            let server = enrollment.server();
+            let server =
+                server.map_err(|error| failed(ClusterError::Enrollment(Box::new(error))))?;
             let (sender, connections) = watch::channel(None);
             let hub = Member::client(connections);
             let works = WorkClient::builder(Driver::Loopback(hub.clone())).hub_id(server);
             (hub, Some((enrollment, sender)), Some(works.build().await?))
         }
-        (None, _) if spoke.is_none() => return Ok(Membership::default()),
+        (None, _) if !has_heartbeat => return Ok(Membership::default()),
         (None, Some(hub)) => (hub.clone(), None, None),
         (None, None) => (
             WorkClient::builder(kube_driver(settings))
@@ -67,8 +80,13 @@ pub(super) async fn prepare(
     let member = MemberDeps {
         cluster: cluster.name.clone(),
         hub,
-        spoke,
+        spoke: has_heartbeat.then_some(spoke),
         enrollment,
+        secret,
+        failover: Some((
+            settings.registration.hub_timeout,
+            context.hub_switched.clone(),
+        )),
         io: context.io.clone(),
         registry: context.registry.clone(),
         health: context.health.clone(),

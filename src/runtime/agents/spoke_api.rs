@@ -34,6 +34,9 @@ pub enum ClusterError {
     /// The cluster has neither credentials nor a way to get them.
     #[error(transparent)]
     Enrollment(Box<muster_membership::EnrollmentError>),
+    /// The credentials cannot be restored from their Secret.
+    #[error("registration.secret: {0}")]
+    Secret(Box<muster_membership::SecretError>),
     /// This build lacks simulated clusters.
     #[error(transparent)]
     Feature(#[from] MissingFeature),

@@ -1,7 +1,8 @@
 //! Prepares the hub's API: CRDs and the configured clusters.
 
 use kube::Client;
-use muster_hub::register_cluster;
+use muster_api::cluster::ManagedClusterSpec;
+use muster_hub::register_cluster_with;
 use muster_runtime::supervision::{Backoff, BackoffPolicy};
 use muster_workclient::api_text;
 use tracing::warn;
@@ -23,6 +24,11 @@ pub(super) fn prepare(
     } else {
         Vec::new()
     };
+    let seconds = settings.registration.heartbeat_interval.as_secs();
+    let spec = ManagedClusterSpec {
+        lease_duration_seconds: seconds.try_into().unwrap_or(i32::MAX),
+        ..ManagedClusterSpec::default()
+    };
     let (health, shutdown) = (
         context.health.stream("hub/clusters"),
         context.shutdown.clone(),
@@ -34,7 +40,9 @@ pub(super) fn prepare(
         }
         let mut backoff = Backoff::new(BackoffPolicy::REQUEST);
         for cluster in clusters {
-            while let Err(error) = register_cluster(&client, &cluster.name, &cluster.labels).await {
+            while let Err(error) =
+                register_cluster_with(&client, &cluster.name, &cluster.labels, spec.clone()).await
+            {
                 let error = api_text::text(&error);
                 health.failing(format_args!("failed to register {}: {error}", cluster.name));
                 let delay = backoff.failed();

@@ -71,8 +71,9 @@ pub enum EnrollmentError {
 /// The credential with which an agent asks to join.
 #[derive(Debug, Clone)]
 pub enum Bootstrap {
-    /// A kubeconfig file. It is read at each use.
-    File(PathBuf),
+    /// A kubeconfig file for each hub. The agent uses the first until it fails over. The file is read
+    /// at each use.
+    Files(Vec<PathBuf>),
     /// A kubeconfig that is never stored.
     Inline(Box<Kubeconfig>),
 }
@@ -123,9 +124,14 @@ impl Enrollment {
         Ok(hub_id(&kubeconfig)?.1)
     }
 
-    fn bootstrap_kubeconfig(&self) -> Result<Option<Kubeconfig>, EnrollmentError> {
+    pub(super) fn bootstrap_kubeconfig(&self) -> Result<Option<Kubeconfig>, EnrollmentError> {
         Ok(match &self.bootstrap {
-            Some(Bootstrap::File(file)) => Some(Kubeconfig::read_from(file).map_err(Box::new)?),
+            Some(Bootstrap::Files(files)) => {
+                let file = files.get(self.store.hub_index()?).or(files.first());
+                file.map(Kubeconfig::read_from)
+                    .transpose()
+                    .map_err(Box::new)?
+            }
             Some(Bootstrap::Inline(kubeconfig)) => Some((**kubeconfig).clone()),
             None => None,
         })
@@ -376,7 +382,7 @@ async fn config(kubeconfig: Kubeconfig) -> Result<Config, EnrollmentError> {
 }
 
 /// Returns a client for requests that are not watches.
-async fn quick_client(kubeconfig: Kubeconfig) -> Result<Client, EnrollmentError> {
+pub(super) async fn quick_client(kubeconfig: Kubeconfig) -> Result<Client, EnrollmentError> {
     let mut config = config(kubeconfig).await?;
     config.read_timeout = Some(READ_TIMEOUT);
     Ok(Client::try_from(config)?)

@@ -1,13 +1,16 @@
-//! The agent's side of registration: three loops per cluster, which never wait for each other.
+//! The agent's side of registration: a few loops per cluster, which never wait for each other.
 //!
 //! ```text
 //! Enrollment ──Connection──► the hub client of the heartbeat and of the works
+//!                 └────────► SecretCopy
 //! Heartbeat ──ManagedCluster──► Reporter
 //! ```
 
 mod enrollment;
+mod failover;
 mod heartbeat;
 mod probe;
+mod secret;
 mod status;
 mod store;
 
@@ -32,6 +35,7 @@ use tracing::{debug, info, warn};
 pub use self::enrollment::{Bootstrap, Connection, Enrollment, EnrollmentError};
 use self::heartbeat::Heartbeat;
 pub use self::probe::{Probe, probe};
+pub use self::secret::{SecretCopy, SecretError};
 use self::status::Reporter;
 pub use self::store::{CredentialStore, StoreError};
 
@@ -58,6 +62,11 @@ pub struct MemberDeps {
     /// How the cluster gets its certificates, and where each new connection goes. `None` if `hub` has
     /// credentials from elsewhere.
     pub enrollment: Option<(Enrollment, watch::Sender<Option<Connection>>)>,
+    /// Where the credentials of `enrollment` are copied to.
+    pub secret: Option<SecretCopy>,
+    /// How long a hub may be unreachable before `enrollment` turns to another, and where that is
+    /// announced. The process must then restart, because the hub's identity is part of its works.
+    pub failover: Option<(Duration, watch::Sender<bool>)>,
     /// Worker threads for requests.
     pub io: Io,
     /// Starts and tracks the actor.
@@ -192,8 +201,52 @@ async fn keep_certificate(
     }
 }
 
+/// Stops `keep` before it records another hub, so that this process never connects there.
+async fn until_failover(
+    keep: impl Future<Output = ()>,
+    enrollment: Enrollment,
+    failover: Option<(Duration, watch::Sender<bool>)>,
+) {
+    let Some((patience, switched)) = failover else {
+        return keep.await;
+    };
+    let index = tokio::select! {
+        () = keep => return,
+        index = Box::pin(failover::next_hub(&enrollment, patience)) => index,
+    };
+    match enrollment.store.save_hub_index(index) {
+        Ok(()) => warn!(index, "switching to another hub"),
+        Err(error) => warn!(%error, "failed to record the switch to another hub"),
+    }
+    switched.send_replace(true);
+}
+
+/// Saves after each check of the certificate, which also repairs an edited Secret.
+async fn keep_secret(
+    secret: SecretCopy,
+    mut connections: watch::Receiver<Option<Connection>>,
+    health: StreamHealth,
+) {
+    let mut attempts = Attempts::new("save the credentials in registration.secret", health);
+    loop {
+        if let Err(error) = secret.save().await {
+            sleep(attempts.failed(&error)).await;
+            continue;
+        }
+        attempts.succeeded();
+        if connections.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
 async fn keep_lease(deps: MemberDeps, beats: watch::Sender<ManagedCluster>) {
-    let health = deps.health.stream(format!("{} heartbeat", deps.cluster));
+    let name = format!("{} heartbeat", deps.cluster);
+    // With credentials from elsewhere, the works do not depend on the cluster being accepted.
+    let health = match deps.enrollment {
+        Some(_) => deps.health.stream(name),
+        None => deps.health.optional_stream(name),
+    };
     let mut attempts = Attempts::new("renew the lease", health);
     let mut heartbeat = Heartbeat::new(&deps.hub, &deps.cluster);
     if let Some((_, connections)) = &deps.enrollment {
@@ -250,8 +303,15 @@ impl Actor for Member {
         ctx.set_mailbox_capacity(MAILBOX_CAPACITY);
         let deps = &self.0;
         if let Some((enrollment, connections)) = deps.enrollment.clone() {
+            if let Some(secret) = deps.secret.clone() {
+                let health = deps
+                    .health
+                    .optional_stream(format!("{} secret", deps.cluster));
+                self.spawn(ctx, keep_secret(secret, connections.subscribe(), health));
+            }
             let health = deps.health.stream(format!("{} certificate", deps.cluster));
-            self.spawn(ctx, keep_certificate(enrollment, connections, health));
+            let keep = keep_certificate(enrollment.clone(), connections, health);
+            self.spawn(ctx, until_failover(keep, enrollment, deps.failover.clone()));
         }
         if let Some(spoke) = deps.spoke.clone() {
             let (sender, beats) = watch::channel(ManagedCluster::default());

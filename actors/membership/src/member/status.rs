@@ -13,13 +13,14 @@ use muster_api::{Condition, conditions};
 use muster_core::conditions::set;
 use muster_registration::inventory::Inventory;
 use muster_registration::{cluster, liveness};
+use muster_runtime::listing::list_each;
 use muster_workclient::api_text::text;
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
 use tracing::warn;
 
 use super::probe::probe;
-use crate::objects::for_each;
+use crate::objects::unless_absent;
 
 /// How often nodes and claims are listed.
 const INVENTORY_INTERVAL: Duration = Duration::from_secs(300);
@@ -158,7 +159,7 @@ impl Reporter {
 async fn read_inventory(spoke: &Client) -> kube::Result<Inventory> {
     let mut inventory = Inventory::new(spoke.apiserver_version().await?.git_version);
     let (nodes, all) = (Api::<Node>::all(spoke.clone()), ListParams::default());
-    optional(for_each(&nodes, &all, |node| inventory.add_node(&node)).await)?;
+    unless_absent(list_each(&nodes, &all, |node| inventory.add_node(&node)).await)?;
     for (group, kind, plural) in CLAIM_TYPES {
         let resource = ApiResource::from_gvk_with_plural(
             &GroupVersionKind::gvk(group, "v1alpha1", kind),
@@ -171,17 +172,9 @@ async fn read_inventory(spoke: &Client) -> kube::Result<Inventory> {
                 claim.data["spec"]["value"].as_str().unwrap_or_default(),
             );
         };
-        optional(for_each(&claims, &all, add).await)?;
+        unless_absent(list_each(&claims, &all, add).await)?;
     }
     Ok(inventory)
-}
-
-/// A type that is not served or not allowed counts as empty.
-fn optional(listed: kube::Result<()>) -> kube::Result<()> {
-    match listed {
-        Err(kube::Error::Api(status)) if [403, 404].contains(&status.code) => Ok(()),
-        other => other,
-    }
 }
 
 #[cfg(test)]

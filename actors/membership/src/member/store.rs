@@ -1,11 +1,13 @@
 //! The directory that holds one agent's credentials. Its layout is that of OCM's
 //! `hub-kubeconfig-secret`.
 
+use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use k8s_openapi::ByteString;
 use kube::config::NamedCluster;
 use muster_pki::{Certificate, Key};
 use muster_registration::{names, token};
@@ -19,7 +21,20 @@ const KEY: &str = "tls.key";
 /// keeps waiting for the same request.
 const PENDING_KEY: &str = "pending.key";
 const AGENT_NAME: &str = "agent-name";
+/// The position of the bootstrap kubeconfig to use, once the agent has left the first.
+const HUB_INDEX: &str = "hub-index";
 const CLUSTER_NAME: &str = "cluster-name";
+/// All files. A copy in this order is consistent even while a certificate is being saved.
+const FILES: [&str; 8] = [
+    HUB_INDEX,
+    AGENT_NAME,
+    CLUSTER_NAME,
+    PENDING_KEY,
+    KEY,
+    CERTIFICATE,
+    CA,
+    KUBECONFIG,
+];
 const AGENT_NAME_CHARS: usize = 5;
 
 /// A file of the credentials cannot be read or written.
@@ -99,6 +114,24 @@ impl CredentialStore {
             .filter(|it| names::cluster_of(&it.subject.common_name) == Some(&self.cluster)))
     }
 
+    /// Returns the contents of the files that exist.
+    pub(super) fn export(&self) -> Result<BTreeMap<String, ByteString>, StoreError> {
+        let mut files = BTreeMap::new();
+        for name in FILES {
+            files.extend(
+                self.read(name)?
+                    .map(|text| (name.to_owned(), ByteString(text.into()))),
+            );
+        }
+        Ok(files)
+    }
+
+    /// Writes the files of an export. Ignores other names.
+    pub(super) fn import(&self, files: &BTreeMap<String, ByteString>) -> Result<(), StoreError> {
+        let mut known = FILES.iter().filter_map(|name| files.get_key_value(*name));
+        known.try_for_each(|(name, contents)| self.write(name, &contents.0))
+    }
+
     /// Completes a [`Self::save_certificate`] that was interrupted.
     pub(super) fn recover(&self) -> Result<(), StoreError> {
         let (Some(certificate), Some(key)) = (self.certificate()?, self.key(PENDING_KEY)?) else {
@@ -115,6 +148,18 @@ impl CredentialStore {
     pub(super) fn save_certificate(&self, pem: &[u8]) -> Result<(), StoreError> {
         self.write(CERTIFICATE, pem)?;
         self.recover()
+    }
+
+    /// Returns the position of the bootstrap kubeconfig to use.
+    pub(super) fn hub_index(&self) -> Result<usize, StoreError> {
+        Ok(self
+            .read(HUB_INDEX)?
+            .and_then(|text| text.parse().ok())
+            .unwrap_or_default())
+    }
+
+    pub(super) fn save_hub_index(&self, index: usize) -> Result<(), StoreError> {
+        self.write(HUB_INDEX, index.to_string().as_bytes())
     }
 
     /// Returns the agent's name, which is chosen on first use.

@@ -12,11 +12,13 @@ use kube::{Api, Client, Resource, ResourceExt};
 use muster_api::work::ManifestWork;
 use muster_registration::cluster::cleanup_priority;
 use muster_registration::{liveness, names, rbac};
+use muster_runtime::listing::list_each;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
-use crate::objects::{create_if_absent, for_each};
+use super::add_ons;
+use crate::objects::{create_if_absent, unless_absent};
 
 /// Whether a step is complete.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -138,26 +140,38 @@ impl Access<'_> {
         Ok(Progress::Done)
     }
 
-    /// Deletes the works with the lowest cleanup priority.
+    /// Deletes the cluster's add-ons, and once they are gone its works.
     pub(super) async fn delete_works(&self) -> kube::Result<Progress> {
-        let (api, mut works) = (self.local::<PartialObjectMeta<ManifestWork>>(), Vec::new());
-        for_each(&api, &ListParams::default(), |work| {
-            let is_live = work.metadata.deletion_timestamp.is_none();
-            works.push((
-                cleanup_priority(&work.metadata),
-                is_live.then(|| work.name_any()),
-            ));
-        })
-        .await?;
-        let Some(lowest) = works.iter().map(|(priority, _)| *priority).min() else {
-            return Ok(Progress::Done);
-        };
-        works.retain(|(priority, _)| *priority == lowest);
-        for name in works.into_iter().filter_map(|(_, name)| name) {
-            delete(&self.local::<ManifestWork>(), &name).await?;
+        let add_ons = unless_absent(delete_first(&add_ons::api(self.client, self.cluster)).await)?;
+        if add_ons == Some(Progress::WaitingForWorks) {
+            return Ok(Progress::WaitingForWorks);
         }
-        Ok(Progress::WaitingForWorks)
+        delete_first(&self.local::<PartialObjectMeta<ManifestWork>>()).await
     }
+}
+
+/// Deletes the objects with the lowest cleanup priority.
+async fn delete_first<K>(api: &Api<K>) -> kube::Result<Progress>
+where
+    K: Resource + Clone + Debug + DeserializeOwned,
+{
+    let mut objects = Vec::new();
+    list_each(api, &ListParams::default(), |object| {
+        let is_live = object.meta().deletion_timestamp.is_none();
+        objects.push((
+            cleanup_priority(object.meta()),
+            is_live.then(|| object.name_any()),
+        ));
+    })
+    .await?;
+    let Some(lowest) = objects.iter().map(|(priority, _)| *priority).min() else {
+        return Ok(Progress::Done);
+    };
+    objects.retain(|(priority, _)| *priority == lowest);
+    for name in objects.into_iter().filter_map(|(_, name)| name) {
+        delete(api, &name).await?;
+    }
+    Ok(Progress::WaitingForWorks)
 }
 
 /// Creates an object, or restores its labels and what `repair` copies. Returns the object.

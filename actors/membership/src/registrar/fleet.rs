@@ -258,6 +258,20 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn a_shorter_interval_applies_to_the_current_lease() {
+        let (mut fleet, mut cluster) = (fleet(), ManagedCluster::default());
+        fleet.apply(renewal(0));
+        tokio::time::advance(Duration::from_secs(5)).await;
+        assert!(fleet.expire_leases().is_empty());
+        cluster.metadata.name = Some("c1".to_owned());
+        cluster.spec.lease_duration_seconds = 1;
+        fleet.apply(Event::Cluster(WatchEvent::Changed(ClusterView::read(
+            &cluster,
+        ))));
+        assert_eq!(fleet.expire_leases(), ["c1"]);
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn a_renewal_needs_a_pass_only_if_the_clock_gains_or_loses_sync() {
         let mut fleet = fleet();
         let passes = [0, 1, 3600, 3601, 2].map(|ahead| fleet.apply(renewal(ahead)).len());

@@ -7,6 +7,7 @@
 //! All state comes from the API, so a restart loses nothing.
 
 mod access;
+mod add_ons;
 mod cache;
 mod fleet;
 mod pass;

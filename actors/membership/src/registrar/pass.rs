@@ -8,7 +8,11 @@ use kube::api::{Patch, PatchParams};
 use kube::{Api, Client, ResourceExt};
 use muster_api::Condition;
 use muster_api::cluster::ManagedCluster;
-use muster_api::constants::MANAGED_CLUSTER_FINALIZER as FINALIZER;
+use muster_api::conditions::{UNKNOWN, find};
+use muster_api::constants::{
+    MANAGED_CLUSTER_CONDITION_AVAILABLE as AVAILABLE, MANAGED_CLUSTER_FINALIZER as FINALIZER,
+};
+use muster_core::cluster_sets::{CLUSTER_SET_LABEL, DEFAULT};
 use muster_core::conditions::set;
 use muster_registration::cluster::{self, Acceptance, has_finalizer};
 use muster_registration::request::AgentRequest;
@@ -18,6 +22,7 @@ use serde_json::{Value, json};
 use tracing::{info, warn};
 
 use super::access::{Access, Progress, remove_finalizer};
+use super::add_ons;
 use crate::objects::approve;
 
 /// What the hub has seen of a cluster's lease.
@@ -61,11 +66,15 @@ impl Pass {
             result = self.apply_acceptance(&cluster, &mut updates).await;
         }
         cluster = self.write_conditions(cluster, updates).await?;
-        if (is_managed || cluster::has_joined(&cluster))
-            && let Some(taints) = cluster::taints(&cluster, Timestamp::now())
-        {
+        // A cluster from the settings stays selected, so that its replica sets say what is wrong.
+        if is_managed && let Some(taints) = cluster::taints(&cluster, Timestamp::now()) {
             self.patch(&cluster, json!({"spec": {"taints": taints}}))
                 .await?;
+        }
+        if let Some(available) = find(cluster::conditions(&cluster), AVAILABLE)
+            && available.status == UNKNOWN
+        {
+            add_ons::mark_unknown(&add_ons::api(&self.client, &self.name), available).await?;
         }
         result
     }
@@ -93,13 +102,21 @@ impl Pass {
             .await
     }
 
-    /// Adds the finalizer, and accepts the cluster if a trusted user asks for it.
+    /// Adds the finalizer and the label of a set, and accepts the cluster if a trusted user asks for it.
     async fn adopt(&self, mut cluster: ManagedCluster) -> kube::Result<ManagedCluster> {
         if !has_finalizer(&cluster.metadata, FINALIZER) {
             let finalizers = [cluster.finalizers(), &[FINALIZER.to_owned()]].concat();
             cluster = self
                 .patch(&cluster, json!({"metadata": {"finalizers": finalizers}}))
                 .await?;
+        }
+        if cluster
+            .labels()
+            .get(CLUSTER_SET_LABEL)
+            .is_none_or(String::is_empty)
+        {
+            let patch = json!({"metadata": {"labels": {CLUSTER_SET_LABEL: DEFAULT}}});
+            cluster = self.patch(&cluster, patch).await?;
         }
         let Some(request) = approval::accepts(&cluster, &self.requests, &self.auto_accept_users)
         else {

@@ -1,9 +1,9 @@
-//! `muster check agent`.
+//! The checks of agents: their spokes, their hub and their broker.
 
 use std::time::Duration;
 
 use jiff::Timestamp;
-use kube::Client;
+use kube::{Api, Client};
 use muster_api::constants::WORK_GROUP_NAME as WORK;
 use muster_membership::Enrollment;
 use muster_registration::rbac::CLUSTER_GROUP as CLUSTER;
@@ -12,10 +12,12 @@ use muster_workclient::WorkClient;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::api_checks::{Right, Server};
+use super::demand::Demand;
 use super::report::Report;
-use crate::runtime::{self, Roles};
-use crate::settings::{Cluster, Driver, Settings, Sources};
+use super::server::{Right, Server};
+use crate::runtime::agents::work_drivers::kube_driver;
+use crate::runtime::agents::{enrollment, spoke_config};
+use crate::settings::{Cluster, Driver, Settings};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const JOIN_HINT: &str = "run muster join with a new token";
@@ -44,26 +46,14 @@ const RENEWAL_RIGHTS: &[Right] = &[(
     "create get",
 )];
 
-pub(super) async fn check(sources: &Sources, report: &mut Report) {
-    let hint = "docs/settings.md describes every key";
-    let settings = match Settings::load(sources) {
-        Ok(settings) if settings.clusters.is_empty() => {
-            return report.fail(
-                "settings",
-                "no cluster is configured",
-                "pass the agent's settings with --config",
-            );
-        }
-        Ok(settings) => settings,
-        Err(error) => return report.fail("settings", error, hint),
-    };
-    match runtime::preflight(sources, &settings, Roles::Agents).await {
-        Ok(()) => report.ok("settings", "valid"),
-        Err(error) => report.fail("settings", error, hint),
-    }
+/// Checks the agents of all configured clusters. `has_hub` tells whether their process also runs the
+/// hub, in which case they need no access to it.
+pub(crate) async fn check_agents(settings: &Settings, has_hub: bool, report: &mut Report) {
     for cluster in &settings.clusters {
-        check_spoke(cluster, report).await;
-        check_hub(&settings, cluster, report).await;
+        Box::pin(check_spoke(cluster, report)).await;
+        if !has_hub {
+            Box::pin(check_hub(settings, cluster, report)).await;
+        }
     }
     if let Some(broker) = settings
         .mqtt
@@ -90,7 +80,7 @@ pub(super) async fn check(sources: &Sources, report: &mut Report) {
 async fn check_spoke(cluster: &Cluster, report: &mut Report) {
     let name = format!("{}: spoke", cluster.name);
     let hint = "check the cluster's entry in the settings, and its kubeconfig";
-    let config = runtime::spoke_config(&cluster.access).await;
+    let config = spoke_config(&cluster.access).await;
     let client = match config.and_then(|config| Ok(config.map(Client::try_from).transpose()?)) {
         Ok(Some(client)) => client,
         Ok(None) => return report.ok(name, "simulated"),
@@ -114,9 +104,11 @@ async fn check_spoke(cluster: &Cluster, report: &mut Report) {
 }
 
 async fn check_hub(settings: &Settings, cluster: &Cluster, report: &mut Report) {
-    let enrollment = runtime::enrollment(settings, cluster);
+    let enrollment = enrollment(settings, cluster);
+    // `muster agent` takes the loopback driver for the kube driver.
+    let reads_works = settings.transport.driver != Driver::Mqtt;
     let needs = [
-        (settings.transport.driver == Driver::Kube, WORK_RIGHTS),
+        (reads_works, WORK_RIGHTS),
         (settings.registration.has_heartbeat(), HEARTBEAT_RIGHTS),
         (enrollment.is_some(), RENEWAL_RIGHTS),
     ];
@@ -134,9 +126,7 @@ async fn check_hub(settings: &Settings, cluster: &Cluster, report: &mut Report) 
         (check_certificate(enrollment, report).await, JOIN_HINT)
     } else {
         let (works, hint) = (
-            WorkClient::builder(runtime::kube_driver(settings))
-                .build()
-                .await,
+            WorkClient::builder(kube_driver(settings)).build().await,
             "check hub.kubeconfig",
         );
         (
@@ -161,6 +151,13 @@ async fn check_hub(settings: &Settings, cluster: &Cluster, report: &mut Report) 
                 "run muster accept on the hub, or grant these rights there",
             )
             .await;
+        let name = format!("{}: works", cluster.name);
+        if reads_works
+            && let Some(demand) =
+                Demand::read(Api::namespaced(server.client, &cluster.name), &name, report).await
+        {
+            demand.check_watches(&format!("{}: watches", cluster.name), report);
+        }
     }
 }
 

@@ -9,10 +9,10 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomRe
 use kube::api::PostParams;
 use kube::{Api, Client};
 use muster_membership::probe;
+use muster_workclient::api_text::text;
 use tokio::time::timeout;
 
 use super::report::{Report, some_of};
-use crate::cli::error::api_message;
 
 /// A clock that is further off gets a warning.
 const MAX_SKEW: Duration = Duration::from_secs(30);
@@ -47,7 +47,7 @@ impl Server<'_> {
             Ok(response) => response,
             Err(error) => {
                 let hint = "check that it runs, its address, and that its certificate names that address (hub.names)";
-                self.report.fail(name, api_message(&error), hint);
+                self.report.fail(name, text(&error), hint);
                 return false;
             }
         };
@@ -61,7 +61,7 @@ impl Server<'_> {
             ),
             Err(error) => self
                 .report
-                .fail(name, api_message(&error), "check the server's log"),
+                .fail(name, text(&error), "check the server's log"),
         }
         if let Some(skew) = skew {
             let name = format!("{} clock", self.name);
@@ -139,7 +139,7 @@ impl Server<'_> {
                 match in_time(reviews.create(&PostParams::default(), &review)).await {
                     Ok(review) if review.status.as_ref().is_some_and(|status| status.allowed) => {}
                     Ok(_) => missing.push(format!("{verb} {path}")),
-                    Err(error) => return self.report.fail(name, api_message(&error), hint),
+                    Err(error) => return self.report.fail(name, text(&error), hint),
                 }
             }
         }

@@ -14,11 +14,8 @@ use muster_api::constants::{
 use muster_api::{Condition, conditions};
 use muster_registration::request::AgentRequest;
 use muster_registration::{cluster, liveness, names};
+use muster_runtime::listing::list_each;
 use serde::Serialize;
-
-use crate::cli::access::is_missing;
-use crate::cli::error::{CommandError, failed_to};
-use crate::cli::pagination::list_each;
 
 /// One cluster. The fields from its lease are the agent's own claims.
 #[derive(Debug, Default, Serialize)]
@@ -27,19 +24,33 @@ use crate::cli::pagination::list_each;
     reason = "independent facts, printed as JSON"
 )]
 #[serde(rename_all = "camelCase")]
-pub(in crate::cli) struct Entry {
-    pub(in crate::cli) name: String,
-    pub(in crate::cli) accepted: bool,
-    pub(in crate::cli) joined: bool,
-    pub(in crate::cli) deleting: bool,
-    pub(in crate::cli) available: Option<Condition>,
-    pub(in crate::cli) clock_out_of_sync: bool,
-    pub(in crate::cli) kubernetes_version: Option<String>,
-    pub(in crate::cli) last_seen: Option<Timestamp>,
-    pub(in crate::cli) agent_version: Option<String>,
-    pub(in crate::cli) certificate_issuer: Option<String>,
-    pub(in crate::cli) certificate_expiry: Option<Timestamp>,
-    pub(in crate::cli) pending_requests: Vec<String>,
+pub struct Entry {
+    /// Its name.
+    pub name: String,
+    /// Whether the hub accepts it.
+    pub accepted: bool,
+    /// Whether an agent has ever reported.
+    pub joined: bool,
+    /// Whether it is being deleted.
+    pub deleting: bool,
+    /// Its condition of availability.
+    pub available: Option<Condition>,
+    /// Whether the agent's clock is too far from the hub's.
+    pub clock_out_of_sync: bool,
+    /// By how much, if the hub has recorded it.
+    pub clock_difference: Option<String>,
+    /// The version of its API server.
+    pub kubernetes_version: Option<String>,
+    /// The last heartbeat, by the agent's clock.
+    pub last_seen: Option<Timestamp>,
+    /// The agent's version.
+    pub agent_version: Option<String>,
+    /// The key ID of the CA that signed the agent's certificate.
+    pub certificate_issuer: Option<String>,
+    /// When that certificate expires.
+    pub certificate_expiry: Option<Timestamp>,
+    /// The names of its requests that wait for an administrator.
+    pub pending_requests: Vec<String>,
 }
 
 impl Entry {
@@ -56,6 +67,9 @@ impl Entry {
             deleting: cluster.metadata.deletion_timestamp.is_some(),
             available: conditions::find(all, MANAGED_CLUSTER_CONDITION_AVAILABLE).cloned(),
             clock_out_of_sync: conditions::is_false(all, MANAGED_CLUSTER_CONDITION_CLOCK_SYNCED),
+            clock_difference: conditions::find(all, MANAGED_CLUSTER_CONDITION_CLOCK_SYNCED)
+                .and_then(liveness::clock_difference)
+                .map(str::to_owned),
             kubernetes_version: version.map(|version| version.kubernetes.clone()),
             ..Self::default()
         }
@@ -72,21 +86,22 @@ impl Entry {
 }
 
 /// Returns all clusters, sorted by name.
-pub(in crate::cli) async fn read(client: &Client) -> Result<Vec<Entry>, CommandError> {
+///
+/// # Errors
+///
+/// Fails if clusters, leases or certificate requests cannot be listed.
+pub async fn read(client: &Client) -> kube::Result<Vec<Entry>> {
     let mut entries = BTreeMap::new();
     let add =
         |cluster: ManagedCluster| drop(entries.insert(cluster.name_any(), Entry::new(&cluster)));
-    let listed = list_each(&Api::all(client.clone()), &ListParams::default(), add).await;
-    listed.map_err(failed_to("list ManagedClusters"))?;
+    list_each(&Api::all(client.clone()), &ListParams::default(), add).await?;
     let params = ListParams::default().fields(&format!("metadata.name={}", names::LEASE));
     let add = |lease: Lease| {
         if let Some(entry) = entries.get_mut(&lease.namespace().unwrap_or_default()) {
             entry.add_lease(&lease);
         }
     };
-    list_each(&Api::all(client.clone()), &params, add)
-        .await
-        .map_err(failed_to("list Leases"))?;
+    list_each(&Api::all(client.clone()), &params, add).await?;
     for request in pending_requests(client).await? {
         if let Some(entry) = entries.get_mut(&request.cluster) {
             entry.pending_requests.push(request.name);
@@ -96,24 +111,15 @@ pub(in crate::cli) async fn read(client: &Client) -> Result<Vec<Entry>, CommandE
 }
 
 /// Returns the requests that wait for an administrator.
-pub(super) async fn pending_requests(client: &Client) -> Result<Vec<AgentRequest>, CommandError> {
+///
+/// # Errors
+///
+/// Fails if they cannot be listed.
+pub async fn pending_requests(client: &Client) -> kube::Result<Vec<AgentRequest>> {
     let (mut pending, params) = (Vec::new(), ListParams::default().labels(names::SELECTOR));
     let add = |request: CertificateSigningRequest| {
         pending.extend(AgentRequest::read(&request).filter(AgentRequest::awaits_acceptance));
     };
-    let listed = list_each(&Api::all(client.clone()), &params, add).await;
-    listed.map_err(failed_to("list CertificateSigningRequests"))?;
+    list_each(&Api::all(client.clone()), &params, add).await?;
     Ok(pending)
-}
-
-pub(super) async fn get_cluster(
-    client: &Client,
-    name: &str,
-) -> Result<ManagedCluster, CommandError> {
-    match Api::all(client.clone()).get(name).await {
-        Err(error) if is_missing(&error, name) => {
-            Err(CommandError::NotFound(format!("cluster {name}")))
-        }
-        found => found.map_err(failed_to("read the cluster")),
-    }
 }

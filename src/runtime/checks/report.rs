@@ -1,11 +1,8 @@
-//! The findings of `muster check`.
+//! The findings of the checks.
 
 use std::fmt::Display;
 
 use serde::Serialize;
-
-use crate::cli::error::CommandError;
-use crate::cli::output::{Output, document, print_line};
 
 /// A list in a message is cut after this many names.
 const MAX_NAMES: usize = 10;
@@ -29,7 +26,7 @@ struct Finding {
 
 /// All findings, in the order in which they were checked.
 #[derive(Debug, Default, Serialize)]
-pub(super) struct Report {
+pub(crate) struct Report {
     checks: Vec<Finding>,
 }
 
@@ -49,7 +46,7 @@ impl Report {
         });
     }
 
-    pub(super) fn ok(&mut self, name: impl Display, message: impl Display) {
+    pub(crate) fn ok(&mut self, name: impl Display, message: impl Display) {
         self.add(name, Status::Ok, message, "");
     }
 
@@ -57,14 +54,19 @@ impl Report {
         self.add(name, Status::Warning, message, hint);
     }
 
-    pub(super) fn fail(&mut self, name: impl Display, message: impl Display, hint: &'static str) {
+    pub(crate) fn fail(&mut self, name: impl Display, message: impl Display, hint: &'static str) {
         self.add(name, Status::Failed, message, hint);
     }
 
-    pub(super) fn show(&self, output: Option<Output>) -> Result<(), CommandError> {
-        if let Some(output @ (Output::Json | Output::Yaml)) = output {
-            return print_line(document(self, "the checks", output)?);
-        }
+    /// Returns the number of failed checks, and of all checks. Warnings do not count as failed.
+    pub(crate) fn failures(&self) -> (usize, usize) {
+        let failed = self.checks.iter().filter(|it| it.status == Status::Failed);
+        (failed.count(), self.checks.len())
+    }
+
+    /// Returns a line for each finding, and one for each hint.
+    pub(crate) fn lines(&self) -> Vec<String> {
+        let mut lines = Vec::new();
         for Finding {
             name,
             status,
@@ -77,28 +79,10 @@ impl Report {
                 Status::Warning => "WARNING",
                 Status::Failed => "FAILED",
             };
-            print_line(format_args!("{word:8} {name}: {message}"))?;
-            if !hint.is_empty() {
-                print_line(format_args!("{:8} hint: {hint}", ""))?;
-            }
+            lines.push(format!("{word:8} {name}: {message}"));
+            lines.extend((!hint.is_empty()).then(|| format!("{:8} hint: {hint}", "")));
         }
-        Ok(())
-    }
-
-    /// Fails if a check has failed. Warnings do not count.
-    pub(super) fn verdict(&self) -> Result<(), CommandError> {
-        match self
-            .checks
-            .iter()
-            .filter(|finding| finding.status == Status::Failed)
-            .count()
-        {
-            0 => Ok(()),
-            failed => Err(CommandError::Incomplete(format!(
-                "{failed} of {} checks failed",
-                self.checks.len()
-            ))),
-        }
+        lines
     }
 }
 

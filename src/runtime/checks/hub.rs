@@ -1,18 +1,20 @@
-//! `muster check hub`.
+//! The checks of a hub.
 
-use std::path::Path;
 use std::time::Duration;
 
+use kube::{Api, Client};
 use muster_api::conditions::TRUE;
 use muster_api::constants::WORK_GROUP_NAME as WORK;
 use muster_apiserver::Identity;
+use muster_membership::roster::{self, Entry};
 use muster_registration::rbac::CLUSTER_GROUP as CLUSTER;
+use muster_workclient::api_text::text;
 
-use super::api_checks::{Right, Server};
+use super::demand::Demand;
 use super::report::{Report, some_of};
-use crate::cli::access::HubArgs;
-use crate::cli::fleet::roster::{self, Entry};
-use crate::runtime;
+use super::server::{Right, Server};
+use crate::runtime::kubeconfig_files::identity_dir;
+use crate::settings::Settings;
 
 /// Less free space in the data directory gets a warning.
 const MIN_FREE_MIB: u64 = 512;
@@ -65,22 +67,8 @@ const WARNINGS: [Problem; 4] = [
     ),
 ];
 
-pub(super) async fn check(args: &HubArgs, report: &mut Report) {
-    if let Ok(Some(settings)) = args.settings()
-        && let Some(dir) = &settings.hub.data_dir
-    {
-        check_data_dir(dir, report);
-    }
-    let client = match args.client().await {
-        Ok(client) => client,
-        Err(error) => {
-            return report.fail(
-                "hub API",
-                error,
-                "pass the hub's settings with --config, or a kubeconfig",
-            );
-        }
-    };
+/// Checks a hub's API, its clusters and its works. The broker's limits need its settings.
+pub(crate) async fn check_hub(client: Client, settings: Option<&Settings>, report: &mut Report) {
     let mut server = Server {
         name: "hub".to_owned(),
         client: client.clone(),
@@ -101,14 +89,29 @@ pub(super) async fn check(args: &HubArgs, report: &mut Report) {
         )
         .await;
     let hint = "this user needs to list ManagedClusters, Leases and CertificateSigningRequests";
-    match tokio::time::timeout(ROSTER_TIMEOUT, roster::read(&client)).await {
-        Ok(Ok(entries)) => check_clusters(&entries, report),
-        Ok(Err(error)) => report.warn("clusters", error, hint),
+    let mut clusters = 0;
+    match tokio::time::timeout(ROSTER_TIMEOUT, Box::pin(roster::read(&client))).await {
+        Ok(Ok(entries)) => {
+            clusters = entries.len();
+            check_clusters(&entries, report);
+        }
+        Ok(Err(error)) => report.warn("clusters", text(&error), hint),
         Err(elapsed) => report.warn("clusters", elapsed, "check the server's log"),
+    }
+    if let Some(demand) = Demand::read(Api::all(client), "works", report).await {
+        demand.check_watches("watches", report);
+        let embedded = settings
+            .map(|it| &it.broker)
+            .filter(|it| it.listen.is_some());
+        demand.check_broker(embedded, clusters, report);
     }
 }
 
-fn check_data_dir(dir: &Path, report: &mut Report) {
+/// Checks the hub's data directory, if it has one.
+pub(crate) fn check_data_dir(settings: &Settings, report: &mut Report) {
+    let Some(dir) = &settings.hub.data_dir else {
+        return;
+    };
     match rustix::fs::statvfs(dir).map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) >> 20) {
         Ok(free) if free >= MIN_FREE_MIB => report.ok("disk", format_args!("{free} MiB free")),
         Ok(free) => report.warn(
@@ -122,7 +125,7 @@ fn check_data_dir(dir: &Path, report: &mut Report) {
             "start the hub once, or fix hub.data_dir",
         ),
     }
-    if matches!(Identity::next_ca(&runtime::identity_dir(dir)), Ok(Some(_))) {
+    if matches!(Identity::next_ca(&identity_dir(dir)), Ok(Some(_))) {
         report.warn(
             "CA",
             "a rotation has begun",

@@ -1,0 +1,88 @@
+//! `muster check`: says what is wrong with an installation, and what to do about it.
+
+use std::process::ExitCode;
+
+use clap::{Args, Subcommand};
+
+use super::ConfigArgs;
+use super::access::HubArgs;
+use super::error::{CommandError, finish};
+use super::output::{Output, document, print_line};
+use crate::runtime::checks::{Report, check_agents, check_data_dir, check_hub};
+use crate::runtime::{self, Roles};
+use crate::settings::{Settings, Sources};
+
+#[derive(Debug, Args)]
+pub(super) struct CheckArgs {
+    #[command(subcommand)]
+    side: Side,
+    /// Output format.
+    #[arg(short, long, global = true, value_enum, value_name = "FORMAT")]
+    output: Option<Output>,
+}
+
+#[derive(Debug, Subcommand)]
+enum Side {
+    /// Check a hub: its API, CRDs, rights, disk and limits, and the health of its clusters.
+    Hub(HubArgs),
+    /// Check the settings of an agent against its clusters, its hub and its broker.
+    Agent(ConfigArgs),
+}
+
+impl CheckArgs {
+    pub(super) fn run(self) -> ExitCode {
+        finish(runtime::block_on(async {
+            let mut report = Report::default();
+            match &self.side {
+                Side::Hub(args) => Box::pin(hub(args, &mut report)).await,
+                Side::Agent(args) => Box::pin(agent(&args.sources(), &mut report)).await,
+            }
+            let shown = match self.output {
+                Some(output @ (Output::Json | Output::Yaml)) => {
+                    document(&report, "the checks", output).and_then(print_line)
+                }
+                None | Some(Output::Wide) => report.lines().into_iter().try_for_each(print_line),
+            };
+            // A closed pipe must not hide a failure.
+            match report.failures() {
+                (0, _) => shown,
+                (failed, all) => Err(CommandError::Incomplete(format!(
+                    "{failed} of {all} checks failed"
+                ))),
+            }
+        }))
+    }
+}
+
+async fn hub(args: &HubArgs, report: &mut Report) {
+    // Invalid settings are reported below, because they also locate the hub.
+    let settings = args.settings().ok().flatten();
+    if let Some(settings) = &settings {
+        check_data_dir(settings, report);
+    }
+    match args.client().await {
+        Ok(client) => check_hub(client, settings.as_ref(), report).await,
+        Err(error) => report.fail(
+            "hub API",
+            error,
+            "pass the hub's settings with --config, or a kubeconfig",
+        ),
+    }
+}
+
+async fn agent(sources: &Sources, report: &mut Report) {
+    let hint = "docs/settings.md describes every key";
+    let settings = match Settings::load(sources) {
+        Ok(settings) if settings.clusters.is_empty() => {
+            let hint = "pass the agent's settings with --config";
+            return report.fail("settings", "no cluster is configured", hint);
+        }
+        Ok(settings) => settings,
+        Err(error) => return report.fail("settings", error, hint),
+    };
+    match runtime::preflight(sources, &settings, Roles::Agents).await {
+        Ok(()) => report.ok("settings", "valid"),
+        Err(error) => report.fail("settings", error, hint),
+    }
+    check_agents(&settings, false, report).await;
+}

@@ -1,0 +1,11 @@
+//! Finds what is wrong with an installation, for `muster check` and the dashboard.
+
+mod agent;
+mod demand;
+mod hub;
+mod report;
+mod server;
+
+pub(crate) use agent::check_agents;
+pub(crate) use hub::{check_data_dir, check_hub};
+pub(crate) use report::Report;
