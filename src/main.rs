@@ -2,7 +2,6 @@
 
 use std::process::ExitCode;
 
-use clap::Parser;
 use muster::cli::Cli;
 
 /// JSON trees make allocation a fifth of the API server's CPU time with glibc's allocator. That of
@@ -14,5 +13,5 @@ fn main() -> ExitCode {
     // Install the process-wide TLS provider before the first connection. Only a second call could
     // fail.
     let _ = rustls::crypto::ring::default_provider().install_default();
-    Cli::parse().run()
+    Cli::main()
 }

@@ -1,21 +1,13 @@
-//! `muster completions` and `muster man`.
+//! `muster man`.
 
 use std::path::Path;
 use std::process::ExitCode;
 
 use clap::Command;
-use clap_complete::Shell;
 use clap_mangen::Man;
 
 use super::output::show;
 use crate::exit::{FAILED, fail};
-
-/// Prints the completions for a shell.
-pub(super) fn completions(mut command: Command, shell: Shell) -> ExitCode {
-    let mut script = Vec::new();
-    clap_complete::generate(shell, &mut command, "muster", &mut script);
-    show(script)
-}
 
 /// Prints the main man page, or writes one page per command to `dir`.
 pub(super) fn man(command: Command, dir: Option<&Path>) -> ExitCode {

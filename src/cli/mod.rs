@@ -5,12 +5,15 @@ mod agent;
 mod backup;
 mod check;
 mod commands;
+mod completion;
 mod config_args;
 mod error;
 mod explain;
 mod fleet;
+mod get;
 #[cfg(feature = "broker")]
 mod hash_password;
+mod init;
 mod manual;
 mod names;
 mod ocm_flags;
@@ -27,7 +30,8 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use clap::{Args, CommandFactory, Parser, Subcommand, ValueEnum};
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
+use clap_complete::CompleteEnv;
 
 use crate::exit::{USAGE_ERROR, fail};
 use crate::features::{ENABLED, Feature, MissingFeature};
@@ -57,6 +61,8 @@ enum Command {
     Agent(AgentArgs),
     /// Run a demo rollout on simulated clusters (no Kubernetes required).
     Demo(DemoArgs),
+    /// Write the settings, and a systemd unit or manifests, for a hub or an agent.
+    Init(init::InitArgs),
     /// Manage the tokens with which clusters ask to join.
     #[command(subcommand)]
     Token(fleet::token::TokenCommand),
@@ -95,6 +101,9 @@ enum Command {
     Explain(explain::ExplainCommand),
     /// Show the status of sets, clusters and works; exit code 3 if something has failed.
     Status(status::StatusArgs),
+    /// List objects of the hub.
+    #[command(subcommand)]
+    Get(get::GetCommand),
     /// Inspect the settings.
     #[command(subcommand)]
     Config(ConfigCommand),
@@ -212,6 +221,23 @@ struct DemoArgs {
 }
 
 impl Cli {
+    /// Parses the arguments of the process, and runs the command or completes the line.
+    ///
+    /// The program is a kubectl plugin under the name `kubectl-muster`, and that plugin's completer
+    /// under the name `kubectl_complete-muster`.
+    pub fn main() -> ExitCode {
+        CompleteEnv::with_factory(Self::command)
+            .var(completion::VARIABLE)
+            .complete();
+        let program = PathBuf::from(std::env::args_os().next().unwrap_or_default());
+        let command = match program.file_stem().and_then(|name| name.to_str()) {
+            Some("kubectl_complete-muster") => return completion::for_kubectl(Self::command()),
+            Some("kubectl-muster") => Self::command().bin_name("kubectl muster"),
+            _ => Self::command(),
+        };
+        Self::from_arg_matches(&command.get_matches()).map_or_else(|error| error.exit(), Self::run)
+    }
+
     /// Runs the command.
     pub fn run(self) -> ExitCode {
         if let Err(error) = self.command.check_features(ENABLED) {
@@ -232,6 +258,8 @@ impl Cli {
                 pace: demo.pace,
                 fail: demo.fail,
             }),
+            Command::Init(args) => args.run(),
+            Command::Get(command) => command.run(),
             Command::Token(command) => command.run(),
             Command::Join(args) => args.run(),
             Command::Accept(args) => args.run(),
@@ -253,7 +281,7 @@ impl Cli {
             Command::Rollout(command) => command.run(),
             Command::Explain(command) => command.run(),
             Command::Status(args) => args.run(),
-            Command::Completions { shell } => manual::completions(Self::command(), shell),
+            Command::Completions { shell } => completion::script(shell),
             Command::Man { dir } => manual::man(Self::command(), dir.as_deref()),
             Command::Reference(Page::Metrics) => output::show(reference::metrics_page()),
             Command::Config(ConfigCommand::Check(args)) => {

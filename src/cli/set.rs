@@ -7,6 +7,7 @@ use kube::api::Api;
 use muster_api::replicaset::ManifestWorkReplicaSet;
 
 use super::access::{Access, AccessArgs, is_missing};
+use super::completion;
 use super::error::CommandError;
 use super::names::set_name;
 
@@ -14,7 +15,7 @@ use super::names::set_name;
 #[derive(Debug, Args)]
 pub(super) struct SetArgs {
     /// Name of the ManifestWorkReplicaSet.
-    #[arg(value_parser = set_name)]
+    #[arg(value_parser = set_name, add = completion::sets())]
     name: String,
     #[command(flatten)]
     access: AccessArgs,

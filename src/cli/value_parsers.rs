@@ -14,6 +14,8 @@ pub(super) enum ValueError {
     Duration(String),
     #[error("\"{text}\" is not a {kind} name")]
     Name { text: String, kind: &'static str },
+    #[error("\"{0}\" is not one of the choices")]
+    Choice(String),
     #[error("\"{0}\" is not a revision number (1 or higher)")]
     Revision(String),
     #[error("\"{0}\" is not an HTTPS URL")]

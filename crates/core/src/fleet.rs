@@ -21,10 +21,13 @@ pub type Id = (String, String);
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WorkLine {
     /// The owner label. Empty if no set owns the work.
-    owner: String,
-    verdict: Verdict,
-    applied: bool,
-    available: bool,
+    pub owner: String,
+    /// Its state, and the reason for it.
+    pub verdict: Verdict,
+    /// Whether its current generation is applied.
+    pub applied: bool,
+    /// Whether its current generation is available.
+    pub available: bool,
 }
 
 impl WorkLine {

@@ -10,6 +10,7 @@ use std::process::ExitCode;
 use clap::{Args, Subcommand};
 
 use super::access::{Access, AccessArgs};
+use super::completion;
 use super::error::{CommandError, finish};
 use super::names::{RuleArg, cluster_name, rule_name, work_name};
 use super::output::Output;
@@ -82,10 +83,10 @@ pub(super) struct MwrsArgs {
 #[derive(Debug, Args)]
 pub(super) struct WorkArgs {
     /// Name of the ManifestWork.
-    #[arg(value_parser = work_name)]
+    #[arg(value_parser = work_name, add = completion::works())]
     name: String,
     /// Cluster the work belongs to (its namespace on the hub).
-    #[arg(long, value_name = "CLUSTER", value_parser = cluster_name, conflicts_with = "namespace")]
+    #[arg(long, value_name = "CLUSTER", value_parser = cluster_name, add = completion::clusters(), conflicts_with = "namespace")]
     cluster: Option<String>,
     #[command(flatten)]
     access: AccessArgs,

@@ -4,16 +4,13 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 use kube::config::Kubeconfig;
 use muster_membership::{Bootstrap, EnrollmentError};
 use muster_registration::names::is_cluster_name;
 use muster_runtime::supervision::{Backoff, BackoffPolicy};
-use serde_json::json;
 
-use super::join_settings;
+use super::{bootstrap, join_settings};
 use crate::cli::commands::serve;
 use crate::cli::error::{AccessError, CommandError, finish};
 use crate::cli::value_parsers::{ca_data, https_url, key_value};
@@ -203,14 +200,7 @@ impl JoinArgs {
     }
 
     fn bootstrap(&self) -> Result<Kubeconfig, CommandError> {
-        let authorities =
-            (!self.ca_data.is_empty()).then(|| STANDARD.encode(self.ca_data.concat()));
-        let kubeconfig = json!({
-            "current-context": "bootstrap",
-            "clusters": [{"name": "hub", "cluster": {"server": self.server, "certificate-authority-data": authorities}}],
-            "users": [{"name": "bootstrap", "user": {"token": self.token}}],
-            "contexts": [{"name": "bootstrap", "context": {"cluster": "hub", "user": "bootstrap"}}],
-        });
+        let kubeconfig = bootstrap::kubeconfig(&self.server, &self.ca_data.concat(), &self.token);
         serde_json::from_value(kubeconfig).map_err(|source| CommandError::Json {
             what: "the kubeconfig".to_owned(),
             source,

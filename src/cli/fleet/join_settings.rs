@@ -1,4 +1,4 @@
-//! The settings file that `muster join` writes.
+//! The settings file that `muster join` and `muster init` write for an agent.
 
 use std::path::Path;
 
@@ -8,12 +8,11 @@ use serde_json::json;
 use crate::settings::{Cluster, ClusterAccess};
 
 /// Returns the settings of an agent that keeps its files in `dir`, which must be absolute.
-pub(super) fn render(dir: &Path, cluster: &Cluster, broker: Option<&str>) -> String {
+pub(in crate::cli) fn render(dir: &Path, cluster: &Cluster, broker: Option<&str>) -> String {
     // A JSON string is also a TOML string.
     let path = |key: &str, path: &Path| format!("{key} = {}", json!(path.to_string_lossy()));
     let mut lines = vec![
-        "# Written by `muster join`. Start the agent with `muster agent --config` and this file."
-            .to_owned(),
+        "# Start the agent with `muster agent --config` and this file.".to_owned(),
         format!(
             "\n[transport]\ndriver = \"{}\"",
             if broker.is_some() { "mqtt" } else { "kube" }

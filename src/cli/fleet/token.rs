@@ -14,10 +14,11 @@ use muster_membership::create_if_absent;
 use muster_registration::rbac;
 use muster_registration::token::{self, Token};
 
+use super::bootstrap;
 use crate::cli::access::{HubArgs, is_missing};
 use crate::cli::error::{AccessError, CommandError, failed_to, finish};
 use crate::cli::names::token_id;
-use crate::cli::output::print_line;
+use crate::cli::output::{Output, document, print_line};
 use crate::cli::pagination::list_each;
 use crate::cli::table::table;
 use crate::cli::value_parsers::{duration, https_url};
@@ -51,6 +52,9 @@ pub(in crate::cli) struct CreateArgs {
     /// The hub's URL as agents reach it. Defaults to the first of hub.names, then the kubeconfig's.
     #[arg(long, value_name = "URL", value_parser = https_url)]
     server: Option<String>,
+    /// Print a kubeconfig for registration.bootstrap_kubeconfig instead of a command.
+    #[arg(long)]
+    print_kubeconfig: bool,
     #[command(flatten)]
     hub: HubArgs,
 }
@@ -74,7 +78,8 @@ fn secrets(client: Client) -> Api<Secret> {
 impl CreateArgs {
     async fn create(self) -> Result<(), CommandError> {
         let config = self.hub.client_config().await?;
-        let flags = self.location(&config)?;
+        let (server, broker) = self.location(&config)?;
+        let authorities = config.root_cert.clone().unwrap_or_default();
         let client = Client::try_from(config).map_err(AccessError::from)?;
         let expires = Timestamp::now()
             .checked_add(self.ttl)
@@ -91,11 +96,29 @@ impl CreateArgs {
         Box::pin(create)
             .await
             .map_err(failed_to("create a token"))?;
-        print_line(format_args!("muster join {flags} --token {text}"))
+        if self.print_kubeconfig {
+            let pem = authorities
+                .into_iter()
+                .map(|der| pem::Pem::new("CERTIFICATE", der));
+            let pem = pem::encode_many(&pem.collect::<Vec<_>>());
+            let kubeconfig = bootstrap::kubeconfig(&server, &pem, &text);
+            return print_line(document(&kubeconfig, "the kubeconfig", Output::Yaml)?);
+        }
+        let mut words = vec![server];
+        words.extend(broker.map(|broker| format!("--mqtt {broker}")));
+        words.extend(
+            authorities
+                .iter()
+                .map(|der| format!("--ca-data {}", STANDARD.encode(der))),
+        );
+        print_line(format_args!(
+            "muster join {} --token {text}",
+            words.join(" ")
+        ))
     }
 
-    /// Returns the arguments of `muster join` that locate the hub and identify it.
-    fn location(&self, config: &Config) -> Result<String, CommandError> {
+    /// Returns the hub's URL, and its broker's address if agents get their works there.
+    fn location(&self, config: &Config) -> Result<(String, Option<String>), CommandError> {
         let settings = self
             .hub
             .settings()?
@@ -117,21 +140,13 @@ impl CreateArgs {
             .clone()
             .or(named)
             .unwrap_or_else(|| url.to_string());
-        let mut words = vec![server.trim_end_matches('/').to_owned()];
-        if let Some(settings) =
-            settings.filter(|it| it.broker.use_hub_ca && it.transport.driver == Driver::Mqtt)
-            && let (Some(broker), Ok(server)) =
-                (settings.broker.listen, server.parse::<http::Uri>())
-        {
-            words.push(format!(
-                "--mqtt {}:{}",
-                server.host().unwrap_or_default(),
-                broker.port()
-            ));
-        }
-        let authorities = config.root_cert.iter().flatten();
-        words.extend(authorities.map(|der| format!("--ca-data {}", STANDARD.encode(der))));
-        Ok(words.join(" "))
+        let broker = settings
+            .filter(|it| it.broker.use_hub_ca && it.transport.driver == Driver::Mqtt)
+            .and_then(|it| {
+                let (server, port) = (server.parse::<http::Uri>().ok()?, it.broker.listen?.port());
+                Some(format!("{}:{port}", server.host()?))
+            });
+        Ok((server.trim_end_matches('/').to_owned(), broker))
     }
 }
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 
+use crate::cli::completion;
 use crate::cli::names::{cluster_name, revision_number};
 use crate::cli::output::Output;
 use crate::cli::set::SetArgs;
@@ -34,7 +35,7 @@ pub(in crate::cli) struct PauseArgs {
     #[command(flatten)]
     pub(super) set: SetArgs,
     /// Apply to this cluster only (repeatable). Defaults to the whole set.
-    #[arg(long = "cluster", value_name = "CLUSTER", value_parser = cluster_name)]
+    #[arg(long = "cluster", value_name = "CLUSTER", value_parser = cluster_name, add = completion::clusters())]
     pub(super) clusters: Vec<String>,
 }
 
