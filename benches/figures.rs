@@ -13,6 +13,7 @@ mod feedback_burst;
 mod feedback_latency;
 mod idle_agent;
 mod irrelevant_changes;
+mod joining;
 mod mailbox;
 mod many_agents;
 mod many_sockets;
@@ -59,6 +60,7 @@ fn main() -> Result<()> {
         Some("feedback_latency") => feedback_latency::run(),
         Some("idle_agent") => idle_agent::run(),
         Some("irrelevant_changes") => irrelevant_changes::run(),
+        Some("joining") => joining::run(),
         Some("mailbox") => mailbox::run(),
         Some("many_agents") => many_agents::run(),
         Some("many_sockets") => many_sockets::run(),

@@ -18,7 +18,7 @@ use crate::support::rounds::median;
 use crate::support::size::{lasting, sized};
 use crate::support::{servers, slow};
 
-const PROGRAM: &str = env!("CARGO_BIN_EXE_muster");
+pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_muster");
 const ROUNDS: usize = sized(15, 1);
 const SETTLE: Duration = lasting(3_000, 100);
 
@@ -74,7 +74,7 @@ pub(crate) fn run() -> Result<()> {
 }
 
 /// Starts the program and waits until it is ready.
-async fn ready(arguments: &[&str]) -> Result<Child> {
+pub(crate) async fn ready(arguments: &[&str]) -> Result<Child> {
     let address = TcpListener::bind("127.0.0.1:0")?.local_addr()?;
     let mut child = Command::new(PROGRAM)
         .args(arguments)

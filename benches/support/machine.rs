@@ -81,6 +81,21 @@ pub fn own_kib(pid: u32) -> std::io::Result<u64> {
     status_kib_of(&pid.to_string(), "RssAnon:")
 }
 
+/// Returns the CPU time of the live threads of a process. Linux only.
+pub fn cpu_of(pid: u32) -> std::io::Result<Duration> {
+    let mut nanos = 0;
+    for thread in std::fs::read_dir(format!("/proc/{pid}/task"))? {
+        // The thread may have ended.
+        let times = std::fs::read_to_string(thread?.path().join("schedstat")).unwrap_or_default();
+        nanos += times
+            .split(' ')
+            .next()
+            .and_then(|time| time.parse::<u64>().ok())
+            .unwrap_or_default();
+    }
+    Ok(Duration::from_nanos(nanos))
+}
+
 /// The most resident memory of this process in KiB since it began, or since [`forget_peak`].
 pub fn peak_kib() -> std::io::Result<u64> {
     status_kib("VmHWM:")

@@ -421,31 +421,14 @@ async fn a_password_is_hashed_and_none_is_refused(_: Arc<Servers>) -> Result<()>
 async fn every_shell_has_completions(_: Arc<Servers>) -> Result<()> {
     for shell in ["bash", "zsh", "fish", "powershell", "elvish"] {
         let printed = run_to_end(&["completions", shell]).await?;
-        let knows = |word: &str| printed.stdout.contains(word);
+        // The joining stories complete lines with the script for bash.
         ensure!(
             printed.code == Some(0)
                 && printed.stderr.is_empty()
-                && ["explain", "rollout", "status", "hash-password"]
-                    .into_iter()
-                    .all(knows),
+                && printed.stdout.contains("MUSTER_COMPLETE"),
             "{shell}: {printed:?}"
         );
     }
-    // Bash loads the script and completes `muster expl`.
-    let dir = tempfile::tempdir()?;
-    let file = dir.path().join("muster.bash");
-    std::fs::write(&file, run_to_end(&["completions", "bash"]).await?.stdout)?;
-    let script = r#"source "$1"; COMP_WORDS=(muster expl); COMP_CWORD=1
-        _muster muster expl muster; echo "${COMPREPLY[@]}""#;
-    let said = Command::new("bash")
-        .args(["-euc", script, "bash"])
-        .arg(&file)
-        .output()
-        .await?;
-    ensure!(
-        said.status.success() && said.stdout == b"explain\n" && said.stderr.is_empty(),
-        "{said:?}"
-    );
     let refused = run_to_end(&["completions", "tcsh"]).await?;
     ensure!(
         refused.code == Some(2) && refused.stderr.contains("powershell"),

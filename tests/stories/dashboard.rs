@@ -44,6 +44,12 @@ async fn a_rollout_shows_as_it_goes(servers: Arc<Servers>) -> Result<()> {
     is(&browser, "#connection", &["live"]).await?;
     is(&browser, "section[data-key=Rollouts]", &["No replica sets"]).await?;
 
+    browser
+        .run("document.querySelector('#check').click()")
+        .await?;
+    let findings = ["hub rights", "all are granted", "west: spoke"];
+    is(&browser, "section[data-key=Checks]", &findings).await?;
+
     fleet.create(&placement()).await?;
     let mut map = config_map("app");
     map["data"]["a"] = MARKUP.into();

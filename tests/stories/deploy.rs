@@ -76,6 +76,7 @@ async fn every_kustomization_is_accepted(servers: Arc<Servers>) -> Result<()> {
             &[
                 "resolve-placements",
                 "hub-mqtt",
+                "registration",
                 "crds-by-hand",
                 "monitoring",
             ],
@@ -86,6 +87,7 @@ async fn every_kustomization_is_accepted(servers: Arc<Servers>) -> Result<()> {
             &[
                 "watch-rules",
                 "executors",
+                "join",
                 "works-cluster-admin",
                 "crds-by-hand",
                 "monitoring",

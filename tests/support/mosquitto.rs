@@ -34,6 +34,16 @@ pub(crate) struct Mosquitto {
 impl Mosquitto {
     /// Starts a broker with its files under `dir`, which must exist.
     pub(crate) async fn start(parts: &Parts, dir: &Path, conf: MosquittoConf) -> Result<Self> {
+        Self::start_with(parts, dir, conf, "").await
+    }
+
+    /// Like [`Self::start`], with `more` at the end of its configuration.
+    pub(crate) async fn start_with(
+        parts: &Parts,
+        dir: &Path,
+        conf: MosquittoConf,
+        more: &str,
+    ) -> Result<Self> {
         let program = parts.path(Part::Mosquitto)?;
         let passwords = Self::write_passwords(parts, dir, conf.users).await?;
         let acl = dir.join("acl");
@@ -59,7 +69,7 @@ impl Mosquitto {
             }
             async move {
                 let conf_file = dir.join("mosquitto.conf");
-                std::fs::write(&conf_file, lines.join("\n") + "\n")?;
+                std::fs::write(&conf_file, lines.join("\n") + "\n" + more)?;
                 Ok(Self {
                     process: Self::process(program, dir, port).await?,
                     port,

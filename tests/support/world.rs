@@ -1,7 +1,7 @@
 //! The servers that stories share. They start on first use and stop with the run.
 
 use std::future::Future;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Result, anyhow};
@@ -240,6 +240,11 @@ impl Servers {
         let dir = self.dir.path().join(unique_name("mosquitto"));
         std::fs::create_dir(&dir)?;
         Mosquitto::start(&self.parts, &dir, conf).await
+    }
+
+    /// Starts a mosquitto with its files in `dir`, and `more` at the end of its configuration.
+    pub(crate) async fn mosquitto_with(&self, dir: &Path, more: &str) -> Result<Mosquitto> {
+        Mosquitto::start_with(&self.parts, dir, MosquittoConf::default(), more).await
     }
 
     /// A browser dedicated to one story.

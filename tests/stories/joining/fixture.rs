@@ -60,7 +60,7 @@ pub(super) struct Hub {
     pub(super) process: OwnProcess,
     /// The administrator's.
     pub(super) rest: Rest,
-    kubeconfig: PathBuf,
+    pub(super) kubeconfig: PathBuf,
 }
 
 impl Hub {
@@ -112,11 +112,16 @@ impl Hub {
 
     /// Runs a command against this hub, and checks it like [`expect`].
     pub(super) async fn run(&self, line: &str, code: i32, text: &str) -> Result<String> {
-        expect(
-            run(&format!("{line} --config {}/hub.toml", self.dir.display())).await?,
-            code,
-            text,
-        )
+        expect(run(&format!("{line} {}", self.flags())).await?, code, text)
+    }
+
+    /// The flags with which the administrator's commands find this hub.
+    pub(super) fn flags(&self) -> String {
+        if self.kubeconfig.starts_with(&self.dir) {
+            format!("--config {}/hub.toml", self.dir.display())
+        } else {
+            format!("--kubeconfig {}", self.kubeconfig.display())
+        }
     }
 
     /// Creates a token, and returns the arguments of `muster join` that the command prints.
@@ -225,8 +230,13 @@ impl Hub {
 
     /// Creates a work with a ConfigMap of its name, and waits until it is applied.
     pub(super) async fn deliver(&self, cluster: &str, name: &str) -> Result<()> {
+        self.deliver_spec(cluster, name, manifests([config_map(name)]))
+            .await
+    }
+
+    pub(super) async fn deliver_spec(&self, cluster: &str, name: &str, spec: Value) -> Result<()> {
         let work = json!({"apiVersion": "work.open-cluster-management.io/v1", "kind": "ManifestWork",
-            "metadata": {"name": name}, "spec": manifests([config_map(name)])});
+            "metadata": {"name": name}, "spec": spec});
         self.rest.post(&works(cluster), &work).await?.created()?;
         eventually(LIMIT, &format!("work {name} to be applied"), || async {
             let work = self

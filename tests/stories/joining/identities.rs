@@ -11,7 +11,7 @@ use muster_pki::jwt::Signer;
 use serde_json::{Value, json};
 
 use super::fixture::{CLUSTERS, Hub, LIMIT, REQUESTS, answers, expect, run};
-use crate::support::{Rest, Servers, Story, eventually, unique_name};
+use crate::support::{Rest, Servers, Story, eventually, kubectl_at, unique_name};
 
 pub(super) fn stories() -> Vec<Story> {
     once![
@@ -19,6 +19,7 @@ pub(super) fn stories() -> Vec<Story> {
         a_token_can_only_ask_to_join,
         each_kind_of_token_names_its_user_and_is_audited,
         an_unusable_file_is_reported_with_its_setting,
+        claims_policy_and_trusted_users_follow_their_settings,
         the_dashboard_asks_for_a_login_over_https,
         the_signer_issues_only_client_certificates,
     ]
@@ -326,6 +327,66 @@ async fn the_signer_issues_only_client_certificates(servers: Arc<Servers>) -> Re
         ensure!(
             status["conditions"][1]["type"] == "Failed" && status["certificate"].is_null(),
             "{status}"
+        );
+        Ok(())
+    })
+    .await
+}
+
+async fn claims_policy_and_trusted_users_follow_their_settings(
+    servers: Arc<Servers>,
+) -> Result<()> {
+    let (dir, provider) = (
+        servers.new_dir(&unique_name("joining"))?,
+        Signer::new(&Key::generate()?)?,
+    );
+    std::fs::write(dir.join("keys.json"), provider.jwks().to_string())?;
+    let policy = json!({"apiVersion": "audit.k8s.io/v1", "kind": "Policy", "rules": [
+        {"level": "Request", "verbs": ["create"], "resources": [{"group": "certificates.k8s.io"}]},
+        {"level": "None"}]});
+    std::fs::write(dir.join("policy.yaml"), policy.to_string())?;
+    let settings = r#"registration.auto_accept_users = ["id:bob@example.org"]
+        [auth]
+        oidc_issuer = "https://id.example.org"
+        oidc_audience = "muster"
+        oidc_jwks = "DIR/keys.json"
+        oidc_username_claim = "upn"
+        oidc_groups_claim = "teams"
+        oidc_prefix = "id:"
+        audit_log = "DIR/audit.log"
+        audit_policy_file = "DIR/policy.yaml""#;
+    let hub = Hub::start_in(dir, settings).await?;
+    let token = provider.sign(
+        &json!({"iss": "https://id.example.org", "aud": "muster", "sub": "1",
+        "upn": "bob@example.org", "teams": ["ops"], "exp": Timestamp::now().as_second() + 3600}),
+    )?;
+    hub.run(
+        "token create --server https://proxy:443/",
+        0,
+        "join https://proxy:443 --ca-data",
+    )
+    .await?;
+    let kubectl = async |line: &str| {
+        let arguments: Vec<_> = line.split(' ').collect();
+        kubectl_at(&servers.kubectl()?, &hub.kubeconfig, &arguments, "")
+            .await?
+            .ok()
+    };
+    let rights = "auth can-i --list --as id:bob --as-group id:ops";
+    ensure!(!kubectl(rights).await?.contains("managedclusters"));
+    kubectl("create clusterrolebinding ops --clusterrole open-cluster-management:bootstrap --group id:ops").await?;
+    ensure!(kubectl(rights).await?.contains("managedclusters"));
+
+    let line = hub.token("").await?;
+    let (location, _) = line.rsplit_once(' ').context("no token")?;
+    let _agent = hub.join(&format!("{location} {token}"), "edge-1", "edge-1")?;
+    hub.shows("edge-1", "ManagedClusterJoined", "True").await?;
+    eventually(LIMIT, "only the request to be audited", || async {
+        let event: Value = serde_json::from_slice(&std::fs::read(hub.dir.join("audit.log"))?)?;
+        ensure!(
+            event["user"]["username"] == "id:bob@example.org"
+                && event["requestObject"]["spec"].is_object(),
+            "{event}"
         );
         Ok(())
     })

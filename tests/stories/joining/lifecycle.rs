@@ -29,7 +29,9 @@ pub(super) fn stories() -> Vec<Story> {
         a_set_names_a_silent_cluster_and_keeps_its_work,
         a_cluster_that_is_removed_by_force_leaves_nothing,
         orphaned_objects_stay_when_works_go_over_mqtt,
-        an_agent_in_the_hubs_process_can_have_a_heartbeat,
+        an_agent_in_the_hubs_process_has_a_heartbeat,
+        a_cluster_is_not_accepted_while_its_namespace_terminates,
+        add_ons_follow_their_cluster,
     ]
 }
 
@@ -226,7 +228,14 @@ async fn a_denied_cluster_loses_its_rights_until_it_is_accepted_again(
     }
     agent.says("the hub does not accept the cluster").await?;
     hub.run("accept edge-1", 0, "accepted").await?;
-    hub.deliver("edge-1", "again").await
+    hub.deliver("edge-1", "again").await?;
+
+    // With a work left, the agent keeps the right to clean it up.
+    hub.set_accepted("edge-1", false).await?;
+    answers(&own, &lease("edge-1"), 403).await?;
+    answers(&own, &works("edge-1"), 200).await?;
+    hub.rest.delete(&works("edge-1")).await?.ok()?;
+    answers(&own, &works("edge-1"), 403).await.map(drop)
 }
 
 async fn a_deleted_cluster_takes_its_works_along_in_order(servers: Arc<Servers>) -> Result<()> {
@@ -297,7 +306,9 @@ async fn a_clock_that_is_an_hour_off_is_reported(servers: Arc<Servers>) -> Resul
         hub.shows("edge-1", "ManagedClusterConditionClockSynced", synced)
             .await?;
     }
-    hub.run("clusters", 0, "clock out of sync").await.map(drop)
+    let listed = hub.run("clusters", 0, "clock out of sync: 1h").await?;
+    ensure!(listed.contains(" behind"), "{listed}");
+    Ok(())
 }
 
 async fn an_agent_with_a_bootstrap_kubeconfig_joins_by_itself(servers: Arc<Servers>) -> Result<()> {
@@ -410,10 +421,10 @@ async fn orphaned_objects_stay_when_works_go_over_mqtt(servers: Arc<Servers>) ->
     Ok(())
 }
 
-async fn an_agent_in_the_hubs_process_can_have_a_heartbeat(servers: Arc<Servers>) -> Result<()> {
+async fn an_agent_in_the_hubs_process_has_a_heartbeat(servers: Arc<Servers>) -> Result<()> {
     let dir = servers.new_dir(&unique_name("joining"))?;
     let settings = format!(
-        "registration.heartbeat = true\nclusters = [{{ name = \"a\", simulated = true }}]\n\
+        "clusters = [{{ name = \"a\", simulated = true }}]\n\
          [hub]\nlisten = \"HUB\"\ndata_dir = \"{}/data\"",
         dir.display()
     );
@@ -454,4 +465,65 @@ async fn a_cluster_that_is_removed_by_force_leaves_nothing(servers: Arc<Servers>
         answers(&hub.rest, &path, 404).await?;
     }
     Ok(())
+}
+
+async fn a_cluster_is_not_accepted_while_its_namespace_terminates(
+    servers: Arc<Servers>,
+) -> Result<()> {
+    let hub = Hub::start(&servers, "").await?;
+    let namespace = json!({"metadata": {"name": "edge-1", "finalizers": ["example.org/hold"]}});
+    hub.rest
+        .post("/api/v1/namespaces", &namespace)
+        .await?
+        .created()?;
+    hub.rest.delete("/api/v1/namespaces/edge-1").await?.ok()?;
+    let agent = hub.join(&hub.token("").await?, "edge-1", "edge-1")?;
+    let accept = agent.says(WAITING).await?;
+    hub.run(&accept, 1, "cluster namespace \"edge-1\" is terminating")
+        .await
+        .map(drop)
+}
+
+async fn add_ons_follow_their_cluster(servers: Arc<Servers>) -> Result<()> {
+    const GROUP: &str = "addon.open-cluster-management.io";
+    let hub = Hub::start(&servers, "").await?;
+    let schema = json!({"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}});
+    let definition = json!({"metadata": {"name": format!("managedclusteraddons.{GROUP}")}, "spec": {
+        "group": GROUP, "scope": "Namespaced",
+        "names": {"plural": "managedclusteraddons", "kind": "ManagedClusterAddOn"},
+        "versions": [{"name": "v1beta1", "served": true, "storage": true, "schema": schema, "subresources": {"status": {}}}]}});
+    let definitions = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+    hub.rest.post(definitions, &definition).await?.created()?;
+    let mut agent = hub.member("edge-1").await?;
+    hub.deliver("edge-1", "web").await?;
+    let add_ons = format!("/apis/{GROUP}/v1beta1/namespaces/edge-1/managedclusteraddons");
+    let add_on = json!({"apiVersion": format!("{GROUP}/v1beta1"), "kind": "ManagedClusterAddOn",
+        "metadata": {"name": "a", "finalizers": ["example.org/hold"]}});
+    hub.rest.post(&add_ons, &add_on).await?.created()?;
+    let (add_on, work) = (format!("{add_ons}/a"), format!("{}/web", works("edge-1")));
+    let has = async |pointer: &str| {
+        eventually(LIMIT, pointer, || async {
+            let found = hub.rest.get(&add_on).await?.ok()?;
+            found
+                .pointer(pointer)
+                .cloned()
+                .with_context(|| found.to_string())
+        })
+        .await
+    };
+
+    agent.kill().await?;
+    let condition = has("/status/conditions/0").await?;
+    ensure!(
+        condition["type"] == "Available" && condition["status"] == "Unknown",
+        "{condition}"
+    );
+    hub.rest.delete(&format!("{CLUSTERS}/edge-1")).await?.ok()?;
+    has("/metadata/deletionTimestamp").await?;
+    ensure!(hub.rest.get(&work).await?.ok()?["metadata"]["deletionTimestamp"].is_null());
+    hub.rest
+        .merge_patch(&add_on, &json!({"metadata": {"finalizers": null}}))
+        .await?
+        .ok()?;
+    answers(&hub.rest, &work, 404).await.map(drop)
 }

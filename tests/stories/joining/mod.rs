@@ -1,19 +1,29 @@
 //! Clusters join a fleet, stay in it and leave it.
 
+mod brokers;
+mod cluster_sets;
+mod failover;
 mod fixture;
 mod identities;
 mod lifecycle;
 mod real_hub;
 mod rotation;
+mod setup;
+mod tools;
 
 use crate::support::Story;
 
 pub(crate) fn stories() -> Vec<Story> {
     [
+        brokers::stories(),
+        cluster_sets::stories(),
+        failover::stories(),
         identities::stories(),
         lifecycle::stories(),
         real_hub::stories(),
         rotation::stories(),
+        setup::stories(),
+        tools::stories(),
     ]
     .into_iter()
     .flatten()

@@ -3,11 +3,18 @@
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use futures::future::select_all;
-use muster_membership::{CredentialStore, Enrollment, Member};
+use jiff::Timestamp;
+use kube::config::Kubeconfig;
+use muster_membership::{Bootstrap, CredentialStore, Enrollment, Member};
+use muster_pki::{Authority, Key, SigningRequest};
+use muster_registration::names::agent_subject;
+use serde_json::json;
 use tokio::sync::watch;
 
-use super::fixture::{Hub, LIMIT, expect, run, works};
+use super::fixture::{Hub, LIMIT, REQUESTS, expect, run, works};
 use crate::support::{Answer, Rest, Servers, Story, eventually};
 
 pub(super) fn stories() -> Vec<Story> {
@@ -15,7 +22,8 @@ pub(super) fn stories() -> Vec<Story> {
         an_agent_outlives_its_first_certificate,
         no_request_is_lost_in_ten_rotations,
         an_agent_works_from_an_old_disk,
-        the_hubs_ca_is_replaced
+        the_hubs_ca_is_replaced,
+        a_certificate_is_only_used_for_its_hub_and_its_key,
     ]
 }
 
@@ -139,4 +147,30 @@ async fn an_agent_works_from_an_old_disk(servers: Arc<Servers>) -> Result<()> {
     let _agent = hub.agent("edge-1")?;
     hub.deliver("edge-1", "after").await?;
     Ok(enrollment.renew().await?)
+}
+
+async fn a_certificate_is_only_used_for_its_hub_and_its_key(servers: Arc<Servers>) -> Result<()> {
+    let hub = Hub::start(&servers, "").await?;
+    hub.member("edge-1").await?.kill().await?;
+    let bootstrap = hub.run("token create --print-kubeconfig", 0, "").await?;
+    for (name, is_same) in [("hub", true), ("rebuilt", false)] {
+        let renamed = Kubeconfig::from_yaml(&bootstrap.replace(": hub\n", &format!(": {name}\n")))?;
+        let mut enrollment = enrollment(&hub);
+        enrollment.bootstrap = Some(Bootstrap::Inline(Box::new(renamed)));
+        ensure!(enrollment.connect().await?.is_some() == is_same, "{name}");
+    }
+
+    let agent = hub.join(&hub.token("").await?, "edge-2", "edge-2")?;
+    let request = agent.says("--request ").await?;
+    let other = SigningRequest::create(&agent_subject("edge-2", "a"), &Key::generate()?)?;
+    let valid = Timestamp::UNIX_EPOCH..Timestamp::now();
+    let other = Authority::generate()?.issue(&SigningRequest::parse(other.as_bytes())?, valid)?;
+    let status = json!({"status": {"certificate": STANDARD.encode(other)}});
+    hub.rest
+        .merge_patch(&format!("{REQUESTS}/{request}/status"), &status)
+        .await?
+        .ok()?;
+    agent.says("is for another key or agent").await?;
+    ensure!(!hub.dir.join("edge-2/edge-2/pending.key").exists());
+    Ok(())
 }

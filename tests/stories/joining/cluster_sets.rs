@@ -1,0 +1,95 @@
+//! ManagedClusterSets and their bindings on the embedded hub.
+
+use std::sync::Arc;
+
+use anyhow::{Result, ensure};
+use serde_json::{Value, json};
+
+use super::fixture::{Hub, LIMIT};
+use crate::stories::rollout::placement;
+use crate::support::{Servers, Story, eventually};
+
+pub(super) fn stories() -> Vec<Story> {
+    once![sets_select_clusters_and_the_built_in_ones_are_repaired]
+}
+
+const API: &str = "/apis/cluster.open-cluster-management.io";
+
+async fn sets_select_clusters_and_the_built_in_ones_are_repaired(
+    servers: Arc<Servers>,
+) -> Result<()> {
+    let hub = Hub::start(
+        &servers,
+        "clusters = [{ name = \"core\", simulated = true, labels.tier = \"core\" }]",
+    )
+    .await?;
+    let has = async |path: &str, pointer: &str, wanted: Value| {
+        eventually(
+            LIMIT,
+            &format!("{path}{pointer} to be {wanted}"),
+            || async {
+                let object = hub.rest.get(&format!("{API}/{path}")).await?.ok()?;
+                ensure!(object.pointer(pointer) == Some(&wanted), "{object}");
+                Ok(())
+            },
+        )
+        .await
+    };
+    let _agent = hub.member("edge-1").await?;
+    let label = "/metadata/labels/cluster.open-cluster-management.io~1clusterset";
+    has("v1/managedclusters/edge-1", label, json!("default")).await?;
+
+    let (sets, message) = ("v1beta2/managedclustersets", "/status/conditions/0/message");
+    let (default, global) = (format!("{sets}/default"), format!("{sets}/global"));
+    has(&default, message, json!("2 ManagedClusters selected")).await?;
+    hub.rest.delete(&format!("{API}/{default}")).await?.ok()?;
+    let selector = json!({"selectorType": "LabelSelector", "labelSelector": {"matchLabels": {"tier": "core"}}});
+    let edit =
+        json!({"metadata": {"labels": {"kept": "yes"}}, "spec": {"clusterSelector": selector}});
+    hub.rest
+        .merge_patch(&format!("{API}/{global}"), &edit)
+        .await?
+        .ok()?;
+    has(&default, message, json!("2 ManagedClusters selected")).await?;
+    has(&global, "/spec/clusterSelector/labelSelector", json!({})).await?;
+    has(&global, "/metadata/labels/kept", json!("yes")).await?;
+
+    let create = async |path: &str, kind: &str, spec: Value| {
+        let object = json!({"apiVersion": "cluster.open-cluster-management.io/v1beta2", "kind": kind,
+            "metadata": {"name": "central"}, "spec": spec});
+        hub.rest
+            .post(&format!("{API}/{path}"), &object)
+            .await?
+            .created()
+    };
+    let bindings = "v1beta2/namespaces/default/managedclustersetbindings";
+    let (binding, reason) = (format!("{bindings}/central"), "/status/conditions/0/reason");
+    create(
+        bindings,
+        "ManagedClusterSetBinding",
+        json!({"clusterSet": "central"}),
+    )
+    .await?;
+    has(&binding, reason, json!("ClusterSetNotFound")).await?;
+    let placements = "v1beta1/namespaces/default/placements";
+    let mut central = placement();
+    central["metadata"]["name"] = json!("central");
+    central["spec"] = json!({"clusterSets": ["central"]});
+    hub.rest
+        .post(&format!("{API}/{placements}"), &central)
+        .await?
+        .created()?;
+    create(
+        sets,
+        "ManagedClusterSet",
+        json!({"clusterSelector": selector}),
+    )
+    .await?;
+    has(&binding, reason, json!("ClusterSetBound")).await?;
+    has(
+        &format!("{placements}/central"),
+        "/status/numberOfSelectedClusters",
+        json!(1),
+    )
+    .await
+}
