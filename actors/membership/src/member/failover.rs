@@ -27,7 +27,7 @@ enum Answer {
 }
 
 /// Completes with the position of the hub to switch to. Never does with only one hub.
-pub(super) async fn next_hub(enrollment: &Enrollment, patience: Duration) -> usize {
+pub(super) async fn next_hub(enrollment: &Enrollment, hub_timeout: Duration) -> usize {
     let Some(Bootstrap::Files(files)) = &enrollment.bootstrap else {
         return std::future::pending().await;
     };
@@ -47,23 +47,23 @@ pub(super) async fn next_hub(enrollment: &Enrollment, patience: Duration) -> usi
             answer.map(|it| it.inspect_err(|error| debug!(%error, index, "failed to ask a hub")));
         answer.ok().and_then(Result::ok).unwrap_or(Answer::Nothing)
     };
-    choose(current, files.len(), patience, ask).await
+    choose(current, files.len(), hub_timeout, ask).await
 }
 
 /// The silence counts from this call, so a restart gives the current hub its full time again.
 async fn choose<F: Future<Output = Answer>>(
     current: usize,
     hubs: usize,
-    patience: Duration,
+    hub_timeout: Duration,
     ask: impl Fn(usize) -> F,
 ) -> usize {
     let mut answered = Instant::now();
     loop {
-        sleep(patience / CHECKS).await;
+        sleep(hub_timeout / CHECKS).await;
         let answer = ask(current).await;
         if answer == Answer::Open {
             answered = Instant::now();
-        } else if answer == Answer::Denied || answered.elapsed() >= patience {
+        } else if answer == Answer::Denied || answered.elapsed() >= hub_timeout {
             for other in (0..hubs).filter(|other| *other != current) {
                 if ask(other).await == Answer::Open {
                     return other;
@@ -110,7 +110,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_hub_is_left_when_it_denies_or_times_out_and_another_is_open() {
-        let patience = Duration::from_secs(600);
+        let hub_timeout = Duration::from_secs(600);
         for (answers, expected) in [
             ([Open, Open, Open], None),
             ([Open, Denied, Open], Some((0, 60))),
@@ -119,8 +119,8 @@ mod tests {
         ] {
             let started = Instant::now();
             let chosen = timeout(
-                patience * 3,
-                choose(1, 3, patience, |hub| ready(answers[hub])),
+                hub_timeout * 3,
+                choose(1, 3, hub_timeout, |hub| ready(answers[hub])),
             )
             .await;
             assert_eq!(

@@ -207,12 +207,12 @@ async fn until_failover(
     enrollment: Enrollment,
     failover: Option<(Duration, watch::Sender<bool>)>,
 ) {
-    let Some((patience, switched)) = failover else {
+    let Some((hub_timeout, switched)) = failover else {
         return keep.await;
     };
     let index = tokio::select! {
         () = keep => return,
-        index = Box::pin(failover::next_hub(&enrollment, patience)) => index,
+        index = Box::pin(failover::next_hub(&enrollment, hub_timeout)) => index,
     };
     match enrollment.store.save_hub_index(index) {
         Ok(()) => warn!(index, "switching to another hub"),
