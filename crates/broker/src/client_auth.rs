@@ -142,7 +142,7 @@ impl ClientAuth {
                 };
                 (reason, text.to_owned())
             })?;
-        let kind = if identity.certified {
+        let kind = if identity.is_certified() {
             "certificate"
         } else {
             "user"

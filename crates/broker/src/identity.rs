@@ -62,11 +62,16 @@ pub enum IdentityError {
 pub(crate) struct Identity {
     /// Its user or certificate name. `None` for anonymous clients.
     pub(crate) name: Option<String>,
-    /// Whether that is the name in a certificate.
-    pub(crate) certified: bool,
     /// The hash that its password has matched.
     hash: Option<Hash>,
     pub(crate) principal: Principal,
+}
+
+impl Identity {
+    /// Returns whether its name is that in a certificate.
+    pub(crate) const fn is_certified(&self) -> bool {
+        self.name.is_some() && self.hash.is_none()
+    }
 }
 
 /// Why authentication failed.
@@ -205,7 +210,6 @@ impl Identities {
         {
             return Ok(Identity {
                 name: Some(name.to_owned()),
-                certified: true,
                 hash: None,
                 principal,
             });
@@ -219,7 +223,6 @@ impl Identities {
         match &self.anonymous {
             Some(principal) => Ok(Identity {
                 name: None,
-                certified: false,
                 hash: None,
                 principal: principal.clone(),
             }),
@@ -257,7 +260,6 @@ impl Identities {
         ) {
             (Verdict::Right, Some((_, principal))) => Ok(Identity {
                 name: Some(user.to_owned()),
-                certified: false,
                 hash: Some(hash.clone()),
                 principal: principal.clone(),
             }),
