@@ -11,44 +11,35 @@ const AGENT_UNIT: &str = include_str!("../../../deploy/systemd/muster-agent.serv
 const AGENT_DIR: &str = "/var/lib/muster-agent";
 
 pub(super) fn plan(answers: &Answers) -> Plan {
-    let (role, settings, unit, before, after) = if let Some(name) = &answers.cluster {
-        let before = vec![
-            "install -D -m 600 KUBECONFIG_OF_THE_CLUSTER /etc/muster/cluster.kubeconfig".to_owned(),
-            "# Add these flags to the command that `muster token create` prints on the hub:"
-                .to_owned(),
-            format!(
-                "muster join … --name {name} --dir {AGENT_DIR} --kubeconfig /etc/muster/cluster.kubeconfig --no-run"
-            ),
-        ];
-        let settings = agent_settings(name, answers.broker.as_deref());
-        (
-            "agent",
-            settings,
-            without(AGENT_UNIT, &["hub.kubeconfig"]),
-            before,
-            None,
-        )
-    } else {
-        let after = "muster token create --config /etc/muster/hub.toml".to_owned();
-        (
-            "hub",
-            hub_settings(answers),
-            hub_unit(),
-            Vec::new(),
-            Some(after),
-        )
+    let Some(name) = &answers.cluster else {
+        let mut plan = service("hub", hub_settings(answers), hub_unit());
+        plan.steps
+            .push("muster token create --config /etc/muster/hub.toml".to_owned());
+        return plan;
     };
-    let install = [
-        format!("install -D -m 644 {role}.toml /etc/muster/{role}.toml"),
-        format!("install -m 644 muster-{role}.service /etc/systemd/system/"),
-        format!("systemctl enable --now muster-{role}"),
+    let settings = agent_settings(name, answers.broker.as_deref());
+    let mut plan = service("agent", settings, without(AGENT_UNIT, &["hub.kubeconfig"]));
+    let kubeconfig = "/etc/muster/cluster.kubeconfig";
+    let join = [
+        format!("install -D -m 600 KUBECONFIG_OF_THE_CLUSTER {kubeconfig}"),
+        "# Add these flags to the command that `muster token create` prints on the hub:".to_owned(),
+        format!("muster join … --name {name} --dir {AGENT_DIR} --kubeconfig {kubeconfig} --no-run"),
     ];
+    plan.steps.splice(..0, join);
+    plan
+}
+
+fn service(role: &str, settings: String, unit: String) -> Plan {
     Plan {
         files: vec![
             (format!("{role}.toml"), settings),
             (format!("muster-{role}.service"), unit),
         ],
-        steps: before.into_iter().chain(install).chain(after).collect(),
+        steps: vec![
+            format!("install -D -m 644 {role}.toml /etc/muster/{role}.toml"),
+            format!("install -m 644 muster-{role}.service /etc/systemd/system/"),
+            format!("systemctl enable --now muster-{role}"),
+        ],
     }
 }
 
