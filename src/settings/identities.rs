@@ -179,6 +179,19 @@ mod tests {
     use crate::settings::{Settings, Sources};
 
     #[test]
+    fn local_agents_send_heartbeats_if_the_hub_follows_them() {
+        for (key, value, expected) in [
+            ("transport.driver", "loopback", true),
+            ("transport.driver", "kube", false),
+            ("registration.controller", "false", false),
+            ("registration.heartbeat", "false", false),
+        ] {
+            let settings = Settings::load(&Sources::default().with_flag(key, value)).unwrap();
+            assert_eq!(settings.has_local_heartbeat(), expected, "{key}={value}");
+        }
+    }
+
+    #[test]
     fn settings_that_lack_another_one_name_it() {
         let (listen, shared) = (
             ("broker.listen", "127.0.0.1:0"),

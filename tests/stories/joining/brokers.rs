@@ -78,11 +78,14 @@ async fn the_broker_reloads_its_users_and_certificate(servers: Arc<Servers>) -> 
         publish("added", "a")
     })
     .await?;
-    // Neither trusts the new certificate, so only a connection that has stayed open got the message.
+    // A subscriber succeeds with its first message, and fails if it cannot log in again.
     let [mut kept, mut changed]: [_; 2] = subscribers.try_into().ok().context("two subscribers")?;
     ensure!(within(LIMIT, "the message", kept.wait()).await??.success());
-    ensure!(!changed.try_wait()?.is_some_and(|status| status.success()));
-    changed.kill().await?;
+    ensure!(
+        !within(LIMIT, "the disconnection", changed.wait())
+            .await??
+            .success()
+    );
     ensure!(publish("changed", "old").await.is_err());
     publish("changed", "new").await
 }

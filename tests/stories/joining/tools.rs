@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tokio::process::Command;
 
 use super::fixture::{AVAILABLE, Hub, LIMIT, expect, run, words};
-use crate::stories::rollout::config_map;
+use crate::stories::rollout::{config_map, set};
 use crate::support::muster::PROGRAM;
 use crate::support::typed::typed;
 use crate::support::works::manifests;
@@ -59,6 +59,12 @@ async fn works_are_listed_and_names_are_completed(servers: Arc<Servers>) -> Resu
     for name in ["muster", "kubectl-muster", "kubectl_complete-muster"] {
         std::os::unix::fs::symlink(PROGRAM, hub.dir.join(name))?;
     }
+    let sets =
+        "/apis/work.open-cluster-management.io/v1alpha1/namespaces/default/manifestworkreplicasets";
+    hub.rest
+        .post(sets, &set(&json!([config_map("web")])))
+        .await?
+        .created()?;
     let (flags, kubectl) = (hub.flags(), servers.kubectl()?.display().to_string());
     let tab = |line: &str| {
         format!(
@@ -69,6 +75,8 @@ async fn works_are_listed_and_names_are_completed(servers: Arc<Servers>) -> Resu
     };
     for (script, expected) in [
         (tab("expl"), "<explain>"),
+        (tab(&format!("rollout status {flags} w")), "<web>"),
+        (tab(&format!("rollout status {flags} -n other w")), "<>"),
         (tab(&format!("detach {flags} e")), "<edge-1>"),
         (
             tab(&format!("explain work {flags} --cluster core d")),

@@ -1,5 +1,5 @@
 //! A copy of an agent's credentials in a Secret on its spoke, for pods without a persistent volume.
-//! Its keys are those of OCM's `hub-kubeconfig-secret`, so an agent can take over OCM's identity.
+//! Its keys are those of OCM's `hub-kubeconfig-secret`.
 
 use std::time::Duration;
 
