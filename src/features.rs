@@ -7,6 +7,8 @@ use std::fmt;
 pub enum Feature {
     /// The hub's API and controllers.
     Hub,
+    /// The commands that operate a hub, such as `muster status`.
+    Client,
     /// The embedded MQTT broker.
     Broker,
     /// Git sinks.
@@ -21,6 +23,8 @@ pub enum Feature {
 pub const ENABLED: &[Feature] = &[
     #[cfg(feature = "hub")]
     Feature::Hub,
+    #[cfg(feature = "client")]
+    Feature::Client,
     #[cfg(feature = "broker")]
     Feature::Broker,
     #[cfg(feature = "git")]
@@ -55,6 +59,7 @@ impl fmt::Display for Feature {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Hub => "hub",
+            Self::Client => "client",
             Self::Broker => "broker",
             Self::Git => "git",
             Self::Demo => "demo",

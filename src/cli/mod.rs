@@ -43,6 +43,10 @@ pub use agent::AgentArgs;
 pub use commands::CrdSet;
 pub use config_args::ConfigArgs;
 
+/// Branching on a constant leaves the client commands out of the binary, while their arguments
+/// still parse.
+const HAS_CLIENT: bool = cfg!(feature = "client");
+
 /// Delivers Kubernetes manifests to many clusters and musters their live status back.
 #[derive(Debug, Parser)]
 #[command(name = "muster", version, about, arg_required_else_help = true)]
@@ -136,7 +140,8 @@ impl Command {
             Self::Config(ConfigCommand::Check(args)) if args.command.roles().hub() => {
                 ("muster config check --for run|hub", Feature::Hub)
             }
-            _ => return Ok(()),
+            Self::Agent(_) | Self::Join(_) | Self::Check(_) | Self::Config(_) => return Ok(()),
+            _ => ("this command", Feature::Client),
         };
         feature.require(name, enabled)
     }
@@ -226,12 +231,15 @@ impl Cli {
     /// The program is a kubectl plugin under the name `kubectl-muster`, and that plugin's completer
     /// under the name `kubectl_complete-muster`.
     pub fn main() -> ExitCode {
-        CompleteEnv::with_factory(Self::command)
-            .var(completion::VARIABLE)
-            .complete();
+        if HAS_CLIENT {
+            let completer = CompleteEnv::with_factory(Self::command);
+            completer.var(completion::VARIABLE).complete();
+        }
         let program = PathBuf::from(std::env::args_os().next().unwrap_or_default());
         let command = match program.file_stem().and_then(|name| name.to_str()) {
-            Some("kubectl_complete-muster") => return completion::for_kubectl(Self::command()),
+            Some("kubectl_complete-muster") if HAS_CLIENT => {
+                return completion::for_kubectl(Self::command());
+            }
             Some("kubectl-muster") => Self::command().bin_name("kubectl muster"),
             _ => Self::command(),
         };
@@ -258,15 +266,24 @@ impl Cli {
                 pace: demo.pace,
                 fail: demo.fail,
             }),
+            Command::Join(args) => args.run(),
+            Command::Check(args) => args.run(),
+            Command::Config(ConfigCommand::Check(args)) => {
+                let (sources, roles) = (args.config.sources(), args.command.roles());
+                commands::config_check(&sources, roles, !args.skip_files)
+            }
+            #[cfg(not(feature = "broker"))]
+            Command::HashPassword => unreachable!("hash-password is rejected above"),
+            #[cfg(feature = "broker")]
+            Command::HashPassword => hash_password::run(),
+            _ if !HAS_CLIENT => unreachable!("client commands are rejected above"),
             Command::Init(args) => args.run(),
             Command::Get(command) => command.run(),
             Command::Token(command) => command.run(),
-            Command::Join(args) => args.run(),
             Command::Accept(args) => args.run(),
             Command::Clusters(args) => args.run(),
             Command::Detach(args) => args.run(),
             Command::Ca(command) => command.run(),
-            Command::Check(args) => args.run(),
             Command::Backup(args) => args.run(),
             #[cfg(not(feature = "hub"))]
             Command::Restore(_) => unreachable!("restore is rejected above"),
@@ -274,20 +291,12 @@ impl Cli {
             Command::Restore(args) => args.run(),
             Command::Crds { set } => commands::crds(set),
             Command::Kubeconfig(config) => commands::kubeconfig(&config.sources()),
-            #[cfg(not(feature = "broker"))]
-            Command::HashPassword => unreachable!("hash-password is rejected above"),
-            #[cfg(feature = "broker")]
-            Command::HashPassword => hash_password::run(),
             Command::Rollout(command) => command.run(),
             Command::Explain(command) => command.run(),
             Command::Status(args) => args.run(),
             Command::Completions { shell } => completion::script(shell),
             Command::Man { dir } => manual::man(Self::command(), dir.as_deref()),
             Command::Reference(Page::Metrics) => output::show(reference::metrics_page()),
-            Command::Config(ConfigCommand::Check(args)) => {
-                let (sources, roles) = (args.config.sources(), args.command.roles());
-                commands::config_check(&sources, roles, !args.skip_files)
-            }
         }
     }
 }
@@ -323,15 +332,23 @@ mod tests {
     }
 
     #[test]
-    fn agent_and_client_commands_need_no_feature() {
+    fn the_commands_of_an_agent_need_no_feature() {
         for line in [
             "muster agent",
+            "muster join https://hub:6443 --token t",
+            "muster check agent",
             "muster config check --for agent",
-            "muster crds",
-            "muster status",
-            "muster explain rule audit",
         ] {
             assert_eq!(command(line).check_features(&[]), Ok(()), "{line}");
+        }
+    }
+
+    #[test]
+    fn the_other_commands_need_the_client() {
+        for line in ["muster crds", "muster status", "muster explain rule audit"] {
+            assert_eq!(command(line).check_features(&[Feature::Client]), Ok(()));
+            let error = command(line).check_features(&[]).unwrap_err();
+            assert!(error.to_string().contains("feature \"client\""), "{error}");
         }
     }
 
