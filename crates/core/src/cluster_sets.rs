@@ -19,6 +19,8 @@ pub const GLOBAL: &str = "global";
 const AUTO_UPDATE: &str = "cluster.open-cluster-management.io/autoupdate";
 /// Every cluster is compared with every selector.
 pub const MAX_REQUIREMENTS: usize = 100;
+/// The most sets with a label selector. Older ones come first, so a new set displaces none.
+pub const MAX_SELECTORS: usize = 100;
 
 /// A selector that matches no cluster.
 #[derive(Debug, thiserror::Error)]
@@ -29,6 +31,8 @@ enum InvalidSet {
     Missing,
     #[error("spec.clusterSelector.labelSelector has more than {MAX_REQUIREMENTS} requirements")]
     TooLarge,
+    #[error("{MAX_SELECTORS} older sets have a label selector, which is the limit")]
+    TooMany,
 }
 
 /// Returns the selector that the hub maintains for a set, if it is a built-in one.
@@ -66,6 +70,9 @@ impl Membership {
     /// in the moment before it is repaired.
     pub fn new<'a>(sets: impl IntoIterator<Item = &'a ManagedClusterSet>) -> Self {
         let mut selectors = BTreeMap::from([(GLOBAL.to_owned(), Ok(Selector::default()))]);
+        let mut sets: Vec<_> = sets.into_iter().collect();
+        sets.sort_by_key(|set| (&set.metadata.creation_timestamp, &set.metadata.name));
+        let mut compiled = 0;
         for ManagedClusterSet { metadata, spec, .. } in sets {
             let name = metadata.name.clone().unwrap_or_default();
             if built_in_selector(&name, &metadata.annotations.clone().unwrap_or_default()).is_some()
@@ -73,7 +80,11 @@ impl Membership {
                 continue;
             }
             match spec.cluster_selector.selector_type {
+                SelectorType::LabelSelector if compiled == MAX_SELECTORS => {
+                    selectors.insert(name, Err(InvalidSet::TooMany))
+                }
                 SelectorType::LabelSelector => {
+                    compiled += 1;
                     selectors.insert(name, compile(&spec.cluster_selector))
                 }
                 _ => selectors.remove(&name),
@@ -177,6 +188,25 @@ mod tests {
             let labels = serde_json::from_value(labels).unwrap();
             assert_eq!(Membership::new(&sets).sets_of(&labels).join(" "), expected);
         }
+    }
+
+    #[test]
+    fn the_newest_sets_beyond_the_limit_select_nothing() {
+        let sets: Vec<_> = (0..=MAX_SELECTORS)
+            .map(|age| {
+                let mut set = set(&format!("s{age}"), "", &json!({}));
+                let created = Timestamp::from_second(-i64::try_from(age).unwrap()).unwrap();
+                set.metadata.creation_timestamp =
+                    Some(serde_json::from_value(json!(created)).unwrap());
+                set
+            })
+            .collect();
+        let membership = Membership::new(&sets);
+        let selected = membership.sets_of(&BTreeMap::new());
+        assert_eq!(selected.len(), MAX_SELECTORS + [GLOBAL, DEFAULT].len());
+        assert!(!selected.contains(&"s0".to_owned()));
+        let message = membership.condition("s0", 0, Timestamp::UNIX_EPOCH).message;
+        assert!(message.contains("100 older sets"), "{message}");
     }
 
     #[test]
