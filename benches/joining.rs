@@ -180,6 +180,7 @@ async fn enroll(dir: &Path, index: usize) -> Result<(f64, u32)> {
         bootstrap: Some(Bootstrap::Files(vec![dir.join("bootstrap")])),
         labels: [].into(),
         heartbeat_interval: OCM_INTERVAL,
+        certificate_lifetime: None,
     };
     let (started, mut failures) = (Instant::now(), 0);
     let attempts = tokio::spawn(async move {
@@ -257,6 +258,7 @@ async fn heartbeats(report: &mut Report) -> Result<()> {
             cluster: cluster(index),
             hub: hub.admin.clone(),
             spoke: Some(spoke.clone()),
+            is_heartbeat_optional: false,
             enrollment: None,
             secret: None,
             failover: None,

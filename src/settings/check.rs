@@ -87,6 +87,12 @@ const KEYS: &[(&str, ValueType)] = &[
     ("registration.bootstrap_kubeconfig", ValueType::Text),
     ("registration.fallback_kubeconfigs", ValueType::Strings),
     (
+        "registration.certificate_lifetime",
+        ValueType::Duration {
+            min: Duration::ZERO,
+        },
+    ),
+    (
         "registration.hub_timeout",
         ValueType::Duration { min: SECOND },
     ),

@@ -11,6 +11,9 @@ use super::problem::Conflict;
 use super::sections::{Driver, Hub, HubApi};
 use super::{duration, list};
 
+/// As for OCM's `--client-cert-expiration-seconds`.
+const MIN_REQUESTED_LIFETIME: Duration = Duration::from_secs(3600);
+
 /// The credentials that the embedded API server accepts, and its audit log.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct Auth {
@@ -55,11 +58,14 @@ pub struct Registration {
     /// The same for other hubs, in order of preference.
     #[serde(default, deserialize_with = "list::deserialize")]
     pub fallback_kubeconfigs: Vec<String>,
+    /// The validity that an agent asks for. Zero leaves it to the hub.
+    #[serde(deserialize_with = "duration::deserialize")]
+    pub certificate_lifetime: Duration,
     /// How long a hub may be unreachable before an agent turns to another.
     #[serde(deserialize_with = "duration::deserialize")]
     pub hub_timeout: Duration,
-    /// Whether agents renew a lease and report their cluster's status. On by default with `dir`,
-    /// and with the loopback driver.
+    /// Whether agents renew a lease and report their cluster's status. By default they do if
+    /// they can.
     pub heartbeat: Option<bool>,
     /// The heartbeat interval of the ManagedClusters that this process creates.
     #[serde(deserialize_with = "duration::deserialize")]
@@ -132,6 +138,14 @@ pub(super) fn conflicts(auth: &Auth, registration: &Registration, driver: Driver
             "needs registration.dir",
         ));
     }
+    let lifetime = registration.certificate_lifetime;
+    if !lifetime.is_zero() && lifetime < MIN_REQUESTED_LIFETIME {
+        conflicts.push(conflict(
+            "registration.certificate_lifetime",
+            &lifetime,
+            "must be 0s or at least 1h",
+        ));
+    }
     let fallbacks = &registration.fallback_kubeconfigs;
     if !fallbacks.is_empty()
         && (registration.bootstrap_kubeconfig.is_none() || driver != Driver::Kube)
@@ -182,7 +196,7 @@ mod tests {
     fn local_agents_send_heartbeats_if_the_hub_follows_them() {
         for (key, value, expected) in [
             ("transport.driver", "loopback", true),
-            ("transport.driver", "kube", false),
+            ("transport.driver", "kube", true),
             ("registration.controller", "false", false),
             ("registration.heartbeat", "false", false),
         ] {
@@ -207,6 +221,10 @@ mod tests {
             (
                 &[("registration.bootstrap_kubeconfig", "/k")],
                 "needs registration.dir",
+            ),
+            (
+                &[("registration.certificate_lifetime", "30m")],
+                "at least 1h",
             ),
             (&[("registration.secret", "a/b")], "needs registration.dir"),
             (&[("registration.secret", "a/b/c")], "NAMESPACE/NAME"),

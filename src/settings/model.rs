@@ -9,7 +9,9 @@ use super::lookup::origin_of;
 use super::merged::merge;
 use super::mqtt::{self, Broker, Mqtt};
 use super::problem::{Conflict, Problem, SettingsError};
-use super::sections::{Agent, Feedback, Hub, Rules, Simulator, Telemetry, Transport, Watch};
+use super::sections::{
+    Agent, Driver, Feedback, Hub, Rules, Simulator, Telemetry, Transport, Watch,
+};
 use super::sink::{self, Sink, SinkKind};
 use super::sources::Sources;
 
@@ -52,9 +54,17 @@ impl Settings {
     /// Returns whether agents in the hub's process send heartbeats. By default they do with the
     /// loopback driver, if the hub follows them.
     pub fn has_local_heartbeat(&self) -> bool {
-        let is_followed = self.transport.driver == super::sections::Driver::Loopback
-            && self.registration.runs_controller(&self.hub);
+        let is_followed =
+            self.transport.driver != Driver::Mqtt && self.registration.runs_controller(&self.hub);
         self.registration.has_heartbeat() || self.registration.heartbeat.is_none() && is_followed
+    }
+
+    /// Returns whether agents of a remote hub send heartbeats if their credentials allow it.
+    pub fn has_optional_heartbeat(&self) -> bool {
+        let registration = &self.registration;
+        registration.heartbeat.is_none()
+            && registration.dir.is_none()
+            && self.transport.driver != Driver::Mqtt
     }
 
     /// Loads and merges all layers.

@@ -76,6 +76,7 @@ fn defaults_match_the_design() {
                 secret: None,
                 bootstrap_kubeconfig: None,
                 fallback_kubeconfigs: Vec::new(),
+                certificate_lifetime: Duration::ZERO,
                 hub_timeout: Duration::from_secs(600),
                 heartbeat: None,
                 heartbeat_interval: Duration::from_secs(10)

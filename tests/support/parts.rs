@@ -16,6 +16,7 @@ pub(crate) enum Part {
     Chromedriver,
     Crun,
     Etcd,
+    Faketime,
     /// A folder: the programs of `tests/peers/clients`.
     GoClients,
     Helm,
@@ -48,6 +49,7 @@ impl Part {
             Self::Bundles => "MUSTER_BUNDLES",
             Self::Crun => "MUSTER_CRUN",
             Self::Etcd => "MUSTER_ETCD",
+            Self::Faketime => "MUSTER_FAKETIME",
             Self::GoClients => "MUSTER_GO_CLIENTS",
             Self::Helm => "MUSTER_HELM",
             Self::ImageRoot => "MUSTER_IMAGE_ROOT",

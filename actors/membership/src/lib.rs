@@ -16,8 +16,8 @@ mod registrar;
 pub mod roster;
 
 pub use member::{
-    Bootstrap, Connection, CredentialStore, Enrollment, EnrollmentError, Member, MemberDeps, Probe,
-    SecretCopy, SecretError, StoreError, probe,
+    Bootstrap, Connection, CredentialStore, Enrollment, EnrollmentError, Ineligible, Member,
+    MemberDeps, Probe, SecretCopy, SecretError, StoreError, check_eligibility, probe,
 };
 pub use objects::{approve, create_if_absent};
 pub use registrar::{Registrar, RegistrarDeps};

@@ -22,6 +22,7 @@ pub fn enrollment(settings: &Settings, cluster: &Cluster) -> Option<Enrollment> 
         }),
         labels: cluster.labels.clone(),
         heartbeat_interval: registration.heartbeat_interval,
+        certificate_lifetime: Some(registration.certificate_lifetime).filter(|it| !it.is_zero()),
     })
 }
 
@@ -41,9 +42,10 @@ pub(super) async fn prepare(
     local_hub: Option<&Client>,
     context: &Context,
 ) -> Result<Membership, StartError> {
+    let is_heartbeat_optional = local_hub.is_none() && settings.has_optional_heartbeat();
     let has_heartbeat = match local_hub {
         Some(_) => settings.has_local_heartbeat(),
-        None => settings.registration.has_heartbeat(),
+        None => is_heartbeat_optional || settings.registration.has_heartbeat(),
     };
     let failed = |source| StartError::Cluster {
         name: cluster.name.clone(),
@@ -81,6 +83,7 @@ pub(super) async fn prepare(
         cluster: cluster.name.clone(),
         hub,
         spoke: has_heartbeat.then_some(spoke),
+        is_heartbeat_optional,
         enrollment,
         secret,
         failover: Some((

@@ -5,7 +5,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use kube::{Api, Client};
 use muster_api::constants::WORK_GROUP_NAME as WORK;
-use muster_membership::Enrollment;
+use muster_membership::{Enrollment, Ineligible, check_eligibility};
 use muster_registration::rbac::CLUSTER_GROUP as CLUSTER;
 use muster_registration::validity::renew_in;
 use muster_workclient::WorkClient;
@@ -151,6 +151,14 @@ async fn check_hub(settings: &Settings, cluster: &Cluster, report: &mut Report) 
                 "run muster accept on the hub, or grant these rights there",
             )
             .await;
+        if settings.has_optional_heartbeat() {
+            Box::pin(check_heartbeat(
+                &server.client,
+                &cluster.name,
+                server.report,
+            ))
+            .await;
+        }
         let name = format!("{}: works", cluster.name);
         if reads_works
             && let Some(demand) =
@@ -158,6 +166,17 @@ async fn check_hub(settings: &Settings, cluster: &Cluster, report: &mut Report) 
         {
             demand.check_watches(&format!("{}: watches", cluster.name), report);
         }
+    }
+}
+
+async fn check_heartbeat(hub: &Client, cluster: &str, report: &mut Report) {
+    let name = format!("{cluster}: heartbeat");
+    let hint = "the hub will not notice if this agent dies; run muster join, or grant the rights";
+    match timeout(CONNECT_TIMEOUT, check_eligibility(hub, cluster)).await {
+        Ok(Ok(())) => report.ok(name, "the agent can renew its lease"),
+        Ok(Err(reason @ Ineligible::ForeignLease)) => report.ok(name, reason),
+        Ok(Err(reason)) => report.warn(name, reason, hint),
+        Err(elapsed) => report.warn(name, elapsed, hint),
     }
 }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use anyhow::{Context, Result, ensure};
 use muster_broker::hash_password;
 use muster_membership::CredentialStore;
+use muster_pki::Certificate;
 
 use super::fixture::{Hub, LIMIT, words};
 use crate::support::own_process::OwnProcess;
@@ -97,8 +98,24 @@ async fn the_certificate_is_the_login_at_mosquitto(servers: Arc<Servers>) -> Res
         CredentialStore::new(&hub.dir.join("edge-1"), "edge-1").tls_files();
     let (ca, dir) = (write_certificate(&hub.dir)?, hub.dir.display().to_string());
     let [port] = on_free_ports(|ports| async move { Ok(ports) }).await?;
+    // The section in the docs, for this agent. The hub connects anonymously, on another port.
+    let user = Certificate::parse(&std::fs::read(&certificate)?)?
+        .subject
+        .common_name;
+    let page = include_str!("../../../docs/behind-nat.md");
+    let section = page
+        .split("```text\n")
+        .last()
+        .and_then(|rest| rest.split("```").next());
+    let section = section
+        .context("no ACL")?
+        .replace("system:open-cluster-management:edge-1:x7k2p", &user);
+    std::fs::write(
+        hub.dir.join("agents.acl"),
+        format!("topic readwrite #\n{section}"),
+    )?;
     let listener = format!(
-        "listener {port} 127.0.0.1\ncertfile {ca}\nkeyfile {dir}/broker.key\ncafile {}\n\
+        "acl_file {dir}/agents.acl\nlistener {port} 127.0.0.1\ncertfile {ca}\nkeyfile {dir}/broker.key\ncafile {}\n\
          require_certificate true\nuse_identity_as_username true\n",
         hub_ca.display()
     );
@@ -126,6 +143,19 @@ async fn the_certificate_is_the_login_at_mosquitto(servers: Arc<Servers>) -> Res
     ensure!(
         log.contains("u'system:open-cluster-management:edge-1:"),
         "{log}"
+    );
+    let foreign = servers
+        .publisher(port)?
+        .args(words(&format!(
+            "--cafile {ca} --cert {} --key {} -q 1 -m x -t sources/hub/clusters/edge-2/agentevents",
+            certificate.display(),
+            key.display()
+        )))
+        .output()
+        .await?;
+    ensure!(
+        String::from_utf8_lossy(&foreign.stderr).contains("Not authorized"),
+        "{foreign:?}"
     );
     mosquitto.stop().await
 }

@@ -95,6 +95,11 @@ impl Hub {
             "hub",
             &words(&format!("--config {}/hub.toml", dir.display())),
         )?;
+        Self::of(process, kubeconfig, dir).await
+    }
+
+    /// Waits until a hub is up.
+    pub(super) async fn of(process: OwnProcess, kubeconfig: PathBuf, dir: PathBuf) -> Result<Self> {
         process.says("muster is up").await?;
         let rest = Rest::new(client_of(&kubeconfig).await?);
         Ok(Self {

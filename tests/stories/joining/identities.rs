@@ -8,16 +8,22 @@ use http::Method;
 use jiff::Timestamp;
 use muster_pki::Key;
 use muster_pki::jwt::Signer;
+use rustls::pki_types::PrivateKeyDer;
 use serde_json::{Value, json};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpListener;
+use tokio_rustls::TlsAcceptor;
 
-use super::fixture::{CLUSTERS, Hub, LIMIT, REQUESTS, answers, expect, run};
-use crate::support::{Rest, Servers, Story, eventually, kubectl_at, unique_name};
+use super::fixture::{CLUSTERS, Hub, LIMIT, REQUESTS, answers, expect, run, words};
+use crate::support::own_process::OwnProcess;
+use crate::support::{Rest, Servers, Story, eventually, kubectl_at, unique_name, within};
 
 pub(super) fn stories() -> Vec<Story> {
     once![
         a_cluster_reads_and_writes_nothing_of_another,
         a_token_can_only_ask_to_join,
         each_kind_of_token_names_its_user_and_is_audited,
+        the_providers_keys_are_fetched_once_it_is_up,
         an_unusable_file_is_reported_with_its_setting,
         claims_policy_and_trusted_users_follow_their_settings,
         the_dashboard_asks_for_a_login_over_https,
@@ -250,6 +256,62 @@ async fn each_kind_of_token_names_its_user_and_is_audited(servers: Arc<Servers>)
             "{event}"
         );
         ensure!(!log.contains("s3cret") && !log.contains(token));
+        Ok(())
+    })
+    .await
+}
+
+async fn the_providers_keys_are_fetched_once_it_is_up(servers: Arc<Servers>) -> Result<()> {
+    let (dir, provider) = (
+        servers.new_dir(&unique_name("joining"))?,
+        Signer::new(&Key::generate()?)?,
+    );
+    let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()])?;
+    std::fs::write(dir.join("roots.crt"), made.cert.pem())?;
+    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    let flags = format!(
+        "--set hub.listen=127.0.0.1:0 --set hub.data_dir={}/data --set auth.oidc_issuer=https://id \
+         --set auth.oidc_audience=muster --set auth.oidc_jwks=https://{}/realm/keys",
+        dir.display(),
+        listener.local_addr()?
+    );
+    let process = OwnProcess::start(&[], "hub", &words(&flags), |command| {
+        command.env("SSL_CERT_FILE", dir.join("roots.crt"))
+    })?;
+    let hub = Hub::of(process, dir.join("data/kubeconfig"), dir).await?;
+    let token = provider.sign(&json!({"iss": "https://id", "aud": "muster", "sub": "bob",
+        "exp": Timestamp::now().as_second() + 3600}))?;
+    drop(within(LIMIT, "the first request", listener.accept()).await??);
+    hub.process.says("failed to load auth.oidc_jwks").await?;
+    ensure!(user_of(&hub, &token).await? == 401);
+
+    let config = rustls::ServerConfig::builder_with_provider(
+        rustls::crypto::ring::default_provider().into(),
+    )
+    .with_safe_default_protocol_versions()?
+    .with_no_client_auth()
+    .with_single_cert(
+        vec![made.cert.der().clone()],
+        PrivateKeyDer::Pkcs8(made.signing_key.serialize_der().into()),
+    )?;
+    let (socket, _) = within(LIMIT, "the second request", listener.accept()).await??;
+    let mut stream = BufReader::new(TlsAcceptor::from(Arc::new(config)).accept(socket).await?);
+    let mut line = String::new();
+    stream.read_line(&mut line).await?;
+    ensure!(line.starts_with("GET /realm/keys "), "{line}");
+    let keys = provider.jwks().to_string();
+    let response = format!(
+        "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{keys}",
+        keys.len()
+    );
+    stream.write_all(response.as_bytes()).await?;
+    stream.flush().await?;
+    eventually(LIMIT, "the token to be accepted", || async {
+        ensure!(
+            user_of(&hub, &token).await?["username"] == "oidc:bob",
+            "{}",
+            hub.process.log()
+        );
         Ok(())
     })
     .await

@@ -26,6 +26,7 @@ pub(super) fn stories() -> Vec<Story> {
         a_clock_that_is_an_hour_off_is_reported,
         an_agent_with_a_bootstrap_kubeconfig_joins_by_itself,
         a_deleted_request_is_repeated_and_a_denied_one_is_reported,
+        an_agent_asks_for_a_lifetime_and_adds_no_eleventh_request,
         a_set_names_a_silent_cluster_and_keeps_its_work,
         a_cluster_that_is_removed_by_force_leaves_nothing,
         orphaned_objects_stay_when_works_go_over_mqtt,
@@ -354,6 +355,35 @@ async fn a_deleted_request_is_repeated_and_a_denied_one_is_reported(
         .await?;
     ensure!(agent.ended().await?.code() == Some(1));
     hub.run(&command, 1, "not found").await.map(drop)
+}
+
+async fn an_agent_asks_for_a_lifetime_and_adds_no_eleventh_request(
+    servers: Arc<Servers>,
+) -> Result<()> {
+    let hub = Hub::start(&servers, "").await?;
+    for index in 0..10 {
+        let key = muster_pki::Key::generate()?;
+        let request = muster_registration::request::new(&format!("r{index}"), "edge-1", "a", &key)?;
+        let created = hub.rest.post(REQUESTS, &json!(request)).await?.created()?;
+        ensure!(created["spec"]["expirationSeconds"].is_null());
+    }
+    let flags = hub.join_flags(&hub.token("--auto-accept").await?, "edge-1", "edge-1");
+    let join =
+        format!("join {flags} --simulated --no-run --set registration.certificate_lifetime=2h");
+    expect(
+        run(&join).await?,
+        1,
+        "10 CertificateSigningRequests of this cluster are pending",
+    )?;
+    hub.rest.delete(REQUESTS).await?.ok()?;
+    expect(run(&join).await?, 0, "has joined")?;
+    let certificate =
+        muster_pki::Certificate::parse(&std::fs::read(hub.dir.join("edge-1/edge-1/tls.crt"))?)?;
+    ensure!(
+        certificate.not_after.duration_since(certificate.not_before)
+            == SignedDuration::from_hours(2)
+    );
+    Ok(())
 }
 
 async fn a_set_names_a_silent_cluster_and_keeps_its_work(servers: Arc<Servers>) -> Result<()> {

@@ -4,6 +4,7 @@ mod brokers;
 mod cluster_sets;
 mod failover;
 mod fixture;
+mod heartbeats;
 mod identities;
 mod lifecycle;
 mod real_hub;
@@ -18,6 +19,7 @@ pub(crate) fn stories() -> Vec<Story> {
         brokers::stories(),
         cluster_sets::stories(),
         failover::stories(),
+        heartbeats::stories(),
         identities::stories(),
         lifecycle::stories(),
         real_hub::stories(),

@@ -131,6 +131,7 @@ fn enrollment(hub: &Hub) -> Enrollment {
         bootstrap: None,
         labels: [].into(),
         heartbeat_interval: LIMIT,
+        certificate_lifetime: None,
     }
 }
 

@@ -9,9 +9,11 @@ use http::StatusCode;
 use jiff::Timestamp;
 use k8s_openapi::api::certificates::v1::CertificateSigningRequest;
 use k8s_openapi::api::core::v1::ConfigMap;
+use kube::api::ListParams;
 use kube::config::{KubeConfigOptions, Kubeconfig, KubeconfigError, NamedCluster};
 use kube::{Api, Client, Config};
 use muster_api::cluster::ManagedCluster;
+use muster_api::constants::CLUSTER_NAME_LABEL_KEY;
 use muster_pki::{Certificate, PkiError};
 use muster_registration::request::{self, State};
 use muster_registration::{names, validity};
@@ -31,6 +33,8 @@ const POLLING: BackoffPolicy =
     BackoffPolicy::new(Duration::from_millis(50), Duration::from_secs(2));
 /// The limit for each response, so that a dead connection cannot outlast the certificate.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
+/// The most pending requests of one cluster, as upstream.
+const MAX_PENDING: usize = 10;
 
 /// Why an agent has no new certificate.
 #[derive(Debug, thiserror::Error)]
@@ -63,6 +67,11 @@ pub enum EnrollmentError {
     /// The request was denied, or the signer failed.
     #[error("the hub refused CertificateSigningRequest {0}; delete it there to try again")]
     Refused(String),
+    /// The agent adds no request to those that already wait.
+    #[error(
+        "{MAX_PENDING} CertificateSigningRequests of this cluster are pending; delete them on the hub"
+    )]
+    TooManyRequests,
     /// The hub signed something else than was asked for.
     #[error("the certificate in CertificateSigningRequest {0} is for another key or agent")]
     Mismatch(String),
@@ -107,6 +116,8 @@ pub struct Enrollment {
     pub labels: BTreeMap<String, String>,
     /// The heartbeat interval of a new ManagedCluster.
     pub heartbeat_interval: Duration,
+    /// The validity to ask for. `None` leaves it to the signer.
+    pub certificate_lifetime: Option<Duration>,
 }
 
 impl Enrollment {
@@ -287,11 +298,7 @@ impl Enrollment {
         let mut cluster = ManagedCluster::default();
         cluster.metadata.name = Some(self.store.cluster().to_owned());
         cluster.metadata.labels = Some(self.labels.clone());
-        cluster.spec.lease_duration_seconds = self
-            .heartbeat_interval
-            .as_secs()
-            .try_into()
-            .unwrap_or(i32::MAX);
+        cluster.spec.lease_duration_seconds = seconds(self.heartbeat_interval);
         let signed = async {
             create_if_absent(&Api::all(client.clone()), &cluster).await?;
             self.request(client, "", waiting).await
@@ -321,11 +328,18 @@ impl Enrollment {
         );
         let name = format!("{cluster}-{}{suffix}", key.fingerprint());
         let requests: Api<CertificateSigningRequest> = Api::all(client);
-        let wanted = request::new(&name, cluster, &agent, &key)?;
+        let mut wanted = request::new(&name, cluster, &agent, &key)?;
+        wanted.spec.expiration_seconds = self.certificate_lifetime.map(seconds);
         let mut polling = Backoff::new(POLLING);
         let pem = loop {
             match requests.get_opt(&name).await? {
-                None => create_if_absent(&requests, &wanted).await?,
+                None => {
+                    // Any token can make requests for any cluster, which must not stop a renewal.
+                    if suffix.is_empty() {
+                        check_pending(&requests, cluster).await?;
+                    }
+                    create_if_absent(&requests, &wanted).await?;
+                }
                 Some(found) if State::of(&found) == State::Refused => {
                     return Err(EnrollmentError::Refused(name));
                 }
@@ -347,6 +361,28 @@ impl Enrollment {
         }
         Ok(pem)
     }
+}
+
+fn seconds(duration: Duration) -> i32 {
+    duration.as_secs().try_into().unwrap_or(i32::MAX)
+}
+
+/// Keeps an agent that loses its key at every start from flooding the hub. Upstream also counts
+/// finished requests, and so blocks clusters that have renewed often (ocm#853).
+async fn check_pending(
+    requests: &Api<CertificateSigningRequest>,
+    cluster: &str,
+) -> Result<(), EnrollmentError> {
+    let own = ListParams::default().labels(&format!("{CLUSTER_NAME_LABEL_KEY}={cluster}"));
+    let all = match requests.list(&own.match_any()).await {
+        Err(kube::Error::Api(status)) if status.is_forbidden() => return Ok(()),
+        result => result?,
+    };
+    let pending = all.iter().filter(|it| State::of(it) == State::Pending);
+    if pending.count() >= MAX_PENDING {
+        return Err(EnrollmentError::TooManyRequests);
+    }
+    Ok(())
 }
 
 fn hub_entry(kubeconfig: &Kubeconfig) -> Result<&NamedCluster, EnrollmentError> {

@@ -6,6 +6,7 @@
 //! Heartbeat ──ManagedCluster──► Reporter
 //! ```
 
+mod eligibility;
 mod enrollment;
 mod failover;
 mod heartbeat;
@@ -23,7 +24,9 @@ use actix::{
 };
 use kube::Client;
 use muster_api::cluster::ManagedCluster;
-use muster_registration::liveness;
+use muster_api::conditions::find;
+use muster_api::constants::MANAGED_CLUSTER_CONDITION_CLOCK_SYNCED as CLOCK_SYNCED;
+use muster_registration::{cluster, liveness};
 use muster_runtime::supervision::{Health, Io, Registry, Snapshot, Stop, StreamHealth};
 use muster_workclient::api_text::text;
 use muster_workqueue::{Backoff, BackoffPolicy};
@@ -32,6 +35,7 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tracing::{debug, info, warn};
 
+pub use self::eligibility::{Ineligible, check_eligibility};
 pub use self::enrollment::{Bootstrap, Connection, Enrollment, EnrollmentError};
 use self::heartbeat::Heartbeat;
 pub use self::probe::{Probe, probe};
@@ -49,6 +53,8 @@ const MIN_REFRESH_INTERVAL: Duration = Duration::from_millis(500);
 /// How often a failing spoke is probed, as upstream.
 const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 const REPORT_TIMEOUT: Duration = Duration::from_secs(60);
+/// How often an agent without heartbeats checks whether it can start them.
+const RECHECK: BackoffPolicy = BackoffPolicy::new(Duration::from_secs(5), Duration::from_secs(300));
 
 /// Dependencies of a [`Member`].
 #[derive(Clone)]
@@ -59,6 +65,8 @@ pub struct MemberDeps {
     pub hub: Client,
     /// The spoke's API. `None` turns the heartbeat off.
     pub spoke: Option<Client>,
+    /// Whether heartbeats wait for [`check_eligibility`], and reports for a hub that follows them.
+    pub is_heartbeat_optional: bool,
     /// How the cluster gets its certificates, and where each new connection goes. `None` if `hub` has
     /// credentials from elsewhere.
     pub enrollment: Option<(Enrollment, watch::Sender<Option<Connection>>)>,
@@ -240,7 +248,33 @@ async fn keep_secret(
     }
 }
 
+async fn until_eligible(deps: &MemberDeps) {
+    let (mut backoff, mut logged) = (Backoff::new(RECHECK), String::new());
+    loop {
+        let check = Box::pin(check_eligibility(&deps.hub, &deps.cluster));
+        let reason = match timeout(REPORT_TIMEOUT, check).await {
+            Ok(Ok(())) => return,
+            Ok(Err(reason)) => reason.to_string(),
+            Err(elapsed) => elapsed.to_string(),
+        };
+        if reason != logged {
+            info!(reason, "not sending heartbeats");
+            logged = reason;
+        }
+        sleep(backoff.failed()).await;
+    }
+}
+
+/// A hub answers the first renewal that it sees with this condition. Any other hub would show the
+/// cluster as available long after its agent has died.
+fn is_followed(cluster: &ManagedCluster) -> bool {
+    find(cluster::conditions(cluster), CLOCK_SYNCED).is_some()
+}
+
 async fn keep_lease(deps: MemberDeps, beats: watch::Sender<ManagedCluster>) {
+    if deps.is_heartbeat_optional {
+        until_eligible(&deps).await;
+    }
     let name = format!("{} heartbeat", deps.cluster);
     // With credentials from elsewhere, the works do not depend on the cluster being accepted.
     let health = match deps.enrollment {
@@ -258,7 +292,9 @@ async fn keep_lease(deps: MemberDeps, beats: watch::Sender<ManagedCluster>) {
             Ok(cluster) => {
                 attempts.succeeded();
                 let interval = liveness::interval(&cluster);
-                beats.send_replace(cluster);
+                if !deps.is_heartbeat_optional || is_followed(&cluster) {
+                    beats.send_replace(cluster);
+                }
                 interval.mul_f64(rand::random_range(1.0..1.25))
             }
             Err(error) => attempts.failed(&error),
