@@ -55,6 +55,7 @@ pub fn deps(client: Client) -> HubDeps {
         registry: Registry::new(),
         health: Health::new(),
         agents: None,
+        notifications: None,
         events: None,
         settings: HubSettings::default(),
     }

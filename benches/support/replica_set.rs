@@ -6,13 +6,14 @@ use std::sync::Arc;
 
 use jiff::Timestamp;
 use muster_core::replicaset::{
-    Decision, PlacementFacts, PlacementRef, ReplicaSet, Report, ResourceKey, Template, Value,
-    WorkFacts, WorkKey, work_name,
+    Decision, PlacementFacts, PlacementRef, Policy, ReplicaSet, Report, ResourceKey, Template,
+    Value, WorkFacts, WorkKey, work_name,
 };
-use muster_core::rollout::{ConditionFacts, Strategy, Truth, WorkConditions};
+use muster_core::rollout::{ConditionFacts, Gates, Truth, WorkConditions};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
+use serde_json::json;
 
 const PLACEMENT: &str = "all";
 const SPEC_HASH: [u8; 32] = [7; 32];
@@ -21,6 +22,7 @@ const SPEC_HASH: [u8; 32] = [7; 32];
 #[derive(Debug)]
 pub struct Subject {
     set: ReplicaSet,
+    is_guarded: bool,
     labels: Arc<BTreeMap<String, String>>,
     work: String,
     /// The value that each cluster reported last.
@@ -38,15 +40,40 @@ fn cluster(index: usize) -> String {
 impl Subject {
     /// A rolled out set over `clusters` clusters.
     pub fn new(clusters: usize) -> Self {
+        Self::with(clusters, false)
+    }
+
+    /// The same with health and `onFailure`. One more cluster waits at a closed `Condition` gate.
+    pub fn guarded(clusters: usize) -> Self {
+        let subject = Self::with(clusters, true);
+        let message = subject
+            .set
+            .status()
+            .conditions
+            .into_iter()
+            .map(|it| it.message);
+        assert!(
+            message
+                .collect::<String>()
+                .contains("the condition before group 1 (false)")
+        );
+        subject
+    }
+
+    fn with(clusters: usize, is_guarded: bool) -> Self {
+        let strategy = if is_guarded {
+            "ProgressivePerGroup"
+        } else {
+            "All"
+        };
+        let reference = json!([{"name": PLACEMENT, "rolloutStrategy": {"type": strategy}}]);
+        let references: Vec<_> = serde_json::from_value(reference).unwrap_or_default();
         let mut set = ReplicaSet::new("default", "web");
         set.set_template(Template {
             generation: 1,
             spec_hash: SPEC_HASH,
             labels: BTreeMap::new(),
-            placements: vec![PlacementRef {
-                name: PLACEMENT.to_owned(),
-                strategy: Ok(Strategy::default()),
-            }],
+            placements: PlacementRef::read_all(&references),
         });
         let decision = Decision {
             name: format!("{PLACEMENT}-decision-1"),
@@ -55,11 +82,31 @@ impl Subject {
             clusters: (0..clusters).map(cluster).collect(),
         };
         let number = u32::try_from(clusters).unwrap_or(u32::MAX);
-        let selected = PlacementFacts::from_decisions(number, 1, [&decision]);
+        let selected = if is_guarded {
+            let last = Decision {
+                name: format!("{PLACEMENT}-decision-2"),
+                group_index: Some("1".to_owned()),
+                group_name: String::new(),
+                clusters: vec![cluster(clusters)],
+            };
+            let expression = "feedback['deployments/web'].ReadyReplicas.min > 3";
+            let gates = json!([{"type": "Condition", "before": "1", "expression": expression}]);
+            let gates: Vec<_> = serde_json::from_value(gates).unwrap_or_default();
+            let gates = Gates::read(&gates, &[PLACEMENT]).unwrap_or_default();
+            set.set_policy(Policy {
+                fails: true,
+                gates,
+                ..Policy::default()
+            });
+            PlacementFacts::from_decisions(number + 1, 2, [&decision, &last])
+        } else {
+            PlacementFacts::from_decisions(number, 1, [&decision])
+        };
         set.set_placement(PLACEMENT, Some(Arc::new(selected)));
         let labels = Arc::new(set.work_labels(PLACEMENT));
         let mut subject = Self {
             set,
+            is_guarded,
             labels,
             work: work_name("default", "web", PLACEMENT),
             ready: vec![0; clusters],
@@ -96,10 +143,17 @@ impl Subject {
             observed_generation: Some(1),
             transition: Timestamp::UNIX_EPOCH,
         });
+        let is_false = is_true
+            .filter(|_| self.is_guarded)
+            .map(|it| ConditionFacts {
+                status: Truth::False,
+                ..it
+            });
         let facts = WorkFacts {
             placement: PLACEMENT.to_owned(),
             generation: 1,
             spec_hash: SPEC_HASH,
+            inputs: 0,
             labels: Arc::clone(&self.labels),
             version: Some(1),
             started: None,
@@ -110,7 +164,9 @@ impl Subject {
             conditions: WorkConditions {
                 applied: is_true,
                 available: is_true,
-                ..WorkConditions::default()
+                progressing: is_false,
+                degraded: is_false,
+                has_health: self.is_guarded,
             },
             report: report(ready),
         };
@@ -127,6 +183,9 @@ impl Subject {
     pub fn take(&mut self, (key, facts): Event) {
         self.set.set_work(key, facts);
         black_box(self.set.take_actions(usize::MAX));
+        if self.is_guarded {
+            black_box((self.set.failure(), self.set.is_complete()));
+        }
     }
 
     /// Computes everything again, as a hub without running counters would.

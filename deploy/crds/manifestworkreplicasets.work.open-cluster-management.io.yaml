@@ -73,6 +73,15 @@ spec:
           spec:
             description: One work for each cluster of one or more placements.
             properties:
+              adoptionPolicy:
+                description: >-
+                  Whether objects that exist and belong to no work are taken over. Defaults to
+                  Always. Not in upstream.
+                enum:
+                - Never
+                - IfEqual
+                - Always
+                type: string
               cascadeDeletionPolicy:
                 default: Background
                 description: >-
@@ -81,6 +90,75 @@ spec:
                 enum:
                 - Background
                 - Foreground
+                type: string
+              gates:
+                description: Conditions for moving on from one decision group to the next. Not in upstream.
+                items:
+                  description: Holds back the clusters behind it. It has either `before` or `after`.
+                  properties:
+                    after:
+                      description: "The decision group that the gate follows: a name, an index, or `*` for each."
+                      type: string
+                    before:
+                      description: "The decision group that waits for the gate: a name, an index, or `*` for each."
+                      type: string
+                    deadline:
+                      description: >-
+                        How long the rollout may wait here before it fails, such as `24h`. If unset, it
+                        waits.
+                      type: string
+                    duration:
+                      description: "For Soak: how long the earlier groups must have been finished, such as `30m`."
+                      type: string
+                    expression:
+                      description: "For Condition: CEL over `summary`, `conditions` and `feedback`."
+                      maxLength: 1024
+                      type: string
+                    placement:
+                      description: The placement of that group. Defaults to every placement of the set.
+                      type: string
+                    type:
+                      description: What opens the gate.
+                      enum:
+                      - Manual
+                      - Condition
+                      - Soak
+                      - Window
+                      type: string
+                    window:
+                      description: "For Window: when clusters may start."
+                      properties:
+                        days:
+                          description: The days on which it opens, such as `Mon`. Defaults to all.
+                          items:
+                            type: string
+                          maxItems: 7
+                          type: array
+                          x-kubernetes-list-type: atomic
+                        end:
+                          description: When it closes. A time that is not after the start is on the next day.
+                          type: string
+                        start:
+                          description: When it opens, such as `22:00`.
+                          type: string
+                        timeZone:
+                          description: A name such as `Europe/Berlin`. Defaults to UTC.
+                          type: string
+                      required:
+                      - start
+                      - end
+                      type: object
+                  required:
+                  - type
+                  type: object
+                maxItems: 16
+                type: array
+                x-kubernetes-list-type: atomic
+              healthCheck:
+                description: "When a cluster has succeeded: with Applied once its objects exist, with WellKnown once they are healthy. The default is a setting of the hub. Not in upstream."
+                enum:
+                - Applied
+                - WellKnown
                 type: string
               manifestWorkTemplate:
                 description: Spec of the work that each cluster gets.
@@ -372,6 +450,89 @@ spec:
                         type: array
                     type: object
                 type: object
+              onFailure:
+                description: >-
+                  What happens when more clusters fail than maxFailures allows. If unset, the
+                  rollout waits for them to recover. Not in upstream.
+                enum:
+                - Stop
+                - Rollback
+                type: string
+              overrides:
+                description: >-
+                  Patches of the manifests for some of the clusters, applied in order. Not in
+                  upstream.
+                items:
+                  description: >-
+                    Patches one manifest for the clusters with certain labels. It has one of the
+                    two patches.
+                  properties:
+                    clusterSelector:
+                      description: The labels of the ManagedClusters. If unset, all clusters match.
+                      properties:
+                        matchExpressions:
+                          description: Requirements on labels; all must match.
+                          items:
+                            description: A requirement on one key.
+                            properties:
+                              key:
+                                description: The key.
+                                type: string
+                              operator:
+                                description: In, NotIn, Exists or DoesNotExist.
+                                type: string
+                              values:
+                                description: Values for In and NotIn; empty for the other operators.
+                                items:
+                                  type: string
+                                type: array
+                                x-kubernetes-list-type: atomic
+                            required:
+                            - key
+                            - operator
+                            type: object
+                          type: array
+                          x-kubernetes-list-type: atomic
+                        matchLabels:
+                          additionalProperties:
+                            type: string
+                          description: Required labels and their values.
+                          type: object
+                      type: object
+                      x-kubernetes-map-type: atomic
+                    jsonPatch:
+                      description: Operations of a JSON patch (RFC 6902).
+                      items:
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      type: array
+                      x-kubernetes-list-type: atomic
+                    strategicMerge:
+                      description: A strategic merge patch. The lists of custom kinds are replaced.
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    target:
+                      description: The manifest to patch.
+                      properties:
+                        kind:
+                          description: Its kind.
+                          type: string
+                        name:
+                          description: Its name.
+                          type: string
+                        namespace:
+                          description: Its namespace. If unset, any namespace matches.
+                          type: string
+                      required:
+                      - kind
+                      - name
+                      type: object
+                  required:
+                  - target
+                  type: object
+                maxItems: 64
+                type: array
+                x-kubernetes-list-type: atomic
               placementRefs:
                 description: The placements, in the namespace of this object, whose clusters get a work.
                 items:
@@ -524,6 +685,17 @@ spec:
                 minItems: 1
                 type: array
                 x-kubernetes-list-type: atomic
+              rollbackOrder:
+                description: The order of a rollback. Defaults to Reverse. Not in upstream.
+                enum:
+                - Reverse
+                - AtOnce
+                type: string
+              substitute:
+                description: >-
+                  Whether variables such as `${cluster.name}` in the template are replaced. Not
+                  in upstream.
+                type: boolean
             required:
             - placementRefs
             - cascadeDeletionPolicy
@@ -532,7 +704,7 @@ spec:
             description: The aggregated status of the set's works.
             properties:
               conditions:
-                description: "Conditions: PlacementVerified, PlacementRolledOut, ManifestworkApplied, Progressing, Ready."
+                description: "Conditions: PlacementVerified, PlacementRolledOut, ManifestworkApplied, Progressing, Ready, and Stalled while it is true."
                 items:
                   description: One aspect of the object's state.
                   properties:
@@ -660,6 +832,10 @@ spec:
               message:
                 description: A human-readable summary of the rollout. Not in upstream.
                 type: string
+              observedGeneration:
+                description: The generation that this status describes. Not in upstream.
+                format: int64
+                type: integer
               phase:
                 description: "Phase of the rollout: Progressing, Ready or Failed. Absent while no cluster is selected. An addition of muster."
                 enum:
@@ -714,6 +890,80 @@ spec:
                       type: object
                   type: object
                 type: array
+              rollout:
+                description: >-
+                  Where the rollout is. Absent if all clusters have started in one wave. Not in
+                  upstream.
+                properties:
+                  gate:
+                    description: The gate that it waits at.
+                    properties:
+                      group:
+                        description: The group by which it is approved.
+                        type: string
+                      since:
+                        description: When the rollout reached it.
+                        format: date-time
+                        type: string
+                      type:
+                        description: What opens it.
+                        enum:
+                        - Manual
+                        - Condition
+                        - Soak
+                        - Window
+                        type: string
+                    required:
+                    - type
+                    - group
+                    - since
+                    type: object
+                  nextCluster:
+                    description: The cluster that starts next.
+                    type: string
+                  nextTime:
+                    description: When it can start at the earliest, if that depends on time.
+                    format: date-time
+                    type: string
+                  template:
+                    description: Identifies the template in approvals.
+                    type: string
+                  waves:
+                    description: The waves in order. Of a long list, this is the part around the current one.
+                    items:
+                      description: Clusters that roll out together.
+                      properties:
+                        clusters:
+                          description: Its clusters.
+                          format: uint32
+                          minimum: 0.0
+                          type: integer
+                        failed:
+                          description: Those that have failed or timed out.
+                          format: uint32
+                          minimum: 0.0
+                          type: integer
+                        group:
+                          description: The name or index of its decision group, or `rest`.
+                          type: string
+                        placement:
+                          description: Name of the placement.
+                          type: string
+                        succeeded:
+                          description: Those that have succeeded.
+                          format: uint32
+                          minimum: 0.0
+                          type: integer
+                        waiting:
+                          description: Those that have not started.
+                          format: uint32
+                          minimum: 0.0
+                          type: integer
+                      type: object
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-type: atomic
+                type: object
               summary:
                 description: Counts over all works of the set.
                 properties:

@@ -67,7 +67,13 @@ pub fn run(options: DemoOptions) -> ExitCode {
     };
     runtime::block_on(async move {
         let stop = runtime::stop_signal();
-        let running = match Runtime::start(&settings, Roles::HubAndAgents, Some(telemetry)).await {
+        let running = match Box::pin(Runtime::start(
+            &settings,
+            Roles::HubAndAgents,
+            Some(telemetry),
+        ))
+        .await
+        {
             Ok(running) => running,
             Err(error) => return fail(FAILED, &error),
         };
@@ -141,8 +147,8 @@ fn settings(options: &DemoOptions) -> Result<Settings, crate::settings::Settings
 
 /// A watch event that updates the board.
 enum Change {
-    Set(watcher::Event<ManifestWorkReplicaSet>),
-    Work(watcher::Event<ManifestWork>),
+    Set(Box<watcher::Event<ManifestWorkReplicaSet>>),
+    Work(Box<watcher::Event<ManifestWork>>),
 }
 
 fn changes(client: &Client) -> impl Stream<Item = Change> + Send + use<> {
@@ -152,24 +158,26 @@ fn changes(client: &Client) -> impl Stream<Item = Change> + Send + use<> {
     let owned = config().labels(names::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY);
     let sets = watcher(sets, config())
         .default_backoff()
-        .filter_map(|event| async { event.ok().map(Change::Set) });
+        .filter_map(|event| async { event.ok().map(Box::new).map(Change::Set) });
     let works = watcher(works, owned)
         .default_backoff()
-        .filter_map(|event| async { event.ok().map(Change::Work) });
+        .filter_map(|event| async { event.ok().map(Box::new).map(Change::Work) });
     stream::select(sets.boxed(), works.boxed())
 }
 
 fn apply_change(board: &mut Board, change: Change) {
+    use watcher::Event::{Apply, Delete, Init, InitApply, InitDone};
     match change {
-        Change::Set(watcher::Event::Apply(set) | watcher::Event::InitApply(set)) => {
-            board.set_changed(&set);
-        }
-        Change::Set(watcher::Event::Delete(set)) => board.set_deleted(&set),
-        Change::Work(watcher::Event::Apply(work) | watcher::Event::InitApply(work)) => {
-            board.work_changed(&work);
-        }
-        Change::Work(watcher::Event::Delete(work)) => board.work_deleted(&work),
-        Change::Set(_) | Change::Work(_) => {}
+        Change::Set(event) => match *event {
+            Apply(set) | InitApply(set) => board.set_changed(&set),
+            Delete(set) => board.set_deleted(&set),
+            Init | InitDone => {}
+        },
+        Change::Work(event) => match *event {
+            Apply(work) | InitApply(work) => board.work_changed(&work),
+            Delete(work) => board.work_deleted(&work),
+            Init | InitDone => {}
+        },
     }
 }
 

@@ -15,6 +15,7 @@ metadata:
 spec:
   placementRefs:
     - name: everywhere
+  healthCheck: WellKnown
   manifestWorkTemplate:
     workload:
       manifests:

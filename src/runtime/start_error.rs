@@ -74,7 +74,10 @@ pub enum HubError {
     /// The embedded API server lacks a type that access control reads.
     #[error("failed to start the embedded hub API: {0}")]
     Mirror(#[from] muster_apiserver::MirrorError),
-    /// A file of the section `[auth]` is unusable.
+    /// The URL for notifications is invalid.
+    #[error("hub.notify_url: {0}")]
+    NotifyUrl(Box<dyn std::error::Error + Send + Sync>),
+    /// A file with credentials or policies is unusable.
     #[error("{key}: {path}: {source}")]
     Auth {
         /// The setting that names it.

@@ -62,6 +62,12 @@ const KEYS: &[(&str, ValueType)] = &[
     ("hub.install_crds", ValueType::Boolean),
     ("hub.resolve_placements", ValueType::Boolean),
     ("hub.abandon_after", ANY_DURATION),
+    (
+        "hub.health_check",
+        ValueType::OneOf(&["Applied", "WellKnown"]),
+    ),
+    ("hub.notify_url", ValueType::Text),
+    ("hub.notify_key_file", ValueType::Text),
     ("hub.leader_election", ValueType::Boolean),
     ("hub.lease_namespace", ValueType::Text),
     ("hub.lease_duration", LEASE_DURATION),

@@ -43,6 +43,12 @@ pub struct Hub {
     /// How long to wait for the agent of a removed cluster to return.
     #[serde(deserialize_with = "duration::deserialize")]
     pub abandon_after: Duration,
+    /// The `healthCheck` of replica sets that have none.
+    pub health_check: muster_api::set_options::HealthCheck,
+    /// The URL that receives the milestones of rollouts.
+    pub notify_url: Option<String>,
+    /// The file with the key that signs them.
+    pub notify_key_file: Option<PathBuf>,
     /// Whether a hub on a Kubernetes cluster uses leader election. On by default in a pod or if
     /// `lease_namespace` is set. Not available with the embedded API server.
     pub leader_election: Option<bool>,

@@ -22,6 +22,13 @@ pub(crate) const PENDING: BackoffPolicy = BackoffPolicy {
     reset_after: Duration::from_secs(300),
 };
 
+/// For workloads that are not ready. Only their pods say why, and those are not watched.
+const PODS: BackoffPolicy = BackoffPolicy {
+    first: Duration::from_millis(250),
+    max: Duration::from_secs(15),
+    reset_after: Duration::from_secs(60),
+};
+
 /// For missing executor permissions. The RBAC watches detect earlier grants.
 const DENIED: Duration = Duration::from_secs(muster_core::executor::RETRY_SECONDS);
 
@@ -40,6 +47,8 @@ pub(crate) struct RequeueReasons {
     pub(crate) pending: bool,
     /// The executor lacks a permission.
     pub(crate) denied: bool,
+    /// A workload is not ready.
+    pub(crate) pods: bool,
     /// The minimum delay that a server asked for.
     pub(crate) after: Option<Duration>,
 }
@@ -60,6 +69,7 @@ pub(crate) struct RequeueBackoff {
     pub(crate) requests: Backoff,
     types: Backoff,
     pending: Backoff,
+    pods: Backoff,
 }
 
 impl RequeueBackoff {
@@ -68,6 +78,7 @@ impl RequeueBackoff {
             requests: Backoff::new(BackoffPolicy::REQUEST),
             types: Backoff::new(TYPES),
             pending: Backoff::new(PENDING),
+            pods: Backoff::new(PODS),
         }
     }
 
@@ -83,6 +94,7 @@ impl RequeueBackoff {
             next(reasons.requests, &mut self.requests),
             next(reasons.types, &mut self.types),
             next(reasons.pending, &mut self.pending),
+            next(reasons.pods, &mut self.pods),
             reasons.denied.then_some(DENIED),
         ];
         delays.into_iter().flatten().min().max(reasons.after)

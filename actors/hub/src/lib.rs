@@ -16,6 +16,7 @@ mod finished_works;
 mod known_keys;
 mod managed_clusters;
 mod metrics;
+mod notifications;
 mod pending_deletions;
 mod placement_resolver;
 mod registration;
@@ -32,12 +33,13 @@ use std::time::Duration;
 
 use muster_api::ClusterName;
 use muster_workclient::events::AgentPresence;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 
 pub use aggregator::ReplicaSetAggregator;
 pub use departures::Departures;
 pub use finished_works::FinishedWorks;
 pub use metrics::METRICS;
+pub use notifications::Notification;
 pub use pending_deletions::{ListPendingDeletions, PendingDeletions};
 pub use placement_resolver::PlacementResolver;
 pub use registration::{register_cluster, register_cluster_with};
@@ -60,6 +62,8 @@ pub struct HubDeps {
     pub health: Health,
     /// Records Kubernetes Events. `None` disables them.
     pub events: Option<Recorder>,
+    /// Receives the milestones of rollouts. Those that do not fit are dropped.
+    pub notifications: Option<mpsc::Sender<Notification>>,
     /// The presence that agents report. `None` unless works are sent as events.
     pub agents: Option<watch::Receiver<Agents>>,
     /// Intervals and grace periods.
@@ -93,6 +97,8 @@ pub struct HubSettings {
     pub departures_interval: Duration,
     /// Whether the API has the ManagedClusterSets of muster, for the resolver to maintain.
     pub cluster_sets: bool,
+    /// Whether sets without `healthCheck` wait for their objects to be healthy.
+    pub checks_health: bool,
 }
 
 impl Default for HubSettings {
@@ -104,6 +110,7 @@ impl Default for HubSettings {
             abandon_after: Duration::from_secs(300),
             departures_interval: Duration::from_secs(10),
             cluster_sets: false,
+            checks_health: false,
         }
     }
 }

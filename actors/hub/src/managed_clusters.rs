@@ -8,6 +8,7 @@ use kube::{Api, ResourceExt};
 use muster_api::ClusterName;
 use muster_api::cluster::ManagedCluster;
 use muster_api::{conditions, constants as names};
+use muster_core::blueprint::ClusterValues;
 use muster_core::departures::AbandonReason;
 use muster_core::explain::agent_verdict;
 use muster_core::replicaset::is_paused;
@@ -29,6 +30,8 @@ pub(super) struct ClusterView {
     pub(super) available: Option<Box<Condition>>,
     /// Whether another controller writes that condition.
     pub(super) externally_managed: bool,
+    /// Its labels and claims.
+    pub(super) values: ClusterValues,
 }
 
 impl ClusterView {
@@ -44,6 +47,7 @@ impl ClusterView {
         let available = conditions::find(all, names::MANAGED_CLUSTER_CONDITION_AVAILABLE);
         Self {
             name: cluster.name_any().into(),
+            values: ClusterValues::of(cluster),
             paused: is_paused(annotations),
             offline_since: (!agent.is_ok()).then(|| agent.since.unwrap_or(Timestamp::UNIX_EPOCH)),
             abandoned: if deleted {

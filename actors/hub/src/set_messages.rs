@@ -1,21 +1,64 @@
 //! Messages between the router and the aggregators.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use actix::Message;
 use jiff::Timestamp;
 use muster_api::ClusterName;
-use muster_core::replicaset::{PlacementFacts, WorkFacts, WorkKey};
+use muster_core::blueprint::ClusterValues;
+use muster_core::replicaset::{ConfigError, PlacementFacts, SetConfig, WorkFacts, WorkKey};
+use tokio::sync::watch;
 
-use crate::views::{ObjectName, SetView, SpecHash};
+use crate::views::{ObjectName, SetView};
+
+/// The values of all ManagedClusters.
+pub(super) type ValuesByCluster = watch::Receiver<HashMap<ClusterName, Arc<ClusterValues>>>;
+
+/// The options of a set.
+#[derive(Debug)]
+pub(super) struct Compiled {
+    /// Has no options if one is invalid.
+    pub(super) config: SetConfig,
+    pub(super) error: Option<ConfigError>,
+}
+
+impl Compiled {
+    pub(super) fn new(set: &SetView, checks_health: bool) -> Self {
+        let (spec, template) = (&set.spec, &set.spec.manifest_work_template);
+        let options = spec
+            .options
+            .clone()
+            .with_annotations(set.metadata.annotations.as_ref());
+        let compile = |options| {
+            SetConfig::new(
+                Arc::clone(template),
+                options,
+                &spec.placement_refs,
+                checks_health,
+            )
+        };
+        match options.map_err(ConfigError::from).and_then(compile) {
+            Ok(config) => Self {
+                config,
+                error: None,
+            },
+            Err(error) => Self {
+                config: SetConfig::plain(Arc::clone(template)),
+                error: Some(error),
+            },
+        }
+    }
+}
 
 /// The latest state of one input of a replica set.
 #[derive(Debug, Clone, Message)]
 #[rtype(result = "()")]
 pub(super) enum SetUpdate {
-    /// The set itself, and the hash of its template.
-    Set(Arc<SetView>, SpecHash),
+    /// The set itself, and its options.
+    Set(Arc<SetView>, Arc<Compiled>),
+    /// The labels or claims of this cluster have changed.
+    Values(ClusterName),
     /// The selection of a placement in the set's namespace. `None` if it does not exist.
     Placement(String, Option<Arc<PlacementFacts>>),
     /// One of the set's works. `None` if it was deleted.
@@ -32,6 +75,7 @@ pub(super) enum SetUpdate {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) enum UpdateKey {
     Set,
+    Values(ClusterName),
     Placement(String),
     Work(WorkKey),
     OfflineClusters,
@@ -43,6 +87,7 @@ impl SetUpdate {
     pub(super) fn key(&self) -> UpdateKey {
         match self {
             Self::Set(..) => UpdateKey::Set,
+            Self::Values(cluster) => UpdateKey::Values(cluster.clone()),
             Self::Placement(name, _) => UpdateKey::Placement(name.clone()),
             Self::Work(key, _) => UpdateKey::Work(key.clone()),
             Self::OfflineClusters(_) => UpdateKey::OfflineClusters,

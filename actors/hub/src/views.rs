@@ -15,8 +15,10 @@ use muster_api::replicaset::{
     CascadeDeletionPolicy, LocalPlacementReference, ManifestWorkReplicaSet,
     ManifestWorkReplicaSetStatus,
 };
+use muster_api::set_options::SetOptions;
 use muster_api::work::{FieldValue, ManifestResourceMeta, ManifestWork, StatusFeedbackResult};
 use muster_core::apply::raw_spec_hash;
+use muster_core::blueprint::Stamp;
 use muster_core::departures::is_unanswered;
 use muster_core::explain::work_problem;
 use muster_core::feedback::is_truncated;
@@ -25,8 +27,8 @@ use muster_core::rollout::WorkConditions;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-/// The hash of a work spec or template. All zeros if it cannot be parsed.
-pub(super) type SpecHash = [u8; 32];
+/// The hash of a work spec. All zeros if it cannot be parsed.
+type SpecHash = [u8; 32];
 
 /// Delegates [`kube::Resource`] to the full type of the same kind.
 macro_rules! view_of {
@@ -154,6 +156,8 @@ pub(super) struct SetViewSpec {
     pub(super) manifest_work_template: Arc<RawValue>,
     pub(super) placement_refs: Vec<LocalPlacementReference>,
     pub(super) cascade_deletion_policy: CascadeDeletionPolicy,
+    #[serde(flatten)]
+    pub(super) options: SetOptions,
 }
 
 impl Default for SetViewSpec {
@@ -164,6 +168,7 @@ impl Default for SetViewSpec {
             manifest_work_template: Arc::from(empty),
             placement_refs: Vec::new(),
             cascade_deletion_policy: CascadeDeletionPolicy::default(),
+            options: SetOptions::default(),
         }
     }
 }
@@ -248,6 +253,7 @@ impl WorkReducer {
                 hash
             }
         };
+        let (spec_hash, inputs) = Stamp::origin(Some(&annotations), spec_hash);
         let placement = labels
             .get(names::MANIFEST_WORK_REPLICA_SET_PLACEMENT_NAME_LABEL_KEY)
             .cloned()
@@ -261,6 +267,7 @@ impl WorkReducer {
             generation,
             version,
             spec_hash,
+            inputs,
             labels,
             started: started.and_then(|text| text.parse().ok()),
             unannotated: annotations

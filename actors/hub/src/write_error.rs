@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use muster_core::blueprint::{BlueprintError, RenderError};
 use muster_runtime::supervision::IoError;
 use muster_workqueue::Retry;
 
@@ -23,6 +24,12 @@ pub(super) enum WriteError {
     /// The URL is invalid.
     #[error("failed to build the request: {0}")]
     Http(#[from] http::Error),
+    /// The template cannot be rendered for the cluster.
+    #[error(transparent)]
+    Render(#[from] RenderError),
+    /// A stored revision is invalid.
+    #[error("failed to read the revision to go back to: {0}")]
+    Blueprint(#[from] Box<BlueprintError>),
     /// A work of that name exists without this set's label.
     #[error("ManifestWork {0} exists and does not belong to this replica set")]
     WorkNotOwned(String),

@@ -81,6 +81,7 @@ impl Hub {
             registry: self.world.registry.clone(),
             health: self.world.health.clone(),
             agents: None,
+            notifications: None,
             events: None,
             settings: HubSettings::default(),
         }));

@@ -69,6 +69,7 @@ impl Hub {
             registry: world.registry.clone(),
             health: world.health.clone(),
             agents: None,
+            notifications: None,
             events: None,
             settings: HubSettings::default(),
         };

@@ -144,6 +144,31 @@ pub const ABANDONED_CLUSTER_DELETED: &str = "cluster-deleted";
 /// Annotation on a work: when it received its template (RFC 3339). Soak time and deadline never
 /// count from earlier. Not in upstream.
 pub const ROLLOUT_STARTED_ANNOTATION: &str = "muster.dev/rollout-started";
+/// Annotation on a work that was rendered for its cluster: hashes of its template, of the values and
+/// of the result. Not in upstream.
+pub const RENDERED_ANNOTATION: &str = "muster.dev/rendered";
+/// Annotation on a replica set: the template that has failed, and why, as JSON. Not in upstream.
+pub const FAILED_ANNOTATION: &str = "muster.dev/failed";
+/// Annotation on a replica set: failures up to this time do not stop it again. Not in upstream.
+pub const RETRIED_ANNOTATION: &str = "muster.dev/retried";
+/// Followed by a group, the annotation of a replica set that opens a manual gate. Not in upstream.
+pub const APPROVAL_ANNOTATION_PREFIX: &str = "approved.muster.dev/";
+/// Annotation on a ControllerRevision: how its last rollout ended. Not in upstream.
+pub const OUTCOME_ANNOTATION: &str = "muster.dev/outcome";
+/// Label on a work: whether it takes over objects that exist. Not in upstream.
+pub const ADOPTION_POLICY_LABEL: &str = "muster.dev/adoption-policy";
+/// Condition, only present while True: the rollout needs a person. As in kstatus.
+pub const MANIFEST_WORK_REPLICA_SET_CONDITION_STALLED: &str = "Stalled";
+/// The template has failed, and no further cluster gets it. Not in upstream.
+pub const REASON_ROLLOUT_FAILED: &str = "RolloutFailed";
+/// The template has failed, and clusters are returning to an earlier one. Not in upstream.
+pub const REASON_ROLLING_BACK: &str = "RollingBack";
+/// The template has failed, and its rollback has ended. Not in upstream.
+pub const REASON_ROLLED_BACK: &str = "RolledBack";
+/// The reason of conditions from the health rules. Not in upstream.
+pub const HEALTH_EVALUATED: &str = "HealthEvaluated";
+/// Manifest condition: applying the manifest would change the object. Not in upstream.
+pub const MANIFEST_DRIFTED: &str = "Drifted";
 /// Progressing is True: works are being rolled out. Not in upstream.
 pub const REASON_ROLLING_OUT_TO_CLUSTERS: &str = "RollingOutToClusters";
 /// Progressing is True: nothing is in flight, and clusters are waiting. Not in upstream.

@@ -59,6 +59,7 @@ pub mod replicaset;
 pub mod rollout;
 pub mod rules;
 mod schema;
+pub mod set_options;
 pub mod work;
 
 pub use identity::{ClusterName, ResourceId, SourceId, WorkName};

@@ -10,12 +10,13 @@
 //! # Ok::<(), serde_json::Error>(())
 //! ```
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::CustomResource;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::rollout::RolloutStrategy;
+use crate::set_options::{GateType, SetOptions};
 use crate::work::ManifestWorkSpec;
 use crate::{null_as_default, schema};
 
@@ -63,6 +64,10 @@ pub struct ManifestWorkReplicaSetSpec {
     #[serde(default)]
     #[schemars(extend("x-default" = "Background"))]
     pub cascade_deletion_policy: CascadeDeletionPolicy,
+
+    /// The additions of muster.
+    #[serde(flatten)]
+    pub options: SetOptions,
 }
 
 string_enum! {
@@ -94,7 +99,8 @@ pub struct LocalPlacementReference {
 #[derive(JsonSchema, Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ManifestWorkReplicaSetStatus {
-    /// Conditions: PlacementVerified, PlacementRolledOut, ManifestworkApplied, Progressing, Ready.
+    /// Conditions: PlacementVerified, PlacementRolledOut, ManifestworkApplied, Progressing, Ready,
+    /// and Stalled while it is true.
     #[serde(
         default,
         deserialize_with = "null_as_default",
@@ -132,6 +138,68 @@ pub struct ManifestWorkReplicaSetStatus {
     )]
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub feedback: Vec<ResourceFeedback>,
+
+    /// The generation that this status describes. Not in upstream.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub observed_generation: Option<i64>,
+
+    /// Where the rollout is. Absent if all clusters have started in one wave. Not in upstream.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rollout: Option<RolloutStatus>,
+}
+
+/// The position of a rollout. Absent fields are written as null, for the sake of merge patches.
+#[derive(JsonSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct RolloutStatus {
+    /// Identifies the template in approvals.
+    pub template: String,
+
+    /// The waves in order. Of a long list, this is the part around the current one.
+    #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "atomic"))]
+    pub waves: Vec<Wave>,
+
+    /// The cluster that starts next.
+    pub next_cluster: Option<String>,
+
+    /// When it can start at the earliest, if that depends on time.
+    #[schemars(schema_with = "schema::date_time")]
+    pub next_time: Option<Time>,
+
+    /// The gate that it waits at.
+    pub gate: Option<GateStatus>,
+}
+
+/// Clusters that roll out together.
+#[derive(JsonSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Wave {
+    /// Name of the placement.
+    pub placement: String,
+    /// The name or index of its decision group, or `rest`.
+    pub group: String,
+    /// Its clusters.
+    pub clusters: u32,
+    /// Those that have not started.
+    pub waiting: u32,
+    /// Those that have succeeded.
+    pub succeeded: u32,
+    /// Those that have failed or timed out.
+    pub failed: u32,
+}
+
+/// A gate that is closed.
+#[derive(JsonSchema, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct GateStatus {
+    /// What opens it.
+    #[serde(rename = "type")]
+    pub type_: GateType,
+    /// The group by which it is approved.
+    pub group: String,
+    /// When the rollout reached it.
+    #[schemars(schema_with = "schema::date_time")]
+    pub since: Time,
 }
 
 string_enum! {

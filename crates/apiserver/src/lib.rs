@@ -55,6 +55,7 @@ pub use authz::{Authorization, Authorize, Decision, UserInfo};
 pub use controllers::GarbageCollection;
 pub use http::audit::AuditLog;
 pub use muster_net::http::ConnectionLimits;
+pub use resources::patch::detached::{PatchError, patch_object};
 pub use server::api_server::{ApiServer, ApiServerBuilder, BuildError, Storage};
 pub use server::credentials::Revocation;
 pub use server::https::{ServeError, ServeOptions, Serving};

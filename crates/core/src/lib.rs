@@ -2,14 +2,18 @@
 //!
 //! Each module takes and returns plain values. Actors only carry out the resulting decisions.
 
+pub mod adoption;
 pub mod applied_work;
 pub mod apply;
 pub mod availability;
+pub mod blueprint;
 pub mod cluster_sets;
 pub mod condition_rules;
 pub mod conditions;
 pub mod debouncer;
 pub mod departures;
+pub mod diff;
+pub mod dry_run;
 pub mod events;
 pub mod execute_as;
 pub mod executor;
@@ -17,10 +21,12 @@ pub mod explain;
 pub mod feedback;
 pub mod finished_works;
 pub mod fleet;
+pub mod health;
 pub mod manifest;
 pub mod manifest_config;
 pub mod ownership;
 pub mod placement;
+pub mod preview;
 mod recent;
 pub mod replicaset;
 pub mod rollout;

@@ -179,9 +179,15 @@ async fn drive(
         if loses && let Some(status) = (kind.lose_replica)(&object) {
             next = Next::After(RETRY.max(pace * PACES_UNTIL_LOSS), status);
         }
-        if matches!(next, Next::Settled | Next::After(..)) {
-            pod.show(kind.name, &object, failure.filter(|_| !loses))
-                .await;
+        // The pod of a template that has been replaced goes before the status says so.
+        if matches!(next, Next::Settled | Next::After(..)) || failure.is_none() {
+            pod.show(
+                kind.name,
+                &object,
+                failure.filter(|_| !loses),
+                input.template_hash,
+            )
+            .await;
         }
         let (delay, status) = match next {
             Next::Settled => {

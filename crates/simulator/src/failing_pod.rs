@@ -10,7 +10,8 @@ use crate::failure::Failure;
 pub(crate) struct FailingPod {
     api: Api<Pod>,
     name: String,
-    shown: Option<Failure>,
+    /// With the hash of its template.
+    shown: Option<(Failure, String)>,
 }
 
 impl FailingPod {
@@ -27,7 +28,13 @@ impl FailingPod {
     }
 
     /// Creates, replaces or deletes the Pod.
-    pub(crate) async fn show(&mut self, kind: &str, workload: &Value, failure: Option<Failure>) {
+    pub(crate) async fn show(
+        &mut self,
+        kind: &str,
+        workload: &Value,
+        failure: Option<Failure>,
+        hash: &str,
+    ) {
         let spec = &workload["spec"];
         let wanted = spec["replicas"]
             .as_i64()
@@ -35,6 +42,7 @@ impl FailingPod {
             .unwrap_or(1);
         let failure =
             failure.filter(|f| *f == Failure::NodeLost || i64::from(f.ready_at_most()) < wanted);
+        let failure = failure.map(|failure| (failure, hash.to_owned()));
         if failure != self.shown
             && let Err(error) = self.replace(kind, workload, failure).await
         {
@@ -46,14 +54,14 @@ impl FailingPod {
         &mut self,
         kind: &str,
         workload: &Value,
-        failure: Option<Failure>,
+        failure: Option<(Failure, String)>,
     ) -> kube::Result<()> {
         if self.shown.take().is_some() {
             self.api
                 .delete(&self.name, &DeleteParams::default())
                 .await?;
         }
-        let Some(failure) = failure else {
+        let Some((failure, hash)) = failure else {
             return Ok(());
         };
         let (metadata, template) = (&workload["metadata"], &workload["spec"]["template"]);
@@ -61,9 +69,18 @@ impl FailingPod {
         let container = json!({"name": first["name"], "image": first["image"]});
         // The items of a list lack `apiVersion` and `kind`.
         let api_version = if kind == "Job" { "batch/v1" } else { "apps/v1" };
+        let mut labels = template["metadata"]["labels"].clone();
+        match kind {
+            "Deployment" => labels["pod-template-hash"] = hash.clone().into(),
+            "StatefulSet" => {
+                labels["controller-revision-hash"] =
+                    format!("{}-{hash}", metadata["name"].as_str().unwrap_or_default()).into();
+            }
+            _ => {}
+        }
         let pod = Patch::Apply(json!({
             "apiVersion": "v1", "kind": "Pod",
-            "metadata": {"name": self.name, "labels": template["metadata"]["labels"],
+            "metadata": {"name": self.name, "labels": labels,
                 "ownerReferences": [{"apiVersion": api_version, "kind": kind,
                     "name": metadata["name"], "uid": metadata["uid"]}]},
             "spec": {"containers": [container]},
@@ -72,7 +89,7 @@ impl FailingPod {
         let params = PatchParams::apply("muster-simulator").force();
         self.api.patch(&self.name, &params, &pod).await?;
         self.api.patch_status(&self.name, &params, &pod).await?;
-        self.shown = Some(failure);
+        self.shown = Some((failure, hash));
         Ok(())
     }
 }

@@ -6,8 +6,11 @@ use muster_api::work::{Manifest, ManifestWorkExecutor};
 use muster_apiserver::{Admission, AdmissionRequest, Operation};
 use muster_core::execute_as::{ExecutorError, Requester, executor_check};
 use muster_core::manifest::{AdmissionError, DEFAULT_MANIFEST_LIMIT_BYTES, validate_manifests};
+use muster_core::replicaset::ConfigError;
 use muster_core::rollout::{Strategy, StrategyError};
 use serde_json::Value;
+
+use super::set_admission;
 
 /// The validator for ManifestWorks and replica sets.
 ///
@@ -52,6 +55,10 @@ enum ValidationError {
     ParseExecutor(#[source] serde_json::Error),
     #[error(transparent)]
     Executor(#[from] ExecutorError),
+    #[error(transparent)]
+    Options(#[from] Box<ConfigError>),
+    #[error(transparent)]
+    Approval(#[from] set_admission::ForeignApproval),
 }
 
 fn validate(request: &AdmissionRequest<'_>) -> Result<(), ValidationError> {
@@ -66,6 +73,8 @@ fn validate(request: &AdmissionRequest<'_>) -> Result<(), ValidationError> {
     check_manifests(request, path)?;
     if request.resource == "manifestworkreplicasets" {
         check_strategies(request)?;
+        set_admission::check_options(request).map_err(Box::new)?;
+        set_admission::check_approvals(request)?;
     }
     if request.resource == "manifestworks" {
         check_executor(request)?;

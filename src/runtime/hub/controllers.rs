@@ -50,6 +50,7 @@ impl Plan {
         client: Client,
         settings: &Settings,
         links: Option<&Links>,
+        notifications: Option<tokio::sync::mpsc::Sender<muster_hub::Notification>>,
         context: &Context,
     ) -> Result<Self, LinkError> {
         let source = match links {
@@ -81,6 +82,7 @@ impl Plan {
                     },
                 )),
                 client,
+                notifications,
                 agents: source.as_ref().map(|(events, _)| events.agents()),
                 io: context.io.clone(),
                 registry: context.registry.clone(),
@@ -90,6 +92,8 @@ impl Plan {
                     away_after: settings.mqtt.away_after,
                     abandon_after: settings.hub.abandon_after,
                     cluster_sets: settings.hub.api == HubApi::Embedded,
+                    checks_health: settings.hub.health_check
+                        == muster_api::set_options::HealthCheck::WellKnown,
                     ..HubSettings::default()
                 },
             },

@@ -9,8 +9,10 @@ mod cluster_admission;
 mod controllers;
 mod kubeconfig_writer;
 mod memory;
+mod notifier;
 mod oidc_keys;
 mod registration;
+mod set_admission;
 mod source_link;
 
 use std::time::Duration;
@@ -49,6 +51,10 @@ impl Hub {
         context: &Context,
     ) -> Result<Self, StartError> {
         let revocations = links.map(Links::revocations).unwrap_or_default();
+        let notifications = notifier::start(&settings.hub)?.map(|(sender, delivery)| {
+            context.spawn(delivery);
+            sender
+        });
         let api = Api::start(settings, revocations, context).await?;
         context.hub.get_or_init(|| api.client());
         context.report_storage("hub".to_owned(), api.storage_failure());
@@ -56,7 +62,7 @@ impl Hub {
             context.spawn(memory::report(api.clone(), memory::limits(&settings.hub)));
             context.ports.register("hub", serving.connections());
         }
-        let plan = match Plan::new(api.client(), settings, links, context) {
+        let plan = match Plan::new(api.client(), settings, links, notifications, context) {
             Ok(plan) => Box::new(plan),
             Err(error) => {
                 api.stop().await;

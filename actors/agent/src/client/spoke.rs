@@ -9,7 +9,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use http::HeaderValue;
 use k8s_openapi::api::authorization::v1::SubjectAccessReview;
-use kube::api::{DeleteParams, GetParams, Patch, PatchParams, PostParams, Preconditions};
+use kube::api::{
+    DeleteParams, GetParams, ListParams, Patch, PatchParams, PostParams, Preconditions,
+};
 use kube::core::Request;
 use muster_api::ClusterName;
 use muster_api::constants::DEFAULT_FIELD_MANAGER;
@@ -118,6 +120,14 @@ pub(crate) enum Deletion {
     Requested,
     /// The object does not exist or has been replaced.
     Gone,
+}
+
+/// The kind of write in a dry run.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum DryWrite<'a> {
+    Create,
+    Replace,
+    Apply { manager: &'a str, force: bool },
 }
 
 /// One managed cluster. Cheap to clone.
@@ -262,6 +272,59 @@ impl Spoke {
         request.headers_mut().insert("Impersonate-User", account);
         let answer = self.calls.send::<IgnoredAny>(Ok(request)).await;
         self.noted(answer).map(|_| ())
+    }
+
+    /// Returns the object that a write would store, and stores nothing.
+    pub(crate) async fn dry_run(
+        &self,
+        target: Target<'_>,
+        write: DryWrite<'_>,
+        object: &Value,
+    ) -> Result<Value, ApiError> {
+        let (requests, params) = (
+            target.requests()?,
+            PostParams {
+                dry_run: true,
+                ..posted()
+            },
+        );
+        let request = match write {
+            DryWrite::Create => requests.create(&params, encoded(object)?),
+            DryWrite::Replace => requests.replace(target.name, &params, encoded(object)?),
+            DryWrite::Apply { manager, force } => {
+                let params = PatchParams {
+                    force,
+                    ..PatchParams::apply(manager).dry_run()
+                };
+                requests.patch(target.name, &params, &Patch::Apply(object))
+            }
+        };
+        self.noted(self.calls.send(request).await)
+    }
+
+    /// Lists up to `limit` pods.
+    pub(crate) async fn pods(
+        &self,
+        namespace: &str,
+        selector: &str,
+        limit: u32,
+    ) -> Result<Vec<Value>, ApiError> {
+        #[derive(serde::Deserialize)]
+        struct List {
+            #[serde(default, deserialize_with = "muster_api::null_as_default")]
+            items: Vec<Value>,
+        }
+        let pods = Target {
+            group: "",
+            version: "v1",
+            resource: "pods",
+            namespace,
+            name: "",
+        };
+        let request = pods
+            .requests()?
+            .list(&ListParams::default().labels(selector).limit(limit));
+        Ok(self.noted(self.calls.send::<List>(request).await)?.items)
     }
 
     /// Replaces an object, conditional on its resource version.

@@ -687,6 +687,7 @@ mod tests {
         types: false,
         pending: false,
         denied: false,
+        pods: false,
         after: None,
     };
 

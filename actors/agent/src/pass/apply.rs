@@ -65,6 +65,9 @@ pub(crate) enum ApplyError {
     /// The fields to ignore cannot be found.
     #[error(transparent)]
     IgnoreFields(#[from] IgnoreFieldsError),
+    /// The object belongs to someone else.
+    #[error(transparent)]
+    Adoption(#[from] muster_core::adoption::Refusal),
     /// The executor is invalid.
     #[error(transparent)]
     Executor(#[from] ExecutorError),
@@ -391,7 +394,7 @@ fn takeover_patch(live: &Value, manager: &str) -> Option<Value> {
 }
 
 /// Plans the request, on a blocking thread if that may be slow.
-async fn planned(
+pub(crate) async fn planned(
     intent: Intent,
     live: Option<Value>,
     last: Option<LastIntent>,

@@ -61,7 +61,7 @@ pub(crate) async fn derive_conditions(
     generation: i64,
 ) -> Option<Vec<Condition>> {
     let now = Timestamp::now();
-    if rules.is_empty() {
+    if !rules.has_rules() {
         return None;
     }
     let plan = rules.clone();

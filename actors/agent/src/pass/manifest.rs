@@ -8,13 +8,16 @@ use actix::MailboxError;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use muster_api::conditions as read;
 use muster_api::constants::{MANIFEST_APPLIED, MANIFEST_COMPLETE};
+use muster_api::set_options::AdoptionPolicy;
 use muster_api::work::{AppliedManifestResourceMeta, FeedbackScrapeType, ManifestResourceMeta};
 use muster_core::apply::server_side;
 use muster_core::apply::{Desired, History};
 use muster_core::availability::is_identified;
 use muster_core::conditions::ApplyFailure;
+use muster_core::dry_run::{Effect, reports_drift};
 use muster_core::executor::{self, Denial, Verb, could_escalate, verbs_to_apply};
 use muster_core::feedback::{Feedback, FeedbackPlan};
+use muster_core::health;
 use muster_core::manifest::{DuplicateManifest, Gvk, ManifestError, ParsedManifest};
 use muster_core::manifest_config::EffectiveConfig;
 use muster_core::ownership::{ObjectId, Owner, OwnerChange};
@@ -33,7 +36,9 @@ use crate::observe::Reading;
 use crate::pass::apply::{
     ApplyError, Completion, Last, Strategy, Wanted, apply, apply_on_server, create_new,
 };
-use crate::pass::evaluation::{compile_ignore_fields, compile_rules, derive_conditions};
+use crate::pass::evaluation::{compile_ignore_fields, compile_rules};
+use crate::pass::health::{awaits_pods, conditions};
+use crate::pass::preview::drift;
 use crate::pass::state::{Pass, completes};
 use crate::pass::work_status::{ManifestReport, NotApplied, ReadOutcome};
 use crate::plans::Plans;
@@ -67,6 +72,16 @@ enum Live {
     Failed(String),
     /// It was not read, because its path is unknown.
     Unidentified,
+}
+
+impl Live {
+    fn drift_from(&self, manifest: &Desired) -> Option<Effect> {
+        match self {
+            Self::Found(live) => Some(drift(manifest, Some(live))),
+            Self::NotFound => Some(drift(manifest, None)),
+            Self::Failed(_) | Self::Unidentified => None,
+        }
+    }
 }
 
 /// The action for an object.
@@ -174,26 +189,57 @@ impl<'a> Pass<'a> {
             return self.not_applied(meta, error, Live::NotFound, Tracked::Absent);
         }
 
-        let key = key_of(&meta);
-        let config = match self.configs.find(id_of(&meta)) {
-            Ok(config) => config,
+        match self.configs.find(id_of(&meta)) {
+            Ok(config) => {
+                self.object(meta, config, parsed, mapping.namespaced, owner.ok())
+                    .await
+            }
             Err(error) => {
                 let error = error.to_string();
                 let live = Live::Failed(error.clone());
-                return self.not_applied(meta, error, live, Tracked::Unresolved);
+                self.not_applied(meta, error, live, Tracked::Unresolved)
             }
-        };
+        }
+    }
+
+    /// Applies a manifest whose object is identified, and reads that.
+    async fn object(
+        &mut self,
+        meta: ManifestResourceMeta,
+        mut config: EffectiveConfig<'a>,
+        parsed: ParsedManifest,
+        namespaced: bool,
+        owner: Option<&Owner>,
+    ) -> Object {
+        let (key, ordinal) = (key_of(&meta), parsed.ordinal);
+        let has_health = self.extras.checks_health && health::applies_to(gvk_of(&meta));
+        if has_health {
+            config.scrape = &FeedbackScrapeType::Watch;
+        }
+        let shows_drift = reports_drift(config.condition_rules);
+        let is_guarded =
+            self.extras.adoption != AdoptionPolicy::Always && !self.applied_before(&meta);
+        let compared = (shows_drift || is_guarded || self.extras.dry_run.is_some())
+            .then(|| Desired::new(parsed.clone(), namespaced));
         let rights = could_escalate(id_of(&meta)).then(|| parsed.object.clone());
-        let mut wanted = self
-            .wanted(&meta, config, &key, parsed, mapping.namespaced)
-            .await;
+        let mut wanted = self.wanted(&meta, config, &key, parsed, namespaced).await;
         let touches = matches!(wanted, Ok(Intent::Read | Intent::Write(_)));
         let grants = rights.filter(|_| matches!(wanted, Ok(Intent::Write(_))));
         let (allowed, hidden) = self.executor_may(&meta, config, touches, grants).await;
         if touches {
             wanted = allowed.and(wanted);
         }
-        let plans = self.plans(ordinal, config, gvk_of(&meta)).await;
+        let manifest = compared.transpose().unwrap_or_else(|error| {
+            wanted = Err(error.into());
+            None
+        });
+        if let (Some(manifest), Ok(Intent::Write(_)), true) = (&manifest, &wanted, is_guarded) {
+            wanted = Box::pin(self.may_adopt(&meta, manifest)).await.and(wanted);
+        }
+        let mut plans = self.plans(ordinal, config, gvk_of(&meta)).await;
+        if has_health {
+            plans.rules = plans.rules.with_health();
+        }
         if !matches!(wanted, Err(ApplyError::Duplicate(_))) {
             // Before it is read, so that no change after that is missed.
             self.watch(&meta, &key, config, hidden.is_none(), &plans)
@@ -201,24 +247,40 @@ impl<'a> Pass<'a> {
         }
         let completion = self.completion(&meta, config, &plans);
         let concern = self.concern(&key, config, wanted.as_ref().ok());
-        let (applied, live) = match (wanted, owner) {
-            (Ok(Intent::Write(wanted)), Ok(owner)) => {
-                self.write(&meta, &key, wanted, owner, &completion).await
+        let (applied, live, tried) = match (wanted, owner, &manifest) {
+            (Ok(Intent::Write(wanted)), Some(owner), Some(manifest))
+                if self.extras.dry_run.is_some() =>
+            {
+                let tried = Box::pin(self.try_write(&meta, wanted, manifest, owner)).await;
+                let effect = tried.as_ref().ok().cloned();
+                (tried.map(drop), None, effect)
             }
-            (Ok(_), _) => (Ok(()), None),
-            (Err(error), _) => (Err(error), None),
+            (Ok(Intent::Write(wanted)), Some(owner), _) => {
+                let (applied, live) = self.write(&meta, &key, wanted, owner, &completion).await;
+                (applied, live, None)
+            }
+            (wanted, ..) => (wanted.map(drop), None, None),
         };
         let live = match live {
             Some(live) => Live::Found(live),
             None => self.look_up(&meta).await,
         };
         self.reads.extend(object_read(&live, &meta, concern));
-        let (read, tracked) = reading_of(&live, &meta);
+        let (read, mut tracked) = reading_of(&live, &meta);
+        if self.extras.dry_run.is_some() || matches!(applied, Err(ApplyError::Adoption(_))) {
+            tracked = Tracked::Absent;
+        }
+        let compared = manifest.filter(|_| shows_drift && hidden.is_none());
+        let effect = tried.or_else(|| live.drift_from(&compared?));
         let applied = applied.map_err(|error| NotApplied {
             reason: error.failure(),
             message: error.to_string(),
         });
-        let (seen, feedback, derived) = self.read(live, hidden, &plans).await;
+        let (seen, feedback, mut derived) = self.read(live, hidden, &plans).await;
+        self.requeue.pods |= derived.as_ref().is_some_and(|it| awaits_pods(&meta, it));
+        if let Some(effect) = effect {
+            derived.get_or_insert_default().push(self.drifted(&effect));
+        }
         let polled = self.compare(&key, read, feedback.as_ref());
         Object {
             report: ManifestReport {
@@ -367,7 +429,7 @@ impl<'a> Pass<'a> {
             metrics::feedback_evaluated(!values.errors.is_empty());
         }
         let generation = self.work.generation;
-        let derived = derive_conditions(plans.rules.clone(), object, generation).await;
+        let derived = conditions(&self.env.spoke, &plans.rules, object, generation).await;
         (ReadOutcome::Found, Some(values), derived)
     }
 
@@ -396,7 +458,9 @@ impl<'a> Pass<'a> {
             target: Target::from(meta),
         };
         let goes_with_work = !self.orphans.contains(id_of(meta));
-        let reads = !config.feedback_rules.is_empty() || !config.condition_rules.is_empty();
+        let reads = !config.feedback_rules.is_empty()
+            || !config.condition_rules.is_empty()
+            || self.extras.checks_health;
         let verbs: &[Verb] = match (touches, reads) {
             (true, _) => verbs_to_apply(goes_with_work),
             (false, true) => &[Verb::Get],
@@ -585,14 +649,6 @@ impl<'a> Pass<'a> {
                 self.failed(&error);
                 Live::Failed(error.to_string())
             }
-        }
-    }
-
-    /// Requeues after a failed request, and stops using an unreachable cluster.
-    fn failed(&mut self, error: &ApiError) {
-        self.requeue.retry(error);
-        if error.is_unreachable() {
-            self.lost.get_or_insert_with(|| error.clone());
         }
     }
 

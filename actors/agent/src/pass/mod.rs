@@ -3,9 +3,11 @@
 pub(crate) mod apply;
 pub(crate) mod deletion;
 pub(crate) mod evaluation;
+pub(crate) mod health;
 pub(crate) mod manifest;
 pub(crate) mod memory;
 pub(crate) mod outcome;
+pub(crate) mod preview;
 pub(crate) mod reconcile;
 pub(crate) mod report;
 pub(crate) mod state;

@@ -24,6 +24,7 @@ use muster_api::work::{
 };
 use muster_cloudevents::work::MAX_CONTENT_BYTES;
 use muster_core::apply::apply_order;
+use muster_core::dry_run::DryRun;
 use muster_core::executor::Executor;
 use muster_core::feedback::FeedbackLimits;
 use muster_core::manifest::{ManifestObjects, ParsedManifest};
@@ -43,7 +44,7 @@ use crate::pass::deletion::{self, Progress};
 use crate::pass::manifest::{Object, Tracked};
 use crate::pass::memory::Memory;
 use crate::pass::outcome::Outcome;
-use crate::pass::state::{KnownManifests, Pass, completes};
+use crate::pass::state::{Extras, KnownManifests, Pass, completes};
 use crate::pass::work_status::{self, ManifestReport};
 use crate::requeue::RequeueReasons;
 use crate::work::Work;
@@ -86,7 +87,13 @@ pub(crate) async fn reconcile(
         }
     };
     match work.admitted_spec() {
-        Ok(spec) => apply_and_report(env, work, &spec, memory, informers, purpose).await,
+        Ok(spec) => {
+            let dry_run = DryRun::of(&spec);
+            let (spec, unchanged) = dry_run
+                .as_ref()
+                .map_or((&spec, None), |it| (&it.spec, Some(&*it.unchanged)));
+            apply_and_report(env, work, spec, unchanged, memory, informers, purpose).await
+        }
         Err(error) => {
             memory.subscriptions.clear();
             // The claim stays unsettled: a rejected spec may want any object.
@@ -147,6 +154,7 @@ async fn apply_and_report(
     env: &Env,
     work: Work,
     spec: &ManifestWorkSpec,
+    dry_run: Option<&[usize]>,
     memory: Memory,
     informers: &SubscriptionClient,
     purpose: Purpose,
@@ -191,6 +199,7 @@ async fn apply_and_report(
         compiled: HashMap::new(),
         ignore_fields: HashMap::new(),
         configs: configs_for(&work, spec),
+        extras: Extras::of(&work, spec, dry_run),
         orphans: Orphans::new(spec.delete_option.as_ref()),
         known: KnownManifests::of(&before.resource_status.manifests),
     };
@@ -218,11 +227,7 @@ async fn apply_and_report(
         .iter()
         .find_map(|report| report.applied.as_ref().err());
     let error = error.or_else(|| failed.map(ToString::to_string));
-    let result = match (&error, requeue) {
-        (Some(_), _) => ReconcileResult::Failed,
-        (None, requeue) if requeue == RequeueReasons::default() => ReconcileResult::Ok,
-        (None, _) => ReconcileResult::Pending,
-    };
+    let result = result_of(error.is_some(), requeue);
     let written = if purpose == Purpose::Repair && result == ReconcileResult::Ok {
         Ok(Some(work.clone()))
     } else {
@@ -248,6 +253,19 @@ async fn apply_and_report(
         outcome.settled_at = Some(reads);
     }
     outcome
+}
+
+fn result_of(has_failed: bool, requeue: RequeueReasons) -> ReconcileResult {
+    // A workload that is not ready is none of the agent's doing.
+    let own = RequeueReasons {
+        pods: false,
+        ..requeue
+    };
+    match (has_failed, own == RequeueReasons::default()) {
+        (true, _) => ReconcileResult::Failed,
+        (false, true) => ReconcileResult::Ok,
+        (false, false) => ReconcileResult::Pending,
+    }
 }
 
 /// Returns whether a work has completed, and still has a rule that can complete it.
@@ -365,7 +383,11 @@ impl Pass<'_> {
                 continue;
             };
             let owner = owner.as_ref().map_err(|error| *error);
-            let object: Object = self.manifest(ordinal, manifest, owner).await;
+            let mut object: Object = self.manifest(ordinal, manifest, owner).await;
+            if self.extras.dry_run.is_some() {
+                let complete = DryRun::complete(self.work.generation, Timestamp::now());
+                object.report.derived.get_or_insert_default().push(complete);
+            }
             tracked.push(object.tracked);
             reports[ordinal] = Some(object.report);
         }

@@ -1,4 +1,4 @@
-//! Writes observations to the status of a work, without any request to the spoke.
+//! Writes observations to the status of a work, without a pass.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::client::hub_works::Hub;
 use crate::env::Env;
 use crate::metrics::{self, ReconcileResult};
 use crate::object_key::key_of;
-use crate::pass::evaluation::derive_conditions;
+use crate::pass::health::{awaits_pods, conditions};
 use crate::pass::memory::Memory;
 use crate::pass::outcome::Outcome;
 use crate::pass::work_status::{self, ObservedManifest};
@@ -27,6 +27,8 @@ pub(crate) async fn report(
     let generation = work.generation;
     let before = work.status();
     let mut observed = Vec::with_capacity(observations.len());
+    // Only a full pass can update a truncated status.
+    let mut needs_pass = is_truncated(&before.conditions);
     for (id, observation) in observations {
         let key = id.key();
         let Some(subscribed) = memory.subscriptions.by_id(id) else {
@@ -50,7 +52,12 @@ pub(crate) async fn report(
                         continue;
                     };
                     let feedback = plans.feedback.evaluate(&object, filter.limits);
-                    let derived = derive_conditions(plans.rules.clone(), object, generation).await;
+                    let derived = conditions(&env.spoke, &plans.rules, object, generation).await;
+                    // Only a pass starts looking at the pods.
+                    needs_pass |= !awaits_pods(&known.resource_meta, &known.conditions)
+                        && derived
+                            .as_ref()
+                            .is_some_and(|it| awaits_pods(&known.resource_meta, it));
                     (feedback, derived)
                 };
                 if !plans.feedback.is_empty() {
@@ -76,8 +83,7 @@ pub(crate) async fn report(
     let refused = &mut memory.refused;
     let written = hub.patch_feedback(&work, &before, refused, compose).await;
     let mut outcome = Outcome::new(Some(work), memory, ReconcileResult::Ok);
-    // Only a full pass can update a truncated status.
-    outcome.again = is_truncated(&before.conditions);
+    outcome.again = needs_pass;
     match written {
         Ok(work) => {
             for (_, observation) in observations {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use muster_api::conditions as read;
 use muster_api::constants::MANIFEST_COMPLETE;
+use muster_api::set_options::AdoptionPolicy;
 use muster_api::work::{
     ConditionRule, ManifestCondition, ManifestResourceMeta, ManifestWorkSpec, ManifestWorkStatus,
 };
@@ -13,6 +14,7 @@ use muster_core::executor::{Executor, ExecutorError};
 use muster_core::manifest::ManifestObjects;
 use muster_core::manifest_config::ManifestConfigs;
 use muster_core::ownership::Orphans;
+use muster_core::{adoption, dry_run, health};
 
 use crate::AgentSettings;
 use crate::client::calls::ApiError;
@@ -61,8 +63,32 @@ pub(crate) struct Pass<'a> {
     pub(crate) configs: ManifestConfigs<'a>,
     /// The objects to orphan.
     pub(crate) orphans: Orphans<'a>,
+    pub(crate) extras: Extras<'a>,
     /// The previous status of the manifests.
     pub(crate) known: KnownManifests<'a>,
+}
+
+/// What a work asks for beyond OCM's behaviour.
+pub(crate) struct Extras<'a> {
+    /// Whether the work asks for the health of its objects.
+    pub(crate) checks_health: bool,
+    /// Whether objects that belong to no work are taken over.
+    pub(crate) adoption: AdoptionPolicy,
+    /// In a dry run, the positions of the manifests that the cluster already has.
+    pub(crate) dry_run: Option<&'a [usize]>,
+    /// How much more text the diffs of the work may have.
+    pub(crate) diff_bytes_left: usize,
+}
+
+impl<'a> Extras<'a> {
+    pub(crate) fn of(work: &Work, spec: &ManifestWorkSpec, dry_run: Option<&'a [usize]>) -> Self {
+        Self {
+            checks_health: health::is_requested(&spec.manifest_configs),
+            adoption: adoption::policy(&work.labels),
+            dry_run,
+            diff_bytes_left: dry_run::MAX_WORK_BYTES,
+        }
+    }
 }
 
 impl Pass<'_> {
@@ -73,6 +99,14 @@ impl Pass<'_> {
         rules: &[ConditionRule],
     ) -> bool {
         self.complete || completes(rules) && self.known.is_complete(meta)
+    }
+
+    /// Requeues after a failed request, and stops using an unreachable cluster.
+    pub(super) fn failed(&mut self, error: &ApiError) {
+        self.requeue.retry(error);
+        if error.is_unreachable() {
+            self.lost.get_or_insert_with(|| error.clone());
+        }
     }
 }
 

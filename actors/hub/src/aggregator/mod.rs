@@ -12,6 +12,8 @@
 //! The response to a successful write is handled like a watch event. A write that fails, or that
 //! finds an object with another owner, is reported in the status and retried with its own backoff.
 
+mod guard;
+mod history;
 mod phase_gauge;
 mod reconcile;
 mod revisions;
@@ -33,7 +35,7 @@ use tracing::{debug, error};
 
 use self::state::Listing;
 pub use self::state::ReplicaSetAggregator;
-use crate::set_messages::{ResendSetState, SetUpdate};
+use crate::set_messages::{ResendSetState, SetUpdate, ValuesByCluster};
 use crate::views::ObjectName;
 use crate::{HubDeps, metrics};
 
@@ -48,6 +50,7 @@ impl ReplicaSetAggregator {
         deps: HubDeps,
         id: ObjectName,
         router: Recipient<ResendSetState>,
+        values: ValuesByCluster,
         list_works: bool,
     ) -> Addr<Self> {
         let registry: Registry = deps.registry.clone();
@@ -56,7 +59,7 @@ impl ReplicaSetAggregator {
         registry.start(
             "ReplicaSetAggregator",
             name,
-            Self::new(deps, id, router, list_works),
+            Self::new(deps, id, router, values, list_works),
         )
     }
 
@@ -101,7 +104,7 @@ impl Actor for ReplicaSetAggregator {
 impl Supervised for ReplicaSetAggregator {
     fn restarting(&mut self, ctx: &mut Self::Context) {
         let (deps, id, router) = (self.deps.clone(), self.id.clone(), self.router.clone());
-        *self = Self::new(deps, id.clone(), router, true);
+        *self = Self::new(deps, id.clone(), router, self.values.clone(), true);
         // `send` waits for room in the mailbox. It fails only if the router has stopped, or has
         // panicked on this message.
         let request = self.router.send(ResendSetState(id));
@@ -118,11 +121,12 @@ impl Handler<SetUpdate> for ReplicaSetAggregator {
 
     fn handle(&mut self, update: SetUpdate, ctx: &mut Self::Context) {
         match update {
-            SetUpdate::Set(view, hash) if self.is_status_echo(&view, hash) => {
+            SetUpdate::Set(view, compiled) if self.is_status_echo(&view, &compiled) => {
                 self.view = Some(view);
                 return;
             }
-            SetUpdate::Set(view, template_hash) => self.set_changed(view, template_hash),
+            SetUpdate::Set(view, compiled) => self.set_changed(view, compiled),
+            SetUpdate::Values(cluster) => self.values_changed(&cluster),
             SetUpdate::Placement(name, facts) => self.set.set_placement(&name, facts),
             SetUpdate::Work(key, Some(facts)) if self.is_echo(&key, &facts) => return,
             SetUpdate::Work(key, facts) => self.work_changed(key, facts.map(|facts| *facts)),

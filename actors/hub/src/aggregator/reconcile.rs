@@ -9,20 +9,23 @@ use kube::Api;
 use kube::api::{Patch, PatchParams};
 use muster_api::constants as names;
 use muster_api::replicaset::CascadeDeletionPolicy;
+use muster_api::set_options::OnFailure;
+use muster_core::blueprint::{Blueprint, template_id};
 use muster_core::events::{EventDraft, reasons};
 use muster_core::replicaset::{
-    DEFAULT_HISTORY_LIMIT, DesiredHistory, RevisionWrite, WorkAction, WorkKey, history_limit,
-    owner_label, plan_revisions, revision_name,
+    DEFAULT_HISTORY_LIMIT, DesiredHistory, Failure, Outcome, RevisionWrite, WorkAction, WorkKey,
+    history_limit, last_good, owner_label, plan_revisions, revision_name,
 };
 use muster_runtime::supervision::{Backoff, BackoffPolicy};
 use serde_json::json;
 use tracing::{debug, info, warn};
 
+use super::guard::Record;
 use super::revisions::{self, RequestState, RevisionOutcome, annotation};
 use super::state::{FinalizerState, ReplicaSetAggregator};
-use super::work_requests::{self, WorkRequest, WriteOutcome};
+use super::work_requests::{self, WorkRequest, WorkTemplate, WriteOutcome};
 use crate::metrics;
-use crate::views::SetView;
+use crate::views::{SetView, parse_version};
 use crate::write_error::WriteError;
 
 /// Maximum concurrent writes per set. At 5 ms per write this allows 6,400 writes per second, more
@@ -46,8 +49,9 @@ impl ReplicaSetAggregator {
             self.write_finalizer(true, ctx);
             return;
         }
-        self.reconcile_revisions(ctx);
         self.set.tick(Timestamp::now());
+        self.reconcile_failure(ctx);
+        self.reconcile_revisions(ctx);
         while self.in_flight.len() < MAX_IN_FLIGHT {
             let actions = self.set.take_actions(1);
             if actions.is_empty() {
@@ -129,8 +133,14 @@ impl ReplicaSetAggregator {
     }
 
     fn write_work(&mut self, action: &WorkAction, ctx: &mut Context<Self>) {
-        let Some(view) = &self.view else { return };
-        let request = WorkRequest::new(action, &self.set, &view.spec.manifest_work_template);
+        let Some(blueprint) = self.blueprint() else {
+            return;
+        };
+        let template = WorkTemplate {
+            values: self.values.borrow().get(&action.key().cluster).cloned(),
+            blueprint: Arc::clone(blueprint),
+        };
+        let request = WorkRequest::new(action, &self.set, template);
         let key = action.key().clone();
         let kind = match action {
             WorkAction::Create { .. } => "create",
@@ -295,10 +305,14 @@ impl ReplicaSetAggregator {
             return;
         };
         // An invalid template has no works, so it needs no revision.
-        let template = self.set.template_hash().filter(|hash| *hash != [0; 32]);
-        let (Some(template), Some(uid)) = (template, view.metadata.uid.clone()) else {
+        let valid = self.compiled.as_ref().filter(|it| it.error.is_none());
+        let blueprint = valid
+            .map(|it| Arc::clone(&it.config.blueprint))
+            .filter(|it| it.hash() != [0; 32]);
+        let (Some(blueprint), Some(uid)) = (blueprint, view.metadata.uid.clone()) else {
             return;
         };
+        let template = blueprint.hash();
         self.revisions.dirty = false;
         let client = self.deps.client.clone();
         let id = self.id.clone();
@@ -313,6 +327,7 @@ impl ReplicaSetAggregator {
             template,
             cause,
             paused: self.set.is_paused(),
+            outcome: self.guard.outcome(),
             limit: history_limit(limit).unwrap_or(DEFAULT_HISTORY_LIMIT),
         };
         let Some(write) = plan_revisions(known, &wanted).into_iter().next() else {
@@ -328,7 +343,7 @@ impl ReplicaSetAggregator {
             RevisionWrite::Update { .. } => "update",
             RevisionWrite::Delete { .. } => "delete",
         };
-        let request = revisions::send(client, id, uid, write, view);
+        let request = revisions::send(client, id, uid, write, view, blueprint);
         self.spawn_revision_request(Some(kind), request, ctx);
     }
 
@@ -380,6 +395,9 @@ impl ReplicaSetAggregator {
                 metrics::revision_written(kind, result.is_ok());
             }
             match result {
+                Ok(RevisionOutcome::Fetched(number, blueprint)) => {
+                    actor.go_back_to(number, blueprint);
+                }
                 Ok(outcome) => {
                     if let RevisionOutcome::Undeletable(error) = &outcome {
                         warn!(
@@ -413,5 +431,131 @@ impl ReplicaSetAggregator {
             actor.revisions.request = RequestState::Idle;
             actor.reconcile(ctx);
         });
+    }
+}
+
+/// Stopping a failed template, and going back.
+impl ReplicaSetAggregator {
+    /// Notices the end of a rollout, and acts on a failure.
+    fn reconcile_failure(&mut self, ctx: &mut Context<Self>) {
+        let Some(template) = self.guard.template else {
+            return;
+        };
+        if self.guard.is_complete.is_none() {
+            // Without its revisions, a set can still stop.
+            let unreadable = self.revisions.last_error.as_ref().map(|_| false);
+            let newest = self
+                .revisions
+                .known
+                .as_ref()
+                .map(|all| all.iter().max_by_key(|it| it.number));
+            let succeeded = newest.map(|it| {
+                it.is_some_and(|it| {
+                    it.template == Some(template) && it.outcome == Some(Outcome::Succeeded)
+                })
+            });
+            self.guard.is_complete = succeeded.or(unreadable);
+        }
+        if self.guard.is_complete == Some(false) && self.guard.failure.is_none() {
+            if let Some(reason) = self.set.failure() {
+                warn!(replica_set = %self.id, reason, "rollout failed");
+                let (template, time) = (template_id(&template), Timestamp::now());
+                self.guard.failure = Some(Failure {
+                    template,
+                    reason,
+                    time,
+                    rollback: false,
+                });
+                self.guard.record = Record::Outdated;
+                self.course_changed();
+            } else if self.set.is_complete() {
+                self.guard.is_complete = Some(true);
+                self.revisions.dirty = true;
+            }
+        }
+        if self.guard.record == Record::Outdated {
+            self.record_failure(ctx);
+        }
+        self.fetch_target(&template, ctx);
+    }
+
+    fn course_changed(&mut self) {
+        self.configure();
+        self.revisions.dirty = true;
+        self.status_schedule.dirty = true;
+    }
+
+    fn fetch_target(&mut self, template: &[u8; 32], ctx: &mut Context<Self>) {
+        let (Some(failure), Some(compiled), Some(known)) =
+            (&self.guard.failure, &self.compiled, &self.revisions.known)
+        else {
+            return;
+        };
+        let is_wanted = failure.rollback || compiled.config.on_failure == Some(OnFailure::Rollback);
+        // After a restart, the failure must be known before any cluster is back on the old template.
+        let is_recorded = matches!(self.guard.record, Record::Stored(_));
+        if !is_wanted
+            || !is_recorded
+            || self.guard.target.is_some()
+            || self.revisions.request != RequestState::Idle
+        {
+            return;
+        }
+        if let Some(good) = last_good(known, template) {
+            let (client, id) = (self.deps.client.clone(), self.id.clone());
+            let request =
+                revisions::fetch(client, id, good.name.clone(), compiled.config.checks_health);
+            self.spawn_revision_request(None, request, ctx);
+        } else if !std::mem::replace(&mut self.guard.has_no_target, true) {
+            self.course_changed();
+        }
+    }
+
+    /// Takes the answer of [`Self::fetch_target`], unless the set has moved on.
+    fn go_back_to(&mut self, revision: i64, blueprint: Arc<Blueprint>) {
+        if self.guard.failure.is_some() {
+            self.guard.target = Some((revision, blueprint));
+            self.course_changed();
+        }
+    }
+
+    fn record_failure(&mut self, ctx: &mut Context<Self>) {
+        self.guard.record = Record::InFlight;
+        let written = self.guard.failure.clone();
+        let mut patch = json!({"metadata": {"annotations": {names::FAILED_ANNOTATION: written.as_ref().map(Failure::to_string)}}});
+        if written.is_none() {
+            // Someone may have aborted the new template since.
+            patch["metadata"]["resourceVersion"] =
+                json!(self.view.as_ref().map(|it| &it.metadata.resource_version));
+        }
+        let sets: Api<SetView> = Api::namespaced(self.deps.client.clone(), &self.id.namespace);
+        let name = self.id.name.clone();
+        let task = self.deps.io.run(async move {
+            sets.patch_metadata(&name, &PatchParams::default(), &Patch::Merge(patch))
+                .await
+        });
+        let done = async move { Ok::<_, WriteError>(task.await??) };
+        ctx.spawn(done.into_actor(self).map(move |result, actor, ctx| {
+            if actor.guard.record != Record::InFlight {
+                return;
+            }
+            match result {
+                Ok(set) if actor.guard.failure == written => {
+                    actor.guard.record = Record::Stored(parse_version(&set.metadata).unwrap_or_default());
+                    actor.reconcile(ctx);
+                }
+                result => {
+                    if let Some(error) = result.err().filter(|it| !it.is_conflict()) {
+                        warn!(replica_set = %actor.id, error = error.text(), "failed to record a failure, retrying");
+                    }
+                    ctx.run_later(actor.status_schedule.backoff.failed(), |actor, ctx| {
+                        if actor.guard.record == Record::InFlight {
+                            actor.guard.record = Record::Outdated;
+                            actor.reconcile(ctx);
+                        }
+                    });
+                }
+            }
+        }));
     }
 }

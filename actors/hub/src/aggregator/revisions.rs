@@ -15,8 +15,10 @@ use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams, Precon
 use kube::{Api, Client, Resource};
 use muster_api::constants as names;
 use muster_api::replicaset::ManifestWorkReplicaSet;
+use muster_core::blueprint::{Blueprint, Variations};
 use muster_core::replicaset::{
-    Revision, RevisionWrite, history_limit, is_controlled_by, owner_label,
+    Revision, RevisionWrite, history_limit, is_controlled_by, owner_label, stored_template,
+    stored_variations,
 };
 use muster_runtime::supervision::{Backoff, BackoffPolicy};
 use muster_workqueue::Retry;
@@ -69,6 +71,8 @@ impl Default for Revisions {
 pub(super) enum RevisionOutcome {
     Listed(Vec<Revision>),
     Written(Revision),
+    /// The number and content of a revision.
+    Fetched(i64, Arc<Blueprint>),
     /// The named revision was deleted.
     Deleted(String),
     AllDeleted,
@@ -85,6 +89,7 @@ impl Revisions {
                 known.retain(|other| other.name != revision.name);
                 known.push(revision);
             }
+            RevisionOutcome::Fetched(..) => {}
             RevisionOutcome::Deleted(name) => known.retain(|other| other.name != name),
             RevisionOutcome::AllDeleted | RevisionOutcome::Undeletable(_) => {
                 self.request = RequestState::CleanedUp;
@@ -140,8 +145,30 @@ pub(super) async fn list(
     ))
 }
 
+pub(super) async fn fetch(
+    client: Client,
+    id: ObjectName,
+    name: String,
+    checks_health: bool,
+) -> Result<RevisionOutcome, WriteError> {
+    let object = api(client, &id).get(&name).await?;
+    let template = serde_json::value::to_raw_value(&stored_template(&object))?;
+    let variations = stored_variations(&object).unwrap_or_default();
+    let blueprint = Blueprint::new(template.into(), variations, checks_health).map_err(Box::new)?;
+    Ok(RevisionOutcome::Fetched(
+        object.revision.unwrap_or_default(),
+        Arc::new(blueprint),
+    ))
+}
+
 /// Encodes a new revision.
-fn encode(view: &SetView, id: &ObjectName, name: &str, number: i64) -> Result<Vec<u8>, WriteError> {
+fn encode(
+    view: &SetView,
+    blueprint: &Blueprint,
+    id: &ObjectName,
+    name: &str,
+    number: i64,
+) -> Result<Vec<u8>, WriteError> {
     #[derive(Serialize)]
     #[serde(rename_all = "camelCase")]
     struct Body<'a> {
@@ -168,6 +195,8 @@ fn encode(view: &SetView, id: &ObjectName, name: &str, number: i64) -> Result<Ve
     #[serde(rename_all = "camelCase")]
     struct Spec<'a> {
         manifest_work_template: &'a RawValue,
+        #[serde(flatten)]
+        variations: &'a Variations,
     }
     let cause = annotation(view, names::CHANGE_CAUSE_ANNOTATION);
     let owner = OwnerReference {
@@ -196,7 +225,8 @@ fn encode(view: &SetView, id: &ObjectName, name: &str, number: i64) -> Result<Ve
         },
         data: Data {
             spec: Spec {
-                manifest_work_template: &view.spec.manifest_work_template,
+                manifest_work_template: blueprint.template(),
+                variations: blueprint.variations(),
             },
         },
         revision: number,
@@ -211,11 +241,12 @@ pub(super) async fn send(
     uid: String,
     write: RevisionWrite,
     view: Arc<SetView>,
+    blueprint: Arc<Blueprint>,
 ) -> Result<RevisionOutcome, WriteError> {
     let revisions = api(client.clone(), &id);
     match write {
         RevisionWrite::Create { name, number } => {
-            let body = encode(&view, &id, &name, number)?;
+            let body = encode(&view, &blueprint, &id, &name, number)?;
             let url = ControllerRevision::url_path(&(), Some(&id.namespace));
             let request = Request::new(url).create(&PostParams::default(), body)?;
             let object = match client.request::<ControllerRevision>(request).await {
@@ -237,11 +268,13 @@ pub(super) async fn send(
             name,
             version,
             number,
+            outcome,
         } => {
             let mut patch = json!({"metadata": {"resourceVersion": version}, "revision": number});
+            let annotations = &mut patch["metadata"]["annotations"];
+            annotations[names::OUTCOME_ANNOTATION] = json!(outcome);
             if let Some(cause) = annotation(&view, names::CHANGE_CAUSE_ANNOTATION) {
-                let annotations = json!({names::CHANGE_CAUSE_ANNOTATION: cause});
-                patch["metadata"]["annotations"] = annotations;
+                annotations[names::CHANGE_CAUSE_ANNOTATION] = cause.into();
             }
             let patch = Patch::Merge(patch);
             let object = revisions

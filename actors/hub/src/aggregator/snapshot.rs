@@ -9,6 +9,7 @@ use muster_core::replicaset::{ClusterPhase, ClusterStatus};
 use muster_runtime::supervision::Snapshot;
 use serde::Serialize;
 
+use super::history::History;
 use super::state::ReplicaSetAggregator;
 use super::status_builder;
 
@@ -34,6 +35,7 @@ struct AggregatorSnapshot<'a> {
     /// Number of clusters in each phase.
     stands: BTreeMap<ClusterPhase, usize>,
     clusters: Vec<ClusterSnapshot<'a>>,
+    history: &'a History,
 }
 
 /// One cluster of the set.
@@ -79,6 +81,7 @@ impl Handler<Snapshot> for ReplicaSetAggregator {
                 .collect(),
             complete: self.can_reconcile(),
             stands,
+            history: &self.history,
             clusters: clusters
                 .iter()
                 .take(MAX_CLUSTERS)

@@ -7,19 +7,24 @@ use actix::{Recipient, SpawnHandle};
 use jiff::Timestamp;
 use kube::api::ObjectMeta;
 use muster_api::ClusterName;
-use muster_api::constants as names;
 use muster_api::replicaset::ManifestWorkReplicaSetStatus;
+use muster_api::{conditions, constants as names};
+use muster_core::blueprint::{Blueprint, template_id};
 use muster_core::replicaset::{
-    HubState, Pause, PlacementRef, ReplicaSet, StatusDraft, Template, WorkFacts, WorkKey,
+    HubState, Inputs, Pause, PlacementRef, Policy, ReplicaSet, StatusDraft, Template, WorkFacts,
+    WorkKey, approved_groups, retried,
 };
+use muster_core::rollout::Strategy;
 use muster_runtime::supervision::{Backoff, BackoffPolicy};
 use tokio::time::Instant;
 
+use super::guard::Guard;
+use super::history::History;
 use super::phase_gauge::PhaseGauge;
 use super::revisions::Revisions;
 use crate::HubDeps;
-use crate::set_messages::ResendSetState;
-use crate::views::{ObjectName, SetView, SpecHash};
+use crate::set_messages::{Compiled, ResendSetState, ValuesByCluster};
+use crate::views::{ObjectName, SetView};
 
 /// The state of the finalizer patch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -78,6 +83,10 @@ pub struct ReplicaSetAggregator {
     /// The label map of the last work written.
     shared_labels: Arc<BTreeMap<String, String>>,
     pub(super) view: Option<Arc<SetView>>,
+    pub(super) compiled: Option<Arc<Compiled>>,
+    pub(super) values: ValuesByCluster,
+    pub(super) guard: Guard,
+    pub(super) history: History,
     /// Whether the router has sent the initial state.
     pub(super) router_synced: bool,
     pub(super) listing: Listing,
@@ -108,6 +117,7 @@ impl ReplicaSetAggregator {
         deps: HubDeps,
         id: ObjectName,
         router: Recipient<ResendSetState>,
+        values: ValuesByCluster,
         list_works: bool,
     ) -> Self {
         Self {
@@ -117,6 +127,10 @@ impl ReplicaSetAggregator {
             router,
             shared_labels: Arc::default(),
             view: None,
+            compiled: None,
+            values,
+            guard: Guard::default(),
+            history: History::default(),
             router_synced: false,
             listing: if list_works {
                 Listing::Initial
@@ -159,33 +173,106 @@ impl ReplicaSetAggregator {
             .any(|finalizer| finalizer == names::MANIFEST_WORK_REPLICA_SET_FINALIZER)
     }
 
-    pub(super) fn set_changed(&mut self, view: Arc<SetView>, template_hash: SpecHash) {
-        let first = self.view.is_none();
-        let generation = view.metadata.generation.unwrap_or_default();
-        let unchanged = self.view.as_ref().is_some_and(|old| {
-            old.metadata.generation == view.metadata.generation
-                && old.metadata.labels == view.metadata.labels
-                && self.set.template_hash() == Some(template_hash)
-        });
-        if first {
+    pub(super) fn set_changed(&mut self, view: Arc<SetView>, compiled: Arc<Compiled>) {
+        let hash = compiled.config.blueprint.hash();
+        if self.view.is_none() {
             self.status = view.status.clone();
+            self.set.resume(view.status.rollout.clone());
+            let ready = conditions::find(
+                &self.status.conditions,
+                names::MANIFEST_WORK_REPLICA_SET_CONDITION_READY,
+            );
+            if ready.is_some_and(|it| it.observed_generation == view.metadata.generation) {
+                self.history.milestones.observe(hash, &self.status);
+            }
         }
-        if !unchanged {
-            self.set.set_template(Template {
-                generation,
-                spec_hash: template_hash,
-                labels: view.metadata.labels.clone().unwrap_or_default(),
-                placements: PlacementRef::read_all(&view.spec.placement_refs),
-            });
-            // The input changed, so retry failed writes immediately.
-            self.failing.clear();
-        }
+        let has_changed = self.view.as_ref().is_none_or(|old| {
+            old.metadata.generation != view.metadata.generation
+                || old.metadata.labels != view.metadata.labels
+        });
+        let has_changed = self.guard.observe(&view, hash)
+            || has_changed
+            || self
+                .compiled
+                .as_ref()
+                .is_none_or(|old| !Arc::ptr_eq(old, &compiled));
+        self.compiled = Some(compiled);
         let mut finalizers = view.metadata.finalizers.iter().flatten();
         self.orphans_works = view.metadata.deletion_timestamp.is_some()
             && (self.orphans_works || finalizers.any(|name| name == "orphan"));
         self.view = Some(view);
         self.revisions.dirty = true;
+        if has_changed {
+            self.configure();
+        }
         self.update_pause();
+    }
+
+    /// Returns what the works are made from: the set's own template, or the one it has gone back to.
+    pub(super) fn blueprint(&self) -> Option<&Arc<Blueprint>> {
+        let own = self.compiled.as_ref().map(|it| &it.config.blueprint);
+        self.guard
+            .target
+            .as_ref()
+            .map(|(_, blueprint)| blueprint)
+            .or(own)
+    }
+
+    /// Passes the spec, the annotations and the state of a failure to the rollouts.
+    pub(super) fn configure(&mut self) {
+        let (Some(view), Some(compiled), Some(blueprint)) = (
+            self.view.clone(),
+            self.compiled.clone(),
+            self.blueprint().cloned(),
+        ) else {
+            return;
+        };
+        let (config, annotations) = (&compiled.config, view.metadata.annotations.as_ref());
+        self.set.set_policy(Policy {
+            fails: config.on_failure.is_some(),
+            retried: retried(annotations),
+            gates: config.gates.clone(),
+            approved: approved_groups(annotations, &template_id(&config.blueprint.hash())),
+        });
+        self.set.set_course(self.guard.course(&compiled));
+        let mut inputs = Inputs {
+            default: blueprint.inputs(None),
+            ..Inputs::default()
+        };
+        if blueprint.uses_values() {
+            let all = self.values.borrow();
+            inputs.by_cluster.extend(
+                all.iter()
+                    .map(|(name, values)| (name.clone(), blueprint.inputs(Some(values)))),
+            );
+        }
+        self.set.set_inputs(inputs);
+        let mut labels = view.metadata.labels.clone().unwrap_or_default();
+        labels.extend(config.labels.clone());
+        let read = if config.on_failure.is_some() {
+            Strategy::read_guarded
+        } else {
+            Strategy::read
+        };
+        self.set.set_template(Template {
+            generation: view.metadata.generation.unwrap_or_default(),
+            spec_hash: blueprint.hash(),
+            labels,
+            placements: PlacementRef::read_with(&view.spec.placement_refs, read),
+        });
+        // The input changed, so retry failed writes immediately.
+        for key in std::mem::take(&mut self.failing).keys() {
+            self.set.retry(key);
+        }
+    }
+
+    pub(super) fn values_changed(&mut self, cluster: &ClusterName) {
+        let inputs = self
+            .blueprint()
+            .map(|it| it.inputs(self.values.borrow().get(cluster).map(Arc::as_ref)));
+        if inputs.is_some_and(|inputs| self.set.set_cluster_inputs(cluster, inputs)) {
+            self.failing.retain(|key, _| key.cluster != *cluster);
+        }
     }
 
     /// Combines the pause annotations of the set and of the clusters.
@@ -200,13 +287,16 @@ impl ReplicaSetAggregator {
     }
 
     /// Returns whether a watch event only repeats the status that the aggregator has written.
-    pub(super) fn is_status_echo(&self, view: &SetView, template_hash: SpecHash) -> bool {
+    pub(super) fn is_status_echo(&self, view: &SetView, compiled: &Arc<Compiled>) -> bool {
         let inputs = |view: &SetView| ObjectMeta {
             resource_version: None,
             ..view.metadata.clone()
         };
         view.status == self.status
-            && self.set.template_hash() == Some(template_hash)
+            && self
+                .compiled
+                .as_ref()
+                .is_some_and(|old| Arc::ptr_eq(old, compiled))
             && self
                 .view
                 .as_ref()

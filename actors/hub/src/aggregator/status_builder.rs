@@ -5,7 +5,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use muster_api::conditions::{self, FALSE, TRUE};
 use muster_api::replicaset::{
     AggregatedValue, ManifestWorkReplicaSetStatus, ManifestWorkReplicaSetSummary, PlacementSummary,
-    ReplicaSetPhase, ResourceFeedback, ValueCount,
+    ReplicaSetPhase, ResourceFeedback, RolloutStatus, ValueCount,
 };
 use muster_core::conditions::truncate_message;
 use muster_core::replicaset::{ResourceSum, StatusDraft, SummaryDraft, ValueSum};
@@ -63,6 +63,10 @@ pub(super) fn build_status(
     // Kubernetes stores whole seconds. Truncate so that the stored status compares equal.
     let now = Timestamp::from_second(now.as_second()).unwrap_or(now);
     let mut all = before.conditions.clone();
+    let stalled = muster_api::constants::MANIFEST_WORK_REPLICA_SET_CONDITION_STALLED;
+    if draft.conditions.iter().all(|it| it.kind != stalled) {
+        all.retain(|it| it.type_ != stalled);
+    }
     for condition in draft.conditions {
         let status = if condition.status { TRUE } else { FALSE };
         let since = conditions::find(&before.conditions, condition.kind)
@@ -93,6 +97,8 @@ pub(super) fn build_status(
         phase: draft.phase,
         message: truncate_message(draft.message),
         feedback: draft.feedback.into_iter().map(feedback).collect(),
+        observed_generation: Some(draft.generation),
+        rollout: draft.rollout,
     }
 }
 
@@ -120,6 +126,9 @@ pub(super) struct Rollout<'a> {
     placement_summary: &'a [PlacementSummary],
     phase: Option<&'a ReplicaSetPhase>,
     message: Option<&'a str>,
+    observed_generation: Option<i64>,
+    #[serde(rename = "rollout")]
+    position: Option<&'a RolloutStatus>,
 }
 
 impl<'a> Rollout<'a> {
@@ -131,12 +140,16 @@ impl<'a> Rollout<'a> {
             phase,
             message,
             feedback: _,
+            observed_generation,
+            rollout,
         } = status;
         Self {
             conditions,
             summary,
             placement_summary: placements_summary,
             phase: phase.as_ref(),
+            observed_generation: *observed_generation,
+            position: rollout.as_ref(),
             message: (!message.is_empty()).then_some(message),
         }
     }
@@ -172,6 +185,7 @@ mod tests {
             phase: None,
             message: message.to_owned(),
             feedback: Vec::new(),
+            rollout: None,
         }
     }
 

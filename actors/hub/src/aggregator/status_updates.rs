@@ -131,6 +131,7 @@ impl ReplicaSetAggregator {
                     self.record_event(event);
                 }
                 self.status = written;
+                self.record_history();
                 self.schedule_status(ctx);
             }
             Err(error) if error.is_not_found() => {} // the watch will report the deletion
@@ -142,6 +143,25 @@ impl ReplicaSetAggregator {
                 );
                 self.status_schedule.dirty = true;
                 self.schedule_status_after(delay, ctx);
+            }
+        }
+    }
+
+    /// Records the status that has just been written, and announces its milestones.
+    fn record_history(&mut self) {
+        let generation = self.view.as_ref().and_then(|view| view.metadata.generation);
+        let is_current = generation == self.status.observed_generation;
+        let Some(compiled) = self.compiled.as_ref().filter(|_| is_current) else {
+            return;
+        };
+        let template = compiled.config.blueprint.hash();
+        for passed in self
+            .history
+            .record(&self.id, template, &self.status, &self.set.tally())
+        {
+            let sender = self.deps.notifications.as_ref();
+            if sender.is_some_and(|it| it.try_send(passed).is_err()) {
+                warn!(replica_set = %self.id, "dropped a notification, because too many are waiting");
             }
         }
     }

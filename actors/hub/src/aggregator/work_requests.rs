@@ -12,6 +12,7 @@ use kube::api::{DeleteParams, PostParams, Request};
 use kube::core::Resource;
 use muster_api::constants as names;
 use muster_api::work::ManifestWork;
+use muster_core::blueprint::{Blueprint, ClusterValues, Patcher, RenderError};
 use muster_core::replicaset::{ReplicaSet, WorkAction, WorkFacts, WorkKey};
 use serde::Serialize;
 use serde_json::json;
@@ -38,23 +39,51 @@ impl WriteOutcome {
     }
 }
 
+/// What the spec of one work is made from.
+#[derive(Debug)]
+pub(super) struct WorkTemplate {
+    pub(super) blueprint: Arc<Blueprint>,
+    pub(super) values: Option<Arc<ClusterValues>>,
+}
+
+/// A spec, and the annotations that go with it.
+struct Rendered {
+    spec: Arc<RawValue>,
+    annotations: BTreeMap<&'static str, String>,
+}
+
+impl WorkTemplate {
+    fn render(&self, cluster: &str) -> Result<Rendered, RenderError> {
+        let patcher: Patcher = |object, patch| Ok(muster_apiserver::patch_object(object, patch)?);
+        let (spec, stamp) = self
+            .blueprint
+            .render(cluster, self.values.as_deref(), patcher)?;
+        let mut annotations = BTreeMap::from([(
+            names::ROLLOUT_STARTED_ANNOTATION,
+            Timestamp::now().to_string(),
+        )]);
+        annotations.extend(stamp.map(|stamp| (names::RENDERED_ANNOTATION, stamp.to_string())));
+        Ok(Rendered { spec, annotations })
+    }
+}
+
 /// A write of one work, not yet encoded.
 #[derive(Debug)]
 pub(super) enum WorkRequest {
     Create {
         labels: BTreeMap<String, String>,
-        template: Arc<RawValue>,
+        template: WorkTemplate,
     },
     Patch(WorkPatch),
     Delete,
 }
 
 impl WorkRequest {
-    pub(super) fn new(action: &WorkAction, set: &ReplicaSet, template: &Arc<RawValue>) -> Self {
+    pub(super) fn new(action: &WorkAction, set: &ReplicaSet, template: WorkTemplate) -> Self {
         match action {
             WorkAction::Create { placement, .. } => Self::Create {
                 labels: set.work_labels(placement),
-                template: Arc::clone(template),
+                template,
             },
             WorkAction::Patch {
                 key,
@@ -67,7 +96,8 @@ impl WorkRequest {
                 Self::Patch(WorkPatch {
                     stale_labels: stale.into_iter().flatten().cloned().collect(),
                     labels: set.work_labels(placement),
-                    template: with_template.then(|| Arc::clone(template)),
+                    template: with_template.then_some(template),
+                    was_rendered: facts.is_some_and(|facts| facts.inputs != 0),
                     unannotated_version: version.map(str::to_owned),
                 })
             }
@@ -82,13 +112,15 @@ pub(super) struct WorkPatch {
     stale_labels: Vec<String>,
     labels: BTreeMap<String, String>,
     /// The new spec. `None` if only labels change.
-    template: Option<Arc<RawValue>>,
+    template: Option<WorkTemplate>,
+    /// Whether the work has a stamp, which must not outlive the revision that it names.
+    was_rendered: bool,
     /// The work's resource version, if it has no annotations.
     unannotated_version: Option<String>,
 }
 
 impl WorkPatch {
-    fn metadata_operations(&self) -> Vec<serde_json::Value> {
+    fn metadata_operations(&self, rendered: Option<&Rendered>) -> Vec<serde_json::Value> {
         let mut operations = Vec::new();
         for label in &self.stale_labels {
             let path = metadata_path("labels", label);
@@ -98,20 +130,21 @@ impl WorkPatch {
             let path = metadata_path("labels", label);
             operations.push(json!({"op": "add", "path": path, "value": value}));
         }
-        if self.template.is_some() {
-            let (key, now) = (names::ROLLOUT_STARTED_ANNOTATION, Timestamp::now());
-            let value = now.to_string();
+        if let Some(Rendered { annotations, .. }) = rendered {
+            if self.was_rendered {
+                let path = metadata_path("annotations", names::RENDERED_ANNOTATION);
+                operations.push(json!({"op": "remove", "path": path}));
+            }
             match &self.unannotated_version {
-                None => {
-                    let path = metadata_path("annotations", key);
-                    operations.push(json!({"op": "add", "path": path, "value": value}));
-                }
+                None => operations.extend(annotations.iter().map(|(key, value)| {
+                    json!({"op": "add", "path": metadata_path("annotations", key), "value": value})
+                })),
                 Some(version) => operations.extend([
                     // Do not overwrite annotations added in the meantime.
                     json!({"op": "test", "path": "/metadata/resourceVersion",
                                 "value": version}),
                     json!({"op": "add", "path": "/metadata/annotations",
-                                "value": {key: value}}),
+                                "value": annotations}),
                 ]),
             }
         }
@@ -119,19 +152,24 @@ impl WorkPatch {
     }
 
     /// Encodes the changes as a JSON patch.
-    fn encode(&self) -> serde_json::Result<Vec<u8>> {
+    fn encode(&self, cluster: &str) -> Result<Vec<u8>, WriteError> {
         #[derive(Serialize)]
         struct Spec<'a> {
             op: &'static str,
             path: &'static str,
             value: &'a RawValue,
         }
+        let rendered = self
+            .template
+            .as_ref()
+            .map(|it| it.render(cluster))
+            .transpose()?;
         let mut body = b"[".to_vec();
-        for operation in &self.metadata_operations() {
+        for operation in &self.metadata_operations(rendered.as_ref()) {
             serde_json::to_writer(&mut body, operation)?;
             body.push(b',');
         }
-        if let Some(value) = self.template.as_deref() {
+        if let Some(Rendered { spec: value, .. }) = &rendered {
             // Unlike "replace", "add" works whether or not the field exists.
             let (op, path) = ("add", "/spec");
             serde_json::to_writer(&mut body, &Spec { op, path, value })?;
@@ -153,7 +191,7 @@ fn metadata_path(map: &str, key: &str) -> String {
 fn encode_work(
     key: &WorkKey,
     labels: &BTreeMap<String, String>,
-    template: &RawValue,
+    Rendered { spec, annotations }: Rendered,
 ) -> serde_json::Result<Vec<u8>> {
     #[derive(Serialize)]
     #[serde(rename_all = "camelCase")]
@@ -170,8 +208,6 @@ fn encode_work(
         labels: &'a BTreeMap<String, String>,
         annotations: BTreeMap<&'a str, String>,
     }
-    let started = Timestamp::now().to_string();
-    let annotations = BTreeMap::from([(names::ROLLOUT_STARTED_ANNOTATION, started)]);
     let body = Body {
         api_version: ManifestWork::api_version(&()),
         kind: ManifestWork::kind(&()),
@@ -181,7 +217,7 @@ fn encode_work(
             labels,
             annotations,
         },
-        spec: template,
+        spec: &spec,
     };
     serde_json::to_vec(&body)
 }
@@ -196,7 +232,7 @@ pub(super) async fn send(
     let url = ManifestWork::url_path(&(), Some(&key.cluster));
     match request {
         WorkRequest::Create { labels, template } => {
-            let body = encode_work(&key, &labels, &template)?;
+            let body = encode_work(&key, &labels, template.render(&key.cluster)?)?;
             let request = Request::new(url).create(&PostParams::default(), body)?;
             match client.request::<WorkView>(request).await {
                 Ok(work) => Ok(WriteOutcome::stored(work)),
@@ -211,7 +247,7 @@ pub(super) async fn send(
             let request = http::Request::patch(path)
                 .header(http::header::CONTENT_TYPE, "application/json-patch+json")
                 .header(http::header::ACCEPT, "application/json")
-                .body(changes.encode()?)?;
+                .body(changes.encode(&key.cluster)?)?;
             match client.request::<WorkView>(request).await {
                 Ok(work) => Ok(WriteOutcome::stored(work)),
                 // Deleted in the meantime. The next reconcile recreates it.

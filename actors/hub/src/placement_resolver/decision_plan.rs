@@ -14,7 +14,7 @@ use muster_api::placement::{
     PlacementStatus,
 };
 use muster_core::placement::{
-    ClusterFacts, Group, PlacementError, decision_chunks, decision_groups, select,
+    ClusterFacts, Decided, Group, PlacementError, decision_chunks, decision_groups, select,
 };
 use serde_json::json;
 
@@ -176,6 +176,7 @@ pub(super) fn decide(
     placement: &Placement,
     clusters: &BTreeMap<String, ClusterFacts>,
     existing: &BTreeMap<String, PlacementDecision>,
+    by_others: BTreeMap<String, u32>,
     now: Timestamp,
 ) -> DecisionPlan {
     let name = placement.metadata.name.clone().unwrap_or_default();
@@ -186,8 +187,15 @@ pub(super) fn decide(
         .flat_map(decided)
         .map(|decision| decision.cluster_name)
         .collect();
-    let groups = select(&placement.spec, clusters, &previous)
-        .and_then(|selected| decision_groups(&placement.spec, clusters, selected));
+    let groups = select(
+        &placement.spec,
+        clusters,
+        &Decided {
+            own: previous.clone(),
+            by_others,
+        },
+    )
+    .and_then(|selected| decision_groups(&placement.spec, clusters, selected));
     let before = placement.status.clone().unwrap_or_default();
     let mut plan = DecisionPlan::default();
     let (count, groups, error) = match groups {

@@ -18,14 +18,14 @@ use actix::{
 };
 use futures::StreamExt;
 use jiff::Timestamp;
-use kube::Api;
 use kube::runtime::watcher;
+use kube::{Api, ResourceExt};
 use muster_api::cluster::ManagedCluster;
 use muster_api::cluster_set::{ManagedClusterSet, ManagedClusterSetBinding};
 use muster_api::constants as names;
 use muster_api::placement::{Placement, PlacementDecision};
 use muster_core::cluster_sets::Membership;
-use muster_core::placement::ClusterFacts;
+use muster_core::placement::{ClusterFacts, balances};
 use muster_runtime::supervision::{Backoff, BackoffPolicy, IoError, Registry, Snapshot, Stop};
 use muster_runtime::watching::{WatchEvent, watch};
 use muster_workclient::api_text;
@@ -131,16 +131,11 @@ impl PlacementResolver {
     }
 
     fn cluster_changed(&mut self, cluster: ManagedCluster) {
-        let name = cluster.metadata.name.unwrap_or_default();
-        let labels = cluster.metadata.labels.unwrap_or_default();
-        let facts = ClusterFacts {
-            sets: self.membership.sets_of(&labels),
-            labels,
-            claims: cluster.status.unwrap_or_default().cluster_claims,
-            taints: cluster.spec.taints,
-            accepted: cluster.spec.hub_accepts_client,
-            deleting: cluster.metadata.deletion_timestamp.is_some(),
-        };
+        let (name, sets) = (
+            cluster.name_any(),
+            self.membership.sets_of(cluster.labels()),
+        );
+        let facts = ClusterFacts::new(cluster, sets);
         if self.clusters.get(&name) != Some(&facts) {
             self.clusters.insert(name, facts);
             self.requeue_all();
@@ -305,9 +300,32 @@ impl PlacementResolver {
                 deletes: existing.keys().cloned().collect(),
                 ..DecisionPlan::default()
             },
-            |placement| decide(placement, &self.clusters, existing, Timestamp::now()),
+            |placement| {
+                decide(
+                    placement,
+                    &self.clusters,
+                    existing,
+                    self.uses(id, placement),
+                    Timestamp::now(),
+                )
+            },
         );
         (!plan.is_empty()).then_some(plan)
+    }
+
+    /// Counts the other placements of each cluster, if a placement needs that.
+    fn uses(&self, id: &ObjectName, placement: &Placement) -> BTreeMap<String, u32> {
+        let mut uses = BTreeMap::new();
+        if balances(&placement.spec) {
+            let others = self.decisions.iter().filter(|(other, _)| *other != id);
+            let statuses = others
+                .flat_map(|(_, all)| all.values())
+                .flat_map(|it| &it.status);
+            for decision in statuses.flat_map(|it| &it.decisions) {
+                *uses.entry(decision.cluster_name.clone()).or_default() += 1;
+            }
+        }
+        uses
     }
 }
 

@@ -4,6 +4,7 @@
 //! full, its updates are coalesced per object and retried. Aggregators survive a restart of the
 //! router, which relists and sends them the current state.
 
+mod cluster_values;
 mod placement_cache;
 mod watches;
 mod work_owners;
@@ -19,13 +20,15 @@ use actix::{
 use futures::future::join_all;
 use jiff::Timestamp;
 use muster_api::ClusterName;
-use muster_core::replicaset::{WorkFacts, WorkKey, owner_label};
+use muster_core::blueprint::ClusterValues;
+use muster_core::replicaset::{Failure, WorkFacts, WorkKey, owner_label};
 use muster_runtime::supervision::{Outbox, Snapshot, Stop, stop};
 use muster_runtime::watching::WatchEvent;
 use serde::Serialize;
 use tokio::sync::watch;
 use tracing::{info, warn};
 
+use self::cluster_values::ValueStore;
 use self::placement_cache::PlacementCache;
 use self::watches::{AgentsChanged, Event, open_watches, presence_changes};
 use self::work_owners::WorkOwners;
@@ -34,8 +37,8 @@ use crate::aggregator::ReplicaSetAggregator;
 use crate::known_keys::KnownKeys;
 use crate::managed_clusters::{ClusterEvent, ClusterView};
 use crate::pending_deletions::{DeletionTracker, ListPendingDeletions};
-use crate::set_messages::{ResendSetState, SetUpdate, UpdateKey};
-use crate::views::{ObjectName, OwnedWork, SetView, SpecHash};
+use crate::set_messages::{Compiled, ResendSetState, SetUpdate, UpdateKey};
+use crate::views::{ObjectName, OwnedWork, SetView};
 
 /// The mailbox carries only queries. Watch events arrive through their own bounded streams.
 const MAILBOX_CAPACITY: usize = 64;
@@ -68,7 +71,7 @@ struct RouterSnapshot<'a> {
 struct SetEntry {
     addr: Addr<ReplicaSetAggregator>,
     view: Arc<SetView>,
-    template_hash: SpecHash,
+    compiled: Arc<Compiled>,
     label: Arc<str>,
 }
 
@@ -88,6 +91,7 @@ pub struct ReplicaSets {
     /// Clusters that are paused or offline.
     known_clusters: KnownKeys<ClusterName>,
     clusters: HashMap<ClusterName, ClusterView>,
+    values: ValueStore,
     /// The error that prevents reading ManagedClusters.
     cluster_error: Option<String>,
     /// Clusters to which writes are paused.
@@ -124,6 +128,7 @@ impl ReplicaSets {
             known_sets: KnownKeys::default(),
             known_clusters: KnownKeys::default(),
             clusters: HashMap::new(),
+            values: ValueStore::default(),
             cluster_error: None,
             paused: Arc::default(),
             offline: Arc::default(),
@@ -168,14 +173,14 @@ impl ReplicaSets {
             return;
         };
         let (view, label) = (Arc::clone(&entry.view), entry.label.clone());
-        let template_hash = entry.template_hash;
+        let compiled = Arc::clone(&entry.compiled);
         let placements: Vec<String> = view
             .spec
             .placement_refs
             .iter()
             .map(|placement| placement.name.clone())
             .collect();
-        self.send(set, SetUpdate::Set(view, template_hash));
+        self.send(set, SetUpdate::Set(view, compiled));
         for name in placements {
             self.send_placement_to(set, name);
         }
@@ -195,6 +200,7 @@ impl ReplicaSets {
         let changed = match event {
             ClusterEvent::Watch(WatchEvent::Listing) => {
                 self.known_clusters.begin_list();
+                self.values.begin_list();
                 false
             }
             ClusterEvent::Watch(WatchEvent::Item(cluster)) => {
@@ -203,12 +209,16 @@ impl ReplicaSets {
             }
             ClusterEvent::Watch(WatchEvent::Changed(cluster)) => self.update_cluster(cluster),
             ClusterEvent::Watch(WatchEvent::Gone(cluster)) => {
+                self.update_values(&cluster.name, None);
                 self.known_clusters.remove(&cluster.name);
                 self.clusters.remove(&cluster.name).is_some()
             }
             ClusterEvent::Watch(WatchEvent::Listed) => {
                 for name in self.known_clusters.finish_list() {
                     self.clusters.remove(&name);
+                }
+                for name in self.values.finish_list() {
+                    self.update_values(&name, None);
                 }
                 self.cluster_error = None;
                 true
@@ -233,7 +243,8 @@ impl ReplicaSets {
     }
 
     /// Caches a cluster. Returns whether the change may affect sets.
-    fn update_cluster(&mut self, cluster: ClusterView) -> bool {
+    fn update_cluster(&mut self, mut cluster: ClusterView) -> bool {
+        self.update_values(&cluster.name, Some(std::mem::take(&mut cluster.values)));
         if cluster.paused || cluster.offline_since.is_some() {
             self.known_clusters.insert(&cluster.name);
             if self.clusters.get(&cluster.name) == Some(&cluster) {
@@ -244,6 +255,20 @@ impl ReplicaSets {
         } else {
             self.known_clusters.remove(&cluster.name);
             self.clusters.remove(&cluster.name).is_some()
+        }
+    }
+
+    fn update_values(&mut self, cluster: &ClusterName, values: Option<ClusterValues>) {
+        if !self.values.set(cluster, values) {
+            return;
+        }
+        // A set that has failed may be back at a revision that uses values.
+        let concerned = self.sets.iter().filter(|(_, set)| {
+            set.compiled.config.blueprint.uses_values()
+                || Failure::read(set.view.metadata.annotations.as_ref()).is_some()
+        });
+        for set in concerned.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
+            self.send(&set, SetUpdate::Values(cluster.clone()));
         }
     }
 
@@ -347,15 +372,14 @@ impl ReplicaSets {
         }
     }
 
-    fn set_changed(&mut self, view: SetView, template_hash: SpecHash, ctx: &Context<Self>) {
+    fn set_changed(&mut self, view: Arc<SetView>, compiled: Arc<Compiled>, ctx: &Context<Self>) {
         let id = ObjectName::from_meta(&view.metadata);
         self.known_sets.insert(&id);
-        let view = Arc::new(view);
         if let Some(set) = self.sets.get_mut(&id) {
             let refs_changed = set.view.spec.placement_refs != view.spec.placement_refs;
             set.view = Arc::clone(&view);
-            set.template_hash = template_hash;
-            self.send(&id, SetUpdate::Set(Arc::clone(&view), template_hash));
+            set.compiled = Arc::clone(&compiled);
+            self.send(&id, SetUpdate::Set(Arc::clone(&view), compiled));
             if refs_changed {
                 for placement in &view.spec.placement_refs {
                     self.send_placement_to(&id, placement.name.clone());
@@ -368,14 +392,20 @@ impl ReplicaSets {
         // An earlier set of the same name may have left works behind, and the router does not cache
         // them. During the initial list, the watch will still deliver them.
         let list_works = self.synced();
-        let addr = ReplicaSetAggregator::start(self.deps.clone(), id.clone(), router, list_works);
+        let addr = ReplicaSetAggregator::start(
+            self.deps.clone(),
+            id.clone(),
+            router,
+            self.values.reader(),
+            list_works,
+        );
         self.by_label.insert(label.clone(), id.clone());
         self.sets.insert(
             id.clone(),
             SetEntry {
                 addr,
                 view,
-                template_hash,
+                compiled,
                 label,
             },
         );
@@ -475,6 +505,7 @@ impl Supervised for ReplicaSets {
         fresh.known_sets.all = self.sets.keys().cloned().collect();
         fresh.known_clusters.all = std::mem::take(&mut self.known_clusters.all);
         fresh.clusters = std::mem::take(&mut self.clusters);
+        fresh.values = std::mem::take(&mut self.values);
         fresh.offline = Arc::clone(&self.offline);
         fresh.offline_agents = std::mem::take(&mut self.offline_agents);
         fresh.paused = Arc::clone(&self.paused);
@@ -493,8 +524,10 @@ impl StreamHandler<Event> for ReplicaSets {
         }
         match event {
             Event::Set(WatchEvent::Listing) => self.known_sets.begin_list(),
-            Event::Set(WatchEvent::Item((set, hash)) | WatchEvent::Changed((set, hash))) => {
-                self.set_changed(set, hash, ctx);
+            Event::Set(
+                WatchEvent::Item((set, compiled)) | WatchEvent::Changed((set, compiled)),
+            ) => {
+                self.set_changed(set, compiled, ctx);
             }
             Event::Set(WatchEvent::Gone((set, _))) => {
                 let id = ObjectName::from_meta(&set.metadata);

@@ -1,81 +1,74 @@
 //! The router's watches. They decode and hash objects on the workers.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
 use futures::stream::LocalBoxStream;
 use futures::{Stream, StreamExt};
 use kube::Api;
+use kube::api::ObjectMeta;
 use kube::runtime::watcher;
 use muster_api::constants as names;
 use muster_api::placement::{Placement, PlacementDecision};
-use muster_core::apply::raw_spec_hash;
 use muster_core::replicaset::WorkKey;
 use muster_runtime::watching::{WatchEvent, watch, watch_steps};
 use tokio::sync::watch;
 
 use crate::managed_clusters::{ClusterEvent, watch_clusters};
-use crate::views::{ObjectName, OwnedWork, SetView, SpecHash, WorkReducer, WorkView};
+use crate::set_messages::Compiled;
+use crate::views::{ObjectName, OwnedWork, SetView, WorkReducer, WorkView};
 use crate::work_events::WorkEvents;
 use crate::{Agents, HubDeps};
 
 /// An event from one of the router's watches.
 #[derive(Debug)]
+#[allow(
+    clippy::large_enum_variant,
+    reason = "each is handled as soon as it is made"
+)]
 pub(super) enum Event {
-    /// A set and the hash of its template.
-    Set(WatchEvent<(SetView, SpecHash)>),
+    Set(WatchEvent<(Arc<SetView>, Arc<Compiled>)>),
     Placement(WatchEvent<Placement>),
     Decision(WatchEvent<PlacementDecision>),
     Work(WatchEvent<Result<OwnedWork, WorkKey>>),
     Cluster(ClusterEvent),
 }
 
-/// Hashes each set's template once per generation, instead of on every status update.
+/// Compiles a set when its spec or annotations change, instead of on every status update.
 #[derive(Debug, Default)]
-struct TemplateHasher(HashMap<ObjectName, CachedHash>);
-
-#[derive(Debug)]
-struct CachedHash {
-    uid: Option<String>,
-    generation: Option<i64>,
-    hash: SpecHash,
+struct Compiler {
+    checks_health: bool,
+    cache: HashMap<ObjectName, (ObjectMeta, Arc<Compiled>)>,
 }
 
-impl TemplateHasher {
-    fn reduce(&mut self, event: WatchEvent<SetView>) -> WatchEvent<(SetView, SpecHash)> {
+impl Compiler {
+    fn reduce(&mut self, event: WatchEvent<SetView>) -> WatchEvent<(Arc<SetView>, Arc<Compiled>)> {
         let event = event.map(|set| {
-            let hash = self.template_hash(&set);
-            (set, hash)
+            let compiled = self.compile(&set);
+            (Arc::new(set), compiled)
         });
         match &event {
-            WatchEvent::Listing => self.0.clear(),
+            WatchEvent::Listing => self.cache.clear(),
             WatchEvent::Gone((set, _)) => {
-                self.0.remove(&ObjectName::from_meta(&set.metadata));
+                self.cache.remove(&ObjectName::from_meta(&set.metadata));
             }
             _ => {}
         }
         event
     }
 
-    fn template_hash(&mut self, set: &SetView) -> SpecHash {
-        let name = ObjectName::from_meta(&set.metadata);
-        let generation = set.metadata.generation;
-        if let Some(cached) = self.0.get(&name)
-            && cached.uid == set.metadata.uid
-            && cached.generation == generation
+    fn compile(&mut self, set: &SetView) -> Arc<Compiled> {
+        let (name, new) = (ObjectName::from_meta(&set.metadata), &set.metadata);
+        if let Some((old, compiled)) = self.cache.get(&name)
+            && (&old.uid, old.generation, &old.annotations)
+                == (&new.uid, new.generation, &new.annotations)
         {
-            return cached.hash;
+            return Arc::clone(compiled);
         }
-        let hash = raw_spec_hash(Some(&*set.spec.manifest_work_template));
-        let uid = set.metadata.uid.clone();
-        self.0.insert(
-            name,
-            CachedHash {
-                uid,
-                generation,
-                hash,
-            },
-        );
-        hash
+        let compiled = Arc::new(Compiled::new(set, self.checks_health));
+        self.cache
+            .insert(name, (new.clone(), Arc::clone(&compiled)));
+        compiled
     }
 }
 
@@ -100,8 +93,11 @@ pub(super) fn open_watches(deps: &HubDeps) -> [LocalBoxStream<'static, Event>; 5
         }
         seen
     };
-    let mut hasher = TemplateHasher::default();
-    let reduce_set = move |seen: WatchEvent<SetView>| hasher.reduce(seen);
+    let mut compiler = Compiler {
+        checks_health: deps.settings.checks_health,
+        ..Compiler::default()
+    };
+    let reduce_set = move |seen: WatchEvent<SetView>| compiler.reduce(seen);
     let stream = |name: &str| health.stream(format!("hub/{name}"));
     [
         watch_steps(
@@ -149,12 +145,16 @@ mod tests {
 
     #[test]
     fn a_template_is_hashed_once_per_uid_and_generation() {
-        let mut hasher = TemplateHasher::default();
+        let mut compiler = Compiler::default();
         let mut hash = |uid: &str, generation: i64, kind: &str| {
             let set = json!({
                 "metadata": {"name": "web", "uid": uid, "generation": generation},
                 "spec": {"manifestWorkTemplate": {"workload": {"manifests": [{"kind": kind}]}}}});
-            hasher.template_hash(&serde_json::from_value(set).unwrap())
+            compiler
+                .compile(&serde_json::from_value(set).unwrap())
+                .config
+                .blueprint
+                .hash()
         };
         let first = hash("u1", 1, "A");
         assert_eq!(hash("u1", 1, "ignored"), first);

@@ -297,6 +297,7 @@ async fn a_restarted_hub_does_not_rewrite_existing_objects() {
         registry: hub.world.registry.clone(),
         health: hub.world.health.clone(),
         agents: None,
+        notifications: None,
         events: None,
         settings: HubSettings::default(),
     });

@@ -36,7 +36,7 @@ pub enum Ineligible {
 ///
 /// # Errors
 ///
-/// Returns the first obstacle.
+/// Returns the first blocker.
 pub async fn check_eligibility(hub: &Client, cluster: &str) -> Result<(), Ineligible> {
     require(hub, cluster, "get", "leases").await?;
     require(hub, cluster, "get", "managedclusters").await?;

@@ -60,6 +60,19 @@ static BUILTIN_DEFS: LazyLock<Vec<Arc<ResourceDef>>> = LazyLock::new(|| {
         .collect()
 });
 
+/// Returns how objects of a built-in kind merge.
+pub(crate) fn builtin_schema_of(api_version: &str, kind: &str) -> Option<&'static Schema> {
+    let (group, version) = api_version.rsplit_once('/').unwrap_or(("", api_version));
+    let def = BUILTIN_DEFS
+        .iter()
+        .find(|def| def.group == group && def.kind == kind)?;
+    def.versions
+        .iter()
+        .find(|it| it.name == version)?
+        .schema
+        .merging()
+}
+
 /// One version of a type.
 #[derive(Debug)]
 pub(crate) struct VersionDef {

@@ -23,6 +23,15 @@ pub(super) fn contains(live: Option<&Value>, desired: &Value) -> bool {
     contains_as(live, desired, false)
 }
 
+/// Like [`contains`], for the single field at a dotted path.
+pub(super) fn contains_at(path: &str, live: &Value, desired: &Value) -> bool {
+    contains_as(
+        Some(live),
+        desired,
+        path.split('.').any(|key| QUANTITIES.contains(&key)),
+    )
+}
+
 fn contains_as(live: Option<&Value>, desired: &Value, quantity: bool) -> bool {
     let live = live.unwrap_or(&Value::Null);
     match (live, desired) {

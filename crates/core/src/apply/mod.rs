@@ -29,6 +29,7 @@ pub use hash::{canonical_spec_hash, raw_spec_hash, spec_hash, strip_creation_tim
 pub(crate) use hash::{strip_null_timestamps, value_hash};
 pub use order::{apply_order, kind_rank};
 
+use crate::diff::Diff;
 use crate::manifest::ParsedManifest;
 use crate::ownership::OwnerChange;
 use kinds::{Object, Rule};
@@ -64,6 +65,15 @@ impl Desired {
         rule.prepare(&mut object)?;
         let hash = hash::value_hash(&object);
         Ok(Self { object, rule, hash })
+    }
+
+    /// Returns the fields of the manifest that `live` lacks or has with another value.
+    pub fn missing_in(&self, live: &Value) -> Diff {
+        Diff::missing(
+            live,
+            &Value::Object(self.object.clone()),
+            contains::contains_at,
+        )
     }
 
     /// Returns the state to remember after applying. `returned` is the server's response, or the

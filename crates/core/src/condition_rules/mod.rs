@@ -19,6 +19,7 @@ use regex::Regex;
 use serde_json::Value as Json;
 
 use crate::conditions::{self, Status};
+use crate::health::Health;
 use crate::manifest::Gvk;
 use muster_cel::{Environment, Evaluation, Failure, Patterns, Program, Value};
 
@@ -87,6 +88,8 @@ pub struct RulePlan {
     rules: Arc<[Rule]>,
     /// The reasons why rules were skipped. Empty if none were.
     refused: Arc<str>,
+    /// Whether the health rules set `Progressing` and `Degraded`.
+    has_health: bool,
 }
 
 #[derive(Debug)]
@@ -109,7 +112,30 @@ enum Predicate {
 impl RulePlan {
     /// Returns whether both plans come from the same compilation.
     pub fn is_same(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.rules, &other.rules)
+        (Arc::ptr_eq(&self.rules, &other.rules) || !self.has_rules() && !other.has_rules())
+            && self.has_health == other.has_health
+    }
+
+    /// Adds the health rules, unless a rule already sets one of their conditions.
+    #[must_use]
+    pub fn with_health(mut self) -> Self {
+        let taken = [names::MANIFEST_PROGRESSING, names::MANIFEST_DEGRADED];
+        self.has_health = !self
+            .rules
+            .iter()
+            .any(|rule| taken.contains(&&*rule.condition));
+        self
+    }
+
+    /// Returns whether the caller must add the conditions of [`Health::of`] to those of
+    /// [`Self::evaluate`].
+    pub const fn has_health(&self) -> bool {
+        self.has_health
+    }
+
+    /// Returns whether [`Self::evaluate`] has anything to do.
+    pub fn has_rules(&self) -> bool {
+        !self.rules.is_empty() || !self.refused.is_empty()
     }
 
     /// Compiles rules for objects of one type. An invalid rule reports its error in its condition.
@@ -170,12 +196,13 @@ impl RulePlan {
         Self {
             rules,
             refused: refused.join("; ").into(),
+            has_health: false,
         }
     }
 
     /// Returns whether the plan produces no conditions.
     pub fn is_empty(&self) -> bool {
-        self.rules.is_empty() && self.refused.is_empty()
+        !self.has_rules() && !self.has_health
     }
 
     /// Returns the conditions of an object, in rule order. Exhausting the budgets takes seconds in
@@ -229,7 +256,13 @@ impl RulePlan {
             },
             _ => rule.unknown("the object does not exist", generation, now),
         });
+        let health = self.has_health.then(|| {
+            let last = complete.and_then(|_| Health::from_conditions(known));
+            let missing = || Health::Progressing("the object does not exist".to_owned());
+            last.unwrap_or_else(missing).conditions(generation, now)
+        });
         rules
+            .chain(health.into_iter().flatten())
             .chain(self.refused_condition(generation, now))
             .collect()
     }

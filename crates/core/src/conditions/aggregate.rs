@@ -7,8 +7,9 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use muster_api::conditions::{self as read, FALSE, TRUE, UNKNOWN};
 use muster_api::constants::{
     APPLIED_MANIFEST_WORK_COMPLETE, APPLIED_MANIFEST_WORK_FAILED, CONDITION_RULES_AGGREGATED,
-    MANIFEST_APPLIED, RESOURCES_AVAILABLE, RESOURCES_NOT_AVAILABLE, RESOURCES_STATUS_UNKNOWN,
-    WORK_APPLIED, WORK_AVAILABLE, WORK_DELETING, WORK_DELETING_REASON, WORK_PROGRESSING,
+    HEALTH_EVALUATED, MANIFEST_APPLIED, MANIFEST_DRIFTED, RESOURCES_AVAILABLE,
+    RESOURCES_NOT_AVAILABLE, RESOURCES_STATUS_UNKNOWN, WORK_APPLIED, WORK_AVAILABLE, WORK_DELETING,
+    WORK_DELETING_REASON, WORK_PROGRESSING,
 };
 use muster_api::work::{ManifestCondition, ManifestResourceMeta};
 
@@ -122,8 +123,10 @@ pub fn aggregate(
         .map(|(type_, tally)| {
             let (status, reason, message) = if type_ == WORK_AVAILABLE {
                 tally.available(manifests.len())
+            } else if tally.has_health {
+                (tally.status(true), HEALTH_EVALUATED, tally.health_message())
             } else {
-                let status = tally.status(type_ == WORK_PROGRESSING);
+                let status = tally.status([WORK_PROGRESSING, MANIFEST_DRIFTED].contains(&type_));
                 (status, CONDITION_RULES_AGGREGATED, tally.message())
             };
             new(type_, status, reason, message, Some(generation), now)
@@ -140,7 +143,7 @@ pub fn prune_rule_conditions(conditions: &mut Vec<Condition>, generation: i64) {
 
 /// Returns whether a condition comes from condition rules.
 pub(crate) fn is_from_rule(condition: &Condition) -> bool {
-    condition.reason.starts_with(RULE_REASON_PREFIX)
+    condition.reason.starts_with(RULE_REASON_PREFIX) || condition.reason == HEALTH_EVALUATED
 }
 
 /// Counts of conditions by status. Invalid statuses are ignored.
@@ -151,6 +154,10 @@ struct Tally<'a> {
     unknown_count: usize,
     /// Message of the condition that was counted last.
     message: &'a str,
+    /// Whether the health rules have a part in it. One unhealthy object then decides.
+    has_health: bool,
+    /// The first object whose condition is True, with the message.
+    first_true: Option<(&'a ManifestResourceMeta, &'a str)>,
     /// The first object whose condition is False, with the message.
     first_failed: Option<(&'a ManifestResourceMeta, &'a str)>,
     /// The first object whose condition is Unknown, with the message.
@@ -160,15 +167,14 @@ struct Tally<'a> {
 impl<'a> Tally<'a> {
     fn count(&mut self, object: &'a ManifestResourceMeta, condition: &'a Condition) {
         let (counter, first) = match condition.status.as_str() {
-            TRUE => (&mut self.true_count, None),
-            FALSE => (&mut self.false_count, Some(&mut self.first_failed)),
-            UNKNOWN => (&mut self.unknown_count, Some(&mut self.first_unknown)),
+            TRUE => (&mut self.true_count, &mut self.first_true),
+            FALSE => (&mut self.false_count, &mut self.first_failed),
+            UNKNOWN => (&mut self.unknown_count, &mut self.first_unknown),
             _ => return,
         };
         *counter += 1;
-        if let Some(first) = first {
-            first.get_or_insert((object, &condition.message));
-        }
+        first.get_or_insert((object, &condition.message));
+        self.has_health |= condition.reason == HEALTH_EVALUATED;
         self.message = &condition.message;
     }
 
@@ -198,6 +204,13 @@ impl<'a> Tally<'a> {
             1 if !self.message.is_empty() => self.message.into(),
             count => format!("Aggregated from {count} manifest conditions"),
         }
+    }
+
+    fn health_message(&self) -> String {
+        let first = self.first_true.or(self.first_unknown);
+        first.map_or_else(String::new, |(object, text)| {
+            format!("{}: {text}", describe(object))
+        })
     }
 
     fn available(&self, total: usize) -> (Status, &'static str, String) {

@@ -82,6 +82,8 @@ pub(super) struct PlacementContext<'a> {
     pub(super) selected: &'a BTreeSet<ClusterName>,
     /// The selected clusters that block the others.
     pub(super) blockers: Blockers<'a>,
+    /// Why no further cluster gets the template, if that has another cause.
+    pub(super) held_back: Option<Verdict>,
 }
 
 /// Explains one cluster of a placement.
@@ -170,6 +172,18 @@ impl PlacementContext<'_> {
             let message =
                 format!("{work_state}, and it is paused by annotation {annotation} on {on}");
             return unblocked(waiting(reasons::PAUSED, message));
+        }
+        if let Some(cause) = &self.held_back {
+            return unblocked(match cause.state {
+                State::Failed => waiting(
+                    reasons::ROLLOUT_STOPPED,
+                    format!("{work_state}, and the rollout has failed"),
+                ),
+                _ => waiting(
+                    reasons::WAITS_FOR_TURN,
+                    format!("{work_state}, and it is behind a gate"),
+                ),
+            });
         }
         if self.set.phase_of(cluster) == Some(RolloutPhase::Waiting) {
             return Some(self.waiting_verdict(work_state));

@@ -126,6 +126,20 @@ impl fmt::Display for Node {
 }
 
 impl Node {
+    /// Keeps the clusters of a set's tree that `is_wanted` accepts, worst first, and at most `limit` of
+    /// them in each placement. Returns how many it accepted.
+    pub fn narrow(&mut self, limit: usize, is_wanted: impl Fn(&Self) -> bool) -> usize {
+        let narrow = |placement: &mut Self| {
+            let clusters = &mut placement.children;
+            clusters.retain(&is_wanted);
+            clusters.sort_by_key(|cluster| std::cmp::Reverse(cluster.state));
+            let accepted = clusters.len();
+            clusters.truncate(limit);
+            accepted
+        };
+        self.children.iter_mut().map(narrow).sum()
+    }
+
     /// Creates a healthy node without children.
     pub(super) fn new(
         kind: impl Into<String>,

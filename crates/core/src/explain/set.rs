@@ -15,10 +15,9 @@ use super::cluster::{Blockers, PlacementContext, cluster_node};
 use super::node::{Node, State, Verdict};
 use super::reasons;
 use super::work::{FetchedWork, started};
-use crate::apply::spec_hash;
 use crate::replicaset::{
     Decision, Pause, PlacementFacts, PlacementRef, Progress, ReplicaSet, Report, Template,
-    WorkFacts, WorkKey, is_paused, placement_label, progress_line,
+    WorkFacts, WorkKey, is_paused, placement_label, progress_line, revision_hash,
 };
 use crate::rollout::WorkConditions;
 
@@ -132,7 +131,7 @@ impl FetchedSet {
         set.set_pause(self.pause());
         set.set_template(Template {
             generation: meta.generation.unwrap_or_default(),
-            spec_hash: spec_hash(&self.set.spec.manifest_work_template).unwrap_or_default(),
+            spec_hash: revision_hash(&self.set).unwrap_or_default(),
             labels: BTreeMap::new(),
             placements: references.to_vec(),
         });
@@ -151,6 +150,7 @@ impl FetchedSet {
                 generation: work.metadata.generation.unwrap_or_default(),
                 version: None,
                 spec_hash: work.spec_hash,
+                inputs: 0,
                 labels: Arc::default(),
                 started: started(&work.metadata),
                 unannotated: None,
@@ -287,10 +287,35 @@ fn set_verdict(set: &ManifestWorkReplicaSet) -> Verdict {
         return Verdict::new(State::Waiting, reasons::PAUSED, message)
             .since(since.map(|found| found.last_transition_time.0));
     }
-    Verdict {
+    held_back(set).unwrap_or_else(|| Verdict {
         message: progress_text(set),
         ..Verdict::default()
+    })
+}
+
+/// Returns why no further cluster gets the template, if a gate or a failure of the template is the
+/// cause.
+fn held_back(set: &ManifestWorkReplicaSet) -> Option<Verdict> {
+    let status = set.status.as_ref()?;
+    let progressing = conditions::find(
+        &status.conditions,
+        names::MANIFEST_WORK_REPLICA_SET_CONDITION_PROGRESSING,
+    )?;
+    let failures = [
+        names::REASON_ROLLOUT_FAILED,
+        names::REASON_ROLLING_BACK,
+        names::REASON_ROLLED_BACK,
+        names::REASON_NOT_AS_EXPECTED,
+    ];
+    if failures.contains(&&*progressing.reason) {
+        return Some(Verdict::from_condition(State::Failed, progressing));
     }
+    let gate = status.rollout.as_ref()?.gate.as_ref()?;
+    let awaited = status
+        .message
+        .split("; ")
+        .find(|part| part.starts_with("waiting for "))?;
+    Some(Verdict::new(State::Waiting, reasons::PAUSED, awaited).since(gate.since.0))
 }
 
 /// Explains the set that owns a work, without children.
@@ -301,7 +326,7 @@ pub fn explain_owner(set: &ManifestWorkReplicaSet, work: &FetchedWork) -> Node {
         meta.namespace.clone().unwrap_or_default(),
         meta.name.clone().unwrap_or_default(),
     );
-    let template = spec_hash(&set.spec.manifest_work_template).ok();
+    let template = revision_hash(set).ok();
     if template.is_some_and(|template| template != work.spec_hash) {
         let warning = "the work does not match the current template";
         node.warnings.push(warning.to_owned());
@@ -332,6 +357,7 @@ pub fn explain_set(fetched: &FetchedSet) -> Node {
             message,
             selected,
             blockers: Blockers::new(&set, selected),
+            held_back: held_back(&fetched.set),
         };
         let selected = selected.iter().map(|cluster| &**cluster);
         let clusters: BTreeSet<&str> = selected.chain(works.keys().copied()).collect();

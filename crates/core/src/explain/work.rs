@@ -9,6 +9,7 @@ use muster_api::work::{ManifestCondition, ManifestWorkStatus, RawManifestWork};
 use super::node::{Node, State, Verdict};
 use super::reasons;
 use crate::apply::raw_spec_hash;
+use crate::blueprint::Stamp;
 use crate::condition_rules::CONDITION_RULES_REFUSED;
 use crate::replicaset::{ProblemKind, WorkProblem};
 
@@ -17,7 +18,7 @@ use crate::replicaset::{ProblemKind, WorkProblem};
 pub struct FetchedWork {
     /// The metadata, without the managed fields.
     pub metadata: ObjectMeta,
-    /// Canonical hash of its spec.
+    /// Canonical hash of its spec, or that of the revision that it was rendered from.
     pub spec_hash: [u8; 32],
     /// The status.
     pub status: ManifestWorkStatus,
@@ -34,9 +35,10 @@ impl FetchedWork {
             .map(|raw| serde_json::from_str(raw.get()))
             .transpose();
         let unreadable = status.as_ref().err().map(ToString::to_string);
+        let annotations = work.metadata.annotations.as_ref();
         Self {
+            spec_hash: Stamp::origin(annotations, raw_spec_hash(work.spec.as_deref())).0,
             metadata: work.metadata,
-            spec_hash: raw_spec_hash(work.spec.as_deref()),
             status: status.ok().flatten().unwrap_or_default(),
             unreadable,
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use muster_api::ClusterName;
 
 use super::counts::{Counts, PackedCounts};
-use super::inputs::{PlacementFacts, Template, WorkFacts};
+use super::inputs::{Inputs, PlacementFacts, Template, WorkFacts};
 use super::naming::work_labels;
 use super::problems::WorkProblem;
 use super::scheduling;
@@ -39,6 +39,34 @@ impl ReplicaSet {
         }
         self.template = Some(template);
         self.rebuild(spec_changed);
+    }
+
+    /// Sets the inputs of all clusters.
+    pub fn set_inputs(&mut self, inputs: Inputs) {
+        if self.inputs != inputs {
+            self.inputs = inputs;
+            self.rebuild(false);
+        }
+    }
+
+    /// Changes the inputs of one cluster, whose work then waits for its turn again. Returns whether
+    /// they differ.
+    pub fn set_cluster_inputs(&mut self, cluster: &ClusterName, inputs: u64) -> bool {
+        let before = self
+            .inputs
+            .by_cluster
+            .remove(cluster)
+            .unwrap_or(self.inputs.default);
+        if inputs != self.inputs.default {
+            self.inputs.by_cluster.insert(cluster.clone(), inputs);
+        }
+        if inputs != before {
+            self.recount_cluster(cluster);
+            let selecting = self.placements.iter().filter(|(_, it)| it.selects(cluster));
+            self.dirty
+                .extend(selecting.map(|(name, _)| (name.clone(), cluster.clone())));
+        }
+        inputs != before
     }
 
     /// Records a placement's selection, or `None` if the placement does not exist. Ignores
@@ -122,6 +150,7 @@ impl ReplicaSet {
             return None;
         }
         let same = known.spec_hash == facts.spec_hash
+            && known.inputs == facts.inputs
             && known.deleting == facts.deleting
             && known.placement == facts.placement
             && known.labels == facts.labels;
@@ -236,7 +265,7 @@ impl ReplicaSet {
                 };
                 let included = selected && !counted && !work.facts.deleting;
                 counted |= included;
-                let current = included && work.facts.spec_hash == template.spec_hash;
+                let current = included && self.inputs.is_current(template, cluster, &work.facts);
                 let counts = if included {
                     Counts::from_work(&work.facts, current)
                 } else {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use muster_api::{ClusterName, WorkName};
 
+use super::course::Course;
 use super::naming::{work_labels, work_name};
 use super::state::ReplicaSet;
 use super::work_key::WorkKey;
@@ -67,7 +68,7 @@ impl ReplicaSet {
     pub fn take_actions(&mut self, limit: usize) -> Vec<WorkAction> {
         let mut actions = Vec::new();
         self.plan();
-        if self.pause.all {
+        if self.pause.all || matches!(self.course, Course::Invalid(_)) {
             return actions;
         }
         self.advance();
@@ -148,7 +149,8 @@ impl ReplicaSet {
             return;
         }
         let phase = self.phase_of(cluster);
-        let has_started = phase.is_some_and(crate::rollout::RolloutPhase::has_started);
+        let has_started =
+            phase.is_some_and(crate::rollout::RolloutPhase::has_started) && !self.is_halted();
         // A hub that generated names may have left duplicate works. Keep the first.
         let mut live = live.into_iter();
         match live.next() {
@@ -171,7 +173,7 @@ impl ReplicaSet {
                         .iter()
                         .all(|(key, value)| facts.labels.get(key) == Some(value))
                         && self.stale_labels(&facts.labels).next().is_none();
-                    let template = has_started && facts.spec_hash != template.spec_hash;
+                    let template = has_started && !self.inputs.is_current(template, cluster, facts);
                     if template || !labelled {
                         actions.push(WorkAction::Patch {
                             key,

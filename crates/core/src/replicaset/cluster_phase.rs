@@ -108,7 +108,11 @@ impl ReplicaSet {
         rollout_phase: Option<RolloutPhase>,
         work: Option<&'a WorkFacts>,
     ) -> ClusterStatus<'a> {
-        let is_current = |work: &&WorkFacts| self.template_hash() == Some(work.spec_hash);
+        let is_current = |work: &&WorkFacts| {
+            self.template
+                .as_ref()
+                .is_some_and(|it| self.inputs.is_current(it, cluster, work))
+        };
         let current = work.filter(is_current);
         let apply_failed_at = current.and_then(|work| {
             let applied = work.conditions.applied?;

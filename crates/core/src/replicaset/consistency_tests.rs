@@ -118,6 +118,7 @@ fn clusters_that_are_all_degraded_are_not_ready_and_the_first_is_named() {
             "Progressing=false ClustersFailed 0 of 3 clusters reporting Completed state, 3 \
              degraded; first degraded c1: too slow",
             &format!("Ready=false NotAllClustersAvailable {text}"),
+            &format!("Stalled=true ClustersFailed {text}"),
         ]
     );
 }

@@ -91,6 +91,9 @@ impl Counts {
             let degraded = !failed && count_true(work.conditions.degraded) == 1;
             let unavailable = !failed && !degraded && is_false(work.conditions.available);
             let succeeded = state == ClusterState::Succeeded;
+            if work.conditions.has_health && !succeeded {
+                counts.available = 0;
+            }
             counts.failed = u32::from(failed);
             counts.degraded = u32::from(degraded);
             counts.unavailable = u32::from(unavailable);

@@ -1,6 +1,6 @@
 //! The inputs of a replica set: works, placements, template and pause.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use jiff::Timestamp;
@@ -8,10 +8,11 @@ use muster_api::ClusterName;
 use muster_api::constants as names;
 use muster_api::placement::PlacementDecision;
 use muster_api::replicaset::LocalPlacementReference;
+use muster_api::rollout::RolloutStrategy;
 
 use super::feedback_report::Report;
 use super::problems::WorkProblem;
-use crate::rollout::{Group, Groups, Strategy, StrategyError, WorkConditions};
+use crate::rollout::{Group, Groups, Strategy, StrategyError, UnknownGroup, WorkConditions};
 
 /// The fields of a work that its replica set uses.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,8 +24,10 @@ pub struct WorkFacts {
     /// `metadata.resourceVersion` as a number. Higher is newer: Kubernetes guarantees this as of
     /// 1.35, and it has always been true with etcd.
     pub version: Option<u64>,
-    /// Canonical hash of the work's spec.
+    /// Canonical hash of the work's spec, or that of the revision that it was rendered from.
     pub spec_hash: [u8; 32],
+    /// The [inputs](crate::blueprint::Blueprint::inputs) that it was rendered with.
+    pub inputs: u64,
     /// `metadata.labels`.
     pub labels: Arc<BTreeMap<String, String>>,
     /// When the work received its template, by the hub's clock.
@@ -85,6 +88,9 @@ pub enum PlanError {
     /// The rollout strategy is invalid.
     #[error("rolloutStrategy.{0}")]
     Strategy(StrategyError),
+    /// A gate has no place in the rollout.
+    #[error(transparent)]
+    Gate(UnknownGroup),
     /// A decision's group index label is missing or not a number.
     #[error(
         "PlacementDecision {decision}: label {}: incorrect group index {index:?}",
@@ -196,12 +202,20 @@ pub struct PlacementRef {
 impl PlacementRef {
     /// Parses a set's references in order, keeping only the first for each placement.
     pub fn read_all(references: &[LocalPlacementReference]) -> Vec<Self> {
+        Self::read_with(references, Strategy::read)
+    }
+
+    /// Like [`Self::read_all`], with another parser for the strategies.
+    pub fn read_with(
+        references: &[LocalPlacementReference],
+        read: fn(&RolloutStrategy) -> Result<Strategy, StrategyError>,
+    ) -> Vec<Self> {
         let mut placements: Vec<Self> = Vec::new();
         for reference in references {
             if placements.iter().all(|known| known.name != reference.name) {
                 placements.push(Self {
                     name: reference.name.clone(),
-                    strategy: Strategy::read(&reference.rollout_strategy),
+                    strategy: read(&reference.rollout_strategy),
                 });
             }
         }
@@ -220,6 +234,23 @@ pub struct Template {
     pub labels: BTreeMap<String, String>,
     /// The referenced placements, in order and without duplicates.
     pub placements: Vec<PlacementRef>,
+}
+
+/// The [inputs](crate::blueprint::Blueprint::inputs) that current works have been rendered with.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Inputs {
+    /// Those of the clusters that are not listed.
+    pub default: u64,
+    /// Empty unless the template uses values of clusters.
+    pub by_cluster: HashMap<ClusterName, u64>,
+}
+
+impl Inputs {
+    /// Returns whether a cluster's work is what the template would give it now.
+    pub(super) fn is_current(&self, template: &Template, cluster: &str, work: &WorkFacts) -> bool {
+        work.spec_hash == template.spec_hash
+            && work.inputs == *self.by_cluster.get(cluster).unwrap_or(&self.default)
+    }
 }
 
 /// The scope in which writes are paused. Status is still updated.

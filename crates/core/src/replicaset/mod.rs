@@ -19,10 +19,17 @@
 mod accounting;
 mod actions;
 mod cluster_phase;
+mod config;
 mod counts;
+mod course;
+mod failure;
 mod feedback_report;
+mod gate_wait;
+mod gating;
 mod hub_state;
 mod inputs;
+mod marks;
+mod milestones;
 mod naming;
 mod overlap;
 mod problems;
@@ -38,17 +45,23 @@ mod work_key;
 
 pub use actions::WorkAction;
 pub use cluster_phase::{ClusterPhase, ClusterStatus};
+pub use config::{ConfigError, SetConfig, revision_hash};
+pub use course::{Course, Policy};
 pub use feedback_report::{Report, ResourceKey, Value};
 pub use hub_state::HubState;
 pub use inputs::{
-    Decision, Pause, PlacementFacts, PlacementRef, PlanError, Template, WorkFacts, is_paused,
+    Decision, Inputs, Pause, PlacementFacts, PlacementRef, PlanError, Template, WorkFacts,
+    is_paused,
 };
+pub use marks::{Approval, Failure, approved_groups, retried};
+pub use milestones::{Milestone, Milestones};
 pub use naming::{MAX_WORK_NAME, owner_label, placement_label, revision_name, work_name};
 pub use problems::{MAX_PROBLEM_BYTES, ProblemKind, WorkProblem};
 pub use progress::{Progress, progress_line};
 pub use revisions::{
-    DEFAULT_HISTORY_LIMIT, DesiredHistory, HistoryLimitError, Revision, RevisionWrite, Undo,
-    UndoError, history_limit, is_controlled_by, plan_revisions, stored_template, undo,
+    DEFAULT_HISTORY_LIMIT, DesiredHistory, HistoryLimitError, Outcome, Revision, RevisionWrite,
+    Undo, UndoError, history_limit, is_controlled_by, last_good, plan_revisions, stored_template,
+    stored_variations, undo,
 };
 pub use set_health::{STALLED_AFTER, SetHealth};
 pub use state::ReplicaSet;
@@ -58,6 +71,8 @@ pub use work_key::WorkKey;
 
 #[cfg(test)]
 mod consistency_tests;
+#[cfg(test)]
+mod guard_tests;
 #[cfg(test)]
 mod rollout_tests;
 #[cfg(test)]

@@ -10,6 +10,13 @@ use muster_api::{conditions, constants as names};
 
 use crate::rollout::Strategy;
 
+/// The reasons of `Progressing` for a template that no further cluster will get.
+const HALTED: [&str; 3] = [
+    names::REASON_ROLLOUT_FAILED,
+    names::REASON_ROLLED_BACK,
+    names::REASON_NOT_AS_EXPECTED,
+];
+
 /// The overall progress of a rollout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Progress {
@@ -43,8 +50,10 @@ impl Progress {
         };
         if ready.status == conditions::TRUE {
             Self::Ready
-        } else if status.phase == Some(ReplicaSetPhase::Failed)
-            && is_settled(set, status, progressing)
+        } else if progressing.reason == names::REASON_ROLLING_BACK {
+            Self::UnderWay
+        } else if HALTED.contains(&&*progressing.reason)
+            || status.phase == Some(ReplicaSetPhase::Failed) && is_settled(set, status, progressing)
         {
             Self::Failed
         } else {

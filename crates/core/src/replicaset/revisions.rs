@@ -12,9 +12,11 @@
 
 use k8s_openapi::api::apps::v1::ControllerRevision;
 use muster_api::constants as names;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::apply::canonical_spec_hash;
+use crate::blueprint::Variations;
 
 /// Default number of old revisions to keep, as for Deployments.
 pub const DEFAULT_HISTORY_LIMIT: usize = 10;
@@ -34,6 +36,17 @@ pub struct Revision {
     pub template: Option<[u8; 32]>,
     /// The change cause annotation, if any.
     pub cause: Option<String>,
+    /// How its last rollout ended, if it has.
+    pub outcome: Option<Outcome>,
+}
+
+/// How the rollout of a revision ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Outcome {
+    /// It reached all clusters.
+    Succeeded,
+    /// It failed or was aborted.
+    Failed,
 }
 
 impl Revision {
@@ -47,7 +60,12 @@ impl Revision {
             uid: meta.uid.clone().unwrap_or_default(),
             version: meta.resource_version.clone().unwrap_or_default(),
             number: object.revision.unwrap_or_default(),
-            template: template.and_then(|template| canonical_spec_hash(template).ok()),
+            template: template.and_then(|template| {
+                Some(stored_variations(object)?.revision_hash(canonical_spec_hash(template).ok()?))
+            }),
+            outcome: annotations
+                .and_then(|all| all.get(names::OUTCOME_ANNOTATION))
+                .and_then(|text| serde_json::from_value(text.as_str().into()).ok()),
             cause: annotations
                 .and_then(|all| all.get(names::CHANGE_CAUSE_ANNOTATION))
                 .cloned(),
@@ -64,6 +82,21 @@ impl Revision {
 /// Returns the template stored in a ControllerRevision.
 pub fn stored_template(object: &ControllerRevision) -> Option<&Value> {
     object.data.0.pointer("/spec/manifestWorkTemplate")
+}
+
+/// Returns the variations stored in a ControllerRevision, unless they are invalid.
+pub fn stored_variations(object: &ControllerRevision) -> Option<Variations> {
+    Variations::deserialize(&object.data.0["spec"]).ok()
+}
+
+/// Returns the revision that a failed template goes back to: the newest that has succeeded, or else
+/// the newest that has not failed.
+pub fn last_good<'a>(known: &'a [Revision], failed: &[u8; 32]) -> Option<&'a Revision> {
+    let others = known
+        .iter()
+        .filter(|it| it.template.is_some_and(|hash| hash != *failed));
+    let usable = others.filter(|it| it.outcome != Some(Outcome::Failed));
+    usable.max_by_key(|it| (it.outcome.is_some(), it.number))
 }
 
 /// Returns whether the ControllerRevision's controller has this UID.
@@ -113,6 +146,8 @@ pub struct DesiredHistory<'a> {
     pub paused: bool,
     /// Number of old revisions to keep.
     pub limit: usize,
+    /// How the rollout of the current template has ended. `None` keeps a success.
+    pub outcome: Option<Outcome>,
 }
 
 /// A write to a ControllerRevision.
@@ -125,7 +160,7 @@ pub enum RevisionWrite {
         /// The number.
         number: i64,
     },
-    /// Update a revision's number, and its change cause if one is set.
+    /// Update a revision's number and outcome, and its change cause if one is set.
     Update {
         /// The name.
         name: String,
@@ -133,6 +168,8 @@ pub enum RevisionWrite {
         version: String,
         /// The number.
         number: i64,
+        /// The outcome.
+        outcome: Option<Outcome>,
     },
     /// Delete a revision.
     Delete {
@@ -181,17 +218,31 @@ pub fn plan_revisions(known: &[Revision], desired: &DesiredHistory<'_>) -> Vec<R
             let cause_changed = desired
                 .cause
                 .is_some_and(|cause| current.cause.as_deref() != Some(cause));
-            if number != current.number || cause_changed {
+            let kept = current
+                .outcome
+                .filter(|it| *it == Outcome::Succeeded && number == current.number);
+            let outcome = desired.outcome.or(kept);
+            if number != current.number || cause_changed || outcome != current.outcome {
                 writes.push(RevisionWrite::Update {
                     name: current.name.clone(),
                     version: current.version.clone(),
                     number,
+                    outcome,
                 });
             }
         }
     }
     let excess = old.len().saturating_sub(kept);
-    let deleted = duplicates.iter().chain(&old[..excess]);
+    // However many templates fail in a row, the one to go back to stays.
+    let good = last_good(known, &desired.template).filter(|_| {
+        kept > 0
+            && old[excess..]
+                .iter()
+                .all(|it| it.outcome == Some(Outcome::Failed))
+    });
+    let deleted = duplicates
+        .iter()
+        .chain(old[..excess].iter().filter(|it| good != Some(**it)));
     writes.extend(deleted.map(|revision| RevisionWrite::Delete {
         name: revision.name.clone(),
         uid: revision.uid.clone(),
@@ -285,7 +336,43 @@ mod tests {
             number,
             template: Some([template; 32]),
             cause: None,
+            outcome: None,
         }
+    }
+
+    #[test]
+    fn the_last_good_revision_outlives_failed_ones() {
+        let ended = |template, outcome| Revision {
+            outcome,
+            ..revision(template, template.into())
+        };
+        let (good, failed) = (Some(Outcome::Succeeded), Some(Outcome::Failed));
+        let known = [
+            ended(1, good),
+            ended(2, None),
+            ended(3, failed),
+            ended(4, None),
+        ];
+        assert_eq!(last_good(&known, &[4; 32]), Some(&known[0]));
+        assert_eq!(last_good(&known[1..], &[4; 32]), Some(&known[1]));
+        assert_eq!(last_good(&known[2..], &[4; 32]), None);
+        let writes = plan_with(&known, 4, |desired| desired.limit = 1);
+        assert!(
+            matches!(&writes[..], [RevisionWrite::Delete { name, .. }] if name == "web-2"),
+            "{writes:?}"
+        );
+        let again = plan(&known, 1);
+        assert!(
+            matches!(
+                again[..],
+                [RevisionWrite::Update {
+                    number: 5,
+                    outcome: None,
+                    ..
+                }]
+            ),
+            "{again:?}"
+        );
     }
 
     /// Plans with the default history limit and no change cause.
@@ -305,6 +392,7 @@ mod tests {
             cause: None,
             paused: false,
             limit: DEFAULT_HISTORY_LIMIT,
+            outcome: None,
         };
         change(&mut desired);
         plan_revisions(known, &desired)
@@ -320,6 +408,7 @@ mod tests {
             name: before.name.clone(),
             version: before.version.clone(),
             number,
+            outcome: None,
         }
     }
 

@@ -3,10 +3,13 @@
 use jiff::Timestamp;
 use muster_api::ClusterName;
 use muster_api::constants as names;
+use muster_api::replicaset::RolloutStatus;
 
 use super::ReplicaSet;
+use super::gate_wait::{Wait, whole_seconds};
 use super::problems::one_line;
-use crate::rollout::{Rollout, RolloutPhase, Stopped, Tally};
+use crate::blueprint::template_id;
+use crate::rollout::{Closed, MAX_WAVES, Rollout, RolloutPhase, Stopped, Tally};
 
 /// Rollout progress across all placements of a set.
 #[derive(Default)]
@@ -27,6 +30,7 @@ pub(super) struct RolloutSummary<'a> {
     stuck: u32,
     /// A soak time or deadline is pending.
     has_timer: bool,
+    gate: Option<&'a Closed>,
 }
 
 /// Formats a count as `1 cluster` or `3 clusters`.
@@ -80,6 +84,9 @@ impl RolloutSummary<'_> {
         if let Some(stopped) = self.stop_reason() {
             return Some(format!("Rollout is stopped: {stopped}"));
         }
+        if let Some(awaited) = self.awaited() {
+            return Some(format!("Rollout is paused to wait for {awaited}"));
+        }
         if self.tally.waiting > 0 {
             return Some("Rollout is paused to wait for progressive rules".to_owned());
         }
@@ -97,18 +104,21 @@ impl RolloutSummary<'_> {
     }
 
     fn stop_reason(&self) -> Option<String> {
-        let stopped = self.stopped.as_ref()?;
-        let group = match stopped.group {
-            Some(group) if group.name.is_empty() => format!(" in group {}", group.index),
-            Some(group) => format!(" in group {}", group.name),
-            None => String::new(),
-        };
-        Some(format!(
-            "{} failed{group}, first {}, and maxFailures allows {}",
-            clusters(stopped.failures),
-            stopped.first,
-            stopped.allowed
-        ))
+        self.stopped.as_ref().map(describe_stop)
+    }
+
+    /// Completes "waiting for" if a gate is closed.
+    fn awaited(&self) -> Option<String> {
+        let gate = self.gate?;
+        let until = gate
+            .opens_at
+            .map(|time| format!(", until {}", format_time(time)));
+        Some(one_line(&gate.awaited) + &until.unwrap_or_default())
+    }
+
+    /// Returns whether too many failures have stopped the rollout, and nothing is in flight.
+    pub(super) const fn is_stopped(&self) -> bool {
+        self.stopped.is_some() && self.is_idle() && !self.paused
     }
 
     /// Lists what blocks the rollout, for the status message. Uses timestamps rather than durations
@@ -139,6 +149,10 @@ impl RolloutSummary<'_> {
                 clusters(self.tally.waiting)
             ));
         }
+        all.extend(
+            self.awaited()
+                .map(|awaited| format!("waiting for {awaited}")),
+        );
         if let Some((until, cluster)) = self.soak() {
             all.push(format!(
                 "paused until {}, when {cluster} has been healthy for minSuccessTime",
@@ -147,6 +161,20 @@ impl RolloutSummary<'_> {
         }
         all
     }
+}
+
+pub(super) fn describe_stop(stopped: &Stopped<'_>) -> String {
+    let group = match stopped.group {
+        Some(group) if group.name.is_empty() => format!(" in group {}", group.index),
+        Some(group) => format!(" in group {}", group.name),
+        None => String::new(),
+    };
+    format!(
+        "{} failed{group}, first {}, and maxFailures allows {}",
+        clusters(stopped.failures),
+        stopped.first,
+        stopped.allowed
+    )
 }
 
 /// Formats a timestamp in whole seconds.
@@ -205,6 +233,35 @@ impl ReplicaSet {
             soak_end: rollouts().filter_map(Rollout::next_soak_end).min(),
             stuck: self.stuck(),
             has_timer: self.wake_at().is_some(),
+            gate: self.wait().map(|wait| &wait.gate),
         }
+    }
+
+    /// Returns the position of the rollout, unless all clusters have started in one wave.
+    pub(super) fn rollout_status(&self) -> Option<RolloutStatus> {
+        let rollouts = || {
+            self.placements
+                .iter()
+                .filter_map(|(name, it)| Some((name, it.rollout()?)))
+        };
+        let next = rollouts().find_map(|(_, rollout)| Some((rollout, rollout.first_waiting()?)));
+        if next.is_none() && !rollouts().any(|(_, rollout)| rollout.has_waves()) {
+            return None;
+        }
+        let next = next.filter(|_| !self.is_halted());
+        let soak_end = |(rollout, _): (&Rollout, _)| rollout.next_soak_end().map(|(end, _)| end);
+        let next_time = self
+            .wait()
+            .map_or_else(|| next.and_then(soak_end), |wait| wait.gate.opens_at);
+        Some(RolloutStatus {
+            template: template_id(&self.template_hash()?),
+            waves: rollouts()
+                .flat_map(|(name, rollout)| rollout.waves(name))
+                .take(MAX_WAVES)
+                .collect(),
+            next_cluster: next.map(|(_, cluster)| cluster.to_owned()),
+            next_time: next_time.map(whole_seconds),
+            gate: self.wait().map(Wait::status),
+        })
     }
 }

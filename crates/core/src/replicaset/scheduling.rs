@@ -5,11 +5,13 @@ use std::collections::BTreeSet;
 use jiff::Timestamp;
 use muster_api::ClusterName;
 
+use super::course::Course;
 use super::inputs::{Pause, PlanError, WorkFacts};
 use super::state::{Placement, Replan, ReplicaSet};
 use super::work_key::WorkKey;
 use crate::rollout::{
-    Groups, Report, Rollout, RolloutPhase, Tally, cluster_state, has_apply_failed,
+    Groups, PlacedGates, Report, Rollout, RolloutPhase, Tally, cluster_state, has_apply_failed,
+    rollback,
 };
 
 impl ReplicaSet {
@@ -45,7 +47,11 @@ impl ReplicaSet {
     /// Returns when [`ReplicaSet::tick`] is next due.
     pub fn wake_at(&self) -> Option<Timestamp> {
         let rollouts = self.placements.values().filter_map(|p| p.rollout());
-        rollouts.filter_map(Rollout::wake_at).min()
+        let gates = self
+            .placements
+            .values()
+            .filter_map(|p| p.wait.as_ref()?.wake_at(self.now));
+        rollouts.filter_map(Rollout::wake_at).chain(gates).min()
     }
 
     /// Returns a cluster's phase in the current rollout, or `None` if it is not selected or its
@@ -93,24 +99,6 @@ impl ReplicaSet {
         self.pause.clusters.contains(cluster)
     }
 
-    /// Starts as many clusters as the strategies allow.
-    pub(super) fn advance(&mut self) {
-        if self.pause.all {
-            return;
-        }
-        let mut started = Vec::new();
-        for rollout in self.placements.values_mut().filter_map(|p| p.rollout_mut()) {
-            started.extend(std::iter::from_fn(|| rollout.next(self.now)));
-        }
-        for cluster in started {
-            for (name, placement) in &self.placements {
-                if placement.selects(&cluster) {
-                    self.dirty.insert((name.clone(), cluster.clone()));
-                }
-            }
-        }
-    }
-
     /// Rebuilds the rollouts if needed.
     pub(super) fn plan(&mut self) {
         let (Some(current), Some(replan)) = (&self.template, self.replan) else {
@@ -123,17 +111,31 @@ impl ReplicaSet {
                 continue;
             };
             let before = placement.rollout.take();
+            // After a change of clusters, it remains to say since when its gate has been closed.
+            let wait = placement.wait.take().filter(|_| replan == Replan::Clusters);
+            placement.gates = PlacedGates::default();
             let Some(facts) = &placement.facts else {
                 continue;
             };
             let planned = match &reference.strategy {
                 Err(error) => Err(PlanError::Strategy(error.clone())),
-                Ok(strategy) => facts.groups_for(strategy).map(|mut groups: Groups| {
+                Ok(strategy) => facts.groups_for(strategy).and_then(|mut groups: Groups| {
                     for clusters in groups.values_mut() {
                         clusters.retain(|cluster| !taken.contains(cluster));
                     }
                     groups.retain(|_, clusters| !clusters.is_empty());
-                    Rollout::new(strategy, &groups)
+                    if let Course::Back { order, .. } = &self.course {
+                        let (strategy, groups) = rollback(strategy, &groups, order);
+                        return Ok(Rollout::new(&strategy, &groups));
+                    }
+                    let rollout = Rollout::new(strategy, &groups);
+                    placement.gates = self
+                        .policy
+                        .gates
+                        .place(&reference.name, &rollout)
+                        .map_err(PlanError::Gate)?;
+                    placement.wait = wait.filter(|_| !placement.gates.is_empty());
+                    Ok(rollout)
                 }),
             };
             taken.extend(facts.clusters.iter().cloned());
@@ -157,11 +159,12 @@ impl ReplicaSet {
                     (!work.facts.deleting).then_some(&work.facts)
                 });
                 let progress = first
-                    .filter(|work| work.spec_hash == current.spec_hash)
+                    .filter(|work| self.inputs.is_current(current, cluster, work))
                     .map(|work| work_progress(work, self.now));
                 record_progress(rollout, cluster, progress, self.now);
             }
         }
+        self.recheck_gates();
     }
 }
 

@@ -77,6 +77,7 @@ mod tests {
             phase,
             message: String::new(),
             feedback: Vec::new(),
+            rollout: None,
         }
     }
 

@@ -4,18 +4,21 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use jiff::Timestamp;
+use muster_api::replicaset::RolloutStatus;
 use muster_api::{ClusterName, WorkName};
 
 use super::counts::{Counts, PackedCounts};
+use super::course::{Course, Policy};
 use super::feedback_report::Shapes;
+use super::gate_wait::Wait;
 use super::hub_state::HubState;
-use super::inputs::{Pause, PlacementFacts, PlanError, Template, WorkFacts};
+use super::inputs::{Inputs, Pause, PlacementFacts, PlanError, Template, WorkFacts};
 use super::naming::placement_label;
 use super::overlap::Overlap;
 use super::problems::{ProblemIndex, WorkProblem};
 use super::sums::FeedbackSums;
 use super::work_key::WorkKey;
-use crate::rollout::Rollout;
+use crate::rollout::{PlacedGates, Rollout};
 
 /// The reason rollouts must be rebuilt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,6 +50,9 @@ pub(super) struct Placement {
     pub(super) facts: Option<Arc<PlacementFacts>>,
     /// The rollout to the clusters that no earlier placement selects.
     pub(super) rollout: Option<Result<Rollout, PlanError>>,
+    pub(super) gates: PlacedGates,
+    /// The gate that holds the rollout back.
+    pub(super) wait: Option<Wait>,
     pub(super) count: Counts,
     /// Work names by cluster. The first one that is not being deleted represents the cluster.
     pub(super) works: BTreeMap<ClusterName, Vec<WorkName>>,
@@ -60,6 +66,11 @@ pub struct ReplicaSet {
     pub(super) namespace: String,
     pub(super) name: String,
     pub(super) template: Option<Template>,
+    pub(super) inputs: Inputs,
+    pub(super) policy: Policy,
+    pub(super) course: Course,
+    /// The position in the status of an earlier hub, until the rollouts have first advanced.
+    pub(super) resumed: Option<RolloutStatus>,
     /// Label keys dropped from the template, which must be removed from the works.
     pub(super) retired_labels: BTreeSet<String>,
     pub(super) placements: BTreeMap<String, Placement>,
@@ -120,6 +131,10 @@ impl ReplicaSet {
             namespace: namespace.into(),
             name: name.into(),
             template: None,
+            inputs: Inputs::default(),
+            policy: Policy::default(),
+            course: Course::default(),
+            resumed: None,
             retired_labels: BTreeSet::new(),
             placements: BTreeMap::new(),
             works: HashMap::new(),
@@ -189,5 +204,25 @@ impl ReplicaSet {
             .keys()
             .find(|name| placement_label(name) == label)
             .cloned()
+    }
+
+    /// Returns whether no further cluster may get the template.
+    pub(super) const fn is_halted(&self) -> bool {
+        matches!(self.course, Course::Invalid(_) | Course::Stopped(_))
+    }
+
+    /// Returns the first closed gate.
+    pub(super) fn wait(&self) -> Option<&Wait> {
+        self.placements.values().find_map(|it| it.wait.as_ref())
+    }
+
+    pub(super) fn recheck_gates(&mut self) {
+        for wait in self
+            .placements
+            .values_mut()
+            .filter_map(|it| it.wait.as_mut())
+        {
+            wait.recheck = Some(Timestamp::MIN);
+        }
     }
 }

@@ -7,14 +7,17 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 
 use super::counts::Counts;
+use super::course::Course;
+use super::problems::one_line;
 use super::problems::{ProblemIndex, ProblemKind};
 use super::rollout_summary::{RolloutSummary, format_time};
 use super::sums::truncate;
 use super::{ReplicaSet, ResourceSum};
+use crate::rollout::Tally;
 
 use jiff::Timestamp;
 use muster_api::constants as names;
-use muster_api::replicaset::ReplicaSetPhase;
+use muster_api::replicaset::{ReplicaSetPhase, RolloutStatus};
 
 /// A condition without timestamps. The writer keeps the transition time unless the status changes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -67,6 +70,8 @@ pub struct StatusDraft {
     pub message: String,
     /// Aggregated feedback.
     pub feedback: Vec<ResourceSum>,
+    /// The waves, and what comes next.
+    pub rollout: Option<RolloutStatus>,
 }
 
 fn summary(count: Counts, desired: usize) -> SummaryDraft {
@@ -86,6 +91,8 @@ impl ReplicaSet {
     pub fn recount(&self) -> StatusDraft {
         let mut fresh = Self::new(self.namespace.clone(), self.name.clone());
         fresh.now = self.now;
+        fresh.inputs = self.inputs.clone();
+        fresh.course = self.course.clone();
         if let Some(template) = &self.template {
             fresh.set_template(template.clone());
         }
@@ -101,6 +108,7 @@ impl ReplicaSet {
         // Started clusters and success times cannot be derived from the works, so copy them.
         for (name, placement) in &self.placements {
             if let Some(copy) = fresh.placements.get_mut(name) {
+                copy.wait.clone_from(&placement.wait);
                 copy.rollout = match &placement.rollout {
                     Some(Ok(rollout)) => Some(Ok(rollout.recounted())),
                     other => other.clone(),
@@ -185,7 +193,7 @@ impl ReplicaSet {
                 first.cluster
             );
         }
-        StatusDraft {
+        let mut status = StatusDraft {
             generation: self
                 .template
                 .as_ref()
@@ -196,7 +204,79 @@ impl ReplicaSet {
             phase: builder.phase(),
             message,
             feedback,
+            rollout: self.rollout_status(),
+        };
+        self.report_course(&mut status);
+        status
+    }
+
+    /// Makes a status say that the set is not on its way forward, if it is not.
+    fn report_course(&self, status: &mut StatusDraft) {
+        let (reason, text) = match &self.course {
+            _ if self.hub_state.deleting => return,
+            Course::Forward => return,
+            Course::Invalid(error) => (
+                names::REASON_NOT_AS_EXPECTED,
+                format!("nothing is written: {}", one_line(error)),
+            ),
+            Course::Stopped(cause) => (
+                names::REASON_ROLLOUT_FAILED,
+                format!("rollout failed: {cause}"),
+            ),
+            Course::Back {
+                reason, revision, ..
+            } => {
+                let Tally {
+                    waiting,
+                    held,
+                    started,
+                    progressing,
+                    ..
+                } = self.tally();
+                let summaries = status.placements.iter_mut().map(|(.., summary)| summary);
+                for summary in summaries.chain([&mut status.summary]) {
+                    summary.updated = summary.total - summary.updated;
+                }
+                if waiting + held + started + progressing > 0 {
+                    (
+                        names::REASON_ROLLING_BACK,
+                        format!("rolling back to revision {revision}: {reason}"),
+                    )
+                } else {
+                    (
+                        names::REASON_ROLLED_BACK,
+                        format!("rolled back to revision {revision}: {reason}"),
+                    )
+                }
+            }
+        };
+        status.phase = Some(ReplicaSetPhase::Failed);
+        status.message = format!("{text}; {}", status.message);
+        let draft = |kind, status| ConditionDraft {
+            kind,
+            status,
+            reason,
+            message: text.clone(),
+        };
+        status
+            .conditions
+            .retain(|it| it.kind != names::MANIFEST_WORK_REPLICA_SET_CONDITION_STALLED);
+        for condition in &mut status.conditions {
+            match condition.kind {
+                kind @ names::MANIFEST_WORK_REPLICA_SET_CONDITION_PROGRESSING => {
+                    *condition = draft(kind, reason == names::REASON_ROLLING_BACK);
+                }
+                kind @ (names::MANIFEST_WORK_REPLICA_SET_CONDITION_READY
+                | names::MANIFEST_WORK_REPLICA_SET_CONDITION_PLACEMENT_ROLLED_OUT) => {
+                    *condition = draft(kind, false);
+                }
+                _ => {}
+            }
         }
+        status.conditions.push(draft(
+            names::MANIFEST_WORK_REPLICA_SET_CONDITION_STALLED,
+            true,
+        ));
     }
 }
 
@@ -402,7 +482,7 @@ impl StatusBuilder<'_> {
                 reason,
                 message,
             };
-        vec![
+        let mut all = vec![
             condition(
                 names::MANIFEST_WORK_REPLICA_SET_CONDITION_PLACEMENT_VERIFIED,
                 self.placement_verified(),
@@ -423,7 +503,26 @@ impl StatusBuilder<'_> {
                 names::MANIFEST_WORK_REPLICA_SET_CONDITION_READY,
                 self.readiness(),
             ),
-        ]
+        ];
+        let stalled = self.stalled().map(|reason| (true, reason, self.message()));
+        all.extend(
+            stalled.map(|it| condition(names::MANIFEST_WORK_REPLICA_SET_CONDITION_STALLED, it)),
+        );
+        all
+    }
+
+    /// Returns a reason if waiting is not expected to make the set ready.
+    fn stalled(&self) -> Option<&'static str> {
+        if self.deletion.is_some() || self.ready() {
+            None
+        } else if self.plan_error.is_some() {
+            Some(names::REASON_NOT_AS_EXPECTED)
+        } else {
+            // An apply is retried, and often succeeds once a CRD or a namespace is there.
+            let has_failed = self.count.degraded > 0 || self.rollout.failed();
+            let is_over = self.rollout.is_finished() || self.rollout.is_stopped();
+            (has_failed && is_over).then_some(names::REASON_CLUSTERS_FAILED)
+        }
     }
 
     fn placement_verified(&self) -> (bool, &'static str, String) {

@@ -58,6 +58,8 @@ pub struct WorkConditions {
     pub progressing: Option<ConditionFacts>,
     /// Set by a condition rule named `Degraded`.
     pub degraded: Option<ConditionFacts>,
+    /// Whether the last two come from the health rules.
+    pub has_health: bool,
 }
 
 impl WorkConditions {
@@ -75,6 +77,8 @@ impl WorkConditions {
             available: find(names::WORK_AVAILABLE),
             progressing: find(names::WORK_PROGRESSING),
             degraded: find(names::WORK_DEGRADED),
+            has_health: conditions::find(all, names::WORK_PROGRESSING)
+                .is_some_and(|it| it.reason == names::HEALTH_EVALUATED),
         }
     }
 }
@@ -180,6 +184,7 @@ mod tests {
                 available: find("Available"),
                 progressing: find("Progressing"),
                 degraded: find("Degraded"),
+                has_health: false,
             };
             let (state, since) = cluster_state(generation, &conditions);
             if conditions.progressing.is_none() && state != ClusterState::ToApply {

@@ -144,11 +144,11 @@ impl Member {
 pub struct Rollout {
     soak: Duration,
     deadline: Option<Duration>,
-    stages: Vec<Stage>,
+    pub(super) stages: Vec<Stage>,
     mandatory: usize,
     members: HashMap<ClusterName, Member>,
     /// Stages with waiting, just started or failing clusters. Scheduling skips the others.
-    busy: BTreeSet<usize>,
+    pub(super) busy: BTreeSet<usize>,
     /// Number of active clusters in the mandatory stages and in the remaining stages.
     active: [u32; 2],
     tally: Tally,
@@ -171,7 +171,7 @@ enum Scan {
     Complete,
 }
 
-fn saturating_add(time: Timestamp, by: Duration) -> Timestamp {
+pub(super) fn saturating_add(time: Timestamp, by: Duration) -> Timestamp {
     let by = SignedDuration::try_from(by).unwrap_or(SignedDuration::MAX);
     time.checked_add(by).unwrap_or(Timestamp::MAX)
 }
@@ -200,6 +200,7 @@ impl Rollout {
         };
         for (cluster, stage) in members {
             rollout.stages[stage].waiting.insert(cluster.clone());
+            rollout.stages[stage].clusters += 1;
             rollout.busy.insert(stage);
             rollout.tally.waiting += 1;
             let member = Member {
@@ -315,21 +316,26 @@ impl Rollout {
 
     /// Starts and returns the next cluster, if the strategy allows one.
     pub fn next(&mut self, now: Timestamp) -> Option<ClusterName> {
-        let mandatory = self.open_stage(0..self.mandatory, self.active[0]);
-        let stage = match mandatory {
-            Scan::Open(stage) => stage,
-            Scan::Blocked => return None,
-            Scan::Complete => {
-                let rest = self.mandatory..self.stages.len();
-                match self.open_stage(rest, self.active[1]) {
-                    Scan::Open(stage) => stage,
-                    Scan::Blocked | Scan::Complete => return None,
-                }
-            }
-        };
-        let cluster = self.stages.get(stage)?.waiting.first().cloned()?;
+        let cluster = self
+            .stages
+            .get(self.next_stage()?)?
+            .waiting
+            .first()
+            .cloned()?;
         self.start(&cluster, now);
         Some(cluster)
+    }
+
+    /// Returns the stage of the cluster that [`Rollout::next`] would start.
+    pub fn next_stage(&self) -> Option<usize> {
+        let scan = match self.open_stage(0..self.mandatory, self.active[0]) {
+            Scan::Complete => self.open_stage(self.mandatory..self.stages.len(), self.active[1]),
+            mandatory => mandatory,
+        };
+        match scan {
+            Scan::Open(stage) => Some(stage),
+            Scan::Blocked | Scan::Complete => None,
+        }
     }
 
     fn start(&mut self, cluster: &str, now: Timestamp) {
@@ -428,14 +434,37 @@ impl Rollout {
         if self.tally.waiting == 0 {
             return None;
         }
-        let exceeds_max_failures = |stage: &&usize| self.stages[**stage].exceeds_max_failures();
-        let stage = &self.stages[*self.busy.iter().find(exceeds_max_failures)?];
-        Some(Stopped {
-            group: stage.group.as_ref(),
-            failures: stage.failing.len(),
-            allowed: stage.max_failures,
-            first: stage.failing.first()?,
-        })
+        self.too_many_failures(None)
+    }
+
+    /// Returns the details if a stage has more failures than it allows. Clusters that have been
+    /// failing since `retried` or before only count once they time out.
+    pub fn too_many_failures(&self, retried: Option<Timestamp>) -> Option<Stopped<'_>> {
+        if self.tally.failed + self.tally.timed_out == 0 {
+            return None;
+        }
+        let counts = |cluster: &&ClusterName| {
+            let member = self.members.get(*cluster);
+            member.is_some_and(|it| it.phase == RolloutPhase::TimedOut || it.since > retried)
+        };
+        let stages = self.busy.iter().map(|number| &self.stages[*number]);
+        stages
+            .filter(|stage| stage.exceeds_max_failures())
+            .find_map(|stage| {
+                let (failures, first) = match retried {
+                    None => (stage.failing.len(), stage.failing.first()),
+                    Some(_) => (
+                        stage.failing.iter().filter(counts).count(),
+                        stage.failing.iter().find(counts),
+                    ),
+                };
+                (failures > stage.max_failures as usize).then_some(Stopped {
+                    group: stage.group.as_ref(),
+                    failures,
+                    allowed: stage.max_failures,
+                    first: first?,
+                })
+            })
     }
 
     /// Finds the stage of the next cluster. Visits only busy stages.
@@ -549,6 +578,11 @@ impl Rollout {
         };
         count(active, before.is_active(), phase.is_active());
         count(&mut stage.active, before.is_active(), phase.is_active());
+        let succeeded = |phase| phase == RolloutPhase::Succeeded;
+        count(&mut stage.succeeded, succeeded(before), succeeded(phase));
+        if succeeded(phase) || phase.is_failing() {
+            stage.finished = stage.finished.max(since);
+        }
         let started = |phase| phase == RolloutPhase::Started;
         count(&mut stage.started, started(before), started(phase));
         let failed = |phase| phase == RolloutPhase::Failed;

@@ -13,12 +13,19 @@
 
 mod cluster;
 mod engine;
+mod gates;
+mod rollback;
 mod stages;
 mod strategy;
+mod waves;
+mod window;
 
 pub use cluster::{
     ClusterState, ConditionFacts, Truth, WorkConditions, cluster_state, has_apply_failed,
 };
 pub use engine::{Report, Rollout, RolloutPhase, Stopped, Tally};
+pub use gates::{Closed, GateError, GateInputs, Gates, MAX_GATES, PlacedGates, UnknownGroup};
+pub use rollback::rollback;
 pub use stages::{Group, Groups};
 pub use strategy::{Count, CountError, DurationError, Strategy, StrategyError};
+pub use waves::MAX_WAVES;

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use jiff::Timestamp;
 use muster_api::ClusterName;
 
 use super::strategy::{Order, Strategy};
@@ -39,6 +40,10 @@ pub(super) struct Stage {
     pub(super) started: u32,
     /// Number of progressing, failed and soaking clusters. Excludes `started`.
     pub(super) active: u32,
+    pub(super) clusters: u32,
+    pub(super) succeeded: u32,
+    /// When a cluster last succeeded or failed.
+    pub(super) finished: Option<Timestamp>,
 }
 
 impl Stage {
@@ -52,6 +57,18 @@ impl Stage {
             recoverable: 0,
             started: 0,
             active: 0,
+            clusters: 0,
+            succeeded: 0,
+            finished: None,
+        }
+    }
+
+    /// Returns the name of its group, else its index, or `rest` if it is not for one group.
+    pub(super) fn label(&self) -> String {
+        match &self.group {
+            Some(group) if group.name.is_empty() => group.index.to_string(),
+            Some(group) => group.name.clone(),
+            None => "rest".to_owned(),
         }
     }
 

@@ -6,6 +6,9 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use muster_api::rollout::{MandatoryDecisionGroup, RolloutConfig, RolloutStrategy, RolloutType};
 use muster_apimachinery::go_duration;
 
+/// The deadline where one is needed but not given. It is that of a Deployment.
+pub(super) const DEFAULT_DEADLINE: Duration = Duration::from_secs(600);
+
 /// An invalid strategy. The message starts with the field path.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StrategyError {
@@ -233,6 +236,22 @@ impl Strategy {
             }
             RolloutType::Unrecognized(other) => return Err(StrategyError::Type(other.clone())),
         })
+    }
+
+    /// Parses the strategy of a set with `onFailure`, which must be able to fail: `All` obeys its
+    /// `maxFailures`, and there is always a deadline.
+    ///
+    /// # Errors
+    ///
+    /// Fails on the first invalid field.
+    pub fn read_guarded(strategy: &RolloutStrategy) -> Result<Self, StrategyError> {
+        let mut read = Self::read(strategy)?;
+        read.deadline.get_or_insert(DEFAULT_DEADLINE);
+        if read.order == Order::All {
+            read.max_failures =
+                max_failures("all", &strategy.all.clone().unwrap_or_default().config)?;
+        }
+        Ok(read)
     }
 
     /// Returns whether the strategy requires decision groups. If not, ungrouped clusters roll out

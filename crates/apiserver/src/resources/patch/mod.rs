@@ -1,5 +1,6 @@
 //! Patches: JSON patch (RFC 6902), JSON merge patch (RFC 7386), strategic merge patch.
 
+pub(crate) mod detached;
 mod json;
 mod strategic;
 

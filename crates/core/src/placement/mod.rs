@@ -1,16 +1,28 @@
 //! Selects the clusters of a placement, for hubs without OCM's scheduler.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod error;
+mod expressions;
+mod inputs;
+mod scores;
+mod spread;
+
+use std::collections::BTreeMap;
 
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use muster_api::LabelSelector;
-use muster_api::cluster::{ManagedClusterClaim, Taint, TaintEffect};
+use muster_api::cluster::{Taint, TaintEffect};
 use muster_api::constants::{MANAGED_CLUSTER_TAINT_UNAVAILABLE, MANAGED_CLUSTER_TAINT_UNREACHABLE};
 use muster_api::placement::{
     ClusterClaimSelector, ClusterPredicate, PlacementDecisionStatus, PlacementSpec, Toleration,
     TolerationOperator,
 };
-use muster_apimachinery::labels::{Selector, SelectorError};
+use muster_apimachinery::labels::Selector;
+
+pub use self::error::{MAX_COMPARISONS, PlacementError};
+use self::expressions::Expressions;
+use self::inputs::Candidate;
+pub use self::inputs::{ClusterFacts, Decided};
+pub use self::scores::balances;
 
 /// These keep a cluster from being newly selected, but do not remove it. Differs from upstream,
 /// where a minute without a network deletes a cluster's workloads once it is back.
@@ -19,62 +31,12 @@ const OUTAGE_TAINTS: [&str; 2] = [
     MANAGED_CLUSTER_TAINT_UNREACHABLE,
 ];
 
-/// Limit on predicate, cluster set and toleration checks per selection. It allows 100 requirements
-/// for each of 10,000 clusters, which takes a few tenths of a second.
-pub const MAX_COMPARISONS: usize = 1_000_000;
-
-/// The fields of a ManagedCluster used for selection.
-#[derive(Debug, Clone, Default, PartialEq)]
-pub struct ClusterFacts {
-    /// Labels of the ManagedCluster.
-    pub labels: BTreeMap<String, String>,
-    /// The cluster sets that it belongs to.
-    pub sets: Vec<String>,
-    /// `status.clusterClaims`.
-    pub claims: Vec<ManagedClusterClaim>,
-    /// `spec.taints`.
-    pub taints: Vec<Taint>,
-    /// `spec.hubAcceptsClient`.
-    pub accepted: bool,
-    /// The ManagedCluster is being deleted.
-    pub deleting: bool,
-}
-
-/// A placement that cannot be evaluated. The message names the field.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum PlacementError {
-    /// A selector is malformed.
-    #[error(transparent)]
-    Selector(#[from] SelectorError),
-    /// The selection could exceed [`MAX_COMPARISONS`].
-    #[error(
-        "spec: selecting among {clusters} clusters takes up to {comparisons} comparisons, more \
-         than {MAX_COMPARISONS}"
-    )]
-    TooLarge {
-        /// Worst-case number of comparisons.
-        comparisons: usize,
-        /// Number of clusters.
-        clusters: usize,
-    },
-    /// The size of decision groups is invalid.
-    #[error(
-        "spec.decisionStrategy.groupStrategy.clustersPerDecisionGroup: expected a positive number or a percentage"
-    )]
-    GroupSize,
-    /// A field that this hub does not evaluate. Ignoring it would select the wrong clusters.
-    #[error("{field}: not evaluated by the embedded hub")]
-    NotSupported {
-        /// Path of the field.
-        field: String,
-    },
-}
-
 /// Returns the clusters that `spec` selects, sorted by name.
 ///
 /// A cluster qualifies if it is accepted, its taints are tolerated, and it matches any predicate
-/// (or there are no predicates). If more than `numberOfClusters` qualify, those in `previous` are
-/// preferred for stability, then those without a `PreferNoSelect` taint. Ties are broken by name.
+/// (or there are no predicates). If more than `numberOfClusters` qualify, they are ranked by the
+/// scores of its `prioritizerPolicy`, or without one by whether it already has them. Next come those
+/// without a `PreferNoSelect` taint. Ties are broken by name. Its `spreadPolicy` overrules the ranks.
 ///
 /// # Errors
 ///
@@ -83,14 +45,8 @@ pub enum PlacementError {
 pub fn select(
     spec: &PlacementSpec,
     clusters: &BTreeMap<String, ClusterFacts>,
-    previous: &BTreeSet<String>,
+    decided: &Decided,
 ) -> Result<Vec<String>, PlacementError> {
-    let unsupported = |field: &str| PlacementError::NotSupported {
-        field: field.to_owned(),
-    };
-    if spec.spread_policy.is_some() {
-        return Err(unsupported("spec.spreadPolicy"));
-    }
     let predicates = spec
         .predicates
         .iter()
@@ -105,7 +61,8 @@ pub fn select(
         });
     }
 
-    let mut chosen: Vec<(bool, bool, &String)> = clusters
+    let mut expressions = Expressions::compile(&spec.predicates)?;
+    let mut chosen: Vec<Candidate<'_>> = clusters
         .iter()
         .filter(|(_, cluster)| cluster.accepted && !cluster.deleting)
         .filter(|(_, cluster)| {
@@ -115,11 +72,14 @@ pub fn select(
                     .iter()
                     .any(|set| spec.cluster_sets.contains(set))
         })
-        .filter(|(_, cluster)| {
-            predicates.is_empty() || predicates.iter().any(|p| p.matches(cluster))
+        .filter(|(name, cluster)| {
+            let mut all = predicates.iter().enumerate();
+            predicates.is_empty()
+                || all
+                    .any(|(index, p)| p.matches(cluster) && expressions.hold(index, name, cluster))
         })
         .filter_map(|(name, cluster)| {
-            let selected = previous.contains(name);
+            let selected = decided.own.contains(name);
             let mut deprioritized = false;
             for taint in &cluster.taints {
                 if spec
@@ -136,18 +96,27 @@ pub fn select(
                     _ => return None,
                 }
             }
-            Some((!selected, deprioritized, name))
+            Some(Candidate {
+                name,
+                cluster,
+                score: selected.into(),
+                deprioritized,
+            })
         })
         .collect();
-    chosen.sort();
+    expressions.finish()?;
+    if let Some(policy) = &spec.prioritizer_policy {
+        scores::score(policy, &mut chosen, decided)?;
+    }
+    chosen.sort_by_key(|it| (-it.score, it.deprioritized));
     let limit = spec
         .number_of_clusters
         .map_or(usize::MAX, |n| usize::try_from(n).unwrap_or(0));
-    let mut names: Vec<String> = chosen
-        .into_iter()
-        .take(limit)
-        .map(|(.., name)| name.clone())
-        .collect();
+    let constraints = spec
+        .spread_policy
+        .as_ref()
+        .map_or(&[][..], |it| &it.spread_constraints);
+    let mut names = spread::pick(constraints, &chosen, limit)?;
     names.sort();
     Ok(names)
 }
@@ -291,15 +260,6 @@ impl Predicate {
         let Some(selector) = &predicate.required_cluster_selector else {
             return Ok(Self::default());
         };
-        if selector
-            .cel_selector
-            .as_ref()
-            .is_some_and(|cel| !cel.cel_expressions.is_empty())
-        {
-            return Err(PlacementError::NotSupported {
-                field: format!("{base}.celSelector"),
-            });
-        }
         Self::of_selectors(
             &base,
             selector.label_selector.as_ref(),
@@ -343,6 +303,7 @@ impl Predicate {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use muster_api::cluster::ManagedClusterClaim;
     use serde_json::{Value, json};
 
     fn clusters() -> BTreeMap<String, ClusterFacts> {
@@ -378,7 +339,7 @@ mod tests {
                 cluster_sets: sets,
                 ..PlacementSpec::default()
             };
-            select(&spec, &clusters, &BTreeSet::new())
+            select(&spec, &clusters, &Decided::default())
         };
         assert_eq!(sets(MAX_COMPARISONS / 3 - 1), Ok(vec![]));
         assert_eq!(
@@ -393,8 +354,11 @@ mod tests {
         previous: &[&str],
     ) -> Result<Vec<String>, String> {
         let spec = parse(spec);
-        let previous = previous.iter().map(|name| (*name).to_owned()).collect();
-        select(&spec, clusters, &previous).map_err(|error| error.to_string())
+        let decided = Decided {
+            own: previous.iter().map(|name| (*name).to_owned()).collect(),
+            by_others: [("c1".to_owned(), 2), ("c2".to_owned(), 1)].into(),
+        };
+        select(&spec, clusters, &decided).map_err(|error| error.to_string())
     }
 
     fn with_selector(selector: &Value) -> Value {
@@ -524,12 +488,115 @@ mod tests {
             error(bad("In")),
             format!("{field}.labelSelector.matchExpressions[0]: operator In needs values")
         );
-        assert_eq!(
+        let expression = |text: &str| {
             error(with_selector(
-                &json!({"celSelector": {"celExpressions": ["true"]}})
-            )),
-            format!("{field}.celSelector: not evaluated by the embedded hub")
+                &json!({"celSelector": {"celExpressions": [text]}}),
+            ))
+        };
+        assert!(
+            expression("cluster.a")
+                .starts_with(&format!("{field}.celSelector.celExpressions[0]: "))
         );
+        let list = format!("[{}]", ["1"; 100].join(","));
+        let costly = expression(&format!(
+            "{list}.all(a, {list}.all(b, {list}.all(c, true)))"
+        ));
+        assert!(costly.contains("cost limit exceeded"), "{costly}");
+        let add_on = json!({"scoreCoordinate": {"type": "AddOn", "addOn": {"resourceName": "a", "scoreName": "b"}}});
+        assert_eq!(
+            error(json!({"prioritizerPolicy": {"configurations": [add_on]}})),
+            "spec.prioritizerPolicy.configurations[0].scoreCoordinate: not evaluated by the embedded hub"
+        );
+    }
+
+    /// `c1` has the most CPUs, and `c3` no details.
+    fn detailed() -> BTreeMap<String, ClusterFacts> {
+        let mut all = clusters();
+        for (name, cpu) in [("c1", "8"), ("c2", "500m")] {
+            let cluster = json!({"metadata": {}, "spec": {},
+                "status": {"allocatable": {"cpu": cpu}, "version": {"kubernetes": name}}});
+            all.get_mut(name).unwrap().details =
+                ClusterFacts::new(serde_json::from_value(cluster).unwrap(), Vec::new()).details;
+        }
+        all
+    }
+
+    #[test]
+    fn expressions_select_and_an_error_does_not() {
+        for (expression, expected) in [
+            (
+                "managedCluster.metadata.labels.env == 'prod' && managedCluster.metadata.name != 'c1'",
+                "c2",
+            ),
+            (
+                "managedCluster.status.clusterClaims.exists(c, c.value == 'eu')",
+                "c1 c3",
+            ),
+            ("managedCluster.status.version.kubernetes != 'c1'", "c2"),
+        ] {
+            let spec = with_selector(&json!({"celSelector": {"celExpressions": [expression]}}));
+            assert_eq!(
+                select_from(&detailed(), spec, &[]).unwrap().join(" "),
+                expected
+            );
+        }
+    }
+
+    #[test]
+    fn cel_selectors_are_limited() {
+        let digits = "[0,1,2,3,4,5,6,7,8,9]";
+        let costly = (0..7).fold("true".to_owned(), |inner, level| {
+            format!("{digits}.all(x{level}, {inner})")
+        });
+        for (expressions, expected) in [
+            (vec!["true"; 17], "celExpressions[16]"),
+            (vec![&*costly], "spec.predicates: "),
+        ] {
+            let spec = with_selector(&json!({"celSelector": {"celExpressions": expressions}}));
+            let error = select_from(&detailed(), spec, &[]).unwrap_err();
+            assert!(error.contains(expected), "{error}");
+        }
+    }
+
+    #[test]
+    fn prioritizers_rank_by_their_weighted_scores() {
+        for (mode, name, weight, previous, expected) in [
+            ("Exact", "ResourceAllocatableCPU", 1, "c2", "c1"),
+            ("Exact", "ResourceAllocatableCPU", -1, "c1", "c2"),
+            ("Exact", "Balance", 1, "c1", "c3"),
+            ("Additive", "Steady", 3, "c1", "c1"),
+            ("Additive", "Steady", 0, "c1", "c3"),
+        ] {
+            let entry = json!({"scoreCoordinate": {"builtIn": name}, "weight": weight});
+            let spec = json!({"numberOfClusters": 1, "prioritizerPolicy": {"mode": mode, "configurations": [entry]}});
+            assert_eq!(
+                select_from(&detailed(), spec, &[previous]).unwrap(),
+                [expected],
+                "{name} {weight}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_selection_spreads_over_its_topologies() {
+        let mut all = clusters();
+        all.insert("c0".into(), all["c1"].clone());
+        for (key, type_, action, number, expected) in [
+            ("env", "Label", "ScheduleAnyway", 2, "c0 c3"),
+            ("region", "Claim", "ScheduleAnyway", 2, "c0 c2"),
+            ("env", "Label", "ScheduleAnyway", 4, "c0 c1 c2 c3"),
+            ("env", "Label", "DoNotSchedule", 4, "c0 c1 c3"),
+            ("none", "Label", "DoNotSchedule", 4, ""),
+        ] {
+            let constraint =
+                json!({"topologyKey": key, "topologyKeyType": type_, "whenUnsatisfiable": action});
+            let spec = json!({"numberOfClusters": number, "spreadPolicy": {"spreadConstraints": [constraint]}});
+            assert_eq!(
+                select_from(&all, spec, &[]).unwrap().join(" "),
+                expected,
+                "{key} {action}"
+            );
+        }
     }
 
     #[test]

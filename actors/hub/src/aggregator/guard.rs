@@ -1,0 +1,104 @@
+//! Whether the template of a set has failed, and which revision it goes back to.
+//!
+//! The spec stays as its author wrote it. The failure is recorded in an annotation of the set, so it
+//! survives a restart, and `muster rollout abort` and `retry` only have to set or remove that.
+
+use std::sync::Arc;
+
+use muster_core::blueprint::{Blueprint, template_id};
+use muster_core::replicaset::{Course, Failure, Outcome};
+
+use crate::set_messages::Compiled;
+use crate::views::{SetView, parse_version};
+
+/// How the annotation relates to what the aggregator knows.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Record {
+    /// The annotation is the truth, as of this resource version.
+    Stored(u64),
+    #[default]
+    Unknown,
+    /// It has to be written or removed.
+    Outdated,
+    InFlight,
+}
+
+/// The fate of a set's current template.
+#[derive(Debug, Default)]
+pub(super) struct Guard {
+    pub(super) template: Option<[u8; 32]>,
+    pub(super) failure: Option<Failure>,
+    pub(super) record: Record,
+    /// Whether its rollout is complete. `None` until the revisions have been listed.
+    pub(super) is_complete: Option<bool>,
+    /// The number and the content of the revision to go back to.
+    pub(super) target: Option<(i64, Arc<Blueprint>)>,
+    /// A rollback is wanted, but there is no revision for it.
+    pub(super) has_no_target: bool,
+}
+
+impl Guard {
+    /// Follows the set. Returns whether the failure has changed.
+    pub(super) fn observe(&mut self, view: &SetView, template: [u8; 32]) -> bool {
+        let before = self.failure.clone();
+        if self.template != Some(template) {
+            let is_complete = self.template.map(|_| false);
+            *self = Self {
+                template: Some(template),
+                is_complete,
+                ..Self::default()
+            };
+        }
+        let version = parse_version(&view.metadata).unwrap_or(u64::MAX);
+        let is_current = match self.record {
+            Record::Stored(since) => version >= since,
+            Record::Unknown => true,
+            Record::Outdated | Record::InFlight => self.failure.is_none(),
+        };
+        if is_current {
+            let stored = Failure::read(view.metadata.annotations.as_ref());
+            let is_stale = stored
+                .as_ref()
+                .is_some_and(|it| it.template != template_id(&template));
+            self.failure = stored.filter(|_| !is_stale);
+            if self.record != Record::InFlight {
+                self.record = if is_stale {
+                    Record::Outdated
+                } else {
+                    Record::Stored(0)
+                };
+            }
+        }
+        if self.failure.is_some() {
+            self.is_complete = Some(false);
+        } else {
+            (self.target, self.has_no_target) = (None, false);
+        }
+        self.failure != before
+    }
+
+    pub(super) fn course(&self, compiled: &Compiled) -> Course {
+        match (&compiled.error, &self.failure, &self.target) {
+            (Some(error), ..) => Course::Invalid(error.to_string()),
+            (None, None, _) => Course::Forward,
+            (None, Some(Failure { reason, .. }), None) if self.has_no_target => {
+                Course::Stopped(format!("{reason}, and there is no revision to go back to"))
+            }
+            (None, Some(failure), None) => Course::Stopped(failure.reason.clone()),
+            (None, Some(failure), Some((revision, _))) => Course::Back {
+                reason: failure.reason.clone(),
+                revision: *revision,
+                order: compiled.config.rollback_order.clone(),
+            },
+        }
+    }
+
+    /// Returns the mark for the template's revision.
+    pub(super) const fn outcome(&self) -> Option<Outcome> {
+        match (&self.failure, self.is_complete) {
+            (Some(_), _) => Some(Outcome::Failed),
+            (None, Some(true)) => Some(Outcome::Succeeded),
+            (None, _) => None,
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! Whether a work may take over an object that already exists.
+
+use std::collections::BTreeMap;
+
+use muster_api::constants::{ADOPTION_POLICY_LABEL, DEFAULT_FIELD_MANAGER};
+use muster_api::set_options::AdoptionPolicy;
+use serde_json::Value;
+
+use crate::apply::Desired;
+
+/// Why an object is left alone.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Refusal {
+    /// The policy allows no adoption.
+    #[error("the object exists and belongs to no work, and the adoption policy is Never")]
+    Exists,
+    /// The object differs from the manifest at this field.
+    #[error(
+        "the object exists and belongs to no work, and the adoption policy is IfEqual: {0} differs"
+    )]
+    Differs(String),
+    /// Guessing could overwrite what the user wants to keep.
+    #[error("label {ADOPTION_POLICY_LABEL}: expected Never, IfEqual or Always, found {0:?}")]
+    Unknown(String),
+}
+
+/// Returns the policy of a work with these labels.
+pub fn policy(labels: &BTreeMap<String, String>) -> AdoptionPolicy {
+    labels
+        .get(ADOPTION_POLICY_LABEL)
+        .map(|it| it.as_str().into())
+        .unwrap_or_default()
+}
+
+/// Checks that a manifest may be applied over a live object.
+///
+/// # Errors
+///
+/// Fails if no work has written the object, and the policy protects it.
+pub fn check(policy: &AdoptionPolicy, manifest: &Desired, live: &Value) -> Result<(), Refusal> {
+    match policy {
+        _ if is_from_a_work(live) => Ok(()),
+        AdoptionPolicy::Always => Ok(()),
+        AdoptionPolicy::Never => Err(Refusal::Exists),
+        AdoptionPolicy::IfEqual => match manifest.missing_in(live).first_field() {
+            Some(field) => Err(Refusal::Differs(field.to_owned())),
+            None => Ok(()),
+        },
+        AdoptionPolicy::Unrecognized(text) => Err(Refusal::Unknown(text.clone())),
+    }
+}
+
+/// An object that will be orphaned has no owner reference, so its writers count too.
+fn is_from_a_work(live: &Value) -> bool {
+    let texts = |list: &str, field: &'static str| {
+        let items = live["metadata"][list].as_array().into_iter().flatten();
+        items.filter_map(move |item| item[field].as_str())
+    };
+    texts("ownerReferences", "kind").any(|kind| kind == "AppliedManifestWork")
+        || texts("managedFields", "manager").any(|name| name.starts_with(DEFAULT_FIELD_MANAGER))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::manifest::ParsedManifest;
+
+    #[test]
+    fn only_objects_of_others_are_protected() {
+        let object = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a"},
+            "spec": {"limits": {"cpu": "1000m"}, "b": 1}});
+        let manifest = Desired::new(ParsedManifest { ordinal: 0, object }, true).unwrap();
+        let live = |b: i32, metadata: Value| {
+            let mut live = json!({"metadata": metadata, "spec": {"limits": {"cpu": "1"}, "b": b, "default": 1}});
+            live["metadata"]["name"] = "a".into();
+            live
+        };
+        for (policy, live, expected) in [
+            ("Always", live(2, json!({})), Ok(())),
+            ("Never", live(1, json!({})), Err(Refusal::Exists)),
+            ("IfEqual", live(1, json!({})), Ok(())),
+            (
+                "IfEqual",
+                live(2, json!({})),
+                Err(Refusal::Differs("spec.b".into())),
+            ),
+            (
+                "never",
+                live(1, json!({})),
+                Err(Refusal::Unknown("never".into())),
+            ),
+            (
+                "Never",
+                live(2, json!({"managedFields": [{"manager": "work-agent"}]})),
+                Ok(()),
+            ),
+            (
+                "Never",
+                live(
+                    2,
+                    json!({"ownerReferences": [{"kind": "AppliedManifestWork"}]}),
+                ),
+                Ok(()),
+            ),
+        ] {
+            assert_eq!(
+                check(&policy.into(), &manifest, &live),
+                expected,
+                "{policy} {live}"
+            );
+        }
+    }
+}

@@ -1,0 +1,153 @@
+//! Variables in the strings of a template.
+//!
+//! | Text | Result |
+//! |---|---|
+//! | `${cluster.name}` | the name |
+//! | `${cluster.labels['key']}`, `${cluster.claims['name']}` | the value |
+//! | `${int(…)}`, `${bool(…)}` | a number or boolean, if it is the whole string |
+//! | `$${` | `${` |
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+use super::values::ClusterValues;
+
+/// The most text that variables may insert into one work, in bytes.
+const MAX_INSERTED_BYTES: usize = 1 << 20;
+/// The most characters of a variable that an error quotes.
+const MAX_QUOTED_CHARS: usize = 120;
+
+/// A variable that cannot be replaced.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("${{{variable}}}: {problem}")]
+pub struct VariableError {
+    variable: String,
+    problem: Problem,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+enum Problem {
+    #[error(
+        "expected cluster.name, cluster.labels['key'] or cluster.claims['name'], or $${{ for a literal ${{"
+    )]
+    Unknown,
+    #[error("the cluster has no such value")]
+    Missing,
+    #[error("the cluster's value is not of that type")]
+    Type,
+    #[error("the values add up to more than {MAX_INSERTED_BYTES} bytes")]
+    TooLarge,
+}
+
+/// A value of a cluster other than its name.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Source {
+    Label(String),
+    Claim(String),
+}
+
+impl Source {
+    pub(super) fn value<'a>(&self, cluster: &'a ClusterValues) -> Option<&'a String> {
+        match self {
+            Self::Label(key) => cluster.labels.get(key),
+            Self::Claim(name) => cluster.claims.get(name),
+        }
+    }
+}
+
+struct Variable {
+    /// `None` is the cluster's name.
+    source: Option<Source>,
+    convert: fn(&str) -> Option<Value>,
+}
+
+impl Variable {
+    fn parse(text: &str) -> Option<Self> {
+        let inside = |text: &'_ str, start, end| {
+            Some(text.strip_prefix(start)?.strip_suffix(end)?.to_owned())
+        };
+        let (path, convert): (_, fn(&str) -> Option<Value>) =
+            match (inside(text, "int(", ")"), inside(text, "bool(", ")")) {
+                (Some(path), _) => (path, |it| it.parse::<i64>().ok().map(Value::from)),
+                (_, Some(path)) => (path, |it| it.parse::<bool>().ok().map(Value::from)),
+                _ => (text.to_owned(), |it| Some(it.into())),
+            };
+        let label = inside(&path, "cluster.labels['", "']").map(Source::Label);
+        let source = label.or_else(|| inside(&path, "cluster.claims['", "']").map(Source::Claim));
+        (source.is_some() || path == "cluster.name").then_some(Self { source, convert })
+    }
+}
+
+type Resolve<'a> = dyn FnMut(Variable) -> Result<Value, Problem> + 'a;
+
+/// Checks the variables in `value`, and adds what they refer to.
+pub(super) fn collect(
+    mut value: Value,
+    sources: &mut BTreeSet<Source>,
+) -> Result<(), VariableError> {
+    replace(&mut value, &mut |variable| {
+        sources.extend(variable.source);
+        Ok(Value::Null)
+    })
+}
+
+/// Replaces the variables in all string values. Keys stay as they are.
+pub(super) fn substitute(
+    value: &mut Value,
+    name: &str,
+    cluster: &ClusterValues,
+) -> Result<(), VariableError> {
+    let mut bytes_left = MAX_INSERTED_BYTES;
+    replace(value, &mut |Variable { source, convert }| {
+        let text = match source {
+            Some(source) => source.value(cluster).ok_or(Problem::Missing)?,
+            None => name,
+        };
+        bytes_left = bytes_left
+            .checked_sub(text.len())
+            .ok_or(Problem::TooLarge)?;
+        convert(text).ok_or(Problem::Type)
+    })
+}
+
+fn replace(value: &mut Value, resolve: &mut Resolve<'_>) -> Result<(), VariableError> {
+    match value {
+        Value::String(text) if text.contains("${") => *value = expand(text, resolve)?,
+        Value::Array(items) => items.iter_mut().try_for_each(|it| replace(it, resolve))?,
+        Value::Object(fields) => fields
+            .values_mut()
+            .try_for_each(|it| replace(it, resolve))?,
+        _ => {}
+    }
+    Ok(())
+}
+
+fn expand(text: &str, resolve: &mut Resolve<'_>) -> Result<Value, VariableError> {
+    let (mut result, mut rest) = (String::new(), text);
+    while let Some((before, after)) = rest.split_once("${") {
+        if let Some(before) = before.strip_suffix('$') {
+            result.extend([before, "${"]);
+            rest = after;
+            continue;
+        }
+        let closed = after.split_once('}');
+        let (inner, after) = closed.unwrap_or((after, ""));
+        let variable = closed
+            .and_then(|_| Variable::parse(inner.trim()))
+            .ok_or(Problem::Unknown);
+        let value = variable
+            .and_then(&mut *resolve)
+            .map_err(|problem| VariableError {
+                variable: inner.chars().take(MAX_QUOTED_CHARS).collect(),
+                problem,
+            })?;
+        match value {
+            _ if inner.len() + "${}".len() == text.len() => return Ok(value),
+            Value::String(value) => result.extend([before, &value]),
+            value => result.extend([before, &value.to_string()]),
+        }
+        rest = after;
+    }
+    Ok((result + rest).into())
+}

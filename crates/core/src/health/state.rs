@@ -1,0 +1,82 @@
+//! The health of one object, and its conditions.
+
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use muster_api::conditions::{TRUE, find};
+use muster_api::constants::{HEALTH_EVALUATED, MANIFEST_DEGRADED, MANIFEST_PROGRESSING};
+
+use crate::conditions;
+
+/// The longest text of an object that is passed on, in characters.
+const MAX_TEXT_CHARS: usize = 512;
+
+/// The state of one object. A text starts with a reason, such as `ImagePullBackOff: `.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Health {
+    /// It is not ready yet.
+    Progressing(String),
+    /// It works.
+    Succeeded,
+    /// It is not expected to become ready by itself.
+    Failed(String),
+}
+
+impl Health {
+    pub(super) fn progressing(reason: &str, text: impl std::fmt::Display) -> Self {
+        Self::Progressing(explained(reason, &text.to_string()))
+    }
+
+    pub(super) fn failed(reason: &str, text: impl std::fmt::Display) -> Self {
+        Self::Failed(explained(reason, &text.to_string()))
+    }
+
+    /// Returns the conditions `Progressing` and `Degraded`. Rollouts take both being True as a failure.
+    pub fn conditions(&self, generation: i64, now: Timestamp) -> [Condition; 2] {
+        let (progressing, degraded, text) = match self {
+            Self::Progressing(text) => (true, false, &**text),
+            Self::Succeeded => (false, false, "Manifest is healthy"),
+            Self::Failed(text) => (true, true, &**text),
+        };
+        let condition = |type_, status: bool, text| {
+            conditions::new(
+                type_,
+                status.into(),
+                HEALTH_EVALUATED,
+                text,
+                Some(generation),
+                now,
+            )
+        };
+        [
+            condition(MANIFEST_PROGRESSING, progressing, text),
+            condition(
+                MANIFEST_DEGRADED,
+                degraded,
+                if degraded { text } else { "" },
+            ),
+        ]
+    }
+
+    /// Reads back what [`Self::conditions`] has written, if it has.
+    pub fn from_conditions(all: &[Condition]) -> Option<Self> {
+        let own = |type_| find(all, type_).filter(|it| it.reason == HEALTH_EVALUATED);
+        let (progressing, degraded) = (own(MANIFEST_PROGRESSING)?, own(MANIFEST_DEGRADED)?);
+        Some(if degraded.status == TRUE {
+            Self::Failed(degraded.message.clone())
+        } else if progressing.status == TRUE {
+            Self::Progressing(progressing.message.clone())
+        } else {
+            Self::Succeeded
+        })
+    }
+}
+
+fn explained(reason: &str, text: &str) -> String {
+    let separator = if reason.is_empty() || text.is_empty() {
+        ""
+    } else {
+        ": "
+    };
+    let all = reason.chars().chain(separator.chars()).chain(text.chars());
+    all.take(MAX_TEXT_CHARS).collect()
+}

@@ -1,0 +1,237 @@
+//! The states on which kstatus, Argo CD and kubectl were compared, with muster's verdict.
+
+use super::pods::CurrentPods;
+use super::*;
+
+const NOW: &str = "2026-01-01T00:01:00Z";
+
+/// Builds an object from words such as `spec.replicas=3` and `Available:True:Reason`. The status
+/// is the default parent of a field.
+fn object(kind: &str, words: &str) -> Value {
+    let api_version = match kind {
+        "Deployment" | "StatefulSet" | "DaemonSet" | "ReplicaSet" => "apps/v1",
+        "Job" | "CronJob" => "batch/v1",
+        "Ingress" => "networking.k8s.io/v1",
+        "CustomResourceDefinition" => "apiextensions.k8s.io/v1",
+        "APIService" => "apiregistration.k8s.io/v1",
+        "PodDisruptionBudget" => "policy/v1",
+        "HorizontalPodAutoscaler" => "autoscaling/v2",
+        "Widget" => "example.org/v1",
+        _ => "v1",
+    };
+    let mut object = json!({"apiVersion": api_version, "kind": kind, "status": {"conditions": []},
+        "metadata": {"name": "p", "generation": 2, "creationTimestamp": "2026-01-01T00:00:00Z"}});
+    let words = words
+        .replace("ALL", "replicas=3 updatedReplicas=3 availableReplicas=3 readyReplicas=3")
+        .replace("NODES", "observedGeneration=2 desiredNumberScheduled=3 currentNumberScheduled=3 numberAvailable=3 numberReady=3")
+        .replace("DONE", "Progressing:True:NewReplicaSetAvailable Available:True")
+        .replace("PARTITION", "spec.updateStrategy.rollingUpdate.partition");
+    let defaults = match kind {
+        "Deployment" => "spec.replicas=3 spec.progressDeadlineSeconds=600",
+        "StatefulSet" | "ReplicaSet" => "spec.replicas=3",
+        _ => "",
+    };
+    for word in defaults.split_whitespace().chain(words.split_whitespace()) {
+        if let Some((path, value)) = word.split_once('=') {
+            let is_rooted = path.starts_with("spec.") || path.starts_with("metadata.");
+            let parent = if is_rooted {
+                &mut object
+            } else {
+                &mut object["status"]
+            };
+            *path
+                .split('.')
+                .fold(parent, |parent, name| &mut parent[name]) =
+                serde_json::from_str(value).unwrap_or_else(|_| value.into());
+        } else {
+            let parts: Vec<_> = word.split(':').collect();
+            let condition = json!({"type": parts[0], "status": parts[1], "reason": parts.get(2)});
+            object["status"]["conditions"]
+                .as_array_mut()
+                .unwrap()
+                .push(condition);
+        }
+    }
+    object
+}
+
+fn judge(object: &Value) -> Health {
+    Health::of(Gvk::of(object), object, NOW.parse().unwrap())
+}
+
+/// Row, kind, state and the start of the verdict. A `!` marks where kstatus differs.
+const TABLE: &str = r#"
+1 | Deployment | observedGeneration=1 | Progressing("LatestGenerationNotObserved
+2 | Deployment | observedGeneration=3 ALL DONE | Progressing
+3 | Deployment | ALL DONE | Succeeded
+4 | Deployment | Progressing:False:ProgressDeadlineExceeded | Failed("ProgressDeadlineExceeded
+5 | Deployment | replicas=3 updatedReplicas=1 | Progressing("1 of 3 pods are updated
+6 | Deployment | ALL replicas=4 | Progressing("old pods that are left: 1
+7 | Deployment | ALL availableReplicas=2 | Progressing("2 of 3 pods are available
+8 | Deployment | ALL Progressing:True:ReplicaSetUpdated Available:True | Progressing
+9 | Deployment | ALL spec.progressDeadlineSeconds=2147483647 Available:True | Succeeded
+10 | Deployment | ALL Progressing:True:NewReplicaSetAvailable Available:False | Progressing
+11 | Deployment | ALL Progressing:Unknown:DeploymentPaused Available:True | Progressing("DeploymentPaused
+12 | Deployment | spec.replicas=0 DONE | Succeeded
+13! | Deployment | ReplicaFailure:True:FailedCreate | Failed("FailedCreate
+14 | Deployment | spec.replicas=1 | Progressing("0 of 1 pods are created
+15 | Deployment | ALL DONE availableReplicas=2 readyReplicas=2 | Progressing
+16 | Widget | metadata.deletionTimestamp=now | Progressing("Terminating
+17 | Deployment | observedGeneration=1 Progressing:False:ProgressDeadlineExceeded | Progressing
+18 | StatefulSet | ALL PARTITION=0 observedGeneration=2 | Succeeded
+19 | StatefulSet | spec.updateStrategy.type=OnDelete readyReplicas=1 | Succeeded
+20 | StatefulSet | spec.updateStrategy.type=OnDelete ALL updateRevision=b | Succeeded
+21 | StatefulSet | ALL PARTITION=2 updatedReplicas=1 | Succeeded
+22 | StatefulSet | ALL PARTITION=2 updatedReplicas=0 | Progressing("0 of 1 pods are updated
+23 | StatefulSet | ALL PARTITION=0 updatedReplicas=2 | Progressing
+24 | StatefulSet | ALL currentReplicas=1 updateRevision=b | Progressing("1 of 3 pods are current
+24 | StatefulSet | ALL currentReplicas=3 updateRevision=b | Progressing("its revision
+25 | StatefulSet | ALL PARTITION=0 | Succeeded
+26 | StatefulSet | ALL readyReplicas=2 | Progressing
+27 | StatefulSet | ALL spec.replicas=1 PARTITION=0 | Progressing("old pods that are left: 2
+28 | StatefulSet | ALL PARTITION=5 updatedReplicas=0 | Succeeded
+29 | StatefulSet | ALL PARTITION=0 availableReplicas=0 | Succeeded
+30 | DaemonSet | desiredNumberScheduled=0 | Progressing("NoObservedGeneration
+31 | DaemonSet | observedGeneration=2 desiredNumberScheduled=0 | Succeeded
+32 | DaemonSet | NODES updatedNumberScheduled=2 | Progressing("2 of 3 pods are updated
+33! | DaemonSet | NODES spec.updateStrategy.type=OnDelete | Succeeded
+34 | DaemonSet | NODES updatedNumberScheduled=3 numberMisscheduled=2 | Succeeded
+35! | ReplicaSet | ReplicaFailure:True | Failed("ReplicaFailure
+36 | ReplicaSet | ALL fullyLabeledReplicas=2 | Progressing("2 of 3 pods are labelled
+37 | ReplicaSet | spec.replicas=0 | Succeeded
+38 | Job | | Progressing("it has not started
+39! | Job | startTime=t active=1 | Progressing("it is running
+40 | Job | Complete:True | Succeeded
+41 | Job | Failed:True:BackoffLimitExceeded | Failed("BackoffLimitExceeded
+42 | Job | spec.suspend=true Suspended:True | Succeeded
+43! | Job | Suspended:False startTime=t | Progressing
+44! | Job | FailureTarget:True startTime=t | Progressing
+45 | CronJob | spec.suspend=true | Succeeded
+46 | CronJob | lastScheduleTime=2 lastSuccessfulTime=1 | Succeeded
+47 | Pod | phase=Pending PodScheduled:False:Unschedulable metadata.creationTimestamp=2026-01-01T00:00:55Z | Progressing("Unschedulable
+47 | Pod | phase=Pending PodScheduled:False:Unschedulable | Failed("Unschedulable
+48 | Pod | phase=Running Ready:True | Succeeded
+49 | Pod | phase=Running Ready:True spec.restartPolicy=Never | Succeeded
+50 | Pod | phase=Running containerStatuses=[{"name":"c","state":{"waiting":{"reason":"CrashLoopBackOff"}},"lastState":{"terminated":{"exitCode":137,"reason":"OOMKilled"}}}] | Failed("CrashLoopBackOff: container c exited with code 137 (OOMKilled)
+51! | Pod | phase=Pending containerStatuses=[{"state":{"waiting":{"reason":"ImagePullBackOff"}}}] | Failed("ImagePullBackOff
+52! | Pod | phase=Failed message=evicted | Failed("PodFailed: evicted
+53! | Pod | phase=Unknown | Progressing
+54! | Pod | phase=Pending initContainerStatuses=[{"state":{"waiting":{"reason":"CrashLoopBackOff"}}}] | Failed
+55 | Pod | phase=Running containerStatuses=[{"lastState":{"terminated":{"exitCode":1}}}] | Progressing
+56 | PersistentVolumeClaim | phase=Pending | Progressing
+56! | PersistentVolumeClaim | phase=Lost | Failed
+56 | PersistentVolumeClaim | phase=Bound | Succeeded
+57! | Service | spec.type=LoadBalancer | Progressing
+57 | Service | spec.type=ClusterIP | Succeeded
+58 | Service | spec.type=LoadBalancer loadBalancer.ingress=[{}] | Succeeded
+59! | Ingress | loadBalancer={} | Progressing
+60 | CustomResourceDefinition | NamesAccepted:False | Failed
+61 | CustomResourceDefinition | Established:False:Installing | Progressing
+62 | CustomResourceDefinition | Established:True NonStructuralSchema:True | Succeeded
+63! | APIService | Available:False:MissingEndpoints | Progressing("MissingEndpoints
+64 | PodDisruptionBudget | DisruptionAllowed:False:InsufficientPods | Succeeded
+64! | PodDisruptionBudget | DisruptionAllowed:False:SyncFailed | Failed
+65! | HorizontalPodAutoscaler | AbleToScale:True ScalingActive:False:FailedGetResourceMetric | Progressing
+65! | HorizontalPodAutoscaler | ScalingActive:False:InvalidSelector | Failed
+66 | ConfigMap | | Succeeded
+67 | Widget | Ready:True | Succeeded
+67 | Widget | Ready:False | Progressing
+67 | Widget | Ready:Unknown | Progressing
+68 | Widget | Reconciling:True Stalled:True | Progressing
+68 | Widget | Stalled:True Reconciling:True | Failed
+69 | Widget | | Succeeded
+70! | Widget | observedGeneration="1" | Progressing
+71! | Widget | conditions=[{"type":"Ready","status":"True","observedGeneration":1}] | Progressing
+72! | Widget | observedGeneration="2" phase=Paused | Succeeded"#;
+
+#[test]
+fn every_state_of_the_table_has_its_verdict() {
+    for line in TABLE.lines().skip(1) {
+        let cells: Vec<_> = line.split('|').map(str::trim).collect();
+        let health = judge(&object(cells[1], cells[2]));
+        assert!(
+            format!("{health:?}").starts_with(cells[3]),
+            "{line}: {health:?}"
+        );
+        let conditions = health.conditions(1, Timestamp::UNIX_EPOCH);
+        assert_eq!(Health::from_conditions(&conditions), Some(health));
+    }
+}
+
+#[test]
+fn only_the_pods_of_the_current_template_count() {
+    let message = r#"conditions=[{"type":"Progressing","message":"\"web-5d9\""}]"#;
+    for (kind, words, expected) in [
+        (
+            "Deployment",
+            &*format!("observedGeneration=2 {message}"),
+            Some("a=b,pod-template-hash=5d9"),
+        ),
+        (
+            "Deployment",
+            &format!("observedGeneration=1 {message}"),
+            None,
+        ),
+        (
+            "StatefulSet",
+            "observedGeneration=2 updateRevision=db-1",
+            Some("a=b,controller-revision-hash=db-1"),
+        ),
+        ("Job", "", Some("a=b")),
+        ("Widget", "observedGeneration=2", None),
+    ] {
+        let workload = object(kind, &format!("spec.selector.matchLabels.a=b {words}"));
+        let selector = CurrentPods::of(&workload).map(|pods| pods.selector);
+        assert_eq!(selector.as_deref(), expected, "{kind} {words}");
+    }
+}
+
+#[test]
+fn the_worst_pod_explains_its_workload() {
+    let waiting = |reason| {
+        object(
+            "Pod",
+            &format!(r#"containerStatuses=[{{"state":{{"waiting":{{"reason":"{reason}"}}}}}}]"#),
+        )
+    };
+    for (kind, reasons, expected) in [
+        (
+            "ReplicaSet",
+            ["ErrImagePull", "CrashLoopBackOff"],
+            "Failed(\"CrashLoopBackOff",
+        ),
+        (
+            "ReplicaSet",
+            ["ContainerCreating", "ErrImagePull"],
+            "Progressing(\"ErrImagePull, in pod p",
+        ),
+        (
+            "ReplicaSet",
+            ["ContainerCreating", ""],
+            "Progressing(\"0 of 3",
+        ),
+        (
+            "Job",
+            ["CrashLoopBackOff", ""],
+            "Progressing(\"CrashLoopBackOff",
+        ),
+    ] {
+        let workload = object(kind, "spec.selector.matchLabels.a=b observedGeneration=2");
+        let pods = CurrentPods::of(&workload).unwrap();
+        let health = pods.explain(
+            judge(&workload),
+            &reasons.map(waiting),
+            NOW.parse().unwrap(),
+        );
+        assert!(format!("{health:?}").starts_with(expected), "{health:?}");
+    }
+}
+
+#[test]
+fn the_request_is_recognized_and_static_kinds_are_not_watched() {
+    assert!(is_requested(&[serde_json::from_value(request()).unwrap()]));
+    assert!(!is_requested(&[ManifestConfigOption::default()]));
+    for (kind, expected) in [("ConfigMap", false), ("Deployment", true), ("Widget", true)] {
+        assert_eq!(applies_to(Gvk::of(&object(kind, ""))), expected);
+    }
+}

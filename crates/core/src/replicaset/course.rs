@@ -1,0 +1,42 @@
+//! Whether a rollout goes on, has stopped or goes back.
+
+use std::collections::BTreeSet;
+
+use jiff::Timestamp;
+use muster_api::set_options::RollbackOrder;
+
+use crate::rollout::Gates;
+
+/// What a set asks of its rollouts beyond their strategies.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Policy {
+    /// Whether too many failed clusters fail the template.
+    pub fails: bool,
+    /// Clusters that were already failing at this time do not fail it before their deadline.
+    pub retried: Option<Timestamp>,
+    /// The gates.
+    pub gates: Gates,
+    /// The groups that are approved for the template.
+    pub approved: BTreeSet<String>,
+}
+
+/// The direction of a set. The texts say why.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub enum Course {
+    /// Clusters get the template.
+    #[default]
+    Forward,
+    /// An option is invalid, so nothing is written.
+    Invalid(String),
+    /// The template has failed, and no further cluster gets it.
+    Stopped(String),
+    /// The set's template has failed. The one that `set_template` got is an earlier one.
+    Back {
+        /// Why it has failed.
+        reason: String,
+        /// The number of the earlier revision.
+        revision: i64,
+        /// The order of the clusters.
+        order: RollbackOrder,
+    },
+}

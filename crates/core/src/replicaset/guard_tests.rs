@@ -1,0 +1,413 @@
+//! Gates, failures and rollbacks, with a hub and agents that follow the actions.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use jiff::{SignedDuration, Timestamp};
+use muster_api::set_options::RollbackOrder;
+use proptest::prelude::*;
+use serde_json::{Value, json};
+
+use super::tests::{in_groups, key, work};
+use super::*;
+use crate::rollout::{self, Gates};
+
+const NEW: [u8; 32] = [1; 32];
+const OLD: [u8; 32] = [2; 32];
+const GROUPS: [(&str, &str, &[&str]); 3] = [
+    ("canary", "0", &["a1"]),
+    ("eu", "1", &["b1", "b2"]),
+    ("us", "2", &["c1", "c2", "c3"]),
+];
+
+/// A set whose clusters all have the old template.
+struct Hub {
+    set: ReplicaSet,
+    strategy: Value,
+    policy: Policy,
+    now: Timestamp,
+    hash: [u8; 32],
+    /// When each work was last written.
+    written: BTreeMap<String, ([u8; 32], Timestamp)>,
+}
+
+impl Hub {
+    fn new(strategy: Value, gates: &Value) -> Self {
+        let gates: Vec<_> = serde_json::from_value(gates.clone()).unwrap();
+        let mut hub = Self {
+            set: ReplicaSet::new("default", "web"),
+            strategy,
+            policy: Policy {
+                fails: true,
+                gates: Gates::read(&gates, &["p"]).unwrap(),
+                ..Policy::default()
+            },
+            // A Monday.
+            now: "2026-01-05T12:00:00Z".parse().unwrap(),
+            hash: NEW,
+            written: BTreeMap::new(),
+        };
+        hub.set.tick(hub.now);
+        hub.set.set_policy(hub.policy.clone());
+        hub.roll_out(NEW);
+        hub.set.set_placement("p", Some(in_groups(&GROUPS)));
+        for cluster in GROUPS.iter().flat_map(|group| group.2) {
+            hub.set.set_work(key(cluster), work(OLD, "AVp"));
+        }
+        hub
+    }
+
+    fn per_group(gates: &Value) -> Self {
+        Self::new(json!({"type": "ProgressivePerGroup"}), gates)
+    }
+
+    fn roll_out(&mut self, spec_hash: [u8; 32]) {
+        let strategy = rollout::Strategy::read_guarded(
+            &serde_json::from_value(self.strategy.clone()).unwrap(),
+        );
+        let placements = vec![PlacementRef {
+            name: "p".into(),
+            strategy,
+        }];
+        self.hash = spec_hash;
+        self.set.set_template(Template {
+            generation: 1,
+            spec_hash,
+            labels: BTreeMap::new(),
+            placements,
+        });
+    }
+
+    fn go_back(&mut self, order: RollbackOrder) {
+        self.set.set_course(Course::Back {
+            reason: "bad".into(),
+            revision: 1,
+            order,
+        });
+        self.roll_out(OLD);
+    }
+
+    /// Writes what is due, and returns those clusters.
+    fn write(&mut self) -> String {
+        let clusters: Vec<_> = self
+            .set
+            .take_actions(usize::MAX)
+            .iter()
+            .map(|it| it.key().cluster.to_string())
+            .collect();
+        for cluster in &clusters {
+            self.written.insert(cluster.clone(), (self.hash, self.now));
+            self.report(cluster, "");
+        }
+        assert_eq!(self.set.status(), self.set.recount());
+        clusters.join(" ")
+    }
+
+    fn report(&mut self, clusters: &str, letters: &str) {
+        for cluster in clusters.split_whitespace() {
+            let Some((hash, started)) = self.written.get(cluster) else {
+                continue;
+            };
+            let mut facts = WorkFacts {
+                started: Some(*started),
+                ..work(*hash, letters)
+            };
+            let conditions = &mut facts.conditions;
+            for condition in [&mut conditions.progressing, &mut conditions.degraded]
+                .into_iter()
+                .flatten()
+            {
+                condition.transition = self.now;
+            }
+            self.set.set_work(key(cluster), facts);
+        }
+    }
+
+    /// Lets the due clusters succeed, and returns them.
+    fn succeed(&mut self) -> String {
+        let clusters = self.write();
+        self.report(&clusters, "AVp");
+        clusters
+    }
+
+    fn wait(&mut self, seconds: i64) {
+        self.now += SignedDuration::from_secs(seconds);
+        self.set.tick(self.now);
+    }
+
+    fn approve(&mut self, group: &str) {
+        self.policy.approved.insert(group.to_owned());
+        self.set.set_policy(self.policy.clone());
+    }
+
+    #[track_caller]
+    fn shows(&self, type_: &str, reason: &str, text: &str) {
+        let status = self.set.status();
+        let found = status.conditions.iter().find(|it| it.kind == type_);
+        assert!(
+            found.is_some_and(|it| it.reason == reason && it.message.contains(text)),
+            "{status:#?}"
+        );
+    }
+}
+
+#[test]
+fn each_kind_of_gate_holds_until_it_opens() {
+    let mut hub = Hub::per_group(&json!([
+        {"type": "Manual", "after": "canary"},
+        {"type": "Soak", "after": "eu", "duration": "1h"},
+        {"type": "Window", "before": "us", "window": {"start": "22:00", "end": "04:00"}}]));
+    assert_eq!([hub.succeed(), hub.succeed()], ["a1", ""]);
+    hub.shows(
+        "Progressing",
+        "Paused",
+        "wait for approval after group canary",
+    );
+    let position = hub.set.status().rollout.unwrap();
+    assert_eq!(
+        (
+            position.next_cluster.as_deref(),
+            position.waves[0].succeeded
+        ),
+        (Some("b1"), 1)
+    );
+    hub.approve("canary");
+    assert_eq!([hub.succeed(), hub.succeed()], ["b1 b2", ""]);
+    hub.shows(
+        "Progressing",
+        "Paused",
+        "the soak after group eu, until 2026-01-05T13:00:00Z",
+    );
+    hub.wait(3600);
+    assert_eq!(hub.succeed(), "");
+    assert_eq!(hub.set.wake_at(), "2026-01-05T22:00:00Z".parse().ok());
+    hub.wait(9 * 3600);
+    assert!(!hub.set.is_complete());
+    assert_eq!(hub.succeed(), "c1 c2 c3");
+    assert!(hub.set.is_complete());
+}
+
+#[test]
+fn a_condition_sees_the_set_and_an_error_keeps_it_closed() {
+    let mut hub = Hub::per_group(&json!([
+        {"type": "Condition", "after": "canary", "expression": "summary.available == 1 && !conditions.Ready"},
+        {"type": "Condition", "after": "eu", "expression": "feedback['a/b'].c.sum == 0"}]));
+    assert_eq!(
+        [hub.succeed(), hub.succeed(), hub.succeed()],
+        ["a1", "b1 b2", ""]
+    );
+    hub.shows(
+        "Progressing",
+        "Paused",
+        "the condition after group canary (false)",
+    );
+    let mut hub = Hub::per_group(
+        &json!([{"type": "Condition", "before": "*", "expression": "feedback.a == 0"}]),
+    );
+    assert_eq!(hub.succeed(), "");
+    hub.shows("Progressing", "Paused", "(no such key: a)");
+}
+
+#[test]
+fn a_gate_has_a_deadline_that_survives_a_restart() {
+    let gates = json!([{"type": "Manual", "before": "canary", "deadline": "1h"}]);
+    let (mut first, mut second) = (Hub::per_group(&gates), Hub::per_group(&gates));
+    first.write();
+    second.wait(3599);
+    second.set.resume(first.set.status().rollout);
+    second.write();
+    assert_eq!(second.set.failure(), None);
+    second.wait(1);
+    assert_eq!(
+        second.set.failure().unwrap(),
+        "the deadline passed while waiting for approval before group canary"
+    );
+}
+
+#[test]
+fn a_gate_without_its_group_lets_nothing_through() {
+    for (strategy, group) in [("All", "canary"), ("ProgressivePerGroup", "canry")] {
+        let mut hub = Hub::new(
+            json!({"type": strategy}),
+            &json!([{"type": "Manual", "after": group}]),
+        );
+        assert_eq!(hub.write(), "");
+        hub.shows("Stalled", "NotAsExpected", "gates[0]: no wave is group");
+    }
+}
+
+#[test]
+fn a_failed_template_goes_back_in_reverse_or_at_once() {
+    for (order, expected) in [
+        (RollbackOrder::Reverse, ["b1 b2", "a1"]),
+        (RollbackOrder::AtOnce, ["a1 b1 b2", ""]),
+    ] {
+        let mut hub = Hub::per_group(&json!([]));
+        assert_eq!([hub.succeed(), hub.write()], ["a1", "b1 b2"]);
+        hub.report("b2", "APD");
+        assert!(
+            hub.set
+                .failure()
+                .unwrap()
+                .starts_with("1 cluster failed in group eu, first b2")
+        );
+        hub.go_back(order);
+        let first = hub.write();
+        hub.shows("Stalled", "RollingBack", "rolling back to revision 1: bad");
+        hub.report(&first, "AVp");
+        assert_eq!([first, hub.succeed()], expected);
+        hub.shows("Ready", "RolledBack", "rolled back to revision 1: bad");
+        assert_eq!(hub.set.status().summary.updated, 0);
+    }
+}
+
+#[test]
+fn a_stopped_rollout_stays_stopped_when_its_cluster_recovers() {
+    let mut hub = Hub::new(json!({"type": "All"}), &json!([]));
+    let first = hub.set.take_actions(1)[0].key().cluster.to_string();
+    hub.written.insert(first.clone(), (NEW, hub.now));
+    hub.report(&first, "APD");
+    let reason = hub.set.failure().unwrap();
+    hub.set.set_course(Course::Stopped(reason));
+    hub.report(&first, "AVp");
+    assert_eq!(
+        hub.write(),
+        "",
+        "the others had started, but were not written yet"
+    );
+    hub.shows("Stalled", "RolloutFailed", "first a1");
+    hub.set.set_course(Course::Forward);
+    assert_eq!(hub.write(), "b1 b2 c1 c2 c3");
+}
+
+#[test]
+fn a_retried_cluster_has_until_its_deadline() {
+    let mut hub = Hub::per_group(&json!([]));
+    hub.write();
+    hub.report("a1", "APD");
+    hub.set.set_policy(Policy {
+        retried: Some(hub.now),
+        ..hub.policy.clone()
+    });
+    assert_eq!(hub.set.failure(), None);
+    hub.wait(600);
+    assert!(hub.set.failure().is_some());
+}
+
+#[test]
+fn new_values_roll_out_to_their_cluster_only() {
+    let mut hub = Hub::per_group(&json!([]));
+    while !hub.succeed().is_empty() {}
+    assert!(hub.set.set_cluster_inputs(&"b2".into(), 7));
+    assert_eq!(hub.set.status().summary.updated, 5);
+    assert_eq!(hub.write(), "b2");
+}
+
+#[derive(Debug, Clone)]
+enum Step {
+    Report(&'static str, &'static str),
+    Wait(i64),
+    Pause(&'static [&'static str]),
+    Approve(&'static str),
+    Replan,
+}
+
+fn steps() -> impl Strategy<Value = Vec<Step>> {
+    use proptest::sample::select;
+    let report = (
+        select(&["a1", "b1", "b2", "c1", "c2", "c3"][..]),
+        select(&["AVp", "AVp", "AVp", "AP", "APD", "a"][..]),
+    );
+    let step = prop_oneof![
+        8 => report.prop_map(|(cluster, letters)| Step::Report(cluster, letters)),
+        1 => (0..700_i64).prop_map(Step::Wait),
+        1 => select(vec![&[][..], &["a1"], &["b1", "b2"]]).prop_map(Step::Pause),
+        1 => select(&["canary", "eu", "us"][..]).prop_map(Step::Approve),
+        1 => Just(Step::Replan),
+    ];
+    proptest::collection::vec(step, 0..60)
+}
+
+fn strategies() -> impl Strategy<Value = Value> {
+    let mandatory = json!([{"groupName": "canary"}, {"groupName": "eu"}]);
+    (0..3, 0..3, any::<bool>()).prop_map(move |(failures, more, per_group): (i32, i32, bool)| {
+        if per_group {
+            json!({"type": "ProgressivePerGroup", "progressivePerGroup": {"maxFailures": failures}})
+        } else {
+            json!({"type": "Progressive", "progressive": {"maxFailures": failures,
+                "maxConcurrency": 1 + more, "mandatoryDecisionGroups": mandatory}})
+        }
+    })
+}
+
+impl Hub {
+    fn take(&mut self, step: &Step) -> String {
+        match step {
+            Step::Report(cluster, letters) => self.report(cluster, letters),
+            Step::Wait(seconds) => self.wait(*seconds),
+            Step::Pause(clusters) => self.set.set_pause(Pause {
+                all: false,
+                clusters: clusters.iter().map(|it| (*it).into()).collect(),
+            }),
+            Step::Approve(group) => self.approve(group),
+            Step::Replan => {
+                self.set.set_placement("p", None);
+                self.set.set_placement("p", Some(in_groups(&GROUPS)));
+            }
+        }
+        self.write()
+    }
+}
+
+proptest! {
+    #[test]
+    fn gates_are_never_skipped(strategy in strategies(), steps in steps()) {
+        let gates = json!([{"type": "Manual", "after": "canary"}, {"type": "Manual", "after": "eu"}]);
+        let mut hub = Hub::new(strategy, &gates);
+        for step in &steps {
+            let written = hub.take(step);
+            let is_open = |group| hub.policy.approved.contains(group);
+            prop_assert!(!written.contains(['b', 'c']) || is_open("canary"), "{written}");
+            prop_assert!(!written.contains('c') || is_open("eu"), "{written}");
+        }
+    }
+
+    #[test]
+    fn open_gates_change_no_decision(strategy in strategies(), steps in steps()) {
+        let open = json!([{"type": "Condition", "before": "*", "expression": "true"}]);
+        let (mut gated, mut plain) = (Hub::new(strategy.clone(), &open), Hub::new(strategy, &json!([])));
+        for step in &steps {
+            prop_assert_eq!(gated.take(step), plain.take(step));
+        }
+    }
+
+    #[test]
+    fn nothing_starts_after_a_stop(strategy in strategies(), steps in steps()) {
+        let (mut hub, mut is_stopped) = (Hub::new(strategy, &json!([])), false);
+        for step in &steps {
+            let written = hub.take(step);
+            prop_assert!(!is_stopped || written.is_empty(), "{written}");
+            if let Some(reason) = hub.set.failure() {
+                hub.set.set_course(Course::Stopped(reason));
+                is_stopped = true;
+            }
+        }
+    }
+
+    /// Whatever the clusters answer, or if they never do.
+    #[test]
+    fn a_rollback_always_ends(strategy in strategies(), before in steps(), during in steps(), at_once: bool) {
+        let mut hub = Hub::new(strategy, &json!([]));
+        for step in &before {
+            hub.take(step);
+        }
+        let reached: BTreeSet<_> = hub.written.keys().cloned().collect();
+        hub.go_back(if at_once { RollbackOrder::AtOnce } else { RollbackOrder::Reverse });
+        let deadlines = std::iter::repeat_n(Step::Wait(600), 8);
+        for step in during.into_iter().chain([Step::Pause(&[])]).chain(deadlines) {
+            hub.take(&step);
+        }
+        prop_assert!(hub.written.keys().eq(&reached));
+        prop_assert!(hub.written.values().all(|(hash, _)| *hash == OLD));
+        hub.shows("Stalled", "RolledBack", "");
+    }
+}

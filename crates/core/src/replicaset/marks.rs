@@ -1,0 +1,90 @@
+//! The annotations by which people and the hub steer the rollout of one template.
+//!
+//! Each names its template, so it has no effect on the next one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use jiff::Timestamp;
+use muster_api::constants::{APPROVAL_ANNOTATION_PREFIX, FAILED_ANNOTATION, RETRIED_ANNOTATION};
+use serde::{Deserialize, Serialize};
+
+type Annotations<'a> = Option<&'a BTreeMap<String, String>>;
+
+/// The record of a template that has failed or was aborted.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Failure {
+    /// Its [identifier](crate::blueprint::template_id).
+    pub template: String,
+    /// Why, in one line.
+    pub reason: String,
+    /// When.
+    pub time: Timestamp,
+    /// Whether to roll back, whatever `onFailure` says.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub rollback: bool,
+}
+
+impl Failure {
+    /// Reads the record from a set's annotations, whichever template it is for.
+    pub fn read(annotations: Annotations<'_>) -> Option<Self> {
+        serde_json::from_str(annotations?.get(FAILED_ANNOTATION)?).ok()
+    }
+}
+
+/// The value of the annotation.
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&serde_json::to_string(self).map_err(|_| fmt::Error)?)
+    }
+}
+
+/// Opens the manual gates of one group, as `<template> by <user> at <time>`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Approval<'a> {
+    /// The [identifier](crate::blueprint::template_id) of the template.
+    pub template: &'a str,
+    /// Who approved, and when.
+    pub signature: Option<(&'a str, &'a str)>,
+}
+
+impl<'a> Approval<'a> {
+    /// Parses the value of an annotation. Only the template is required.
+    pub fn parse(text: &'a str) -> Self {
+        let (template, rest) = text.split_once(" by ").unzip();
+        Self {
+            template: template.unwrap_or(text).trim(),
+            signature: rest.map(|rest| rest.rsplit_once(" at ").unwrap_or((rest, ""))),
+        }
+    }
+
+    /// Returns the approvals in a set's annotations, by group.
+    pub fn all(annotations: Annotations<'a>) -> impl Iterator<Item = (&'a str, Self)> {
+        let all = annotations.into_iter().flatten();
+        all.filter_map(|(key, value)| {
+            Some((
+                key.strip_prefix(APPROVAL_ANNOTATION_PREFIX)?,
+                Self::parse(value),
+            ))
+        })
+    }
+}
+
+impl fmt::Display for Approval<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.template)?;
+        self.signature
+            .map_or(Ok(()), |(user, time)| write!(f, " by {user} at {time}"))
+    }
+}
+
+/// Returns the groups that are approved for a template.
+pub fn approved_groups(annotations: Annotations<'_>, template: &str) -> BTreeSet<String> {
+    let valid = Approval::all(annotations).filter(|(_, approval)| approval.template == template);
+    valid.map(|(group, _)| group.to_owned()).collect()
+}
+
+/// Returns when the failed clusters of a set were last given a new deadline.
+pub fn retried(annotations: Annotations<'_>) -> Option<Timestamp> {
+    annotations?.get(RETRIED_ANNOTATION)?.parse().ok()
+}

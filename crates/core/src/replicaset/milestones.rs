@@ -1,0 +1,82 @@
+//! The moments of a rollout that are worth a notification.
+
+use muster_api::conditions::find;
+use muster_api::constants as names;
+use muster_api::replicaset::{GateStatus, ManifestWorkReplicaSetStatus, ReplicaSetPhase};
+use serde::Serialize;
+
+/// A moment of a rollout.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Milestone {
+    /// The set has a new template.
+    Started,
+    /// A gate holds it back.
+    Gate,
+    /// It has stalled.
+    Failed,
+    /// Clusters are returning to an earlier revision.
+    RollingBack,
+    /// They have.
+    RolledBack,
+    /// It is ready.
+    Done,
+}
+
+impl Milestone {
+    const fn is_failure(self) -> bool {
+        matches!(self, Self::Failed | Self::RollingBack | Self::RolledBack)
+    }
+}
+
+/// Finds the milestones in the statuses of one set. A set that loses and regains its readiness has
+/// none.
+#[derive(Debug, Default)]
+pub struct Milestones {
+    template: Option<[u8; 32]>,
+    last: Option<(Milestone, Option<GateStatus>)>,
+}
+
+impl Milestones {
+    /// Returns the milestones that a new status of this template passes.
+    pub fn observe(
+        &mut self,
+        template: [u8; 32],
+        status: &ManifestWorkReplicaSetStatus,
+    ) -> Vec<Milestone> {
+        let mut passed = Vec::new();
+        if self.template.replace(template) != Some(template) {
+            self.last = None;
+            passed.push(Milestone::Started);
+        }
+        let gate = status.rollout.as_ref().and_then(|it| it.gate.clone());
+        let stalled = find(
+            &status.conditions,
+            names::MANIFEST_WORK_REPLICA_SET_CONDITION_STALLED,
+        );
+        let had_failed = self
+            .last
+            .as_ref()
+            .is_some_and(|(last, _)| last.is_failure());
+        let reached = match stalled.map(|it| &*it.reason) {
+            Some(names::REASON_ROLLING_BACK) => Milestone::RollingBack,
+            Some(names::REASON_ROLLED_BACK) => Milestone::RolledBack,
+            Some(_) => Milestone::Failed,
+            None if gate.is_some() => Milestone::Gate,
+            None if status.phase == Some(ReplicaSetPhase::Ready) => Milestone::Done,
+            None => {
+                self.last.take_if(|_| had_failed);
+                return passed;
+            }
+        };
+        let state = Some((reached, gate));
+        if self.last != state {
+            self.last = state;
+            let skipped_failure =
+                reached.is_failure() && reached != Milestone::Failed && !had_failed;
+            passed.extend(skipped_failure.then_some(Milestone::Failed));
+            passed.push(reached);
+        }
+        passed
+    }
+}

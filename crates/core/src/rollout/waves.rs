@@ -1,0 +1,48 @@
+//! The stages of a rollout as users see them.
+
+use muster_api::replicaset::Wave;
+
+use super::engine::Rollout;
+
+/// The most waves in a status.
+pub const MAX_WAVES: usize = 32;
+/// How many finished waves precede the current one in a list that is cut.
+const FINISHED_WAVES: usize = 4;
+
+impl Rollout {
+    /// Returns the cluster that starts next, whenever that will be.
+    pub fn first_waiting(&self) -> Option<&str> {
+        let mut busy = self.busy.iter().map(|number| &self.stages[*number]);
+        busy.find_map(|stage| stage.waiting.first())
+            .map(|cluster| &**cluster)
+    }
+
+    /// Returns whether the clusters are spread over several stages.
+    pub fn has_waves(&self) -> bool {
+        self.stages
+            .iter()
+            .filter(|stage| stage.clusters > 0)
+            .nth(1)
+            .is_some()
+    }
+
+    /// Returns up to [`MAX_WAVES`] stages around the current one.
+    pub fn waves<'a>(&'a self, placement: &'a str) -> impl Iterator<Item = Wave> + 'a {
+        let current = self.busy.first().copied().unwrap_or(self.stages.len());
+        let first = current
+            .saturating_sub(FINISHED_WAVES)
+            .min(self.stages.len().saturating_sub(MAX_WAVES));
+        let count = |clusters: usize| u32::try_from(clusters).unwrap_or(u32::MAX);
+        let stages = self.stages[first..].iter().take(MAX_WAVES);
+        stages
+            .filter(|stage| stage.clusters > 0)
+            .map(move |stage| Wave {
+                placement: placement.to_owned(),
+                group: stage.label(),
+                clusters: stage.clusters,
+                waiting: count(stage.waiting.len()),
+                succeeded: stage.succeeded,
+                failed: count(stage.failing.len()),
+            })
+    }
+}
