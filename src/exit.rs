@@ -6,6 +6,8 @@
 //! | 1 | runtime failure |
 //! | 2 | invalid arguments or settings |
 //! | 3 | `demo --once`: timeout; `rollout status`: timeout or failure; `status`, `check`: something failed |
+//!
+//! `diff` follows `kubectl diff` instead: 1 if there are differences, 2 on any error.
 
 use std::fmt::Display;
 use std::io::{self, ErrorKind};

@@ -17,6 +17,7 @@ pub mod cli;
 pub mod demo;
 pub mod exit;
 pub mod features;
+mod fetch;
 pub mod http;
 mod log_level;
 mod print;

@@ -12,6 +12,7 @@ use kube::{Client, Config};
 use super::ConfigArgs;
 use super::error::{AccessError, CommandError};
 use super::names::namespace;
+pub(super) use crate::fetch::is_missing;
 use crate::runtime::{kubeconfig_file, read_runtime_kubeconfig, runtime_kubeconfig};
 use crate::settings::{HubApi, Settings};
 
@@ -44,15 +45,6 @@ pub(super) struct HubArgs {
 pub(super) struct Access {
     pub(super) client: Client,
     pub(super) namespace: String,
-}
-
-/// Returns whether `error` means that the named object is missing, as opposed to its type.
-pub(super) fn is_missing(error: &kube::Error, name: &str) -> bool {
-    let kube::Error::Api(status) = error else {
-        return false;
-    };
-    let named = status.details.as_ref().map(|details| details.name.as_str());
-    status.is_not_found() && named == Some(name)
 }
 
 /// Returns an error if the namespace is known not to exist.

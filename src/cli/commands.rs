@@ -57,10 +57,11 @@ pub(super) fn serve_with(
         }
         let mut hangups = Hangups::install();
         let changed = runtime::wait_for_change(&settings.agent.terminate_on_files);
-        let mut running = match Runtime::start(&settings, roles, Some(telemetry.clone())).await {
-            Ok(running) => running,
-            Err(error) => return fail(FAILED, &error),
-        };
+        let mut running =
+            match Box::pin(Runtime::start(&settings, roles, Some(telemetry.clone()))).await {
+                Ok(running) => running,
+                Err(error) => return fail(FAILED, &error),
+            };
         info!(?roles, "muster is up");
         let (settings_sender, settings_receiver) = watch::channel(settings.clone());
         let active = ActiveSettings::new(settings.clone(), roles.hub());

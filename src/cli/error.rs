@@ -4,10 +4,10 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use kube::config::{InferConfigError, KubeconfigError};
-use kube::core::Status;
 use kube::runtime::watcher;
 
 use crate::exit::{FAILED, INCOMPLETE, USAGE_ERROR, fail, print_failed, print_unfinished};
+use crate::fetch::{FetchError, is_forbidden_or_not_found};
 use crate::settings::SettingsError;
 
 /// A failure to locate or connect to the hub.
@@ -126,6 +126,13 @@ pub(super) enum CommandError {
     Unfinished(std::io::Error),
 }
 
+impl From<FetchError> for CommandError {
+    fn from(FetchError { what, source }: FetchError) -> Self {
+        let what = format!("read {what}");
+        Self::Api { what, source }
+    }
+}
+
 /// Returns the conversion for the error of a request.
 pub(super) fn failed_to(what: &'static str) -> impl FnOnce(kube::Error) -> CommandError {
     move |source| CommandError::Api {
@@ -179,12 +186,6 @@ pub(super) fn watch_message(error: &watcher::Error) -> String {
         | watcher::Error::WatchFailed(error) => api_message(error),
         other => other.to_string(),
     }
-}
-
-/// Returns whether a list failed because it is forbidden or its type does not exist. The status
-/// code is all that the API server provides in these cases.
-pub(super) fn is_forbidden_or_not_found(status: &Status) -> bool {
-    [403, 404].contains(&status.code)
 }
 
 /// Returns the cause of a watch failure if retrying would not help.

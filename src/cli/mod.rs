@@ -7,6 +7,7 @@ mod check;
 mod commands;
 mod completion;
 mod config_args;
+mod diff;
 mod error;
 mod explain;
 mod fleet;
@@ -97,7 +98,10 @@ enum Command {
     Restore(backup::RestoreArgs),
     /// Read a password from standard input and print its hash for the broker's users file.
     HashPassword,
-    /// Follow, pause and undo rollouts of a ManifestWorkReplicaSet.
+    /// Show what a rollout would change in which cluster; exit code 1 if it would change something.
+    #[command(subcommand)]
+    Diff(diff::DiffCommand),
+    /// Follow and steer the rollout of a ManifestWorkReplicaSet.
     #[command(subcommand)]
     Rollout(rollout::RolloutCommand),
     /// Explain what is blocking a set, work or rule, and for how long.
@@ -291,6 +295,7 @@ impl Cli {
             Command::Restore(args) => args.run(),
             Command::Crds { set } => commands::crds(set),
             Command::Kubeconfig(config) => commands::kubeconfig(&config.sources()),
+            Command::Diff(command) => command.run(),
             Command::Rollout(command) => command.run(),
             Command::Explain(command) => command.run(),
             Command::Status(args) => args.run(),

@@ -2,31 +2,7 @@
 
 pub(super) use muster_runtime::listing::{PAGE_SIZE, list_each};
 
-use super::error::{CommandError, api_message, is_forbidden_or_not_found};
-
-/// Notes on omitted data, printed at the end of the output.
-pub(super) type Notes = Vec<String>;
-
-/// Handles the result of an optional read. If the type is missing or access is forbidden, adds a
-/// note and returns `None`.
-pub(super) fn optional<T>(
-    result: kube::Result<T>,
-    what: &str,
-    notes: &mut Notes,
-) -> Result<Option<T>, CommandError> {
-    match result {
-        Ok(value) => Ok(Some(value)),
-        Err(kube::Error::Api(status)) if is_forbidden_or_not_found(&status) => {
-            let message = api_message(&kube::Error::Api(status));
-            notes.push(format!("{what} could not be read: {message}"));
-            Ok(None)
-        }
-        Err(source) => Err(CommandError::Api {
-            what: format!("read {what}"),
-            source,
-        }),
-    }
-}
+pub(super) use crate::fetch::{Notes, optional};
 
 #[cfg(test)]
 mod tests {

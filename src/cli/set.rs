@@ -5,11 +5,17 @@ use std::fmt::Display;
 use clap::Args;
 use kube::api::Api;
 use muster_api::replicaset::ManifestWorkReplicaSet;
+use muster_api::work::RawManifestWork;
+use muster_core::replicaset::revision_hash;
 
 use super::access::{Access, AccessArgs, is_missing};
 use super::completion;
 use super::error::CommandError;
 use super::names::set_name;
+use crate::fetch;
+
+/// The most requests in flight when a command writes to every cluster of a set.
+pub(super) const CONCURRENT_WRITES: usize = 16;
 
 /// Arguments that select a set.
 #[derive(Debug, Args)]
@@ -54,6 +60,28 @@ impl Target {
             }
             Err(source) => Err(self.failed("read", source)),
         }
+    }
+
+    /// Calls `each` with the works of the set.
+    pub(super) async fn works(
+        &self,
+        each: impl FnMut(RawManifestWork),
+    ) -> Result<(), CommandError> {
+        let Access { client, namespace } = &self.access;
+        Ok(fetch::works(client, namespace, &self.name, each).await?)
+    }
+
+    /// Returns the hash of the current revision of `set`.
+    pub(super) fn revision(&self, set: &ManifestWorkReplicaSet) -> Result<[u8; 32], CommandError> {
+        revision_hash(set).map_err(|error| {
+            self.refused(format_args!(
+                "failed to parse spec.manifestWorkTemplate: {error}"
+            ))
+        })
+    }
+
+    pub(super) fn refused(&self, reason: impl Display) -> CommandError {
+        CommandError::Refused(format!("{self}: {reason}"))
     }
 
     pub(super) fn failed(&self, verb: &str, source: kube::Error) -> CommandError {

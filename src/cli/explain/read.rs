@@ -1,96 +1,32 @@
 //! Fetches the objects needed for an explanation.
 
-use std::collections::BTreeMap;
-
-use jiff::Timestamp;
 use kube::api::{Api, ListParams};
 use kube::core::NamespaceResourceScope;
 use kube::{Resource, ResourceExt};
 use muster_api::cluster::ManagedCluster;
 use muster_api::constants as names;
-use muster_api::placement::{Placement, PlacementDecision};
 use muster_api::replicaset::ManifestWorkReplicaSet;
 use muster_api::rules::{ClusterWatchRule, WatchRule};
 use muster_api::work::RawManifestWork;
 use muster_core::explain::{
-    FetchedRule, FetchedSet, FetchedWork, Lookup, explain_owner, explain_rule, explain_set,
-    explain_work_on_cluster,
+    FetchedRule, FetchedWork, explain_owner, explain_rule, explain_set, explain_work_on_cluster,
 };
-use muster_core::replicaset::{PlacementRef, owner_label};
+use muster_core::replicaset::owner_label;
 use serde::de::DeserializeOwned;
 
 use super::explanation::Explanation;
 use crate::cli::access::{Access, is_missing};
-use crate::cli::error::{CommandError, api_message};
+use crate::cli::error::CommandError;
 use crate::cli::names::RuleArg;
 use crate::cli::pagination::{Notes, list_each, optional};
 use crate::cli::set::Target;
+use crate::fetch;
 
 /// Reads a set with its placements, their decisions, its works and their clusters.
 pub(super) async fn set(target: &Target) -> Result<Explanation, CommandError> {
-    let set = target.get().await?;
-    let Access { client, namespace } = &target.access;
-    let mut notes = Notes::new();
-    let references = PlacementRef::read_all(&set.spec.placement_refs);
-
-    let api: Api<Placement> = Api::namespaced(client.clone(), namespace);
-    let mut placements = BTreeMap::new();
-    let mut decisions = Some(Vec::new());
-    for PlacementRef { name, .. } in &references {
-        let found = match api.get(name).await {
-            Ok(placement) => Lookup::Found(placement),
-            Err(error) if is_missing(&error, name) => Lookup::Missing,
-            Err(error) => {
-                let message = api_message(&error);
-                optional(
-                    Err::<(), _>(error),
-                    &format!("placement {name}"),
-                    &mut notes,
-                )?;
-                Lookup::Failed(format!("it could not be read: {message}"))
-            }
-        };
-        placements.insert(name.clone(), found);
-        let by_placement =
-            ListParams::default().labels(&format!("{}={name}", names::PLACEMENT_LABEL));
-        let api: Api<PlacementDecision> = Api::namespaced(client.clone(), namespace);
-        let mut read = Vec::new();
-        let listed = list_each(&api, &by_placement, |decision| read.push(decision)).await;
-        let what = format!("decisions of placement {name}");
-        match optional(listed, &what, &mut notes)? {
-            Some(()) => decisions.iter_mut().for_each(|all| all.append(&mut read)),
-            None => decisions = None,
-        }
-    }
-
-    let label = names::MANIFEST_WORK_REPLICA_SET_CONTROLLER_NAME_LABEL_KEY;
-    let owner = owner_label(namespace, &target.name);
-    let by_owner = ListParams::default().labels(&format!("{label}={owner}"));
-    let api: Api<RawManifestWork> = Api::all(client.clone());
-    let mut works = Vec::new();
-    list_each(&api, &by_owner, |work| works.push(FetchedWork::read(work)))
-        .await
-        .map_err(|source| target.failed("list the works of", source))?;
-
-    let api: Api<ManagedCluster> = Api::all(client.clone());
-    let mut clusters = BTreeMap::new();
-    let listed = list_each(&api, &ListParams::default(), |mut cluster| {
-        cluster.metadata.managed_fields = None;
-        clusters.insert(cluster.name_any(), cluster);
-    })
-    .await;
-    optional(listed, "ManagedClusters", &mut notes)?;
-
-    let tree = explain_set(&FetchedSet {
-        set,
-        placements,
-        decisions,
-        works,
-        clusters,
-        now: Timestamp::now(),
-    });
+    let (fetched, notes) = fetch::set(&target.access.client, target.get().await?).await?;
     Ok(Explanation {
-        tree,
+        tree: explain_set(&fetched),
         owner: None,
         notes,
     })
@@ -155,7 +91,7 @@ async fn owner(
             notes.push(format!("its owner, {label}, does not exist"));
             Ok(None)
         }
-        result => optional(result, &what, notes),
+        result => Ok(optional(result, &what, notes)?),
     }
 }
 

@@ -24,7 +24,7 @@ pub(in crate::cli) struct StatusArgs {
     /// How long to wait before exiting with code 3; 0 waits forever.
     #[arg(long, default_value = "0s", value_parser = duration, value_name = "DURATION")]
     pub(super) timeout: Duration,
-    /// Output format. wide adds a table of placements; json and yaml print one document per change.
+    /// Output format. wide adds tables of placements and waves; json and yaml print one document per change.
     #[arg(short, long, value_enum, value_name = "FORMAT")]
     pub(super) output: Option<Output>,
 }
@@ -57,4 +57,24 @@ pub(in crate::cli) struct UndoArgs {
     /// Revision to roll back to. Defaults to the previous one.
     #[arg(long, value_name = "N", value_parser = revision_number)]
     pub(super) to_revision: Option<i64>,
+}
+
+/// `muster rollout approve`.
+#[derive(Debug, Args)]
+pub(in crate::cli) struct ApproveArgs {
+    #[command(flatten)]
+    pub(super) set: SetArgs,
+    /// The group that the gate names. Defaults to that of the gate at which the rollout waits.
+    #[arg(long)]
+    pub(super) group: Option<String>,
+}
+
+/// `muster rollout retry`.
+#[derive(Debug, Args)]
+pub(in crate::cli) struct RetryArgs {
+    #[command(flatten)]
+    pub(super) set: SetArgs,
+    /// Give the clusters that are still failing a new deadline, instead of stopping for them again.
+    #[arg(long)]
+    pub(super) failed: bool,
 }

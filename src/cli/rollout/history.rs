@@ -6,9 +6,10 @@ use kube::ResourceExt;
 use kube::api::{Api, ListParams};
 use muster_api::constants as names;
 use muster_api::replicaset::ManifestWorkReplicaSet;
-use muster_core::apply::spec_hash;
+use muster_api::set_options::ANNOTATION_PREFIX;
 use muster_core::replicaset::{
-    Revision, Undo, is_controlled_by, is_paused, owner_label, stored_template, undo,
+    Outcome, Revision, Undo, is_controlled_by, is_paused, owner_label, stored_template,
+    stored_variations, undo,
 };
 use serde_json::{Value, json};
 
@@ -43,15 +44,6 @@ async fn revisions(
     Ok(all)
 }
 
-/// Returns the hash of the set's current template.
-fn template_hash(target: &Target, set: &ManifestWorkReplicaSet) -> Result<[u8; 32], CommandError> {
-    spec_hash(&set.spec.manifest_work_template).map_err(|error| {
-        CommandError::Refused(format!(
-            "{target}: failed to parse spec.manifestWorkTemplate: {error}"
-        ))
-    })
-}
-
 pub(super) async fn show(args: &HistoryArgs) -> Result<(), CommandError> {
     let target = Target::open(&args.set).await?;
     let set = target.get().await?;
@@ -71,7 +63,7 @@ pub(super) async fn show(args: &HistoryArgs) -> Result<(), CommandError> {
         })?;
         return print_line(yaml.trim_end());
     }
-    let template = template_hash(&target, &set)?;
+    let template = target.revision(&set)?;
     if found.is_empty() {
         return print_line(format!("{target} has no revisions"));
     }
@@ -93,7 +85,10 @@ fn row(revision: &Revision, created: Option<Timestamp>, template: &[u8; 32]) -> 
         revision.number.to_string(),
         created.unwrap_or_else(|| "<unknown>".to_owned()),
         if current { "*" } else { "" }.to_owned(),
-        one_line(cause),
+        match revision.outcome {
+            Some(Outcome::Failed) => format!("(failed) {}", one_line(cause)),
+            Some(Outcome::Succeeded) | None => one_line(cause),
+        },
     ]
 }
 
@@ -109,7 +104,7 @@ pub(super) async fn roll_back(args: &UndoArgs) -> Result<(), CommandError> {
         }
         let found = revisions(&target, set).await?;
         let known: Vec<Revision> = found.iter().map(|(known, _)| known.clone()).collect();
-        let template = template_hash(&target, set)?;
+        let template = target.revision(set)?;
         let undone = undo(&known, &template, args.to_revision);
         let to = match undone.map_err(|error| refused(error.to_string()))? {
             Undo::To(revision) => revision,
@@ -122,9 +117,13 @@ pub(super) async fn roll_back(args: &UndoArgs) -> Result<(), CommandError> {
             }
         };
         let object = found.iter().find(|(known, _)| known.name == to.name);
-        let object = object.and_then(|(_, object)| stored_template(object));
+        let object = object.map(|(_, object)| object);
+        let template = object.and_then(stored_template).unwrap_or(&Value::Null);
+        let mut operations = replace(set, to, template);
+        let variations = object.and_then(stored_variations).unwrap_or_default();
+        operations.extend(restore(set, &json!(variations)));
         Ok(Change {
-            patch: Some(replace(set, to, object.unwrap_or(&Value::Null))),
+            patch: Some(Write::Json(operations)),
             message: format!("{target} rolled back to revision {}", to.number),
         })
     })
@@ -134,24 +133,48 @@ pub(super) async fn roll_back(args: &UndoArgs) -> Result<(), CommandError> {
 
 /// Builds a patch that restores a revision's template and change cause. The current cause would not
 /// describe the older template.
-fn replace(set: &ManifestWorkReplicaSet, to: &Revision, template: &Value) -> Write {
+fn replace(set: &ManifestWorkReplicaSet, to: &Revision, template: &Value) -> Vec<Value> {
     let path = "/spec/manifestWorkTemplate";
     let mut operations = vec![json!({"op": "add", "path": path, "value": template})];
     let annotations = set.metadata.annotations.as_ref();
     let key = names::CHANGE_CAUSE_ANNOTATION;
-    let path = format!("/metadata/annotations/{}", key.replace('/', "~1"));
-    match (&to.cause, annotations) {
-        (Some(cause), Some(_)) => {
-            operations.push(json!({"op": "add", "path": path, "value": cause}));
-        }
-        (Some(cause), None) => operations
-            .push(json!({"op": "add", "path": "/metadata/annotations", "value": {key: cause}})),
-        (None, Some(annotations)) if annotations.contains_key(key) => {
-            operations.push(json!({"op": "remove", "path": path}));
-        }
-        (None, _) => {}
+    if annotations.is_none() {
+        operations.push(json!({"op": "add", "path": "/metadata/annotations", "value": {}}));
     }
-    Write::Json(operations)
+    let path = annotation_path(key);
+    if let Some(cause) = &to.cause {
+        operations.push(json!({"op": "add", "path": path, "value": cause}));
+    } else if annotations.is_some_and(|all| all.contains_key(key)) {
+        operations.push(json!({"op": "remove", "path": path}));
+    }
+    operations
+}
+
+/// Returns the operations that restore the variables and overrides of a revision. Each goes where
+/// the set has it now. One that it lacks goes into an annotation, which no CRD prunes.
+fn restore(set: &ManifestWorkReplicaSet, variations: &Value) -> Vec<Value> {
+    let (spec, annotations) = (json!(set.spec.options), set.metadata.annotations.as_ref());
+    let mut operations = Vec::new();
+    for field in ["substitute", "overrides"] {
+        let key = format!("{ANNOTATION_PREFIX}{field}");
+        let (in_spec, in_annotation) = (format!("/spec/{field}"), annotation_path(&key));
+        if annotations.is_some_and(|all| all.contains_key(&key)) {
+            operations.push(json!({"op": "remove", "path": in_annotation}));
+        }
+        operations.extend(match (spec.get(field), variations.get(field)) {
+            (Some(_), Some(value)) => Some(json!({"op": "add", "path": in_spec, "value": value})),
+            (Some(_), None) => Some(json!({"op": "remove", "path": in_spec})),
+            (None, Some(value)) => {
+                Some(json!({"op": "add", "path": in_annotation, "value": value.to_string()}))
+            }
+            (None, None) => None,
+        });
+    }
+    operations
+}
+
+fn annotation_path(key: &str) -> String {
+    format!("/metadata/annotations/{}", key.replace('/', "~1"))
 }
 
 #[cfg(test)]
@@ -163,6 +186,7 @@ mod tests {
             name: "web-1".to_owned(),
             uid: "u".to_owned(),
             version: "1".to_owned(),
+            outcome: None,
             number: 3,
             template: Some([1; 32]),
             cause: cause.map(ToOwned::to_owned),
@@ -194,16 +218,12 @@ mod tests {
                 pairs.collect()
             };
             set.metadata.annotations = annotations.map(map);
-            match replace(&set, &revision(cause), &template) {
-                Write::Json(operations) => operations,
-                Write::Merge(_) => Vec::new(),
-            }
+            replace(&set, &revision(cause), &template)
         };
         let first = json!(
             {"op": "add", "path": "/spec/manifestWorkTemplate", "value": {"workload": {}}});
         let other: &[(&str, &str)] = &[("a", "b")];
         let newest: &[(&str, &str)] = &[(key, "newest")];
-        assert_eq!(operations_for(None, None), std::slice::from_ref(&first));
         assert_eq!(
             operations_for(None, Some(other)),
             std::slice::from_ref(&first)
@@ -223,7 +243,8 @@ mod tests {
             operations_for(Some("why"), None),
             [
                 first,
-                json!({"op": "add", "path": "/metadata/annotations", "value": {key: "why"}})
+                json!({"op": "add", "path": "/metadata/annotations", "value": {}}),
+                json!({"op": "add", "path": path, "value": "why"})
             ]
         );
     }

@@ -1,17 +1,22 @@
-//! `muster rollout`: follow, pause and undo the rollout of a ManifestWorkReplicaSet.
+//! `muster rollout`: follow and steer the rollout of a ManifestWorkReplicaSet.
 
+mod approve;
 mod args;
+mod failure;
 mod history;
 mod pause;
 mod progress;
+mod restart;
 mod update;
+mod waves;
 
 use std::process::ExitCode;
 
 use clap::Subcommand;
 
-use self::args::{HistoryArgs, PauseArgs, StatusArgs, UndoArgs};
+use self::args::{ApproveArgs, HistoryArgs, PauseArgs, RetryArgs, StatusArgs, UndoArgs};
 use super::error::finish;
+use super::set::SetArgs;
 use crate::runtime;
 
 /// The subcommands of `muster rollout`.
@@ -27,6 +32,14 @@ pub(super) enum RolloutCommand {
     History(HistoryArgs),
     /// Roll back to an earlier revision.
     Undo(UndoArgs),
+    /// Open the manual gate of a group for the current template.
+    Approve(ApproveArgs),
+    /// Stop a rollout and return its clusters to the last good revision.
+    Abort(SetArgs),
+    /// Try a failed or aborted template again.
+    Retry(RetryArgs),
+    /// Restart the pods of the template's workloads, cluster by cluster.
+    Restart(SetArgs),
 }
 
 impl RolloutCommand {
@@ -39,6 +52,10 @@ impl RolloutCommand {
                 Self::Resume(args) => pause::run(&args, pause::Action::Resume).await,
                 Self::History(args) => history::show(&args).await,
                 Self::Undo(args) => history::roll_back(&args).await,
+                Self::Approve(args) => approve::run(&args).await,
+                Self::Abort(args) => failure::abort(&args).await,
+                Self::Retry(args) => failure::retry(&args).await,
+                Self::Restart(args) => restart::run(&args).await,
             };
             finish(result)
         })

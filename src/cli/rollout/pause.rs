@@ -8,10 +8,10 @@ use muster_api::cluster::ManagedCluster;
 use muster_api::constants as names;
 use muster_api::replicaset::ManifestWorkReplicaSet;
 use muster_core::replicaset::Pause;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::args::PauseArgs;
-use super::update::{Change, Write, update_set};
+use super::update::{Change, annotate, update_set};
 use crate::cli::access::is_missing;
 use crate::cli::error::CommandError;
 use crate::cli::output::print_line;
@@ -126,12 +126,11 @@ fn plan_for_clusters(
 }
 
 /// Builds a patch that sets an annotation. `null` removes it.
-fn annotate(name: &str, value: &Value) -> Write {
-    Write::Merge(json!({"metadata": {"annotations": {name: value}}}))
-}
-
 #[cfg(test)]
 mod tests {
+    use serde_json::Value;
+
+    use super::super::update::Write;
     use super::*;
 
     fn pauses(annotations: &[(&str, &str)]) -> Pause {

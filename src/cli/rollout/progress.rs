@@ -1,16 +1,18 @@
 //! `muster rollout status`: reports progress until the rollout finishes.
 
+use std::io::IsTerminal;
 use std::pin::pin;
 
 use futures::StreamExt;
 use kube::runtime::{WatchStreamExt, watcher};
 use muster_api::replicaset::{
-    ManifestWorkReplicaSet, ManifestWorkReplicaSetSummary, PlacementSummary,
+    ManifestWorkReplicaSet, ManifestWorkReplicaSetSummary, PlacementSummary, RolloutStatus,
 };
 use muster_core::replicaset::{Progress, progress_line};
 use serde::Serialize;
 
 use super::args::StatusArgs;
+use super::waves;
 use crate::cli::error::{CommandError, permanent_watch_error, watch_message};
 use crate::cli::output::{self, Output, print_line};
 use crate::cli::set::Target;
@@ -144,6 +146,8 @@ struct Document<'a> {
     message: &'a str,
     summary: ManifestWorkReplicaSetSummary,
     placements: &'a [PlacementSummary],
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rollout: Option<&'a RolloutStatus>,
 }
 
 impl Printer {
@@ -160,7 +164,11 @@ impl Printer {
         let progress = Progress::from_set(&set);
         let line = progress_line(&set);
         let printed = match self.output {
-            None | Some(Output::Wide) => line.clone(),
+            // Scripts get one line for each change.
+            None | Some(Output::Wide) => match set.status.as_ref().and_then(waves::draw) {
+                Some(waves) if std::io::stdout().is_terminal() => format!("{line}\n{waves}\n"),
+                _ => line.clone(),
+            },
             Some(output) => document(&set, output)?,
         };
         self.line = Some(line);
@@ -175,10 +183,16 @@ impl Printer {
         Ok(progress)
     }
 
-    /// Prints the final table for `-o wide`.
+    /// Prints the final tables for `-o wide`.
     fn close(&self) -> Result<(), CommandError> {
         match &self.set {
-            Some(set) if self.output == Some(Output::Wide) => print_line(placements(set)),
+            Some(set) if self.output == Some(Output::Wide) => {
+                print_line(placements(set))?;
+                set.status
+                    .as_ref()
+                    .and_then(waves::draw)
+                    .map_or(Ok(()), print_line)
+            }
             _ => Ok(()),
         }
     }
@@ -195,6 +209,7 @@ fn document(set: &ManifestWorkReplicaSet, output: Output) -> Result<String, Comm
         message: &status.message,
         summary: status.summary,
         placements: &status.placements_summary,
+        rollout: status.rollout.as_ref(),
     };
     output::document(&document, "the status", output)
 }

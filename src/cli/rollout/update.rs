@@ -27,6 +27,11 @@ pub(super) enum Write {
     Json(Vec<Value>),
 }
 
+/// Returns a patch that sets an annotation, or removes it if `value` is null.
+pub(super) fn annotate(name: &str, value: &Value) -> Write {
+    Write::Merge(serde_json::json!({"metadata": {"annotations": {name: value}}}))
+}
+
 /// Applies the change that `plan` computes from the current set, retrying on conflicts. Returns the
 /// message for the user.
 pub(super) async fn update_set(
