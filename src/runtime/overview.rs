@@ -58,7 +58,12 @@ pub(super) fn routes(settings: &Settings, roles: Roles, context: &Context) -> Ro
         let (settings, hub) = (settings.clone(), hub.get().cloned());
         Box::pin(async move { json!(check(&settings, roles, hub).await) })
     });
-    dashboard::router(overview, checks, context.shutdown.clone())
+    dashboard::router(
+        overview,
+        checks,
+        context.hub.clone(),
+        context.shutdown.clone(),
+    )
 }
 
 /// Runs the checks of `muster check` for the parts of this process.

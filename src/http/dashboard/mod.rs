@@ -7,14 +7,16 @@
 //! | `/dashboard/overview` | its data as JSON |
 //! | `/dashboard/events` | the same data as server-sent events, one per change |
 //! | `/dashboard/checks` | the findings of `muster check` as JSON |
+//! | `/dashboard/explain?set=NAMESPACE/NAME&state=&labels=` | the tree of `muster explain` as JSON |
 //!
 //! All viewers share one polling task, which runs only while a viewer is connected.
 
 mod checks;
+mod explain;
 
 use std::convert::Infallible;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::Router;
@@ -61,6 +63,7 @@ struct Dashboard {
 pub(crate) fn router(
     snapshot: SnapshotFn,
     check: SnapshotFn,
+    hub: Arc<OnceLock<kube::Client>>,
     shutdown: CancellationToken,
 ) -> Router {
     let dashboard = Dashboard {
@@ -86,6 +89,7 @@ pub(crate) fn router(
         .route("/dashboard/events", get(events))
         .with_state(dashboard)
         .route("/dashboard/checks", checks::route(check))
+        .route("/dashboard/explain", explain::route(hub))
 }
 
 fn asset(kind: &'static str, text: &'static str) -> MethodRouter<Dashboard> {
@@ -191,7 +195,7 @@ mod tests {
         let address = listener.local_addr().unwrap();
         let server = axum::serve(
             listener,
-            router(snapshot.clone(), snapshot, shutdown.clone()),
+            router(snapshot.clone(), snapshot, Arc::default(), shutdown.clone()),
         )
         .with_graceful_shutdown(shutdown.clone().cancelled_owned());
         tokio::spawn(server.into_future());

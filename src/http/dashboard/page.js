@@ -27,6 +27,8 @@ const checkButton = document.getElementById("check");
 let state;
 /** The findings of the last run of the checks, if there was one. */
 let findings;
+/** The last answer of `explain` for each set. */
+const explanations = new Map();
 
 /** Creates an element. Other values among the children become text, and empty ones are skipped. */
 function make(tag, attributes = {}, ...children) {
@@ -201,6 +203,94 @@ function clusters(set) {
   return [make("details", attributes, summary, table(["Cluster", "State", "Since", "Values"], rows))];
 }
 
+function waves({ rollout }) {
+  if (!rollout?.waves.length) return [];
+  const rows = rollout.waves.map(({ placement, group, clusters, succeeded, failed, waiting }) => {
+    const progressing = clusters - succeeded - failed - waiting;
+    const name = nameCell(`${placement}/${group}`);
+    return [name, make("td", { class: "wide" }, bar({ succeeded, failed, progressing, waiting })[0]), numberCell(succeeded), numberCell(failed), numberCell(clusters)];
+  });
+  const { nextCluster, nextTime, gate } = rollout;
+  const next = [`Next: ${nextCluster}`];
+  if (gate) next.push(`, at the ${gate.type} gate of ${gate.group} for `, since(gate.since));
+  if (nextTime) next.push(`, not before ${new Date(nextTime).toLocaleString()}`);
+  const list = table(["Wave", "Progress", "#Succeeded", "#Failed", "#Clusters"], rows, { class: "waves" });
+  return [make("h4", {}, "Waves"), list, nextCluster ? make("p", { class: "next" }, next) : ""];
+}
+
+/** The phases that a sample of the history counts, in its order. */
+const SAMPLED = ["succeeded", "soaking", "progressing", "failed", "waiting"];
+
+/** Renders a column per sample, as wide as it lasted. `stack` returns its classes and amounts. */
+function chart(label, samples, stack) {
+  const times = samples.map((sample) => Date.parse(sample.time));
+  const span = Math.max(1, times.at(-1) - times[0]);
+  const most = Math.max(1, ...samples.map((sample) => sum(stack(sample), ([, amount]) => amount)));
+  const columns = samples.map((sample, index) => {
+    const parts = stack(sample).filter(([, amount]) => amount > 0);
+    const title = `${new Date(sample.time).toLocaleTimeString()}: ${stack(sample).map(([, amount, name]) => `${name} ${amount}`).join(", ")}`;
+    const column = make("span", { title }, parts.map(([kind, amount]) => {
+      const part = make("i", { class: kind });
+      part.style.height = `${(100 * amount) / most}%`;
+      return part;
+    }));
+    // The last sample lasts until now, which would soon dwarf the rollout.
+    column.style.flexGrow = (100 * ((times[index + 1] ?? times[index] + span / 20) - times[index])) / span;
+    return column;
+  });
+  const caption = make("figcaption", { class: "faint" }, `${label}: up to ${number(most)}, over ${formatDuration(span)}`);
+  return make("figure", {}, make("div", { class: "chart", role: "img", "aria-label": label }, columns), caption);
+}
+
+function timeline({ history: { samples, events }, status }) {
+  if (samples.length < 2) return [];
+  const charts = [chart("Clusters", samples, ({ clusters }) => SAMPLED.map((phase, index) => [phase, clusters[index], phase]))];
+  for (const name of Object.keys(samples.at(-1).sums)) {
+    charts.push(chart(name, samples, ({ sums }) => [["started", sums[name] ?? 0, "sum"]]));
+  }
+  const rows = events.map((event) => [nameCell(event.milestone), cell(since(event.time)), cell(event.message)]);
+  const content = [make("summary", {}, "Over time"), make("div", { class: "charts" }, charts), table(["Step", "Age", "Message"], rows)];
+  return [make("details", { class: "timeline", open: status.phase === "Ready" ? undefined : "" }, content)];
+}
+
+/** The style of each state in an explanation. */
+const STATES = { failed: "failed", unknown: "away", waiting: "waiting", ok: "alive" };
+
+function tree(node) {
+  const name = `${node.kind} ${node.namespace ? `${node.namespace}/` : ""}${node.name}`;
+  const text = [node.reason, node.message].filter(Boolean).join(": ");
+  const children = node.state === "ok" && node.kind === "ManagedCluster" ? [] : (node.children ?? []);
+  return make("li", {}, chip(STATES[node.state], node.state), " ", make("b", {}, name), " ", text, children.length ? make("ul", {}, children.map(tree)) : "");
+}
+
+function explanation(name) {
+  const options = ["", ...Object.keys(STATES)].map((value) => make("option", { value }, value || "any state"));
+  const form = make("form", { "data-set": name },
+    make("select", { name: "state", "aria-label": "State of the clusters" }, options),
+    make("input", { name: "labels", placeholder: "region=eu", "aria-label": "Labels of the clusters" }),
+    make("button", {}, "Explain"));
+  const answer = explanations.get(name);
+  const notes = answer?.tree ? [`Matching: ${count(answer.matched, "cluster")}`, ...answer.notes] : [answer?.text];
+  return make("div", { class: "explain" }, form, make("p", { class: "faint" }, notes.join(". ")), answer?.tree ? make("ul", { class: "tree" }, tree(answer.tree)) : "");
+}
+
+async function explain(event) {
+  event.preventDefault();
+  const set = event.target.dataset.set;
+  const query = new URLSearchParams([["set", set], ...new FormData(event.target)]);
+  const show = (answer) => {
+    explanations.set(set, answer);
+    draw();
+  };
+  show({ text: "Loading" });
+  try {
+    const response = await fetch(`dashboard/explain?${query}`);
+    show(response.ok ? await response.json() : { text: await response.text() });
+  } catch (error) {
+    show({ text: String(error) });
+  }
+}
+
 function rollout(set) {
   const [namespace, name] = set.actor.split("/");
   const phase = set.status.phase;
@@ -214,11 +304,12 @@ function rollout(set) {
   ];
   const failing = Object.entries(set.failing).map(([work, error]) => [nameCell(work), cell(error)]);
   if (failing.length) content.push(make("h4", {}, "Works rejected by the API server"), table(["Work", "Reason"], failing));
-  content.push(feedback(set.status.feedback ?? []), clusters(set));
+  content.push(waves(set.status), timeline(set), feedback(set.status.feedback ?? []));
   if (phase !== "Ready") {
     content.push(make("p", { class: "faint" }, "For details: ", make("code", {}, `muster explain mwrs ${name} -n ${namespace}`)));
   }
-  return make("article", { class: "card set", "data-key": set.actor }, content.flat());
+  // The form keeps its place, and so its input, while the rest comes and goes.
+  return make("article", { class: "card set", "data-key": set.actor }, make("div", {}, content.flat()), explanation(set.actor), clusters(set));
 }
 
 /** Returns the sort key of a set: failed first, ready last. */
@@ -380,6 +471,7 @@ events.onerror = () => {
   connection.textContent = `disconnected since ${disconnectedAt.toLocaleTimeString()}`;
 };
 filter.addEventListener("input", draw);
+page.addEventListener("submit", explain);
 checkButton.addEventListener("click", runChecks);
 // Relative times must advance even without events.
 setInterval(() => {
