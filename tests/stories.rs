@@ -30,6 +30,7 @@ mod stories {
     pub(crate) mod explain_command;
     pub(crate) mod full_disk;
     pub(crate) mod gauges;
+    pub(crate) mod guarded;
     pub(crate) mod hub_lease;
     pub(crate) mod image;
     pub(crate) mod joining;
@@ -73,6 +74,7 @@ fn main() -> anyhow::Result<ExitCode> {
         stories::explain_command::stories(),
         stories::full_disk::stories(),
         stories::gauges::stories(),
+        stories::guarded::stories(),
         stories::hub_lease::stories(),
         stories::image::stories(),
         stories::joining::stories(),

@@ -3,15 +3,21 @@
 use std::sync::Arc;
 
 use anyhow::{Result, ensure};
+use futures::{StreamExt, TryStreamExt, stream};
+use muster_hub::register_cluster;
 use serde_json::json;
 
-use super::rollout::{Fleet, config_map, placement, set};
+use super::rollout::{Fleet, config_map, deployment, placement, set};
 use crate::support::agent::Agent;
 use crate::support::browser::Browser;
-use crate::support::{Backend, Servers, Story, World};
+use crate::support::{Backend, Servers, Story, World, client_of};
 
 pub(crate) fn stories() -> Vec<Story> {
-    once![a_rollout_shows_as_it_goes, an_agent_alone_shows_what_it_has,]
+    once![
+        a_rollout_shows_as_it_goes,
+        an_agent_alone_shows_what_it_has,
+        waves_and_failures_are_found_among_many_clusters
+    ]
 }
 
 /// A value that would be markup if it were not escaped.
@@ -154,6 +160,99 @@ async fn an_agent_alone_shows_what_it_has(servers: Arc<Servers>) -> Result<()> {
     is(&browser, ".agents", &[agent.name()]).await?;
     let rollouts = browser.run(&count("section[data-key=Rollouts]")).await?;
     ensure!(rollouts == "0", "an agent knows of no rollouts");
+    let complaints = browser.complaints().await?;
+    ensure!(complaints.is_empty(), "{complaints:#?}");
+    browser.close().await
+}
+
+/// Only the canary has an agent. It fails, so the other clusters wait.
+async fn waves_and_failures_are_found_among_many_clusters(servers: Arc<Servers>) -> Result<()> {
+    let browser = servers.browser().await?;
+    let world = World::new(Backend::Embedded, servers);
+    let canary = "[[clusters]]\nname = \"west\"\nsimulated = true\nlabels = { canary = \"yes\" }";
+    let fleet = Fleet::on(&world, canary).await?;
+    let mut placement = placement();
+    placement["spec"] = json!({"decisionStrategy": {"groupStrategy": {"decisionGroups": [
+        {"groupName": "canary", "groupClusterSelector": {
+            "labelSelector": {"matchLabels": {"canary": "yes"}}}}]}}});
+    let mut manifest = deployment(3);
+    manifest["metadata"]["annotations"] = json!({"simulator.muster.dev/failure": "crash-after-2",
+        "simulator.muster.dev/pace": "300ms"});
+    let mut web = set(&json!([manifest]));
+    web["spec"]["healthCheck"] = "WellKnown".into();
+    web["spec"]["placementRefs"][0]["rolloutStrategy"] = json!({"type": "ProgressivePerGroup"});
+    fleet.create(&web).await?;
+    browser.open(&fleet.muster.url("/")).await?;
+
+    let (hub, mut known) = (&client_of(&fleet.hub).await?, 2);
+    for (clusters, rest) in [(3, "2"), (200, "199"), (10_000, "9,999")] {
+        let added = stream::iter(known..clusters).map(|index| async move {
+            let labels = [("rack".to_owned(), format!("r{}", index / 2))].into();
+            register_cluster(hub, &format!("c{index}"), &labels).await
+        });
+        added.buffer_unordered(16).try_collect::<Vec<_>>().await?;
+        if std::mem::replace(&mut known, clusters) == 2 {
+            fleet.create(&placement).await?;
+        }
+        is(
+            &browser,
+            ".set .legend",
+            &["failed 1", &format!("waiting {rest}")],
+        )
+        .await?;
+        is(&browser, ".waves", &["all/canary", rest]).await?;
+        is(
+            &browser,
+            ".timeline",
+            &["Clusters: up to", "deployments/web Replicas", "failed"],
+        )
+        .await?;
+        let last = format!("c{}", clusters - 1);
+        for (state, labels, expected) in [
+            (
+                "failed",
+                String::new(),
+                ["Matching: 1 cluster", "exited with code 1"],
+            ),
+            (
+                "waiting",
+                format!("rack=r{}", (clusters - 1) / 2),
+                ["Matching: ", &last],
+            ),
+            (
+                "",
+                String::new(),
+                ["ManifestWorkReplicaSet default/web", "ManagedCluster west"],
+            ),
+        ] {
+            let script = format!(
+                "const form = document.querySelector('.explain form'); form.state.value = '{state}'; \
+                 form.labels.value = '{labels}'; form.requestSubmit()"
+            );
+            browser.run(&script).await?;
+            is(&browser, ".explain", &expected).await?;
+        }
+        is(
+            &browser,
+            ".tree ul ul li",
+            &["failed", "ManagedCluster west"],
+        )
+        .await?;
+        for (width, scheme) in [(1280, "light"), (1280, "dark"), (390, "dark")] {
+            browser.resize(width, 1400).await?;
+            browser.prefers(scheme).await?;
+            let wide = "return String(document.documentElement.scrollWidth > innerWidth)";
+            ensure!(
+                browser.run(wide).await? == "false",
+                "wider than a window of {width}"
+            );
+            browser
+                .screenshot(&format!("waves-{clusters}-{width}-{scheme}"))
+                .await?;
+        }
+        let nodes: usize = browser.shows("all", &count("*"), |_| true).await?.parse()?;
+        ensure!(nodes < 6_000, "{nodes} elements for {clusters} clusters");
+    }
     let complaints = browser.complaints().await?;
     ensure!(complaints.is_empty(), "{complaints:#?}");
     browser.close().await

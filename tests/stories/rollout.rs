@@ -93,6 +93,17 @@ impl Fleet {
         })
     }
 
+    /// Kills the process and starts another with the same data.
+    pub(super) async fn restart(self) -> Result<Self> {
+        let settings = std::fs::read_to_string(self.settings())?;
+        self.muster.kill().await?;
+        let (settings, _) = settings
+            .split_once("[telemetry]")
+            .unwrap_or((&settings, ""));
+        let muster = Muster::start(self.dir.path(), "run", settings).await?;
+        Ok(Self { muster, ..self })
+    }
+
     pub(super) async fn kubectl(&self, args: &[&str]) -> Result<String> {
         kubectl_at(&self.kubectl, &self.hub, args, "").await?.ok()
     }
@@ -170,7 +181,7 @@ pub(super) fn set(manifests: &Value) -> Value {
                             {"name": "image", "path": ".spec.template.spec.containers[0].image"}]}]}]}}})
 }
 
-fn deployment(replicas: u32) -> Value {
+pub(super) fn deployment(replicas: u32) -> Value {
     json!({
         "apiVersion": "apps/v1", "kind": "Deployment",
         "metadata": {"namespace": "default", "name": "web"},

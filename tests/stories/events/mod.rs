@@ -27,6 +27,7 @@ pub(crate) fn stories() -> Vec<Story> {
         nothing_is_lost_while_the_hub_dies_again_and_again,
         an_agent_that_was_away_catches_up,
         another_clusters_login_gives_no_access,
+        a_diff_travels_over_a_broker,
     ];
     stories.extend(once![one_process_is_hub_broker_and_agent]);
     stories
@@ -411,4 +412,55 @@ async fn one_process_is_hub_broker_and_agent(_: Arc<Servers>) -> Result<()> {
         muster.kill().await?;
     }
     Ok(())
+}
+
+async fn a_diff_travels_over_a_broker(world: World) -> Result<()> {
+    let mut site = Site::start(&world, "").await?;
+    let placement = super::rollout::placement().to_string();
+    kubectl_at(
+        &world.kubectl()?,
+        site.hub_file(),
+        &["create", "-f", "-"],
+        &placement,
+    )
+    .await?
+    .ok()?;
+    let (file, hub) = (
+        site.dir().join("set.yaml"),
+        site.hub_file().display().to_string(),
+    );
+    std::fs::write(
+        &file,
+        super::rollout::set(&json!([config_map("work-web", "new")])).to_string(),
+    )?;
+    let file = file.display().to_string();
+    let starts = async |expected: &str| {
+        eventually(LIMIT, expected, || async {
+            let args = [
+                "diff",
+                "mwrs",
+                "web",
+                "-f",
+                &file,
+                "--kubeconfig",
+                &hub,
+                "--timeout",
+                "5s",
+            ];
+            let ended = run_to_end(&args).await?;
+            ensure!(
+                ended.code == Some(1) && ended.stdout.starts_with(expected),
+                "{ended:?}"
+            );
+            Ok(())
+        })
+        .await
+    };
+    starts("in 2 clusters (edge-a, edge-b):\n  ConfigMap default/work-web: create").await?;
+    ensure!(
+        site.config_maps().await?.is_empty(),
+        "the dry run has written"
+    );
+    site.kill_agent(EDGE).await?;
+    starts("in 1 cluster (edge-a), estimated because the agent is offline").await
 }
