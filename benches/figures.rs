@@ -11,6 +11,7 @@ mod event_throughput;
 mod feedback;
 mod feedback_burst;
 mod feedback_latency;
+mod guarded_rollout;
 mod idle_agent;
 mod irrelevant_changes;
 mod joining;
@@ -58,6 +59,7 @@ fn main() -> Result<()> {
         Some("feedback") => feedback::run(),
         Some("feedback_burst") => feedback_burst::run(),
         Some("feedback_latency") => feedback_latency::run(),
+        Some("guarded_rollout") => guarded_rollout::run(),
         Some("idle_agent") => idle_agent::run(),
         Some("irrelevant_changes") => irrelevant_changes::run(),
         Some("joining") => joining::run(),
