@@ -102,17 +102,27 @@ async fn a_workload_that_stays_unready_passes_unless_health_is_checked(world: Wo
     fleet
         .reaches("Ready", "NotAllClustersAvailable", "ImagePullBackOff")
         .await?;
-    // These fail only after they were ready, so they take the set's readiness without stalling it.
-    for failure in ["node-lost", "flapping"] {
-        fleet.roll_to(deployment(2)).await?;
-        fleet.is_ready().await?;
-        fleet.roll_to(failing(failure)).await?;
-        let set = fleet
-            .reaches("Ready", "NotAllClustersAvailable", "")
-            .await?;
-        ensure!(set["status"]["phase"] == "Progressing", "{set}");
-    }
-    Ok(())
+    // These may recover by themselves, so they take the set's readiness without stalling it.
+    let is_unready = async |text: &str| {
+        eventually(LIMIT, text, || async {
+            let all = fleet.each("/status/conditions").await?;
+            let status = fleet.get(&["mwrs", "web"]).await?["status"].take();
+            ensure!(all[0].to_string().contains(text), "{all}");
+            ensure!(status["phase"] == "Progressing", "{status}");
+            Ok(())
+        })
+        .await
+    };
+    fleet.roll_to(failing("node-lost")).await?;
+    is_unready("NodeLost").await?;
+    fleet.roll_to(failing("flapping")).await?;
+    eventually(LIMIT, "the first cluster to have been healthy", || async {
+        let failures = fleet.each(FAILURE).await?;
+        ensure!(failures[1] == "flapping", "{failures}");
+        Ok(())
+    })
+    .await?;
+    is_unready("1 of 2 pods are available").await
 }
 
 async fn a_stop_survives_a_restart_until_it_is_retried_or_aborted(world: World) -> Result<()> {

@@ -149,11 +149,18 @@ pub fn progress_line(set: &ManifestWorkReplicaSet) -> String {
     );
     // Append the status message without repeating the counts.
     let prefix = format!("ManifestWorks available in {available}/{desired} clusters");
-    match status.message.strip_prefix(&prefix) {
+    // OCM's CRD prunes the message.
+    let ready = conditions::find(
+        &status.conditions,
+        names::MANIFEST_WORK_REPLICA_SET_CONDITION_READY,
+    );
+    let ready = ready.filter(|_| status.message.is_empty());
+    let message = ready.map_or(&status.message, |it| &it.message);
+    match message.strip_prefix(&prefix) {
         Some(rest) => line.push_str(rest),
-        None if status.message.is_empty() => {}
+        None if message.is_empty() => {}
         None => {
-            let _ = write!(line, "; {}", status.message);
+            let _ = write!(line, "; {message}");
         }
     }
     line
@@ -488,5 +495,18 @@ mod tests {
                 "{letters}"
             );
         }
+    }
+
+    #[test]
+    fn the_reason_is_shown_where_the_crd_prunes_the_message() {
+        let condition = |type_| {
+            json!({"type": type_, "status": "False", "reason": "RolledBack", "observedGeneration": 1,
+                "message": "rolled back", "lastTransitionTime": "2026-01-01T00:00:00Z"})
+        };
+        let mut set = ManifestWorkReplicaSet::default();
+        set.metadata.generation = Some(1);
+        let status = json!({"conditions": [condition("Ready"), condition("Progressing")]});
+        set.status = serde_json::from_value(status).unwrap();
+        assert!(progress_line(&set).ends_with("0 available; rolled back"));
     }
 }
