@@ -14,6 +14,7 @@ mod tests {
     use muster_apiserver::{ApiServer, Storage};
 
     use super::*;
+    use crate::cli::error::CommandError;
 
     #[tokio::test]
     async fn all_pages_of_a_list_are_read() {
@@ -61,7 +62,10 @@ mod tests {
             ]
         );
         let error = optional(refused(500, "broken"), "sets", &mut notes).unwrap_err();
-        assert_eq!(error.to_string(), "failed to read sets: broken");
+        assert_eq!(
+            CommandError::from(error).to_string(),
+            "failed to read sets: broken"
+        );
         assert_eq!(notes.len(), 2);
     }
 }

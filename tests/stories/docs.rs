@@ -56,6 +56,17 @@ const SECTIONS: &[(&str, &str, Tried)] = &[
     ("docs/getting-started.md", "Roll out and roll back", Here),
     ("README.md", "Why is it stuck?", Here),
     ("docs/getting-started.md", "Settings", Here),
+    (
+        "docs/safe-rollouts.md",
+        "Stopping and going back",
+        By("guarded::failures"),
+    ),
+    ("docs/safe-rollouts.md", "Gates", By("guarded::gates")),
+    (
+        "docs/safe-rollouts.md",
+        "Before it happens",
+        By("guarded::previews"),
+    ),
     ("CONTRIBUTING.md", "Build and test", By("this very run")),
     (
         "docs/benchmarks.md",
