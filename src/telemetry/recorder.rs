@@ -1,6 +1,6 @@
 //! A metrics recorder that is built while the process starts.
 //!
-//! The exporter calibrates its clock for several milliseconds, which is a third of a hub's start.
+//! The exporter calibrates its clock for several milliseconds, a quarter of the CPU time of a start.
 
 use std::sync::{Arc, LazyLock};
 
