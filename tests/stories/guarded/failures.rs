@@ -1,7 +1,10 @@
 //! A template that hurts a cluster stops there, and goes back if the set asks for that.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use anyhow::{Context, Result, ensure};
-use axum::http::HeaderMap;
+use axum::http::{HeaderMap, StatusCode};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ring::hmac;
@@ -19,6 +22,7 @@ pub(super) fn stories() -> Vec<Story> {
         a_workload_that_stays_unready_passes_unless_health_is_checked,
         a_stop_survives_a_restart_until_it_is_retried_or_aborted,
         milestones_are_posted_with_a_signature,
+        server_side_apply_is_previewed_and_rolled_back_at_once,
     ]
 }
 
@@ -205,7 +209,15 @@ async fn a_stop_survives_a_restart_until_it_is_retried_or_aborted(world: World) 
 
 async fn milestones_are_posted_with_a_signature(world: World) -> Result<()> {
     let (sender, mut posts) = mpsc::unbounded_channel();
-    let take = async move |headers: HeaderMap, body: String| drop(sender.send((headers, body)));
+    // The first request fails, so `started` only arrives if it is retried.
+    let is_up = Arc::new(AtomicBool::new(false));
+    let take = async move |headers: HeaderMap, body: String| {
+        if is_up.swap(true, Ordering::Relaxed) && sender.send((headers, body)).is_ok() {
+            StatusCode::OK
+        } else {
+            StatusCode::SERVICE_UNAVAILABLE
+        }
+    };
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let (address, key) = (listener.local_addr()?, tempfile::NamedTempFile::new()?);
     let routes = axum::Router::new().route("/hook", axum::routing::post(take));
@@ -262,4 +274,38 @@ async fn milestones_are_posted_with_a_signature(world: World) -> Result<()> {
         expect(milestone).await??;
     }
     Ok(())
+}
+
+async fn server_side_apply_is_previewed_and_rolled_back_at_once(world: World) -> Result<()> {
+    let fleet = fleet(&world, "").await?;
+    let options =
+        json!({"healthCheck": "WellKnown", "onFailure": "Rollback", "rollbackOrder": "AtOnce"});
+    let mut set = guarded(&deployment(2), &options);
+    set["spec"]["placementRefs"] = json!([{"name": "all"}]);
+    set["spec"]["manifestWorkTemplate"]["manifestConfigs"][0]["updateStrategy"] =
+        json!({"type": "ServerSideApply"});
+    fleet.create(&set).await?;
+    fleet.is_ready().await?;
+
+    // The simulator fails the Deployment for as long as it has this annotation.
+    let mut bad = deployment(3);
+    bad["metadata"]["annotations"] = json!({"simulator.muster.dev/failure": "image-pull"});
+    set["spec"]["manifestWorkTemplate"]["workload"]["manifests"][0] = bad.clone();
+    let file = tempfile::NamedTempFile::new()?;
+    std::fs::write(&file, set.to_string())?;
+    let diff = fleet
+        .exits(1, &format!("diff mwrs web -f {}", file.path().display()))
+        .await?;
+    ensure!(
+        diff.starts_with("in 3 clusters (a, b, simulated):") && diff.contains("+ spec.replicas: 3"),
+        "{diff}"
+    );
+    fleet.roll_to(bad).await?;
+    let set = fleet
+        .reaches("Stalled", "RolledBack", "ImagePullBackOff")
+        .await?;
+    ensure!(set["status"]["summary"]["degraded"] == 0, "{set}");
+    fleet
+        .each_has("/spec/workload/manifests/0/spec/replicas", json!([2, 2, 2]))
+        .await
 }

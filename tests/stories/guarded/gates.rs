@@ -70,7 +70,22 @@ async fn an_approval_opens_one_gate_for_one_template(world: World) -> Result<()>
     fleet
         .reaches("Progressing", "Paused", "approval after group canary")
         .await?;
-    fleet.each_has(GENERATION, json!([2, 1, 1])).await
+    fleet.each_has(GENERATION, json!([2, 1, 1])).await?;
+
+    let set = fleet.get(&["mwrs", "web"]).await?;
+    let template = set["status"]["rollout"]["template"]
+        .as_str()
+        .unwrap_or_default();
+    let key = "/metadata/annotations/approved.muster.dev~1canary";
+    if world.backend() == Backend::Embedded {
+        let forged = fleet
+            .put(key, format!("{template} by eve at noon").into())
+            .await;
+        let error = format!("{:?}", forged.err());
+        ensure!(error.contains("cannot approve as eve"), "{error}");
+    }
+    fleet.put(key, template.into()).await?;
+    fleet.is_ready().await.map(drop)
 }
 
 async fn a_condition_over_feedback_holds_until_it_is_true(world: World) -> Result<()> {
