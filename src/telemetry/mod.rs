@@ -1,22 +1,23 @@
 //! Logs and metrics of the process.
 
+mod recorder;
+
 use std::ffi::OsStr;
 use std::io;
 use std::time::Duration;
 
-use metrics_exporter_prometheus::{
-    BuildError, Matcher, PrometheusBuilder, PrometheusHandle, PrometheusRecorder,
-};
+use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder};
 use metrics_process::Collector;
 use muster_metrics::Metric;
 use thiserror::Error;
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use tokio_util::sync::CancellationToken;
 use tracing_subscriber::filter::ParseError;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::{SubscriberInitExt, TryInitError};
 use tracing_subscriber::{EnvFilter, Layer, Registry, fmt, reload};
 
+use self::recorder::BufferedRecorder;
 use crate::log_level;
 use crate::settings::{LogFormat, Telemetry as Settings};
 
@@ -66,7 +67,11 @@ pub enum TelemetryError {
     #[error("failed to change the log level")]
     Reload(#[source] reload::Error),
 
-    /// The metrics recorder could not be installed.
+    /// Another metrics recorder is already installed.
+    #[error("failed to install the metrics recorder, because there already is one")]
+    Recorder,
+
+    /// The metrics recorder could not be configured.
     #[error("failed to install the metrics recorder")]
     Metrics(#[source] BuildError),
 }
@@ -75,7 +80,7 @@ pub enum TelemetryError {
 #[derive(Clone)]
 pub struct Telemetry {
     filter: reload::Handle<EnvFilter, Registry>,
-    metrics: PrometheusHandle,
+    metrics: BufferedRecorder,
     process: Collector,
 }
 
@@ -150,11 +155,8 @@ pub fn init(
         .try_init()
         .map_err(TelemetryError::Logger)?;
 
-    let recorder = recorder()?;
-    let metrics = recorder.handle();
-    metrics::set_global_recorder(recorder)
-        .map_err(|error| TelemetryError::Metrics(error.into()))?;
-    catalog.for_each(Metric::describe);
+    let metrics = BufferedRecorder::new(builder()?, catalog.collect());
+    metrics::set_global_recorder(metrics.clone()).map_err(|_| TelemetryError::Recorder)?;
     Ok(Telemetry {
         filter: handle,
         metrics,
@@ -181,10 +183,10 @@ impl Telemetry {
 
     /// Keeps the memory of histograms bounded until `shutdown`.
     pub async fn upkeep(self, shutdown: CancellationToken) {
-        let mut ticks = interval(UPKEEP_INTERVAL);
+        let mut ticks = interval_at(Instant::now() + UPKEEP_INTERVAL, UPKEEP_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         while shutdown.run_until_cancelled(ticks.tick()).await.is_some() {
-            self.metrics.run_upkeep();
+            self.metrics.upkeep();
         }
     }
 }
@@ -201,15 +203,14 @@ fn has_colors(terminal: bool, no_color: Option<&OsStr>) -> bool {
     terminal && no_color.is_none_or(OsStr::is_empty)
 }
 
-/// Builds a recorder with our histogram buckets. Without buckets, the exporter produces summaries,
+/// Returns a builder with our histogram buckets. Without buckets, the exporter produces summaries,
 /// which cannot be aggregated across processes.
-fn recorder() -> Result<PrometheusRecorder, TelemetryError> {
+fn builder() -> Result<PrometheusBuilder, TelemetryError> {
     PrometheusBuilder::new()
         .set_buckets_for_metric(Matcher::Suffix("_seconds".to_owned()), SECONDS)
         .and_then(|builder| {
             builder.set_buckets_for_metric(Matcher::Suffix("_bytes".to_owned()), BYTES)
         })
-        .map(PrometheusBuilder::build_recorder)
         .map_err(TelemetryError::Metrics)
 }
 
@@ -220,7 +221,7 @@ mod tests {
 
     #[test]
     fn durations_and_sizes_become_histograms_with_our_bounds() {
-        let recorder = recorder().unwrap();
+        let recorder = builder().unwrap().build_recorder();
         let handle = recorder.handle();
         metrics::with_local_recorder(&recorder, || {
             metrics::histogram!("muster_test_seconds").record(0.0015);
@@ -275,7 +276,7 @@ mod tests {
     fn log_level_changes_while_the_process_runs() {
         let (layer, filter) = reload::Layer::new(log_filter("info").unwrap());
         let subscriber = tracing_subscriber::registry().with(layer);
-        let metrics = recorder().unwrap().handle();
+        let metrics = BufferedRecorder::new(builder().unwrap(), Vec::new());
         let process = Collector::default();
         let telemetry = Telemetry {
             filter,
@@ -331,7 +332,7 @@ mod tests {
     #[tokio::test]
     async fn upkeep_ends_with_the_process() {
         let (_layer, filter) = reload::Layer::new(log_filter("info").unwrap());
-        let metrics = recorder().unwrap().handle();
+        let metrics = BufferedRecorder::new(builder().unwrap(), Vec::new());
         let shutdown = CancellationToken::new();
         let telemetry = Telemetry {
             filter,
