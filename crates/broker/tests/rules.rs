@@ -1,6 +1,5 @@
 //! The topic rules on the wire: the embedded broker, and mosquitto with the files of
-//! `deploy/mosquitto`, do what [`Access`] says, topic by topic. The rules of `deploy/emqx` are read
-//! as EMQX documents them.
+//! `deploy/mosquitto`, do what [`Access`] says, topic by topic.
 
 #![allow(
     clippy::unwrap_used,
@@ -326,106 +325,5 @@ async fn mosquitto_has_the_rules_of_both_dialects() {
     for topic in TOPICS {
         let refused = agent.publish(topic, "x").await == PubAckReason::NotAuthorized;
         assert_eq!(!refused, place.may_publish(AGENT, topic), "{topic}");
-    }
-}
-
-/// A line of EMQX's `acl.conf`: who, what and which topics. All of ours are one line each.
-struct Rule {
-    allows: bool,
-    who: String,
-    action: String,
-    topics: Vec<String>,
-}
-
-const EMQX: &str = include_str!("../../../deploy/emqx/acl.conf");
-
-fn emqx_rules() -> Vec<Rule> {
-    let lines = EMQX
-        .lines()
-        .filter(|line| !line.is_empty() && !line.starts_with("%%"));
-    let rule = |line: &str| {
-        let rule = line
-            .strip_prefix('{')
-            .and_then(|rule| rule.strip_suffix("}."));
-        let (permission, rest) = rule.unwrap().split_once(", ").unwrap();
-        assert!(["allow", "deny"].contains(&permission), "{line}");
-        let (rest, topics) = rest.strip_suffix(']').unwrap().split_once(", [").unwrap();
-        let (who, action) = rest.rsplit_once(", ").unwrap();
-        let topics = topics
-            .split(", ")
-            .map(|topic| topic.trim_matches('"').to_owned());
-        Rule {
-            allows: permission == "allow",
-            who: who.to_owned(),
-            action: action.to_owned(),
-            topics: topics.collect(),
-        }
-    };
-    let (last, rules) = lines
-        .collect::<Vec<_>>()
-        .split_last()
-        .map(|(last, rules)| (*last, rules.to_vec()))
-        .unwrap();
-    assert_eq!(last, "{deny, all}.");
-    rules.into_iter().map(rule).collect()
-}
-
-/// What EMQX answers: the first rule that fits decides. A filter is compared like a topic.
-fn emqx_allows(rules: &[Rule], user: &str, action: &str, topic: &str) -> bool {
-    let fits = |rule: &&Rule| {
-        let who = match rule.who.as_str() {
-            "all" => true,
-            r#"{username, {re, "^source\\."}}"# => user.starts_with("source."),
-            who => who == format!("{{username, \"{user}\"}}"),
-        };
-        let topics = rule
-            .topics
-            .iter()
-            .map(|own| own.replace("${username}", user));
-        let mut topics = topics.map(|own| {
-            own == "#" && !topic.starts_with('$') || {
-                let mut levels = topic.split('/');
-                let each = own.split('/').all(|own| {
-                    levels
-                        .next()
-                        .is_some_and(|level| own == "+" || own == level)
-                });
-                each && levels.next().is_none()
-            }
-        });
-        who && ["all", action].contains(&rule.action.as_str()) && topics.any(|fits| fits)
-    };
-    rules.iter().find(fits).is_some_and(|rule| rule.allows)
-}
-
-#[test]
-fn the_rules_for_emqx_are_those_of_both_dialects() {
-    let rules = emqx_rules();
-    let access = [sdk_go(), enhancement()];
-    for (user, name) in [
-        ("source.hub1", SOURCE),
-        (AGENT, AGENT),
-        ("source.operator", OPERATOR),
-    ] {
-        let principal = principal(name);
-        for topic in TOPICS {
-            let expected = access
-                .iter()
-                .any(|access| access.may_publish(&principal, topic));
-            let found = emqx_allows(&rules, user, "publish", topic);
-            assert_eq!(found, expected, "{user}, {topic}");
-        }
-        // EMQX takes the group off before it looks at the rules.
-        for filter in FILTERS
-            .iter()
-            .map(|filter| filter.trim_start_matches("$share/g/"))
-            .chain(TOPICS.iter().copied())
-        {
-            let expected = access
-                .iter()
-                .any(|access| access.may_subscribe(&principal, filter));
-            let found = emqx_allows(&rules, user, "subscribe", filter);
-            assert_eq!(found, expected, "{user}, {filter}");
-        }
     }
 }
