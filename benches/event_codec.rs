@@ -217,7 +217,7 @@ pub(crate) fn run() -> Result<()> {
             status: work.status.clone(),
             ..*there
         },
-        other @ (ToAgent::ResyncRequest { .. } | ToAgent::Presence(_)) => {
+        other @ (ToAgent::Rewind { .. } | ToAgent::ResyncRequest { .. } | ToAgent::Presence(_)) => {
             anyhow::bail!("an agent reads {other:?}")
         }
     };

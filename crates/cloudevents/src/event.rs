@@ -20,6 +20,9 @@ pub mod extension {
     pub const RESOURCE_ID: &str = "resourceid";
     /// The spec version.
     pub const RESOURCE_VERSION: &str = "resourceversion";
+    /// The agent's version that a spec replaces, although it is lower. A source that was restored
+    /// from a backup sends it. Only muster has this extension.
+    pub const REPLACES_VERSION: &str = "replacesversion";
     /// The time at which deletion was requested. Marks a deletion regardless of the action.
     pub const DELETION_TIMESTAMP: &str = "deletiontimestamp";
     /// The ID that orders status updates.

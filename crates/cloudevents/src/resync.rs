@@ -165,6 +165,21 @@ pub fn answer_specs<'a, T: Resource>(
     answers
 }
 
+/// Returns the reported versions that the source has not reached. It must have lost them, for
+/// example in a restore from a backup.
+pub fn ahead_of<'a, T: Resource>(
+    own: &[T],
+    reported: &'a ResourceVersions,
+) -> Vec<&'a ResourceVersion> {
+    let versioned = own
+        .iter()
+        .filter(|it| it.version() != 0 && !it.is_deleting());
+    let own: HashMap<_, _> = versioned.map(|it| (it.uid(), it.version())).collect();
+    let is_ahead =
+        |it: &&ResourceVersion| own.get(it.id.as_str()).is_some_and(|own| it.version > *own);
+    reported.versions.iter().filter(is_ahead).collect()
+}
+
 /// Returns the resources whose status differs from the request. Unlisted resources are skipped,
 /// unless the list is empty.
 pub fn answer_statuses<'a, T: Resource>(

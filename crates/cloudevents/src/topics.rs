@@ -124,6 +124,17 @@ fn fill_first_wildcard(topic: &str, name: &str) -> String {
 }
 
 impl Topics {
+    /// Returns the topics of sdk-go's documentation, for one source or, with `None`, for all.
+    pub fn standard(source: Option<&str>) -> Self {
+        let source = source.unwrap_or("+");
+        Self {
+            source_events: format!("sources/{source}/clusters/+/sourceevents"),
+            agent_events: format!("sources/{source}/clusters/+/agentevents"),
+            source_broadcast: Some(format!("sources/{source}/sourcebroadcast")),
+            agent_broadcast: Some("clusters/+/agentbroadcast".to_owned()),
+        }
+    }
+
     /// Validates the topics.
     ///
     /// # Errors

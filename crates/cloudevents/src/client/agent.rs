@@ -254,10 +254,11 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> AgentSide<C, S> {
             });
     }
 
-    /// Handles a received spec.
+    /// Handles a received spec. It is not stale if the stored version is the one that it `replaces`.
     async fn handle_spec(
         &self,
         resource: C::Resource,
+        replaces: Option<i64>,
         outbox: &Outbox,
     ) -> Result<Handled, WriteError> {
         let codec = self.agent.codec();
@@ -288,7 +289,7 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> AgentSide<C, S> {
                 return Ok(Handled::Done("deleting"));
             }
             if !accepts_spec(
-                Some(stored.version),
+                Some(stored.version).filter(|version| replaces != Some(*version)),
                 resource.version(),
                 resource.is_deleting(),
             ) {
@@ -343,7 +344,10 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> Side for AgentSide<C, S> {
         }
         match received {
             Ok(ToAgent::Presence(_)) => Ok(Handled::Done("presence")),
-            Ok(ToAgent::Spec(resource)) => self.handle_spec(*resource, outbox).await,
+            Ok(ToAgent::Spec(resource)) => self.handle_spec(*resource, None, outbox).await,
+            Ok(ToAgent::Rewind { resource, from }) => {
+                self.handle_spec(*resource, Some(from), outbox).await
+            }
             Ok(ToAgent::ResyncRequest {
                 source,
                 known,

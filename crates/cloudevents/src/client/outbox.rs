@@ -1,6 +1,6 @@
 //! The resources that a client has yet to publish.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use muster_api::{ClusterName, ResourceId};
@@ -14,6 +14,11 @@ use crate::Action;
 pub(super) enum OutboxEntry {
     /// The current state of the resource, sent with this action.
     Change(Action),
+    /// The current state of a resource whose agent has a version that the source has lost.
+    Rewind {
+        /// The version that the agent has.
+        from: i64,
+    },
     /// The deletion of a resource that the source does not have.
     Forget {
         /// The destination cluster.
@@ -32,14 +37,7 @@ impl OutboxEntry {
                 Self::Change(Action::CreateRequest),
                 Self::Change(Action::UpdateRequest)
             ) | (Self::Change(_), Self::Change(Action::ResyncResponse))
-        )
-    }
-
-    /// Returns whether this is a resync response. There can be many, so changes are sent first.
-    const fn is_resync_response(&self) -> bool {
-        matches!(
-            self,
-            Self::Change(Action::ResyncResponse) | Self::Forget { .. }
+                | (Self::Rewind { .. }, Self::Change(_))
         )
     }
 }
@@ -57,8 +55,13 @@ pub(super) struct Outbox {
 #[derive(Debug, Default)]
 struct State {
     changes: Coalescer<ResourceId, OutboxEntry>,
-    /// Resync responses, which are sent after all changes.
+    /// Resync responses. There can be many, so they are sent after all changes.
     responses: Coalescer<ResourceId, OutboxEntry>,
+    /// Deletions of orphans, which wait for the responses to arrive. A response may replace an
+    /// orphan under a new UID, and what they have in common must not be deleted in between.
+    orphans: Coalescer<ResourceId, OutboxEntry>,
+    /// The responses in flight, except those that wait for a retry.
+    responding: HashSet<ResourceId>,
     /// Resources being sent. A newer entry is held here, so that it cannot overtake the send.
     in_flight: HashMap<ResourceId, Option<OutboxEntry>>,
 }
@@ -67,7 +70,9 @@ impl State {
     fn waiting(&self, uid: &str) -> Option<&OutboxEntry> {
         match self.in_flight.get(uid) {
             Some(held) => held.as_ref(),
-            None => self.changes.get(uid).or_else(|| self.responses.get(uid)),
+            None => [&self.changes, &self.responses, &self.orphans]
+                .into_iter()
+                .find_map(|queue| queue.get(uid)),
         }
     }
 
@@ -77,13 +82,30 @@ impl State {
         }
         if let Some(held) = self.in_flight.get_mut(uid) {
             *held = Some(entry);
-        } else if entry.is_resync_response() {
-            self.changes.remove(uid);
-            self.responses.push(uid.into(), entry);
-        } else {
-            self.responses.remove(uid);
-            self.changes.push(uid.into(), entry);
+            return;
         }
+        let (changes, responses, orphans) =
+            (&mut self.changes, &mut self.responses, &mut self.orphans);
+        let (queue, others) = match entry {
+            OutboxEntry::Forget { .. } => (orphans, [changes, responses]),
+            OutboxEntry::Change(Action::ResyncResponse) => (responses, [changes, orphans]),
+            _ => (changes, [responses, orphans]),
+        };
+        for other in others {
+            other.remove(uid);
+        }
+        queue.push(uid.into(), entry);
+    }
+
+    fn pop(&mut self) -> Option<(ResourceId, OutboxEntry)> {
+        if let Some(change) = self.changes.pop() {
+            return Some(change);
+        }
+        if let Some((uid, entry)) = self.responses.pop() {
+            self.responding.insert(uid.clone());
+            return Some((uid, entry));
+        }
+        self.responding.is_empty().then(|| self.orphans.pop())?
     }
 }
 
@@ -131,7 +153,7 @@ impl Outbox {
     /// Removes the next entry and marks its resource as in flight.
     pub(super) fn pop(&self) -> Option<(ResourceId, OutboxEntry)> {
         let mut state = self.state();
-        let (uid, entry) = state.changes.pop().or_else(|| state.responses.pop())?;
+        let (uid, entry) = state.pop()?;
         state.in_flight.insert(uid.clone(), None);
         Some((uid, entry))
     }
@@ -146,8 +168,14 @@ impl Outbox {
         self.finish(uid, Some(entry));
     }
 
+    /// Records that a send waits for its retry, which orphans do not wait for.
+    pub(super) fn delayed(&self, uid: &str) {
+        self.state().responding.remove(uid);
+    }
+
     fn finish(&self, uid: &str, retry: Option<OutboxEntry>) {
         let mut state = self.state();
+        state.responding.remove(uid);
         if let Some(entry) = state.in_flight.remove(uid).flatten().or(retry) {
             state.push(uid, entry);
             drop(state);
@@ -163,7 +191,7 @@ impl Outbox {
     /// Returns the number of queued and in-flight resources.
     pub(super) fn len(&self) -> usize {
         let state = self.state();
-        state.changes.len() + state.responses.len() + state.in_flight.len()
+        state.changes.len() + state.responses.len() + state.orphans.len() + state.in_flight.len()
     }
 }
 
@@ -210,13 +238,11 @@ mod tests {
         outbox.add("c", UPDATE);
         outbox.add("b", UPDATE);
         outbox.add("c", RESPONSE);
-        let expected = [
-            pair("c", UPDATE),
-            pair("b", UPDATE),
-            pair("a", RESPONSE),
-            pair("orphan", forget),
-        ];
+        let expected = [pair("c", UPDATE), pair("b", UPDATE), pair("a", RESPONSE)];
         assert_eq!(drained(&outbox), expected);
+        // An orphan waits for the responses, but not for their retries.
+        outbox.delayed("a");
+        assert_eq!(drained(&outbox), [pair("orphan", forget)]);
     }
 
     #[test]

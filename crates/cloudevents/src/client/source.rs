@@ -18,7 +18,9 @@ use super::{ClientError, ClientOptions, ConnectionState, ReadError, WriteError};
 use crate::bus::{Bus, Delivery, Session};
 use crate::presence::Presence;
 use crate::protocol::{Codec, StatusMeta, accepts_status};
-use crate::resync::{Resource, ResourceVersion, SpecAnswer, StatusHashes, answer_specs};
+use crate::resync::{
+    Resource, ResourceVersion, ResourceVersions, SpecAnswer, StatusHashes, ahead_of, answer_specs,
+};
 use crate::sequence::is_newer;
 use crate::{Action, Outgoing, Source, ToSource, TopicError};
 
@@ -354,6 +356,9 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceSide<C, S> {
         let incoming = mark.sequence_id.as_deref();
         let version = resource.version();
         let is_known_version = known.version == 0 || version <= known.version;
+        if !is_known_version && !gone {
+            outbox.add(&uid, OutboxEntry::Rewind { from: version });
+        }
         let accepted = match incoming {
             Some(id) => accepts_status(known.version, version, last, id, gone),
             // The enhancement proposal has no sequence IDs.
@@ -393,8 +398,32 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceSide<C, S> {
         Ok("taken")
     }
 
-    /// Encodes the current state of a resource.
-    async fn encode_change(&self, uid: &str, action: &Action) -> Encoded<C::Resource> {
+    /// Queues the answers to an agent's list of versions.
+    fn answer_resync(&self, cluster: &ClusterName, reported: &ResourceVersions, outbox: &Outbox) {
+        let own = self.store.cluster_entries(cluster);
+        for answer in answer_specs(&own, reported, self.store.is_complete()) {
+            match answer {
+                SpecAnswer::Send(known) => {
+                    outbox.add(&known.uid, OutboxEntry::Change(Action::ResyncResponse));
+                }
+                SpecAnswer::Forget(orphan) => {
+                    let (cluster, version) = (cluster.clone(), orphan.version);
+                    outbox.add(&orphan.id, OutboxEntry::Forget { cluster, version });
+                }
+            }
+        }
+        for ResourceVersion { id, version } in ahead_of(&own, reported) {
+            outbox.add(id, OutboxEntry::Rewind { from: *version });
+        }
+    }
+
+    /// Encodes the current state of a resource, for an agent that may be at version `ahead`.
+    async fn encode_change(
+        &self,
+        uid: &str,
+        action: &Action,
+        ahead: Option<i64>,
+    ) -> Encoded<C::Resource> {
         let retained = match self.store.get(uid).await {
             Ok(Some(resource)) => self.store.ensure_retained(resource).await,
             other => other,
@@ -416,7 +445,12 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceSide<C, S> {
             Action::ResyncResponse => "spec.resync_response",
             _ => "spec.update_request",
         };
-        match self.source.send(action, &resource) {
+        // The summary may only have lagged behind the store.
+        let outgoing = match ahead.filter(|ahead| *ahead > resource.version()) {
+            Some(from) => self.source.rewind(from, &resource),
+            None => self.source.send(action, &resource),
+        };
+        match outgoing {
             Ok(outgoing) => Encoded::Message(outgoing, event, Some(resource)),
             Err(error) => Encoded::Unsendable(error.to_string()),
         }
@@ -477,19 +511,7 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> Side for SourceSide<C, S>
                 self.handle_status(*resource, mark, outbox).await
             }
             Ok(ToSource::ResyncRequest { cluster, reported }) => {
-                let own = self.store.cluster_entries(&cluster);
-                let complete = self.store.is_complete();
-                for answer in answer_specs(&own, &reported, complete) {
-                    match answer {
-                        SpecAnswer::Send(known) => {
-                            outbox.add(&known.uid, OutboxEntry::Change(Action::ResyncResponse));
-                        }
-                        SpecAnswer::Forget(orphan) => {
-                            let (cluster, version) = (cluster.clone(), orphan.version);
-                            outbox.add(&orphan.id, OutboxEntry::Forget { cluster, version });
-                        }
-                    }
-                }
+                self.answer_resync(&cluster, &reported, outbox);
                 Ok("asked")
             }
             Ok(ToSource::Part) => Ok("part"),
@@ -544,7 +566,11 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> Side for SourceSide<C, S>
                     Err(error) => Encoded::Unsendable(error.to_string()),
                 }
             }
-            OutboxEntry::Change(action) => self.encode_change(uid, action).await,
+            OutboxEntry::Change(action) => self.encode_change(uid, action, None).await,
+            OutboxEntry::Rewind { from } => {
+                self.encode_change(uid, &Action::ResyncResponse, Some(*from))
+                    .await
+            }
         }
     }
 

@@ -5,7 +5,9 @@ use std::sync::{Mutex, PoisonError};
 use muster_api::{ClusterName, SourceId};
 
 use super::{Codec, Dropped, Outgoing, SendError, StampFn, accepted_type, parse_request};
-use crate::event::extension::{CLUSTER_NAME, ORIGINAL_SOURCE, RESYNC_ID, RESYNC_PART};
+use crate::event::extension::{
+    CLUSTER_NAME, ORIGINAL_SOURCE, REPLACES_VERSION, RESYNC_ID, RESYNC_PART,
+};
 use crate::presence::{Presence, SourcePresence};
 use crate::resync::{ResourceVersions, StatusHashes, split_versions};
 use crate::sequence::Sequence;
@@ -58,6 +60,13 @@ impl<C> std::fmt::Debug for Agent<C> {
 pub enum ToAgent<T> {
     /// A spec or a deletion request.
     Spec(Box<T>),
+    /// A spec from a source that has lost later ones.
+    Rewind {
+        /// The resource.
+        resource: Box<T>,
+        /// The version that it replaces.
+        from: i64,
+    },
     /// A status resync request. See [`answer_statuses`](crate::resync::answer_statuses).
     ResyncRequest {
         /// The requesting source. The response must only contain its own resources.
@@ -289,7 +298,12 @@ impl<C: Codec> Agent<C> {
                     extensions.insert(CLUSTER_NAME.to_owned(), self.cluster.to_string());
                 }
                 let resource = self.codec.decode_spec(&event).map_err(Dropped::Codec)?;
-                Ok(ToAgent::Spec(Box::new(resource)))
+                let resource = Box::new(resource);
+                if event.get(REPLACES_VERSION).is_none() {
+                    return Ok(ToAgent::Spec(resource));
+                }
+                let from = event.require_integer(REPLACES_VERSION)?;
+                Ok(ToAgent::Rewind { resource, from })
             }
             (SubResource::Status, true) => Ok(ToAgent::ResyncRequest {
                 known: parse_request(&event)?,

@@ -6,7 +6,8 @@ use muster_api::{ClusterName, SourceId};
 
 use super::{Codec, Dropped, Outgoing, SendError, StampFn, accepted_type, parse_request};
 use crate::event::extension::{
-    CLUSTER_NAME, ORIGINAL_SOURCE, RESYNC_ID, RESYNC_PART, SEQUENCE_ID, STATUS_HASH,
+    CLUSTER_NAME, ORIGINAL_SOURCE, REPLACES_VERSION, RESYNC_ID, RESYNC_PART, SEQUENCE_ID,
+    STATUS_HASH,
 };
 use crate::presence::{Presence, SourcePresence};
 use crate::resync::{Parts, ResourceVersion, ResourceVersions, StatusHashes, split_hashes};
@@ -156,6 +157,22 @@ impl<C: Codec> Source<C> {
         let stamp = (self.stamps)();
         let event = self.codec.encode_spec(stamp, &self.id, action, resource);
         Ok(self.outgoing(event.map_err(SendError::Codec)?)?)
+    }
+
+    /// Builds the message that takes an agent back from version `from` to a lower one.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`Self::send`].
+    pub fn rewind(
+        &self,
+        from: i64,
+        resource: &C::Resource,
+    ) -> Result<Outgoing, SendError<C::Error>> {
+        let (stamp, action) = ((self.stamps)(), Action::ResyncResponse);
+        let event = self.codec.encode_spec(stamp, &self.id, action, resource);
+        let event = event.map_err(SendError::Codec)?;
+        Ok(self.outgoing(event.with(REPLACES_VERSION, from.to_string()))?)
     }
 
     /// Builds the message that deletes an orphan from a cluster.

@@ -80,7 +80,8 @@ impl Resource for ManifestWork {
     }
 }
 
-/// A codec for ManifestWorks in the given form.
+/// A codec for ManifestWorks in the given form. With [`Form::Manifest`], a work that does not fit
+/// that form is sent as a [`Form::Bundle`].
 ///
 /// ```
 /// # use muster_cloudevents::work::{Form, WorkCodec};
@@ -141,7 +142,11 @@ impl Codec for WorkCodec {
         action: Action,
         work: &ManifestWork,
     ) -> Result<Event, CodecError> {
-        encode_spec(self.0, stamp, source, action, work)
+        let form = match self.0 {
+            Form::Manifest if !payload::is_single(&work.spec) => Form::Bundle,
+            form => form,
+        };
+        encode_spec(form, stamp, source, action, work)
     }
 
     fn encode_orphan(

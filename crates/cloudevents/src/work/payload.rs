@@ -212,6 +212,32 @@ pub(super) fn encode_spec(
     encode(&single)
 }
 
+/// Returns whether [`Form::Manifest`] carries a spec without changing its meaning. That form has no
+/// executor, and its options apply to the manifest whichever object they name.
+pub(super) fn is_single(spec: &ManifestWorkSpec) -> bool {
+    match (
+        &*spec.workload.manifests,
+        &*spec.manifest_configs,
+        &spec.executor,
+    ) {
+        ([_], [], None) => true,
+        ([manifest], [config], None) => {
+            let object = serde_json::to_value(manifest).unwrap_or_default();
+            let text = |path| {
+                object
+                    .pointer(path)
+                    .and_then(Value::as_str)
+                    .unwrap_or_default()
+            };
+            let (group, _) = text("/apiVersion").split_once('/').unwrap_or_default();
+            let named = &config.resource_identifier;
+            [&named.group, &named.namespace, &named.name]
+                == [group, text("/metadata/namespace"), text("/metadata/name")]
+        }
+        _ => false,
+    }
+}
+
 fn wrong_count(uid: &str, count: usize) -> CodecError {
     let uid = uid.to_owned();
     CodecError::ManifestCount { uid, count }
