@@ -21,7 +21,7 @@
 //!   ↓
 //! authz       users, impersonation, RBAC, the admission hook
 //!   ↓
-//! store       revisions, watch history, the database file
+//! store       revisions, watch history; the drivers for a file and for PostgreSQL
 //!   ↓
 //! resources   built-in types and CRDs; their defaults, validation, patches and managed fields
 //!   ↓
@@ -56,13 +56,17 @@ pub use controllers::GarbageCollection;
 pub use http::audit::AuditLog;
 pub use muster_net::http::ConnectionLimits;
 pub use resources::patch::detached::{PatchError, patch_object};
-pub use server::api_server::{ApiServer, ApiServerBuilder, BuildError, Storage};
+pub use server::api_server::{ApiServer, ApiServerBuilder};
 pub use server::credentials::Revocation;
 pub use server::https::{ServeError, ServeOptions, Serving};
 pub use server::memory::Memory;
 pub use server::mirror::{Mirror, MirrorError};
+pub use server::setup::BuildError;
+pub use server::storage::Storage;
 pub use store::durable::OpenError;
-pub use verbs::backup::{BACKUP_PATH, RestoreError, restore};
+#[cfg(feature = "postgres")]
+pub use store::postgres::{Postgres, PostgresError};
+pub use verbs::backup::{BACKUP_PATH, Backup, BackupEntry, BackupWriter, RestoreError};
 pub use verbs::stats::Stats;
 pub use verbs::table::age;
 

@@ -281,3 +281,45 @@ async fn a_journal_in_use_is_refused() {
     let error = build.await.unwrap_err().to_string();
     assert!(error.contains("another process has it open"), "{error}");
 }
+
+#[tokio::test]
+async fn a_list_keeps_its_objects_while_their_successors_are_paged_out() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("state.redb");
+    let text = |name: &str, round: usize| format!("{name}-{round}").repeat(20_000);
+    let write = async |server: &ApiServer, round| {
+        for name in (100..200).map(|number| number.to_string()) {
+            let mut map = serde_json::to_value(config_map(&name, "")).unwrap();
+            map["data"] = serde_json::json!({"text": text(&name, round)});
+            let (params, change) = (
+                kube::api::PatchParams::apply("test"),
+                kube::api::Patch::Apply(map),
+            );
+            maps(server).patch(&name, &params, &change).await.unwrap();
+        }
+    };
+    let check = |list: kube::api::ObjectList<ConfigMap>, count, round| {
+        assert_eq!(list.items.len(), count);
+        for map in list {
+            assert!(map.data.as_ref().unwrap()["text"] == text(&map.name_any(), round));
+        }
+    };
+    let server = open(&path).await;
+    write(&server, 0).await;
+    let first = maps(&server)
+        .list(&ListParams::default().limit(1))
+        .await
+        .unwrap();
+    write(&server, 1).await;
+    let rest = ListParams::default().continue_token(&first.metadata.continue_.unwrap());
+    check(maps(&server).list(&rest).await.unwrap(), 99, 0);
+    server.shutdown().await;
+    check(
+        maps(&open(&path).await)
+            .list(&ListParams::default())
+            .await
+            .unwrap(),
+        100,
+        1,
+    );
+}

@@ -87,6 +87,11 @@ impl Identity {
         let Some(dir) = dir else {
             return Self::generate(&Key::generate().map_err(made)?);
         };
+        // Servers that share a storage share this directory, and may start together.
+        if !dir.exists() {
+            muster_privatefiles::create_dir_all(dir).map_err(not_written(dir))?;
+        }
+        let _lock = std::fs::File::open(dir).inspect(|dir| drop(dir.lock()));
         let found = [CA_CERTIFICATE, CA_KEY, TOKEN].map(|name| dir.join(name));
         if dir.join(UNFINISHED).exists() || found.iter().all(|path| !path.exists()) {
             let identity = Self::generate(&signing_key(dir)?)?;
@@ -189,6 +194,13 @@ impl Identity {
     pub fn ca_bundle(&self) -> String {
         let all = std::iter::once(&self.ca).chain(&self.next_ca);
         all.map(Authority::pem).collect()
+    }
+
+    /// Derives a bearer token for [`ServeOptions::tokens`](crate::ServeOptions::tokens). It lasts as
+    /// long as the administrator's token, and does not reveal it.
+    pub fn derive_token(&self, purpose: &str) -> String {
+        let key = ring::hmac::Key::new(ring::hmac::HMAC_SHA256, self.token.as_bytes());
+        crate::model::object::hex(ring::hmac::sign(&key, purpose.as_bytes()).as_ref())
     }
 
     pub(crate) fn client_issuer(&self) -> &Authority {

@@ -22,6 +22,8 @@ use crate::model::api_error::{ApiError, ApiResult};
 use crate::model::budget::{Budget, Lease};
 use crate::model::warnings::Warnings;
 use crate::resources::registry::{ResourceDef, Types, api_version};
+use crate::store::WriteError;
+use crate::verbs::backup::BACKUP_PATH;
 use crate::verbs::call::{Call, Recheck};
 use crate::verbs::field_manager;
 use crate::verbs::state::ServerState;
@@ -54,6 +56,10 @@ pub(crate) struct ApiService {
     /// Set if the client is in another process. Its requests have a memory budget and a timeout.
     pub(crate) remote: Option<Remote>,
 }
+
+/// Marks a request of the server to itself, which does not have to wait until it is ready.
+#[derive(Clone, Copy)]
+pub(crate) struct DuringSetup;
 
 /// A client in another process.
 #[derive(Clone)]
@@ -129,6 +135,36 @@ impl ApiService {
         }
     }
 
+    fn check_running(&self, parts: &request::Parts) -> ApiResult<()> {
+        if self.server.stopping.is_cancelled() {
+            return Err(ApiError::shutting_down());
+        }
+        if self.server.is_ready() || parts.extensions.get::<DuringSetup>().is_some() {
+            return Ok(());
+        }
+        let failure = self.server.store.failure();
+        let why = failure.and_then(|failure| failure.borrow().clone());
+        let why = why.unwrap_or_else(|| "the server is starting".to_owned());
+        Err(ApiError::unavailable(WriteError::Unavailable(why)))
+    }
+
+    /// Lets a remote client see what it has written through another server. As in kube-apiserver,
+    /// one that asks for resource version 0 accepts stale objects.
+    async fn catch_up(&self, method: &Method, target: &Target, query: &Query) -> ApiResult<()> {
+        let reads_objects = match target {
+            Target::Resource(_) => {
+                method != Method::GET || query.get("resourceVersion") != Some("0")
+            }
+            Target::Plain(path) => path.trim_end_matches('/') == BACKUP_PATH,
+            _ => false,
+        };
+        if self.remote.is_none() || !reads_objects {
+            return Ok(());
+        }
+        let caught_up = self.server.store.catch_up().await;
+        caught_up.map_err(ApiError::unavailable)
+    }
+
     fn recheck(&self, remote: &Remote, user: Arc<UserInfo>, asked: Attributes) -> Recheck {
         let (server, is_valid) = (self.server.clone(), remote.is_valid.clone());
         Arc::new(move || {
@@ -150,9 +186,7 @@ impl ApiService {
         B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
     {
         let server = &self.server;
-        if server.stopping.is_cancelled() {
-            return Err(ApiError::shutting_down());
-        }
+        self.check_running(parts)?;
         let target = path::parse(parts.uri.path());
         let query = Query::parse(parts.uri.query());
         let user = authz::authorize_request(&server.authorizer, &self.user, parts, &target, &query);
@@ -160,6 +194,7 @@ impl ApiService {
             record.authorized(user.as_deref().ok());
         }
         let user = user?;
+        self.catch_up(&parts.method, &target, &query).await?;
         let is_watch = matches!(&target, Target::Resource(path) if path.is_watch(&query));
         let still_allowed = self.remote.as_ref().filter(|_| is_watch).map(|remote| {
             let asked = Attributes::of(&parts.method, parts.uri.path(), &target, &query);

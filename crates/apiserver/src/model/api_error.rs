@@ -357,10 +357,14 @@ impl ApiError {
     }
 
     pub(crate) fn shutting_down() -> Self {
+        Self::unavailable("the server is shutting down")
+    }
+
+    pub(crate) fn unavailable(why: impl std::fmt::Display) -> Self {
         Self::new(
             StatusCode::SERVICE_UNAVAILABLE,
             "ServiceUnavailable",
-            "the server is shutting down",
+            why.to_string(),
             Some(json!({"retryAfterSeconds": 1})),
         )
     }

@@ -1,33 +1,24 @@
 //! The server's handle and its builder.
 
 use std::fmt;
-use std::path::PathBuf;
 use std::sync::Arc;
 
-use futures::future::try_join_all;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
-use kube::api::{PostParams, Request};
-use kube::{Api, Resource};
-use serde_json::{Value, json};
+use kube::Resource;
 use tokio::sync::watch;
 
 use super::memory::Memory;
 use super::mirror::{Mirror, MirrorError};
+use super::setup::{BuildError, Setup};
+use super::storage::Storage;
 use crate::authz::admission::Admission;
-use crate::authz::{self, Authorization, UserInfo};
-use crate::controllers::{self, GarbageCollection};
+use crate::authz::{Authorization, UserInfo};
+use crate::controllers::GarbageCollection;
 use crate::http::service::ApiService;
-use crate::model::object;
-use crate::resources::builtin::NAMESPACES;
 use crate::resources::registry::{Registry, resource_key};
-use crate::store::durable::OpenError;
-use crate::store::{Expect, Limits, ObjectKey, Store};
-use crate::verbs::crd_lifecycle;
+use crate::store::Limits;
 use crate::verbs::state::{ServerState, WatchQueues};
 use crate::verbs::stats::Stats;
-
-/// Namespaces that every cluster has.
-const DEFAULT_NAMESPACES: [&str; 4] = ["default", "kube-node-lease", "kube-public", "kube-system"];
 
 /// Past events kept per resource. Kubernetes' watch cache grows to 102,400; 4,096 covers a client
 /// that was disconnected for 40 s at 100 changes a second.
@@ -41,41 +32,6 @@ const WATCH_QUEUES: WatchQueues = WatchQueues {
     local: 65_536,
 };
 
-/// The storage backend.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Storage {
-    /// In memory only.
-    #[default]
-    Memory,
-    /// In memory, persisted to this database file and to a journal whose name adds `-journal`. A
-    /// write is acknowledged after its commit.
-    Redb(PathBuf),
-}
-
-/// The server failed to start.
-#[derive(Debug, thiserror::Error)]
-pub enum BuildError {
-    /// The database file is unusable. It was not modified.
-    #[error(transparent)]
-    Storage(#[from] OpenError),
-    /// A CRD passed to the builder is invalid.
-    #[error("failed to install custom resource definition {name}: {why}")]
-    Crd {
-        /// The definition's name.
-        name: String,
-        /// The validation error.
-        why: String,
-    },
-    /// The default objects could not be written.
-    #[error("failed to write {what}: {why}")]
-    Write {
-        /// The object.
-        what: String,
-        /// The storage error.
-        why: String,
-    },
-}
-
 /// Configures and starts an [`ApiServer`].
 #[derive(Debug)]
 #[must_use]
@@ -84,6 +40,7 @@ pub struct ApiServerBuilder {
     admission: Vec<Arc<dyn Admission>>,
     authorization: Authorization,
     anonymous: bool,
+    requires_namespaces: bool,
     crds: Vec<CustomResourceDefinition>,
     history_events: usize,
     watch_queues: WatchQueues,
@@ -113,6 +70,12 @@ impl ApiServerBuilder {
     /// Sets whether requests without a token reach RBAC as `system:anonymous`. By default they do.
     pub fn anonymous(mut self, allowed: bool) -> Self {
         self.anonymous = allowed;
+        self
+    }
+
+    /// Sets whether objects can only be created in a namespace that exists. By default they can.
+    pub fn require_namespaces(mut self, required: bool) -> Self {
+        self.requires_namespaces = required;
         self
     }
 
@@ -153,7 +116,7 @@ impl ApiServerBuilder {
     /// # Errors
     ///
     /// Fails if the database file is corrupt, inaccessible or written by another program, or if a
-    /// CRD is invalid.
+    /// CRD is invalid. With a shared storage, failures are logged and retried instead.
     ///
     /// # Examples
     ///
@@ -177,71 +140,32 @@ impl ApiServerBuilder {
             object_bytes: self.memory.objects,
             history_bytes: self.memory.history,
         };
-        let store = match &self.storage {
-            Storage::Memory => Store::in_memory(limits),
-            Storage::Redb(path) => Store::durable(limits, path)?,
-        };
+        let store = self.storage.open(limits)?;
         for def in &registry.types().all {
             store.reindex(&def.key, &def.selectable);
         }
-        let inner = Arc::new(ServerState::new(
+        let mut state = ServerState::new(
             store,
             registry,
             self.admission,
             self.authorization,
             self.memory.requests,
             self.watch_queues,
-        ));
-        crd_lifecycle::load_crds(&inner)
-            .await
-            .map_err(|e| BuildError::Write {
-                what: "custom resource definitions".to_owned(),
-                why: e.message,
-            })?;
-        create_default_objects(&inner).await?;
+        );
+        state.requires_namespaces = self.requires_namespaces;
+        let inner = Arc::new(state);
+        let mut setup = Setup {
+            crds: self.crds,
+            garbage_collection: self.garbage_collection,
+        };
+        if self.storage.is_shared() {
+            setup.follow(&inner).await;
+        } else {
+            setup.run(&inner).await?;
+        }
         // As in kube-apiserver, `AlwaysAllow` disables anonymous access.
         let anonymous = self.anonymous && self.authorization == Authorization::Rbac;
-        let server = ApiServer { inner, anonymous };
-        // Each is compiled on a thread, and all share a commit.
-        try_join_all(self.crds.into_iter().map(|crd| install(&server, crd))).await?;
-        if let Some(options) = self.garbage_collection {
-            controllers::spawn(&server.inner, options);
-        }
-        Ok(server)
-    }
-}
-
-/// Creates or replaces a CRD.
-async fn install(server: &ApiServer, mut crd: CustomResourceDefinition) -> Result<(), BuildError> {
-    let name = crd.metadata.name.clone().unwrap_or_default();
-    let api: Api<CustomResourceDefinition> = Api::all(server.client());
-    let installed = async {
-        let old = api.get_metadata_opt(&name).await?;
-        let exists = old.is_some();
-        if let Some(old) = old {
-            crd.metadata.resource_version = old.metadata.resource_version;
-            crd.metadata.finalizers = old.metadata.finalizers;
-        }
-        let (crds, params) = (Request::new(api.resource_url()), PostParams::default());
-        let body = serde_json::to_vec(&crd).map_err(kube::Error::SerdeError)?;
-        let request = if exists {
-            crds.replace(&name, &params, body)
-        } else {
-            crds.create(&params, body)
-        };
-        let request = request.map_err(kube::Error::BuildRequest)?;
-        server.client().request_text(request).await
-    };
-    match installed.await {
-        Ok(_) => Ok(()),
-        Err(kube::Error::Api(status)) => Err(BuildError::Crd {
-            name,
-            why: status.message,
-        }),
-        Err(e) => Err(BuildError::Crd {
-            name,
-            why: e.to_string(),
-        }),
+        Ok(ApiServer { inner, anonymous })
     }
 }
 
@@ -268,6 +192,7 @@ impl ApiServer {
             admission: Vec::new(),
             authorization: Authorization::default(),
             anonymous: true,
+            requires_namespaces: true,
             crds: Vec::new(),
             history_events: HISTORY_EVENTS,
             watch_queues: WATCH_QUEUES,
@@ -381,50 +306,21 @@ impl ApiServer {
         self.inner.store.failure()
     }
 
+    /// Returns whether the server has loaded its objects. Only one with a shared storage can start
+    /// without them.
+    pub fn is_ready(&self) -> bool {
+        self.inner.is_ready()
+    }
+
+    /// Follows the loads of all objects from a shared storage. The database may have lost writes
+    /// before one, so objects can be older than a client has seen them.
+    pub fn reloads(&self) -> watch::Receiver<()> {
+        self.inner.reloads.subscribe()
+    }
+
     /// Ends every watch, refuses further requests and waits until all writes are on disk.
     pub async fn shutdown(self) {
         self.inner.stopping.cancel();
         self.inner.store.close().await;
     }
-}
-
-/// Creates the default objects that do not exist yet.
-async fn create_default_objects(server: &ServerState) -> Result<(), BuildError> {
-    for name in DEFAULT_NAMESPACES {
-        let namespace = json!({
-            "metadata": {"name": name, "labels": {"kubernetes.io/metadata.name": name}},
-            "spec": {"finalizers": ["kubernetes"]},
-            "status": {"phase": "Active"},
-        });
-        create_first(server, NAMESPACES, namespace).await?;
-    }
-    if server.authorizer.mode == Authorization::Rbac {
-        // Together, they need only one commit.
-        let objects = authz::first_objects().into_iter();
-        let writes = objects.map(|(resource, object)| create_first(server, resource, object));
-        futures::future::try_join_all(writes).await?;
-    }
-    Ok(())
-}
-
-async fn create_first(
-    server: &ServerState,
-    resource: &str,
-    mut object: Value,
-) -> Result<(), BuildError> {
-    let types = server.registry.types();
-    let def = types.by_key(resource).expect("it is a built-in type");
-    let key = ObjectKey::new("", object::meta_str(&object, "name"));
-    if server.store.get(&def.key, &key).is_some() {
-        return Ok(());
-    }
-    crate::resources::strategy::prepare_create_metadata(def, &mut object);
-    server
-        .put(def, &key, Expect::Absent, &mut object)
-        .await
-        .map(|_| ())
-        .map_err(|e| BuildError::Write {
-            what: format!("{} {}", def.singular, key.name),
-            why: e.to_string(),
-        })
 }

@@ -337,6 +337,15 @@ impl ConnectionService {
     }
 }
 
+/// Answers a client that cannot be authenticated yet.
+fn not_ready(request: &Request<Incoming>) -> Response<ApiBody> {
+    if matches!(request.uri().path(), "/healthz" | "/livez") {
+        return text_response(StatusCode::OK, "ok");
+    }
+    let error = ApiError::unavailable("the storage is unavailable");
+    error_response(&error, negotiate::encoding(request.headers()))
+}
+
 impl Service<Request<Incoming>> for ConnectionService {
     type Response = Response<ApiBody>;
     type Error = Infallible;
@@ -360,6 +369,10 @@ impl Service<Request<Incoming>> for ConnectionService {
             audit,
             ..
         } = &*self.shared;
+        // Tokens and roles are in the store. A 401 would make agents give up their certificates.
+        if !server.is_ready() {
+            return Box::pin(std::future::ready(Ok(not_ready(&request))));
+        }
         let mut remote = Remote {
             address: self.peer.ip(),
             audit: audit.clone(),

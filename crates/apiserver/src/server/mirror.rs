@@ -55,7 +55,10 @@ impl fmt::Debug for Mirror {
 impl Mirror {
     pub(super) fn new(server: Arc<ServerState>, resource: Arc<str>) -> Result<Self, MirrorError> {
         let mirror = Self { server, resource };
-        mirror.def()?;
+        // The types of a shared storage are only known once it has been reached.
+        if mirror.server.is_ready() {
+            mirror.def()?;
+        }
         Ok(mirror)
     }
 
@@ -107,7 +110,7 @@ impl Mirror {
                 (None, None) => return Ok(None),
                 (Some(before), None) => {
                     let last = old.unwrap_or_default();
-                    let removed = self.server.remove(&def, &key, before.revision, last).await;
+                    let removed = self.server.remove(&def, before.revision, last).await;
                     removed.map(|_| None)
                 }
                 (before, Some(mut new)) => {
@@ -117,7 +120,7 @@ impl Mirror {
                     }
                     let expect =
                         before.map_or(Expect::Absent, |stored| Expect::Revision(stored.revision));
-                    let put = self.server.put(&def, &key, expect, &mut new).await;
+                    let put = self.server.put(&def, expect, &mut new).await;
                     put.map(|_| Some(new))
                 }
             };

@@ -1,11 +1,12 @@
 //! The in-memory state: committed objects, event history and watchers.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use tokio::sync::Notify;
 
-use super::change::{Change, ObjectId, Record};
+use super::change::{Change, Expect, ObjectId, Record, Write, WriteError};
 use super::event::{Event, EventQueue};
 use super::owners::Owners;
 use super::packer::Packer;
@@ -59,6 +60,8 @@ pub(super) struct Collection {
     /// Counts changes to `objects`.
     pub(super) changes: u64,
     pub(super) watchers: HashMap<Scope, Vec<Watcher>>,
+    /// The fields that `objects` are indexed by.
+    pub(super) selectable: Vec<Arc<str>>,
 }
 
 impl Collection {
@@ -76,24 +79,37 @@ impl Collection {
     }
 }
 
+/// The objects of each resource.
+pub(super) type Objects = HashMap<Arc<str>, BTreeMap<ObjectKey, Arc<Stored>>>;
+
+/// The bytes that a write holds until its commit.
+pub(super) struct Pending {
+    pub(super) size: usize,
+    /// What it adds to the stored objects.
+    pub(super) growth: usize,
+}
+
 pub(super) struct State {
     pub(super) limits: Limits,
     /// The revision of the last commit. Readers see nothing newer.
     pub(super) revision: u64,
     /// The last revision that was given to a write.
     pub(super) assigned: u64,
-    /// The revision at startup. There is no history before it.
+    /// The revision at which the objects were loaded. There is no history before it.
     base: u64,
+    /// The revisions between `base` and the next commit. A client can only have one of these from
+    /// a write that the database has lost since.
+    pub(super) lost: Range<u64>,
     pub(super) collections: HashMap<Arc<str>, Collection>,
-    /// Objects whose write is waiting for its commit, with their growth in bytes.
-    pub(super) pending: HashMap<ObjectId, usize>,
+    /// Objects whose write is waiting for its commit.
+    pub(super) pending: HashMap<ObjectId, Pending>,
     pub(super) pending_bytes: usize,
     /// What the pending writes will add to `object_bytes`.
     pub(super) pending_growth: usize,
     pub(super) object_bytes: usize,
     pub(super) history_budget: Arc<Budget>,
     snapshots: Vec<Weak<Snapshot>>,
-    packer: Packer,
+    pub(super) packer: Packer,
     /// Present while garbage is collected.
     pub(super) owners: Option<Owners>,
 }
@@ -149,6 +165,118 @@ impl State {
         snapshot
     }
 
+    /// Checks the precondition of a write.
+    pub(super) fn check(&self, id: &ObjectId, expect: Expect) -> Result<(), WriteError> {
+        match (expect, self.get(&id.resource, &id.key)) {
+            (Expect::Revision(wanted), Some(found)) if found.revision == wanted => Ok(()),
+            (Expect::Revision(_), Some(_)) => Err(WriteError::Modified),
+            (Expect::Revision(_), None) => Err(WriteError::Missing),
+            (_, Some(_)) => Err(WriteError::Exists),
+            (Expect::AbsentInActiveNamespace, None)
+                if self.namespace_of(&id.key).is_none_or(|n| n.deleting) =>
+            {
+                Err(WriteError::NamespaceTerminating)
+            }
+            (_, None) => Ok(()),
+        }
+    }
+
+    /// Rejects growth beyond the limit. Creates stop short of it, so that statuses can still be
+    /// written. Deleting always works, because it is the way out.
+    pub(super) fn reserve(&self, write: &Write) -> Result<Pending, WriteError> {
+        let (limit, new) = (self.limits.object_bytes, &write.draft);
+        let (usable, growth) = match self.get(&write.id.resource, &write.id.key) {
+            Some(old) if write.removed || new.deleting && !old.deleting => (limit, 0),
+            Some(old) => (limit, new.size().saturating_sub(old.size())),
+            None => (limit - limit / 16, new.size()),
+        };
+        if growth > 0 && self.object_bytes + self.pending_growth + growth > usable {
+            return Err(WriteError::Full(limit));
+        }
+        let size = new.size();
+        Ok(Pending { size, growth })
+    }
+
+    /// Lets the next write to an object go ahead. Notify [`Cache::settled`] afterwards.
+    pub(super) fn settle(&mut self, id: &ObjectId) {
+        if let Some(Pending { size, growth }) = self.pending.remove(id) {
+            self.pending_bytes -= size;
+            self.pending_growth -= growth;
+        }
+    }
+
+    /// Returns the change that a write makes at a revision.
+    pub(super) fn change(&self, write: Write, revision: u64) -> Change {
+        Change {
+            previous: self.get(&write.id.resource, &write.id.key).cloned(),
+            resource: write.id.resource,
+            object: Arc::new(write.draft.at_revision(revision)),
+            removed: write.removed,
+        }
+    }
+
+    /// Like [`Self::change`], at the next revision of a store that no other process writes to.
+    pub(super) fn assign(&mut self, write: Write) -> Change {
+        self.assigned += 1;
+        self.change(write, self.assigned)
+    }
+
+    /// Replaces all objects. Watches end, and their clients have to list again.
+    pub(super) fn replace(&mut self, revision: u64, objects: Objects) {
+        (self.revision, self.assigned, self.base) = (revision, revision, revision);
+        for collection in self.collections.values_mut() {
+            collection.queues().for_each(EventQueue::revoke);
+            collection.history.clear();
+            collection.objects.clear();
+            collection.floor = revision;
+            collection.changes += 1;
+        }
+        for snapshot in self.snapshots.drain(..).filter_map(|it| it.upgrade()) {
+            snapshot.revoke();
+        }
+        self.object_bytes = 0;
+        for (resource, objects) in objects {
+            self.object_bytes += objects.values().map(|object| object.size()).sum::<usize>();
+            self.collection_mut(&resource).objects = objects;
+            self.reindex(&resource);
+        }
+        if let Some(owners) = self.owners.take() {
+            self.index_owners(owners.queued);
+        }
+    }
+
+    /// Recomputes the selectable fields of a resource's objects.
+    pub(super) fn reindex(&mut self, resource: &str) {
+        let collection = self.collections.get_mut(resource);
+        let Some(collection) = collection.filter(|it| !it.selectable.is_empty()) else {
+            return;
+        };
+        for object in collection.objects.values_mut() {
+            let indexed = Stored::new(object.value(), &collection.selectable);
+            self.object_bytes = self.object_bytes + indexed.size() - object.size();
+            object.supersede(&self.history_budget);
+            *object = Arc::new(indexed);
+        }
+    }
+
+    /// Builds the index of owners. `queued` is notified when the garbage collector has work.
+    pub(super) fn index_owners(&mut self, queued: Arc<Notify>) {
+        let mut owners = Owners::new(queued);
+        for (resource, collection) in &self.collections {
+            let objects = collection.objects.values();
+            for object in objects.filter(|o| o.deleting || !o.owners_json().is_empty()) {
+                let change = Change {
+                    resource: resource.clone(),
+                    previous: None,
+                    object: object.clone(),
+                    removed: false,
+                };
+                owners.record(&change, false);
+            }
+        }
+        self.owners = Some(owners);
+    }
+
     /// Applies a committed change, adds it to the history and sends it to the matching watches.
     pub(super) fn publish(&mut self, change: Change) {
         let (resource, key) = (change.resource.clone(), change.object.key.clone());
@@ -157,7 +285,8 @@ impl State {
             owners.record(&change, in_deleting_namespace);
         }
         let kept = change.stored().map(|object| {
-            let Some(packed) = self.packer.pack(&resource, object) else {
+            let (held, previous) = (self.object_bytes, change.previous.as_deref());
+            let Some(packed) = self.packer.pack(&resource, object, held, previous) else {
                 return object.clone();
             };
             // The event keeps the JSON, which all its watches need.
@@ -166,6 +295,7 @@ impl State {
         });
         let event = Arc::new(Event::new(change, &self.history_budget));
         self.revision = event.revision();
+        self.lost.end = self.lost.end.min(self.revision);
         let history_events = self.limits.history_events;
         let collection = self.collection_mut(&resource);
         collection.changes += 1;
@@ -184,7 +314,10 @@ impl State {
             }
         }
         let (added, replaced) = match kept {
-            Some(object) => (object.size(), collection.objects.insert(key, object)),
+            Some(object) => (
+                object.size(),
+                collection.objects.insert(object.key.clone(), object),
+            ),
             None => (0, collection.objects.remove(&key)),
         };
         self.object_bytes = self.object_bytes + added - replaced.map_or(0, |old| old.size());
@@ -250,6 +383,7 @@ impl Cache {
             revision,
             assigned: revision,
             base: revision,
+            lost: 0..0,
             collections: HashMap::new(),
             pending: HashMap::new(),
             pending_bytes: 0,
@@ -274,10 +408,7 @@ impl Cache {
     pub(super) fn committed(&self, changes: Vec<Change>) {
         let mut state = self.lock();
         for change in changes {
-            if let Some(growth) = state.pending.remove(&change.id()) {
-                state.pending_bytes -= change.object.size();
-                state.pending_growth -= growth;
-            }
+            state.settle(&change.id());
             state.publish(change);
         }
         drop(state);

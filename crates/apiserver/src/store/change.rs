@@ -23,6 +23,20 @@ pub(crate) enum WriteError {
     Busy,
     #[error("storage failed: {0}")]
     Failed(String),
+    /// The write may still take effect.
+    #[error("the storage is unavailable: {0}")]
+    Unavailable(String),
+}
+
+/// The precondition of a write.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Expect {
+    /// No object of that name.
+    Absent,
+    /// Like `Absent`, and the namespace exists and is not being deleted.
+    AbsentInActiveNamespace,
+    /// The object at exactly this revision.
+    Revision(u64),
 }
 
 /// Identifies an object among those of all resources.
@@ -30,6 +44,15 @@ pub(crate) enum WriteError {
 pub(crate) struct ObjectId {
     pub(crate) resource: Arc<str>,
     pub(crate) key: ObjectKey,
+}
+
+/// A write that has no revision yet.
+pub(super) struct Write {
+    pub(super) id: ObjectId,
+    pub(super) expect: Expect,
+    /// The object without a resource version; for a removal, its last state.
+    pub(super) draft: Stored,
+    pub(super) removed: bool,
 }
 
 /// One write, as applied to memory and disk.

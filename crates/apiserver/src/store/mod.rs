@@ -1,16 +1,20 @@
 //! Objects, their revisions and the history that watches resume from.
 //!
 //! As in etcd, one counter assigns every write a revision. Objects stay serialised: lists and
-//! watches return the stored bytes. With durable storage, a write is neither visible nor
+//! watches return the stored bytes. With a [`Driver`], a write is neither visible nor
 //! acknowledged before its commit.
 
 mod cache;
 mod change;
+mod driver;
 pub(crate) mod durable;
 mod event;
 mod owners;
 mod packer;
+mod page_file;
 mod partial;
+#[cfg(feature = "postgres")]
+pub(crate) mod postgres;
 mod snapshot;
 mod stored;
 #[cfg(test)]
@@ -22,12 +26,12 @@ use std::sync::Arc;
 use tokio::sync::{Notify, watch};
 
 use cache::{Cache, State, Watcher};
-use change::Change;
-use durable::DurableHandle;
-use owners::Owners;
+use change::Write;
+use driver::Driver;
+use packer::Packer;
 
 pub(crate) use cache::{Limits, Scope};
-pub(crate) use change::{ObjectId, WriteError};
+pub(crate) use change::{Expect, ObjectId, WriteError};
 pub(crate) use event::{Event, EventQueue};
 pub(crate) use partial::{Omitted, Partial};
 pub(crate) use snapshot::Snapshot;
@@ -35,17 +39,6 @@ pub(crate) use stored::{ObjectKey, Stored, head};
 
 /// The size of the writes that may wait for the disk.
 const MAX_PENDING_BYTES: usize = 32 << 20;
-
-/// The precondition of a write.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Expect {
-    /// No object of that name.
-    Absent,
-    /// Like `Absent`, and the namespace exists and is not being deleted.
-    AbsentInActiveNamespace,
-    /// The object at exactly this revision.
-    Revision(u64),
-}
 
 /// A registered watch. Dropping it unregisters the watch.
 pub(crate) struct Subscription {
@@ -79,7 +72,7 @@ pub(crate) struct TooOld {
 /// The revisioned state of one server.
 pub(crate) struct Store {
     cache: Arc<Cache>,
-    durable: Option<DurableHandle>,
+    driver: Option<Box<dyn Driver>>,
 }
 
 impl Store {
@@ -87,7 +80,7 @@ impl Store {
     pub(crate) fn in_memory(limits: Limits) -> Self {
         Self {
             cache: Cache::new(limits, 1),
-            durable: None,
+            driver: None,
         }
     }
 
@@ -96,25 +89,43 @@ impl Store {
         limits: Limits,
         path: &std::path::Path,
     ) -> Result<Self, durable::OpenError> {
-        let opened = durable::open(path)?;
+        let mut packer = Packer::paging_to(durable::directory(path).to_owned());
+        let opened = durable::open(path, &mut packer)?;
         let cache = Cache::new(limits, opened.disk.revision);
-        for (resource, objects) in opened.objects {
-            let mut state = cache.lock();
-            state.object_bytes += objects.values().map(|object| object.size()).sum::<usize>();
-            state.collection_mut(&resource).objects = objects;
-        }
-        let durable =
+        cache.lock().packer = packer;
+        cache.lock().replace(opened.disk.revision, opened.objects);
+        let writer =
             durable::spawn_writer(opened.disk, path.to_owned(), cache.clone(), durable::reopen);
         Ok(Self {
             cache,
-            durable: Some(durable),
+            driver: Some(Box::new(writer)),
         })
+    }
+
+    /// Creates a store that follows a database. It is empty until [`Self::catch_up`] succeeds.
+    #[cfg(feature = "postgres")]
+    pub(crate) fn shared(limits: Limits, database: postgres::Postgres) -> Self {
+        let cache = Cache::new(limits, 0);
+        cache.lock().packer = Packer::paging_to(database.page_dir.clone());
+        let driver = postgres::spawn(database, cache.clone());
+        Self {
+            cache,
+            driver: Some(Box::new(driver)),
+        }
+    }
+
+    /// Waits until every write that another process has acknowledged is visible.
+    pub(crate) async fn catch_up(&self) -> Result<(), WriteError> {
+        match &self.driver {
+            Some(driver) => driver.catch_up().await,
+            None => Ok(()),
+        }
     }
 
     /// Watches the error for which writes are being rejected. Returns `None` for an in-memory
     /// store.
     pub(crate) fn failure(&self) -> Option<watch::Receiver<Option<String>>> {
-        self.durable.as_ref().map(|durable| durable.failure.clone())
+        self.driver.as_ref().map(|driver| driver.failure())
     }
 
     /// The revision of the last committed write.
@@ -240,72 +251,68 @@ impl Store {
         })
     }
 
-    /// Stores an object. `build` receives the new revision and returns the object.
+    /// Stores an object that has no resource version, and returns it with its new one.
     pub(crate) async fn put(
         &self,
         resource: &Arc<str>,
-        key: &ObjectKey,
         expect: Expect,
-        build: impl FnOnce(u64) -> Stored,
+        draft: Stored,
     ) -> Result<Arc<Stored>, WriteError> {
-        self.write(resource, key, expect, build, false).await
+        self.write(resource, expect, draft, false).await
     }
 
-    /// Removes an object. `build` returns its final state for the deletion event.
+    /// Removes an object. `draft` is its final state for the deletion event.
     pub(crate) async fn remove(
         &self,
         resource: &Arc<str>,
-        key: &ObjectKey,
         revision: u64,
-        build: impl FnOnce(u64) -> Stored,
+        draft: Stored,
     ) -> Result<Arc<Stored>, WriteError> {
-        self.write(resource, key, Expect::Revision(revision), build, true)
+        self.write(resource, Expect::Revision(revision), draft, true)
             .await
     }
 
     async fn write(
         &self,
         resource: &Arc<str>,
-        key: &ObjectKey,
         expect: Expect,
-        build: impl FnOnce(u64) -> Stored,
+        draft: Stored,
         removed: bool,
     ) -> Result<Arc<Stored>, WriteError> {
         let id = ObjectId {
             resource: resource.clone(),
-            key: key.clone(),
+            key: draft.key.clone(),
         };
-        let (object, commit) = loop {
+        let write = Write {
+            id: id.clone(),
+            expect,
+            draft,
+            removed,
+        };
+        let commit = loop {
             let settled = self.cache.settled.notified();
             {
                 let mut state = self.cache.lock();
                 // The outcome of an earlier write to this object decides the precondition.
                 if !state.pending.contains_key(&id) && state.pending_bytes < MAX_PENDING_BYTES {
-                    let previous = check_precondition(&state, &id, expect)?;
-                    let object = Arc::new(build(state.assigned + 1));
-                    let change = Change {
-                        resource: resource.clone(),
-                        previous,
-                        object: object.clone(),
-                        removed,
-                    };
-                    let growth = check_capacity(&state, &change)?;
-                    state.assigned += 1;
-                    let Some(durable) = &self.durable else {
+                    state.check(&id, expect)?;
+                    let pending = state.reserve(&write)?;
+                    let Some(driver) = &self.driver else {
+                        let change = state.assign(write);
+                        let object = change.object.clone();
                         state.publish(change);
                         return Ok(object);
                     };
-                    let commit = durable.submit(change)?;
-                    state.pending.insert(id, growth);
-                    state.pending_growth += growth;
-                    state.pending_bytes += object.size();
-                    break (object, commit);
+                    let commit = driver.submit(&mut state, write)?;
+                    state.pending_growth += pending.growth;
+                    state.pending_bytes += pending.size;
+                    state.pending.insert(id, pending);
+                    break commit;
                 }
             }
             settled.await;
         };
-        let stopped = |_| WriteError::Failed("the writer has stopped".to_owned());
-        commit.await.map_err(stopped)?.map(|()| object)
+        commit.await
     }
 
     /// Returns whether a write in this namespace is waiting for its commit.
@@ -319,26 +326,9 @@ impl Store {
 
     /// Starts indexing owners. The result is notified when [`Self::next_to_collect`] has work.
     pub(crate) fn index_owners(&self) -> Arc<Notify> {
-        let (mut state, mut owners) = (self.cache.lock(), Owners::default());
-        for (resource, collection) in &state.collections {
-            for object in collection
-                .objects
-                .values()
-                .filter(|o| o.deleting || !o.owners_json().is_empty())
-                .cloned()
-            {
-                owners.record(
-                    &Change {
-                        resource: resource.clone(),
-                        previous: None,
-                        object,
-                        removed: false,
-                    },
-                    false,
-                );
-            }
-        }
-        state.owners.insert(owners).queued.clone()
+        let queued = Arc::new(Notify::new());
+        self.cache.lock().index_owners(queued.clone());
+        queued
     }
 
     /// Returns the next object to check, and the UIDs of its owners that are known to be removed.
@@ -366,19 +356,11 @@ impl Store {
             .collect()
     }
 
-    /// Recomputes the selectable fields of a resource's objects.
-    pub(crate) fn reindex(&self, resource: &str, selectable: &[Arc<str>]) {
-        let state = &mut *self.cache.lock();
-        let collection = state
-            .collections
-            .get_mut(resource)
-            .filter(|_| !selectable.is_empty());
-        for object in collection.into_iter().flat_map(|c| c.objects.values_mut()) {
-            let indexed = Stored::new(object.value(), selectable);
-            state.object_bytes = state.object_bytes + indexed.size() - object.size();
-            object.supersede(&state.history_budget);
-            *object = Arc::new(indexed);
-        }
+    /// Sets the selectable fields of a resource, and recomputes them for its objects.
+    pub(crate) fn reindex(&self, resource: &Arc<str>, selectable: &[Arc<str>]) {
+        let mut state = self.cache.lock();
+        state.collection_mut(resource).selectable = selectable.to_vec();
+        state.reindex(resource);
     }
 
     /// Closes a resource's watches and drops its history. Its objects must already be deleted.
@@ -396,8 +378,8 @@ impl Store {
         for collection in self.cache.lock().collections.values() {
             collection.queues().for_each(EventQueue::revoke);
         }
-        if let Some(durable) = &self.durable {
-            durable.close().await;
+        if let Some(driver) = &self.driver {
+            driver.close().await;
         }
     }
 }
@@ -408,8 +390,9 @@ fn events_after<'a>(
     scope: &Scope,
     revision: u64,
 ) -> Result<impl DoubleEndedIterator<Item = &'a Arc<Event>>, TooOld> {
+    let is_lost = state.lost.contains(&revision);
     let collection = state.collection_mut(resource);
-    if revision < collection.floor {
+    if revision < collection.floor || is_lost {
         return Err(TooOld {
             oldest: collection.floor,
         });
@@ -421,41 +404,4 @@ fn events_after<'a>(
         .history
         .range(newer..)
         .filter(|e| scope.contains(&e.object.key)))
-}
-
-/// Returns the object that the write replaces.
-fn check_precondition(
-    state: &State,
-    id: &ObjectId,
-    expect: Expect,
-) -> Result<Option<Arc<Stored>>, WriteError> {
-    match (expect, state.get(&id.resource, &id.key)) {
-        (Expect::Revision(wanted), Some(found)) if found.revision == wanted => {
-            Ok(Some(found.clone()))
-        }
-        (Expect::Revision(_), Some(_)) => Err(WriteError::Modified),
-        (Expect::Revision(_), None) => Err(WriteError::Missing),
-        (_, Some(_)) => Err(WriteError::Exists),
-        (Expect::AbsentInActiveNamespace, None)
-            if state.namespace_of(&id.key).is_none_or(|n| n.deleting) =>
-        {
-            Err(WriteError::NamespaceTerminating)
-        }
-        (_, None) => Ok(None),
-    }
-}
-
-/// Rejects growth beyond the limit. Creates stop short of it, so that statuses can still be
-/// written. Deleting always works, because it is the way out. Returns the growth in bytes.
-fn check_capacity(state: &State, change: &Change) -> Result<usize, WriteError> {
-    let (limit, new) = (state.limits.object_bytes, &change.object);
-    let (usable, growth) = match &change.previous {
-        Some(old) if change.removed || new.deleting && !old.deleting => return Ok(0),
-        Some(old) => (limit, new.size().saturating_sub(old.size())),
-        None => (limit - limit / 16, new.size()),
-    };
-    if growth > 0 && state.object_bytes + state.pending_growth + growth > usable {
-        return Err(WriteError::Full(limit));
-    }
-    Ok(growth)
 }

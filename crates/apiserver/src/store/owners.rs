@@ -23,6 +23,13 @@ pub(super) struct Owners {
 }
 
 impl Owners {
+    pub(super) fn new(queued: Arc<Notify>) -> Self {
+        Self {
+            queued,
+            ..Self::default()
+        }
+    }
+
     pub(super) fn record(&mut self, change: &Change, namespace_is_deleting: bool) {
         let (id, object, uid) = (change.id(), &change.object, change.object.uid());
         let previous = change.previous.as_deref();

@@ -1,6 +1,7 @@
 //! A stored object: its JSON, and where in it the fields are that the server looks up.
 
 use std::collections::BTreeMap;
+use std::hash::{Hash, Hasher};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -9,12 +10,15 @@ use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
+use super::page_file::{Extent, PageFile};
 use super::partial::{Omitted, Partial};
 use crate::model::budget::{Budget, Lease};
 use crate::model::object::Json;
 
 /// The memory that an object takes beside its JSON and labels, including its entry in the store.
 const OVERHEAD_BYTES: usize = 512;
+/// The length of a UUID as text.
+const UID_BYTES: usize = 36;
 const METADATA_KEY: &str = r#""metadata":"#;
 
 /// Namespace (empty for cluster-wide objects) and name.
@@ -45,7 +49,7 @@ pub(crate) enum CorruptObject {
 }
 
 /// A range of an object's JSON.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 struct Span(u32, u32);
 
 /// One object at one revision.
@@ -54,27 +58,113 @@ pub(crate) struct Stored {
     pub(crate) key: ObjectKey,
     pub(crate) revision: u64,
     pub(crate) deleting: bool,
+    /// Its place in the JSON.
+    metadata: Span,
+    body: Body,
+    superseded: OnceLock<Lease>,
+}
+
+#[derive(Debug)]
+enum Body {
+    Resident(Box<Content>),
+    Paged(Paged),
+}
+
+/// An object's bytes, and where in them its indexed fields are.
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct Content {
     /// The JSON, which starts with `kind`, `apiVersion` and `metadata`. If the object is packed,
     /// this holds only the UID, owners and labels, followed by the compressed JSON.
     bytes: Bytes,
     packing: Option<Box<Packing>>,
-    /// Its place in the JSON. All other spans refer to `bytes`.
-    metadata: Span,
     uid: Span,
     owners: Span,
     /// Keys and values, ordered by key.
     labels: Box<[(Span, Span)]>,
     /// The values of the type's selectable fields.
     fields: Box<[(Arc<str>, String)]>,
-    superseded: OnceLock<Lease>,
 }
 
 /// How to restore the JSON of a packed object.
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq, Hash)]
 struct Packing {
     dictionary: Bytes,
     block: Span,
     json_len: usize,
+}
+
+/// An object whose JSON is in the page file.
+#[derive(Debug)]
+struct Paged {
+    shared: Arc<Shared>,
+    uid: [u8; UID_BYTES],
+    extent: Extent,
+    json_len: u32,
+}
+
+impl Drop for Paged {
+    fn drop(&mut self) {
+        self.shared.file.free(self.extent);
+    }
+}
+
+/// What paged objects can have in common, as the works of one set do.
+#[derive(Debug)]
+pub(super) struct Shared {
+    /// Only owners, labels and selectable fields.
+    index: Content,
+    /// What the JSON was compressed against, if it is compressed.
+    dictionary: Option<Bytes>,
+    file: Arc<PageFile>,
+}
+
+impl Shared {
+    /// Dictionaries are compared by address, because they are large.
+    fn identity(&self) -> (&Content, Option<*const u8>) {
+        (&self.index, self.dictionary.as_ref().map(|it| it.as_ptr()))
+    }
+}
+
+impl PartialEq for Shared {
+    fn eq(&self, other: &Self) -> bool {
+        self.identity() == other.identity()
+    }
+}
+
+impl Hash for Shared {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        self.identity().hash(hasher);
+    }
+}
+
+impl Content {
+    fn slice(&self, Span(start, end): Span) -> &[u8] {
+        &self.bytes[start as usize..end as usize]
+    }
+
+    /// Returns a copy of the indexed fields with `uid`, and the span of `block` after them.
+    fn excerpt(&self, uid: &[u8], block: &[u8]) -> (Self, Span) {
+        let mut bytes = Vec::new();
+        let mut keep = |part: &[u8]| {
+            let start = bytes.len();
+            bytes.extend_from_slice(part);
+            let [start, end] = [start, bytes.len()].map(|at| u32::try_from(at).unwrap_or(u32::MAX));
+            Span(start, end)
+        };
+        let labels = self.labels.iter();
+        let labels = labels.map(|(key, value)| (keep(self.slice(*key)), keep(self.slice(*value))));
+        let labels = labels.collect();
+        let (uid, owners, block) = (keep(uid), keep(self.slice(self.owners)), keep(block));
+        let excerpt = Self {
+            bytes: Bytes::copy_from_slice(&bytes),
+            packing: None,
+            uid,
+            owners,
+            labels,
+            fields: self.fields.clone(),
+        };
+        (excerpt, block)
+    }
 }
 
 /// The metadata that the store indexes. Raw values accept any type, which a mirror may store.
@@ -96,11 +186,16 @@ impl Stored {
     pub(crate) fn new(mut object: Value, selectable: &[Arc<str>]) -> Self {
         crate::model::object::metadata_mut(&mut object);
         let stored = Self::encode(&object, &Omitted::default(), selectable);
-        Self {
-            // Without the spare capacity.
-            bytes: Bytes::copy_from_slice(&stored.bytes),
-            ..stored
+        // Without the spare capacity.
+        stored.edit(|content| content.bytes = Bytes::copy_from_slice(&content.bytes))
+    }
+
+    /// Changes an object that has just been encoded or parsed.
+    fn edit(mut self, change: impl FnOnce(&mut Content)) -> Self {
+        if let Body::Resident(content) = &mut self.body {
+            change(content);
         }
+        self
     }
 
     /// Serialises an object whose `metadata` is a map, for [`Self::at_revision`].
@@ -112,45 +207,47 @@ impl Stored {
         omitted.write_rest(&mut json, object);
         json.push(b'}');
         let stored = Self::index(json.into(), head.len()).expect("it was just written");
-        Self {
-            fields: select(object, selectable),
-            ..stored
-        }
+        stored.edit(|content| content.fields = select(object, selectable))
     }
 
     /// Adds the resource version to an object that was encoded without one. This is only a copy, so
     /// it can run under the store's lock.
     pub(crate) fn at_revision(self, revision: u64) -> Self {
         let Span(start, end) = self.metadata;
-        let (before, after) = self.bytes.split_at(end as usize - 1);
+        let json = &self.content().bytes;
+        let (before, after) = json.split_at(end as usize - 1);
         let separator = if before.ends_with(b"{") { "" } else { "," };
         let field = format!(r#"{separator}"resourceVersion":"{revision}""#);
+        let json = [before, field.as_bytes(), after].concat().into();
         Self {
-            bytes: [before, field.as_bytes(), after].concat().into(),
             metadata: Span(start, end + u32::try_from(field.len()).unwrap_or_default()),
             revision,
             ..self
         }
+        .edit(|content| content.bytes = json)
     }
 
     /// Reads the output of [`Self::bytes`]. Parses only the metadata, unless fields are selectable.
     pub(crate) fn from_bytes(bytes: Bytes, selectable: &[Arc<str>]) -> Result<Self, CorruptObject> {
+        let stored = Self::from_draft(bytes, selectable)?;
+        if stored.revision == 0 {
+            return Err(CorruptObject::NoVersion);
+        }
+        Ok(stored)
+    }
+
+    /// Like [`Self::from_bytes`], for an object that may lack a resource version.
+    pub(super) fn from_draft(bytes: Bytes, selectable: &[Arc<str>]) -> Result<Self, CorruptObject> {
         let end_of_head = memchr::memchr_iter(b',', &bytes).nth(1);
         let start = end_of_head
             .filter(|_| bytes.starts_with(br#"{"kind":"#))
             .ok_or(CorruptObject::NoKind)?
             + 1;
         // Earlier releases sorted `metadata` among the other fields.
-        let stored = if selectable.is_empty() && bytes[start..].starts_with(METADATA_KEY.as_bytes())
-        {
-            Self::index(bytes, start + METADATA_KEY.len())?
-        } else {
-            Self::new(serde_json::from_slice(&bytes)?, selectable)
-        };
-        if stored.revision == 0 {
-            return Err(CorruptObject::NoVersion);
+        if selectable.is_empty() && bytes[start..].starts_with(METADATA_KEY.as_bytes()) {
+            return Ok(Self::index(bytes, start + METADATA_KEY.len())?);
         }
-        Ok(stored)
+        Ok(Self::new(serde_json::from_slice(&bytes)?, selectable))
     }
 
     /// Indexes the metadata, which begins at `start`.
@@ -181,70 +278,117 @@ impl Stored {
                 .unwrap_or_default(),
             deleting: metadata.deletion_timestamp.is_some(),
             metadata: range(start, parser.byte_offset()),
-            uid: metadata.uid.map(unquoted).map(span).unwrap_or_default(),
-            owners: metadata
-                .owner_references
-                .map(RawValue::get)
-                .map(span)
-                .unwrap_or_default(),
-            labels: labels
-                .map(|(key, value)| (span(key), span(unquoted(value))))
-                .collect(),
-            fields: Box::default(),
-            packing: None,
             superseded: OnceLock::new(),
-            bytes,
+            body: Body::Resident(Box::new(Content {
+                uid: metadata.uid.map(unquoted).map(span).unwrap_or_default(),
+                owners: metadata
+                    .owner_references
+                    .map(RawValue::get)
+                    .map(span)
+                    .unwrap_or_default(),
+                labels: labels
+                    .map(|(key, value)| (span(key), span(unquoted(value))))
+                    .collect(),
+                fields: Box::default(),
+                packing: None,
+                bytes,
+            })),
         })
     }
 
-    fn slice(&self, Span(start, end): Span) -> &[u8] {
-        &self.bytes[start as usize..end as usize]
+    fn content(&self) -> &Content {
+        match &self.body {
+            Body::Resident(content) => content,
+            Body::Paged(paged) => &paged.shared.index,
+        }
     }
 
-    /// Returns a copy whose JSON is `block`, an LZ4 block that was made with `dictionary`.
-    pub(super) fn packed(&self, block: &[u8], dictionary: Bytes) -> Self {
-        let mut bytes = Vec::new();
-        let mut keep = |part: &[u8]| {
-            let start = bytes.len();
-            bytes.extend_from_slice(part);
-            let [start, end] = [start, bytes.len()].map(|at| u32::try_from(at).unwrap_or(u32::MAX));
-            Span(start, end)
-        };
-        let labels = self.labels.iter();
-        let labels = labels.map(|(key, value)| (keep(self.slice(*key)), keep(self.slice(*value))));
+    fn with_body(&self, key: ObjectKey, body: Body) -> Self {
         Self {
-            labels: labels.collect(),
-            uid: keep(self.slice(self.uid)),
-            owners: keep(self.owners_json()),
-            packing: Some(Box::new(Packing {
-                dictionary,
-                block: keep(block),
-                json_len: self.json_len(),
-            })),
-            bytes: Bytes::copy_from_slice(&bytes),
-            key: self.key.clone(),
-            fields: self.fields.clone(),
+            key,
+            body,
             superseded: OnceLock::new(),
             ..*self
         }
     }
 
-    /// The object as JSON.
-    pub(crate) fn bytes(&self) -> Bytes {
-        let Some(packing) = &self.packing else {
-            return self.bytes.clone();
+    /// Returns a copy whose JSON is `block`, an LZ4 block that was made with `dictionary`.
+    pub(super) fn packed(&self, block: &[u8], dictionary: Bytes) -> Self {
+        let (mut content, block) = self.content().excerpt(self.uid().as_bytes(), block);
+        content.packing = Some(Box::new(Packing {
+            dictionary,
+            block,
+            json_len: self.json_len(),
+        }));
+        self.with_body(self.key.clone(), Body::Resident(Box::new(content)))
+    }
+
+    /// Returns a copy whose JSON is in a page file, as `block` if it was compressed against a
+    /// dictionary. `key` must equal its own. Returns `None` if the UID is no UUID or the file fails.
+    pub(super) fn paged(
+        &self,
+        key: ObjectKey,
+        block: Option<(&[u8], Bytes)>,
+        file: &Arc<PageFile>,
+        intern: impl FnOnce(Shared) -> Arc<Shared>,
+    ) -> Option<Self> {
+        let (uid, json_len) = (
+            self.uid().as_bytes().try_into().ok()?,
+            self.json_len().try_into().ok()?,
+        );
+        let (block, dictionary) = block.unzip();
+        let extent = file.write(block.unwrap_or(&self.bytes())).ok()?;
+        let shared = intern(Shared {
+            index: self.content().excerpt(&[], &[]).0,
+            dictionary,
+            file: file.clone(),
+        });
+        let paged = Paged {
+            shared,
+            uid,
+            extent,
+            json_len,
         };
-        let block = self.slice(packing.block);
-        let json =
-            lz4_flex::block::decompress_with_dict(block, packing.json_len, &packing.dictionary);
-        json.expect("the store has compressed it").into()
+        Some(self.with_body(key, Body::Paged(paged)))
+    }
+
+    /// The object as JSON.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the page file cannot be read, which is as fatal to the request as failing swap.
+    pub(crate) fn bytes(&self) -> Bytes {
+        let unpack = |block: &[u8], dictionary: &[u8]| {
+            let json = lz4_flex::block::decompress_with_dict(block, self.json_len(), dictionary);
+            json.expect("the store has compressed it").into()
+        };
+        match &self.body {
+            Body::Resident(content) => match &content.packing {
+                Some(packing) => unpack(content.slice(packing.block), &packing.dictionary),
+                None => content.bytes.clone(),
+            },
+            Body::Paged(Paged { shared, extent, .. }) => {
+                let body = shared
+                    .file
+                    .read(*extent)
+                    .expect("the page file is readable");
+                match &shared.dictionary {
+                    Some(dictionary) => unpack(&body, dictionary),
+                    None => body.into(),
+                }
+            }
+        }
     }
 
     /// The length of [`Self::bytes`].
     pub(crate) fn json_len(&self) -> usize {
-        self.packing
-            .as_ref()
-            .map_or(self.bytes.len(), |packing| packing.json_len)
+        match &self.body {
+            Body::Resident(content) => content
+                .packing
+                .as_ref()
+                .map_or(content.bytes.len(), |it| it.json_len),
+            Body::Paged(paged) => paged.json_len as usize,
+        }
     }
 
     /// The JSON after `{"kind":…,"apiVersion":…,`.
@@ -272,7 +416,11 @@ impl Stored {
     }
 
     pub(crate) fn uid(&self) -> &str {
-        str::from_utf8(self.slice(self.uid)).unwrap_or_default()
+        let uid = match &self.body {
+            Body::Resident(content) => content.slice(content.uid),
+            Body::Paged(paged) => &paged.uid,
+        };
+        str::from_utf8(uid).unwrap_or_default()
     }
 
     pub(crate) fn owners(&self) -> Vec<OwnerReference> {
@@ -283,14 +431,15 @@ impl Stored {
     }
 
     pub(super) fn owners_json(&self) -> &[u8] {
-        self.slice(self.owners)
+        self.content().slice(self.content().owners)
     }
 
     pub(crate) fn label(&self, key: &str) -> Option<&str> {
-        let at = self
+        let content = self.content();
+        let at = content
             .labels
-            .binary_search_by_key(&key.as_bytes(), |(key, _)| self.slice(*key));
-        str::from_utf8(self.slice(self.labels[at.ok()?].1)).ok()
+            .binary_search_by_key(&key.as_bytes(), |(key, _)| content.slice(*key));
+        str::from_utf8(content.slice(content.labels[at.ok()?].1)).ok()
     }
 
     /// The value of a selectable field.
@@ -299,6 +448,7 @@ impl Stored {
             "metadata.name" => &self.key.name,
             "metadata.namespace" => &self.key.namespace,
             _ => self
+                .content()
                 .fields
                 .iter()
                 .find(|(field, _)| **field == *name)
@@ -306,21 +456,26 @@ impl Stored {
         }
     }
 
-    /// The memory that the object takes now, in bytes.
+    /// The memory that the object takes now, or its room in the page file, in bytes.
     pub(super) fn resident_size(&self) -> usize {
-        self.size() - self.json_len() + self.bytes.len()
+        let body = match &self.body {
+            Body::Resident(content) => content.bytes.len(),
+            Body::Paged(paged) => paged.extent.len(),
+        };
+        self.size() - self.json_len() + body
     }
 
     /// The memory that the object takes unless it is packed, in bytes. Limits count this, so that
     /// they do not depend on the order of writes. Owner references are also indexed.
     pub(super) fn size(&self) -> usize {
         let fields = self
+            .content()
             .fields
             .iter()
             .map(|field| size_of_val(field) + field.1.len());
         OVERHEAD_BYTES
             + self.json_len()
-            + size_of_val(&*self.labels)
+            + size_of_val(&*self.content().labels)
             + fields.sum::<usize>()
             + 4 * self.owners_json().len()
     }

@@ -14,14 +14,9 @@ async fn write(store: &Store, resource: &str, name: &str) -> Result<Arc<Stored>,
     let expect = store
         .get(resource, &key)
         .map_or(Expect::Absent, |old| Expect::Revision(old.revision));
-    let build = |revision: u64| {
-        let metadata = json!({"name": name, "resourceVersion": revision.to_string()});
-        Stored::new(
-            json!({"metadata": metadata, "data": "x".repeat(100_000)}),
-            &[],
-        )
-    };
-    store.put(&resource.into(), &key, expect, build).await
+    let object = json!({"metadata": {"name": name}, "data": "x".repeat(100_000)});
+    let draft = Stored::new(object, &[]);
+    store.put(&resource.into(), expect, draft).await
 }
 
 #[tokio::test]
@@ -61,11 +56,7 @@ async fn a_full_store_rejects_creates_until_objects_are_deleted() {
         Err(WriteError::Full(_))
     ));
     let old = write(&store, "a", "0").await.unwrap();
-    store
-        .remove(&"a".into(), &old.key, old.revision, |_| {
-            Stored::new(old.value(), &[])
-        })
-        .await
-        .unwrap();
+    let last = Stored::new(json!({"metadata": {"name": "0"}}), &[]);
+    store.remove(&"a".into(), old.revision, last).await.unwrap();
     write(&store, "a", "new").await.unwrap();
 }

@@ -5,7 +5,6 @@
 
 use std::fmt::Write as _;
 use std::io::{self, BufRead};
-use std::path::Path;
 use std::sync::Arc;
 
 use serde_json::{Value, json};
@@ -15,8 +14,7 @@ use super::state::ServerState;
 use crate::model::budget::Budget;
 use crate::model::object::{self, Json};
 use crate::resources::builtin::{CRDS, NAMESPACES};
-use crate::store::Stored;
-use crate::store::durable::{self, OpenError};
+use crate::store::durable::OpenError;
 use crate::wire::body::ApiBody;
 
 /// The path from which an administrator can get a consistent backup of a running server.
@@ -41,7 +39,7 @@ const IDENTITY: [&str; 8] = [
 /// A restore skips the revisions that clients may have seen after the backup, so they list again.
 const REVISION_JUMP: u64 = 1 << 32;
 
-/// A backup could not be restored. No database file was created.
+/// A backup could not be restored. The storage was not modified.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
     /// The backup is unreadable.
@@ -53,6 +51,13 @@ pub enum RestoreError {
     /// The database file exists already, or cannot be written.
     #[error(transparent)]
     Storage(#[from] OpenError),
+    /// The database has objects already, or cannot be written.
+    #[cfg(feature = "postgres")]
+    #[error(transparent)]
+    Postgres(#[from] crate::store::postgres::PostgresError),
+    /// Memory would lose the objects at once.
+    #[error("a backup cannot be restored into memory")]
+    Memory,
 }
 
 /// Streams all objects. CRDs and namespaces come first, because others depend on them.
@@ -68,11 +73,8 @@ pub(crate) fn stream(server: &ServerState, budget: Arc<Budget>) -> ApiBody {
         format!("{TRAILER}{}\n", snapshot.len),
     );
     let objects = Page::all(snapshot).chunks(budget, move |stored, out| {
-        let (mut object, mut note) = (stored.value(), json!({"resource": resources.next()}));
-        for field in IDENTITY {
-            note.set(field, object["metadata"].remove(field));
-        }
-        out.extend(format!("{SEPARATOR}{}\n{}\n", line(&note), line(&object)).as_bytes());
+        let resource = resources.next().unwrap_or_default();
+        out.extend(entry(&resource, stored.value()).as_bytes());
     });
     ApiBody::stream(0, enclose(head, objects, tail))
 }
@@ -95,73 +97,133 @@ fn line(value: &Value) -> String {
     line
 }
 
-/// Creates a file for [`Storage::Redb`](crate::Storage::Redb) from a backup, and returns the number
-/// of objects. They keep their UIDs, generations, owners and statuses.
-///
-/// # Errors
-///
-/// Fails if the backup is damaged or truncated, or if the file exists or cannot be written.
+/// Writes the lines of one object.
+fn entry(resource: &str, mut object: Value) -> String {
+    let mut note = json!({"resource": resource});
+    for field in IDENTITY {
+        note.set(field, object["metadata"].remove(field));
+    }
+    format!("{SEPARATOR}{}\n{}\n", line(&note), line(&object))
+}
+
+/// An object in a backup.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BackupEntry {
+    /// The plural name of its type, then a dot and the group if there is one.
+    pub resource: String,
+    /// The object with its UID, generation, owners and status.
+    pub object: Value,
+}
+
+/// Writes a backup of objects from any server.
+#[derive(Debug)]
+pub struct BackupWriter<W> {
+    output: W,
+    objects: usize,
+}
+
+impl<W: io::Write> BackupWriter<W> {
+    /// Writes the header.
+    ///
+    /// # Errors
+    ///
+    /// Fails if `output` does.
+    pub fn new(mut output: W) -> io::Result<Self> {
+        writeln!(output, "{HEADER}0")?;
+        Ok(Self { output, objects: 0 })
+    }
+
+    /// Writes an object, which must have its `apiVersion` and `kind`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the output does.
+    pub fn add(
+        &mut self,
+        BackupEntry {
+            resource,
+            mut object,
+        }: BackupEntry,
+    ) -> io::Result<()> {
+        self.objects += 1;
+        // The objects may come from servers whose revisions are unrelated.
+        object::set_meta(
+            &mut object,
+            "resourceVersion",
+            self.objects.to_string().into(),
+        );
+        self.output.write_all(entry(&resource, object).as_bytes())
+    }
+
+    /// Completes the backup, and returns the number of objects.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the output does.
+    pub fn finish(mut self) -> io::Result<usize> {
+        writeln!(self.output, "{TRAILER}{}", self.objects)?;
+        self.output.flush().map(|()| self.objects)
+    }
+}
+
+/// Reads a backup, one object at a time. The last item is an error if it is damaged or truncated.
 ///
 /// # Examples
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// use muster_apiserver::{ApiServer, BACKUP_PATH, restore};
+/// use muster_apiserver::{ApiServer, BACKUP_PATH, Backup, Storage};
 ///
 /// let server = ApiServer::builder().build().await?;
 /// let request = http::Request::get(BACKUP_PATH).body(Vec::new())?;
-/// let backup = server.client().request_text(request).await?;
+/// let text = server.client().request_text(request).await?;
 /// let dir = tempfile::tempdir()?;
-/// assert_eq!(restore(backup.as_bytes(), &dir.path().join("state.redb"))?, 4); // the namespaces
+/// let storage = Storage::Redb(dir.path().join("state.redb"));
+/// let restored = storage.restore(Backup::open(text.as_bytes())?, |_| true).await?;
+/// assert_eq!(restored, 4); // the namespaces
 /// # Ok(())
 /// # }
 /// ```
-pub fn restore(backup: impl BufRead, database: &Path) -> Result<usize, RestoreError> {
-    let mut reader = Reader {
-        input: backup,
-        lines: 0,
-        objects: 0,
-    };
-    let revision = reader
-        .line()?
-        .strip_prefix(HEADER)
-        .and_then(jump)
-        .ok_or(RestoreError::Invalid(1))?;
-    // Two restores of one backup must not hand out the same revisions.
-    let revision = revision.max(jiff::Timestamp::now().as_microsecond().unsigned_abs());
-    durable::create(
-        database,
-        revision,
-        std::iter::from_fn(|| reader.object().transpose()),
-    )?;
-    Ok(reader.objects)
-}
-
-fn jump(revision: &str) -> Option<u64> {
-    revision
-        .trim()
-        .parse::<u64>()
-        .ok()?
-        .checked_add(REVISION_JUMP)
-}
-
-struct Reader<R> {
-    input: R,
+#[derive(Debug)]
+pub struct Backup<R> {
+    /// `None` after the last item.
+    input: Option<R>,
+    /// At least the revision of every object.
+    pub(crate) revision: u64,
     lines: usize,
     objects: usize,
 }
 
-impl<R: BufRead> Reader<R> {
+impl<R: BufRead> Backup<R> {
+    /// Reads the header.
+    ///
+    /// # Errors
+    ///
+    /// Fails if `input` is unreadable or no backup.
+    pub fn open(input: R) -> Result<Self, RestoreError> {
+        let mut backup = Self {
+            input: Some(input),
+            revision: 0,
+            lines: 0,
+            objects: 0,
+        };
+        let revision = backup.line()?.strip_prefix(HEADER).and_then(jump);
+        backup.revision = revision.ok_or(RestoreError::Invalid(1))?;
+        Ok(backup)
+    }
+
     fn line(&mut self) -> io::Result<String> {
         // Escaping can make a character six times as long.
         let (mut line, limit) = (String::new(), 8 * object::MAX_BYTES as u64);
-        io::Read::take(&mut self.input, limit).read_line(&mut line)?;
+        if let Some(input) = &mut self.input {
+            io::Read::take(input, limit).read_line(&mut line)?;
+        }
         self.lines += 1;
         Ok(line)
     }
 
-    fn object(&mut self) -> Result<Option<(Arc<str>, Stored)>, RestoreError> {
+    fn entry(&mut self) -> Result<Option<BackupEntry>, RestoreError> {
         let note = self.line()?;
         if note.trim_end().strip_prefix(TRAILER) == Some(&self.objects.to_string()) {
             return Ok(None);
@@ -173,7 +235,28 @@ impl<R: BufRead> Reader<R> {
     }
 }
 
-fn parse(note: &str, object: &str) -> Option<(Arc<str>, Stored)> {
+impl<R: BufRead> Iterator for Backup<R> {
+    type Item = Result<BackupEntry, RestoreError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.input.as_ref()?;
+        let entry = self.entry().transpose();
+        if !matches!(entry, Some(Ok(_))) {
+            self.input = None;
+        }
+        entry
+    }
+}
+
+fn jump(revision: &str) -> Option<u64> {
+    revision
+        .trim()
+        .parse::<u64>()
+        .ok()?
+        .checked_add(REVISION_JUMP)
+}
+
+fn parse(note: &str, object: &str) -> Option<BackupEntry> {
     let mut note: Value = note.strip_prefix(SEPARATOR)?.parse().ok()?;
     let mut object: Value = object.parse().ok()?;
     object["metadata"]["name"].as_str()?;
@@ -191,5 +274,9 @@ fn parse(note: &str, object: &str) -> Option<(Arc<str>, Stored)> {
     for field in IDENTITY {
         object["metadata"].set(field, note.remove(field));
     }
-    Some((note["resource"].as_str()?.into(), Stored::new(object, &[])))
+    let resource = note["resource"]
+        .as_str()
+        .filter(|it| !it.is_empty())?
+        .to_owned();
+    Some(BackupEntry { resource, object })
 }

@@ -327,6 +327,7 @@ impl Call {
             }
             WriteError::Full(_) => ApiError::too_large_because(&error.to_string()),
             WriteError::Failed(why) => ApiError::internal(why),
+            WriteError::Unavailable(_) => ApiError::unavailable(error),
         }
     }
 }

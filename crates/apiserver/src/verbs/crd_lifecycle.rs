@@ -35,19 +35,29 @@ pub(crate) async fn after_write(
     Ok(())
 }
 
-/// Registers the types of the stored CRDs.
-pub(crate) async fn load_crds(server: &Arc<ServerState>) -> ApiResult<()> {
-    for stored in server.store.list(CRDS, &Scope::All).0 {
-        // A CRD stored by another release must not prevent startup.
-        if let Err(e) = crd_changed(server, &stored.key).await {
-            let name = &stored.key.name;
-            tracing::error!(
-                crd = %name, error = %e.message,
-                "failed to load CRD, not serving its type"
-            );
+/// Serves the types of the stored CRDs, and no others.
+pub(crate) async fn load_crds(server: &Arc<ServerState>) {
+    let types = server.registry.types();
+    for def in types.all.iter().filter(|def| def.builtin.is_none()) {
+        if server
+            .store
+            .get(CRDS, &ObjectKey::new("", &def.key))
+            .is_none()
+        {
+            forget_type(server, &def.key);
         }
     }
-    Ok(())
+    for stored in server.store.list(CRDS, &Scope::All).0 {
+        load_crd(server, &stored.key).await;
+    }
+}
+
+/// Follows a CRD that this server has not validated. Another release may have stored it.
+pub(crate) async fn load_crd(server: &Arc<ServerState>, key: &ObjectKey) {
+    if let Err(error) = crd_changed(server, key).await {
+        let (crd, error) = (&*key.name, error.message);
+        tracing::error!(crd, error, "failed to load CRD, not serving its type");
+    }
 }
 
 async fn crd_changed(server: &Arc<ServerState>, key: &ObjectKey) -> ApiResult<()> {
@@ -63,7 +73,7 @@ async fn crd_changed(server: &Arc<ServerState>, key: &ObjectKey) -> ApiResult<()
         let types = server.registry.types();
         let def = types.by_key(CRDS).expect("CRDs are a built-in type");
         match server
-            .put(def, key, Expect::Revision(stored.revision), &mut crd)
+            .put(def, Expect::Revision(stored.revision), &mut crd)
             .await
         {
             // The concurrent writer runs this code too.
@@ -127,10 +137,10 @@ async fn finish_crd(server: &Arc<ServerState>, key: &ObjectKey) -> ApiResult<()>
         let types = server.registry.types();
         let def = types.by_key(CRDS).expect("CRDs are a built-in type");
         let result = if finished {
-            server.remove(def, key, stored.revision, crd).await
+            server.remove(def, stored.revision, crd).await
         } else {
             server
-                .put(def, key, Expect::Revision(stored.revision), &mut crd)
+                .put(def, Expect::Revision(stored.revision), &mut crd)
                 .await
         };
         match result {

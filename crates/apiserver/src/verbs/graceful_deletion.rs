@@ -210,24 +210,17 @@ pub(super) async fn delete_object(
         let server = &call.server;
         let removes = finished && (current.deleting || call.builtin_kind() != "Pod");
         let result = if removes {
-            server
-                .remove(&call.def, &current.key, current.revision, new)
-                .await
+            server.remove(&call.def, current.revision, new).await
         } else {
             server
-                .put(
-                    &call.def,
-                    &current.key,
-                    Expect::Revision(current.revision),
-                    &mut new,
-                )
+                .put(&call.def, Expect::Revision(current.revision), &mut new)
                 .await
         };
         match result {
             Ok(marked) if finished && !removes => {
                 // The garbage collector may have been faster.
                 return match server
-                    .remove(&call.def, &marked.key, marked.revision, marked.value())
+                    .remove(&call.def, marked.revision, marked.value())
                     .await
                 {
                     Ok(gone) => Ok(Deleted::Gone(gone)),

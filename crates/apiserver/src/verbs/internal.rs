@@ -39,10 +39,10 @@ pub(crate) async fn edit(
     let mut new = old.clone();
     change(&mut new);
     let written = if is_finished(&def.key, &new) {
-        server.remove(&def, &id.key, object.revision, old).await
+        server.remove(&def, object.revision, old).await
     } else if new != old {
         server
-            .put(&def, &id.key, Expect::Revision(object.revision), &mut new)
+            .put(&def, Expect::Revision(object.revision), &mut new)
             .await
     } else {
         return Ok(());

@@ -1,8 +1,10 @@
 //! The state that all requests to one server share.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use serde_json::{Value, json};
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::blocking_pool::BlockingPool;
@@ -16,7 +18,7 @@ use crate::model::budget::Budget;
 use crate::model::object;
 use crate::resources::conversion;
 use crate::resources::registry::{Registry, ResourceDef};
-use crate::store::{Expect, ObjectKey, Omitted, Store, Stored, WriteError};
+use crate::store::{Expect, Omitted, Store, Stored, WriteError};
 
 /// How many events may wait for one watch before it is closed as too slow.
 #[derive(Clone, Copy, Debug)]
@@ -43,6 +45,12 @@ pub(crate) struct ServerState {
     pub(crate) pages: Pages,
     pub(crate) blocking_pool: BlockingPool,
     pub(crate) stopping: CancellationToken,
+    /// Whether objects can only be created in a namespace that exists.
+    pub(crate) requires_namespaces: bool,
+    /// Set once the objects are loaded and their types are served.
+    is_ready: AtomicBool,
+    /// Changes when a shared storage has been loaded again.
+    pub(crate) reloads: watch::Sender<()>,
 }
 
 impl Drop for ServerState {
@@ -75,7 +83,19 @@ impl ServerState {
             pages: Pages::default(),
             blocking_pool: BlockingPool::default(),
             stopping: CancellationToken::new(),
+            requires_namespaces: true,
+            is_ready: AtomicBool::new(false),
+            reloads: watch::Sender::default(),
         }
+    }
+
+    /// Until then, requests fail. An empty list would tell clients that everything was deleted.
+    pub(crate) fn is_ready(&self) -> bool {
+        self.is_ready.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn mark_ready(&self) {
+        self.is_ready.store(true, Ordering::Release);
     }
 
     /// Makes a listener's tokens known to token reviews and requests, while it runs.
@@ -99,12 +119,11 @@ impl ServerState {
     pub(crate) async fn put(
         &self,
         def: &ResourceDef,
-        key: &ObjectKey,
         expect: Expect,
         object: &mut Value,
     ) -> Result<Arc<Stored>, WriteError> {
         let draft = draft(def, object, &Omitted::default());
-        let stored = self.put_draft(def, key, expect, draft).await?;
+        let stored = self.store.put(&def.key, expect, draft).await?;
         object::set_meta(
             object,
             "resourceVersion",
@@ -113,32 +132,15 @@ impl ServerState {
         Ok(stored)
     }
 
-    /// Stores the result of [`draft`].
-    pub(super) async fn put_draft(
-        &self,
-        def: &ResourceDef,
-        key: &ObjectKey,
-        expect: Expect,
-        draft: Stored,
-    ) -> Result<Arc<Stored>, WriteError> {
-        let build = |revision| draft.at_revision(revision);
-        self.store.put(&def.key, key, expect, build).await
-    }
-
     /// Removes an object of a type; `object` is its last state.
     pub(crate) async fn remove(
         &self,
         def: &ResourceDef,
-        key: &ObjectKey,
         revision: u64,
         mut object: Value,
     ) -> Result<Arc<Stored>, WriteError> {
         let draft = draft(def, &mut object, &Omitted::default());
-        self.store
-            .remove(&def.key, key, revision, |revision| {
-                draft.at_revision(revision)
-            })
-            .await
+        self.store.remove(&def.key, revision, draft).await
     }
 }
 

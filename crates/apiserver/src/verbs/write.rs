@@ -64,15 +64,10 @@ fn for_response(call: &Call, object: Value) -> Option<Value> {
 ///
 /// Trees are freed before the commit. After it they have left the CPU cache, and the task may have
 /// moved to another thread, which makes freeing them several times as expensive.
-async fn store(
-    call: &Call,
-    key: &ObjectKey,
-    expect: Expect,
-    mut new: Partial,
-) -> Result<Written, WriteError> {
+async fn store(call: &Call, expect: Expect, mut new: Partial) -> Result<Written, WriteError> {
     let draft = draft(&call.def, &mut new.object, &new.omitted);
     let mut tree = for_response(call, new.object);
-    let stored = call.server.put_draft(&call.def, key, expect, draft).await?;
+    let stored = call.server.store.put(&call.def.key, expect, draft).await?;
     if let Some(tree) = &mut tree {
         object::set_meta(tree, "resourceVersion", stored.revision.to_string().into());
     }
@@ -178,12 +173,12 @@ pub(super) async fn create_object(call: &Call, mut object: Value) -> ApiResult<W
     if call.dry_run() {
         return Ok(Written::DryRun(new.object));
     }
-    let expect = if call.def.namespaced {
+    let expect = if call.def.namespaced && call.server.requires_namespaces {
         Expect::AbsentInActiveNamespace
     } else {
         Expect::Absent
     };
-    let written = store(call, &key, expect, new).await;
+    let written = store(call, expect, new).await;
     written.map_err(|e| call.write_error(&name, e))
 }
 
@@ -192,6 +187,9 @@ fn check_namespace(call: &Call, name: &str) -> ApiResult<()> {
     let Some(namespace) = &call.path.namespace else {
         return Ok(());
     };
+    if !call.server.requires_namespaces {
+        return Ok(());
+    }
     let key = ObjectKey::new("", namespace);
     let Some(found) = call
         .server
@@ -380,12 +378,12 @@ pub(super) async fn change_object(
         // The final state is the one stored before this change.
         let removed = call
             .server
-            .remove(&call.def, &current.key, current.revision, previous.object)
+            .remove(&call.def, current.revision, previous.object)
             .await;
         removed.map(|stored| Written::Gone(stored, next.object))
     } else {
         drop(previous);
-        store(call, &current.key, Expect::Revision(current.revision), next).await
+        store(call, Expect::Revision(current.revision), next).await
     };
     written.map_err(|e| match e {
         // Changed or deleted between our read and our write.

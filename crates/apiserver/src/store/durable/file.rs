@@ -14,6 +14,7 @@ use redb::{Database, ReadableDatabase, ReadableTable, StorageBackend};
 use super::disk::Disk;
 use super::journal::{Epoch, Journal, ReplayError};
 use super::tables::{self, COMPLETE, META, NEEDS_JOURNAL, OBJECTS};
+use crate::store::cache::Objects;
 use crate::store::change::ObjectId;
 use crate::store::packer::Packer;
 use crate::store::stored::{ObjectKey, Stored};
@@ -73,16 +74,13 @@ impl OpenError {
     }
 }
 
-/// The objects of each resource.
-pub(in crate::store) type Objects = HashMap<Arc<str>, BTreeMap<ObjectKey, Arc<Stored>>>;
-
 pub(in crate::store) struct Opened {
     pub(in crate::store) disk: Disk,
     pub(in crate::store) objects: Objects,
 }
 
 /// Opens the file, or creates it if there is none. Never replaces an existing file.
-pub(in crate::store) fn open(path: &Path) -> Result<Opened, OpenError> {
+pub(in crate::store) fn open(path: &Path, packer: &mut Packer) -> Result<Opened, OpenError> {
     match std::fs::metadata(path) {
         Ok(found) if found.len() == 0 => {
             return Err(OpenError::Damaged {
@@ -97,7 +95,7 @@ pub(in crate::store) fn open(path: &Path) -> Result<Opened, OpenError> {
         Err(e) => return Err(OpenError::io(path, e)),
     }
     // redb panics on some kinds of damage.
-    std::panic::catch_unwind(|| open_existing(path))
+    std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| open_existing(path, packer)))
         .unwrap_or_else(|_| Err(OpenError::damaged(path, "it has an invalid page")))
 }
 
@@ -105,7 +103,7 @@ pub(in crate::store) fn reopen(path: &Path) -> Result<Database, redb::DatabaseEr
     Database::builder().set_cache_size(CACHE_BYTES).open(path)
 }
 
-fn open_existing(path: &Path) -> Result<Opened, OpenError> {
+fn open_existing(path: &Path, packer: &mut Packer) -> Result<Opened, OpenError> {
     let mut database = match reopen(path) {
         Ok(database) => database,
         Err(redb::DatabaseError::DatabaseAlreadyOpen) => {
@@ -122,7 +120,7 @@ fn open_existing(path: &Path) -> Result<Opened, OpenError> {
     database
         .check_integrity()
         .map_err(|e| OpenError::damaged(path, e))?;
-    load(database, path, || open_journal(path))
+    load(database, path, packer, || open_journal(path))
 }
 
 fn journal_path(database: &Path) -> PathBuf {
@@ -146,7 +144,7 @@ fn open_journal(database: &Path) -> Result<Journal, OpenError> {
     Ok(Journal::new(file))
 }
 
-fn directory(file: &Path) -> &Path {
+pub(in crate::store) fn directory(file: &Path) -> &Path {
     file.parent()
         .filter(|dir| !dir.as_os_str().is_empty())
         .unwrap_or(Path::new("."))
@@ -215,6 +213,7 @@ pub(super) fn initialise(
 pub(super) fn load(
     database: Database,
     path: &Path,
+    packer: &mut Packer,
     open_journal: impl FnOnce() -> Result<Journal, OpenError>,
 ) -> Result<Opened, OpenError> {
     let (revision, epoch) = read_meta(&database, path)?;
@@ -229,7 +228,7 @@ pub(super) fn load(
             return Err(OpenError::damaged(path, why));
         }
     };
-    let mut objects = read_objects(&database, path)?;
+    let mut objects = read_objects(&database, path, packer)?;
     let mut disk = Disk::new(database, journal, revision);
     for commit in commits {
         disk.revision = commit.revision;
@@ -283,15 +282,22 @@ fn read_meta(database: &Database, path: &Path) -> Result<(u64, Option<Epoch>), O
 }
 
 /// Reads the rows on one thread and indexes them on this one. Both take about the same time.
-fn read_objects(database: &Database, path: &Path) -> Result<Objects, OpenError> {
+fn read_objects(
+    database: &Database,
+    path: &Path,
+    packer: &mut Packer,
+) -> Result<Objects, OpenError> {
     std::thread::scope(|scope| {
         let (sender, batches) = crossbeam_channel::bounded(4);
         let reader = scope.spawn(move || read_rows(database, &sender));
         let mut sorted: HashMap<Arc<str>, Vec<_>> = HashMap::new();
-        let mut packer = Packer::default();
+        let mut held = 0;
         for (id, json) in batches.into_iter().flatten() {
             let object = parse(&id, json, path)?;
-            let object = packer.pack(&id.resource, &object).map_or(object, Arc::new);
+            held += object.size();
+            let object = packer
+                .pack(&id.resource, &object, held, None)
+                .map_or(object, Arc::new);
             let of_resource = sorted.entry(id.resource).or_default();
             of_resource.push((object.key.clone(), object));
         }

@@ -11,18 +11,20 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, TrySendError};
+use futures::future::BoxFuture;
 use muster_workqueue::{Backoff, BackoffPolicy};
 use redb::Database;
 use tokio::sync::{oneshot, watch};
 
-use super::cache::Cache;
-use super::change::{Change, Record, Reply, WriteError};
+use super::cache::{Cache, State};
+use super::change::{Record, Reply, Write, WriteError};
+use super::driver::{Commit, Driver};
 use disk::Disk;
 use stall::StallMonitor;
 
 pub use file::OpenError;
 pub(crate) use file::create;
-pub(super) use file::{open, reopen};
+pub(super) use file::{directory, open, reopen};
 
 /// The maximum number of writes waiting for a commit. At 130 rows per 0.4 ms commit the queue
 /// drains in 13 ms; a longer queue would only add latency.
@@ -42,15 +44,11 @@ pub(super) struct DurableHandle {
     queue: Mutex<Option<Sender<Record>>>,
     stopped: watch::Receiver<bool>,
     /// The error for which writes are being rejected, if any.
-    pub(super) failure: watch::Receiver<Option<String>>,
+    failure: watch::Receiver<Option<String>>,
 }
 
-impl DurableHandle {
-    /// Queues a write without waiting.
-    pub(super) fn submit(
-        &self,
-        change: Change,
-    ) -> Result<oneshot::Receiver<Result<(), WriteError>>, WriteError> {
+impl Driver for DurableHandle {
+    fn submit(&self, state: &mut State, write: Write) -> Result<Commit, WriteError> {
         if let Some(why) = self.failure.borrow().clone() {
             return Err(WriteError::Failed(why));
         }
@@ -59,24 +57,32 @@ impl DurableHandle {
         let Some(queue) = queue.as_ref() else {
             return Err(WriteError::Failed("the server is shutting down".to_owned()));
         };
+        let change = state.assign(write);
+        let object = change.object.clone();
+        let stopped = || WriteError::Failed("the writer has stopped".to_owned());
         match queue.try_send((change, done)) {
-            Ok(()) => Ok(reply),
+            Ok(()) => Ok(Box::pin(async move {
+                reply.await.map_err(|_| stopped())?.map(|()| object)
+            })),
             Err(TrySendError::Full(_)) => Err(WriteError::Busy),
-            Err(TrySendError::Disconnected(_)) => {
-                Err(WriteError::Failed("the writer has stopped".to_owned()))
-            }
+            Err(TrySendError::Disconnected(_)) => Err(stopped()),
         }
     }
 
-    /// Refuses further writes and waits until the queued ones are on disk and the file is closed.
-    pub(super) async fn close(&self) {
+    fn failure(&self) -> watch::Receiver<Option<String>> {
+        self.failure.clone()
+    }
+
+    fn close(&self) -> BoxFuture<'_, ()> {
         self.queue
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .take();
         let mut stopped = self.stopped.clone();
-        // An error also means that the thread has exited.
-        let _ = stopped.wait_for(|stopped| *stopped).await;
+        Box::pin(async move {
+            // An error also means that the thread has exited.
+            let _ = stopped.wait_for(|stopped| *stopped).await;
+        })
     }
 }
 

@@ -12,6 +12,7 @@ use super::file::{Opened, initialise, load};
 use super::journal::{JOURNAL_BYTES, Journal};
 use super::*;
 use crate::store::change::Change;
+use crate::store::packer::Packer;
 use crate::store::{Expect, ObjectKey, Scope, Store, Stored};
 
 /// The files of one store, with fault injection. As a backend, it is the database.
@@ -38,7 +39,9 @@ impl Drive {
             ..self.clone()
         };
         let path = Path::new("hub.redb");
-        load(self.open().unwrap(), path, || Ok(Journal::new(journal)))
+        load(self.open().unwrap(), path, &mut Packer::default(), || {
+            Ok(Journal::new(journal))
+        })
     }
 
     /// Returns the files as a crash would leave them.
@@ -110,14 +113,18 @@ fn store_on(disk: Drive) -> Store {
     );
     Store {
         cache,
-        durable: Some(durable),
+        driver: Some(Box::new(durable)),
     }
 }
 
-fn object(name: &str, revision: u64) -> Stored {
+fn draft(name: &str) -> Stored {
     let value = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {
-        "namespace": "a", "name": name, "uid": "u", "resourceVersion": revision.to_string()}});
+        "namespace": "a", "name": name, "uid": "u"}});
     Stored::new(value, &[])
+}
+
+fn object(name: &str, revision: u64) -> Stored {
+    draft(name).at_revision(revision)
 }
 
 #[tokio::test]
@@ -129,13 +136,7 @@ async fn a_failed_write_is_rolled_back_and_reads_continue() {
     });
     let maps: Arc<str> = Arc::from("configmaps");
     let key = |name: &str| ObjectKey::new("a", name);
-    let put = async |name: &'static str| {
-        store
-            .put(&maps, &key(name), Expect::Absent, |revision| {
-                object(name, revision)
-            })
-            .await
-    };
+    let put = async |name: &str| store.put(&maps, Expect::Absent, draft(name)).await;
     put("kept").await.unwrap();
     let watch = store
         .watch(&maps, Scope::All, Some(store.revision()), 16)
@@ -158,7 +159,7 @@ async fn a_failed_write_is_rolled_back_and_reads_continue() {
         put("later").await.is_err(),
         "writes are refused for as long as the disk is broken"
     );
-    store.durable.as_ref().unwrap().close().await;
+    store.close().await;
 }
 
 #[test]
@@ -169,11 +170,20 @@ fn a_full_queue_refuses_instead_of_waiting() {
         stopped: watch::channel(false).1,
         failure: watch::channel(None).1,
     };
-    let record = || change("a", 2);
-    assert!(handle.submit(record()).is_ok());
-    assert!(matches!(handle.submit(record()), Err(WriteError::Busy)));
+    let cache = Cache::new(crate::store::tests::LIMITS, 1);
+    let submit = || {
+        let write = Write {
+            id: change("a", 2).id(),
+            expect: Expect::Absent,
+            draft: draft("a"),
+            removed: false,
+        };
+        handle.submit(&mut cache.lock(), write).map(drop)
+    };
+    assert!(submit().is_ok());
+    assert!(matches!(submit(), Err(WriteError::Busy)));
     handle.queue.lock().unwrap().take();
-    let closed = handle.submit(record()).map(|_| ()).unwrap_err().to_string();
+    let closed = submit().unwrap_err().to_string();
     assert_eq!(closed, "storage failed: the server is shutting down");
 }
 
@@ -187,12 +197,7 @@ async fn writes_resume_when_the_disk_recovers_and_rejected_ones_stay_out() {
         let store = store_on(disk.clone());
         let mut failure = store.failure().unwrap();
         let maps: Arc<str> = Arc::from("configmaps");
-        let put = async |name: &str, expect| {
-            let key = ObjectKey::new("a", name);
-            store
-                .put(&maps, &key, expect, |revision| object(name, revision))
-                .await
-        };
+        let put = async |name: &str, expect| store.put(&maps, expect, draft(name)).await;
         let kept = put("kept", Expect::Absent).await.unwrap().revision;
         for (name, expect) in [("new", Expect::Absent), ("kept", Expect::Revision(kept))] {
             disk.broken.store(true, Ordering::SeqCst);
@@ -333,16 +338,7 @@ async fn a_stalled_disk_is_reported_and_its_write_stays_invisible() {
     let disk = Drive::default();
     let store = store_on(disk.clone());
     let mut failure = store.failure().unwrap();
-    let put = async |name: &str| {
-        store
-            .put(
-                &"maps".into(),
-                &ObjectKey::new("a", name),
-                Expect::Absent,
-                |revision| object(name, revision),
-            )
-            .await
-    };
+    let put = async |name: &str| store.put(&"maps".into(), Expect::Absent, draft(name)).await;
     let stall = disk.stall.lock().await;
     assert!(futures::FutureExt::now_or_never(put("slow")).is_none());
     failure.wait_for(Option::is_some).await.unwrap();

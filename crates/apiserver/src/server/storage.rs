@@ -1,0 +1,88 @@
+//! Where a server keeps its objects.
+
+use std::io::BufRead;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use crate::store::durable::{self, OpenError};
+#[cfg(feature = "postgres")]
+use crate::store::postgres::{self, Postgres};
+use crate::store::{Limits, Store, Stored};
+use crate::verbs::backup::{Backup, BackupEntry, RestoreError};
+
+/// The storage backend.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Storage {
+    /// In memory only.
+    #[default]
+    Memory,
+    /// This database file, and a journal whose name adds `-journal`. A write is acknowledged after
+    /// its commit. Beyond 8 MiB, only the index of larger objects stays in memory.
+    Redb(PathBuf),
+    /// Like [`Self::Redb`], with a database that other servers may share. A request over HTTPS sees
+    /// every write that any of them has acknowledged. A client in process sees its own server's
+    /// writes at once, and those of the others a moment later.
+    ///
+    /// The server starts without the database, and answers with 503 until it is there.
+    #[cfg(feature = "postgres")]
+    Postgres(Postgres),
+}
+
+impl Storage {
+    /// Returns whether other servers may write to it.
+    pub const fn is_shared(&self) -> bool {
+        !matches!(self, Self::Memory | Self::Redb(_))
+    }
+
+    pub(super) fn open(&self, limits: Limits) -> Result<Store, OpenError> {
+        match self {
+            Self::Memory => Ok(Store::in_memory(limits)),
+            Self::Redb(path) => Store::durable(limits, path),
+            #[cfg(feature = "postgres")]
+            Self::Postgres(database) => Ok(Store::shared(limits, database.clone())),
+        }
+    }
+
+    /// Fills a new storage with the entries of a backup that pass `keep`, and returns their number.
+    /// The objects keep their UIDs, generations, owners and statuses. This blocks on the backup, and
+    /// on a database file.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the backup is damaged or truncated, or if the storage has objects or cannot be
+    /// written.
+    #[cfg_attr(
+        not(feature = "postgres"),
+        allow(clippy::unused_async, reason = "one interface")
+    )]
+    pub async fn restore(
+        &self,
+        backup: Backup<impl BufRead>,
+        keep: impl Fn(&BackupEntry) -> bool,
+    ) -> Result<usize, RestoreError> {
+        // Two restores of one backup must not hand out the same revisions.
+        let now = jiff::Timestamp::now().as_microsecond().unsigned_abs();
+        let (revision, mut count) = (backup.revision.max(now), 0);
+        let kept = backup.filter(|entry| entry.as_ref().map_or(true, &keep));
+        let objects = kept.map(|entry| {
+            let BackupEntry {
+                resource,
+                mut object,
+            } = entry?;
+            if self.is_shared() {
+                // The database assigns new ones.
+                crate::model::object::set_meta(&mut object, "resourceVersion", ().into());
+            }
+            count += 1;
+            Ok::<_, RestoreError>((Arc::from(resource), Stored::new(object, &[])))
+        });
+        match self {
+            Self::Memory => return Err(RestoreError::Memory),
+            Self::Redb(path) => durable::create(path, revision, objects)?,
+            #[cfg(feature = "postgres")]
+            Self::Postgres(database) => postgres::create(database, objects).await?,
+        }
+        Ok(count)
+    }
+}
