@@ -35,6 +35,14 @@ pub enum BuildError {
         #[source]
         source: Box<kube::Error>,
     },
+    /// A setting is missing or unusable.
+    #[error("{key}: {cause}")]
+    Setting {
+        /// Its name.
+        key: &'static str,
+        /// What is wrong with it.
+        cause: Box<dyn std::error::Error + Send + Sync>,
+    },
     /// The events driver failed to start.
     #[error(transparent)]
     Events(Box<EventsError>),

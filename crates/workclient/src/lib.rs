@@ -1,72 +1,75 @@
 //! Provides a [`kube::Client`] for ManifestWorks over any driver.
 //!
-//! An agent reads and writes its works through this client and does not know what carries them:
+//! A controller or an agent reads and writes its works through this client and does not know what carries them:
 //!
 //! | Driver | The works are in |
 //! |---|---|
 //! | [`Driver::Kube`] | the API of the hub, reached with a kubeconfig |
 //! | [`Driver::Loopback`] | the API of a hub in the same process, called without a socket |
 //! | [`Driver::Events`] | a local API server, synced through CloudEvents; see [`events`] |
+//! | [`Driver::Source`] | a source's own store, from which they are sent as CloudEvents |
+//! | [`Driver::Local`] | a store of the process's own, without a bus |
+//!
+//! [`SourceSettings`] chooses among them from a settings file. `docs/work-client.md` is the guide.
 //!
 //! The client also has a [hub id](WorkClient::hub_id), from which the names of AppliedManifestWorks
 //! are derived.
 
 pub mod api_text;
+mod driver;
 mod error;
 pub mod events;
 mod hub_config;
+mod routing;
+mod settings;
+mod source_driver;
+mod store;
 
 use std::sync::Arc;
 
 use kube::Client;
+use muster_apiserver::ApiServer;
+pub use muster_apiserver::Storage;
 pub use muster_cloudevents::bus::Bus;
+use tokio::task::JoinSet;
 
+pub use driver::Driver;
 pub use error::BuildError;
 pub use hub_config::HubConfig;
+pub use settings::{SourceSettings, StoreSettings};
+pub use store::{work_definition, work_store};
 
-use events::{AgentEvents, AgentSession, AgentWorks, HubLink};
+use events::{AgentSession, AgentWorks, EventsError, HubLink};
 
 /// The default hub id of the loopback driver, whose hub has no address.
 pub const LOOPBACK_HUB_ID: &str = "loopback";
 
-/// The transport between hub and agent.
-#[derive(Clone)]
-#[non_exhaustive]
-pub enum Driver {
-    /// The API server of the hub.
-    Kube(HubConfig),
-    /// The API of a hub in this process.
-    Loopback(Client),
-    /// CloudEvents from one or more sources.
-    Events {
-        /// The agent's configuration.
-        agent: Box<AgentEvents>,
-        /// The bus that carries the events.
-        bus: Arc<dyn Bus>,
-        /// An id for all sources together, such as the broker's address.
-        hub_id: String,
-    },
-}
-
-/// Omits the client, which does not implement `Debug`.
-impl std::fmt::Debug for Driver {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Kube(hub) => f.debug_tuple("Kube").field(hub).finish(),
-            Self::Loopback(_) => f.write_str("Loopback"),
-            Self::Events { agent, .. } => f.debug_tuple("Events").field(agent).finish(),
-        }
-    }
-}
-
 /// Builds a [`WorkClient`].
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct WorkClientBuilder {
     driver: Driver,
     hub_id: Option<String>,
+    other_kinds: Option<Client>,
+}
+
+/// Omits the client, which does not implement `Debug`.
+impl std::fmt::Debug for WorkClientBuilder {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("WorkClientBuilder")
+            .field("driver", &self.driver)
+            .finish_non_exhaustive()
+    }
 }
 
 impl WorkClientBuilder {
+    /// Sends the requests for everything but ManifestWorks to `client`. A controller then needs only
+    /// one client, as it did when its works were in Kubernetes.
+    #[must_use]
+    pub fn other_kinds(mut self, client: Client) -> Self {
+        self.other_kinds = Some(client);
+        self
+    }
+
     /// Overrides the hub id, so that an agent keeps its AppliedManifestWorks when the hub's address
     /// changes.
     #[must_use]
@@ -95,7 +98,7 @@ impl WorkClientBuilder {
     ///
     /// [`BuildError`] when the settings are missing or wrong.
     pub async fn build_parts(self) -> Result<(WorkClient, Option<AgentSession>), BuildError> {
-        let mut parts = None;
+        let (mut parts, mut own_store, mut publisher) = (None, None, JoinSet::new());
         let (client, hub_id) = match self.driver {
             Driver::Loopback(client) => (client, LOOPBACK_HUB_ID.to_owned()),
             Driver::Events { agent, bus, hub_id } => {
@@ -103,6 +106,20 @@ impl WorkClientBuilder {
                 let client = works.client();
                 parts = Some((works, session));
                 (client, hub_id)
+            }
+            Driver::Local(store) => {
+                let server = work_store(store).build().await.map_err(EventsError::from)?;
+                (
+                    own_store.insert(server).client(),
+                    LOOPBACK_HUB_ID.to_owned(),
+                )
+            }
+            Driver::Source { store, events, bus } => {
+                let server = work_store(store).build().await.map_err(EventsError::from)?;
+                let (client, source) =
+                    (own_store.insert(server).client(), events.source.to_string());
+                publisher.spawn(source_driver::publish(client.clone(), *events, bus)?);
+                (client, source)
             }
             Driver::Kube(hub) => {
                 let (config, hub_id) = hub.resolve().await?;
@@ -114,10 +131,19 @@ impl WorkClientBuilder {
             }
         };
         let (works, session) = parts.unzip();
+        // A controller keeps only the Kubernetes client, so that has to keep the source running.
+        let rest = self
+            .other_kinds
+            .or_else(|| (!publisher.is_empty()).then(|| client.clone()));
+        let client = match rest {
+            Some(rest) => routing::split(client, rest, Arc::new(publisher)),
+            None => client,
+        };
         let client = WorkClient {
             client,
             hub_id: self.hub_id.unwrap_or(hub_id),
             works,
+            own_store,
         };
         Ok((client, session))
     }
@@ -129,6 +155,7 @@ pub struct WorkClient {
     client: Client,
     hub_id: String,
     works: Option<AgentWorks>,
+    own_store: Option<ApiServer>,
 }
 
 impl std::fmt::Debug for WorkClient {
@@ -145,12 +172,16 @@ impl WorkClient {
         WorkClientBuilder {
             driver,
             hub_id: None,
+            other_kinds: None,
         }
     }
 
     /// Follows the current storage error. Returns `None` if works are not kept on disk.
     pub fn storage_failure(&self) -> Option<tokio::sync::watch::Receiver<Option<String>>> {
-        self.works.as_ref()?.storage_failure()
+        match &self.own_store {
+            Some(store) => store.storage_failure(),
+            None => self.works.as_ref()?.storage_failure(),
+        }
     }
 
     /// Returns the Kubernetes client.
@@ -167,6 +198,9 @@ impl WorkClient {
     pub async fn close(&self) {
         if let Some(works) = &self.works {
             works.close().await;
+        }
+        if let Some(store) = self.own_store.clone() {
+            store.shutdown().await;
         }
     }
 

@@ -6,7 +6,7 @@ pub enum EventsError {
     /// The name of the source or agent does not fit the topics.
     #[error(transparent)]
     Topics(#[from] muster_cloudevents::TopicError),
-    /// The agent's local API server failed to start.
+    /// The local API server failed to start.
     #[error("failed to start the store of works: {0}")]
     Store(#[from] muster_apiserver::BuildError),
     /// The local API server does not serve works.

@@ -49,6 +49,10 @@ impl Incoming {
             if metadata["deletionTimestamp"].is_null() {
                 metadata["deletionTimestamp"] =
                     self.object["metadata"]["deletionTimestamp"].clone();
+                // The conditions of the deletion name the generation that the source gave it.
+                if self.version != 0 {
+                    metadata["generation"] = json!(self.version);
+                }
             }
             // Without a finalizer, neither the work nor its objects would be cleaned up.
             if metadata["finalizers"].as_array().is_none_or(Vec::is_empty) {

@@ -4,16 +4,12 @@ use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
-    CustomResourceDefinition, JSONSchemaProps, JSONSchemaPropsOrArray,
-};
 use kube::Client;
 use muster_api::ClusterName;
-use muster_api::work::ManifestWork;
 use muster_apiserver::{ApiServer, Storage};
 use muster_cloudevents::bus::Bus;
 use muster_cloudevents::client::ClientOptions;
-use muster_cloudevents::work::{Form, MAX_CONTENT_BYTES, WorkCodec};
+use muster_cloudevents::work::{Form, WorkCodec};
 use muster_cloudevents::{Agent, Dialect};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -22,6 +18,7 @@ use super::sequence_file;
 use super::session::{AgentSession, flush};
 use super::store::LocalWorks;
 use crate::events::{EventLink, EventsError, HubLink};
+use crate::store::work_store;
 
 /// The configuration of the agent side.
 #[derive(Debug, Clone)]
@@ -89,9 +86,7 @@ impl AgentWorks {
             Some(file) => sequence_file::keep(agent, file),
             None => agent,
         };
-        let server = ApiServer::builder()
-            .storage(events.file.map_or(Storage::Memory, Storage::Redb))
-            .crd(local_definition())
+        let server = work_store(events.file.map_or(Storage::Memory, Storage::Redb))
             .build()
             .await?;
         let session = AgentSession::connect(agent, events.options, &server, bus)?;
@@ -132,31 +127,5 @@ impl AgentWorks {
             flush(Arc::clone(&self.store), self.link.clone()).await;
         }
         self.server.clone().shutdown().await;
-    }
-}
-
-/// Returns the ManifestWork CRD for the local API. It lacks the hub's 1,024-byte limit on raw JSON
-/// values, because other sources may accept more.
-fn local_definition() -> CustomResourceDefinition {
-    let mut definition = muster_api::crds::definition::<ManifestWork>();
-    let schemas = definition.spec.versions.iter_mut();
-    let schemas =
-        schemas.filter_map(|version| version.schema.as_mut()?.open_api_v3_schema.as_mut());
-    for schema in schemas {
-        raise_json_limit(schema);
-    }
-    definition
-}
-
-/// The recursion is bounded by the depth of our own CRD.
-fn raise_json_limit(schema: &mut JSONSchemaProps) {
-    for (name, property) in schema.properties.iter_mut().flatten() {
-        if name == "jsonRaw" {
-            property.max_length = i64::try_from(MAX_CONTENT_BYTES).ok();
-        }
-        raise_json_limit(property);
-    }
-    if let Some(JSONSchemaPropsOrArray::Schema(items)) = &mut schema.items {
-        raise_json_limit(items);
     }
 }

@@ -11,6 +11,7 @@ use muster_cloudevents::client::{SourceEntry, StatusOutcome};
 use muster_cloudevents::resync::{StatusHash, StatusHashes};
 use tracing::warn;
 
+use super::compact_hash::CompactHash;
 use super::status_patch::{StatusPatch, Update, mark_unsendable};
 use super::summary::{WorkSummary, is_reported};
 
@@ -48,7 +49,7 @@ struct Entry {
     /// Digest of the status in the hub's API.
     stored: u64,
     /// Hash of the status, as the agent will compare it.
-    hash: Box<str>,
+    hash: CompactHash,
     last_sequence_id: Option<Box<str>>,
     end: Deletion,
     /// When it left the hub API without its agent's confirmation. It counts as terminating until
@@ -338,17 +339,18 @@ impl SourceIndex {
         &mut self,
         uid: &str,
         mut status: ManifestWorkStatus,
-        hash: String,
+        hash: &str,
         sequence_id: Option<String>,
     ) {
         let Some(entry) = self.works.get_mut(uid).filter(|entry| entry.lost.is_none()) else {
             return;
         };
         entry.last_sequence_id = sequence_id.map(Box::from);
-        if hash == *entry.hash {
+        let hash = CompactHash::from(hash);
+        if hash == entry.hash {
             return;
         }
-        entry.hash = hash.into();
+        entry.hash = hash;
         if let Some(failure) = &entry.send_failure
             && failure.version == entry.version
         {
@@ -364,7 +366,7 @@ impl SourceIndex {
             entry.unsendable = None;
             if entry.send_failure.take().is_some() {
                 // The stored status is not the agent's, so a resync has to fetch that.
-                entry.hash = Box::default();
+                entry.hash = "".into();
                 needs_resync = true;
             }
         }
@@ -421,7 +423,7 @@ mod tests {
     fn the_echo_of_a_write_is_not_decoded() {
         let mut index = SourceIndex::default();
         index.observe(&work("Old"));
-        index.record_status("a", ManifestWorkStatus::default(), "new".into(), None);
+        index.record_status("a", ManifestWorkStatus::default(), "new", None);
         let echo = work("New");
         assert!(!index.needs_status(&echo));
         index.record_write(&index.pending("a").unwrap(), Some(echo.status_digest));
@@ -433,9 +435,9 @@ mod tests {
     fn a_status_received_during_a_write_stays_pending() {
         let mut index = SourceIndex::default();
         index.observe(&work("Old"));
-        index.record_status("a", ManifestWorkStatus::default(), "1".into(), None);
+        index.record_status("a", ManifestWorkStatus::default(), "1", None);
         let first = index.pending("a").unwrap();
-        index.record_status("a", ManifestWorkStatus::default(), "2".into(), None);
+        index.record_status("a", ManifestWorkStatus::default(), "2", None);
         index.record_write(&first, Some(1));
         assert!(index.pending("a").is_some());
     }

@@ -43,6 +43,22 @@ pub struct SourceEvents {
     pub options: ClientOptions,
 }
 
+impl SourceEvents {
+    /// Returns the configuration with the dialect's usual payload and the default options.
+    pub fn new(source: SourceId, dialect: Dialect) -> Self {
+        Self {
+            source,
+            form: match dialect {
+                Dialect::SdkGo(_) => Form::Bundles,
+                Dialect::Enhancement => Form::Bundle,
+            },
+            dialect,
+            others: std::collections::BTreeSet::new(),
+            options: ClientOptions::default(),
+        }
+    }
+}
+
 /// Whether the agent of a cluster is connected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AgentPresence {
@@ -215,7 +231,7 @@ impl SourceSession {
                 if let Some(id) = &sequence_id {
                     self.store.in_transit.arrived(&uid, id);
                 }
-                index.record_status(&uid, status, hash, sequence_id);
+                index.record_status(&uid, status, &hash, sequence_id);
                 self.queue_write(index, uid);
             }
             SourceMessage::DeletionReceived { uid, reply } => {
