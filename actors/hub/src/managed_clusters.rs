@@ -97,7 +97,8 @@ pub(super) fn watch_clusters(
             Ok(watcher::Event::Delete(cluster)) => WatchEvent::Gone(ClusterView::new(&cluster)),
             Err(error) => {
                 let response = answer_of(error)?;
-                let refused = response.is_forbidden() || response.is_not_found();
+                // The 404 for an unknown type is plain text, without a reason.
+                let refused = matches!(response.code, 403 | 404);
                 return refused.then(|| ClusterEvent::Unreadable(response.message.clone()));
             }
         };
