@@ -17,6 +17,8 @@ pub enum Feature {
     Demo,
     /// The web dashboard.
     Dashboard,
+    /// Stores in PostgreSQL.
+    Postgres,
 }
 
 /// The features that this build has.
@@ -33,6 +35,8 @@ pub const ENABLED: &[Feature] = &[
     Feature::Demo,
     #[cfg(feature = "dashboard")]
     Feature::Dashboard,
+    #[cfg(feature = "postgres")]
+    Feature::Postgres,
 ];
 
 impl Feature {
@@ -64,6 +68,7 @@ impl fmt::Display for Feature {
             Self::Git => "git",
             Self::Demo => "demo",
             Self::Dashboard => "dashboard",
+            Self::Postgres => "postgres",
         })
     }
 }

@@ -8,13 +8,14 @@ use k8s_openapi::api::core::v1::Namespace;
 use kube::api::Api;
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Client, Config};
+use muster_workclient::{Driver, WorkClient};
 
 use super::ConfigArgs;
 use super::error::{AccessError, CommandError};
 use super::names::namespace;
 pub(super) use crate::fetch::is_missing;
 use crate::runtime::{kubeconfig_file, read_runtime_kubeconfig, runtime_kubeconfig};
-use crate::settings::{HubApi, Settings};
+use crate::settings::{HubApi, Settings, Store};
 
 /// Flags that locate a namespaced object.
 #[derive(Debug, Args)]
@@ -36,6 +37,9 @@ pub(super) struct HubArgs {
     /// Kubeconfig context to use.
     #[arg(long, value_name = "NAME")]
     context: Option<String>,
+    /// Kubeconfig for the works, if the hub keeps them outside Kubernetes (`works.store`).
+    #[arg(long, value_name = "FILE")]
+    works_kubeconfig: Option<PathBuf>,
     /// The hub's own settings, which also locate an embedded hub.
     #[command(flatten)]
     config: ConfigArgs,
@@ -64,7 +68,7 @@ impl Access {
         let namespace = args.namespace.clone();
         Ok(Self {
             namespace: namespace.unwrap_or_else(|| config.default_namespace.clone()),
-            client: Client::try_from(config)?,
+            client: args.hub.client_with(config).await?,
         })
     }
 
@@ -79,7 +83,20 @@ impl Access {
 
 impl HubArgs {
     pub(super) async fn client(&self) -> Result<Client, AccessError> {
-        Ok(Client::try_from(self.client_config().await?)?)
+        self.client_with(self.client_config().await?).await
+    }
+
+    /// Returns a client that also finds works in a store of their own.
+    async fn client_with(&self, config: Config) -> Result<Client, AccessError> {
+        let hub = Client::try_from(config)?;
+        let own_store = self.settings()?.filter(|it| it.works.store != Store::Hub);
+        let own_file = own_store.and_then(|it| Some(kubeconfig_file(&it.hub.data_dir?)));
+        let Some(file) = self.works_kubeconfig.clone().or(own_file) else {
+            return Ok(hub);
+        };
+        let config = read(file, None, " (has the hub been started?)").await?;
+        let works = WorkClient::builder(Driver::Kube(config.into())).other_kinds(hub);
+        Ok(Box::pin(works.build()).await?.client())
     }
 
     /// Returns the hub's settings, if they are what locates it.

@@ -13,7 +13,7 @@ use super::table::table;
 use crate::exit::{FAILED, USAGE_ERROR, fail};
 use crate::features::ENABLED;
 use crate::runtime::{Hangups, Reloader, Roles, RunError, Runtime, SettingsFile};
-use crate::settings::{ActiveSettings, Settings, SettingsError, Sources, effective};
+use crate::settings::{ActiveSettings, Settings, SettingsError, Sources, Store, effective};
 use crate::{reference, runtime, telemetry};
 
 /// Runs `roles` until a stop signal arrives.
@@ -143,18 +143,27 @@ pub(super) fn crds(set: CrdSet) -> ExitCode {
     }
 }
 
-pub(super) fn kubeconfig(sources: &Sources) -> ExitCode {
+/// Prints the kubeconfig of the hub's own API server, or with `works` one that only reads works.
+pub(super) fn kubeconfig(sources: &Sources, works: bool) -> ExitCode {
     let settings = match Settings::load(sources) {
         Ok(settings) => settings,
         Err(error) => return fail(USAGE_ERROR, &error),
     };
+    if works && settings.works.store == Store::Hub {
+        let error = "--works needs works.store; these works are in the hub's API";
+        return fail(USAGE_ERROR, &error);
+    }
     let Some(dir) = settings.hub.data_dir else {
         return match running_hub_kubeconfig(settings.hub.listen) {
             Ok((_, text)) => show(text),
             Err(error) => finish(Err(error.into())),
         };
     };
-    let file = runtime::kubeconfig_file(&dir);
+    let file = if works {
+        runtime::works_kubeconfig_file(&dir)
+    } else {
+        runtime::kubeconfig_file(&dir)
+    };
     match std::fs::read_to_string(&file) {
         Ok(text) => show(text),
         Err(error) => fail(

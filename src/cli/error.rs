@@ -41,6 +41,9 @@ pub(super) enum AccessError {
     /// The client could not be created.
     #[error("failed to create a client for the hub: {0}")]
     Client(#[from] kube::Error),
+    /// The client for the works could not be created.
+    #[error("{}", error_chain(.0))]
+    Works(#[from] muster_workclient::BuildError),
 }
 
 /// Formats an error with its chain of causes.
@@ -81,6 +84,13 @@ pub(super) enum CommandError {
     Backup {
         file: PathBuf,
         source: std::io::Error,
+    },
+    /// A backup could not be read or stored.
+    #[error("{}: {source}", file.display())]
+    #[cfg(feature = "hub")]
+    Import {
+        file: PathBuf,
+        source: Box<dyn std::error::Error + Send + Sync>,
     },
     /// A file could not be written.
     #[error("failed to write {}: {source}", file.display())]
@@ -134,9 +144,9 @@ impl From<FetchError> for CommandError {
 }
 
 /// Returns the conversion for the error of a request.
-pub(super) fn failed_to(what: &'static str) -> impl FnOnce(kube::Error) -> CommandError {
+pub(super) fn failed_to(what: impl Into<String>) -> impl FnOnce(kube::Error) -> CommandError {
     move |source| CommandError::Api {
-        what: what.to_owned(),
+        what: what.into(),
         source,
     }
 }

@@ -2,7 +2,6 @@
 
 mod access;
 mod agent;
-mod backup;
 mod check;
 mod commands;
 mod completion;
@@ -23,6 +22,7 @@ mod pagination;
 mod rollout;
 mod set;
 mod status;
+mod store;
 mod table;
 mod value_parsers;
 mod wrap;
@@ -38,6 +38,7 @@ use crate::exit::{USAGE_ERROR, fail};
 use crate::features::{ENABLED, Feature, MissingFeature};
 use crate::reference;
 use crate::runtime::Roles;
+use store::StoreCommand;
 use value_parsers::duration;
 
 pub use agent::AgentArgs;
@@ -91,11 +92,20 @@ enum Command {
         set: CrdSet,
     },
     /// Print a kubeconfig for an embedded hub, which must have a data directory or be running.
-    Kubeconfig(ConfigArgs),
-    /// Save all objects of a running embedded hub to a file.
-    Backup(backup::BackupArgs),
-    /// Restore a backup into the data directory of a stopped embedded hub.
-    Restore(backup::RestoreArgs),
+    Kubeconfig {
+        /// Print one that can only read the works of a hub with `works.store`.
+        #[arg(long)]
+        works: bool,
+        #[command(flatten)]
+        config: ConfigArgs,
+    },
+    /// Move a hub's objects between a file, PostgreSQL and Kubernetes.
+    #[command(subcommand)]
+    Store(StoreCommand),
+    /// Save the objects of a running hub to a file. Short for `store export`.
+    Backup(store::ExportArgs),
+    /// Load a backup into the store of a stopped hub. Short for `store import`.
+    Restore(store::ImportArgs),
     /// Read a password from standard input and print its hash for the broker's users file.
     HashPassword,
     /// Show what a rollout would change in which cluster; exit code 1 if it would change something.
@@ -139,6 +149,7 @@ impl Command {
             Self::Run(_) => ("muster run", Feature::Hub),
             Self::Hub(_) => ("muster hub", Feature::Hub),
             Self::Restore(_) => ("muster restore", Feature::Hub),
+            Self::Store(StoreCommand::Import(_)) => ("muster store import", Feature::Hub),
             Self::Demo(_) => ("muster demo", Feature::Demo),
             Self::HashPassword => ("muster hash-password", Feature::Broker),
             Self::Config(ConfigCommand::Check(args)) if args.command.roles().hub() => {
@@ -288,13 +299,15 @@ impl Cli {
             Command::Clusters(args) => args.run(),
             Command::Detach(args) => args.run(),
             Command::Ca(command) => command.run(),
-            Command::Backup(args) => args.run(),
+            Command::Backup(args) | Command::Store(StoreCommand::Export(args)) => args.run(),
             #[cfg(not(feature = "hub"))]
-            Command::Restore(_) => unreachable!("restore is rejected above"),
+            Command::Restore(_) | Command::Store(StoreCommand::Import(_)) => {
+                unreachable!("restore is rejected above")
+            }
             #[cfg(feature = "hub")]
-            Command::Restore(args) => args.run(),
+            Command::Restore(args) | Command::Store(StoreCommand::Import(args)) => args.run(),
             Command::Crds { set } => commands::crds(set),
-            Command::Kubeconfig(config) => commands::kubeconfig(&config.sources()),
+            Command::Kubeconfig { works, config } => commands::kubeconfig(&config.sources(), works),
             Command::Diff(command) => command.run(),
             Command::Rollout(command) => command.run(),
             Command::Explain(command) => command.run(),

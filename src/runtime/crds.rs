@@ -12,6 +12,8 @@ use muster_workclient::api_text;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
+use crate::settings::{Settings, Store};
+
 /// Timeout for a new CRD to become established. kube-apiserver takes about a second.
 const ESTABLISH_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -20,16 +22,32 @@ const ESTABLISH_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A failure to install a CRD.
 #[derive(Debug, thiserror::Error)]
-enum CrdError {
+pub(crate) enum CrdError {
+    /// The API server rejected a request.
     #[error(transparent)]
     Api(#[from] kube::Error),
+    /// The CRD with this name is not being served.
     #[error("CRD {0} is not established after {ESTABLISH_TIMEOUT:?}")]
     NotEstablished(String),
 }
 
+/// Returns the CRDs that a hub's API needs. If works are kept elsewhere, Kubernetes must not accept
+/// one, because nothing would deliver it.
+pub(crate) fn of_hub(settings: Option<&Settings>) -> Vec<CustomResourceDefinition> {
+    let mut crds = muster_api::crds::hub();
+    if settings.is_some_and(|settings| settings.works.store != Store::Hub) {
+        crds.retain(|crd| crd.spec.names.plural != "manifestworks");
+    }
+    crds
+}
+
 /// Creates the missing CRDs and waits until all are established. Never changes an existing one,
 /// which may belong to OCM.
-async fn create_missing(
+///
+/// # Errors
+///
+/// Fails if a CRD cannot be read or created, or is not established in time.
+pub(crate) async fn create_missing(
     client: &Client,
     crds: &[CustomResourceDefinition],
 ) -> Result<(), CrdError> {

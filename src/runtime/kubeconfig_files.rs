@@ -12,6 +12,11 @@ pub fn kubeconfig_file(data_dir: &Path) -> PathBuf {
     data_dir.join(KUBECONFIG)
 }
 
+/// Returns the path of the kubeconfig that can read the works in a hub's own store.
+pub fn works_kubeconfig_file(data_dir: &Path) -> PathBuf {
+    data_dir.join("works.kubeconfig")
+}
+
 /// Returns the directory of the CA and the token of an embedded hub with this data directory.
 pub fn identity_dir(data_dir: &Path) -> PathBuf {
     data_dir.join("pki")

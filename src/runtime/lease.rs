@@ -4,7 +4,8 @@
 //! |---|---|---|
 //! | standalone agents | clusters and agents | the pod's cluster, else the spoke |
 //! | a hub on Kubernetes, with or without agents | the hub's controllers | the hub's cluster |
-//! | an embedded hub | none: only one process owns its objects | none |
+//! | a hub on PostgreSQL | the hub's controllers | that database |
+//! | any other embedded hub | none: only one process owns its objects | none |
 
 use std::fs;
 use std::time::Duration;
@@ -12,13 +13,14 @@ use std::time::Duration;
 use actix::Addr;
 use kube::Client;
 use muster_runtime::lease::{Leadership, LeaseDeps, LeaseHolder, LeaseSettings};
-use muster_runtime::supervision::{Health, Io, Registry, stop};
+use muster_runtime::supervision::stop;
 use sha2::{Digest, Sha256};
 use tokio::sync::watch;
 use tracing::info;
 
 use super::Roles;
 use super::agents::{ClusterError, spoke_config};
+use super::context::Context;
 use crate::settings::{ClusterAccess, HubApi, LeaseTimes, Settings};
 
 /// The file that holds a pod's namespace.
@@ -36,9 +38,9 @@ impl Component {
     fn for_roles(roles: Roles, settings: &Settings) -> Option<Self> {
         match roles {
             Roles::Agents => Some(Self::Agents),
-            Roles::Hub | Roles::HubAndAgents => {
-                (settings.hub.api == HubApi::Kubeconfig).then_some(Self::Hub)
-            }
+            Roles::Hub | Roles::HubAndAgents => (settings.hub.api == HubApi::Kubeconfig
+                || settings.has_shared_store())
+            .then_some(Self::Hub),
         }
     }
 
@@ -77,6 +79,10 @@ impl Component {
                 agent.lease_times(),
             ),
         };
+        let in_database = self == Self::Hub && settings.has_shared_store();
+        let namespace = &namespace
+            .clone()
+            .or_else(|| in_database.then(|| "kube-system".to_owned()));
         let on_by_default = pod.is_some() || namespace.is_some() || own_kubeconfig;
         if !enabled.unwrap_or(on_by_default) {
             return None;
@@ -100,6 +106,11 @@ impl Component {
             self.name(),
             hub.kubeconfig
         );
+        let lease = if in_database {
+            format!("{lease} {}", hub.listen)
+        } else {
+            lease
+        };
         Some(LeaseSettings {
             namespace,
             name: self.name().to_owned(),
@@ -253,13 +264,7 @@ pub(super) struct Lease {
 
 impl Lease {
     /// Starts leader election.
-    pub(super) fn start(
-        client: Client,
-        settings: LeaseSettings,
-        io: Io,
-        registry: Registry,
-        health: Health,
-    ) -> Self {
+    pub(super) fn start(client: Client, settings: LeaseSettings, context: &Context) -> Self {
         info!(
             namespace = settings.namespace,
             name = settings.name,
@@ -269,9 +274,9 @@ impl Lease {
         let (holder, standing) = muster_runtime::lease::start(LeaseDeps {
             client,
             settings,
-            io,
-            registry,
-            health,
+            io: context.io.clone(),
+            registry: context.registry.clone(),
+            health: context.health.clone(),
         });
         Self {
             holder,

@@ -15,6 +15,8 @@
 //! reports ready while it waits, so that a rolling update does not deadlock. The lease is released
 //! after all other actors have stopped.
 //!
+//! A hub on a shared store keeps serving its API when it loses the lease, and competes again.
+//!
 //! Even without the lease, a hub creates missing CRDs and registers the configured clusters, which
 //! is safe to do concurrently. Agents in the same process do not wait for the lease either.
 
@@ -23,7 +25,10 @@ use std::time::Duration;
 
 use kube::Client;
 use kube::config::Kubeconfig;
+use muster_runtime::lease::LeaseSettings;
+use muster_runtime::supervision::StreamHealth;
 use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
 use tracing::warn;
 
 use super::agents::Agents;
@@ -67,6 +72,8 @@ pub enum RunError {
 enum Waiting {
     Agents,
     Controllers,
+    /// The controllers of a hub on a shared store, which start again and again.
+    SharedControllers,
 }
 
 /// A running process.
@@ -79,6 +86,10 @@ pub struct Runtime {
     agents: Agents,
     lease: Option<Lease>,
     waiting: Option<Waiting>,
+    /// The lease of a hub on a shared store.
+    election: Option<LeaseSettings>,
+    /// Keeps such a hub from being ready before it has looked for the others.
+    joining: Option<StreamHealth>,
 }
 
 impl Runtime {
@@ -101,6 +112,8 @@ impl Runtime {
             agents: Agents::default(),
             lease: None,
             waiting: None,
+            election: None,
+            joining: None,
         };
         // Probes are served first and must not report ready until everything has started.
         let start = runtime.context.health.stream("start");
@@ -138,9 +151,15 @@ impl Runtime {
         if roles.hub() {
             self.hub = Some(Hub::start(settings, self.links.as_ref(), &self.context).await?);
         }
-        let lease = lease::configure(roles, settings, self.hub_client()).await;
-        let lease = lease.map_err(StartError::Lease)?;
+        let lease_client = self.hub.as_ref().map(Hub::lease_client);
+        let lease = lease::configure(roles, settings, lease_client).await;
+        let mut lease = lease.map_err(StartError::Lease)?;
         match (&mut self.hub, &lease) {
+            (Some(_), _) if settings.has_shared_store() => {
+                self.waiting = Some(Waiting::SharedControllers);
+                self.election = lease.take().map(|(_, settings)| settings);
+                self.joining = Some(self.context.health.stream("hub/election"));
+            }
             (Some(hub), None) => hub.start_controllers(),
             (Some(_), Some(_)) => self.waiting = Some(Waiting::Controllers),
             (None, Some(_)) => self.waiting = Some(Waiting::Agents),
@@ -152,13 +171,7 @@ impl Runtime {
         }
         // Last, so that a process that cannot start never holds the lease.
         if let Some((client, lease)) = lease {
-            let Context {
-                io,
-                registry,
-                health,
-                ..
-            } = self.context.clone();
-            self.lease = Some(Lease::start(client, lease, io, registry, health));
+            self.lease = Some(Lease::start(client, lease, &self.context));
         }
         Ok(())
     }
@@ -182,12 +195,20 @@ impl Runtime {
             }
         }
         let (agents, lease, hub) = (&self.agents, &mut self.lease, self.hub.as_mut());
+        let (links, context) = (self.links.as_ref(), &self.context);
+        let (election, joining) = (self.election.as_ref(), self.joining.take());
         // Agents keep receiving settings changes while the hub waits for the lease.
         let leadership = async {
-            if let (Some(Waiting::Controllers), Some(hub)) = (waiting, hub)
-                && acquired(lease).await
-            {
-                hub.start_controllers();
+            match (waiting, hub) {
+                (Some(Waiting::SharedControllers), Some(hub)) => {
+                    hub.join_peers(links, context).await;
+                    drop(joining);
+                    return Box::pin(lead_in_turns(hub, lease, election, links, context)).await;
+                }
+                (Some(Waiting::Controllers), Some(hub)) if acquired(lease).await => {
+                    hub.start_controllers();
+                }
+                _ => {}
             }
             lost(lease).await
         };
@@ -266,6 +287,49 @@ impl Runtime {
             telemetry.drain(STOP_TIMEOUT).await;
         }
         stuck
+    }
+}
+
+/// Runs the controllers of a hub on a shared store whenever it has the lease, or always without an
+/// `election`. They also start over after a reload, because they ignore objects that went back.
+async fn lead_in_turns(
+    hub: &mut Hub,
+    lease: &mut Option<Lease>,
+    election: Option<&LeaseSettings>,
+    links: Option<&Links>,
+    context: &Context,
+) -> RunError {
+    loop {
+        if lease.is_none() {
+            *lease = election.map(|it| Lease::start(hub.lease_client(), it.clone(), context));
+        }
+        if lease.is_none() || acquired(lease).await {
+            hub.start_controllers();
+        }
+        let loss = tokio::select! {
+            loss = lost(lease) => Some(loss),
+            () = hub.reloaded() => None,
+        };
+        let grace = lease.as_ref().map_or(STOP_TIMEOUT, Lease::grace);
+        let reason = loss
+            .as_ref()
+            .map_or_else(|| "the store was reloaded".to_owned(), ToString::to_string);
+        warn!(reason, "stopping the controllers, to start them again");
+        if timeout(grace, hub.stop_controllers(Duration::MAX))
+            .await
+            .is_err()
+        {
+            let grace = Duration::ZERO;
+            return RunError::Lost { reason, grace };
+        }
+        if let Some(lease) = lease.take_if(|_| loss.is_some()) {
+            lease.release(STOP_TIMEOUT).await;
+        }
+        // New actors report their health under the names of the old ones.
+        sleep(ACTOR_EXIT_TIMEOUT).await;
+        if let Err(error) = hub.plan_controllers(links, context) {
+            return error.into();
+        }
     }
 }
 

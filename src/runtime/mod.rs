@@ -18,7 +18,7 @@
 mod agents;
 pub(crate) mod checks;
 mod context;
-mod crds;
+pub(crate) mod crds;
 mod events;
 mod file_changes;
 #[cfg_attr(not(feature = "hub"), path = "no_hub.rs")]
@@ -47,9 +47,10 @@ pub use agents::{ClusterError, enrollment};
 pub use events::LinkError;
 pub use file_changes::wait_for_change;
 #[cfg(feature = "hub")]
-pub use hub::{MEMORY_METRICS, restore, temporary_kubeconfig};
+pub use hub::{MEMORY_METRICS, create_data_dir, hub_config, storage, temporary_kubeconfig};
 pub use kubeconfig_files::{
     identity_dir, kubeconfig_file, read_runtime_kubeconfig, runtime_kubeconfig,
+    works_kubeconfig_file,
 };
 pub use lifecycle::{RunError, Runtime};
 pub use preflight::preflight;

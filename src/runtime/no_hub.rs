@@ -29,6 +29,26 @@ impl Hub {
         match self.0 {}
     }
 
+    pub(super) fn plan_controllers(
+        &mut self,
+        _: Option<&Links>,
+        _: &Context,
+    ) -> Result<(), super::StartError> {
+        match self.0 {}
+    }
+
+    pub(super) fn join_peers(&self, _: Option<&Links>, _: &Context) -> Ready<()> {
+        match self.0 {}
+    }
+
+    pub(super) fn reloaded(&self) -> Ready<()> {
+        match self.0 {}
+    }
+
+    pub(super) fn lease_client(&self) -> Client {
+        match self.0 {}
+    }
+
     pub(super) fn client(&self) -> Client {
         match self.0 {}
     }

@@ -47,6 +47,12 @@ async fn unusable(settings: &Settings, roles: Roles) -> Vec<Unusable> {
     {
         findings.add(key, &error);
     }
+    #[cfg(feature = "hub")]
+    if roles.hub()
+        && let Err(error @ HubError::Store { key, .. }) = super::hub::storage(settings)
+    {
+        findings.add(key, &error);
+    }
     if Links::needed(settings)
         && let Err(error) = Links::check(settings)
     {

@@ -31,6 +31,9 @@ fn required(settings: &Settings, roles: Roles) -> Vec<(String, Feature)> {
     if settings.broker.listen.is_some() {
         required.push(("broker.listen".to_owned(), Feature::Broker));
     }
+    if roles.hub() && settings.has_shared_store() {
+        required.push((settings.own_store().0.to_owned(), Feature::Postgres));
+    }
     if !roles.agents() {
         return required;
     }

@@ -74,6 +74,14 @@ pub enum HubError {
     /// The embedded API server lacks a type that access control reads.
     #[error("failed to start the embedded hub API: {0}")]
     Mirror(#[from] muster_apiserver::MirrorError),
+    /// The URL of a database or one of its files is unusable.
+    #[error("{key}: {source}")]
+    Store {
+        /// The setting that names the database.
+        key: &'static str,
+        /// The cause.
+        source: Box<dyn std::error::Error + Send + Sync>,
+    },
     /// The URL for notifications is invalid.
     #[error("hub.notify_url: {0}")]
     NotifyUrl(Box<dyn std::error::Error + Send + Sync>),

@@ -7,7 +7,7 @@ use tokio_util::sync::CancellationToken;
 
 const FAILING: Metric = Metric::gauge(
     "muster_storage_failing",
-    "1 while a store on disk rejects writes, for example because the disk is full.",
+    "1 while a store rejects writes, for example because the disk is full or the database is away.",
 )
 .labels(&[Label::names(
     "store",

@@ -102,6 +102,7 @@ macro_rules! keys {
 #[allow(clippy::float_cmp, reason = "an unchanged rate is bit-identical")]
 const KEYS: &[Key] = keys![
     hub.api,
+    hub.store,
     hub.listen,
     hub.names,
     hub.max_connections,
@@ -122,6 +123,11 @@ const KEYS: &[Key] = keys![
     hub.lease_duration,
     hub.lease_renew_deadline,
     hub.lease_retry_period,
+    works.store,
+    postgres.password_file,
+    postgres.ca_file,
+    postgres.timeout,
+    postgres.history,
     auth.certificate_lifetime,
     auth.token_file,
     auth.oidc_issuer,
@@ -152,6 +158,7 @@ const KEYS: &[Key] = keys![
     mqtt.client_key_file,
     mqtt.config_file,
     mqtt.dialect,
+    mqtt.single_manifests,
     mqtt.source,
     mqtt.client_id,
     mqtt.resync_interval,
@@ -223,6 +230,7 @@ pub(super) mod tests {
     /// Every key, a non-default value, and whether the key is reloadable.
     const CHANGED: &[(&str, &str, bool)] = &[
         ("hub.api", "kubeconfig", false),
+        ("hub.store", "postgres://db/x", false),
         ("hub.listen", "127.0.0.1:1", false),
         ("hub.names", "hub", false),
         ("hub.max_connections", "1", false),
@@ -243,6 +251,11 @@ pub(super) mod tests {
         ("hub.lease_duration", "200s", false),
         ("hub.lease_renew_deadline", "100s", false),
         ("hub.lease_retry_period", "1s", false),
+        ("works.store", "embedded", false),
+        ("postgres.password_file", "/f", false),
+        ("postgres.ca_file", "/f", false),
+        ("postgres.timeout", "1s", false),
+        ("postgres.history", "1s", false),
         ("auth.certificate_lifetime", "1h", false),
         ("auth.token_file", "/f", false),
         ("auth.oidc_issuer", "x", false),
@@ -273,6 +286,7 @@ pub(super) mod tests {
         ("mqtt.client_key_file", "/f", false),
         ("mqtt.config_file", "/f", false),
         ("mqtt.dialect", "enhancement", false),
+        ("mqtt.single_manifests", "true", false),
         ("mqtt.source", "x", false),
         ("mqtt.client_id", "x", false),
         ("mqtt.resync_interval", "1s", false),
@@ -352,6 +366,9 @@ pub(super) mod tests {
         assert_eq!(keys, check::keys().collect::<Vec<_>>());
         for (key, value, live) in CHANGED {
             let needed: &[_] = match *key {
+                "hub.store" => &[("hub.data_dir", "/d")],
+                "works.store" => &[("hub.data_dir", "/d"), ("hub.api", "kubeconfig")],
+                "mqtt.single_manifests" => &[("mqtt.dialect", "enhancement")],
                 "auth.oidc_issuer" => &[("auth.oidc_audience", "a"), ("auth.oidc_jwks", "/f")],
                 "registration.fallback_kubeconfigs" => &[
                     ("transport.driver", "kube"),

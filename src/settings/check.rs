@@ -50,6 +50,7 @@ const LEASE_INTERVAL: ValueType = ValueType::Duration { min: TENTH };
 /// Every key, in the order of `config/default.toml`.
 const KEYS: &[(&str, ValueType)] = &[
     ("hub.api", ValueType::OneOf(&["embedded", "kubeconfig"])),
+    ("hub.store", ValueType::Text),
     ("hub.listen", ValueType::Address),
     ("hub.names", ValueType::Strings),
     ("hub.max_connections", ValueType::Count),
@@ -73,6 +74,11 @@ const KEYS: &[(&str, ValueType)] = &[
     ("hub.lease_duration", LEASE_DURATION),
     ("hub.lease_renew_deadline", LEASE_INTERVAL),
     ("hub.lease_retry_period", LEASE_INTERVAL),
+    ("works.store", ValueType::Text),
+    ("postgres.password_file", ValueType::Text),
+    ("postgres.ca_file", ValueType::Text),
+    ("postgres.timeout", ValueType::Duration { min: TENTH }),
+    ("postgres.history", ValueType::Duration { min: SECOND }),
     (
         "auth.certificate_lifetime",
         ValueType::Duration { min: SECOND },
@@ -120,6 +126,7 @@ const KEYS: &[(&str, ValueType)] = &[
     ("mqtt.client_key_file", ValueType::Text),
     ("mqtt.config_file", ValueType::Text),
     ("mqtt.dialect", ValueType::OneOf(&["sdk-go", "enhancement"])),
+    ("mqtt.single_manifests", ValueType::Boolean),
     ("mqtt.source", ValueType::Text),
     ("mqtt.client_id", ValueType::Text),
     ("mqtt.resync_interval", ValueType::Duration { min: SECOND }),

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::problem::Conflict;
+use super::stores::Store;
 use super::{Agent, Hub, HubApi};
 
 /// The jitter factor of the retry period.
@@ -108,12 +109,14 @@ impl Hub {
     pub(super) fn lease_conflicts(&self) -> Vec<Conflict> {
         let mut conflicts = self.lease_times().conflicts(&HUB);
         // Leader election implies several processes, which cannot share an embedded store.
-        if self.api == HubApi::Embedded && self.leader_election == Some(true) {
+        if (self.api, &self.store) == (HubApi::Embedded, &Store::Embedded)
+            && self.leader_election == Some(true)
+        {
             conflicts.push(Conflict {
                 key: "hub.leader_election",
                 found: "true".to_owned(),
-                rule: "needs hub.api = \"kubeconfig\": replicas cannot share an embedded API \
-                       server"
+                rule: "needs hub.api = \"kubeconfig\" or PostgreSQL as hub.store: replicas cannot \
+                       share a file"
                     .to_owned(),
                 others: &["hub.api"],
             });

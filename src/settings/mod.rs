@@ -37,6 +37,8 @@ mod reference_page;
 mod sections;
 mod sink;
 mod sources;
+mod store_conflicts;
+mod stores;
 
 pub use active::{ActiveSettings, Changes};
 pub(crate) use cluster::check_name;
@@ -56,6 +58,7 @@ pub use sections::{
 };
 pub use sink::{GitSink, Sink, SinkKind};
 pub use sources::Sources;
+pub use stores::{Postgres, Store, Works};
 
 #[cfg(test)]
 mod tests;

@@ -10,16 +10,22 @@ use super::merged::merge;
 use super::mqtt::{self, Broker, Mqtt};
 use super::problem::{Conflict, Problem, SettingsError};
 use super::sections::{
-    Agent, Driver, Feedback, Hub, Rules, Simulator, Telemetry, Transport, Watch,
+    Agent, Driver, Feedback, Hub, HubApi, Rules, Simulator, Telemetry, Transport, Watch,
 };
 use super::sink::{self, Sink, SinkKind};
 use super::sources::Sources;
+use super::store_conflicts;
+use super::stores::{Postgres, Store, Works};
 
 /// Settings of a process.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 pub struct Settings {
     /// The hub and its API server.
     pub hub: Hub,
+    /// The works of a hub on Kubernetes.
+    pub works: Works,
+    /// How to reach PostgreSQL.
+    pub postgres: Postgres,
     /// The credentials that the embedded API server accepts.
     pub auth: Auth,
     /// How clusters join the fleet.
@@ -51,6 +57,20 @@ pub struct Settings {
 }
 
 impl Settings {
+    /// Returns the store of the hub's own API server, and its key. That is [`Store::Hub`] if all
+    /// objects are in Kubernetes.
+    pub const fn own_store(&self) -> (&'static str, &Store) {
+        match self.hub.api {
+            HubApi::Embedded => ("hub.store", &self.hub.store),
+            HubApi::Kubeconfig => ("works.store", &self.works.store),
+        }
+    }
+
+    /// Returns whether other hubs may use the same store.
+    pub const fn has_shared_store(&self) -> bool {
+        matches!(self.own_store(), (_, Store::Postgres(_)))
+    }
+
     /// Returns whether agents in the hub's process send heartbeats. By default they do with the
     /// loopback driver, if the hub follows them.
     pub fn has_local_heartbeat(&self) -> bool {
@@ -95,6 +115,12 @@ impl Settings {
             &settings.broker,
             settings.transport.driver,
             settings.has_mqtt_sinks(),
+        ));
+        conflicts.extend(store_conflicts::conflicts(
+            &settings.hub,
+            &settings.works.store,
+            &settings.mqtt,
+            settings.transport.driver,
         ));
         conflicts.extend(settings.watch.conflicts());
         conflicts.extend(identities::conflicts(

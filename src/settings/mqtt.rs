@@ -31,6 +31,8 @@ pub struct Mqtt {
     pub config_file: Option<PathBuf>,
     /// The scheme for topics and event types.
     pub dialect: EventDialect,
+    /// Whether the hub sends a work with one manifest as a `manifest` event.
+    pub single_manifests: bool,
     /// The hub's source ID.
     pub source: Option<String>,
     /// MQTT client ID.

@@ -8,6 +8,7 @@ use std::time::Duration;
 use serde::Deserialize;
 
 use super::problem::Conflict;
+use super::stores::Store;
 use super::{duration, list};
 
 /// The hub and its API server.
@@ -15,6 +16,8 @@ use super::{duration, list};
 pub struct Hub {
     /// The API server that stores the hub's objects.
     pub api: HubApi,
+    /// Where the embedded API server keeps them.
+    pub store: Store,
     /// Listen address of the embedded API server.
     pub listen: SocketAddr,
     /// DNS names and IP addresses under which clients reach the embedded API server.
@@ -49,8 +52,8 @@ pub struct Hub {
     pub notify_url: Option<String>,
     /// The file with the key that signs them.
     pub notify_key_file: Option<PathBuf>,
-    /// Whether a hub on a Kubernetes cluster uses leader election. On by default in a pod or if
-    /// `lease_namespace` is set. Not available with the embedded API server.
+    /// Whether the hub uses leader election. On by default with PostgreSQL, in a pod or if
+    /// `lease_namespace` is set. An embedded hub without PostgreSQL has none.
     pub leader_election: Option<bool>,
     /// Namespace of the lease. Defaults to the pod's, then `open-cluster-management-hub`.
     pub lease_namespace: Option<String>,

@@ -81,7 +81,15 @@ fn defaults_match_the_design() {
                 heartbeat: None,
                 heartbeat_interval: Duration::from_secs(10)
             },
+            works: Works { store: Store::Hub },
+            postgres: Postgres {
+                password_file: None,
+                ca_file: None,
+                timeout: Duration::from_secs(10),
+                history: Duration::from_secs(300),
+            },
             hub: Hub {
+                store: Store::Embedded,
                 names: Vec::new(),
                 api: HubApi::Embedded,
                 listen: "127.0.0.1:6443".parse().unwrap(),
@@ -122,6 +130,7 @@ fn defaults_match_the_design() {
                 resync_interval: Duration::from_secs(10 * 60),
                 away_after: Duration::from_secs(30),
                 presence: true,
+                single_manifests: false,
                 data_dir: None,
                 except_clusters: Vec::new(),
             },
@@ -692,8 +701,7 @@ fn hub_leader_election_needs_a_shared_api_server() {
     assert_eq!(
         problems("[hub]\nleader_election = true\n"),
         [
-            "muster.toml:2: hub.leader_election is true, which needs hub.api = \"kubeconfig\": replicas cannot \
-          share an embedded API server"
+            "muster.toml:2: hub.leader_election is true, which needs hub.api = \"kubeconfig\" or PostgreSQL as hub.store: replicas cannot share a file"
         ]
     );
     for valid in [

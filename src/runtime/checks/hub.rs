@@ -13,8 +13,9 @@ use muster_workclient::api_text::text;
 use super::demand::Demand;
 use super::report::{Report, some_of};
 use super::server::{Right, Server};
+use crate::runtime::crds;
 use crate::runtime::kubeconfig_files::identity_dir;
-use crate::settings::Settings;
+use crate::settings::{Settings, Store};
 
 /// Less free space in the data directory gets a warning.
 const MIN_FREE_MIB: u64 = 512;
@@ -80,10 +81,14 @@ pub(crate) async fn check_hub(client: Client, settings: Option<&Settings>, repor
     {
         return;
     }
-    server.serves(&muster_api::crds::hub()).await;
+    server.serves(&crds::of_hub(settings)).await;
+    let mut rights = RIGHTS.to_vec();
+    if settings.is_some_and(|settings| settings.works.store != Store::Hub) {
+        rights.retain(|(_, path, _)| !matches!(*path, "manifestworks" | "manifestworks/status"));
+    }
     server
         .allows(
-            RIGHTS,
+            &rights,
             None,
             "apply deploy/kustomize/hub/rbac.yaml for this user",
         )

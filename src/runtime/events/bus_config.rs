@@ -84,18 +84,13 @@ impl BusConfig {
         if let Some(config) = &self.driver_file {
             return Dialect::SdkGo(config.topics.clone());
         }
-        let source = source.unwrap_or("+");
-        Dialect::SdkGo(Topics {
-            source_events: format!("sources/{source}/clusters/+/sourceevents"),
-            agent_events: format!("sources/{source}/clusters/+/agentevents"),
-            source_broadcast: Some(format!("sources/{source}/sourcebroadcast")),
-            agent_broadcast: Some("clusters/+/agentbroadcast".to_owned()),
-        })
+        Dialect::SdkGo(Topics::standard(source))
     }
 
     pub(in crate::runtime) const fn form(&self) -> Form {
         match self.settings.mqtt.dialect {
             EventDialect::SdkGo => Form::Bundles,
+            EventDialect::Enhancement if self.settings.mqtt.single_manifests => Form::Manifest,
             EventDialect::Enhancement => Form::Bundle,
         }
     }

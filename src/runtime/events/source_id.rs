@@ -19,7 +19,7 @@ const FILE: &str = "source-id";
 const MARKER: &str = "unique-source-id";
 /// The hub's objects. A directory with a store and neither file belongs to a legacy hub.
 const STORE: &str = "hub.redb";
-/// The prefix of source logins in the EMQX rules in `deploy/`.
+/// The prefix of source logins on a broker where sources and agents share a port.
 const LOGIN_PREFIX: &str = "source.";
 
 /// A failure to read or write the ID file.
@@ -58,8 +58,7 @@ pub(super) fn resolve(settings: &Settings) -> Result<String, SourceIdError> {
     Ok(derive_id(&inputs))
 }
 
-/// Returns the source ID implied by a login: the whole name under the mosquitto rules, or the part
-/// after `source.` under the EMQX rules.
+/// Returns the source ID implied by a login: the part after `source.`, or else the whole name.
 pub(in crate::runtime) fn from_login(user: &str) -> Option<&str> {
     let name = user.strip_prefix(LOGIN_PREFIX).unwrap_or(user);
     let is_name = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
@@ -112,6 +111,9 @@ fn load_or_create(dir: &Path, login: Option<&str>) -> Result<String, SourceIdErr
         path: path.clone(),
         source,
     };
+    // Hubs that share a store may share this directory, and start together.
+    muster_privatefiles::create_dir_all(dir).map_err(failed)?;
+    let _lock = fs::File::open(dir).inspect(|dir| drop(dir.lock()));
     match fs::read_to_string(&path) {
         Ok(text) => {
             let id = text.trim();

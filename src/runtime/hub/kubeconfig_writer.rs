@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use kube::config::Kubeconfig;
 
-use crate::runtime::kubeconfig_files::{KUBECONFIG, check_private, kubeconfig_file};
+use crate::runtime::kubeconfig_files::{KUBECONFIG, check_private};
 
 /// A kubeconfig file that is removed on drop.
 #[derive(Debug)]
@@ -62,10 +62,10 @@ fn write_private(mut file: &std::fs::File, kubeconfig: &Kubeconfig) -> std::io::
 }
 
 /// Writes a kubeconfig that only the user can read, since it holds a token.
-pub(super) fn write_kubeconfig(data_dir: &Path, kubeconfig: &Kubeconfig) -> std::io::Result<()> {
-    let file = tempfile::NamedTempFile::new_in(data_dir)?;
+pub(super) fn write_kubeconfig(path: &Path, kubeconfig: &Kubeconfig) -> std::io::Result<()> {
+    let file = tempfile::NamedTempFile::new_in(path.parent().unwrap_or(path))?;
     write_private(file.as_file(), kubeconfig)?;
-    file.persist(kubeconfig_file(data_dir))?;
+    file.persist(path)?;
     Ok(())
 }
 
@@ -84,7 +84,7 @@ mod tests {
     use std::os::unix::fs::PermissionsExt as _;
 
     use super::*;
-    use crate::runtime::read_runtime_kubeconfig;
+    use crate::runtime::{kubeconfig_file, read_runtime_kubeconfig};
 
     #[test]
     fn the_runtime_kubeconfig_is_private_and_removed_on_drop() {
@@ -125,9 +125,9 @@ mod tests {
             current_context: Some("hub".into()),
             ..Kubeconfig::default()
         };
-        write_kubeconfig(dir.path(), &config).unwrap();
-        write_kubeconfig(dir.path(), &config).unwrap(); // a restart overwrites it
         let file = kubeconfig_file(dir.path());
+        write_kubeconfig(&file, &config).unwrap();
+        write_kubeconfig(&file, &config).unwrap(); // a restart overwrites it
         let mode = std::fs::metadata(&file).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
         let read = Kubeconfig::read_from(&file).unwrap();

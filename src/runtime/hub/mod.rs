@@ -11,27 +11,32 @@ mod kubeconfig_writer;
 mod memory;
 mod notifier;
 mod oidc_keys;
+mod own_server;
+mod peers;
 mod registration;
 mod set_admission;
 mod source_link;
+mod storage;
+mod work_reader;
 
 use std::time::Duration;
 
 use kube::Client;
 use kube::config::Kubeconfig;
+use tokio::sync::mpsc;
 
-pub(super) use api::hub_config;
-pub use api::restore;
+pub use api::hub_config;
 pub(super) use auth::read_auth_files;
 pub use kubeconfig_writer::temporary_kubeconfig;
 pub use memory::METRICS as MEMORY_METRICS;
+pub use storage::{create_data_dir, storage};
 
 use self::api::Api;
 use self::controllers::{Controllers, Plan};
 use super::StartError;
 use super::context::Context;
 use super::events::Links;
-use crate::settings::{HubApi, Settings};
+use crate::settings::{Driver, HubApi, Settings};
 
 /// A running hub.
 #[derive(Debug)]
@@ -40,6 +45,9 @@ pub(super) struct Hub {
     /// Present until the controllers start.
     plan: Option<Box<Plan>>,
     controllers: Option<Controllers>,
+    /// The settings at the start, which later controllers use, too.
+    settings: Box<Settings>,
+    notifications: Option<mpsc::Sender<muster_hub::Notification>>,
 }
 
 impl Hub {
@@ -56,30 +64,57 @@ impl Hub {
             sender
         });
         let api = Api::start(settings, revocations, context).await?;
-        context.hub.get_or_init(|| api.client());
-        context.report_storage("hub".to_owned(), api.storage_failure());
-        if let Api::Embedded { api, serving, .. } = &api {
-            context.spawn(memory::report(api.clone(), memory::limits(&settings.hub)));
-            context.ports.register("hub", serving.connections());
-        }
-        let plan = match Plan::new(api.client(), settings, links, notifications, context) {
-            Ok(plan) => Box::new(plan),
-            Err(error) => {
-                api.stop().await;
-                return Err(error.into());
-            }
+        context.hub.get_or_init(|| api.client.clone());
+        let mut hub = Self {
+            api,
+            plan: None,
+            controllers: None,
+            settings: Box::new(settings.clone()),
+            notifications,
         };
-        let prepare = registration::prepare(api.client(), settings, context);
-        if settings.hub.api == HubApi::Embedded {
-            prepare.await; // the embedded API is always reachable
+        if let Err(error) = hub.plan_controllers(links, context) {
+            hub.stop().await;
+            return Err(error);
+        }
+        let prepare = registration::prepare(hub.client(), settings, context);
+        if settings.hub.api == HubApi::Embedded && !settings.has_shared_store() {
+            prepare.await; // it is always reachable
         } else {
             context.tasks.spawn(prepare);
         }
-        Ok(Self {
-            api,
-            plan: Some(plan),
-            controllers: None,
-        })
+        Ok(hub)
+    }
+
+    /// Prepares controllers that know nothing yet. Earlier ones must have stopped.
+    pub(super) fn plan_controllers(
+        &mut self,
+        links: Option<&Links>,
+        context: &Context,
+    ) -> Result<(), StartError> {
+        let notifications = self.notifications.clone();
+        let plan = Plan::new(self.client(), &self.settings, links, notifications, context)?;
+        (self.plan, self.controllers) = (Some(Box::new(plan)), None);
+        Ok(())
+    }
+
+    /// Waits until this hub may compete with the others that share its store.
+    pub(super) async fn join_peers(&self, links: Option<&Links>, context: &Context) {
+        let links = links.filter(|_| self.settings.transport.driver == Driver::Mqtt);
+        let source = links.map(|links| links.config.source());
+        if let Some(own) = &self.api.own {
+            own.join_peers(source.as_deref(), &context.health).await;
+        }
+    }
+
+    /// Completes when the store has loaded all objects again, after this call.
+    pub(super) fn reloaded(&self) -> impl Future<Output = ()> + use<> {
+        let reloads = self.api.own.as_ref().map(|own| own.api.reloads());
+        async {
+            match reloads {
+                Some(mut reloads) => drop(reloads.changed().await),
+                None => std::future::pending().await,
+            }
+        }
     }
 
     /// Starts the controllers, unless they are already running.
@@ -90,12 +125,23 @@ impl Hub {
     }
 
     pub(super) fn client(&self) -> Client {
-        self.api.client()
+        self.api.client.clone()
     }
 
-    /// Returns a kubeconfig for the API, if it is embedded.
+    /// Returns a client for the server that stores the lease. A hub that is cut off from a shared
+    /// store must not keep it.
+    pub(super) fn lease_client(&self) -> Client {
+        let shared = self
+            .api
+            .own
+            .as_ref()
+            .filter(|_| self.settings.has_shared_store());
+        shared.map_or_else(|| self.client(), |own| own.api.client())
+    }
+
+    /// Returns a kubeconfig for the API server in this process, if there is one.
     pub(super) fn kubeconfig(&self) -> Option<Kubeconfig> {
-        self.api.kubeconfig()
+        Some(self.api.own.as_ref()?.serving.kubeconfig())
     }
 
     /// Stops the controllers, giving each `limit`.

@@ -18,7 +18,8 @@ pub(super) fn prepare(
     settings: &Settings,
     context: &Context,
 ) -> impl Future<Output = ()> + Send + use<> {
-    let crds = settings.hub.api == HubApi::Kubeconfig && settings.hub.install_crds;
+    let crds = (settings.hub.api == HubApi::Kubeconfig && settings.hub.install_crds)
+        .then(|| crds::of_hub(Some(settings)));
     let clusters = if settings.hub.resolves_placements() {
         settings.clusters.clone()
     } else {
@@ -34,9 +35,8 @@ pub(super) fn prepare(
         context.shutdown.clone(),
     );
     async move {
-        if crds {
-            let (crds, api_name) = (muster_api::crds::hub(), "hub".to_owned());
-            crds::ensure(client.clone(), crds, api_name, shutdown.clone()).await;
+        if let Some(crds) = crds {
+            crds::ensure(client.clone(), crds, "hub".to_owned(), shutdown.clone()).await;
         }
         let mut backoff = Backoff::new(BackoffPolicy::REQUEST);
         for cluster in clusters {

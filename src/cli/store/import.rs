@@ -1,0 +1,60 @@
+//! Loads a backup into the stores that a hub's settings name.
+
+use std::fmt::Write as _;
+use std::fs::File;
+use std::io::BufReader;
+use std::path::Path;
+
+use kube::Client;
+use muster_apiserver::{Backup, BackupEntry, RestoreError, Storage};
+
+use super::kinds::{kinds, resource};
+use super::recreate::Recreation;
+use crate::runtime::{self, crds};
+use crate::settings::{HubApi, Settings};
+
+const WORKS: &str = "manifestworks.work.open-cluster-management.io";
+
+/// Returns a report of what went where.
+pub(super) async fn import(
+    file: &Path,
+    settings: &Settings,
+) -> Result<String, Box<dyn std::error::Error + Send + Sync>> {
+    let open = || Backup::open(BufReader::new(File::open(file)?));
+    let is_embedded = settings.hub.api == HubApi::Embedded;
+    let (storage, mut report) = (runtime::storage(settings)?, String::new());
+    if !is_embedded {
+        // Kubernetes has no transactions, so look for damage first.
+        let total = open()?.try_fold(0, |total, entry| entry.map(|_| total + 1))?;
+        let client = Client::try_from(runtime::hub_config(settings).await?)?;
+        if settings.hub.install_crds {
+            crds::create_missing(&client, &crds::of_hub(Some(settings))).await?;
+        }
+        let mut recreation = Recreation::new(client);
+        for kind in kinds() {
+            let resource = resource(&kind);
+            if storage.is_none() || resource != WORKS {
+                let is_of_kind = |entry: &Result<BackupEntry, RestoreError>| {
+                    !entry.as_ref().is_ok_and(|entry| entry.resource != resource)
+                };
+                recreation.add(&kind, open()?.filter(is_of_kind)).await?;
+            }
+        }
+        let (created, existing) = recreation.counts();
+        writeln!(
+            report,
+            "created {created} of {total} objects in Kubernetes; {existing} existed"
+        )?;
+    }
+    if let (Some(storage), Some(dir)) = (storage, &settings.hub.data_dir) {
+        let backup = open()?;
+        runtime::create_data_dir(dir)?;
+        let keep = |entry: &BackupEntry| is_embedded || entry.resource == WORKS;
+        let count = storage.restore(backup, keep).await?;
+        match storage {
+            Storage::Redb(_) => writeln!(report, "restored {count} objects to {}", dir.display())?,
+            _ => writeln!(report, "restored {count} objects to the database")?,
+        }
+    }
+    Ok(report)
+}
