@@ -28,6 +28,7 @@ mod spec_delivery;
 mod startup;
 mod status_event;
 mod status_latency;
+mod stores;
 mod support;
 #[path = "../tests/support/mod.rs"]
 #[allow(
@@ -78,11 +79,13 @@ fn main() -> Result<()> {
             Ok(())
         }
         Some("status_latency") => status_latency::run(),
+        Some("stores") => stores::run(),
         Some("watched_objects") => watched_objects::run(),
         Some("work_status") => work_status::run(),
         Some("results") => results::run(),
         // The child processes of benches.
         Some(many_sockets::BROKER) => many_sockets::run_broker(),
+        Some(stores::STORE) => stores::run_store(),
         Some(scale::HUB) => scale::run_hub(),
         Some(support::agent::ARGUMENT) => support::agent::run(),
         Some(support::api_process::ARGUMENT) => support::api_process::run(),

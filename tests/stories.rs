@@ -45,6 +45,7 @@ mod stories {
     pub(crate) mod rollout;
     pub(crate) mod rollout_command;
     pub(crate) mod status_command;
+    pub(crate) mod stores;
     pub(crate) mod strategies;
     pub(crate) mod systemd;
     pub(crate) mod watch_rules;
@@ -89,6 +90,7 @@ fn main() -> anyhow::Result<ExitCode> {
         stories::rollout::stories(),
         stories::rollout_command::stories(),
         stories::status_command::stories(),
+        stories::stores::stories(),
         stories::strategies::stories(),
         stories::systemd::stories(),
         stories::watch_rules::stories(),

@@ -72,6 +72,13 @@ impl Figure {
         self.beside(baseline, is, ratio)
     }
 
+    /// Sets the baseline, where more is better.
+    #[must_use]
+    pub fn above(self, baseline: f64, is: impl Into<String>) -> Self {
+        let ratio = self.value / baseline;
+        self.beside(baseline, is, ratio)
+    }
+
     /// Sets the baseline and the ratio that was measured round by round.
     #[must_use]
     pub fn in_rounds(self, baseline: f64, is: impl Into<String>, ratio: Ratio) -> Self {

@@ -67,6 +67,16 @@ const SECTIONS: &[(&str, &str, Tried)] = &[
         "Before it happens",
         By("guarded::previews"),
     ),
+    (
+        "docs/stores.md",
+        "Works outside Kubernetes",
+        By("stores::own_works"),
+    ),
+    (
+        "docs/stores.md",
+        "Moving between stores",
+        By("stores::moves"),
+    ),
     ("CONTRIBUTING.md", "Build and test", By("this very run")),
     (
         "docs/benchmarks.md",

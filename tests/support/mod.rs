@@ -24,6 +24,7 @@ pub(crate) mod own_process;
 pub(crate) mod parts;
 pub(crate) mod pod;
 mod ports;
+pub(crate) mod postgres;
 pub(crate) mod process;
 mod prometheus;
 pub(crate) mod proxy;

@@ -33,6 +33,8 @@ pub(crate) enum Part {
     OldKubectl,
     /// A folder: the Prometheus operator's definitions, one a file.
     OperatorCrds,
+    /// A folder: the programs of a PostgreSQL server.
+    Postgres,
     Prometheus,
     Promtool,
     /// A folder for `PYTHONPATH`.
@@ -62,6 +64,7 @@ impl Part {
             Self::MosquittoSub => "MUSTER_MOSQUITTO_SUB",
             Self::OldKubectl => "MUSTER_OLD_KUBECTL",
             Self::OperatorCrds => "MUSTER_OPERATOR_CRDS",
+            Self::Postgres => "MUSTER_POSTGRES",
             Self::Prometheus => "MUSTER_PROMETHEUS",
             Self::Promtool => "MUSTER_PROMTOOL",
             Self::PythonClient => "MUSTER_PYTHON_CLIENT",

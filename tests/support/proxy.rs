@@ -32,12 +32,17 @@ impl Proxy {
             .with_context(|| format!("no server in {}", kubeconfig.display()))?;
         let server: SocketAddr = server.trim_end_matches('/').parse()?;
 
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
-        let url = format!("https://{}", listener.local_addr()?);
-        config["clusters"][0]["cluster"]["server"] = Value::from(url.as_str());
+        let proxy = Self::to(server).await?;
+        config["clusters"][0]["cluster"]["server"] = Value::from(proxy.url());
         // JSON is YAML.
         std::fs::write(to, config.to_string())?;
+        Ok(proxy)
+    }
 
+    /// Starts a proxy to any server.
+    pub(crate) async fn to(server: SocketAddr) -> Result<Self> {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+        let url = format!("https://{}", listener.local_addr()?);
         let (open, stalls) = (watch::Sender::new(true), watch::Sender::new(()));
         let stop = CancellationToken::new();
         let serve = serve(listener, server, open.subscribe(), stalls.subscribe());
@@ -53,6 +58,11 @@ impl Proxy {
     /// The server's URL, as the kubeconfig has it.
     pub(crate) fn url(&self) -> &str {
         &self.url
+    }
+
+    /// Where it listens.
+    pub(crate) fn address(&self) -> &str {
+        self.url.trim_start_matches("https://")
     }
 
     /// Cuts every connection, and each new one at once.

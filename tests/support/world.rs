@@ -16,6 +16,7 @@ use super::embedded::EmbeddedApiServer;
 use super::etcd::Etcd;
 use super::mosquitto::{Mosquitto, MosquittoConf, mqtt5};
 use super::parts::{MissingPart, Part, Parts};
+use super::postgres::Postgres;
 use super::prometheus::{Prometheus, Promtool};
 
 /// The API server behind a story's clusters.
@@ -174,6 +175,11 @@ impl Servers {
             .get(Etcd::start(&self.parts, self.dir.path(), true))
             .await?;
         self.own_api_server().await
+    }
+
+    /// A PostgreSQL server dedicated to one story.
+    pub(crate) async fn postgres(&self) -> Result<Postgres> {
+        Box::pin(Postgres::start(&self.parts, false)).await
     }
 
     /// A folder for one story.
