@@ -3,7 +3,10 @@
 //! The store runs in its own process, and is used through the Kubernetes client that a controller
 //! has. Every write is validated, gets its managed fields and is synced. The baseline sends the same
 //! bytes to a table of the same server, one row for each statement, over 16 connections.
+//!
+//! The memory for each work is the slope between two starts: with a fifth of the works, and with all.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -31,6 +34,8 @@ use crate::tests_support::postgres::Postgres as Server;
 pub(crate) const STORE: &str = "store-process";
 
 const WORKS: usize = sized(100_000, 200);
+/// The works that are there before the timed writes.
+const FIRST: usize = WORKS / 5;
 const IN_CLUSTER: usize = 100;
 /// The writes whose way to a watch is timed, one after the other.
 const SAMPLES: usize = sized(1000, 20);
@@ -77,14 +82,23 @@ async fn measure(
         )
     };
     let arguments = [&[STORE], storage].concat();
+    let restart = async |mut old: Process| {
+        old.command::<f64>("close").await?;
+        old.end().await?;
+        let mut store = Process::start(&arguments)?;
+        store.answer::<f64>().await?;
+        let bytes: f64 = store.command("memory").await?;
+        anyhow::Ok((store, bytes))
+    };
     let mut store = Process::start(&arguments)?;
     store.answer::<f64>().await?;
-    let empty: f64 = store.command("memory").await?;
+    store.command::<f64>("begin").await?;
+    let (mut store, few) = restart(store).await?;
     for (index, (command, statement)) in [("create", "INSERT"), ("report", "UPDATE")]
         .into_iter()
         .enumerate()
     {
-        let rate = WORKS as f64 / store.command::<f64>(command).await?;
+        let rate = (WORKS - FIRST) as f64 / store.command::<f64>(command).await?;
         let figure = figure(["creates", "status updates"][index], rate, "1/s");
         report.add(match bare {
             Some(bare) => {
@@ -97,12 +111,13 @@ async fn measure(
 
     let mut store = Process::start(&arguments)?;
     report.add(figure("restart after a kill", store.answer().await?, "s"));
-    let bytes = (store.command::<f64>("memory").await? - empty) / WORKS as f64;
+    let (mut store, all) = restart(store).await?;
+    let bytes = (all - few) / (WORKS - FIRST) as f64;
     let memory = figure("memory for each work with its status", bytes, "B");
     report.add(
         memory
             .met_in_full(bytes <= MAX_WORK_BYTES)
-            .params(json!({"json_bytes": json(0, true)?.len()})),
+            .params(json!({"json_bytes": json(0, true)?.len(), "resident_bytes": [few, all]})),
     );
     report.add(figure("list in pages", store.command("list").await?, "s"));
     let to = if storage.len() > 1 {
@@ -183,7 +198,8 @@ pub(crate) fn run_store() -> Result<()> {
     };
     servers::block_on_for(LIMIT, async {
         let began = Instant::now();
-        let client = work_store(storage.clone()).build().await?.client();
+        let server = work_store(storage.clone()).build().await?;
+        let client = server.client();
         println!("{}", began.elapsed().as_secs_f64());
         let mut commands = commands();
         while let Some(command) = commands.recv().await {
@@ -192,8 +208,16 @@ pub(crate) fn run_store() -> Result<()> {
             let seconds = |()| began.elapsed().as_secs_f64();
             let answer = match &*command {
                 "memory" => resident_kib()? as f64 * 1024.0,
-                "create" => write_all(&client, false).await.map(seconds)?,
-                "report" => write_all(&client, true).await.map(seconds)?,
+                "begin" => {
+                    write_all(&client, 0..FIRST, false).await?;
+                    write_all(&client, 0..FIRST, true).await.map(seconds)?
+                }
+                "create" => write_all(&client, FIRST..WORKS, false).await.map(seconds)?,
+                "report" => write_all(&client, FIRST..WORKS, true).await.map(seconds)?,
+                "close" => {
+                    server.clone().shutdown().await;
+                    seconds(())
+                }
                 "list" => list(client.clone()).await.map(seconds)?,
                 _ if storage.is_shared() => {
                     let other = work_store(storage.clone()).build().await?.client();
@@ -222,8 +246,8 @@ async fn write(client: Client, number: usize, status: Option<Value>) -> Result<(
     Ok(())
 }
 
-async fn write_all(client: &Client, has_status: bool) -> Result<()> {
-    let writes = stream::iter(0..WORKS).map(async |number| {
+async fn write_all(client: &Client, works: Range<usize>, has_status: bool) -> Result<()> {
+    let writes = stream::iter(works).map(async |number| {
         let status = has_status.then(|| fixtures::event_status(1));
         tokio::spawn(write(client.clone(), number, status)).await?
     });

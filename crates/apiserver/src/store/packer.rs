@@ -23,8 +23,9 @@ const PACKED_SIZES: RangeInclusive<usize> = 1024..=48 << 10;
 const SIZE_STEP: usize = 512;
 /// An object must shrink to this fraction, or it becomes the next dictionary.
 const MIN_RATIO: usize = 3;
-/// The number of dictionaries that are remembered. With the size limit, they take at most 24 MiB.
-const SLOTS: u64 = 512;
+/// The number of dictionaries that are remembered for names, and again for sizes. With the size
+/// limit, they take at most 24 MiB.
+const DICTIONARIES: usize = 256;
 
 /// A store up to this size, in bytes, stays in memory.
 const RESIDENT_BYTES: usize = 8 << 20;
@@ -34,7 +35,9 @@ const INTERNED: u64 = 2048;
 /// The latest dictionaries, and the page file if the store has a disk.
 #[derive(Default)]
 pub(super) struct Packer {
-    slots: HashMap<u64, Dictionary>,
+    /// By the hash of a resource and a size, first with a name and then without one. They are kept
+    /// apart, because unique names would push the others out.
+    dictionaries: [HashMap<u64, Dictionary>; 2],
     file: Option<Arc<PageFile>>,
     names: Interner<str>,
     shared: Interner<Shared>,
@@ -66,8 +69,6 @@ impl<T: Hash + PartialEq + ?Sized> Interner<T> {
 
 /// The JSON of an object that others of its group are compressed against.
 struct Dictionary {
-    /// The hash of a resource and a size, with or without a name.
-    group: u64,
     key: ObjectKey,
     json: Bytes,
 }
@@ -132,31 +133,37 @@ impl Packer {
         if key.namespace.is_empty() || !PACKED_SIZES.contains(&length) {
             return None;
         }
-        [Some(&key.name), None].into_iter().find_map(|name| {
+        let mut groups = self.dictionaries.iter_mut().zip([Some(&key.name), None]);
+        groups.find_map(|(dictionaries, name)| {
             let mut hasher = DefaultHasher::new();
             (resource, name, length / SIZE_STEP).hash(&mut hasher);
-            // Names get the odd slots. In one slot, an object's two groups would evict each other.
-            self.pack_in((hasher.finish() << 1) | u64::from(name.is_some()), object)
+            compress_in(dictionaries, hasher.finish(), object)
         })
     }
+}
 
-    /// Compresses an object against the dictionary of a group, or else makes it that dictionary.
-    fn pack_in(&mut self, group: u64, object: &Stored) -> Option<(Vec<u8>, Bytes)> {
-        let json = object.bytes();
-        if let Some(dictionary) = self.slots.get(&(group % SLOTS))
-            && dictionary.group == group
-            && dictionary.key != object.key
-        {
+/// Compresses an object against the dictionary of a group, or else makes it that dictionary.
+fn compress_in(
+    dictionaries: &mut HashMap<u64, Dictionary>,
+    group: u64,
+    object: &Stored,
+) -> Option<(Vec<u8>, Bytes)> {
+    let json = object.bytes();
+    if let Some(dictionary) = dictionaries.get(&group) {
+        if dictionary.key != object.key {
             let block = lz4_flex::block::compress_with_dict(&json, &dictionary.json);
             if block.len() * MIN_RATIO <= json.len() {
                 return Some((block, dictionary.json.clone()));
             }
         }
-        let key = object.key.clone();
-        self.slots
-            .insert(group % SLOTS, Dictionary { group, key, json });
-        None
+    } else if dictionaries.len() == DICTIONARIES
+        && let Some(&other) = dictionaries.keys().nth(rand::random_range(..DICTIONARIES))
+    {
+        dictionaries.remove(&other);
     }
+    let key = object.key.clone();
+    dictionaries.insert(group, Dictionary { key, json });
+    None
 }
 
 #[cfg(test)]
@@ -232,6 +239,17 @@ mod tests {
         let works = (1000..3000).map(|number| work("a", &format!("web-{number}"), 0));
         let copies = works.filter_map(|work| packer.pack("works", &work, 0, None));
         assert_eq!(copies.count(), 1999);
+    }
+
+    #[test]
+    fn the_dictionaries_of_many_sets_do_not_replace_each_other() {
+        let mut packer = Packer::default();
+        for (namespace, is_packed) in [("a", false), ("b", true)] {
+            for set in 0..200 {
+                let work = work(namespace, &format!("web-{set}"), 1000 * set);
+                assert_eq!(packer.pack("works", &work, 0, None).is_some(), is_packed);
+            }
+        }
     }
 
     #[test]
