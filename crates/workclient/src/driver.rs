@@ -6,8 +6,9 @@ use kube::Client;
 use muster_apiserver::Storage;
 use muster_cloudevents::bus::Bus;
 
-use crate::events::{AgentEvents, SourceEvents};
+use crate::events::AgentEvents;
 use crate::hub_config::HubConfig;
+use crate::publisher::Publisher;
 
 /// The transport between hub and agent.
 #[derive(Clone)]
@@ -28,14 +29,7 @@ pub enum Driver {
     },
     /// A source's own store, from which works are sent as CloudEvents. Of the processes that share
     /// a store, only one may use this driver at a time.
-    Source {
-        /// Where the works are kept.
-        store: Storage,
-        /// The source's configuration.
-        events: Box<SourceEvents>,
-        /// The bus that carries the events.
-        bus: Arc<dyn Bus>,
-    },
+    Source(Storage, Publisher),
     /// A store from which this client sends nothing. Agents in the same process can use it through
     /// [`Self::Loopback`], and another process can publish a shared one.
     Local(Storage),
@@ -48,9 +42,11 @@ impl std::fmt::Debug for Driver {
             Self::Kube(hub) => f.debug_tuple("Kube").field(hub).finish(),
             Self::Loopback(_) => f.write_str("Loopback"),
             Self::Events { agent, .. } => f.debug_tuple("Events").field(agent).finish(),
-            Self::Source { store, events, .. } => {
-                f.debug_tuple("Source").field(store).field(events).finish()
-            }
+            Self::Source(store, publisher) => f
+                .debug_tuple("Source")
+                .field(store)
+                .field(publisher)
+                .finish(),
             Self::Local(store) => f.debug_tuple("Local").field(store).finish(),
         }
     }

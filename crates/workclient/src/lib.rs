@@ -20,9 +20,9 @@ mod driver;
 mod error;
 pub mod events;
 mod hub_config;
+mod publisher;
 mod routing;
 mod settings;
-mod source_driver;
 mod store;
 
 use std::sync::Arc;
@@ -36,6 +36,7 @@ use tokio::task::JoinSet;
 pub use driver::Driver;
 pub use error::BuildError;
 pub use hub_config::HubConfig;
+pub use publisher::Publisher;
 pub use settings::{SourceSettings, StoreSettings};
 pub use store::{work_definition, work_store};
 
@@ -114,11 +115,10 @@ impl WorkClientBuilder {
                     LOOPBACK_HUB_ID.to_owned(),
                 )
             }
-            Driver::Source { store, events, bus } => {
+            Driver::Source(store, Publisher { source, start }) => {
                 let server = work_store(store).build().await.map_err(EventsError::from)?;
-                let (client, source) =
-                    (own_store.insert(server).client(), events.source.to_string());
-                publisher.spawn(source_driver::publish(client.clone(), *events, bus)?);
+                let client = own_store.insert(server).client();
+                publisher.spawn(start(client.clone())?);
                 (client, source)
             }
             Driver::Kube(hub) => {

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use muster_apiserver::Storage;
-use muster_cloudevents::bus::mqtt::{DriverConfig, Mqtt};
+use muster_cloudevents::bus::mqtt::{DriverConfig, Mqtt, MqttOptions};
 use muster_cloudevents::{Dialect, Topics};
 use serde::Deserialize;
 
@@ -12,6 +12,7 @@ use crate::driver::Driver;
 use crate::error::BuildError;
 use crate::events::SourceEvents;
 use crate::hub_config::HubConfig;
+use crate::publisher::Publisher;
 
 /// Where a controller's works are, as a section of its own settings file.
 ///
@@ -105,7 +106,7 @@ impl SourceSettings {
         let client_id = format!("{source}-source");
         let (options, topics) = match (broker, config_file) {
             (Some(broker), None) => (
-                muster_cloudevents::bus::mqtt::MqttOptions::new(broker, client_id),
+                MqttOptions::new(broker, client_id),
                 Topics::standard(Some(&source)),
             ),
             (None, Some(path)) => {
@@ -114,11 +115,12 @@ impl SourceSettings {
             }
             _ => return Err(invalid("broker")("set either it or config_file")),
         };
-        Ok(Driver::Source {
-            store: store.storage()?,
-            bus: Arc::new(Mqtt::new(options).map_err(invalid("config_file"))?),
-            events: Box::new(SourceEvents::new(source.into(), Dialect::SdkGo(topics))),
-        })
+        let bus = Arc::new(Mqtt::new(options).map_err(invalid("config_file"))?);
+        let events = SourceEvents::new(source.into(), Dialect::SdkGo(topics));
+        Ok(Driver::Source(
+            store.storage()?,
+            Publisher::new(events, bus),
+        ))
     }
 }
 

@@ -13,7 +13,7 @@ use muster_cloudevents::client::ClientOptions;
 use muster_cloudevents::work::Form;
 use muster_cloudevents::{Dialect, Topics};
 use muster_workclient::events::{AgentEvents, AgentWorks, SourceEvents};
-use muster_workclient::{Driver, Storage};
+use muster_workclient::{Driver, Publisher, Storage};
 use serde_json::json;
 
 /// An agent's side of the bus.
@@ -37,11 +37,8 @@ pub(crate) async fn start(cluster: &'static str) -> Result<(Driver, Agent), Box<
         options: ClientOptions::default(),
     };
     let works = AgentWorks::start(agent, &bus).await?;
-    let driver = Driver::Source {
-        store: Storage::Memory,
-        events: Box::new(SourceEvents::new("source".into(), dialect)),
-        bus: Arc::new(bus),
-    };
+    let publisher = Publisher::new(SourceEvents::new("source".into(), dialect), Arc::new(bus));
+    let driver = Driver::Source(Storage::Memory, publisher);
     Ok((driver, Agent { works, cluster }))
 }
 
