@@ -59,14 +59,8 @@ fn file_layer(file: &Path) -> Result<Layer, Problem> {
 
 /// Parses TOML. Unlike `config`'s own TOML source, records the line of each key.
 fn toml_layer(text: &str, origin: &dyn Fn(usize) -> String) -> Result<Layer, Problem> {
-    let at = |offset: usize| {
-        let newlines = text
-            .bytes()
-            .take(offset)
-            .filter(|byte| *byte == b'\n')
-            .count();
-        origin(newlines + 1)
-    };
+    let newlines: Vec<_> = text.match_indices('\n').map(|(at, _)| at).collect();
+    let at = |offset: usize| origin(newlines.partition_point(|newline| *newline < offset) + 1);
     let table = DeTable::parse(text).map_err(|error| Problem::Syntax {
         origin: at(error.span().map_or(0, |span| span.start)),
         message: error.message().to_owned(),

@@ -12,7 +12,7 @@ pub fn work_store(storage: Storage) -> ApiServerBuilder {
     ApiServer::builder()
         .storage(storage)
         .require_namespaces(false)
-        .crd(work_definition())
+        .trusted_crd(work_definition())
 }
 
 /// Returns the ManifestWork CRD without OCM's 1,024-byte limit on raw JSON values, so that it holds
@@ -38,5 +38,41 @@ fn raise_json_limit(schema: &mut JSONSchemaProps) {
     }
     if let Some(JSONSchemaPropsOrArray::Schema(items)) = &mut schema.items {
         raise_json_limit(items);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kube::{Api, ResourceExt};
+    use muster_api::crds;
+
+    use super::*;
+
+    async fn installed(builder: ApiServerBuilder, name: &str) -> CustomResourceDefinition {
+        let server = builder.build().await.unwrap();
+        let mut crd: CustomResourceDefinition = Api::all(server.client()).get(name).await.unwrap();
+        let meta = &mut crd.metadata;
+        (meta.uid, meta.resource_version) = (None, None);
+        (meta.creation_timestamp, meta.managed_fields) = (None, None);
+        for condition in crd
+            .status
+            .iter_mut()
+            .flat_map(|it| it.conditions.iter_mut().flatten())
+        {
+            condition.last_transition_time = None;
+        }
+        crd
+    }
+
+    #[tokio::test]
+    async fn our_crds_are_valid_and_the_same_when_they_are_trusted() {
+        for crd in [crds::hub(), crds::cluster_sets(), vec![work_definition()]].concat() {
+            let name = crd.name_any();
+            let validated = installed(ApiServer::builder().crd(crd.clone()), &name).await;
+            assert_eq!(
+                installed(ApiServer::builder().trusted_crd(crd), &name).await,
+                validated
+            );
+        }
     }
 }

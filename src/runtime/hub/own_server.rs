@@ -64,7 +64,7 @@ impl OwnServer {
             crds.push(works);
         }
         for crd in crds.into_iter().chain(muster_api::crds::cluster_sets()) {
-            builder = builder.crd(crd);
+            builder = builder.trusted_crd(crd);
         }
         let api = builder.build().await?;
         revocations.attach(api.mirror::<ManagedCluster>()?);

@@ -239,9 +239,27 @@ fn validate_versions(crd: &Value, old: Option<&Value>, errors: &mut Vec<FieldErr
 
 /// The type that a valid CRD defines.
 pub(crate) fn definition(crd: &Value) -> Result<ResourceDef, schema::CompileError> {
+    let mut patterns = schema::Patterns::default();
+    definition_with(crd, |document| {
+        schema::compile_version(document, &mut patterns).map(SchemaSource::Custom)
+    })
+}
+
+/// Like [`definition`], for a CRD that is known to be valid. It compiles nothing yet.
+pub(crate) fn trusted_definition(crd: &Value) -> ResourceDef {
+    let Ok(def) = definition_with(crd, |document| {
+        let json = document.to_string().into();
+        Ok::<_, std::convert::Infallible>(SchemaSource::Trusted(json, std::sync::OnceLock::new()))
+    });
+    def
+}
+
+fn definition_with<E>(
+    crd: &Value,
+    mut schema_of: impl FnMut(&Value) -> Result<SchemaSource, E>,
+) -> Result<ResourceDef, E> {
     let (group, plural) = (text(crd, "/spec/group"), text(crd, "/spec/names/plural"));
     let mut defs = Vec::new();
-    let mut patterns = schema::Patterns::default();
     let mut storage_version = String::new();
     let mut selectable: Vec<Arc<str>> = Vec::new();
     for version in versions(crd) {
@@ -256,9 +274,7 @@ pub(crate) fn definition(crd: &Value) -> Result<ResourceDef, schema::CompileErro
             }
         }
         let schema = match version.pointer("/schema/openAPIV3Schema") {
-            Some(document) => {
-                SchemaSource::Custom(schema::compile_version(document, &mut patterns)?)
-            }
+            Some(document) => schema_of(document)?,
             None => SchemaSource::Anything,
         };
         let scale = version.pointer("/subresources/scale").map(|scale| {

@@ -27,6 +27,8 @@ pub(crate) enum SchemaSource {
     Anything,
     /// A CRD.
     Custom(Schema),
+    /// The JSON of a schema that is known to be valid; compiled when it is first needed.
+    Trusted(Box<str>, OnceLock<Schema>),
     /// A built-in type; compiled when it is first needed.
     Builtin(&'static Struct, OnceLock<Schema>),
 }
@@ -45,6 +47,11 @@ impl SchemaSource {
         match self {
             Self::Anything => None,
             Self::Custom(schema) => Some(schema),
+            Self::Trusted(json, cell) => Some(cell.get_or_init(|| {
+                let document = json.parse().expect("it was written from a tree");
+                crate::schema::compile_version(&document, &mut crate::schema::Patterns::default())
+                    .expect("a trusted CRD is valid")
+            })),
             Self::Builtin(ty, cell) => {
                 Some(cell.get_or_init(|| super::builtin_schema::compiled(ty)))
             }

@@ -41,7 +41,7 @@ pub struct ApiServerBuilder {
     authorization: Authorization,
     anonymous: bool,
     requires_namespaces: bool,
-    crds: Vec<CustomResourceDefinition>,
+    crds: Vec<(CustomResourceDefinition, bool)>,
     history_events: usize,
     watch_queues: WatchQueues,
     memory: Memory,
@@ -81,7 +81,15 @@ impl ApiServerBuilder {
 
     /// Installs a CRD at startup, replacing a stored one of the same name.
     pub fn crd(mut self, crd: CustomResourceDefinition) -> Self {
-        self.crds.push(crd);
+        self.crds.push((crd, false));
+        self
+    }
+
+    /// Like [`Self::crd`], for a CRD that a test has installed that way. A new one is not validated
+    /// and has no field managers, and its schema is compiled at the first write. That write panics
+    /// if the schema is invalid.
+    pub fn trusted_crd(mut self, crd: CustomResourceDefinition) -> Self {
+        self.crds.push((crd, true));
         self
     }
 

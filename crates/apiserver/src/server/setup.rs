@@ -16,8 +16,9 @@ use crate::controllers::{self, GarbageCollection};
 use crate::http::service::{ApiService, DuringSetup};
 use crate::model::object::{self, Json};
 use crate::resources::builtin::{CRDS, NAMESPACES};
+use crate::resources::{crd, strategy};
 use crate::store::durable::OpenError;
-use crate::store::{Expect, ObjectKey, Scope, Subscription};
+use crate::store::{Expect, ObjectKey, Scope, Subscription, WriteError};
 use crate::verbs::crd_lifecycle;
 use crate::verbs::state::ServerState;
 
@@ -59,7 +60,8 @@ pub enum BuildError {
 
 /// What a server needs beside its stored objects.
 pub(super) struct Setup {
-    pub(super) crds: Vec<CustomResourceDefinition>,
+    /// Each with whether it is known to be valid.
+    pub(super) crds: Vec<(CustomResourceDefinition, bool)>,
     /// `None` once it runs.
     pub(super) garbage_collection: Option<GarbageCollection>,
 }
@@ -69,8 +71,9 @@ impl Setup {
     pub(super) async fn run(&mut self, server: &Arc<ServerState>) -> Result<(), BuildError> {
         crd_lifecycle::load_crds(server).await;
         create_default_objects(server).await?;
-        // Each is compiled on a thread, and all share a commit.
-        try_join_all(self.crds.iter_mut().map(|crd| install(server, crd))).await?;
+        // All share a commit.
+        let installs = self.crds.iter_mut();
+        try_join_all(installs.map(|(crd, is_trusted)| install(server, crd, *is_trusted))).await?;
         if let Some(options) = self.garbage_collection.take() {
             controllers::spawn(server, options);
         }
@@ -157,6 +160,7 @@ async fn follow_crds(server: &Weak<ServerState>, changes: Subscription) {
 async fn install(
     server: &Arc<ServerState>,
     crd: &mut CustomResourceDefinition,
+    is_trusted: bool,
 ) -> Result<(), BuildError> {
     let name = crd.name_any();
     let failed = |why: &dyn std::fmt::Display| BuildError::Crd {
@@ -170,6 +174,11 @@ async fn install(
             ..std::mem::take(&mut crd.metadata)
         };
         http::Request::put(format!("{CRDS_PATH}/{name}"))
+    } else if is_trusted {
+        let value = serde_json::to_value(crd).map_err(|error| failed(&error))?;
+        return create_trusted(server, value)
+            .await
+            .map_err(|error| failed(&error));
     } else {
         crd.metadata.resource_version = None;
         http::Request::post(CRDS_PATH)
@@ -193,6 +202,23 @@ async fn install(
     let status = serde_json::from_slice(&body.map_err(|error| failed(&error))?.to_bytes());
     let status: Value = status.map_err(|error| failed(&error))?;
     Err(failed(&status["message"].text()))
+}
+
+/// Stores a new CRD and serves its type. Validating and compiling would be half of a hub's start.
+async fn create_trusted(server: &ServerState, mut value: Value) -> Result<(), WriteError> {
+    let types = server.registry.types();
+    let def = types.by_key(CRDS).expect("CRDs are a built-in type");
+    crd::set_defaults(&mut value);
+    strategy::prepare_create_metadata(def, &mut value);
+    value["status"] = json!({});
+    let mut value = crd::served(&types, &value).unwrap_or(value);
+    server.put(def, Expect::Absent, &mut value).await?;
+    if crd::is_established(&value) {
+        let def = crd::trusted_definition(&value);
+        server.store.reindex(&def.key, &def.selectable);
+        server.registry.set(def);
+    }
+    Ok(())
 }
 
 /// Creates the default objects that do not exist yet.
@@ -225,7 +251,7 @@ async fn create_first(
     if server.store.get(&def.key, &key).is_some() {
         return Ok(());
     }
-    crate::resources::strategy::prepare_create_metadata(def, &mut object);
+    strategy::prepare_create_metadata(def, &mut object);
     server
         .put(def, Expect::Absent, &mut object)
         .await
