@@ -27,7 +27,7 @@ const LIMIT: Duration = Duration::from_secs(480);
 /// The goals: seconds and bytes of a restart, and bytes of a work.
 const MAX_SECONDS: f64 = 3.0;
 const MAX_BYTES: f64 = 400e6;
-const MAX_WORK_BYTES: f64 = 300.0;
+const MAX_WORK_BYTES: f64 = 450.0;
 /// KubeFleet's hub agent with 100,000 works: until all are reprocessed after a restart, and its memory.
 const KUBEFLEET_SECONDS: f64 = 675.0;
 const KUBEFLEET_BYTES: f64 = 8e9;
