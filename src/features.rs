@@ -11,6 +11,8 @@ pub enum Feature {
     Client,
     /// The embedded MQTT broker.
     Broker,
+    /// The gRPC transport of agents.
+    Grpc,
     /// Git sinks.
     Git,
     /// `muster demo` and simulated clusters.
@@ -29,6 +31,8 @@ pub const ENABLED: &[Feature] = &[
     Feature::Client,
     #[cfg(feature = "broker")]
     Feature::Broker,
+    #[cfg(feature = "grpc")]
+    Feature::Grpc,
     #[cfg(feature = "git")]
     Feature::Git,
     #[cfg(feature = "demo")]
@@ -65,6 +69,7 @@ impl fmt::Display for Feature {
             Self::Hub => "hub",
             Self::Client => "client",
             Self::Broker => "broker",
+            Self::Grpc => "grpc",
             Self::Git => "git",
             Self::Demo => "demo",
             Self::Dashboard => "dashboard",

@@ -34,12 +34,14 @@ pub const METRICS: &[(&str, &[&[Metric]])] = &[
         &[muster_agent::METRICS, muster_informers::METRICS],
     ),
     (
-        "Works over MQTT",
+        "Works over MQTT and gRPC",
         &[
             muster_cloudevents::client::METRICS,
             muster_workclient::events::METRICS,
             #[cfg(feature = "broker")]
             muster_broker::METRICS,
+            #[cfg(feature = "hub")]
+            muster_grpc::server::METRICS,
         ],
     ),
     (

@@ -130,19 +130,15 @@ impl AgentArgs {
         match name {
             "kubeconfig" => one("agent.lease_kubeconfig", value),
             "terminate-on-files" => one("agent.terminate_on_files", &values.join(",")),
-            "workload-source-driver" if ["kube", "mqtt"].contains(&value) => {
+            "workload-source-driver" if ["kube", "mqtt", "grpc"].contains(&value) => {
                 one("transport.driver", value)
             }
             "workload-source-driver" => {
-                let known = ["grpc", "kafka"].contains(&value);
-                diagnostics.reject(
-                    name,
-                    if known {
-                        format!("{value} is not supported (expected kube or mqtt)")
-                    } else {
-                        format!("unknown driver {value:?} (expected kube or mqtt)")
-                    },
-                );
+                let problem = match value {
+                    "kafka" | "pubsub" => format!("{value} is not supported"),
+                    _ => format!("unknown driver {value:?}"),
+                };
+                diagnostics.reject(name, format!("{problem} (expected kube, mqtt or grpc)"));
                 Vec::new()
             }
             "cloudevents-client-codecs" => {
@@ -204,12 +200,15 @@ impl AgentArgs {
         }
     }
 
-    /// Returns whether works arrive as CloudEvents. The flag overrides the settings.
-    fn uses_events(&self) -> bool {
-        if let Some(driver) = self.ocm.value("workload-source-driver") {
-            return driver == "mqtt";
+    /// Returns the key of OCM's config file if works arrive as CloudEvents. The flag overrides the
+    /// settings.
+    fn config_file_key(&self) -> Option<&'static str> {
+        let flag = self.ocm.value("workload-source-driver").map(str::to_owned);
+        match &*flag.or_else(|| lookup_value(&self.config.sources(), "transport.driver"))? {
+            "mqtt" => Some("mqtt.config_file"),
+            "grpc" => Some("grpc.config_file"),
+            _ => None,
         }
-        lookup_value(&self.config.sources(), "transport.driver").as_deref() == Some("mqtt")
     }
 
     /// Returns the flag, key and value that locate the hub. With CloudEvents, only
@@ -218,12 +217,8 @@ impl AgentArgs {
     fn hub(&self) -> Option<(&'static str, &'static str, String)> {
         let file = |flag| Some((flag, "hub.kubeconfig", self.ocm.value(flag)?.to_owned()));
         let (dir, source) = ("hub-kubeconfig-dir", "workload-source-config");
-        if self.uses_events() {
-            return Some((
-                source,
-                "mqtt.config_file",
-                self.ocm.value(source)?.to_owned(),
-            ));
+        if let Some(key) = self.config_file_key() {
+            return Some((source, key, self.ocm.value(source)?.to_owned()));
         }
         file(source).or_else(|| file("hub-kubeconfig")).or_else(|| {
             let path = Path::new(self.ocm.value(dir)?).join("kubeconfig");
@@ -601,11 +596,22 @@ mod tests {
     }
 
     #[test]
+    fn the_grpc_driver_takes_ocms_file() {
+        let flags = [
+            "--workload-source-driver=grpc",
+            "--workload-source-config=/c.yaml",
+        ];
+        let (settings, _) = read(&flags).unwrap();
+        assert_eq!(settings.transport.driver, Driver::Grpc);
+        assert_eq!(settings.grpc.config_file, Some("/c.yaml".into()));
+    }
+
+    #[test]
     fn all_problems_are_reported_with_their_flags() {
         assert_eq!(
             problems(&[
                 "--spoke-cluster-name=Edge",
-                "--workload-source-driver=grpc",
+                "--workload-source-driver=kafka",
                 "--cloudevents-client-codecs=protobuf",
                 "--workload-agent-workers=0",
                 "--status-sync-interval=soon",
@@ -617,7 +623,7 @@ mod tests {
                 "-v=loud",
             ]),
             [
-                "--workload-source-driver: grpc is not supported (expected kube or mqtt)",
+                "--workload-source-driver: kafka is not supported (expected kube, mqtt or grpc)",
                 "--workload-agent-workers: workload-agent-workers must be >= 1, got 0",
                 "--disable-leader-election: invalid value \"maybe\" (expected true or false)",
                 "--feature-gates: unrecognized feature gate: ManifestWorkReplicaSet",
@@ -638,7 +644,7 @@ mod tests {
                 "--workload-source-driver=carrier-pigeon"
             ]),
             [
-                "--workload-source-driver: unknown driver \"carrier-pigeon\" (expected kube or mqtt)",
+                "--workload-source-driver: unknown driver \"carrier-pigeon\" (expected kube, mqtt or grpc)",
                 "--spoke-kubeconfig: needs --spoke-cluster-name",
             ]
         );

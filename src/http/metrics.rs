@@ -8,6 +8,7 @@ const PORTS: Label = Label::one_of(
     "port",
     &[
         ("hub", "the embedded hub API"),
+        ("grpc", "the hub's gRPC server"),
         ("telemetry", "metrics, probes and dashboard"),
         ("https", "metrics and probes over HTTPS"),
     ],

@@ -81,7 +81,7 @@ enum Waiting {
 pub struct Runtime {
     context: Context,
     telemetry: Option<TelemetryServer>,
-    links: Option<Links>,
+    links: Option<Box<Links>>,
     hub: Option<Hub>,
     agents: Agents,
     lease: Option<Lease>,
@@ -141,19 +141,26 @@ impl Runtime {
         if roles == Roles::Agents && settings.transport.driver == Driver::Loopback {
             return Err(StartError::LoopbackWithoutHub);
         }
+        let uses_grpc = settings.transport.driver == Driver::Grpc;
+        if roles == Roles::Agents && uses_grpc && !settings.grpc.has_client() {
+            return Err(StartError::GrpcWithoutServer);
+        }
         if let Some(telemetry) = telemetry {
             let server = TelemetryServer::start(settings, roles, telemetry, &self.context).await?;
             self.telemetry = Some(server);
         }
         if Links::needed(settings) {
-            self.links = Some(Links::start(settings).await?);
+            self.links = Some(Box::new(Links::start(settings).await?));
         }
         if roles.hub() {
-            self.hub = Some(Hub::start(settings, self.links.as_ref(), &self.context).await?);
+            self.hub = Some(Hub::start(settings, self.links.as_deref(), &self.context).await?);
         }
         let lease_client = self.hub.as_ref().map(Hub::lease_client);
         let lease = lease::configure(roles, settings, lease_client).await;
         let mut lease = lease.map_err(StartError::Lease)?;
+        if let (Some(hub), Some((client, lease))) = (&self.hub, &mut lease) {
+            hub.follow_lease(client, lease, &self.context);
+        }
         match (&mut self.hub, &lease) {
             (Some(_), _) if settings.has_shared_store() => {
                 self.waiting = Some(Waiting::SharedControllers);
@@ -177,7 +184,7 @@ impl Runtime {
     }
 
     async fn start_agents(&mut self, settings: &Settings) -> Result<(), StartError> {
-        let (hub, links) = (self.hub_client(), self.links.as_ref());
+        let (hub, links) = (self.hub_client(), self.links.as_deref());
         self.agents
             .start(settings, hub.as_ref(), links, &self.context)
             .await
@@ -195,7 +202,7 @@ impl Runtime {
             }
         }
         let (agents, lease, hub) = (&self.agents, &mut self.lease, self.hub.as_mut());
-        let (links, context) = (self.links.as_ref(), &self.context);
+        let (links, context) = (self.links.as_deref(), &self.context);
         let (election, joining) = (self.election.as_ref(), self.joining.take());
         // Agents keep receiving settings changes while the hub waits for the lease.
         let leadership = async {
@@ -232,7 +239,7 @@ impl Runtime {
 
     /// Returns the address of the embedded broker, if there is one.
     pub fn broker_address(&self) -> Option<SocketAddr> {
-        self.links.as_ref().and_then(Links::broker_address)
+        self.links.as_deref().and_then(Links::broker_address)
     }
 
     /// Returns the address that serves metrics and probes.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use kube::config::Kubeconfig;
 use kube::{Client, Config};
+use muster_runtime::lease::LeaseSettings;
 
 use super::context::Context;
 use super::events::Links;
@@ -38,6 +39,10 @@ impl Hub {
     }
 
     pub(super) fn join_peers(&self, _: Option<&Links>, _: &Context) -> Ready<()> {
+        match self.0 {}
+    }
+
+    pub(super) fn follow_lease(&self, _: &Client, _: &mut LeaseSettings, _: &Context) {
         match self.0 {}
     }
 

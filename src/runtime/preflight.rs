@@ -53,6 +53,13 @@ async fn unusable(settings: &Settings, roles: Roles) -> Vec<Unusable> {
     {
         findings.add(key, &error);
     }
+    #[cfg(feature = "hub")]
+    if roles.hub()
+        && let Err(error @ HubError::Auth { key, .. }) =
+            super::hub::check_grpc_files(&settings.grpc)
+    {
+        findings.add(key, &error);
+    }
     if Links::needed(settings)
         && let Err(error) = Links::check(settings)
     {
@@ -80,6 +87,10 @@ fn setting_key(error: &LinkError, settings: &Settings) -> &'static str {
         ("mqtt.ca_file", &mqtt.ca_file),
         ("mqtt.client_cert_file", &mqtt.client_cert_file),
         ("mqtt.client_key_file", &mqtt.client_key_file),
+        ("grpc.ca_file", &settings.grpc.ca_file),
+        ("grpc.client_cert_file", &settings.grpc.client_cert_file),
+        ("grpc.client_key_file", &settings.grpc.client_key_file),
+        ("grpc.token_file", &settings.grpc.token_file),
         ("broker.cert_file", &broker.cert_file),
         ("broker.key_file", &broker.key_file),
         ("broker.client_ca_file", &broker.client_ca_file),
@@ -249,6 +260,21 @@ password_file = \"/no/password\"
                 format!("{mqtt}source = \"a/b\"\n"),
                 "muster.toml:5: mqtt: ",
                 "a/b",
+            ),
+            (
+                ocm_config.replace("mqtt", "grpc"),
+                "muster.toml:4: grpc.config_file: ",
+                "/no/ocm",
+            ),
+            (
+                "transport.driver = 'grpc'\ngrpc.url = 'hub'".to_owned(),
+                "muster.toml:2: grpc: ",
+                "is not HOST:PORT",
+            ),
+            (
+                format!("[grpc]\nlisten = '[::]:0'\n{certificate}"),
+                "muster.toml:4: grpc.key_file: ",
+                "/no/key",
             ),
             (
                 ocm_config.to_owned(),

@@ -3,7 +3,7 @@
 use super::Roles;
 use crate::features::Feature;
 use crate::settings::{
-    ClusterAccess, Settings, SettingsError, SinkKind, Sources, Unusable, reject_unusable,
+    ClusterAccess, Driver, Settings, SettingsError, SinkKind, Sources, Unusable, reject_unusable,
 };
 
 /// Checks that `enabled` has the features for all settings that `roles` use.
@@ -30,6 +30,9 @@ fn required(settings: &Settings, roles: Roles) -> Vec<(String, Feature)> {
     let mut required = Vec::new();
     if settings.broker.listen.is_some() {
         required.push(("broker.listen".to_owned(), Feature::Broker));
+    }
+    if settings.transport.driver == Driver::Grpc {
+        required.push(("transport.driver".to_owned(), Feature::Grpc));
     }
     if roles.hub() && settings.has_shared_store() {
         required.push((settings.own_store().0.to_owned(), Feature::Postgres));

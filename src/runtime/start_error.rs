@@ -44,9 +44,12 @@ pub enum StartError {
     /// Standalone agents are configured with the loopback driver.
     #[error(
         "transport.driver: \"loopback\" needs the hub in the same process; standalone agents \
-         need \"kube\" or \"mqtt\""
+         need \"kube\", \"mqtt\" or \"grpc\""
     )]
     LoopbackWithoutHub,
+    /// Standalone agents have no gRPC server to connect to.
+    #[error("transport.driver: \"grpc\" needs grpc.url or grpc.config_file for standalone agents")]
+    GrpcWithoutServer,
 }
 
 /// A failure to set up the hub's API.
@@ -98,6 +101,17 @@ pub enum HubError {
     /// The embedded API server cannot be served.
     #[error("hub.listen: {0}")]
     Serve(#[from] muster_apiserver::ServeError),
+    /// The gRPC port cannot be bound.
+    #[error("grpc.listen: failed to listen on {listen}: {source}")]
+    GrpcListen {
+        /// The address.
+        listen: std::net::SocketAddr,
+        /// The I/O error.
+        source: std::io::Error,
+    },
+    /// The hub has no port to send its works from.
+    #[error("transport.driver: \"grpc\" needs grpc.listen for a hub")]
+    NoGrpcPort,
     /// The hub's kubeconfig is missing or invalid.
     #[error("hub.kubeconfig: {0}")]
     Kubeconfig(#[from] Box<kube::config::KubeconfigError>),

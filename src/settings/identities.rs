@@ -128,7 +128,7 @@ pub(super) fn conflicts(auth: &Auth, registration: &Registration, driver: Driver
         conflicts.push(conflict(
             "registration.dir",
             dir,
-            "needs transport.driver \"kube\" or \"mqtt\"",
+            "needs transport.driver \"kube\", \"mqtt\" or \"grpc\"",
         ));
     }
     if let (Some(file), None) = (&registration.bootstrap_kubeconfig, &registration.dir) {

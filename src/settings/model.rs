@@ -4,6 +4,7 @@ use config::Config;
 use serde::Deserialize;
 
 use super::cluster::Cluster;
+use super::grpc::Grpc;
 use super::identities::{self, Auth, Registration};
 use super::lookup::origin_of;
 use super::merged::merge;
@@ -36,6 +37,8 @@ pub struct Settings {
     pub mqtt: Mqtt,
     /// The MQTT broker of this process.
     pub broker: Broker,
+    /// The gRPC client of agents, and the gRPC server of a hub.
+    pub grpc: Grpc,
     /// The clusters whose agents run in this process.
     #[serde(default)]
     pub clusters: Vec<Cluster>,
@@ -84,7 +87,16 @@ impl Settings {
         let registration = &self.registration;
         registration.heartbeat.is_none()
             && registration.dir.is_none()
-            && self.transport.driver != Driver::Mqtt
+            && !self.transport.driver.uses_events()
+    }
+
+    /// Returns whether the agents of this process get their works as CloudEvents. Those that share a
+    /// process with a gRPC server read its API instead.
+    pub fn agents_use_events(&self) -> bool {
+        match self.transport.driver {
+            Driver::Grpc => self.grpc.has_client(),
+            driver => driver == Driver::Mqtt,
+        }
     }
 
     /// Loads and merges all layers.
@@ -122,6 +134,11 @@ impl Settings {
             &settings.mqtt,
             settings.transport.driver,
         ));
+        conflicts.extend(
+            settings
+                .grpc
+                .conflicts(settings.transport.driver, settings.hub.api),
+        );
         conflicts.extend(settings.watch.conflicts());
         conflicts.extend(identities::conflicts(
             &settings.auth,

@@ -103,6 +103,15 @@ pub enum Driver {
     Kube,
     /// As CloudEvents over an MQTT broker.
     Mqtt,
+    /// As CloudEvents over gRPC.
+    Grpc,
+}
+
+impl Driver {
+    /// Returns whether works travel as CloudEvents.
+    pub const fn uses_events(self) -> bool {
+        matches!(self, Self::Mqtt | Self::Grpc)
+    }
 }
 
 /// Status feedback settings.

@@ -115,6 +115,23 @@ fn defaults_match_the_design() {
             transport: Transport {
                 driver: Driver::Loopback
             },
+            grpc: Grpc {
+                url: None,
+                ca_file: None,
+                client_cert_file: None,
+                client_key_file: None,
+                token_file: None,
+                config_file: None,
+                listen: None,
+                advertise: None,
+                cert_file: None,
+                key_file: None,
+                client_ca_file: None,
+                heartbeat_interval: Duration::from_secs(10),
+                max_message_bytes: 4_194_304.try_into().unwrap(),
+                max_connections: 20_000.try_into().unwrap(),
+                max_connections_of_address: 15_000.try_into().unwrap(),
+            },
             mqtt: Mqtt {
                 broker: None,
                 username: None,

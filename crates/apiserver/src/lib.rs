@@ -58,7 +58,7 @@ pub use muster_net::http::ConnectionLimits;
 pub use resources::patch::detached::{PatchError, patch_object};
 pub use server::api_server::{ApiServer, ApiServerBuilder};
 pub use server::credentials::Revocation;
-pub use server::https::{ServeError, ServeOptions, Serving};
+pub use server::https::{Handler, ServeError, ServeOptions, Serving};
 pub use server::memory::Memory;
 pub use server::mirror::{Mirror, MirrorError};
 pub use server::setup::BuildError;

@@ -10,7 +10,8 @@ use muster_membership::{Bootstrap, EnrollmentError};
 use muster_registration::names::is_cluster_name;
 use muster_runtime::supervision::{Backoff, BackoffPolicy};
 
-use super::{bootstrap, join_settings};
+use super::bootstrap;
+use super::join_settings::{self, Works};
 use crate::cli::commands::serve;
 use crate::cli::error::{AccessError, CommandError, finish};
 use crate::cli::value_parsers::{ca_data, https_url, key_value};
@@ -23,6 +24,7 @@ const SETTINGS_FILE: &str = "agent.toml";
 const MAX_FAILURES: u32 = 4;
 
 #[derive(Args)]
+#[expect(clippy::struct_excessive_bools, reason = "command-line flags")]
 pub(in crate::cli) struct JoinArgs {
     /// URL of the hub.
     #[arg(value_parser = https_url)]
@@ -57,6 +59,9 @@ pub(in crate::cli) struct JoinArgs {
     /// Receive works from the hub's broker at this address.
     #[arg(long, value_name = "HOST:PORT", requires = "ca_data")]
     mqtt: Option<String>,
+    /// The URL is the hub's gRPC port. Receive works there too.
+    #[arg(long, requires = "ca_data", conflicts_with = "mqtt")]
+    grpc: bool,
     /// Exit once the cluster has joined, without starting the agent.
     #[arg(long)]
     no_run: bool,
@@ -162,11 +167,27 @@ impl JoinArgs {
             access: self.access()?,
             labels: self.label.iter().cloned().collect(),
         };
-        let text = join_settings::render(&dir, &cluster, self.mqtt.as_deref());
+        let address = self.address();
+        let works = match &self.mqtt {
+            Some(broker) => Works::Mqtt(broker),
+            None if self.grpc => Works::Grpc(&address),
+            None => Works::Api,
+        };
+        let text = join_settings::render(&dir, &cluster, works);
         muster_privatefiles::create_parents(&file)
             .and_then(|()| muster_privatefiles::replace(&file, text.as_bytes()))
             .map_err(failed)?;
         Ok(file)
+    }
+
+    /// Returns the host and port of the hub's URL.
+    fn address(&self) -> String {
+        let url: http::Uri = self.server.parse().unwrap_or_default();
+        format!(
+            "{}:{}",
+            url.host().unwrap_or_default(),
+            url.port_u16().unwrap_or(443)
+        )
     }
 
     /// Names the context, so that switching it for kubectl does not move the agent to another cluster.

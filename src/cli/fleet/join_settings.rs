@@ -7,27 +7,43 @@ use serde_json::json;
 
 use crate::settings::{Cluster, ClusterAccess};
 
+/// Where an agent gets its works.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::cli) enum Works<'a> {
+    /// From the hub's API.
+    Api,
+    /// From the broker at this address.
+    Mqtt(&'a str),
+    /// From the gRPC server at this address.
+    Grpc(&'a str),
+}
+
 /// Returns the settings of an agent that keeps its files in `dir`, which must be absolute.
-pub(in crate::cli) fn render(dir: &Path, cluster: &Cluster, broker: Option<&str>) -> String {
+pub(in crate::cli) fn render(dir: &Path, cluster: &Cluster, works: Works<'_>) -> String {
     // A JSON string is also a TOML string.
     let path = |key: &str, path: &Path| format!("{key} = {}", json!(path.to_string_lossy()));
+    let (driver, server) = match works {
+        Works::Api => ("kube", None),
+        Works::Mqtt(address) => ("mqtt", Some(("broker", address))),
+        Works::Grpc(address) => ("grpc", Some(("url", address))),
+    };
     let mut lines = vec![
         "# Start the agent with `muster agent --config` and this file.".to_owned(),
-        format!(
-            "\n[transport]\ndriver = \"{}\"",
-            if broker.is_some() { "mqtt" } else { "kube" }
-        ),
+        format!("\n[transport]\ndriver = \"{driver}\""),
         format!("\n[registration]\n{}", path("dir", dir)),
     ];
-    if let Some(broker) = broker {
+    if let Some((name, address)) = server {
         let [ca, certificate, key] = CredentialStore::new(dir, &cluster.name).tls_files();
         lines.extend([
-            format!("\n[mqtt]\nbroker = {}", json!(broker)),
+            format!("\n[{driver}]\n{name} = {}", json!(address)),
             path("ca_file", &ca),
             path("client_cert_file", &certificate),
             path("client_key_file", &key),
-            path("data_dir", dir),
         ]);
+        if let Works::Grpc(_) = works {
+            lines.push("\n[mqtt]".to_owned());
+        }
+        lines.push(path("data_dir", dir));
     }
     lines.push(format!("\n[[clusters]]\nname = {}", json!(cluster.name)));
     match &cluster.access {
@@ -68,8 +84,12 @@ mod tests {
         };
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("agent.toml");
-        for (broker, driver) in [(None, Driver::Kube), (Some("hub:8883"), Driver::Mqtt)] {
-            std::fs::write(&file, render(dir.path(), &cluster, broker)).unwrap();
+        for (works, driver) in [
+            (Works::Api, Driver::Kube),
+            (Works::Mqtt("hub:8883"), Driver::Mqtt),
+            (Works::Grpc("hub:8090"), Driver::Grpc),
+        ] {
+            std::fs::write(&file, render(dir.path(), &cluster, works)).unwrap();
             let settings = Settings::load(&Sources::default().with_file(&file)).unwrap();
             assert_eq!(
                 (&settings.clusters[0], settings.transport.driver),

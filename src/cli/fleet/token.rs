@@ -78,7 +78,7 @@ fn secrets(client: Client) -> Api<Secret> {
 impl CreateArgs {
     async fn create(self) -> Result<(), CommandError> {
         let config = self.hub.client_config().await?;
-        let (server, broker) = self.location(&config)?;
+        let (server, transport) = self.location(&config)?;
         let authorities = config.root_cert.clone().unwrap_or_default();
         let client = Client::try_from(config).map_err(AccessError::from)?;
         let expires = Timestamp::now()
@@ -105,7 +105,7 @@ impl CreateArgs {
             return print_line(document(&kubeconfig, "the kubeconfig", Output::Yaml)?);
         }
         let mut words = vec![server];
-        words.extend(broker.map(|broker| format!("--mqtt {broker}")));
+        words.extend(transport);
         words.extend(
             authorities
                 .iter()
@@ -117,36 +117,36 @@ impl CreateArgs {
         ))
     }
 
-    /// Returns the hub's URL, and its broker's address if agents get their works there.
+    /// Returns the hub's URL, and the flag of `muster join` for works that travel as CloudEvents.
     fn location(&self, config: &Config) -> Result<(String, Option<String>), CommandError> {
         let settings = self
             .hub
             .settings()?
             .filter(|settings| settings.hub.api == HubApi::Embedded);
+        let with_driver = |driver| settings.as_ref().filter(|it| it.transport.driver == driver);
+        // `muster join` trusts only the hub's CA.
+        let grpc = with_driver(Driver::Grpc).filter(|it| it.grpc.cert_file.is_none());
+        let grpc = grpc.and_then(|it| it.grpc.listen);
         let url = &config.cluster_url;
-        let named = settings
-            .as_ref()
-            .and_then(|settings| settings.hub.names.first())
-            .map(|name| {
-                let host = if name.contains(':') {
-                    format!("[{name}]")
-                } else {
-                    name.clone()
-                };
-                format!("https://{host}:{}", url.port_u16().unwrap_or(443))
-            });
-        let server = self
-            .server
-            .clone()
-            .or(named)
-            .unwrap_or_else(|| url.to_string());
-        let broker = settings
-            .filter(|it| it.broker.use_hub_ca && it.transport.driver == Driver::Mqtt)
+        let name = settings.as_ref().and_then(|it| it.hub.names.first());
+        let server = self.server.clone().unwrap_or_else(|| {
+            let host = match name {
+                Some(name) if name.contains(':') => format!("[{name}]"),
+                Some(name) => name.clone(),
+                None if grpc.is_some() => url.host().unwrap_or_default().to_owned(),
+                None => return url.to_string(),
+            };
+            let port = grpc.map(|it| it.port()).or(url.port_u16());
+            format!("https://{host}:{}", port.unwrap_or(443))
+        });
+        let mqtt = with_driver(Driver::Mqtt)
+            .filter(|it| it.broker.use_hub_ca)
             .and_then(|it| {
                 let (server, port) = (server.parse::<http::Uri>().ok()?, it.broker.listen?.port());
-                Some(format!("{}:{port}", server.host()?))
+                Some(format!("--mqtt {}:{port}", server.host()?))
             });
-        Ok((server.trim_end_matches('/').to_owned(), broker))
+        let transport = grpc.map(|_| "--grpc".to_owned()).or(mqtt);
+        Ok((server.trim_end_matches('/').to_owned(), transport))
     }
 }
 

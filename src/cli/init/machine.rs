@@ -52,7 +52,8 @@ fn agent_settings(name: &str, broker: Option<&str>) -> String {
         },
         labels: [].into(),
     };
-    join_settings::render(Path::new(AGENT_DIR), &cluster, broker)
+    let works = broker.map_or(join_settings::Works::Api, join_settings::Works::Mqtt);
+    join_settings::render(Path::new(AGENT_DIR), &cluster, works)
 }
 
 fn hub_settings(answers: &Answers) -> String {

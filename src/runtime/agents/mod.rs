@@ -32,11 +32,11 @@ pub(crate) use spoke_api::spoke_config;
 use self::agent_settings::agent_settings;
 use self::rule_settings::rules_deps;
 use self::spoke_api::Cluster;
-use self::work_drivers::{hub_works, mqtt_driver, with_limits};
+use self::work_drivers::{events_driver, hub_works, with_limits};
 use super::StartError;
 use super::context::Context;
 use super::events::Links;
-use crate::settings::{Driver, Settings};
+use crate::settings::Settings;
 
 /// The running agents, with their work clients and spokes.
 #[derive(Debug, Default)]
@@ -59,8 +59,8 @@ impl Agents {
         context: &Context,
     ) -> Result<(), StartError> {
         let rules = rules_deps(settings, links)?;
-        let links = links.filter(|_| settings.transport.driver == Driver::Mqtt);
-        // Without MQTT or credentials of their own, all agents share one work client.
+        let links = links.filter(|_| settings.agents_use_events());
+        // Without a bus or credentials of their own, all agents share one work client.
         let mut shared: Option<(WorkClient, Client)> = None;
         for cluster in &settings.clusters {
             let spoke = Cluster::start(cluster, settings, &context.shutdown)
@@ -74,7 +74,7 @@ impl Agents {
             let membership = Box::pin(membership).await?;
             self.members.extend(membership.member.map(Member::start));
             let (works, hub) = if let Some(links) = links {
-                let driver = mqtt_driver(links, &cluster.name)?;
+                let driver = events_driver(links, &cluster.name)?;
                 let (works, session) = WorkClient::builder(driver).build_parts().await?;
                 if let Some(session) = session {
                     let receiver =

@@ -1,12 +1,14 @@
 //! The drivers through which agents receive their works.
 
+use std::sync::Arc;
+
 use kube::Client;
 use muster_cloudevents::access::Principal;
 use muster_workclient::events::AgentEvents;
-use muster_workclient::{BuildError, Driver, HubConfig, LOOPBACK_HUB_ID, WorkClient};
+use muster_workclient::{BuildError, Bus, Driver, HubConfig, LOOPBACK_HUB_ID, WorkClient};
 
 use super::throttle::throttled;
-use crate::runtime::events::{LinkError, Links};
+use crate::runtime::events::{LinkError, Links, grpc_bus};
 use crate::settings::{self, Settings};
 
 /// Returns the driver for the API of a remote hub.
@@ -18,13 +20,16 @@ pub(crate) fn kube_driver(settings: &Settings) -> Driver {
 }
 
 /// Returns the driver for an agent that receives its works as CloudEvents.
-pub(in crate::runtime) fn mqtt_driver(links: &Links, cluster: &str) -> Result<Driver, LinkError> {
+pub(in crate::runtime) fn events_driver(links: &Links, cluster: &str) -> Result<Driver, LinkError> {
     let mqtt = &links.config.settings.mqtt;
     // Clients that share an ID would disconnect each other.
     let single = links.config.settings.clusters.len() == 1;
     let client_id = mqtt.client_id.clone().filter(|_| single);
     let agent = client_id.unwrap_or_else(|| format!("{cluster}-work-agent"));
-    let bus = links.bus(&agent, &Principal::Agent(cluster.to_owned()))?;
+    let (bus, hub_id) = match links.config.settings.transport.driver {
+        settings::Driver::Grpc => grpc_bus(&links.config, cluster)?,
+        _ => mqtt_bus(links, &agent, cluster)?,
+    };
     let file = match &mqtt.data_dir {
         None => None,
         Some(dir) => {
@@ -34,11 +39,6 @@ pub(in crate::runtime) fn mqtt_driver(links: &Links, cluster: &str) -> Result<Dr
             })?;
             Some(dir.join(format!("{cluster}.redb")))
         }
-    };
-    let hub_id = match (&links.config.driver_file, &mqtt.broker) {
-        (Some(config), _) => config.broker.clone(),
-        (None, Some(broker)) => broker.clone(),
-        (None, None) => LOOPBACK_HUB_ID.to_owned(),
     };
     Ok(Driver::Events {
         agent: Box::new(AgentEvents {
@@ -54,12 +54,30 @@ pub(in crate::runtime) fn mqtt_driver(links: &Links, cluster: &str) -> Result<Dr
     })
 }
 
+/// Returns the bus of a cluster's agent, and what identifies its broker.
+fn mqtt_bus(
+    links: &Links,
+    agent: &str,
+    cluster: &str,
+) -> Result<(Arc<dyn Bus>, String), LinkError> {
+    let bus = links.bus(agent, &Principal::Agent(cluster.to_owned()))?;
+    let hub_id = match (
+        &links.config.driver_file,
+        &links.config.settings.mqtt.broker,
+    ) {
+        (Some(config), _) => config.broker.clone(),
+        (None, Some(broker)) => broker.clone(),
+        (None, None) => LOOPBACK_HUB_ID.to_owned(),
+    };
+    Ok((bus, hub_id))
+}
+
 /// Connects to the hub's API. `local_hub` is the hub of this process, if it has one.
 pub(super) async fn hub_works(
     settings: &Settings,
     local_hub: Option<&Client>,
 ) -> Result<(WorkClient, Client), BuildError> {
-    if let (settings::Driver::Loopback, Some(hub)) = (settings.transport.driver, local_hub) {
+    if let Some(hub) = local_hub.filter(|_| settings.transport.driver != settings::Driver::Kube) {
         let driver = Driver::Loopback(hub.clone());
         let works = WorkClient::builder(driver).build().await?;
         let client = works.client();

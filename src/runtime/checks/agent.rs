@@ -55,25 +55,28 @@ pub(crate) async fn check_agents(settings: &Settings, has_hub: bool, report: &mu
             Box::pin(check_hub(settings, cluster, report)).await;
         }
     }
-    if let Some(broker) = settings
-        .mqtt
-        .broker
-        .as_ref()
-        .filter(|_| settings.transport.driver == Driver::Mqtt)
-    {
-        let connected = timeout(CONNECT_TIMEOUT, TcpStream::connect(broker)).await;
-        match connected.unwrap_or_else(|elapsed| Err(elapsed.into())) {
-            // A login would take the session away from the running agent.
-            Ok(_) => report.ok(
-                "broker",
-                format_args!("{broker} accepts connections; the login was not tried"),
-            ),
-            Err(error) => report.fail(
-                "broker",
-                format_args!("{broker}: {error}"),
-                "check mqtt.broker and the firewall",
-            ),
-        }
+    let (name, hint, address) = match settings.transport.driver {
+        Driver::Mqtt => (
+            "broker",
+            "check mqtt.broker and the firewall",
+            &settings.mqtt.broker,
+        ),
+        Driver::Grpc => (
+            "gRPC server",
+            "check grpc.url and the firewall",
+            &settings.grpc.url,
+        ),
+        Driver::Loopback | Driver::Kube => return,
+    };
+    let Some(address) = address else { return };
+    let connected = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await;
+    match connected.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+        // A login would take the session away from the running agent.
+        Ok(_) => report.ok(
+            name,
+            format_args!("{address} accepts connections; the login was not tried"),
+        ),
+        Err(error) => report.fail(name, format_args!("{address}: {error}"), hint),
     }
 }
 
@@ -106,7 +109,7 @@ async fn check_spoke(cluster: &Cluster, report: &mut Report) {
 async fn check_hub(settings: &Settings, cluster: &Cluster, report: &mut Report) {
     let enrollment = enrollment(settings, cluster);
     // `muster agent` takes the loopback driver for the kube driver.
-    let reads_works = settings.transport.driver != Driver::Mqtt;
+    let reads_works = !settings.transport.driver.uses_events();
     let needs = [
         (reads_works, WORK_RIGHTS),
         (settings.registration.has_heartbeat(), HEARTBEAT_RIGHTS),

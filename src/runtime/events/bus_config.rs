@@ -1,5 +1,7 @@
 //! The bus configuration that broker, hub and agents must agree on.
 
+use std::time::Duration;
+
 use muster_cloudevents::bus::mqtt::DriverConfig;
 use muster_cloudevents::client::ClientOptions;
 use muster_cloudevents::work::Form;
@@ -11,6 +13,11 @@ use crate::settings::{Driver, EventDialect, Settings};
 
 /// The default source ID of a hub on its embedded broker.
 const SOURCE: &str = "hub";
+/// The source ID of OCM's gRPC server. With the same one, either can take over the other's agents.
+const GRPC_SOURCE: &str = "kube";
+
+/// How often certificate files are checked for changes.
+pub(super) const CERTIFICATE_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The settings at startup, combined with OCM's driver file.
 #[derive(Debug, Clone)]
@@ -29,6 +36,7 @@ impl BusConfig {
             Some(path) => {
                 let yaml = read("mqtt.config_file", path)?;
                 let config = DriverConfig::read(&yaml).map_err(|source| LinkError::Config {
+                    key: "mqtt.config_file",
                     path: path.clone(),
                     source,
                 })?;
@@ -38,7 +46,10 @@ impl BusConfig {
         Ok(Self {
             settings: settings.clone(),
             driver_file,
-            default_source: SOURCE.to_owned(),
+            default_source: match settings.transport.driver {
+                Driver::Grpc => GRPC_SOURCE.to_owned(),
+                _ => SOURCE.to_owned(),
+            },
         })
     }
 

@@ -9,7 +9,8 @@ use muster_broker::{
     Broker, BrokerSettings, Identities, Limits, Revoked, SharedTls, TlsFiles, hash_password,
 };
 use muster_cloudevents::access::{Access, Principal};
-use muster_cloudevents::bus::mqtt::{MqttOptions, Pem, Tls};
+use muster_cloudevents::bus::mqtt::MqttOptions;
+use muster_cloudevents::bus::tls::{Pem, Tls};
 use muster_pki::Certificate;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{info, warn};

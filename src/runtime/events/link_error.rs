@@ -1,8 +1,9 @@
-//! Errors in setting up the broker, MQTT connections and sinks.
+//! Errors in setting up the broker, connections and sinks.
 
 use std::path::PathBuf;
 
-use muster_cloudevents::bus::mqtt::{ConfigError, TlsError};
+use muster_cloudevents::bus::driver_file::ConfigError;
+use muster_cloudevents::bus::tls::TlsError;
 use muster_workclient::events::EventsError;
 
 use super::source_id;
@@ -21,9 +22,11 @@ pub enum LinkError {
         /// The I/O error.
         source: std::io::Error,
     },
-    /// OCM's MQTT config file is invalid.
-    #[error("mqtt.config_file: {}: {source}", path.display())]
+    /// OCM's config file for a driver is invalid.
+    #[error("{key}: {}: {source}", path.display())]
     Config {
+        /// The setting that names it.
+        key: &'static str,
         /// The file.
         path: PathBuf,
         /// The parse error.
@@ -55,6 +58,10 @@ pub enum LinkError {
     /// The certificates for the broker cannot be used.
     #[error("mqtt: {0}")]
     Tls(#[from] TlsError),
+    /// The address or the credentials for a gRPC server cannot be used.
+    #[cfg(feature = "grpc")]
+    #[error("grpc: {0}")]
+    Grpc(#[from] muster_grpc::client::DialError),
     /// The names do not match the topics.
     #[error("mqtt: {0}")]
     Events(#[from] EventsError),
@@ -75,8 +82,9 @@ impl LinkError {
     /// Returns the key of the setting at fault.
     pub(in crate::runtime) const fn key(&self) -> &'static str {
         match self {
-            Self::Read { key, .. } => key,
-            Self::Config { .. } => "mqtt.config_file",
+            Self::Read { key, .. } | Self::Config { key, .. } => key,
+            #[cfg(feature = "grpc")]
+            Self::Grpc(_) => "grpc.url",
             #[cfg(feature = "broker")]
             Self::Users { .. } | Self::Identity(_) => "broker.users_file",
             #[cfg(feature = "broker")]

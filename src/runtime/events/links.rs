@@ -2,22 +2,20 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use muster_cloudevents::Dialect;
 use muster_cloudevents::access::Principal;
-use muster_cloudevents::bus::mqtt::{Mqtt, MqttOptions, Pem, Tls};
+use muster_cloudevents::bus::mqtt::{Mqtt, MqttOptions};
+use muster_cloudevents::bus::tls::{Pem, Tls};
 use muster_workclient::events::EventsError;
 use tracing::warn;
 
-use super::bus_config::BusConfig;
+use super::bus_config::{BusConfig, CERTIFICATE_CHECK_INTERVAL};
 use super::embedded_broker::EmbeddedBroker;
+use super::grpc_client::grpc_bus;
 use super::link_error::{LinkError, read};
 use crate::runtime::revocation::Revocations;
 use crate::settings::{Driver, Settings};
-
-/// How often certificate files are checked for changes.
-const CERTIFICATE_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The bus configuration, and the embedded broker if there is one.
 #[derive(Debug)]
@@ -28,9 +26,11 @@ pub(in crate::runtime) struct Links {
 }
 
 impl Links {
-    /// Returns whether the settings need an MQTT client or a broker.
+    /// Returns whether the settings need a bus or a broker.
     pub(in crate::runtime) fn needed(settings: &Settings) -> bool {
-        has_clients(settings) || settings.broker.listen.is_some()
+        has_clients(settings)
+            || settings.transport.driver.uses_events()
+            || settings.broker.listen.is_some()
     }
 
     /// Reads the configuration and starts the broker, if one is configured.
@@ -54,6 +54,9 @@ impl Links {
         let config = BusConfig::read(settings)?;
         if let Some(listen) = settings.broker.listen {
             EmbeddedBroker::check(&config, listen)?;
+        }
+        if settings.transport.driver == Driver::Grpc && settings.grpc.has_client() {
+            grpc_bus(&config, "check")?;
         }
         if has_clients(settings) {
             let source = config.source();

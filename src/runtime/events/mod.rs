@@ -1,8 +1,10 @@
-//! MQTT for hub, agents and sinks: the embedded broker, and connections to it or to another.
+//! The buses of hub, agents and sinks: the embedded broker, and MQTT and gRPC connections.
 
 mod bus_config;
 #[cfg_attr(not(feature = "broker"), path = "no_broker.rs")]
 mod embedded_broker;
+#[cfg_attr(not(feature = "grpc"), path = "no_grpc_client.rs")]
+mod grpc_client;
 mod link_error;
 mod links;
 pub(super) mod source_id;
@@ -11,6 +13,7 @@ pub(super) mod tests;
 #[cfg(feature = "broker")]
 mod users_file;
 
+pub(super) use grpc_client::grpc_bus;
 pub use link_error::LinkError;
 #[cfg(feature = "git")]
 pub(super) use link_error::read;

@@ -6,7 +6,7 @@ use muster_workclient::events::ConnectionState;
 use muster_workclient::{Driver, LOOPBACK_HUB_ID};
 
 use super::Links;
-use crate::runtime::agents::work_drivers::mqtt_driver;
+use crate::runtime::agents::work_drivers::events_driver;
 use crate::settings::{Settings, Sources};
 
 pub(in crate::runtime) fn settings(set: &[(&str, &str)]) -> Settings {
@@ -20,7 +20,7 @@ pub(in crate::runtime) const BROKER: (&str, &str) = ("mqtt.broker", "broker:1883
 
 async fn error(set: &[(&str, &str)]) -> String {
     match Links::start(&settings(set)).await {
-        Ok(links) => mqtt_driver(&links, "edge-a").unwrap_err().to_string(),
+        Ok(links) => events_driver(&links, "edge-a").unwrap_err().to_string(),
         Err(error) => error.to_string(),
     }
 }
@@ -79,10 +79,20 @@ async fn errors_name_their_setting() {
 /// Returns an agent's client ID, hub ID and dialect.
 async fn agent(set: &[(&str, &str)], cluster: &str) -> (String, String, Dialect) {
     let links = Links::start(&settings(set)).await.unwrap();
-    match mqtt_driver(&links, cluster).unwrap() {
+    match events_driver(&links, cluster).unwrap() {
         Driver::Events { agent, hub_id, .. } => (agent.agent, hub_id, agent.dialect),
         other => panic!("{other:?}"),
     }
+}
+
+/// Conformance row 41 of `docs/grpc.md`.
+#[tokio::test]
+async fn a_grpc_hub_is_named_after_its_url_as_it_is_written() {
+    let settings = [
+        ("transport.driver", "grpc"),
+        ("grpc.url", "dns:///Hub:8090"),
+    ];
+    assert_eq!(agent(&settings, "edge-a").await.1, "dns:///Hub:8090");
 }
 
 #[tokio::test]
@@ -176,7 +186,7 @@ impl Ca {
 /// Connects an agent and returns its first state after `Connecting`.
 async fn connection_state(set: &[(&str, &str)], cluster: &str) -> String {
     let links = Links::start(&settings(set)).await.unwrap();
-    let driver = mqtt_driver(&links, cluster).unwrap();
+    let driver = events_driver(&links, cluster).unwrap();
     let works = muster_workclient::WorkClient::builder(driver).build().await;
     let mut state = works.as_ref().unwrap().link().unwrap().state;
     let known = state.wait_for(|state| *state != ConnectionState::Connecting);

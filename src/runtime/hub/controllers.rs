@@ -1,8 +1,7 @@
 //! The hub's actors: PlacementResolver, ReplicaSets, FinishedWorks, Departures, Registrar and, with
-//! the MQTT driver, WorkSource.
+//! the MQTT or gRPC driver, WorkSource.
 
 use std::fmt;
-use std::sync::Arc;
 use std::time::Duration;
 
 use actix::Addr;
@@ -13,13 +12,10 @@ use muster_hub::{
 use muster_membership::{Registrar, RegistrarDeps};
 use muster_runtime::events::{Recorder, Reporter};
 use muster_runtime::supervision::stop;
-use muster_workclient::Bus;
-use muster_workclient::events::SourceSession;
 
-use super::source_link;
+use super::source_link::Source;
 use crate::runtime::context::Context;
-use crate::runtime::events::{LinkError, Links};
-use crate::settings::{Driver, HubApi, Settings};
+use crate::settings::{HubApi, Settings};
 
 /// Everything needed to start the controllers.
 pub(super) struct Plan {
@@ -30,7 +26,7 @@ pub(super) struct Plan {
     /// Present if this hub registers clusters.
     registrar: Option<RegistrarDeps>,
     /// The CloudEvents source, and the bus that it joins once the works are listed.
-    source: Option<(SourceSession, Arc<dyn Bus>)>,
+    source: Option<Source>,
 }
 
 /// Omits the bus.
@@ -49,19 +45,12 @@ impl Plan {
     pub(super) fn new(
         client: Client,
         settings: &Settings,
-        links: Option<&Links>,
+        source: Option<Source>,
         notifications: Option<tokio::sync::mpsc::Sender<muster_hub::Notification>>,
         context: &Context,
-    ) -> Result<Self, LinkError> {
-        let source = match links {
-            Some(links) if settings.transport.driver == Driver::Mqtt => {
-                let (events, bus) = source_link::connect(links, client.clone())?;
-                Some((events, bus as Arc<dyn Bus>))
-            }
-            _ => None,
-        };
+    ) -> Self {
         let registration = &settings.registration;
-        Ok(Self {
+        Self {
             registrar: registration
                 .runs_controller(&settings.hub)
                 .then(|| RegistrarDeps {
@@ -99,7 +88,7 @@ impl Plan {
             },
             resolves_placements: settings.hub.resolves_placements(),
             source,
-        })
+        }
     }
 
     /// Starts the controllers on the current arbiter. Each lists its inputs before it writes.

@@ -7,6 +7,7 @@ mod auth;
 mod ca_bundle;
 mod cluster_admission;
 mod controllers;
+mod grpc;
 mod kubeconfig_writer;
 mod memory;
 mod notifier;
@@ -23,25 +24,29 @@ use std::time::Duration;
 
 use kube::Client;
 use kube::config::Kubeconfig;
+use muster_runtime::lease::LeaseSettings;
 use tokio::sync::mpsc;
 
 pub use api::hub_config;
 pub(super) use auth::read_auth_files;
+pub(super) use grpc::check_files as check_grpc_files;
 pub use kubeconfig_writer::temporary_kubeconfig;
 pub use memory::METRICS as MEMORY_METRICS;
 pub use storage::{create_data_dir, storage};
 
 use self::api::Api;
 use self::controllers::{Controllers, Plan};
+use self::grpc::GrpcPort;
 use super::StartError;
 use super::context::Context;
 use super::events::Links;
-use crate::settings::{Driver, HubApi, Settings};
+use crate::settings::{HubApi, Settings};
 
 /// A running hub.
 #[derive(Debug)]
 pub(super) struct Hub {
     api: Api,
+    grpc: Option<Box<GrpcPort>>,
     /// Present until the controllers start.
     plan: Option<Box<Plan>>,
     controllers: Option<Controllers>,
@@ -63,16 +68,23 @@ impl Hub {
             context.spawn(delivery);
             sender
         });
-        let api = Api::start(settings, revocations, context).await?;
+        let api = Api::start(settings, revocations.clone(), context).await?;
         context.hub.get_or_init(|| api.client.clone());
         let mut hub = Self {
             api,
+            grpc: None,
             plan: None,
             controllers: None,
             settings: Box::new(settings.clone()),
             notifications,
         };
-        if let Err(error) = hub.plan_controllers(links, context) {
+        let started = async {
+            hub.grpc = GrpcPort::start(settings, &hub.api, revocations, context)
+                .await?
+                .map(Box::new);
+            hub.plan_controllers(links, context)
+        };
+        if let Err(error) = started.await {
             hub.stop().await;
             return Err(error);
         }
@@ -92,17 +104,43 @@ impl Hub {
         context: &Context,
     ) -> Result<(), StartError> {
         let notifications = self.notifications.clone();
-        let plan = Plan::new(self.client(), &self.settings, links, notifications, context)?;
+        let agents = self.grpc.as_ref().and_then(|grpc| grpc.agents.clone());
+        let source = source_link::connect(links, agents, self.client())?;
+        let plan = Plan::new(
+            self.client(),
+            &self.settings,
+            source,
+            notifications,
+            context,
+        );
         (self.plan, self.controllers) = (Some(Box::new(plan)), None);
         Ok(())
     }
 
     /// Waits until this hub may compete with the others that share its store.
     pub(super) async fn join_peers(&self, links: Option<&Links>, context: &Context) {
-        let links = links.filter(|_| self.settings.transport.driver == Driver::Mqtt);
+        let links = links.filter(|_| self.settings.transport.driver.uses_events());
         let source = links.map(|links| links.config.source());
         if let Some(own) = &self.api.own {
             own.join_peers(source.as_deref(), &context.health).await;
+        }
+    }
+
+    /// Lets the hubs that compete for a lease find the gRPC port of its holder.
+    pub(super) fn follow_lease(
+        &self,
+        client: &Client,
+        lease: &mut LeaseSettings,
+        context: &Context,
+    ) {
+        if let Some(grpc) = &self.grpc {
+            grpc.follow_lease(client.clone(), lease, context);
+        }
+    }
+
+    fn set_leading(&self, is_leading: bool) {
+        if let Some(grpc) = &self.grpc {
+            grpc.server.set_leading(is_leading);
         }
     }
 
@@ -121,6 +159,7 @@ impl Hub {
     pub(super) fn start_controllers(&mut self) {
         if let Some(plan) = self.plan.take() {
             self.controllers = Some(plan.start());
+            self.set_leading(true);
         }
     }
 
@@ -146,13 +185,17 @@ impl Hub {
 
     /// Stops the controllers, giving each `limit`.
     pub(super) async fn stop_controllers(&self, limit: Duration) {
+        self.set_leading(false);
         if let Some(controllers) = &self.controllers {
             controllers.stop(limit).await;
         }
     }
 
-    /// Stops the API.
+    /// Stops the gRPC port and the API.
     pub(super) async fn stop(self) {
+        if let Some(grpc) = self.grpc {
+            grpc.stop().await;
+        }
         self.api.stop().await;
     }
 }

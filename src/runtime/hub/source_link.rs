@@ -6,13 +6,34 @@ use std::sync::Arc;
 use kube::Client;
 use muster_cloudevents::access::Principal;
 use muster_cloudevents::bus::mqtt::Mqtt;
+use muster_grpc::server::Agents;
+use muster_workclient::Bus;
 use muster_workclient::events::{SourceEvents, SourceSession};
 use tracing::warn;
 
 use crate::runtime::events::{LinkError, Links, source_id};
 
-/// Creates the source for the hub's works, and the bus that it will join.
-pub(super) fn connect(links: &Links, hub: Client) -> Result<(SourceSession, Arc<Mqtt>), LinkError> {
+/// The source for the hub's works, and the bus that it will join.
+pub(super) type Source = (SourceSession, Arc<dyn Bus>);
+
+/// Creates the source, if works travel as CloudEvents. `agents` is the bus of the gRPC port.
+pub(super) fn connect(
+    links: Option<&Links>,
+    agents: Option<Agents>,
+    hub: Client,
+) -> Result<Option<Source>, LinkError> {
+    let Some(links) = links.filter(|it| it.config.settings.transport.driver.uses_events()) else {
+        return Ok(None);
+    };
+    let bus: Arc<dyn Bus> = match agents {
+        Some(agents) => Arc::new(agents),
+        None => mqtt_bus(links)?,
+    };
+    let events = source_events(links, links.config.source());
+    Ok(Some((SourceSession::new(events, hub)?, bus)))
+}
+
+fn mqtt_bus(links: &Links) -> Result<Arc<Mqtt>, LinkError> {
     let source = links.config.source();
     let settings = &links.config.settings;
     let alone = settings.clusters.is_empty();
@@ -26,12 +47,21 @@ pub(super) fn connect(links: &Links, hub: Client) -> Result<(SourceSession, Arc<
         );
     }
     let client_id = client_id.unwrap_or_else(|| format!("{source}-source"));
-    let bus = links.bus(&client_id, &Principal::Source(source.clone()))?;
-    Ok((SourceSession::new(source_events(links, source), hub)?, bus))
+    links.bus(&client_id, &Principal::Source(source))
 }
 
 fn source_events(links: &Links, source: String) -> SourceEvents {
-    let except = links.config.settings.mqtt.except_clusters.iter().cloned();
+    let settings = &links.config.settings;
+    let local = settings
+        .clusters
+        .iter()
+        .filter(|_| !settings.agents_use_events());
+    let except = settings
+        .mqtt
+        .except_clusters
+        .iter()
+        .chain(local.map(|it| &it.name))
+        .cloned();
     SourceEvents {
         dialect: links.config.dialect(Some(&source)),
         source: source.into(),

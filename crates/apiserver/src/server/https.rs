@@ -11,9 +11,10 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
 use http::header::HOST;
 use http::{Request, Response, StatusCode, Version};
-use hyper::body::Incoming;
+use hyper::body::{Body, Incoming};
 use kube::config::Kubeconfig;
 use muster_net::http::{ConnectionLimits, Connections, Visitor};
 use muster_net::network;
@@ -22,7 +23,7 @@ use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use tower::Service;
+use tower::{BoxError, Service};
 
 use super::api_server::ApiServer;
 use super::credentials::{ClientCertificate, Credentials, Revocation};
@@ -108,12 +109,55 @@ pub struct Serving {
     stop: CancellationToken,
     connections: Connections,
     task: JoinHandle<()>,
+    handler: Handler,
+}
+
+/// Answers requests from another port as the listener would. Cheap to clone.
+#[derive(Clone)]
+pub struct Handler(Arc<Shared>);
+
+impl std::fmt::Debug for Handler {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Handler")
+    }
+}
+
+impl Handler {
+    /// Authenticates and answers a request. The visitor's certificate counts as verified.
+    pub async fn handle(
+        self,
+        peer: SocketAddr,
+        visitor: Visitor,
+        request: Request<Incoming>,
+    ) -> Response<impl Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static> {
+        let Ok(response) = self.service(peer, visitor).call(request).await;
+        response
+    }
+
+    fn service(&self, peer: SocketAddr, visitor: Visitor) -> ConnectionService {
+        ConnectionService {
+            shared: self.0.clone(),
+            peer,
+            visitor,
+            certificate: Arc::default(),
+        }
+    }
 }
 
 impl Serving {
     /// Returns the listener's connections.
     pub fn connections(&self) -> &Connections {
         &self.connections
+    }
+
+    /// Returns the handler of its requests.
+    pub fn handler(&self) -> Handler {
+        self.handler.clone()
+    }
+
+    /// Returns the server's CA and token.
+    pub fn identity(&self) -> &Identity {
+        &self.identity
     }
 
     /// Returns the bound address.
@@ -230,12 +274,8 @@ impl ApiServer {
         });
         let connections = Connections::new(options.limits);
         let tls = Arc::new(config);
-        let service = move |peer, visitor| ConnectionService {
-            shared: shared.clone(),
-            peer,
-            visitor,
-            certificate: Arc::default(),
-        };
+        let (handler, own) = (Handler(shared.clone()), Handler(shared));
+        let service = move |peer, visitor| own.service(peer, visitor);
         let serving = connections
             .clone()
             .serve(listener, Some(tls), stop.clone(), service);
@@ -246,6 +286,7 @@ impl ApiServer {
             stop,
             connections,
             task,
+            handler,
         })
     }
 }

@@ -8,7 +8,7 @@ use muster_broker::{Broker, BrokerSettings, Identities, Limits, TlsFiles};
 use muster_cloudevents::Dialect;
 use muster_cloudevents::access::{Access, Principal};
 use muster_cloudevents::bus::MqttOptions;
-use muster_cloudevents::bus::mqtt::{Pem, Tls};
+use muster_cloudevents::bus::tls::{Pem, Tls};
 use tokio::process::{Child, Command};
 
 use crate::support::certificates::{Ca, Signed, write};

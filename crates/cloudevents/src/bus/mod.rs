@@ -5,8 +5,10 @@
 //! disconnected are lost, so both sides must resync after each
 //! [`Subscribed`](BusEvent::Subscribed).
 
+pub mod driver_file;
 pub mod loopback;
 pub mod mqtt;
+pub mod tls;
 
 use std::fmt;
 use std::sync::Arc;
@@ -140,6 +142,9 @@ pub enum PublishError {
         /// Whether the same message would be refused again.
         permanent: bool,
     },
+    /// The recipient has too many unread messages.
+    #[error("the queue of the recipient is full")]
+    Busy,
     /// The message exceeds the broker's size limit.
     #[error("the message for {topic} is {bytes} bytes, over the broker's limit of {limit}")]
     TooLarge {
@@ -185,6 +190,7 @@ impl PublishError {
             Self::Lost => "lost",
             Self::TimedOut(_) => "timeout",
             Self::Refused { .. } => "refused",
+            Self::Busy => "busy",
             Self::TooLarge { .. } => "too_large",
             Self::Malformed { .. } => "malformed",
         }

@@ -471,46 +471,46 @@ impl<S: Side> Core<S> {
                 continue;
             }
             tokio::select! {
-                            Some((sent_in, result)) = in_flight.next() => match result {
-                                SendOutcome::Done(uid) => {
-                                    refused.reset(&uid);
-                                    self.outbox.done(&uid);
-                                }
-                                SendOutcome::Unsendable(uid, entry, reason) => {
-                                    refused.reset(&uid);
-                                    parked.add(&uid, entry, reason);
-                                    // Follow up with the reduced message, if there is one.
-                                    self.outbox.failed(&uid, OutboxEntry::Change(Action::ResyncResponse));
-                                }
-                                SendOutcome::NotConnected(uid, entry) => {
-                                    self.outbox.failed(&uid, entry);
-                                    // A failure on an earlier connection must not pause the current one.
-                                    if sent_in == session {
-                                        paused_until.get_or_insert_with(|| Instant::now() + INITIAL_BACKOFF);
-                                    }
-                                }
-                                SendOutcome::Refused(uid, entry) => {
-            self.outbox.delayed(&uid);
-            refused.add(uid, entry);
-            }
-                            },
-                            Some((uid, entry)) = refused.next() => self.outbox.failed(&uid, entry),
-                            () = sleep_until(parked.next) => {
-                                for (uid, entry) in parked.take_due() {
-                                    self.outbox.add(&uid, entry);
-                                }
-                            }
-                            () = sleep_until(paused_until) => paused_until = None,
-                            // Wake up even if nothing can be sent, to keep the gauge current.
-                            () = self.outbox.notified() => {}
-                            changed = sessions.changed() => {
-                                if changed.is_err() {
-                                    return;
-                                }
-                                session = *sessions.borrow_and_update();
-                                paused_until = None;
-                            }
+                Some((sent_in, result)) = in_flight.next() => match result {
+                    SendOutcome::Done(uid) => {
+                        refused.reset(&uid);
+                        self.outbox.done(&uid);
+                    }
+                    SendOutcome::Unsendable(uid, entry, reason) => {
+                        refused.reset(&uid);
+                        parked.add(&uid, entry, reason);
+                        // Follow up with the reduced message, if there is one.
+                        self.outbox.failed(&uid, OutboxEntry::Change(Action::ResyncResponse));
+                    }
+                    SendOutcome::NotConnected(uid, entry) => {
+                        self.outbox.failed(&uid, entry);
+                        // A failure on an earlier connection must not pause the current one.
+                        if sent_in == session {
+                            paused_until.get_or_insert_with(|| Instant::now() + INITIAL_BACKOFF);
                         }
+                    }
+                    SendOutcome::Refused(uid, entry) => {
+                        self.outbox.delayed(&uid);
+                        refused.add(uid, entry);
+                    }
+                },
+                Some((uid, entry)) = refused.next() => self.outbox.failed(&uid, entry),
+                () = sleep_until(parked.next) => {
+                    for (uid, entry) in parked.take_due() {
+                        self.outbox.add(&uid, entry);
+                    }
+                }
+                () = sleep_until(paused_until) => paused_until = None,
+                // Wake up even if nothing can be sent, to keep the gauge current.
+                () = self.outbox.notified() => {}
+                changed = sessions.changed() => {
+                    if changed.is_err() {
+                        return;
+                    }
+                    session = *sessions.borrow_and_update();
+                    paused_until = None;
+                }
+            }
         }
     }
 
@@ -568,7 +568,10 @@ impl<S: Side> Core<S> {
                     debug!(uid = uid.as_str(), %error, "failed to send resource, retrying");
                     return SendOutcome::NotConnected(uid, entry);
                 }
-                warn!(uid = uid.as_str(), %error, "failed to send resource, retrying");
+                // A slow recipient would fill the log.
+                if error != PublishError::Busy {
+                    warn!(uid = uid.as_str(), %error, "failed to send resource, retrying");
+                }
                 SendOutcome::Refused(uid, entry)
             }
         }

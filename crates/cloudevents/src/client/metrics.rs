@@ -65,6 +65,10 @@ const SENT: Metric = Metric::counter("muster_events_sent_total", "Attempts to se
                 ),
                 ("refused", "rejected by the broker; retried after 1 to 60 s"),
                 (
+                    "busy",
+                    "the agent's gRPC queue is full; retried after 1 to 60 s",
+                ),
+                (
                     "too_large",
                     "exceeds the broker's size limit; not retried until the resource changes",
                 ),

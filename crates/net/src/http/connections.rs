@@ -15,7 +15,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use rustls::ServerConfig;
 use tokio::net::TcpListener;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 use tower::Service;
 use tracing::{debug, warn};
@@ -23,6 +23,7 @@ use tracing::{debug, warn};
 use super::activity::{Activity, RequestGuard};
 use super::eviction::LongestIdle;
 use super::limits::ConnectionLimits;
+use super::route::{Route, Target, relay};
 use crate::accept::{AcceptError, AcceptLoop};
 use crate::handshake::{Handshake, HandshakeError, Stream, peer_certificate};
 use crate::limiter::{Limiter, Slot};
@@ -145,20 +146,44 @@ impl Connections {
         B: Body<Data = Bytes> + Send + Unpin + 'static,
         B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
     {
+        let route = Route {
+            target: Target::Local(tls),
+            until: stop.clone(),
+        };
+        let route = move |peer, visitor| (route.clone(), service(peer, visitor));
+        self.serve_routed(listener, stop, route).await;
+    }
+
+    /// Like [`Self::serve`], but `route` also decides where each connection goes. `stop` must cancel
+    /// the routes too.
+    pub async fn serve_routed<F, S, B>(
+        self,
+        listener: TcpListener,
+        stop: CancellationToken,
+        route: F,
+    ) where
+        F: Fn(SocketAddr, Visitor) -> (Route, S) + Send + 'static,
+        S: Service<Request<Incoming>, Response = Response<B>, Error = Infallible>
+            + Clone
+            + Send
+            + 'static,
+        S::Future: Send,
+        B: Body<Data = Bytes> + Send + Unpin + 'static,
+        B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
+    {
         let accept = AcceptLoop {
             listener,
             limiter: Arc::clone(&self.limiter),
-            tls,
+            tls: None,
             handshake_timeout: self.limits.handshake,
             error_pause: ACCEPT_PAUSE,
             drain_timeout: DRAIN_TIMEOUT,
         };
-        let (this, shutdown) = (self.clone(), stop.clone().cancelled_owned());
+        let (this, shutdown) = (self.clone(), stop.cancelled_owned());
         let serve = move |handshake: Handshake, slot| {
             let visitor = this.accepted(slot);
-            let service = service(handshake.address(), visitor.clone());
-            this.clone()
-                .connection(handshake, visitor, stop.clone(), service)
+            let (route, service) = route(handshake.address(), visitor.clone());
+            this.clone().connection(handshake, visitor, route, service)
         };
         let on_error = move |error| self.accept_failed(error);
         accept.run(shutdown, serve, on_error).await;
@@ -191,7 +216,10 @@ impl Connections {
         self,
         handshake: Handshake,
         visitor: Visitor,
-        stop: CancellationToken,
+        Route {
+            target,
+            until: stop,
+        }: Route,
         service: S,
     ) where
         S: Service<Request<Incoming>, Response = Response<B>, Error = Infallible>
@@ -203,6 +231,22 @@ impl Connections {
         B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
     {
         let peer = handshake.address();
+        let handshake = match target {
+            Target::Local(tls) => handshake.with_tls(tls),
+            Target::Relay(to) => {
+                let relaying = Box::pin(relay(handshake.socket, to, self.limits.handshake));
+                tokio::select! {
+                    () = stop.cancelled() => {}
+                    () = visitor.slot.evicted() => {}
+                    result = relaying => {
+                        if let Err(error) = result {
+                            debug!(%peer, %to, %error, "relayed connection ended");
+                        }
+                    }
+                }
+                return;
+            }
+        };
         let stream = tokio::select! {
             () = stop.cancelled() => return,
             stream = handshake.complete(visitor.slot.as_ref()) => stream,
@@ -271,8 +315,7 @@ impl Connections {
             }
             () = stop.cancelled() => serving.as_mut().graceful_shutdown(),
         }
-        // The accept loop aborts this task after the drain timeout.
-        let _ = serving.await;
+        let _ = timeout(DRAIN_TIMEOUT, serving).await;
     }
 
     /// Completes once the connection has gone too long without a request.

@@ -8,6 +8,8 @@ mod activity;
 mod connections;
 mod eviction;
 mod limits;
+mod route;
 
 pub use connections::{ConnectionCounts, Connections, Visitor};
 pub use limits::ConnectionLimits;
+pub use route::{Route, Target};

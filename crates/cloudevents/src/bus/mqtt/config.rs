@@ -1,40 +1,13 @@
 //! Parses the configuration file of OCM's MQTT driver.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
-use muster_apimachinery::go_duration;
 use serde::Deserialize;
 
-use super::options::{CHECK_INTERVAL, MqttOptions, Pem, Tls};
-use crate::{TopicError, Topics};
-
-/// The driver configuration is invalid.
-#[derive(Debug, thiserror::Error)]
-pub enum ConfigError {
-    /// The YAML is malformed, or a value has the wrong type.
-    #[error("{0}")]
-    Malformed(String),
-    /// `brokerHost` is missing.
-    #[error("brokerHost is required")]
-    NoBroker,
-    /// Only one of the client certificate and its key is set.
-    #[error("either both or none of clientCertFile and clientKeyFile must be set")]
-    IncompleteKeyPair,
-    /// A value is invalid.
-    #[error("{key} {value:?} {expected}")]
-    Value {
-        /// The key.
-        key: &'static str,
-        /// Its value.
-        value: String,
-        /// The requirement that it violates.
-        expected: &'static str,
-    },
-    /// The topics are invalid.
-    #[error(transparent)]
-    Topics(#[from] TopicError),
-}
+use super::options::MqttOptions;
+use crate::Topics;
+use crate::bus::driver_file::{self, ConfigError, GoDuration};
+use crate::bus::tls::Tls;
 
 /// The configuration of OCM's MQTT driver. Unknown keys are ignored, as in OCM.
 ///
@@ -65,8 +38,7 @@ pub struct DriverConfig {
     pub publish_qos: u8,
     /// Like `publish_qos`, for subscriptions.
     pub subscribe_qos: u8,
-    /// TLS settings, if any. Given a CA but no client certificate, sdk-go connects without TLS,
-    /// whereas muster uses the CA.
+    /// TLS settings, if any.
     pub tls: Option<Tls>,
     /// The topics.
     pub topics: Topics,
@@ -93,12 +65,6 @@ struct RawConfig {
     publish_qos: u8,
     #[serde(rename = "subQoS")]
     subscribe_qos: u8,
-    ca_file: String,
-    ca_data: String,
-    client_cert_file: String,
-    client_cert_data: String,
-    client_key_file: String,
-    client_key_data: String,
     topics: Option<Topics>,
 }
 
@@ -112,53 +78,9 @@ impl Default for RawConfig {
             dial_timeout: GoDuration::Nanoseconds(60_000_000_000),
             publish_qos: 1,
             subscribe_qos: 1,
-            ca_file: String::new(),
-            ca_data: String::new(),
-            client_cert_file: String::new(),
-            client_cert_data: String::new(),
-            client_key_file: String::new(),
-            client_key_data: String::new(),
             topics: None,
         }
     }
-}
-
-#[derive(Deserialize)]
-#[serde(untagged)]
-enum GoDuration {
-    Nanoseconds(u64),
-    Text(String),
-}
-
-impl GoDuration {
-    fn read(self) -> Result<Duration, ConfigError> {
-        match self {
-            Self::Nanoseconds(nanoseconds) => Ok(Duration::from_nanos(nanoseconds)),
-            Self::Text(text) => go_duration::parse(&text).map_err(|_| ConfigError::Value {
-                key: "dialTimeout",
-                value: text,
-                expected: "is not a valid duration (example: 1m30s)",
-            }),
-        }
-    }
-}
-
-fn pem(key: &'static str, file: &str, data: &str) -> Result<Option<Pem>, ConfigError> {
-    use base64::Engine;
-    // Inline data takes precedence, as in sdk-go. Go encodes bytes in YAML as base64.
-    if !data.is_empty() {
-        let standard = base64::engine::general_purpose::STANDARD;
-        let compact: String = data.split_whitespace().collect();
-        return match standard.decode(compact) {
-            Ok(bytes) => Ok(Some(Pem::Data(bytes))),
-            Err(_) => Err(ConfigError::Value {
-                key,
-                value: "(data)".to_owned(),
-                expected: "is not valid base64",
-            }),
-        };
-    }
-    Ok((!file.is_empty()).then(|| Pem::File(PathBuf::from(file))))
 }
 
 impl DriverConfig {
@@ -168,27 +90,11 @@ impl DriverConfig {
     ///
     /// Fails if the configuration is invalid. The message matches sdk-go's where it has one.
     pub fn read(yaml: &str) -> Result<Self, ConfigError> {
-        let file: RawConfig = serde_saphyr::from_str(yaml)
-            .map_err(|error| ConfigError::Malformed(error.to_string()))?;
+        let file: RawConfig = driver_file::parse(yaml)?;
         if file.broker_host.is_empty() {
-            return Err(ConfigError::NoBroker);
+            return Err(ConfigError::Required("brokerHost"));
         }
-        let ca = pem("caData", &file.ca_file, &file.ca_data)?;
-        let certificate = pem(
-            "clientCertData",
-            &file.client_cert_file,
-            &file.client_cert_data,
-        )?;
-        let key = pem(
-            "clientKeyData",
-            &file.client_key_file,
-            &file.client_key_data,
-        )?;
-        let identity = match (certificate, key) {
-            (Some(certificate), Some(key)) => Some((certificate, key)),
-            (None, None) => None,
-            _ => return Err(ConfigError::IncompleteKeyPair),
-        };
+        let tls = driver_file::tls(yaml)?;
         for (key, qos) in [("pubQoS", file.publish_qos), ("subQoS", file.subscribe_qos)] {
             if qos > 2 {
                 return Err(ConfigError::Value {
@@ -206,14 +112,10 @@ impl DriverConfig {
             username: optional(file.username),
             password: Secret(optional(file.password)),
             keep_alive: Duration::from_secs(file.keep_alive.into()),
-            dial_timeout: file.dial_timeout.read()?,
+            dial_timeout: file.dial_timeout.read("dialTimeout")?,
             publish_qos: file.publish_qos,
             subscribe_qos: file.subscribe_qos,
-            tls: (ca.is_some() || identity.is_some()).then_some(Tls {
-                ca,
-                identity,
-                check_interval: CHECK_INTERVAL,
-            }),
+            tls,
             topics,
         })
     }
@@ -236,6 +138,7 @@ impl DriverConfig {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::bus::tls::Pem;
 
     const TOPICS: &str = "
 topics:
@@ -332,7 +235,7 @@ clientKeyFile: /ignored",
 
     #[test]
     fn durations_use_go_syntax() {
-        let read = |text: &str| GoDuration::Text(text.to_owned()).read().ok();
+        let read = |text: &str| GoDuration::Text(text.to_owned()).read("dialTimeout").ok();
         for (text, millis) in [
             ("1h", 3_600_000),
             ("1m30s", 90_000),

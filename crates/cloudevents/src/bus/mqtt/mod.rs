@@ -11,7 +11,6 @@ mod reader;
 mod session;
 mod session_end;
 mod size_limit;
-mod tls;
 mod wire;
 
 use std::sync::Arc;
@@ -24,14 +23,13 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-pub use config::{ConfigError, DriverConfig};
-pub use options::{MqttOptions, Pem, Tls};
-pub use tls::TlsError;
+pub use config::DriverConfig;
+pub use options::MqttOptions;
 
 use self::link::LinkSlot;
 use self::session_end::SessionEnd;
 use self::size_limit::InferredSizeLimit;
-use self::tls::TlsSource;
+use super::tls::{TlsError, TlsSource};
 use super::{Bus, BusEvent, Connection, Publisher, RECEIVE_WINDOW, Session};
 
 /// Minimum delay after a session takeover. Limits how often two clients disconnect each other.

@@ -1,8 +1,9 @@
 //! MQTT connection options.
 
 use std::fmt;
-use std::path::PathBuf;
 use std::time::Duration;
+
+use crate::bus::tls::Tls;
 
 /// Options for connecting to a broker.
 #[derive(Clone)]
@@ -66,38 +67,5 @@ impl fmt::Debug for MqttOptions {
             .field("username", &self.username)
             .field("tls", &self.tls)
             .finish_non_exhaustive()
-    }
-}
-
-/// TLS settings. The system's root certificates are always trusted.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Tls {
-    /// An additional CA.
-    pub ca: Option<Pem>,
-    /// The client certificate and key.
-    pub identity: Option<(Pem, Pem)>,
-    /// Interval between checks for changed files. A new pair is used immediately.
-    pub check_interval: Duration,
-}
-
-/// The interval at which sdk-go checks certificate files.
-pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(5 * 60);
-
-/// A source of PEM data.
-#[derive(Clone, PartialEq, Eq)]
-pub enum Pem {
-    /// A file.
-    File(PathBuf),
-    /// Inline data.
-    Data(Vec<u8>),
-}
-
-/// Omits inline data, which may contain keys.
-impl fmt::Debug for Pem {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::File(path) => f.debug_tuple("File").field(path).finish(),
-            Self::Data(_) => f.write_str("Data"),
-        }
     }
 }

@@ -26,8 +26,8 @@ use super::options::MqttOptions;
 use super::reader::{Reader, Stream};
 use super::session_end::SessionEnd;
 use super::size_limit::InferredSizeLimit;
-use super::tls::TlsSource;
 use super::wire;
+use crate::bus::tls::TlsSource;
 use crate::bus::{BusEvent, Delivery, PublishError, Session};
 
 /// Maximum number of unacknowledged messages, even if the broker allows more. This is a few MB at

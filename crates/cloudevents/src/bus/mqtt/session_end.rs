@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use mqtt5_protocol::ReasonCode;
 
-use super::tls::TlsError;
 use super::wire::WireError;
+use crate::bus::tls::TlsError;
 
 /// The reason why a connection ended.
 #[derive(Debug, thiserror::Error)]

@@ -1,6 +1,9 @@
 //! Loads certificates, which may be rotated while a connection is open.
 
+use std::fmt;
+use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use muster_net::pem;
 use rustls::ClientConfig;
@@ -8,7 +11,35 @@ use rustls::pki_types::CertificateDer;
 use sha2::{Digest, Sha256};
 use tracing::warn;
 
-use super::options::{Pem, Tls};
+/// TLS settings. The system's root certificates are always trusted.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Tls {
+    /// An additional CA.
+    pub ca: Option<Pem>,
+    /// The client certificate and key.
+    pub identity: Option<(Pem, Pem)>,
+    /// Interval between checks for changed files. A new pair is used immediately.
+    pub check_interval: Duration,
+}
+
+/// A source of PEM data.
+#[derive(Clone, PartialEq, Eq)]
+pub enum Pem {
+    /// A file.
+    File(PathBuf),
+    /// Inline data.
+    Data(Vec<u8>),
+}
+
+/// Omits inline data, which may contain keys.
+impl fmt::Debug for Pem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::File(path) => f.debug_tuple("File").field(path).finish(),
+            Self::Data(_) => f.write_str("Data"),
+        }
+    }
+}
 
 /// Certificates or keys cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -77,20 +108,23 @@ fn certificates(
 }
 
 /// The TLS configuration, reloaded for each connection.
-pub(super) struct TlsSource {
+#[derive(Debug, Clone)]
+pub struct TlsSource {
     tls: Tls,
     last: Option<(Fingerprint, Arc<ClientConfig>)>,
 }
 
 /// A hash of the certificates and the key.
-pub(super) type Fingerprint = [u8; 32];
+type Fingerprint = [u8; 32];
 
 impl TlsSource {
-    pub(super) const fn new(tls: Tls) -> Self {
+    /// Creates a source that has not read its files yet.
+    pub const fn new(tls: Tls) -> Self {
         Self { tls, last: None }
     }
 
-    pub(super) const fn check_interval(&self) -> std::time::Duration {
+    /// Returns how often to call [`Self::has_changed`].
+    pub const fn check_interval(&self) -> Duration {
         self.tls.check_interval
     }
 
@@ -100,7 +134,7 @@ impl TlsSource {
     /// # Errors
     ///
     /// Fails if the files are invalid and there is no previous configuration.
-    pub(super) fn load(&mut self) -> Result<Arc<ClientConfig>, TlsError> {
+    pub fn load(&mut self) -> Result<Arc<ClientConfig>, TlsError> {
         match self.read() {
             Ok((fingerprint, config)) => {
                 self.last = Some((fingerprint, config.clone()));
@@ -117,7 +151,7 @@ impl TlsSource {
     }
 
     /// Returns whether the files are valid and differ from the loaded ones.
-    pub(super) fn has_changed(&self) -> bool {
+    pub fn has_changed(&self) -> bool {
         let last = self.last.as_ref().map(|(fingerprint, _)| fingerprint);
         self.read()
             .is_ok_and(|(fingerprint, _)| Some(&fingerprint) != last)

@@ -1,0 +1,120 @@
+//! Publishes on the current connection.
+
+use std::error::Error;
+use std::time::Duration;
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use muster_cloudevents::Outgoing;
+use muster_cloudevents::bus::{Publish, PublishError};
+use prost::Message;
+use serde::Deserialize;
+use tokio::sync::watch;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+use tonic::{Code, Status};
+
+use super::channel::Channel;
+use crate::proto::{CloudEvent, DEFAULT_MAX_BYTES, PublishRequest};
+
+/// A subscribed connection.
+#[derive(Debug, Clone)]
+pub(super) struct Link {
+    pub(super) channel: Channel,
+    /// The server's size limit. Only a muster hub announces it.
+    pub(super) announced_max_bytes: Option<usize>,
+    pub(super) timeout: Duration,
+    /// Cancelled when the connection ends, or to end it.
+    pub(super) ended: CancellationToken,
+}
+
+impl Link {
+    async fn publish(self, Outgoing { topic, message }: Outgoing) -> Result<(), PublishError> {
+        let mut event = CloudEvent::from(message);
+        // OCM's server refuses this action. To it, every status is an update.
+        if self.announced_max_bytes.is_none()
+            && let Some(kind) = event.kind.strip_suffix(".status.resync_response")
+        {
+            event.kind = format!("{kind}.status.update_request");
+        }
+        let request = PublishRequest { event: Some(event) };
+        let bytes = request.encoded_len();
+        let limit = self.announced_max_bytes.unwrap_or(DEFAULT_MAX_BYTES);
+        if bytes > limit {
+            return Err(PublishError::TooLarge {
+                topic,
+                bytes,
+                limit,
+            });
+        }
+        let call = timeout(self.timeout, self.channel.publish(request));
+        let error = match self.ended.run_until_cancelled(call).await {
+            Some(Ok(Ok(()))) => return Ok(()),
+            Some(Ok(Err(status))) if !is_transport_error(&status) => {
+                return Err(PublishError::Refused {
+                    topic,
+                    reason: describe(&status),
+                    permanent: is_permanent(&status),
+                });
+            }
+            Some(Err(_)) => PublishError::TimedOut(self.timeout),
+            Some(Ok(Err(_))) | None => PublishError::Lost,
+        };
+        self.ended.cancel();
+        Err(error)
+    }
+}
+
+/// A status from the server has no source.
+fn is_transport_error(status: &Status) -> bool {
+    status.source().is_some()
+}
+
+fn is_permanent(status: &Status) -> bool {
+    match status.code() {
+        Code::InvalidArgument | Code::OutOfRange => true,
+        // This is how grpc-go reports an oversized message.
+        Code::ResourceExhausted => status.message().contains("larger than max"),
+        _ => false,
+    }
+}
+
+/// Formats a status, with the message of the Kubernetes error that it may contain.
+pub(super) fn describe(status: &Status) -> String {
+    #[derive(Deserialize)]
+    struct Wrapped {
+        #[serde(rename = "ErrStatus")]
+        status: Inner,
+    }
+    #[derive(Deserialize)]
+    struct Inner {
+        message: String,
+    }
+    if let Some(cause) = std::iter::successors(status.source(), |it| (*it).source()).last() {
+        return cause.to_string();
+    }
+    let wrapped = serde_json::from_str::<Wrapped>(status.message());
+    let message = wrapped
+        .as_ref()
+        .map_or(status.message(), |it| &it.status.message);
+    format!("{:?}: {message}", status.code())
+}
+
+/// The publisher of a driver, which outlives connections.
+pub(super) struct CurrentLink(pub(super) watch::Receiver<Option<Link>>);
+
+impl Publish for CurrentLink {
+    fn publish(&self, outgoing: Outgoing, retain: bool) -> BoxFuture<'_, Result<(), PublishError>> {
+        let link = self.0.borrow().clone();
+        async move {
+            let link = link.ok_or(PublishError::NotConnected)?;
+            // Only presence is retained, and the server sees that from the subscription.
+            if retain {
+                Ok(())
+            } else {
+                link.publish(outgoing).await
+            }
+        }
+        .boxed()
+    }
+}

@@ -1,0 +1,16 @@
+//! Replaces `grpc_client` in builds without the `grpc` feature.
+
+use std::sync::Arc;
+
+use muster_cloudevents::bus::Bus;
+
+use super::bus_config::BusConfig;
+use super::link_error::LinkError;
+use crate::features::Feature;
+
+pub(in crate::runtime) fn grpc_bus(
+    _: &BusConfig,
+    _: &str,
+) -> Result<(Arc<dyn Bus>, String), LinkError> {
+    Err(Feature::Grpc.missing("transport.driver").into())
+}
