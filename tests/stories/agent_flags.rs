@@ -348,7 +348,7 @@ async fn probes_are_answered_where_ocms_deployment_asks(world: World) -> Result<
 async fn every_wrong_flag_is_reported_at_once(_: Arc<Servers>) -> Result<()> {
     let ended = run_to_end(&[
         "agent",
-        "--workload-source-driver=grpc",
+        "--workload-source-driver=kafka",
         "--workload-agent-workers=0",
         "--feature-gates=Nonsense=true",
         "--kube-api-burst=none",
@@ -358,7 +358,7 @@ async fn every_wrong_flag_is_reported_at_once(_: Arc<Servers>) -> Result<()> {
     ensure!(ended.code == Some(2), "{ended:?}");
     for part in [
         "5 problems",
-        "--workload-source-driver: grpc is not supported",
+        "--workload-source-driver: kafka is not supported",
         "--workload-agent-workers: workload-agent-workers must be >= 1, got 0",
         "--feature-gates: unrecognized feature gate: Nonsense",
         "--kube-api-burst: agent.spoke_burst is \"none\"",

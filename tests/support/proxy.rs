@@ -18,6 +18,8 @@ pub(crate) struct Proxy {
     open: watch::Sender<bool>,
     /// A change stalls the current connections.
     stalls: watch::Sender<()>,
+    /// A change cuts them.
+    cuts: watch::Sender<()>,
     _stop: DropGuard,
 }
 
@@ -44,13 +46,19 @@ impl Proxy {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let url = format!("https://{}", listener.local_addr()?);
         let (open, stalls) = (watch::Sender::new(true), watch::Sender::new(()));
-        let stop = CancellationToken::new();
-        let serve = serve(listener, server, open.subscribe(), stalls.subscribe());
+        let (cuts, stop) = (watch::Sender::new(()), CancellationToken::new());
+        let serve = serve(
+            listener,
+            server,
+            open.subscribe(),
+            [stalls.subscribe(), cuts.subscribe()],
+        );
         tokio::spawn(stop.clone().run_until_cancelled_owned(serve));
         Ok(Self {
             url,
             open,
             stalls,
+            cuts,
             _stop: stop.drop_guard(),
         })
     }
@@ -70,6 +78,11 @@ impl Proxy {
         self.open.send_replace(false);
     }
 
+    /// Cuts the current connections. New ones work.
+    pub(crate) fn cut(&self) {
+        self.cuts.send_replace(());
+    }
+
     /// Lets connections through again.
     pub(crate) fn reopen(&self) {
         self.open.send_replace(true);
@@ -85,15 +98,17 @@ async fn serve(
     listener: TcpListener,
     server: SocketAddr,
     open: watch::Receiver<bool>,
-    stalls: watch::Receiver<()>,
+    signals: [watch::Receiver<()>; 2],
 ) {
     while let Ok((client, _)) = listener.accept().await {
-        let (mut open, mut stalls) = (open.clone(), stalls.clone());
+        let (mut open, [mut stalls, mut cuts]) = (open.clone(), signals.clone());
         stalls.mark_unchanged();
+        cuts.mark_unchanged();
         tokio::spawn(async move {
             // Dropping the proxy also closes it. Connection errors are left to the two ends.
             tokio::select! {
                 _ = open.wait_for(|open| !open) => {}
+                _ = cuts.changed() => {}
                 _ = pass(client, server, &mut stalls) => {}
             }
         });

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
@@ -11,7 +12,9 @@ use kube::{Api, Client, ResourceExt};
 use muster_api::work::ManifestWork;
 use tempfile::TempDir;
 
+use crate::support::grpc::{GrpcPki, allow_works};
 use crate::support::muster::{Muster, hub_kubeconfig, run_with};
+use crate::support::proxy::Proxy;
 use crate::support::{
     Backend, Mosquitto, MosquittoConf, OwnCluster, World, client_of, on_free_ports,
 };
@@ -45,8 +48,21 @@ pattern read /sources/+/clusters/%u/spec
 pattern read /sources/+/clusters/statusresync
 ";
 
+/// What carries the events.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Transport {
+    Mqtt,
+    Grpc,
+}
+
 /// The broker of a site.
 enum Broker {
+    /// None. A proxy stands for the load balancer in front of the hub's gRPC port.
+    Grpc {
+        listen: SocketAddr,
+        proxy: Proxy,
+        pki: Box<GrpcPki>,
+    },
     /// In a muster that does nothing else.
     Own {
         muster: Muster,
@@ -57,7 +73,13 @@ enum Broker {
 }
 
 impl Broker {
-    async fn start(world: &World, dir: &Path, mqtt: &str) -> Result<Self> {
+    async fn start(world: &World, transport: Transport, dir: &Path, mqtt: &str) -> Result<Self> {
+        if transport == Transport::Grpc {
+            let [port] = on_free_ports(|ports| async move { Ok(ports) }).await?;
+            let listen = SocketAddr::from(([127, 0, 0, 1], port));
+            let (proxy, pki) = (Proxy::to(listen).await?, Box::new(GrpcPki::new(dir)?));
+            return Ok(Self::Grpc { listen, proxy, pki });
+        }
         if world.backend() == Backend::Real {
             let conf = MosquittoConf {
                 users: &USERS,
@@ -85,6 +107,7 @@ impl Broker {
 
     fn address(&self) -> String {
         match self {
+            Self::Grpc { proxy, .. } => proxy.address().to_owned(),
             Self::Own { listen, .. } => listen.clone(),
             Self::Mosquitto(mosquitto) => mosquitto.address(),
         }
@@ -92,6 +115,10 @@ impl Broker {
 
     async fn kill_and_start(self) -> Result<Self> {
         match self {
+            Self::Grpc { ref proxy, .. } => {
+                proxy.cut();
+                Ok(self)
+            }
             Self::Mosquitto(mosquitto) => Ok(Self::Mosquitto(mosquitto.kill_and_start().await?)),
             Self::Own {
                 muster,
@@ -142,9 +169,9 @@ pub(super) struct Site {
 
 impl Site {
     /// Starts a site with extra settings in every `mqtt` section.
-    pub(super) async fn start(world: &World, mqtt: &str) -> Result<Self> {
+    pub(super) async fn start(world: &World, transport: Transport, mqtt: &str) -> Result<Self> {
         let dir = tempfile::tempdir()?;
-        let broker = Broker::start(world, dir.path(), mqtt).await?;
+        let broker = Broker::start(world, transport, dir.path(), mqtt).await?;
         let spoke = world.own_cluster().await?;
         let data = dir.path().join("data");
         let (api, hub_file, section) = if world.backend() == Backend::Embedded {
@@ -181,6 +208,16 @@ impl Site {
 
     /// The sections that join a process to the broker.
     fn transport(&self, user: &str, password: &str) -> Result<String> {
+        if let Some(Broker::Grpc { listen, proxy, pki }) = &self.broker {
+            let grpc = match user {
+                "hub" => format!("[grpc]\nlisten = '{listen}'\n{}", pki.server()),
+                cluster => pki.agent(proxy.address(), cluster)?,
+            };
+            let mqtt = &self.mqtt;
+            return Ok(format!(
+                "[transport]\ndriver = 'grpc'\n[mqtt]\naway_after = '500ms'\n{mqtt}\n{grpc}"
+            ));
+        }
         let file = self.dir.path().join(format!("password-{password}"));
         std::fs::write(&file, format!("{password}\n"))?;
         let broker = self.broker.as_ref().context("there is a broker")?;
@@ -287,6 +324,9 @@ impl Site {
         let client = self.client().await?;
         for cluster in [EDGE, SIMULATED] {
             muster_hub::register_cluster(&client, cluster, &BTreeMap::new()).await?;
+            if let Some(Broker::Grpc { .. }) = self.broker {
+                allow_works(&client, cluster).await?;
+            }
         }
         Ok(())
     }

@@ -4,6 +4,7 @@ mod brokers;
 mod cluster_sets;
 mod failover;
 mod fixture;
+mod grpc;
 mod heartbeats;
 mod identities;
 mod lifecycle;
@@ -19,6 +20,7 @@ pub(crate) fn stories() -> Vec<Story> {
         brokers::stories(),
         cluster_sets::stories(),
         failover::stories(),
+        grpc::stories(),
         heartbeats::stories(),
         identities::stories(),
         lifecycle::stories(),

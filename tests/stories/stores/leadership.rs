@@ -5,12 +5,17 @@ use std::sync::Arc;
 use anyhow::{Result, bail, ensure};
 
 use super::fixture::{Edge, Hub, WORKS, change, reports, revision, roll_out, shared};
+use crate::support::grpc::{GrpcPki, allow_works};
+use crate::support::muster::Muster;
 use crate::support::proxy::Proxy;
 use crate::support::works::work_condition;
-use crate::support::{Servers, Story};
+use crate::support::{Servers, Story, on_free_ports, unique_name};
 
 pub(super) fn stories() -> Vec<Story> {
-    once![the_lead_moves_and_no_status_goes_back]
+    once![
+        the_lead_moves_and_no_status_goes_back,
+        any_hub_serves_an_agent_over_grpc
+    ]
 }
 
 const SENT: &str = "muster_events_sent_total";
@@ -83,4 +88,45 @@ async fn the_lead_moves_and_no_status_goes_back(servers: Arc<Servers>) -> Result
         }
     }
     Ok(())
+}
+
+async fn any_hub_serves_an_agent_over_grpc(servers: Arc<Servers>) -> Result<()> {
+    let (database, dir) = (
+        servers.postgres().await?,
+        servers.new_dir(&unique_name("stores"))?,
+    );
+    let (pki, [one, two]) = (
+        GrpcPki::new(&dir)?,
+        on_free_ports(|ports| async move { Ok(ports) }).await?,
+    );
+    let start = async |name: &str, port: u16| {
+        let store = shared(&dir.join("data"), &database, database.address());
+        let grpc = format!("transport.driver = 'grpc'\n[grpc]\nlisten = '127.0.0.1:{port}'\n");
+        Hub::start(dir.join(name), &(store + &grpc + &pki.server())).await
+    };
+    let first = start("first", one).await?;
+    leads(&first, true).await?;
+    let second = start("second", two).await?;
+    let (client, api) = (second.client().await?, second.rest().await?);
+    muster_hub::register_cluster(&client, "edge", &std::collections::BTreeMap::new()).await?;
+    allow_works(&client, "edge").await?;
+    let agent = format!(
+        "transport.driver = 'grpc'\nclusters = [{{name = 'edge', simulated = true}}]\n{}",
+        pki.agent(&format!("127.0.0.1:{two}"), "edge")?
+    );
+    let _agent = Muster::start(&dir.join("agent"), "agent", &agent).await?;
+    roll_out(client, "one").await?;
+    let subscriptions = "muster_grpc_subscriptions";
+    first.process.metric_is(subscriptions, "", 1.0).await?;
+    ensure!(
+        second
+            .process
+            .metric("muster_grpc_relayed_connections_total", "")
+            .await?
+            >= 1.0
+    );
+
+    first.process.kill().await?;
+    change(&api, "two").await?;
+    second.process.metric_is(subscriptions, "", 1.0).await
 }
