@@ -39,10 +39,10 @@ use crate::support::size::sized;
 use crate::support::{fixtures, machine, servers, slow};
 use crate::tests_support::{MosquittoConf, Servers};
 
-const ROUNDS: usize = sized(21, 2);
-const AGENTS: usize = sized(100, 10);
+pub(crate) const ROUNDS: usize = sized(21, 2);
+pub(crate) const AGENTS: usize = sized(100, 10);
 const WORKS_EACH: usize = sized(20, 4);
-const WORKS: usize = AGENTS * WORKS_EACH;
+pub(crate) const WORKS: usize = AGENTS * WORKS_EACH;
 const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The goal, as a fraction of the broker's raw throughput.
 const MIN_RATIO: f64 = 0.9;
@@ -171,7 +171,7 @@ impl AgentStore for Versions {
 }
 
 /// A source and its agents at a broker.
-struct Fleet {
+pub(crate) struct Fleet {
     works: Arc<Works>,
     source: SourceClient<WorkCodec, Works>,
     missing: Arc<Missing>,
@@ -192,11 +192,22 @@ async fn subscribed(mut state: watch::Receiver<ConnectionState>) -> Result<()> {
 }
 
 impl Fleet {
-    async fn start(broker: &str) -> Result<Self> {
+    pub(crate) async fn start(broker: &str) -> Result<Self> {
+        Self::on(&mqtt(broker, "hub-source")?, |cluster| {
+            mqtt(broker, &agent_of(cluster))
+        })
+        .await
+    }
+
+    /// Starts the source on `bus`, and each agent on the bus that `bus_of` returns for its cluster.
+    pub(crate) async fn on<B: Bus>(
+        bus: &dyn Bus,
+        bus_of: impl Fn(&str) -> Result<B>,
+    ) -> Result<Self> {
         let missing = Arc::new(Missing::default());
         let options = ClientOptions::default();
         let mut subscriptions = Vec::new();
-        let mut works = HashMap::new();
+        let (mut works, mut states) = (HashMap::new(), Vec::new());
         for agent in 0..AGENTS {
             let (cluster, id) = (cluster(agent), agent_of(&cluster(agent)));
             for number in 0..WORKS_EACH {
@@ -209,17 +220,19 @@ impl Fleet {
                 taken: Mutex::default(),
                 missing: Arc::clone(&missing),
             };
-            let bus = mqtt(broker, &id)?;
+            let bus = bus_of(&cluster)?;
             let agent = Agent::new(id, cluster, dialect(), CODEC)?;
             let client = AgentClient::new(agent, Arc::new(store), options);
             subscriptions.push(client.subscribe(&bus as &dyn Bus));
-            subscribed(client.state()).await?;
+            states.push(client.state());
         }
         let works = Arc::new(Works(Mutex::new(works)));
         let source = Source::new(SOURCE, dialect(), CODEC)?;
         let source = SourceClient::new(source, Arc::clone(&works), options);
-        subscriptions.push(source.subscribe(&mqtt(broker, "hub-source")?));
-        subscribed(source.state()).await?;
+        subscriptions.push(source.subscribe(bus));
+        for state in states.into_iter().chain([source.state()]) {
+            subscribed(state).await?;
+        }
         let mut fleet = Self {
             works,
             source,
@@ -233,7 +246,7 @@ impl Fleet {
     }
 
     /// Changes all works; seconds until they have arrived.
-    async fn round(&mut self) -> Result<f64> {
+    pub(crate) async fn round(&mut self) -> Result<f64> {
         self.version += 1;
         self.works.change(self.version);
         self.missing.count.store(WORKS, Ordering::SeqCst);
@@ -259,7 +272,7 @@ impl Fleet {
     }
 
     /// One of its messages.
-    fn message(&self) -> Result<(Message, usize)> {
+    pub(crate) fn message(&self) -> Result<(Message, usize)> {
         let source = Source::new(SOURCE, dialect(), CODEC)?;
         let works = self.works.lock();
         let work = works.values().next().context("there are works")?;

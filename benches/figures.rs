@@ -11,6 +11,7 @@ mod event_throughput;
 mod feedback;
 mod feedback_burst;
 mod feedback_latency;
+mod grpc;
 mod guarded_rollout;
 mod idle_agent;
 mod irrelevant_changes;
@@ -60,6 +61,7 @@ fn main() -> Result<()> {
         Some("feedback") => feedback::run(),
         Some("feedback_burst") => feedback_burst::run(),
         Some("feedback_latency") => feedback_latency::run(),
+        Some("grpc") => grpc::run(),
         Some("guarded_rollout") => guarded_rollout::run(),
         Some("idle_agent") => idle_agent::run(),
         Some("irrelevant_changes") => irrelevant_changes::run(),
@@ -85,6 +87,7 @@ fn main() -> Result<()> {
         Some("results") => results::run(),
         // The child processes of benches.
         Some(many_sockets::BROKER) => many_sockets::run_broker(),
+        Some(grpc::HUB) => grpc::run_hub(),
         Some(stores::STORE) => stores::run_store(),
         Some(scale::HUB) => scale::run_hub(),
         Some(support::agent::ARGUMENT) => support::agent::run(),
