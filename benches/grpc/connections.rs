@@ -8,9 +8,11 @@ use anyhow::Result;
 use muster_cloudevents::bus::{Bus, Session};
 use muster_grpc::client::Dialer;
 use muster_grpc::proto::SubscriptionRequest;
+use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
+use super::bare;
 use super::port::{Access, Port};
 use crate::support::events::CODEC;
 use crate::support::figure::{Figure, Report};
@@ -25,6 +27,8 @@ pub(crate) const HUB: &str = "grpc-hub";
 
 /// How long the bench, and thus the hub, may run.
 pub(super) const LIMIT: Duration = Duration::from_secs(900);
+/// The further argument that makes it a bare server.
+const BARE: &str = "bare";
 const STEP: usize = sized(2_000, 2);
 const STEPS: usize = 5;
 const SETTLE: Duration = lasting(1_000, 50);
@@ -34,7 +38,12 @@ const MAX_KB: f64 = 20.0;
 /// Prints how to connect, and then its usage for each line of input.
 pub(crate) fn run_hub() -> Result<()> {
     servers::block_on_for(LIMIT, async {
-        let port = Port::start(true).await?;
+        let mut port = Port::start(true).await?;
+        let listener = TcpListener::bind("127.0.0.1:0").await?;
+        if std::env::args().any(|argument| argument == BARE) {
+            port.access.url = listener.local_addr()?.to_string();
+        }
+        let _bare = bare::serve(listener, port.tls.clone());
         let mut source = port.agents.open(Session::default());
         tokio::spawn(async move { while source.events.recv().await.is_some() {} });
         println!("{}", serde_json::to_string(&port.access)?);
@@ -46,9 +55,9 @@ pub(crate) fn run_hub() -> Result<()> {
     })
 }
 
+/// Connects all agents. Returns them, and the server's memory for each in KB.
 #[allow(clippy::cast_precision_loss, reason = "all counts are far below 2^52")]
-pub(super) async fn measure(report: &mut Report) -> Result<()> {
-    let mut hub = Process::start(&[HUB])?;
+async fn connect(hub: &mut Process) -> Result<(JoinSet<()>, f64)> {
     let mut dialer = Dialer::new(hub.answer::<Access>().await?.options())?;
     let (mut agents, mut memory) = (JoinSet::new(), Vec::new());
     for _ in 0..STEPS {
@@ -71,6 +80,16 @@ pub(super) async fn measure(report: &mut Report) -> Result<()> {
             hub.usage().await?.resident_kib as f64 * 1.024,
         ));
     }
+    Ok((agents, slope(&memory)))
+}
+
+pub(super) async fn measure(report: &mut Report) -> Result<()> {
+    let mut bare = Process::start(&[HUB, BARE])?;
+    let (mut clients, floor) = connect(&mut bare).await?;
+    bare.kill().await?;
+    clients.shutdown().await;
+    let mut hub = Process::start(&[HUB])?;
+    let (mut agents, memory) = connect(&mut hub).await?;
     let before = hub.usage().await?;
     sleep(IDLE).await;
     let cpu = hub.usage().await?.nanos_since(&before) / 1e9 * 60.0 / IDLE.as_secs_f64();
@@ -79,10 +98,12 @@ pub(super) async fn measure(report: &mut Report) -> Result<()> {
         "the hub's memory for each of {} agents over TLS, slope",
         agents.len()
     );
+    let is = "a bare tonic stream over TLS";
     report.add(
-        Figure::new("GRPC", name, slope(&memory), "KB")
-            .below(MAX_KB, "the goal")
-            .met_in_full(slope(&memory) <= MAX_KB),
+        Figure::new("GRPC", name, memory, "KB")
+            .below(floor, is)
+            .floor(MAX_KB, floor, is)
+            .met_in_full(memory <= MAX_KB),
     );
     let name = "the hub's CPU for a minute of their heartbeats";
     report.add(Figure::new("GRPC", name, cpu, "s").below(60.0, "one core"));

@@ -27,7 +27,7 @@ use crate::support::rounds::{Ratio, median};
 use crate::support::size::{lasting, sized};
 
 const WORKS: usize = sized(10_000, 20);
-const ROUNDS: usize = sized(5, 1);
+const ROUNDS: usize = sized(9, 1);
 const STATUSES: usize = sized(200, 3);
 /// Both sides resend the last minute's events after a reconnect, so the resync waits that long.
 const SILENCE: Duration = lasting(65_000, 100);
@@ -44,7 +44,7 @@ struct Pair {
 }
 
 impl Pair {
-    async fn start(hub_bus: impl Bus, agent_bus: impl Bus) -> Result<Self> {
+    async fn start(hub_bus: impl Bus, agent_bus: impl Bus, is_direct: bool) -> Result<Self> {
         let (client, meter) = (hub_with_works(WORKS).await?, Arc::new(Meter::default()));
         let mut session = source_session(client.clone())?;
         let events = watcher(Api::all(client.clone()), watcher::Config::default());
@@ -53,7 +53,9 @@ impl Pair {
         let link = session.join(&Counted::new(hub_bus, Arc::clone(&meter)));
         tokio::spawn(session.run(events));
         let agent_bus = Counted::new(agent_bus, Arc::clone(&meter));
-        let agent = AgentWorks::start(agent_events(CLUSTER), &agent_bus).await?;
+        let mut events = agent_events(CLUSTER);
+        events.options.is_direct = is_direct;
+        let agent = AgentWorks::start(events, &agent_bus).await?;
         let pair = Self {
             hub: Api::namespaced(client, CLUSTER),
             link,
@@ -129,8 +131,8 @@ pub(super) async fn measure(report: &mut Report) -> Result<()> {
     let (port, mut running) = (Port::start(false).await?, broker(0).await?);
     let address = running.address();
     let client = |id: &str| mqtt(&address.to_string(), id);
-    let grpc = Pair::start(port.agents.clone(), port.access.bus(CLUSTER)?).await?;
-    let mqtt = Pair::start(client("hub-source")?, client(&agent_of(CLUSTER))?).await?;
+    let grpc = Pair::start(port.agents.clone(), port.access.bus(CLUSTER)?, true).await?;
+    let mqtt = Pair::start(client("hub-source")?, client(&agent_of(CLUSTER))?, false).await?;
     sleep(SILENCE).await;
     let (mut ours, mut theirs) = (Vec::new(), Vec::new());
     for _ in 0..ROUNDS {

@@ -9,6 +9,7 @@ use muster_cloudevents::bus::tls::{Pem, Tls};
 use muster_grpc::client::{Grpc, GrpcOptions, Token};
 use muster_grpc::server::{Agents, Server, ServerOptions};
 use muster_net::http::{ConnectionLimits, Connections};
+use rustls::ServerConfig;
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -30,7 +31,7 @@ pub(super) fn connections() -> Connections {
 /// What a client needs to connect.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Access {
-    url: String,
+    pub(super) url: String,
     token: String,
     ca: Option<String>,
 }
@@ -59,6 +60,7 @@ pub(super) struct Port {
     pub(super) server: Server,
     pub(super) agents: Agents,
     pub(super) access: Access,
+    pub(super) tls: Option<Arc<ServerConfig>>,
     _api: (ApiServer, Serving),
 }
 
@@ -76,18 +78,23 @@ impl Port {
         server.set_leading(true);
         let mut tls = serving.identity().server_config(&[])?;
         tls.alpn_protocols = vec![b"h2".to_vec()];
-        let (_, tls) = watch::channel(has_tls.then(|| Arc::new(tls)));
+        let tls = has_tls.then(|| Arc::new(tls));
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let access = Access {
             url: listener.local_addr()?.to_string(),
             token: serving.token().to_owned(),
             ca: has_tls.then(|| serving.ca_bundle()),
         };
-        tokio::spawn(server.clone().serve(listener, connections(), tls));
+        tokio::spawn(
+            server
+                .clone()
+                .serve(listener, connections(), watch::channel(tls.clone()).1),
+        );
         Ok(Self {
             server,
             agents,
             access,
+            tls,
             _api: (api, serving),
         })
     }

@@ -111,6 +111,7 @@ impl BusConfig {
             resync_interval: Some(self.settings.mqtt.resync_interval),
             max_in_flight: 64,
             presence: self.settings.mqtt.presence,
+            is_direct: matches!(self.settings.transport.driver, Driver::Grpc),
         }
     }
 }

@@ -153,6 +153,7 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> AgentClient<C, S> {
             agent,
             store,
             source_seen_since: watch::Sender::new(None),
+            is_direct: options.is_direct,
             drop_log: DropLog::default(),
         };
         let core = Core::new(side, options, meter);
@@ -223,6 +224,8 @@ pub(super) struct AgentSide<C, S> {
     agent: Agent<C>,
     store: Arc<S>,
     source_seen_since: watch::Sender<Option<Timestamp>>,
+    /// See [`ClientOptions::is_direct`].
+    is_direct: bool,
     drop_log: DropLog,
 }
 
@@ -354,7 +357,7 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> Side for AgentSide<C, S> {
                 is_continuation,
             }) => {
                 // The source may have just connected and missed our earlier request.
-                if !is_continuation {
+                if !is_continuation && !self.is_direct {
                     outbox.request_resync(&source);
                 }
                 // Each part of a large request costs only as much as it lists.

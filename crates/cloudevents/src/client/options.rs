@@ -12,6 +12,9 @@ pub struct ClientOptions {
     pub max_in_flight: usize,
     /// Whether to publish presence and subscribe to that of peers.
     pub presence: bool,
+    /// Whether the source itself acknowledges an agent's messages, as over gRPC. It then cannot have
+    /// missed a resync request, so the agent does not repeat one.
+    pub is_direct: bool,
 }
 
 impl Default for ClientOptions {
@@ -22,6 +25,7 @@ impl Default for ClientOptions {
             // urgent changes.
             max_in_flight: 64,
             presence: true,
+            is_direct: false,
         }
     }
 }

@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use muster_cloudevents::client::ConnectionState;
+use muster_cloudevents::resync::StatusHashes;
+use muster_cloudevents::{Action, Dialect};
 use muster_grpc::client::{GrpcOptions, KeepAlive};
 use muster_grpc::server::ServerOptions;
 use rand::rngs::StdRng;
@@ -17,7 +19,7 @@ use crate::scripted::{delivery, lost, open, subscribed};
 use crate::server::Source;
 use crate::site::Site;
 use crate::soon;
-use crate::things::{Thing, store, thing};
+use crate::things::{Thing, codec, store, thing};
 
 /// Creates, changes or deletes a document of `edge-a` or `edge-b`.
 fn change(hub: &Hub, random: &mut StdRng) {
@@ -222,4 +224,34 @@ async fn thousands_of_resources_are_resynced() {
     }
     hub.agrees_with(&[&Edge::start(site.options("edge-a"), "edge-a")])
         .await;
+}
+
+#[tokio::test]
+async fn an_agent_does_not_repeat_its_resync_request_when_the_source_sends_one() {
+    let site = Site::start().await;
+    let (mut source, edge) = (
+        Source::open(&site),
+        Edge::start(site.options("edge-a"), "edge-a"),
+    );
+    // Its presence and its request, in either order.
+    for _ in 0..2 {
+        source.next().await;
+    }
+    let hub = muster_cloudevents::Source::new("hub", Dialect::Enhancement, codec()).unwrap();
+    let spec = hub
+        .send(Action::CreateRequest, &thing("one", "edge-a"))
+        .unwrap();
+    for outgoing in hub
+        .resync_requests("edge-a", StatusHashes::default())
+        .unwrap()
+        .into_iter()
+        .chain([spec])
+    {
+        source.0.publisher.publish(outgoing).await.unwrap();
+    }
+    assert_eq!(
+        source.next().await.kind,
+        "g.v1.things.status.update_request"
+    );
+    drop(edge);
 }

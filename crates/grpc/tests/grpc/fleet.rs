@@ -16,6 +16,7 @@ use crate::things::{Codec, Store, Thing, codec, is_done, store, work};
 fn options() -> ClientOptions {
     ClientOptions {
         resync_interval: None,
+        is_direct: true,
         ..ClientOptions::default()
     }
 }

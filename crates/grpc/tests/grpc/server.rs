@@ -22,7 +22,7 @@ use tonic_health::pb::health_client::HealthClient;
 use crate::site::{BUNDLES, Peer, Site, event, fails, fails_with, request};
 use crate::soon;
 
-pub(crate) struct Source(Connection);
+pub(crate) struct Source(pub(crate) Connection);
 
 impl Source {
     pub(crate) fn open(site: &Site) -> Self {
@@ -44,7 +44,7 @@ impl Source {
         .await
     }
 
-    async fn next(&mut self) -> Event {
+    pub(crate) async fn next(&mut self) -> Event {
         loop {
             if let BusEvent::Message(mut delivery) = soon(self.0.events.recv()).await.unwrap() {
                 return delivery.take().try_into().unwrap();
