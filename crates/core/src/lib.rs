@@ -31,6 +31,7 @@ mod recent;
 pub mod replicaset;
 pub mod rollout;
 pub mod rule_events;
+pub mod secrets;
 pub mod watch_plan;
 pub mod watch_rules;
 pub mod yaml;

@@ -16,6 +16,7 @@ use kube::core::Request;
 use muster_api::ClusterName;
 use muster_api::constants::DEFAULT_FIELD_MANAGER;
 use muster_api::work::{AppliedManifestResourceMeta, ManifestResourceMeta};
+use muster_core::secrets;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
 
@@ -239,7 +240,7 @@ impl Spoke {
         object: &impl serde::Serialize,
     ) -> Result<T, ApiError> {
         let request = target.requests()?.create(&posted(), encoded(object)?);
-        self.noted(self.calls.send(request).await)
+        self.written(target, object, self.calls.send(request).await)
     }
 
     /// Asks the cluster's authorizer.
@@ -271,7 +272,7 @@ impl Spoke {
             .map_err(|_| ApiError::Malformed(format!("{account:?} cannot be a user")))?;
         request.headers_mut().insert("Impersonate-User", account);
         let answer = self.calls.send::<IgnoredAny>(Ok(request)).await;
-        self.noted(answer).map(|_| ())
+        self.written(target, object, answer).map(|_| ())
     }
 
     /// Returns the object that a write would store, and stores nothing.
@@ -299,7 +300,7 @@ impl Spoke {
                 requests.patch(target.name, &params, &Patch::Apply(object))
             }
         };
-        self.noted(self.calls.send(request).await)
+        self.written(target, object, self.calls.send(request).await)
     }
 
     /// Lists up to `limit` pods.
@@ -335,7 +336,7 @@ impl Spoke {
     ) -> Result<Value, ApiError> {
         let requests = target.requests()?;
         let request = requests.replace(target.name, &posted(), encoded(object)?);
-        self.noted(self.calls.send(request).await)
+        self.written(target, object, self.calls.send(request).await)
     }
 
     /// Applies an object by server-side apply as `manager`; creates it if there is none.
@@ -353,7 +354,7 @@ impl Spoke {
         };
         let requests = target.requests()?;
         let request = requests.patch(target.name, &params, &Patch::Apply(object));
-        self.noted(self.calls.send(request).await)
+        self.written(target, object, self.calls.send(request).await)
     }
 
     /// Changes an object by a JSON merge patch.
@@ -364,7 +365,7 @@ impl Spoke {
     ) -> Result<T, ApiError> {
         let requests = target.requests()?;
         let request = requests.patch(target.name, &patched(), &Patch::Merge(patch));
-        self.noted(self.calls.send(request).await)
+        self.written(target, patch, self.calls.send(request).await)
     }
 
     /// Changes the status of an object by a JSON merge patch.
@@ -394,6 +395,31 @@ impl Spoke {
             Err(error) if error.is_missing_route() => Err(error),
             Err(error) if error.is_not_found() || error.is_conflict() => Ok(Deletion::Gone),
             Err(error) => Err(error),
+        }
+    }
+
+    /// Like [`Self::noted`]. The refusal of a Secret may quote it, and ends up in statuses and logs.
+    fn written<T>(
+        &self,
+        target: Target<'_>,
+        body: &impl serde::Serialize,
+        answer: Result<T, ApiError>,
+    ) -> Result<T, ApiError> {
+        match self.noted(answer) {
+            Err(ApiError::Refused(mut status))
+                if (target.group, target.resource) == ("", "secrets") =>
+            {
+                let secret = serde_json::to_value(body).unwrap_or_default();
+                let causes = status.details.iter_mut().flat_map(|it| &mut it.causes);
+                for message in causes
+                    .map(|it| &mut it.message)
+                    .chain([&mut status.message])
+                {
+                    *message = secrets::redact(message, &secret);
+                }
+                Err(ApiError::Refused(status))
+            }
+            other => other,
         }
     }
 

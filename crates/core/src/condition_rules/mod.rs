@@ -21,6 +21,7 @@ use serde_json::Value as Json;
 use crate::conditions::{self, Status};
 use crate::health::Health;
 use crate::manifest::Gvk;
+use crate::secrets;
 use muster_cel::{Environment, Evaluation, Failure, Patterns, Program, Value};
 
 /// Cost limit of one expression, in cel-go units.
@@ -90,6 +91,8 @@ pub struct RulePlan {
     refused: Arc<str>,
     /// Whether the health rules set `Progressing` and `Degraded`.
     has_health: bool,
+    /// Whether messages must not show the object's data.
+    is_secret: bool,
 }
 
 #[derive(Debug)]
@@ -197,6 +200,7 @@ impl RulePlan {
             rules,
             refused: refused.join("; ").into(),
             has_health: false,
+            is_secret: secrets::is_secret(gvk),
         }
     }
 
@@ -219,6 +223,9 @@ impl RulePlan {
         generation: i64,
         now: Timestamp,
     ) -> Vec<Condition> {
+        let without_data = self
+            .is_secret
+            .then(|| muster_cel::from_json(&secrets::without_data(object)));
         let object = muster_cel::from_json(object);
         let mut budgets = Budgets {
             rules: budget,
@@ -226,7 +233,7 @@ impl RulePlan {
             patterns: Patterns::default(),
         };
         let rules = self.rules.iter().map(|rule| {
-            let verdict = rule.evaluate(&object, &mut budgets);
+            let verdict = rule.evaluate(&object, without_data.as_ref(), &mut budgets);
             verdict.condition(&rule.condition, generation, now)
         });
         rules
@@ -407,7 +414,13 @@ impl Rule {
         })
     }
 
-    fn evaluate(&self, object: &Value, budgets: &mut Budgets) -> Verdict {
+    /// For a Secret, the message is made from `without_data`.
+    fn evaluate(
+        &self,
+        object: &Value,
+        without_data: Option<&Value>,
+        budgets: &mut Budgets,
+    ) -> Verdict {
         let expressions = match &self.predicate {
             Predicate::All(expressions) => expressions,
             Predicate::Invalid(message) => {
@@ -436,6 +449,15 @@ impl Rule {
                 Err(Failure::TooExpensive) if limit < EXPRESSION_BUDGET => {
                     return Verdict::over_budget();
                 }
+                // The error may quote a value.
+                Err(failure) if without_data.is_some() => {
+                    let message =
+                        "the expression failed; the details are hidden for a Secret".to_owned();
+                    return Verdict {
+                        message,
+                        ..Verdict::failed(&failure)
+                    };
+                }
                 Err(failure) => return Verdict::failed(&failure),
             };
             if !satisfied {
@@ -445,7 +467,7 @@ impl Rule {
         Verdict {
             status: satisfied.into(),
             reason: names::CONDITION_RULE_EVALUATED,
-            message: self.message(object, satisfied, budgets),
+            message: self.message(without_data.unwrap_or(object), satisfied, budgets),
         }
     }
 

@@ -518,3 +518,22 @@ fn a_manifest_gets_only_one_free_pattern_compilation() {
         "False ConditionRuleExpressionError: CEL evaluation budget exceeded"
     );
 }
+
+#[test]
+fn rules_can_test_the_data_of_a_secret_but_not_show_it() {
+    let rules = [
+        ConditionRule {
+            message_expression: "has(object.data) ? object.data.key : object.type".into(),
+            ..rule("Filled", &["object.data.key != ''"])
+        },
+        rule("Failing", &["object.data[object.data.key] == ''"]),
+    ];
+    let secret = json!({"type": "Opaque", "data": {"key": "aHVudGVyMg=="}});
+    let conditions = RulePlan::compile(&rules, Gvk::new("v1", "Secret")).evaluate(&secret, 1, NOW);
+    let shown: Vec<_> = conditions
+        .iter()
+        .map(|it| (&*it.status, &*it.message))
+        .collect();
+    let hidden = "the expression failed; the details are hidden for a Secret";
+    assert_eq!(shown, [("True", "Opaque"), ("False", hidden)]);
+}

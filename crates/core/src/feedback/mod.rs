@@ -131,7 +131,7 @@ impl FeedbackPlan {
             let mut paths = queries.iter().filter_map(|query| query.path.as_ref().ok());
             paths.any(|path| path.may_read(field))
         };
-        SecretGuard::applies_to(gvk)
+        crate::secrets::is_secret(gvk)
             || self.rules.iter().any(|rule| match rule {
                 Rule::WellKnown => well_known::values_for(gvk).map_or(field == "status", any),
                 Rule::Paths(queries) => any(queries),
@@ -151,7 +151,7 @@ impl FeedbackPlan {
         let is_valid = |query: &ValueQuery| {
             query.path.is_ok() && (query.version.is_empty() || query.version == gvk.version)
         };
-        if SecretGuard::applies_to(gvk)
+        if crate::secrets::is_secret(gvk)
             || well_known.is_none()
                 && self
                     .rules

@@ -4,9 +4,7 @@ use muster_apimachinery::jsonpath::{EvalError, Few, JsonPath, Matches};
 use serde_json::Value;
 
 use crate::manifest::Gvk;
-
-/// Annotation in which `kubectl apply` stores the applied object, including its data.
-const LAST_APPLIED_ANNOTATION: &str = "kubectl.kubernetes.io/last-applied-configuration";
+use crate::secrets;
 
 /// Maximum number of matches to compare, since strings may be long. A path with more matches is
 /// assumed to expose data.
@@ -23,31 +21,9 @@ pub(super) struct SecretGuard {
 }
 
 impl SecretGuard {
-    /// Returns whether objects of this type need a guard.
-    pub(super) fn applies_to(gvk: Gvk<'_>) -> bool {
-        gvk.group.is_empty() && gvk.kind == "Secret"
-    }
-
     /// Returns a guard if the object is a Secret.
     pub(super) fn new(object: &Value, gvk: Gvk<'_>) -> Option<Self> {
-        if !Self::applies_to(gvk) {
-            return None;
-        }
-        // Clone field by field, so that the data is never copied.
-        let without_data = object
-            .as_object()?
-            .iter()
-            .filter(|(key, _)| !matches!(key.as_str(), "data" | "stringData"))
-            .map(|(key, value)| {
-                let mut value = value.clone();
-                if key == "metadata"
-                    && let Some(Value::Object(annotations)) = value.get_mut("annotations")
-                {
-                    annotations.remove(LAST_APPLIED_ANNOTATION);
-                }
-                (key.clone(), value)
-            })
-            .collect();
+        let without_data = secrets::is_secret(gvk).then(|| secrets::without_data(object))?;
         Some(Self { without_data })
     }
 
