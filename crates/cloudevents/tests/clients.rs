@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "tests fail by panicking")]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Barrier};
 use std::time::Duration;
@@ -10,13 +10,15 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use jiff::Timestamp;
+use muster_api::ClusterName;
 use muster_cloudevents::bus::{
     Bus, BusEvent, Connection, Loopback, Publish, PublishError, Publisher, Session,
 };
 use muster_cloudevents::client::{
     AgentClient, AgentEntry, AgentStore, ClientOptions, ConnectionState, ReadError, SourceClient,
-    SpecOutcome, Subscription, WriteError,
+    SourceEntry, SourceStore, SpecOutcome, StatusOutcome, Subscription, WriteError,
 };
+use muster_cloudevents::protocol::StatusMeta;
 use muster_cloudevents::resync::{ResourceVersion, ResourceVersions, StatusHash, StatusHashes};
 use muster_cloudevents::{Action, Agent, Dialect, Outgoing, Source, ToAgent, ToSource, Topics};
 use rand::rngs::StdRng;
@@ -1272,4 +1274,56 @@ async fn a_spec_does_not_wait_for_the_answer_to_a_resync_request() {
     let stored = tokio::time::timeout(DEADLINE / 10, stored).await;
     slow.1.wait();
     stored.unwrap();
+}
+
+/// A store whose summaries stay at the first version, like those of a hub whose watch lags.
+struct Lagging(Arc<Store>);
+
+impl SourceStore for Lagging {
+    type Resource = Thing;
+
+    fn cluster_entries(&self, cluster: &str) -> Vec<SourceEntry> {
+        self.0.cluster_entries(cluster)
+    }
+
+    fn find(&self, uid: &str) -> Option<SourceEntry> {
+        SourceStore::find(&*self.0, uid).map(|entry| SourceEntry {
+            version: 1,
+            ..entry
+        })
+    }
+
+    async fn get(&self, uid: &str) -> Result<Option<Arc<Thing>>, ReadError> {
+        SourceStore::get(&*self.0, uid).await
+    }
+
+    fn clusters(&self) -> BTreeSet<ClusterName> {
+        self.0.clusters()
+    }
+
+    fn status_hashes(&self, cluster: &str) -> StatusHashes {
+        self.0.status_hashes(cluster)
+    }
+
+    async fn store_status(
+        &self,
+        thing: Thing,
+        mark: StatusMeta,
+    ) -> Result<StatusOutcome, WriteError> {
+        self.0.store_status(thing, mark).await
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_status_that_is_ahead_of_the_summary_but_not_of_the_store_is_taken() {
+    let (bus, desired) = (Loopback::new(), store());
+    desired.put(thing("one", "edge-a"));
+    desired.set_spec("one", "second".to_owned());
+    let source = Source::new("hub", Dialect::Enhancement, codec()).unwrap();
+    let hub = SourceClient::new(source, Arc::new(Lagging(Arc::clone(&desired))), options());
+    let (_subscription, _agent) = (
+        hub.subscribe(&bus),
+        RunningAgent::new(&bus, "edge-a", &store()),
+    );
+    until(&desired, "the status of the second version", is_done).await;
 }

@@ -332,7 +332,7 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceSide<C, S> {
         let codec = self.source.codec();
         let cluster = codec.cluster_of(&resource).to_owned();
         let gone = codec.is_deleted(&resource);
-        let Some(known) = self.store.find(&uid) else {
+        let Some(mut known) = self.store.find(&uid) else {
             self.out_of_order().remove(uid.as_str());
             // The agent either has an orphan or is confirming that it deleted one.
             if !gone && self.store.is_complete() && !cluster.is_empty() {
@@ -352,9 +352,17 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceSide<C, S> {
             self.drop_log.record("imposter", &cluster, &error);
             return Ok("imposter");
         }
+        let version = resource.version();
+        // A spec is sent as it is now, so its status can arrive before the summary has caught up.
+        if known.version != 0
+            && version > known.version
+            && !gone
+            && let Some(current) = self.store.get(&uid).await.map_err(WriteError::new)?
+        {
+            known.version = known.version.max(current.version());
+        }
         let last = known.last_sequence_id.as_deref().unwrap_or_default();
         let incoming = mark.sequence_id.as_deref();
-        let version = resource.version();
         let is_known_version = known.version == 0 || version <= known.version;
         if !is_known_version && !gone {
             outbox.add(&uid, OutboxEntry::Rewind { from: version });
