@@ -116,6 +116,30 @@ mod tests {
     }
 
     #[test]
+    fn fuzz_advertisements_and_side_bands() {
+        let lines = [
+            [
+                &*format!("{A} HEAD\0side-band-64k object-format=sha1\n"),
+                &format!("{B} refs/heads/main\n"),
+            ],
+            ["\x01PACK", "\x02progress"],
+            ["\x03failure", "ERR denied"],
+        ];
+        let inputs = lines.map(|lines| {
+            let mut bytes = Vec::new();
+            for line in lines {
+                packet::write(&mut bytes, line);
+            }
+            packet::flush(&mut bytes);
+            bytes
+        });
+        muster_fuzz::Corpus::text(inputs).fuzz(|input| {
+            let _ = Advertisement::read(&mut &*input, "refs/heads/main");
+            let _ = io::copy(&mut packet::SideBand::new(input), &mut io::sink());
+        });
+    }
+
+    #[test]
     fn finds_branch_and_head() {
         let found = read(&[
             "version 1",

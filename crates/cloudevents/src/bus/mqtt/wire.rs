@@ -231,6 +231,27 @@ mod tests {
     }
 
     #[test]
+    fn fuzz_packets() {
+        let captured = [
+            "spec-delete.json",
+            "mqtt-connect-agent.json",
+            "mqtt-subscribe-agent.json",
+        ];
+        // CONNACK with limits, SUBACK, PUBACK with a reason, and DISCONNECT.
+        let from_broker = b"\x20\x0b\0\0\x08\x21\0\x14\x27\0\x01\0\0\x90\x04\0\x01\0\x01\
+                            \x40\x08\0\x01\x87\x04\x1f\0\x01a\xe0\x02\x8e\0";
+        let inputs = captured.map(|name| hex(&capture(name))).into_iter();
+        muster_fuzz::Corpus::text(inputs.chain([from_broker.to_vec()])).fuzz(|input| {
+            let mut buffer = BytesMut::from(input);
+            while let Ok(Some(packet)) = take(&mut buffer, 1 << 20) {
+                if let Packet::Publish(publish) = packet {
+                    let _ = crate::Event::try_from(message(&publish));
+                }
+            }
+        });
+    }
+
+    #[test]
     fn subscribe_packets_match_sdk_go() {
         for side in ["agent", "source"] {
             let capture = capture(&format!("mqtt-subscribe-{side}.json"));

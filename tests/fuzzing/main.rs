@@ -1,0 +1,15 @@
+//! Fuzz targets for the public parsers and evaluators. Private ones have theirs next to their code.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::panic,
+    reason = "helpers of tests fail by panicking"
+)]
+
+mod api;
+mod corpora;
+mod credentials;
+mod events;
+mod expressions;
+mod objects;
+mod texts;
