@@ -16,6 +16,7 @@ mod embedded;
 mod etcd;
 pub(crate) mod grpc;
 mod harness;
+pub(crate) mod knobs;
 pub(crate) mod live;
 mod mosquitto;
 pub(crate) mod muster;

@@ -119,6 +119,11 @@ impl Muster {
         .await
     }
 
+    /// Suspends it for a while.
+    pub(crate) async fn freeze(&self, pause: std::time::Duration) -> Result<()> {
+        self.process.freeze(pause).await
+    }
+
     /// Kills it with SIGKILL.
     pub(crate) async fn kill(self) -> Result<()> {
         self.process.kill().await

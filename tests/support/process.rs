@@ -8,6 +8,7 @@ use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::process::{Child, ChildStdin, Command};
 use tokio::sync::Mutex;
 
@@ -103,6 +104,15 @@ impl Process {
     /// Waits until the server has ended by itself.
     pub(crate) async fn ended(self) -> Result<ExitStatus> {
         Ok(self.child.lock().await.wait().await?)
+    }
+
+    /// Stops the server with SIGSTOP, and continues it after `pause`.
+    pub(crate) async fn freeze(&self, pause: Duration) -> Result<()> {
+        let id = self.child.lock().await.id().context("it has ended")?;
+        let group = Pid::from_raw(id.try_into()?).context("no process ID")?;
+        kill_process_group(group, Signal::STOP)?;
+        tokio::time::sleep(pause).await;
+        Ok(kill_process_group(group, Signal::CONT)?)
     }
 
     /// Kills the server with SIGKILL, and waits until it is gone.

@@ -1,6 +1,7 @@
 //! Works as CloudEvents between processes: over muster's own broker, and over mosquitto with a real
 //! API server on either side.
 
+mod chaos;
 mod grpc;
 mod scenarios;
 mod site;
@@ -23,6 +24,7 @@ pub(crate) fn stories() -> Vec<Story> {
     ];
     stories.extend(once![one_process_is_hub_broker_and_agent]);
     stories.extend(grpc::stories());
+    stories.extend(chaos::stories());
     stories
 }
 

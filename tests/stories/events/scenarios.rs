@@ -17,6 +17,8 @@ use crate::support::muster::{Muster, hub_kubeconfig, run_to_end};
 use crate::support::{Servers, World, client_of, eventually, kubectl_at};
 
 const LIMIT: Duration = Duration::from_secs(60);
+/// After many outages in a row, a client waits up to 60 s to reconnect. An eviction may follow.
+const RECOVERY: Duration = Duration::from_secs(120);
 
 fn config_map(name: &str, text: &str) -> Value {
     json!({
@@ -24,7 +26,7 @@ fn config_map(name: &str, text: &str) -> Value {
         "metadata": {"namespace": "default", "name": name}, "data": {"text": text}})
 }
 
-fn work(name: &str, text: &str) -> ManifestWork {
+pub(super) fn work(name: &str, text: &str) -> ManifestWork {
     let mut work = ManifestWork::new(name, ManifestWorkSpec::default());
     let spec = json!({"workload": {"manifests": [config_map(name, text)]}});
     work.spec = serde_json::from_value(spec).unwrap_or_default();
@@ -162,7 +164,7 @@ pub(super) async fn use_other_dialect(world: World, transport: Transport) -> Res
 }
 
 /// The desired text of each work.
-type Wanted = BTreeMap<String, String>;
+pub(super) type Wanted = BTreeMap<String, String>;
 
 /// Creates, changes and deletes works at random.
 async fn load(
@@ -199,11 +201,18 @@ async fn load(
 }
 
 /// Waits until the cluster has exactly the desired objects and the hub shows that.
-async fn settled(site: &Site, wanted: &Wanted) -> Result<()> {
+pub(super) async fn settled(site: &Site, wanted: &Wanted) -> Result<()> {
     let works = site.works(EDGE).await?;
-    eventually(LIMIT, "hub and cluster to agree", || async {
+    eventually(RECOVERY, "hub and cluster to agree", || async {
         let maps = site.config_maps().await?;
-        ensure!(maps == *wanted, "{maps:?} instead of {wanted:?}");
+        let mut names = maps.keys().chain(wanted.keys());
+        if let Some(name) = names.find(|name| maps.get(*name) != wanted.get(*name)) {
+            bail!(
+                "{name} is {:?} instead of {:?}",
+                maps.get(name),
+                wanted.get(name)
+            );
+        }
         let listed = works.list(&ListParams::default()).await?;
         let names: Vec<_> = listed.iter().map(ResourceExt::name_any).collect();
         ensure!(

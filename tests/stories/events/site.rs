@@ -243,7 +243,8 @@ impl Site {
         }
     }
 
-    /// The settings of the agent of a cluster that comes as this user.
+    /// The settings of the agent of a cluster that comes as this user. Only eviction removes a work
+    /// that was deleted between its agent's death and its first status.
     pub(super) fn agent_config(&self, cluster: &str, user: &str) -> Result<String> {
         let password = USERS.iter().find(|(name, _)| *name == user);
         let (_, password) = password.context("it is a user")?;
@@ -254,7 +255,7 @@ impl Site {
             "simulated = true".to_owned()
         };
         Ok(format!(
-            "{}[agent]\nleader_election = false\n[simulator]\npace = \"20ms\"\n[feedback]\n\
+            "{}[agent]\nleader_election = false\neviction_grace = \"20s\"\n[simulator]\npace = \"20ms\"\n[feedback]\n\
              poll_interval = \"3s\"\n[[clusters]]\nname = \"{cluster}\"\n{access}\n",
             self.transport(user, password)?
         ))
@@ -279,6 +280,18 @@ impl Site {
         let broker = self.broker.take().context("there is a broker")?;
         self.broker = Some(broker.kill_and_start().await?);
         Ok(())
+    }
+
+    /// Keeps the settings and logs of the processes, and returns where they are.
+    pub(super) fn keep_files(&mut self) -> &Path {
+        self.dir.disable_cleanup(true);
+        self.dir.path()
+    }
+
+    /// Returns the hub and the agent of [`EDGE`].
+    pub(super) fn processes(&self) -> Result<[&Muster; 2]> {
+        let both = self.hub.as_ref().zip(self.agents.get(EDGE));
+        Ok(both.context("hub and agent run")?.into())
     }
 
     /// Access to the hub for kubectl.

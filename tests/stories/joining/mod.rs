@@ -1,5 +1,6 @@
 //! Clusters join a fleet, stay in it and leave it.
 
+mod attack;
 mod brokers;
 mod cluster_sets;
 mod failover;
@@ -17,6 +18,7 @@ use crate::support::Story;
 
 pub(crate) fn stories() -> Vec<Story> {
     [
+        attack::stories(),
         brokers::stories(),
         cluster_sets::stories(),
         failover::stories(),
