@@ -109,8 +109,11 @@ async fn a_workload_that_stays_unready_passes_unless_health_is_checked(world: Wo
     // These may recover by themselves, so they take the set's readiness without stalling it.
     let is_unready = async |text: &str| {
         eventually(LIMIT, text, || async {
-            let all = fleet.each("/status/conditions").await?;
-            let status = fleet.get(&["mwrs", "web"]).await?["status"].take();
+            let (all, mut set) = tokio::try_join!(
+                fleet.each("/status/conditions"),
+                fleet.get(&["mwrs", "web"])
+            )?;
+            let status = set["status"].take();
             ensure!(all[0].to_string().contains(text), "{all}");
             ensure!(status["phase"] == "Progressing", "{status}");
             Ok(())
@@ -119,7 +122,10 @@ async fn a_workload_that_stays_unready_passes_unless_health_is_checked(world: Wo
     };
     fleet.roll_to(failing("node-lost")).await?;
     is_unready("NodeLost").await?;
-    fleet.roll_to(failing("flapping")).await?;
+    // It is unready for one pace at a time, which has to outlast a probe.
+    let mut flapping = failing("flapping");
+    flapping["metadata"]["annotations"]["simulator.muster.dev/pace"] = "1500ms".into();
+    fleet.roll_to(flapping).await?;
     eventually(LIMIT, "the first cluster to have been healthy", || async {
         let failures = fleet.each(FAILURE).await?;
         ensure!(failures[1] == "flapping", "{failures}");
