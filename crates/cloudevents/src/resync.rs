@@ -12,7 +12,7 @@
 //! # Ok::<(), serde_json::Error>(())
 //! ```
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 
 use muster_api::ResourceId;
 use serde::de::Error;
@@ -134,6 +134,9 @@ pub enum SpecAnswer<'a, T> {
     Send(&'a T),
     /// The deletion of an orphan, at the agent's version.
     Forget(&'a ResourceVersion),
+    /// The current state, in place of a version that the source has not reached. It must have lost
+    /// that one, for example in a restore from a backup.
+    Rewind(&'a ResourceVersion),
 }
 
 /// Computes the responses to a spec resync request. `own` holds the source's resources for the
@@ -146,38 +149,26 @@ pub fn answer_specs<'a, T: Resource>(
     reported: &'a ResourceVersions,
     complete: bool,
 ) -> Vec<SpecAnswer<'a, T>> {
-    let last: HashMap<_, _> = reported
-        .versions
-        .iter()
-        .map(|reported| (reported.id.as_str(), reported.version))
-        .collect();
-    let newer = own.iter().filter(|resource| {
-        let last = last.get(resource.uid()).copied().unwrap_or_default();
-        resource.is_deleting() || resource.version() == 0 || resource.version() > last
-    });
-    let mut answers: Vec<_> = newer.map(SpecAnswer::Send).collect();
-    if complete {
-        let known: HashSet<_> = own.iter().map(Resource::uid).collect();
-        let unknown = reported.versions.iter();
-        let unknown = unknown.filter(|reported| !known.contains(reported.id.as_str()));
-        answers.extend(unknown.map(SpecAnswer::Forget));
+    let all = reported.versions.iter();
+    let mut unknown: HashMap<_, _> = all.map(|it| (it.id.as_str(), it)).collect();
+    let mut answers = Vec::new();
+    for resource in own {
+        let (last, version) = (unknown.remove(resource.uid()), resource.version());
+        if resource.is_deleting() || version == 0 || version > last.map_or(0, |it| it.version) {
+            answers.push(SpecAnswer::Send(resource));
+        } else {
+            answers.extend(
+                last.filter(|it| it.version > version)
+                    .map(SpecAnswer::Rewind),
+            );
+        }
+    }
+    if complete && !unknown.is_empty() {
+        let orphans = reported.versions.iter();
+        let orphans = orphans.filter(|it| unknown.contains_key(it.id.as_str()));
+        answers.extend(orphans.map(SpecAnswer::Forget));
     }
     answers
-}
-
-/// Returns the reported versions that the source has not reached. It must have lost them, for
-/// example in a restore from a backup.
-pub fn ahead_of<'a, T: Resource>(
-    own: &[T],
-    reported: &'a ResourceVersions,
-) -> Vec<&'a ResourceVersion> {
-    let versioned = own
-        .iter()
-        .filter(|it| it.version() != 0 && !it.is_deleting());
-    let own: HashMap<_, _> = versioned.map(|it| (it.uid(), it.version())).collect();
-    let is_ahead =
-        |it: &&ResourceVersion| own.get(it.id.as_str()).is_some_and(|own| it.version > *own);
-    reported.versions.iter().filter(is_ahead).collect()
 }
 
 /// Returns the resources whose status differs from the request. Unlisted resources are skipped,
@@ -187,7 +178,7 @@ pub fn answer_statuses<'a, T: Resource>(
     request: &StatusHashes,
     hash: impl Fn(&T) -> String,
 ) -> Vec<&'a T> {
-    if request.hashes.is_empty() {
+    if request.hashes.is_empty() || own.is_empty() {
         return own.iter().collect();
     }
     let known: HashMap<_, _> = request
@@ -403,7 +394,6 @@ mod tests {
             (vec![], thing(2, false), true),
             (vec![("a", 1)], thing(2, false), true),
             (vec![("a", 2)], thing(2, false), false),
-            (vec![("a", 3)], thing(2, false), false),
             (vec![("a", 9)], thing(0, false), true),
             (vec![("a", 9)], thing(2, true), true),
         ] {
@@ -412,6 +402,13 @@ mod tests {
             let expected: Vec<_> = own.iter().filter(|_| sent).map(SpecAnswer::Send).collect();
             assert_eq!(answers, expected, "{reports:?}");
         }
+    }
+
+    #[test]
+    fn an_agent_that_is_ahead_is_rewound() {
+        let (own, reports) = ([thing(2, false)], reported(&[("a", 3)]));
+        let rewind = SpecAnswer::Rewind(&reports.versions[0]);
+        assert_eq!(answer_specs(&own, &reports, true), [rewind]);
     }
 
     #[test]

@@ -89,6 +89,7 @@ fn source_answers(request: &str, own: &[ManifestWork], complete: bool) -> Vec<Ou
     let sent = answers.map(|answer| match answer {
         SpecAnswer::Send(work) => source.send(Action::ResyncResponse, work).unwrap(),
         SpecAnswer::Forget(orphan) => source.forget(&cluster, orphan).unwrap(),
+        SpecAnswer::Rewind(ahead) => panic!("the agent is ahead: {ahead:?}"),
     });
     sent.collect()
 }

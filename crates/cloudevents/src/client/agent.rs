@@ -81,7 +81,7 @@ pub trait AgentStore: Send + Sync + 'static {
         uid: &str,
     ) -> impl Future<Output = Result<Option<Arc<Self::Resource>>, ReadError>> + Send;
     /// Returns the hash of a resource's current status. Every resync calls it for every resource
-    /// whose status is not about to be sent.
+    /// whose status is not about to be sent. For an unknown resource, any result will do.
     fn status_hash(&self, uid: &str) -> String;
     /// Stores a spec or a deletion request, which may be a duplicate. The deletion of an unknown
     /// resource must still be confirmed, because its source waits for that.
@@ -366,6 +366,11 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> Side for AgentSide<C, S> {
                 } else {
                     let listed = known.hashes.iter();
                     listed
+                        // Most statuses are unchanged, and one lookup is enough to tell.
+                        .filter(|known| {
+                            !outbox.contains(&known.id)
+                                && self.store.status_hash(&known.id) != known.hash
+                        })
                         .filter_map(|known| self.store.find(&known.id))
                         .collect()
                 };

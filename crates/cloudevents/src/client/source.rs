@@ -19,7 +19,7 @@ use crate::bus::{Bus, Delivery, Session};
 use crate::presence::Presence;
 use crate::protocol::{Codec, StatusMeta, accepts_status};
 use crate::resync::{
-    Resource, ResourceVersion, ResourceVersions, SpecAnswer, StatusHashes, ahead_of, answer_specs,
+    Resource, ResourceVersion, ResourceVersions, SpecAnswer, StatusHashes, answer_specs,
 };
 use crate::sequence::is_newer;
 use crate::{Action, Outgoing, Source, ToSource, TopicError};
@@ -418,10 +418,15 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceSide<C, S> {
                     let (cluster, version) = (cluster.clone(), orphan.version);
                     outbox.add(&orphan.id, OutboxEntry::Forget { cluster, version });
                 }
+                SpecAnswer::Rewind(ahead) => {
+                    outbox.add(
+                        &ahead.id,
+                        OutboxEntry::Rewind {
+                            from: ahead.version,
+                        },
+                    );
+                }
             }
-        }
-        for ResourceVersion { id, version } in ahead_of(&own, reported) {
-            outbox.add(id, OutboxEntry::Rewind { from: *version });
         }
     }
 

@@ -1,6 +1,6 @@
 //! A status hash in half the memory of its text.
 
-use std::fmt;
+const DIGITS: &[u8; 16] = b"0123456789abcdef";
 
 /// Agents send a SHA-256 in lower-case hexadecimal, but could send any text.
 #[derive(Debug, PartialEq, Eq)]
@@ -24,11 +24,19 @@ impl From<&str> for CompactHash {
     }
 }
 
-impl fmt::Display for CompactHash {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Digest(halves) => write!(f, "{:032x}{:032x}", halves[0], halves[1]),
-            Self::Other(text) => f.write_str(text),
+impl From<&CompactHash> for String {
+    /// A resync needs the text of every hash, and `{:032x}` is slow.
+    fn from(hash: &CompactHash) -> Self {
+        match hash {
+            CompactHash::Digest(halves) => {
+                let mut text = Self::with_capacity(64);
+                for byte in halves.map(u128::to_be_bytes).as_flattened() {
+                    let digits = [byte >> 4, byte & 15].map(|it| DIGITS[usize::from(it)]);
+                    text.extend(digits.map(char::from));
+                }
+                text
+            }
+            CompactHash::Other(text) => text.to_string(),
         }
     }
 }
@@ -41,12 +49,13 @@ mod tests {
     fn every_text_is_kept_as_it_is() {
         for text in [
             "0a".repeat(32),
+            "0123456789abcdef".repeat(3) + &"f".repeat(16),
             "0A".repeat(32),
             "é".repeat(32),
             format!("+{:063}", 1),
             String::new(),
         ] {
-            assert_eq!(CompactHash::from(&*text).to_string(), text);
+            assert_eq!(String::from(&CompactHash::from(&*text)), text);
         }
         assert_eq!(size_of::<CompactHash>(), size_of::<Box<str>>());
     }

@@ -128,7 +128,7 @@ impl SourceIndex {
         let hashes = uids.filter_map(|uid| {
             Some(StatusHash {
                 id: uid.clone(),
-                hash: self.works.get(uid)?.hash.to_string(),
+                hash: String::from(&self.works.get(uid)?.hash),
             })
         });
         StatusHashes {
