@@ -11,6 +11,10 @@ use tokio_util::sync::CancellationToken;
 
 use crate::settings::Simulator;
 
+/// The past events that a cluster keeps per resource. With the default, a process with hundreds of
+/// clusters would grow for hours.
+const WATCH_HISTORY: usize = 16;
+
 /// An in-process cluster: an API server and a workload simulator.
 #[derive(Debug)]
 pub struct SimulatedCluster {
@@ -39,6 +43,7 @@ impl SimulatedCluster {
         crds: Vec<CustomResourceDefinition>,
     ) -> Result<Self, muster_apiserver::BuildError> {
         let mut builder = ApiServer::builder()
+            .watch_history(WATCH_HISTORY)
             .authorization(Authorization::Rbac)
             .garbage_collection(GarbageCollection::default());
         for crd in crds {

@@ -20,6 +20,10 @@ use super::store::LocalWorks;
 use crate::events::{EventLink, EventsError, HubLink};
 use crate::store::work_store;
 
+/// The past versions of works that the local API keeps. Its only client is never disconnected, and
+/// the default would hold thousands of replaced specs.
+const WATCH_HISTORY: usize = 16;
+
 /// The configuration of the agent side.
 #[derive(Debug, Clone)]
 pub struct AgentEvents {
@@ -87,6 +91,7 @@ impl AgentWorks {
             None => agent,
         };
         let server = work_store(events.file.map_or(Storage::Memory, Storage::Redb))
+            .watch_history(WATCH_HISTORY)
             .build()
             .await?;
         let session = AgentSession::connect(agent, events.options, &server, bus)?;
