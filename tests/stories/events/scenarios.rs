@@ -204,6 +204,7 @@ async fn load(
 pub(super) async fn settled(site: &Site, wanted: &Wanted) -> Result<()> {
     let works = site.works(EDGE).await?;
     eventually(RECOVERY, "hub and cluster to agree", || async {
+        site.collect_garbage().await?;
         let maps = site.config_maps().await?;
         let mut names = maps.keys().chain(wanted.keys());
         if let Some(name) = names.find(|name| maps.get(*name) != wanted.get(*name)) {

@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use k8s_openapi::api::core::v1::ConfigMap;
-use kube::api::{DynamicObject, ListParams};
+use kube::api::{DeleteParams, DynamicObject, ListParams, Preconditions};
 use kube::{Api, Client, ResourceExt};
-use muster_api::work::ManifestWork;
+use muster_api::work::{AppliedManifestWork, ManifestWork};
 use tempfile::TempDir;
 
 use crate::support::grpc::{GrpcPki, allow_works};
@@ -330,6 +330,37 @@ impl Site {
             (map.name_any(), text.unwrap_or_default())
         };
         Ok(ours.map(text).collect())
+    }
+
+    /// Deletes the ConfigMaps whose owner is gone, as the garbage collector of a cluster would. An
+    /// agent relies on that for objects that it was killed before recording.
+    pub(super) async fn collect_garbage(&self) -> Result<()> {
+        let client = self.spoke.cluster().client();
+        let maps: Api<ConfigMap> = Api::namespaced(client.clone(), "default");
+        let records: Api<AppliedManifestWork> = Api::all(client);
+        let all = ListParams::default();
+        let listed = maps.list(&all).await?;
+        let owners: Vec<_> = records
+            .list(&all)
+            .await?
+            .iter()
+            .filter_map(ResourceExt::uid)
+            .collect();
+        for map in listed {
+            if map
+                .owner_references()
+                .iter()
+                .any(|it| !owners.contains(&it.uid))
+            {
+                let unchanged = DeleteParams::default().preconditions(Preconditions {
+                    resource_version: map.resource_version(),
+                    uid: map.uid(),
+                });
+                // The agent may be adopting or deleting it.
+                let _ = maps.delete(&map.name_any(), &unchanged).await;
+            }
+        }
+        Ok(())
     }
 
     /// Clusters and their namespaces.
