@@ -206,4 +206,6 @@ fn answer(replies: impl IntoIterator<Item = Reply>, result: &Result<(), WriteErr
 }
 
 #[cfg(test)]
+mod power_loss_tests;
+#[cfg(test)]
 mod tests;
