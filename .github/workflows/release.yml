@@ -38,17 +38,34 @@ jobs:
       - run: deploy/static out --release
       - run: out/muster demo --once
       - run: tar -czf "muster-$GITHUB_REF_NAME-linux-$(uname -m).tar.gz" LICENSE -C out muster
+      - run: .ci/sbom "muster-$GITHUB_REF_NAME-linux-$(uname -m).cdx.json"
       - uses: actions/upload-artifact@v4
         with:
           name: binary-${{ matrix.runner }}
-          path: muster-*.tar.gz
+          path: |
+            muster-*.tar.gz
+            muster-*.cdx.json
+
+  reproducible:
+    needs: verify
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: sudo apt-get update && sudo apt-get install -y musl-tools
+      - run: rustup toolchain install --no-self-update
+      - run: .ci/reproducible
 
   github:
-    needs: [ci, build]
+    needs: [ci, build, reproducible]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     permissions:
       contents: write
+      id-token: write
+      attestations: write
     steps:
       - uses: actions/checkout@v5
         with:
@@ -61,6 +78,10 @@ jobs:
       - run: helm package deploy/charts/muster --destination dist
       - run: sha256sum muster-* >SHA256SUMS
         working-directory: dist
+      - name: Sign the files with Sigstore
+        uses: actions/attest-build-provenance@v3
+        with:
+          subject-checksums: dist/SHA256SUMS
       - name: Create the release
         env:
           GH_TOKEN: ${{ github.token }}
