@@ -44,6 +44,7 @@ mod stories {
     pub(crate) mod rights;
     pub(crate) mod rollout;
     pub(crate) mod rollout_command;
+    pub(crate) mod soak;
     pub(crate) mod status_command;
     pub(crate) mod stores;
     pub(crate) mod strategies;
@@ -89,6 +90,7 @@ fn main() -> anyhow::Result<ExitCode> {
         stories::rights::stories(),
         stories::rollout::stories(),
         stories::rollout_command::stories(),
+        stories::soak::stories(),
         stories::status_command::stories(),
         stories::stores::stories(),
         stories::strategies::stories(),

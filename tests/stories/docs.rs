@@ -77,6 +77,12 @@ const SECTIONS: &[(&str, &str, Tried)] = &[
         "Moving between stores",
         By("stores::moves"),
     ),
+    ("docs/grpc.md", "Set it up", By("joining, over gRPC")),
+    ("docs/reliability.md", "Simulation", By("muster-simulation")),
+    ("docs/reliability.md", "Fuzzing", By("fuzzing")),
+    ("docs/reliability.md", "Chaos", By("events::chaos")),
+    ("docs/reliability.md", "Attack", By("joining::attack")),
+    ("docs/reliability.md", "Soak", By("soak")),
     ("CONTRIBUTING.md", "Build and test", By("this very run")),
     (
         "docs/benchmarks.md",

@@ -1,0 +1,230 @@
+//! Runs a plan.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use rand::seq::SliceRandom;
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use crate::broker::Broker;
+use crate::host::Host;
+use crate::invariants::{self, History, State};
+use crate::link::{Link, Outage};
+use crate::lock::Lock;
+use crate::plan::{Action, CLUSTERS, Event, Fault, Plan, Role, Settings, Side, Step};
+use crate::process::{EVICTION_GRACE, POLL_INTERVAL, Process};
+use crate::servers::Servers;
+use crate::user::{Ledger, User};
+
+/// The wall clock at the start: 2030-01-01.
+const EPOCH: Duration = Duration::from_secs(1_893_456_000);
+/// Processes take turns, each for one tick. Ticks grow while no packet is under way.
+const SHORTEST_TICK: Duration = Duration::from_millis(4);
+const LONGEST_TICK: Duration = Duration::from_millis(1_024);
+/// The time to recover after the last fault. It is shorter than the periodic resync, which would
+/// hide a lost event.
+const RECOVERY: Duration = EVICTION_GRACE.saturating_add(Duration::from_secs(300));
+
+/// The result of a run that kept all invariants.
+#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Summary {
+    /// Covers every write and its time.
+    pub(crate) hash: u64,
+    pub(crate) writes: u64,
+    pub(crate) faults: u64,
+    pub(crate) seconds: u64,
+    pub(crate) recovery_seconds: u64,
+}
+
+pub(crate) struct Fleet {
+    state: State,
+    servers: Servers,
+    broker: Broker,
+    /// Runs the servers, the broker and the network.
+    host: Host,
+    now: Duration,
+    tick: Duration,
+    traffic: Arc<AtomicU64>,
+    trace: DefaultHasher,
+    summary: Summary,
+}
+
+impl Fleet {
+    pub(crate) fn start(settings: Settings) -> Result<Self> {
+        let (host, traffic) = (Host::new()?, Arc::<AtomicU64>::default());
+        let link = || Link::new(host.handle(), traffic.clone());
+        let roles = [Role::Hub]
+            .into_iter()
+            .chain((0..CLUSTERS).map(Role::Agent));
+        Ok(Self {
+            state: State {
+                settings,
+                processes: roles
+                    .map(|role| Process::new(role, link(), link()))
+                    .collect(),
+                ledger: Ledger::default(),
+                history: History::default(),
+            },
+            servers: host.run(EPOCH, Servers::start(settings))?,
+            broker: Broker::default(),
+            host,
+            now: Duration::ZERO,
+            tick: SHORTEST_TICK,
+            traffic,
+            trace: DefaultHasher::new(),
+            summary: Summary::default(),
+        })
+    }
+
+    /// Takes the steps, waits for the fleet to recover, and then for it to stay quiet.
+    pub(crate) fn run(&mut self, plan: &Plan) -> Result<Summary> {
+        let mut calm = Duration::ZERO;
+        for Step { at, event } in &plan.steps {
+            self.run_until(Duration::from_millis(*at))?;
+            tracing::info!("{event:?}");
+            match event {
+                Event::Action(action) => self.act(action, *at)?,
+                Event::Fault(fault) => calm = calm.max(self.inject(fault)),
+            }
+            self.tick = SHORTEST_TICK;
+        }
+        self.act(&Action::Pause(false), 0)?;
+        self.run_until(calm)?;
+        let calm = self.now;
+        // A state can be right by accident while older events are still on their way.
+        let (mut settled_at, mut writes) = (self.now, self.write_requests());
+        while self.now < settled_at + POLL_INTERVAL * 3 {
+            self.run_until(self.now + Duration::from_secs(5))?;
+            let before = std::mem::replace(&mut writes, self.write_requests());
+            match invariants::check_settled(&self.state, writes - before) {
+                Ok(()) => {}
+                Err(violation) if self.now > calm + RECOVERY => return Err(violation.into()),
+                Err(_) => settled_at = self.now,
+            }
+        }
+        Ok(Summary {
+            hash: self.trace.finish(),
+            seconds: self.now.as_secs(),
+            recovery_seconds: settled_at.saturating_sub(calm).as_secs(),
+            ..self.summary
+        })
+    }
+
+    fn write_requests(&self) -> u64 {
+        let usage = self
+            .state
+            .processes
+            .iter()
+            .flat_map(|it| [&it.local_usage, &it.remote_usage]);
+        usage.map(|it| it.writes.load(Relaxed)).sum()
+    }
+
+    fn act(&mut self, action: &Action, version: u64) -> Result<()> {
+        let mut user = User {
+            servers: &self.servers,
+            settings: self.state.settings,
+            ledger: &mut self.state.ledger,
+        };
+        let done = self.host.run(EPOCH + self.now, user.act(action, version));
+        done.with_context(|| format!("failed to do {action:?}"))
+    }
+
+    fn process(&mut self, role: Role) -> &mut Process {
+        match role {
+            Role::Hub => &mut self.state.processes[0],
+            Role::Agent(cluster) => &mut self.state.processes[cluster + 1],
+        }
+    }
+
+    /// Returns when the fault ends.
+    fn inject(&mut self, fault: &Fault) -> Duration {
+        self.summary.faults += 1;
+        let until = self.now + Duration::from_millis(fault.millis());
+        match *fault {
+            Fault::Kill(role, _) => {
+                self.process(role).kill();
+                self.process(role).stopped_until = until;
+            }
+            Fault::Freeze(role, _) => self.process(role).stopped_until = until,
+            Fault::Link(role, Side::Local, outage, _) => {
+                self.process(role).local.fail(outage, until)
+            }
+            Fault::Link(role, Side::Remote, outage, _) => {
+                self.process(role).remote.fail(outage, until)
+            }
+            Fault::RestartBroker(_) => {
+                self.broker.restart();
+                for process in &self.state.processes {
+                    process.remote.fail(Outage::Down, until);
+                }
+            }
+            Fault::FailSink(cluster, _) => {
+                self.process(Role::Agent(cluster)).sink_fails_until = until
+            }
+            Fault::Skew(role, millis) => self.process(role).skew_millis = millis,
+        }
+        until
+    }
+
+    fn run_until(&mut self, end: Duration) -> Result<()> {
+        while self.now < end {
+            let tick = self.tick.min(end.saturating_sub(self.now));
+            self.step_processes(tick)?;
+            self.host.step(EPOCH + self.now, tick);
+            self.now += tick;
+            self.tick = match self.traffic.swap(0, Relaxed) {
+                0 => (self.tick * 2).min(LONGEST_TICK),
+                _ => SHORTEST_TICK,
+            };
+            self.check()?;
+        }
+        Ok(())
+    }
+
+    fn step_processes(&mut self, tick: Duration) -> Result<()> {
+        let mut order: Vec<_> = self.state.processes.iter_mut().collect();
+        order.shuffle(&mut rand::rng());
+        for process in order {
+            let _span = tracing::error_span!("", role = ?process.role).entered();
+            process.local.repair(self.now);
+            process.remote.repair(self.now);
+            process.sink.0.locked().is_failing = self.now < process.sink_fails_until;
+            let skew = Duration::from_millis(process.skew_millis.unsigned_abs());
+            let wall_clock = match process.skew_millis {
+                ..0 => (EPOCH + self.now).saturating_sub(skew),
+                _ => EPOCH + self.now + skew,
+            };
+            let is_stopped = self.now < process.stopped_until;
+            if !is_stopped && process.running.is_none() {
+                process.start(self.state.settings, &self.servers, &self.broker, wall_clock)?;
+            }
+            match &mut process.running {
+                Some(running) if is_stopped => running.host.skip(tick),
+                Some(running) => running.host.step(wall_clock, tick),
+                None => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn check(&mut self) -> Result<()> {
+        let now = {
+            let servers = self.host.handle();
+            let _context = servers.enter();
+            Instant::now()
+        };
+        for change in self.servers.take_changes(now) {
+            let line = change.to_string();
+            tracing::debug!("{line}");
+            (self.now, line).hash(&mut self.trace);
+            self.summary.writes += 1;
+            invariants::check_change(&self.state, &change)?;
+            self.state.history.record(change);
+        }
+        Ok(invariants::check_processes(&self.state)?)
+    }
+}

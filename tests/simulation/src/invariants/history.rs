@@ -1,0 +1,156 @@
+//! What the servers contain, and what the invariants need to know of their past.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use muster_api::constants::PAUSED_ANNOTATION;
+use serde_json::Value;
+
+use crate::objects::{self, Fields, Resource, SET, cluster_name};
+use crate::plan::Role;
+use crate::servers::Change;
+
+/// The cluster, kind and name of a workload object.
+pub(super) type Key = (String, String, String);
+
+#[derive(Default)]
+pub(crate) struct History {
+    objects: BTreeMap<(Role, Resource), BTreeMap<(String, String), Value>>,
+    /// The versions that each object has had.
+    pub(super) versions: BTreeMap<Key, BTreeSet<u64>>,
+    /// The latest version of each object that the hub has withdrawn.
+    pub(super) withdrawn: BTreeMap<Key, u64>,
+    /// The latest version of each object whose work is gone.
+    pub(super) gone: BTreeMap<Key, u64>,
+    /// The UIDs of the objects that have been in an AppliedManifestWork.
+    pub(super) recorded: BTreeSet<String>,
+    /// The latest value of each feedback, by UID of the work and name.
+    pub(super) feedback: BTreeMap<(String, &'static str), u64>,
+    /// The templates that the set has had while it was not paused.
+    pub(super) released: BTreeSet<u64>,
+    /// The clusters that have got a template and neither succeeded nor left the placement since.
+    pub(super) in_progress: BTreeMap<String, u64>,
+    /// The clusters that have ever left the placement. The hub may learn of that at any later time.
+    deselected: BTreeSet<String>,
+    /// The clusters whose rule has been deleted. Their sinks may have missed deletions.
+    pub(super) rule_gaps: BTreeSet<Role>,
+}
+
+pub(super) fn key(cluster: &str, object: &Value) -> Key {
+    (
+        cluster.to_owned(),
+        object.text("/kind").to_owned(),
+        object.name().to_owned(),
+    )
+}
+
+pub(super) fn cluster_of(work: &Value) -> &str {
+    work.text("/metadata/namespace")
+}
+
+pub(super) fn is_of_set(work: &Value) -> bool {
+    work.name().starts_with(SET)
+}
+
+pub(super) fn has_succeeded(work: &Value) -> bool {
+    work.reports("Applied", "True") && work.reports("Progressing", "False")
+}
+
+pub(super) fn template_version(set: &Value) -> u64 {
+    set.number("/spec/manifestWorkTemplate/workload/manifests/0/metadata/annotations/version")
+}
+
+fn id(object: &Value) -> (String, String) {
+    (cluster_of(object).to_owned(), object.name().to_owned())
+}
+
+impl History {
+    pub(super) fn all(&self, place: Role, resource: Resource) -> impl Iterator<Item = &Value> {
+        self.objects
+            .get(&(place, resource))
+            .into_iter()
+            .flat_map(BTreeMap::values)
+    }
+
+    /// Returns the object as it was before a change that has not been recorded yet.
+    pub(super) fn before(&self, change: &Change) -> &Value {
+        let all = self.objects.get(&(change.place, change.resource));
+        all.and_then(|it| it.get(&id(&change.object)))
+            .unwrap_or(&Value::Null)
+    }
+
+    pub(crate) fn record(&mut self, change: Change) {
+        let object = &change.object;
+        match (change.place, change.resource) {
+            (_, objects::WORKS) => self.record_work(&change),
+            (_, objects::SETS)
+                if object["metadata"]["annotations"][PAUSED_ANNOTATION] != "true" =>
+            {
+                self.released.insert(template_version(object));
+            }
+            (_, objects::MANAGED_CLUSTERS)
+                if object.text("/metadata/labels/selected") != "true" =>
+            {
+                self.in_progress.remove(object.name());
+                self.deselected.insert(object.name().to_owned());
+            }
+            (place, objects::RULES) if change.is_deleted => {
+                self.rule_gaps.insert(place);
+            }
+            (_, objects::RECORDS) => {
+                let all = object.list("/status/appliedResources").iter();
+                self.recorded
+                    .extend(all.map(|it| it.text("/uid").to_owned()));
+            }
+            (Role::Agent(cluster), _) => {
+                let versions = self.versions.entry(key(&cluster_name(cluster), object));
+                versions.or_default().insert(object.version());
+            }
+            _ => {}
+        }
+        let all = self
+            .objects
+            .entry((change.place, change.resource))
+            .or_default();
+        if change.is_deleted {
+            all.remove(&id(object));
+        } else {
+            all.insert(id(object), change.object);
+        }
+    }
+
+    fn record_work(&mut self, change: &Change) {
+        let (old, work) = (self.before(change).clone(), &change.object);
+        let (cluster, is_leaving) = (cluster_of(work), change.is_deleted || work.is_deleting());
+        for manifest in old.manifests() {
+            let key = key(cluster, manifest);
+            if is_leaving
+                || !work
+                    .manifests()
+                    .iter()
+                    .any(|it| self::key(cluster, it) == key)
+            {
+                self.withdrawn.insert(key.clone(), manifest.version());
+            }
+            if change.is_deleted {
+                self.gone.insert(key, manifest.version());
+            }
+        }
+        for name in ["version", "touched"] {
+            let latest = self
+                .feedback
+                .entry((work.uid().to_owned(), name))
+                .or_default();
+            *latest = work.feedback(name).max(*latest);
+        }
+        if is_of_set(work) {
+            if is_leaving || has_succeeded(work) {
+                self.in_progress.remove(cluster);
+            } else if old.spec_version() != work.spec_version()
+                && !self.deselected.contains(cluster)
+            {
+                self.in_progress
+                    .insert(cluster.to_owned(), work.spec_version());
+            }
+        }
+    }
+}

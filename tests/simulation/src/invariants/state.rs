@@ -1,0 +1,14 @@
+//! Everything that the invariants look at.
+
+use super::history::History;
+use crate::plan::Settings;
+use crate::process::Process;
+use crate::user::Ledger;
+
+pub(crate) struct State {
+    pub(crate) settings: Settings,
+    /// The hub, and then the agents.
+    pub(crate) processes: Vec<Process>,
+    pub(crate) ledger: Ledger,
+    pub(crate) history: History,
+}

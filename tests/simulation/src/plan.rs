@@ -1,0 +1,249 @@
+//! What happens in one run: the settings of a fleet, and a list of actions and faults.
+
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+use rand::{Rng, SeedableRng};
+use serde::{Deserialize, Serialize};
+
+use crate::link::Outage;
+
+pub(crate) const CLUSTERS: usize = 3;
+const WORKS: usize = 3;
+const STEPS: u64 = 60;
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Plan {
+    /// Decides scheduling, latencies and jitter.
+    pub(crate) seed: u64,
+    pub(crate) settings: Settings,
+    pub(crate) steps: Vec<Step>,
+}
+
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct Settings {
+    pub(crate) transport: Transport,
+    pub(crate) max_watches: usize,
+    /// The events that a server keeps for watches that resume.
+    pub(crate) watch_history: usize,
+    /// The set's `maxConcurrency`, if its rollout is progressive.
+    pub(crate) max_concurrency: Option<usize>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Transport {
+    Kube,
+    SdkGoEvents,
+    EnhancementEvents,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Step {
+    /// Milliseconds since the start. It is unique, and is also the version of what is written.
+    pub(crate) at: u64,
+    #[serde(flatten)]
+    pub(crate) event: Event,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) enum Event {
+    Action(Action),
+    Fault(Fault),
+}
+
+/// What a user does. Numbers are indexes of clusters and works.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) enum Action {
+    PutWork(usize, usize, Contents),
+    DeleteWork(usize, usize),
+    /// Changes a label that the work reports as feedback.
+    Touch(usize, usize),
+    /// Overwrites an object of the work.
+    Drift(usize, usize),
+    DeleteObject(usize, usize),
+    /// Gives the set a new template, which may be one that never becomes healthy.
+    PutSet {
+        healthy: bool,
+    },
+    /// Goes back to the template before.
+    Undo,
+    Pause(bool),
+    DeleteSet,
+    /// Moves a cluster into the placement, or out of it.
+    Select(usize, bool),
+    Rule(usize, bool),
+    Crd(usize, bool),
+}
+
+/// What a work has besides its first ConfigMap, and how it is applied.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Contents(pub(crate) Vec<Extra>);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Extra {
+    SecondObject,
+    /// A ConfigMap that other works may have too.
+    SharedObject,
+    Secret,
+    /// An object whose CRD comes and goes.
+    Widget,
+    /// A Secret that the cluster refuses.
+    InvalidObject,
+    Watch,
+    ServerSideApply,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Role {
+    Hub,
+    Agent(usize),
+}
+
+/// The two links of a process.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(crate) enum Side {
+    /// To the API server of its own cluster.
+    Local,
+    /// To the broker, or from an agent to the hub's API.
+    Remote,
+}
+
+/// Durations are in milliseconds.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) enum Fault {
+    Kill(Role, u64),
+    Freeze(Role, u64),
+    Link(Role, Side, Outage, u64),
+    RestartBroker(u64),
+    FailSink(usize, u64),
+    /// Sets how far the wall clock of a process is off.
+    Skew(Role, i64),
+}
+
+impl Fault {
+    /// Returns how long it lasts.
+    pub(crate) const fn millis(&self) -> u64 {
+        match *self {
+            Self::Kill(_, millis)
+            | Self::Freeze(_, millis)
+            | Self::Link(.., millis)
+            | Self::RestartBroker(millis)
+            | Self::FailSink(_, millis) => millis,
+            Self::Skew(..) => 0,
+        }
+    }
+}
+
+impl Plan {
+    pub(crate) fn generate(seed: u64) -> Self {
+        use Transport::{EnhancementEvents, Kube, SdkGoEvents};
+
+        let mut dice = Dice(StdRng::seed_from_u64(seed));
+        let settings = Settings {
+            transport: dice.pick(&[Kube, SdkGoEvents, SdkGoEvents, EnhancementEvents]),
+            max_watches: dice.pick(&[0, 1, 2, 4, 50]),
+            watch_history: dice.pick(&[2, 1_000]),
+            max_concurrency: dice.pick(&[None, Some(1), Some(1), Some(2)]),
+        };
+        // Runs that dwell on one work, or on the set, find more than evenly mixed ones.
+        let (clusters, set_share) = (dice.pick(&[1, 1, CLUSTERS]), dice.pick(&[0.0, 0.2, 0.7]));
+        let (fault_share, mut at) = (dice.pick(&[0.1, 0.3, 0.5]), 0);
+        let works = dice.pick(&[1, 1, WORKS]);
+        let steps = (0..STEPS).map(|_| {
+            at += 1 + dice.duration(&[50, 150, 150, 500, 3_000, 10_000]);
+            let cluster = dice.0.random_range(0..clusters);
+            let event = if dice.0.random_bool(fault_share) {
+                Event::Fault(dice.fault(cluster))
+            } else if dice.0.random_bool(set_share) {
+                Event::Action(dice.set_action())
+            } else {
+                Event::Action(dice.work_action(cluster, works))
+            };
+            Step { at, event }
+        });
+        Self {
+            seed,
+            settings,
+            steps: steps.collect(),
+        }
+    }
+
+    /// Formats it as JSON, with one step per line.
+    pub(crate) fn to_json(&self) -> serde_json::Result<String> {
+        let steps: Result<Vec<_>, _> = self.steps.iter().map(serde_json::to_string).collect();
+        Ok(format!(
+            "{{\"seed\": {}, \"settings\": {}, \"steps\": [\n{}\n]}}\n",
+            self.seed,
+            serde_json::to_string(&self.settings)?,
+            steps?.join(",\n")
+        ))
+    }
+}
+
+struct Dice(StdRng);
+
+impl Dice {
+    fn pick<T: Copy>(&mut self, all: &[T]) -> T {
+        *all.choose(&mut self.0).expect("there are choices")
+    }
+
+    fn duration(&mut self, scales: &[u64]) -> u64 {
+        let scale = self.pick(scales);
+        self.0.random_range(0..scale)
+    }
+
+    fn work_action(&mut self, cluster: usize, works: usize) -> Action {
+        let work = self.0.random_range(0..works);
+        match self.0.random_range(0..20) {
+            0..8 => {
+                let extras = [
+                    (Extra::SecondObject, 0.5),
+                    (Extra::SharedObject, 0.3),
+                    (Extra::Secret, 0.1),
+                    (Extra::Widget, 0.15),
+                    (Extra::InvalidObject, 0.1),
+                    (Extra::Watch, 0.5),
+                    (Extra::ServerSideApply, 0.3),
+                ];
+                let chosen = extras.into_iter().filter(|it| self.0.random_bool(it.1));
+                Action::PutWork(cluster, work, Contents(chosen.map(|it| it.0).collect()))
+            }
+            8..11 => Action::DeleteWork(cluster, work),
+            11..15 => Action::Touch(cluster, work),
+            15 => Action::Drift(cluster, work),
+            16 => Action::DeleteObject(cluster, work),
+            17..19 => Action::Rule(cluster, self.0.random_bool(0.7)),
+            _ => Action::Crd(cluster, self.0.random_bool(0.7)),
+        }
+    }
+
+    fn set_action(&mut self) -> Action {
+        match self.0.random_range(0..12) {
+            0..5 => Action::PutSet {
+                healthy: self.0.random_bool(0.8),
+            },
+            5 => Action::Undo,
+            6..8 => Action::Pause(self.0.random()),
+            8 => Action::DeleteSet,
+            _ => Action::Select(self.0.random_range(0..CLUSTERS), self.0.random_bool(0.6)),
+        }
+    }
+
+    fn fault(&mut self, cluster: usize) -> Fault {
+        use Outage::{Down, Flaky, HalfOpen, Stalled};
+
+        let role = self.pick(&[Role::Hub, Role::Agent(cluster)]);
+        let length = self.duration(&[100, 500, 2_000, 2_000, 10_000, 60_000]);
+        match self.0.random_range(0..16) {
+            0..4 => Fault::Kill(role, length),
+            4 => Fault::Freeze(role, length),
+            5..13 => {
+                let side = self.pick(&[Side::Local, Side::Remote]);
+                let outage = self.pick(&[Down, Stalled, HalfOpen, Flaky, Flaky]);
+                Fault::Link(role, side, outage, length)
+            }
+            13 => Fault::RestartBroker(length),
+            14 => Fault::FailSink(cluster, length),
+            _ => Fault::Skew(role, self.pick(&[-3_600_000, -5_000, 0, 5_000, 3_600_000])),
+        }
+    }
+}

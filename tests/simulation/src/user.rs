@@ -1,0 +1,171 @@
+//! A user, who talks to the servers without a network in between.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::Result;
+use http::{Method, Request};
+use kube::Client;
+use serde_json::{Value, json};
+
+use crate::objects::{self, Fields, Resource, SET, cluster_name, work_name};
+use crate::plan::{Action, Settings};
+use crate::servers::Servers;
+
+/// What the servers have acknowledged.
+#[derive(Default)]
+pub(crate) struct Ledger {
+    /// The version of each work, by cluster and name.
+    pub(crate) works: BTreeMap<(String, String), u64>,
+    /// The UIDs of the objects that the user has deleted from clusters.
+    pub(crate) deleted_objects: BTreeSet<String>,
+    /// The set's templates, oldest first, and whether they become healthy.
+    templates: Vec<(u64, bool)>,
+}
+
+pub(crate) struct User<'a> {
+    pub(crate) servers: &'a Servers,
+    pub(crate) settings: Settings,
+    pub(crate) ledger: &'a mut Ledger,
+}
+
+impl User<'_> {
+    /// Does what is possible. An action on an object that is missing or being deleted does nothing.
+    pub(crate) async fn act(&mut self, action: &Action, version: u64) -> Result<()> {
+        let (hub, spokes) = (&self.servers.hub, &self.servers.spokes);
+        let works = |cluster| Collection::new(hub, objects::WORKS, &cluster_name(cluster));
+        let config_maps =
+            |cluster: usize| Collection::new(&spokes[cluster], objects::CONFIG_MAPS, "default");
+        let sets = Collection::new(hub, objects::SETS, "default");
+        match *action {
+            Action::PutWork(cluster, work, ref contents) => {
+                let name = work_name(work);
+                if works(cluster)
+                    .put(&objects::work(&name, version, contents))
+                    .await?
+                {
+                    self.ledger
+                        .works
+                        .insert((cluster_name(cluster), name), version);
+                }
+            }
+            Action::DeleteWork(cluster, work) => {
+                works(cluster).delete(&work_name(work)).await?;
+                self.ledger
+                    .works
+                    .remove(&(cluster_name(cluster), work_name(work)));
+            }
+            Action::Touch(cluster, work) => {
+                let patch = json!({"metadata": {"labels": {"touched": version.to_string()}}});
+                config_maps(cluster).patch(&work_name(work), &patch).await?;
+            }
+            Action::Drift(cluster, work) => {
+                let patch = json!({"data": {"text": "drift"}});
+                config_maps(cluster).patch(&work_name(work), &patch).await?;
+            }
+            Action::DeleteObject(cluster, work) => {
+                let (all, name) = (config_maps(cluster), work_name(work));
+                let uid = all.get(&name).await?.map(|it| it.uid().to_owned());
+                self.ledger.deleted_objects.extend(uid);
+                all.delete(&name).await?;
+            }
+            Action::PutSet { healthy } => self.put_set(version, healthy).await?,
+            Action::Undo => {
+                if let [.., (version, healthy), _] = self.ledger.templates[..] {
+                    self.put_set(version, healthy).await?;
+                }
+            }
+            Action::Pause(paused) => sets.patch(SET, &objects::pause(paused)).await?,
+            Action::DeleteSet => sets.delete(SET).await?,
+            Action::Select(cluster, selected) => {
+                let patch = json!({"metadata": {"labels": {"selected": selected.to_string()}}});
+                let clusters = Collection::new(hub, objects::MANAGED_CLUSTERS, "");
+                clusters.patch(&cluster_name(cluster), &patch).await?;
+            }
+            Action::Rule(cluster, exists) => {
+                let rules = Collection::new(&spokes[cluster], objects::RULES, "default");
+                rules.put_or_delete(&objects::rule(), exists).await?;
+            }
+            Action::Crd(cluster, exists) => {
+                let crds = Collection::new(&spokes[cluster], objects::CRDS, "");
+                crds.put_or_delete(&objects::widget_crd(), exists).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn put_set(&mut self, version: u64, healthy: bool) -> Result<()> {
+        let collection = |resource| Collection::new(&self.servers.hub, resource, "default");
+        collection(objects::PLACEMENTS)
+            .put(&objects::placement())
+            .await?;
+        let set = objects::set(version, healthy, self.settings.max_concurrency);
+        collection(objects::SETS).put(&set).await?;
+        self.ledger.templates.push((version, healthy));
+        Ok(())
+    }
+}
+
+struct Collection<'a> {
+    client: &'a Client,
+    path: String,
+}
+
+impl<'a> Collection<'a> {
+    fn new(client: &'a Client, resource: Resource, namespace: &str) -> Self {
+        let path = resource.path(namespace);
+        Self { client, path }
+    }
+
+    /// Returns `None` if the object does not exist.
+    async fn call(&self, method: Method, name: &str, body: &Value) -> Result<Option<Value>> {
+        let content_type = match method {
+            Method::PATCH => "application/merge-patch+json",
+            _ => "application/json",
+        };
+        let request = Request::builder()
+            .method(method)
+            .uri(format!("{}/{name}", self.path).trim_end_matches('/'))
+            .header("content-type", content_type);
+        let body = if body.is_null() {
+            Vec::new()
+        } else {
+            body.to_string().into()
+        };
+        match self.client.request(request.body(body)?).await {
+            Err(kube::Error::Api(status)) if status.is_not_found() => Ok(None),
+            result => Ok(Some(result?)),
+        }
+    }
+
+    async fn get(&self, name: &str) -> Result<Option<Value>> {
+        self.call(Method::GET, name, &Value::Null).await
+    }
+
+    async fn patch(&self, name: &str, patch: &Value) -> Result<()> {
+        self.call(Method::PATCH, name, patch).await.map(drop)
+    }
+
+    async fn delete(&self, name: &str) -> Result<()> {
+        self.call(Method::DELETE, name, &Value::Null)
+            .await
+            .map(drop)
+    }
+
+    /// Creates or updates an object. Returns `false` if it is being deleted.
+    async fn put(&self, object: &Value) -> Result<bool> {
+        let written = match self.get(object.name()).await? {
+            None => self.call(Method::POST, "", object).await?,
+            Some(stored) if stored.is_deleting() => None,
+            Some(_) => self.call(Method::PATCH, object.name(), object).await?,
+        };
+        Ok(written.is_some())
+    }
+
+    async fn put_or_delete(&self, object: &Value, exists: bool) -> Result<()> {
+        if exists {
+            self.put(object).await.map(drop)
+        } else {
+            self.delete(object.name()).await
+        }
+    }
+}
