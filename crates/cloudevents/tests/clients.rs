@@ -1205,7 +1205,7 @@ async fn a_status_request_in_parts_triggers_one_spec_request() {
     assert_eq!(requests, 1);
 }
 
-/// A store whose lookup of `slow` waits for the test.
+/// A store whose hash of `slow` waits for the test.
 struct SlowStore(Arc<Store>, Barrier);
 
 impl AgentStore for SlowStore {
@@ -1216,9 +1216,6 @@ impl AgentStore for SlowStore {
     }
 
     fn find(&self, uid: &str) -> Option<AgentEntry> {
-        if uid == "slow" {
-            tokio::task::block_in_place(|| self.1.wait());
-        }
         AgentStore::find(&*self.0, uid)
     }
 
@@ -1227,6 +1224,9 @@ impl AgentStore for SlowStore {
     }
 
     fn status_hash(&self, uid: &str) -> String {
+        if uid == "slow" {
+            tokio::task::block_in_place(|| self.1.wait());
+        }
         self.0.status_hash(uid)
     }
 
