@@ -63,7 +63,8 @@ pub(crate) fn client(link: &Link, server: &Client, usage: &Arc<Usage>) -> Client
             let response = AbortOnDropHandle::new(response).await??;
             anyhow::Ok(response.map(|chunks| {
                 StreamBody::new(chunks.map(move |chunk| {
-                    let _open = &watch;
+                    // The watch counts as open for as long as its body exists.
+                    let _ = &watch;
                     chunk.map(http_body::Frame::data)
                 }))
             }))

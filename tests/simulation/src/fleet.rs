@@ -151,10 +151,10 @@ impl Fleet {
             }
             Fault::Freeze(role, _) => self.process(role).stopped_until = until,
             Fault::Link(role, Side::Local, outage, _) => {
-                self.process(role).local.fail(outage, until)
+                self.process(role).local.fail(outage, until);
             }
             Fault::Link(role, Side::Remote, outage, _) => {
-                self.process(role).remote.fail(outage, until)
+                self.process(role).remote.fail(outage, until);
             }
             Fault::RestartBroker(_) => {
                 self.broker.restart();
@@ -163,7 +163,7 @@ impl Fleet {
                 }
             }
             Fault::FailSink(cluster, _) => {
-                self.process(Role::Agent(cluster)).sink_fails_until = until
+                self.process(Role::Agent(cluster)).sink_fails_until = until;
             }
             Fault::Skew(role, millis) => self.process(role).skew_millis = millis,
         }

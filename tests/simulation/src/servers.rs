@@ -57,7 +57,7 @@ impl Servers {
                 });
             let builder = crds
                 .into_iter()
-                .fold(builder, |it, crd| it.trusted_crd(crd));
+                .fold(builder, muster_apiserver::ApiServerBuilder::trusted_crd);
             let server = builder.build().await?;
             let client = server.client();
             running.push(server);

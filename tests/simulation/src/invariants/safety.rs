@@ -130,13 +130,13 @@ fn workload(state: &State, cluster: &str, change: &Change) -> Checked {
 }
 
 fn conditions(old: &Value, new: &Value) -> Checked {
-    let mut types = BTreeSet::new();
+    let mut seen = BTreeSet::new();
     for condition in new.list("/status/conditions") {
         let (type_, observed) = (
             condition.text("/type"),
             condition.number("/observedGeneration"),
         );
-        require!(ConditionsAgree, types.insert(type_), "two {type_}: {new}");
+        require!(ConditionsAgree, seen.insert(type_), "two {type_}: {new}");
         require!(
             StatusesAreTrue,
             observed <= new.generation(),
