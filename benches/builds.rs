@@ -16,7 +16,7 @@ use crate::support::size::SMOKE_RUN;
 const DEMO: &str = "--no-default-features --features demo";
 const EDGE: &str = "--no-default-features";
 
-const PACK_RELOCATIONS: &str = "-C link-arg=-Wl,-z,pack-relative-relocs";
+const SMALLEST_LINK: &str = "-C link-arg=-Wl,-z,pack-relative-relocs,--icf=all";
 
 /// The goals.
 const MAX_BUILD: Duration = Duration::from_secs(120);
@@ -67,7 +67,7 @@ pub(crate) fn run() -> Result<()> {
     cargo(&format!("run {DEMO} {target} -- demo --once"))?;
 
     cargo(&format!(
-        "rustc --profile edge {EDGE} --bin muster --target-dir target -- {PACK_RELOCATIONS}"
+        "rustc --profile edge {EDGE} --bin muster --target-dir target -- {SMALLEST_LINK}"
     ))?;
     let size = std::fs::metadata("target/edge/muster")?.len() as f64 / 1e6;
     let figure = Figure::new("P12", "size of the edge agent", size, "MB");
