@@ -21,6 +21,8 @@ pub(crate) struct History {
     pub(super) withdrawn: BTreeMap<Key, u64>,
     /// The latest version of each object whose work is gone.
     pub(super) gone: BTreeMap<Key, u64>,
+    /// The objects of works that were deleted before their first status, without their agent.
+    pub(super) abandoned: BTreeSet<Key>,
     /// The UIDs of the objects that have been in an AppliedManifestWork.
     pub(super) recorded: BTreeSet<String>,
     /// The latest value of each feedback, by UID of the work and name.
@@ -30,7 +32,7 @@ pub(crate) struct History {
     /// The clusters that have got a template and neither succeeded nor left the placement since.
     pub(super) in_progress: BTreeMap<String, u64>,
     /// The clusters that have ever left the placement. The hub may learn of that at any later time.
-    deselected: BTreeSet<String>,
+    pub(super) deselected: BTreeSet<String>,
     /// The clusters whose rule has been deleted. Their sinks may have missed deletions.
     pub(super) rule_gaps: BTreeSet<Role>,
 }
@@ -130,6 +132,9 @@ impl History {
                     .any(|it| self::key(cluster, it) == key)
             {
                 self.withdrawn.insert(key.clone(), manifest.version());
+            }
+            if change.is_deleted && work.list("/status/conditions").is_empty() {
+                self.abandoned.insert(key.clone());
             }
             if change.is_deleted {
                 self.gone.insert(key, manifest.version());

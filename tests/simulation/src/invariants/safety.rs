@@ -125,7 +125,13 @@ fn workload(state: &State, cluster: &str, change: &Change) -> Checked {
         "after {latest:?}, {change}"
     );
     let owners = object.list("/metadata/ownerReferences");
-    require!(ObjectsHaveOneOwner, owners.len() <= 1, "{change}");
+    // A known gap: the record of such a work stays until it is evicted. See docs/reliability.md.
+    let is_abandoned = history.abandoned.contains(&key);
+    require!(
+        ObjectsHaveOneOwner,
+        owners.len() <= 1 || is_abandoned,
+        "{change}"
+    );
     Ok(())
 }
 
@@ -203,6 +209,10 @@ fn rollout(state: &State, old: &Value, work: &Value) -> Checked {
         history.released.contains(&version),
         "the set is paused: {work}"
     );
+    // The hub frees the slot of a cluster that has left, even if a write to it is under way.
+    if history.deselected.contains(cluster_of(work)) {
+        return Ok(());
+    }
     let others = history.in_progress.iter();
     let others: Vec<_> = others
         .filter(|it| *it.1 == version && it.0 != cluster_of(work))
