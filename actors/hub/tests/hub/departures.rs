@@ -1,6 +1,8 @@
 //! Works waiting for offline agents, and Kubernetes Events.
 
+use futures::StreamExt;
 use k8s_openapi::api::core::v1::Event;
+use kube::api::{WatchEvent, WatchParams};
 use muster_hub::Departures;
 use muster_runtime::events::{Recorder, Reporter};
 
@@ -25,8 +27,11 @@ async fn deleting_condition(hub: &Hub, cluster: &str) -> (String, String) {
         .list(&ListParams::default())
         .await
         .unwrap();
-    let status = works.items.first().and_then(|work| work.status.clone());
-    let all = status.unwrap_or_default().conditions;
+    works.items.first().map(deleting_of).unwrap_or_default()
+}
+
+fn deleting_of(work: &ManifestWork) -> (String, String) {
+    let all = work.status.clone().unwrap_or_default().conditions;
     let found = conditions::find(&all, "Deleting").cloned();
     found.map_or_else(Default::default, |found| (found.reason, found.message))
 }
@@ -57,6 +62,20 @@ async fn wait_for_deleting(hub: &Hub, reason: &str, text: &str) {
         }
     })
     .await;
+}
+
+/// Runs `action` and returns the last `Deleting` condition of the work that it releases. Polling
+/// could miss that condition: its time is in whole seconds, so the grace period can end at once.
+async fn released_by(hub: &Hub, action: impl Future<Output = ()>) -> (String, String) {
+    let (works, params) = (hub.works("c1"), WatchParams::default().timeout(20));
+    let mut events = works.watch(&params, "0").await.unwrap().boxed();
+    action.await;
+    loop {
+        let event = events.next().await.expect("the work is released");
+        if let WatchEvent::Deleted(work) = event.unwrap() {
+            return deleting_of(&work);
+        }
+    }
 }
 
 /// Waits until the work and its set are deleted.
@@ -106,16 +125,16 @@ async fn works_of_a_cluster_annotated_as_abandoned_are_released() {
     .await;
     let clusters: Api<ManagedCluster> = Api::all(hub.client.clone());
     let annotate = json!({"metadata": {"annotations": {names::ABANDONED: "true"}}});
-    clusters
-        .patch("c1", &PatchParams::default(), &Patch::Merge(annotate))
-        .await
-        .unwrap();
-    wait_for_deleting(
-        &hub,
-        "ClusterAbandoned",
-        "has the annotation muster.dev/abandoned",
-    )
+    let (reason, message) = released_by(&hub, async {
+        let (params, patch) = (PatchParams::default(), Patch::Merge(annotate));
+        clusters.patch("c1", &params, &patch).await.unwrap();
+    })
     .await;
+    assert_eq!(reason, "ClusterAbandoned");
+    assert!(
+        message.contains("has the annotation muster.dev/abandoned"),
+        "{message}"
+    );
     wait_for_deletion(&hub).await;
     stop_all(hub, departures).await;
 }
@@ -123,12 +142,22 @@ async fn works_of_a_cluster_annotated_as_abandoned_are_released() {
 #[actix::test]
 async fn works_of_a_deleted_cluster_are_released() {
     let (hub, departures) = with_terminating_work().await;
+    // The actor must know the cluster in order to notice its deletion.
+    set_availability(&hub, "c1", "Unknown").await;
+    wait_for_deleting(&hub, "AgentAway", "delete ManagedCluster c1").await;
     let clusters: Api<ManagedCluster> = Api::all(hub.client.clone());
-    clusters
-        .delete("c1", &DeleteParams::default())
-        .await
-        .unwrap();
-    wait_for_deleting(&hub, "ClusterAbandoned", "ManagedCluster c1 is deleted").await;
+    let (reason, message) = released_by(&hub, async {
+        clusters
+            .delete("c1", &DeleteParams::default())
+            .await
+            .unwrap();
+    })
+    .await;
+    assert_eq!(reason, "ClusterAbandoned");
+    assert!(
+        message.contains("ManagedCluster c1 is deleted"),
+        "{message}"
+    );
     wait_for_deletion(&hub).await;
     stop_all(hub, departures).await;
 }
