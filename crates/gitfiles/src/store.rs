@@ -184,7 +184,71 @@ fn at(path: &Path) -> impl Fn(io::Error) -> GitErrorKind {
 
 #[cfg(test)]
 mod tests {
+    use muster_fuzz::Corpus;
+
     use super::*;
+    use crate::objects::NewObjects;
+    use crate::path::FilePath;
+    use crate::tree;
+
+    /// Returns a pack with two files, and the ID of their tree.
+    fn pack_of_files(store: &Store) -> (Vec<u8>, ObjectId) {
+        let files = ["a.yaml", "folder/b.yaml"].map(|path| FilePath::new(path).unwrap());
+        let wanted = files.map(|path| (path, Some(&b"kind: ConfigMap\n"[..])));
+        let objects = store.objects(&Limits::default()).unwrap();
+        let edited = tree::apply(&objects, None, &wanted.into()).unwrap();
+        (edited.objects.pack().unwrap(), edited.root)
+    }
+
+    /// Replaces the cache with a pack. Returns `None` if the pack is invalid.
+    fn fetch(store: &Store, mut pack: &[u8]) -> Option<Objects> {
+        let limits = Limits::default();
+        store.clear().unwrap();
+        store.add_pack(&mut pack, &limits).unwrap().ok()?;
+        Some(store.objects(&limits).unwrap())
+    }
+
+    #[test]
+    fn fuzz_packs() {
+        let folder = tempfile::tempdir().unwrap();
+        let store = Store::open(folder.path(), "key").unwrap();
+        let (pack, root) = pack_of_files(&store);
+        let content = &pack[..pack.len() - HASH.len_in_bytes()];
+        Corpus::text([content]).short_run(300).fuzz(|input| {
+            // Without a valid checksum, no mutation would reach the index.
+            let mut hasher = gix_hash::hasher(HASH);
+            hasher.update(input);
+            let checksum = hasher.try_finalize().unwrap();
+            let objects = fetch(&store, &[input, checksum.as_bytes()].concat());
+            let files = objects.and_then(|objects| tree::files(&objects, root, None).ok());
+            assert!(input != content || files.is_some_and(|files| files.len() == 2));
+        });
+    }
+
+    #[test]
+    fn fuzz_trees_and_commits() {
+        let folder = tempfile::tempdir().unwrap();
+        let store = Store::open(folder.path(), "key").unwrap();
+        let (pack, root) = pack_of_files(&store);
+        let tree = fetch(&store, &pack).unwrap().get(root, Kind::Tree).unwrap();
+        let who = "a <a@example.org> 0 +0000";
+        let commit = format!("tree {root}\nauthor {who}\ncommitter {who}\n\nAdd files\n");
+        let path = FilePath::new("folder/c.yaml").unwrap();
+        Corpus::text([tree, commit.into()])
+            .short_run(100)
+            .fuzz(|input| {
+                let mut new = NewObjects::default();
+                let [tree, commit] =
+                    [Kind::Tree, Kind::Commit].map(|kind| new.add(kind, input).unwrap());
+                fetch(&store, &pack).unwrap();
+                let added = store.add_pack(&mut &*new.pack().unwrap(), &Limits::default());
+                added.unwrap().unwrap();
+                let objects = store.objects(&Limits::default()).unwrap();
+                let _ = objects.tree_of(commit);
+                let _ = tree::files(&objects, tree, None);
+                let _ = tree::apply(&objects, Some(tree), &[(path.clone(), Some(input))].into());
+            });
+    }
 
     #[test]
     fn a_store_is_free_again_when_it_is_dropped() {
