@@ -139,8 +139,14 @@ impl RealApiServer {
 
     /// Kills the server with SIGKILL, starts it again on the same port with the same
     /// etcd, and waits until it is ready. Clients made before go on working.
-    pub(crate) async fn restart(self) -> Result<Self> {
-        self.process.kill().await?;
+    pub(crate) async fn restart(mut self) -> Result<Self> {
+        self.kill_and_start().await?;
+        Ok(self)
+    }
+
+    /// Like [`Self::restart`], in place.
+    pub(crate) async fn kill_and_start(&mut self) -> Result<()> {
+        self.process.end().await?;
         let ready = || is_ready(self.cluster.kubeconfig());
         let (process, _) = Process::start(
             "kube-apiserver",
@@ -150,7 +156,8 @@ impl RealApiServer {
             ready,
         )
         .await?;
-        Ok(Self { process, ..self })
+        self.process = process;
+        Ok(())
     }
 
     /// Stops it.

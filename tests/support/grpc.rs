@@ -36,18 +36,24 @@ impl GrpcPki {
 
     /// Returns the section `[grpc]` of the agent of a cluster that the hub already has.
     pub(crate) fn agent(&self, url: &str, cluster: &str) -> Result<String> {
-        let (key, now, dir) = (Key::generate()?, Timestamp::now(), self.dir.display());
-        let request = SigningRequest::create(&names::agent_subject(cluster, "agent"), &key)?;
-        let request = SigningRequest::parse(request.as_bytes())?;
-        let certificate = self
-            .ca
-            .issue(&request, now..now + SignedDuration::from_hours(1))?;
-        let file = format!("{dir}/grpc-{cluster}.pem");
-        muster_privatefiles::replace(file.as_ref(), (certificate + &key.to_pem()).as_bytes())?;
+        let (file, dir) = (self.issue(cluster, Timestamp::now())?, self.dir.display());
         Ok(format!(
             "[grpc]\nurl = '{url}'\nca_file = '{dir}/grpc-ca.pem'\nclient_cert_file = '{file}'\n\
              client_key_file = '{file}'\n"
         ))
+    }
+
+    /// Replaces an agent's certificate with one for the hour after `from`, and returns its file.
+    pub(crate) fn issue(&self, cluster: &str, from: Timestamp) -> Result<String> {
+        let (key, dir) = (Key::generate()?, self.dir.display());
+        let request = SigningRequest::create(&names::agent_subject(cluster, "agent"), &key)?;
+        let request = SigningRequest::parse(request.as_bytes())?;
+        let certificate = self
+            .ca
+            .issue(&request, from..from + SignedDuration::from_hours(1))?;
+        let file = format!("{dir}/grpc-{cluster}.pem");
+        muster_privatefiles::replace(file.as_ref(), (certificate + &key.to_pem()).as_bytes())?;
+        Ok(file)
     }
 }
 

@@ -14,6 +14,7 @@ mod definitions;
 pub(crate) mod docs;
 mod embedded;
 mod etcd;
+pub(crate) mod faketime;
 pub(crate) mod grpc;
 mod harness;
 pub(crate) mod knobs;

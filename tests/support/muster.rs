@@ -38,20 +38,29 @@ impl Muster {
         config: &str,
         flags: &[OsString],
     ) -> Result<Self> {
-        let ready = |code: u16, body: &str| code == 200 || only_away(body);
-        Self::start_until(dir, role, config, flags, ready).await
+        Self::start_until(dir, role, config, (&[], flags), is_ready).await
+    }
+
+    /// [`Self::start`] through `env` with these arguments, if there are any.
+    pub(crate) async fn start_in(
+        env: &[OsString],
+        dir: &Path,
+        role: &str,
+        config: &str,
+    ) -> Result<Self> {
+        Self::start_until(dir, role, config, (env, &[]), is_ready).await
     }
 
     /// Like [`Self::start`], but waits only until the process responds.
     pub(crate) async fn start_unready(dir: &Path, role: &str, config: &str) -> Result<Self> {
-        Self::start_until(dir, role, config, &[], |_, _| true).await
+        Self::start_until(dir, role, config, (&[], &[]), |_, _| true).await
     }
 
     async fn start_until(
         dir: &Path,
         role: &str,
         config: &str,
-        flags: &[OsString],
+        (env, flags): (&[OsString], &[OsString]),
         ready: impl Fn(u16, &str) -> bool + Copy,
     ) -> Result<Self> {
         std::fs::create_dir_all(dir)?;
@@ -65,6 +74,11 @@ impl Muster {
                 std::fs::write(&file, config)?;
                 let mut args: Vec<OsString> = vec![role.into(), "--config".into(), file.into()];
                 args.extend_from_slice(flags);
+                let mut program = Path::new(PROGRAM);
+                if !env.is_empty() {
+                    args = [env, &[program.into()], &args].concat();
+                    program = Path::new("env");
+                }
                 let log = dir.join("muster.log");
                 let log = &log;
                 let is_ready = || async move {
@@ -74,8 +88,7 @@ impl Muster {
                     ensure!(ready(code, &body), "not ready: {body}");
                     Ok(())
                 };
-                let (process, ()) =
-                    Process::start("muster", Path::new(PROGRAM), &args, log, is_ready).await?;
+                let (process, ()) = Process::start("muster", program, &args, log, is_ready).await?;
                 Ok(Self { process, telemetry })
             }
         })
@@ -124,6 +137,11 @@ impl Muster {
         self.process.freeze(pause).await
     }
 
+    /// See [`Process::fail_writes`].
+    pub(crate) async fn fail_writes(&self, pause: std::time::Duration) -> Result<()> {
+        self.process.fail_writes(pause).await
+    }
+
     /// Kills it with SIGKILL.
     pub(crate) async fn kill(self) -> Result<()> {
         self.process.kill().await
@@ -137,6 +155,10 @@ fn has_bound(log: &Path, port: u16) -> bool {
         log.lines()
             .any(|line| line.contains("metrics and probes") && line.contains(&address))
     })
+}
+
+fn is_ready(code: u16, body: &str) -> bool {
+    code == 200 || only_away(body)
 }
 
 /// Returns whether only the deliberately unreachable cluster `away` is not ready.

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::process::{Child, ChildStdin, Command};
 use tokio::sync::Mutex;
@@ -115,8 +115,31 @@ impl Process {
         Ok(kill_process_group(group, Signal::CONT)?)
     }
 
+    /// Makes every write to a file fail for `pause`, as on a full disk. The server must ignore
+    /// SIGXFSZ.
+    pub(crate) async fn fail_writes(&self, pause: Duration) -> Result<()> {
+        let watchdog = self.child.lock().await.id().context("it has ended")?;
+        let limit = async |bytes: &str| {
+            let script = format!(
+                "prlimit --fsize={bytes}: --pid $(pgrep -P {watchdog} -x {})",
+                self.name
+            );
+            let status = Command::new("sh").args(["-c", &script]).status().await?;
+            ensure!(status.success(), "failed to run {script}");
+            Ok(())
+        };
+        limit("0").await?;
+        tokio::time::sleep(pause).await;
+        limit("unlimited").await
+    }
+
     /// Kills the server with SIGKILL, and waits until it is gone.
     pub(crate) async fn kill(mut self) -> Result<()> {
+        self.end().await
+    }
+
+    /// Like [`Self::kill`], for a process that is replaced in place.
+    pub(crate) async fn end(&mut self) -> Result<()> {
         drop(self.lifeline.take());
         self.child.lock().await.wait().await?;
         Ok(())

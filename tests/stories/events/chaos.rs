@@ -7,6 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use jiff::Timestamp;
 use kube::Api;
 use kube::api::{DeleteParams, Patch, PatchParams, PostParams};
 use muster_api::work::ManifestWork;
@@ -18,7 +19,8 @@ use tokio::time::{Instant, sleep};
 use super::scenarios::{Wanted, settled, work};
 use super::site::{EDGE, Site, Transport};
 use crate::support::knobs::number;
-use crate::support::{Story, World, client_of};
+use crate::support::parts::Part;
+use crate::support::{Story, World, client_of, faketime};
 
 const WORKS: u32 = 40;
 /// Faults between two comparisons of hub and cluster. A short run has one such round.
@@ -139,33 +141,74 @@ impl Ledger {
     }
 }
 
-/// Causes one fault and repairs it. Returns its name.
-async fn fault(site: &mut Site, random: &mut StdRng) -> Result<&'static str> {
+/// Kills and starts the hub or the agent.
+async fn restart(site: &mut Site, is_hub: bool) -> Result<()> {
+    if is_hub {
+        site.kill_hub().await?;
+        site.start_hub().await
+    } else {
+        site.kill_agent(EDGE).await?;
+        site.start_agent(EDGE).await
+    }
+}
+
+/// Causes one fault and repairs it. Returns its name, or `None` if it does not apply to the site.
+async fn fault(
+    world: &World,
+    site: &mut Site,
+    random: &mut StdRng,
+) -> Result<Option<&'static str>> {
     // These pauses place the fault among the writes.
     sleep(Duration::from_millis(random.random_range(0..150))).await;
     let pause = Duration::from_millis(random.random_range(0..1_000));
-    Ok(match random.random_range(0..9) {
+    // The last four take longer to recover from, so only a long run has them.
+    let kinds = if length().is_zero() { 9 } else { 13 };
+    Ok(Some(match random.random_range(0..kinds) {
         0..3 => {
-            site.kill_hub().await?;
-            site.start_hub().await?;
+            restart(site, true).await?;
             "hubs killed"
         }
         3..6 => {
-            site.kill_agent(EDGE).await?;
-            site.start_agent(EDGE).await?;
+            restart(site, false).await?;
             "agents killed"
         }
         6..8 => {
             site.kill_and_start_broker().await?;
             "brokers killed or links cut"
         }
-        _ => {
+        8 => {
             site.processes()?[random.random_range(0..2)]
                 .freeze(pause)
                 .await?;
             "processes frozen"
         }
-    })
+        9 => {
+            // The next restart sets the clock back. Certificates stay valid for an hour.
+            let offset = format!("+{}m", random.random_range(1..30));
+            let clock = faketime::variables(&world.part(Part::Faketime)?, &offset).await?;
+            site.env = clock
+                .map(|(name, value)| format!("{name}={value}").into())
+                .into();
+            restart(site, random.random()).await?;
+            site.env.clear();
+            "clocks moved"
+        }
+        10 => {
+            site.env = vec!["--ignore-signal=XFSZ".into()];
+            restart(site, true).await?;
+            site.env.clear();
+            site.processes()?[0].fail_writes(pause).await?;
+            "disks filled"
+        }
+        11 if site.kill_and_start_api(random.random()).await? => "API servers killed",
+        12 if site.issue_certificate(Timestamp::UNIX_EPOCH)? => {
+            site.kill_and_start_broker().await?;
+            sleep(pause).await;
+            site.issue_certificate(Timestamp::now())?;
+            "certificates expired"
+        }
+        _ => return Ok(None),
+    }))
 }
 
 async fn run(world: World, transport: Transport) -> Result<()> {
@@ -180,8 +223,10 @@ async fn run(world: World, transport: Transport) -> Result<()> {
     while faults.is_empty() || began.elapsed() < length() {
         for _ in 0..ROUND {
             let load = ledger.load(&kubeconfig, StdRng::from_rng(&mut random));
-            let ((), name) = tokio::try_join!(load, fault(&mut site, &mut random))?;
-            *faults.entry(name).or_insert(0) += 1;
+            let ((), name) = tokio::try_join!(load, fault(&world, &mut site, &mut random))?;
+            if let Some(name) = name {
+                *faults.entry(name).or_insert(0) += 1;
+            }
         }
         let calm = Instant::now();
         let wanted = ledger.wanted(&site.works(EDGE).await?).await?;

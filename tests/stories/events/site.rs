@@ -1,11 +1,13 @@
 //! A hub and two agents with nothing but a broker between them, each a process of its own.
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::fmt::Write as _;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use jiff::Timestamp;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{DeleteParams, DynamicObject, ListParams, Preconditions};
 use kube::{Api, Client, ResourceExt};
@@ -161,10 +163,12 @@ pub(super) struct Site {
     hub_config: String,
     hub_file: PathBuf,
     spoke: OwnCluster,
-    _hub_api: Option<OwnCluster>,
+    hub_api: Option<OwnCluster>,
     dir: TempDir,
     /// Added to the section of each process.
     mqtt: String,
+    /// The arguments of `env` for hubs and agents that start from now on.
+    pub(super) env: Vec<OsString>,
 }
 
 impl Site {
@@ -193,9 +197,10 @@ impl Site {
             agents: BTreeMap::new(),
             hub_file,
             spoke,
-            _hub_api: api,
+            hub_api: api,
             dir,
             mqtt: mqtt.to_owned(),
+            env: Vec::new(),
         };
         // Remote clusters are registered by the operator.
         site.hub_config = format!("[hub]\n{section}\n{}", site.transport("hub", "of-hub")?);
@@ -232,7 +237,7 @@ impl Site {
 
     pub(super) async fn start_hub(&mut self) -> Result<()> {
         let dir = self.dir.path().join("hub");
-        self.hub = Some(Muster::start(&dir, "hub", &self.hub_config).await?);
+        self.hub = Some(Muster::start_in(&self.env, &dir, "hub", &self.hub_config).await?);
         Ok(())
     }
 
@@ -264,7 +269,7 @@ impl Site {
     pub(super) async fn start_agent(&mut self, cluster: &'static str) -> Result<()> {
         let config = self.agent_config(cluster, cluster)?;
         let dir = self.dir.path().join(cluster);
-        let agent = Muster::start(&dir, "agent", &config).await?;
+        let agent = Muster::start_in(&self.env, &dir, "agent", &config).await?;
         self.agents.insert(cluster, agent);
         Ok(())
     }
@@ -280,6 +285,30 @@ impl Site {
         let broker = self.broker.take().context("there is a broker")?;
         self.broker = Some(broker.kill_and_start().await?);
         Ok(())
+    }
+
+    /// Restarts the kube-apiserver of the hub or of the spoke. Returns `false` if there is none.
+    pub(super) async fn kill_and_start_api(&mut self, of_hub: bool) -> Result<bool> {
+        let api = if of_hub {
+            self.hub_api.as_mut()
+        } else {
+            Some(&mut self.spoke)
+        };
+        let Some(OwnCluster::Real(server)) = api else {
+            return Ok(false);
+        };
+        server.kill_and_start().await?;
+        Ok(true)
+    }
+
+    /// Gives the agent of [`EDGE`] a certificate for the hour after `from`. Returns `false` if it
+    /// uses none.
+    pub(super) fn issue_certificate(&self, from: Timestamp) -> Result<bool> {
+        let Some(Broker::Grpc { pki, .. }) = &self.broker else {
+            return Ok(false);
+        };
+        pki.issue(EDGE, from)?;
+        Ok(true)
     }
 
     /// Keeps the settings and logs of the processes, and returns where they are.

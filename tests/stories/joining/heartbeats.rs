@@ -10,7 +10,7 @@ use serde_json::json;
 use super::fixture::{AVAILABLE, CLUSTERS, Hub, LIMIT, answers, expect, lease, run, words};
 use crate::support::own_process::OwnProcess;
 use crate::support::parts::Part;
-use crate::support::{Servers, Story, eventually};
+use crate::support::{Servers, Story, eventually, faketime};
 
 pub(super) fn stories() -> Vec<Story> {
     once![
@@ -117,12 +117,7 @@ async fn no_status_is_reported_to_a_hub_that_follows_no_lease(servers: Arc<Serve
 
 /// The certificates last seconds, so by the agent's clock each has long expired or is not yet valid.
 async fn an_agent_works_with_a_clock_that_is_an_hour_off(servers: Arc<Servers>) -> Result<()> {
-    // faketime forks, so killing it would leave the agent running. Its library is enough.
-    let library = tokio::process::Command::new(servers.part(Part::Faketime)?)
-        .args(["-m", "-f", "+0", "printenv", "LD_PRELOAD"])
-        .output()
-        .await?;
-    let library = String::from_utf8(library.stdout)?;
+    let program = servers.part(Part::Faketime)?;
     let hub = Hub::start(&servers, "auth.certificate_lifetime = \"10s\"").await?;
     let token = hub.token("--auto-accept").await?;
     let check = async |cluster: &str, offset: &str| {
@@ -130,13 +125,8 @@ async fn an_agent_works_with_a_clock_that_is_an_hour_off(servers: Arc<Servers>) 
             "{} --simulated",
             hub.join_flags(&token, cluster, cluster)
         ));
-        let agent = OwnProcess::start(&[], "join", &flags, |command| {
-            command.envs([
-                ("LD_PRELOAD", library.trim()),
-                ("FAKETIME", offset),
-                ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
-            ])
-        })?;
+        let clock = faketime::variables(&program, offset).await?;
+        let agent = OwnProcess::start(&[], "join", &flags, |command| command.envs(clock))?;
         let log = || agent.log();
         hub.shows(cluster, AVAILABLE, "True")
             .await
