@@ -391,8 +391,18 @@ fn add_case(
         let bytes: Vec<f64> = rounds.iter().map(|it| side(it).1 as f64).collect();
         json!({"messages": median(&messages), "bytes": median(&bytes)})
     };
+    // What the earlier side sends before the other has subscribed is lost, and sent again.
+    let hub_ahead = of(|it| {
+        let [hub, agent] = [it.after.hub, it.after.agent].map(|it| it.traffic.subscribed_nanos);
+        (millis_between(hub, agent) - millis_between(agent, hub)).round()
+    });
+    let messages: Vec<_> = rounds
+        .iter()
+        .map(|it| [by_hub(it).0, by_agent(it).0])
+        .collect();
     let params = json!({"works": WORKS, "sent_by_hub": sent(&by_hub),
         "sent_by_agent": sent(&by_agent), "ms_of_rounds": ours,
+        "hub_ahead_ms_of_rounds": hub_ahead, "messages_of_rounds": messages,
         "ms_from_broker_start": median(&of(|it| it.since_broker_millis))});
     let name = format!("resync of {WORKS} works, {case}");
     let mut figure = Figure::new("P10", &*name, median(&ours), "ms").in_rounds(
