@@ -208,6 +208,8 @@ fn plan_with_liveness(
     grace: Duration,
     now: Timestamp,
 ) -> Plan {
+    // A start in the future is from a clock that was ahead, and would add its error to the wait.
+    let began = began.filter(|began| *began <= now);
     match liveness {
         HubLiveness::Always => plan(began, grace, now),
         // The state of the hub is unknown.
@@ -325,6 +327,17 @@ mod tests {
         assert_eq!(at(HubLiveness::Since(after(600)), 700), Plan::Wait(left));
         assert_eq!(at(HubLiveness::Since(after(600)), 1_201), Plan::Evict);
         assert_eq!(at(HubLiveness::Since(after(-50)), 601), Plan::Evict);
+    }
+
+    #[test]
+    fn a_start_in_the_future_is_replaced() {
+        let (grace, now) = (Duration::from_secs(600), Timestamp::now());
+        let ahead = Some(now + SignedDuration::from_hours(24));
+        for liveness in [HubLiveness::Always, HubLiveness::Since(now)] {
+            let at = |began| plan_with_liveness(liveness, began, grace, now);
+            assert_eq!(at(ahead), Plan::Begin(Duration::from_secs(601)));
+            assert_eq!(at(Some(now)), Plan::Wait(Duration::from_secs(601)));
+        }
     }
 
     #[test]
