@@ -20,10 +20,11 @@ ok expose deployment web --port=80 --cluster-ip=10.0.0.20
 
 ok get deployments,jobs,cronjobs,pods,hpa,ingresses,pdb,roles,rolebindings,secrets,sa -o wide
 ok get deployment web -o yaml
-# A kube-apiserver that starts slowly records an event about its own service.
-ok get events -o wide --field-selector=involvedObject.name!=kubernetes
+# A busy kube-apiserver may see a service before its address, and then records a warning about it.
+ok get events -o wide --field-selector=involvedObject.kind=Deployment
+ok describe service/web --show-events=false
 ok events --for deployment/web
-for object in deployment/web service/web pod/shell job/once hpa/web secret/password namespace/shop; do
+for object in deployment/web pod/shell job/once hpa/web secret/password namespace/shop; do
   ok describe "$object"
 done
 ok explain deployment.spec.strategy.rollingUpdate

@@ -57,10 +57,18 @@ async fn same_on_both(servers: &Servers, command: &mut Command, expected: &str) 
         );
     }
     let (real, embedded) = (&transcripts[0], &transcripts[1]);
-    let first = real.lines().zip(embedded.lines()).find(|(a, b)| a != b);
+    let pairs = real.lines().zip(embedded.lines());
+    let same = pairs.take_while(|(a, b)| a == b).count();
+    let excerpt = |transcript: &str| {
+        let lines = transcript.lines().skip(same.saturating_sub(5));
+        lines.take(15).collect::<Vec<_>>().join("\n")
+    };
     ensure!(
         real == embedded,
-        "real and embedded differ at {first:#?} in:\n{embedded}"
+        "line {} differs.\n--- real\n{}\n--- embedded\n{}",
+        same + 1,
+        excerpt(real),
+        excerpt(embedded)
     );
     ensure!(
         embedded.contains(expected),
