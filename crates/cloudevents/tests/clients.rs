@@ -291,6 +291,37 @@ async fn an_agent_ignores_stale_and_duplicate_specs() {
     until(&local, "reported", |store| store.document("one").is_none()).await;
 }
 
+/// sdk-go gives a recreated resource the same UID and version, so only the event tells them apart.
+#[tokio::test(start_paused = true)]
+async fn a_repeated_event_does_not_bring_back_a_deleted_resource() {
+    let (bus, local, hub) = (Loopback::new(), store(), hub("hub"));
+    let client = agent_of("edge-a", &local);
+    let wire = RawClient::open(&bus, &[]);
+    let _subscription = client.subscribe(&bus);
+    let send = |thing: &Thing| hub.send(Action::UpdateRequest, thing).unwrap();
+    let mut one = thing("one", "edge-a");
+    let (original, recreation) = (send(&one), send(&one));
+    wire.send(original.clone()).await;
+    one.deleting = Some(Timestamp::UNIX_EPOCH);
+    wire.send(send(&one)).await;
+    let is_deleting = |store: &Store| {
+        store
+            .document("one")
+            .is_some_and(|it| it.deleting.is_some())
+    };
+    until(&local, "deleting", is_deleting).await;
+    local.set_gone("one");
+    client.changed("one");
+    until(&local, "reported", |store| store.document("one").is_none()).await;
+
+    wire.send(original).await;
+    wire.send(send(&thing("two", "edge-a"))).await;
+    until(&local, "stored", |store| store.document("two").is_some()).await;
+    assert!(local.document("one").is_none());
+    wire.send(recreation).await;
+    until(&local, "stored", |store| store.document("one").is_some()).await;
+}
+
 /// This includes deletions of unknown resources.
 #[tokio::test(start_paused = true)]
 async fn each_deletion_is_answered() {

@@ -14,6 +14,7 @@ use super::connection::{Core, Subscription};
 use super::drop_log::DropLog;
 use super::metrics::Meter;
 use super::outbox::{Outbox, OutboxEntry};
+use super::repeats::{Fingerprint, Repeats};
 use super::side::{Encoded, Handled, Recipients, Side};
 use super::{ClientError, ClientOptions, ConnectionState, ReadError, WriteError};
 use crate::bus::{Bus, Delivery, Session};
@@ -155,6 +156,7 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> AgentClient<C, S> {
             source_seen_since: watch::Sender::new(None),
             is_direct: options.is_direct,
             drop_log: DropLog::default(),
+            repeats: Repeats::default(),
         };
         let core = Core::new(side, options, meter);
         Self { core }
@@ -227,6 +229,7 @@ pub(super) struct AgentSide<C, S> {
     /// See [`ClientOptions::is_direct`].
     is_direct: bool,
     drop_log: DropLog,
+    repeats: Repeats,
 }
 
 impl<C: Codec, S: AgentStore<Resource = C::Resource>> AgentSide<C, S> {
@@ -337,6 +340,7 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> Side for AgentSide<C, S> {
         outbox: &Outbox,
     ) -> Result<Handled, WriteError> {
         let message = delivery.take();
+        let fingerprint = Fingerprint::of(&message);
         let received = self.agent.receive(&delivery.topic, message);
         if let Ok(received) = &received {
             let gone = matches!(
@@ -347,6 +351,9 @@ impl<C: Codec, S: AgentStore<Resource = C::Resource>> Side for AgentSide<C, S> {
         }
         match received {
             Ok(ToAgent::Presence(_)) => Ok(Handled::Done("presence")),
+            Ok(ToAgent::Spec(_) | ToAgent::Rewind { .. }) if !self.repeats.insert(fingerprint) => {
+                Ok(Handled::Done("repeated"))
+            }
             Ok(ToAgent::Spec(resource)) => self.handle_spec(*resource, None, outbox).await,
             Ok(ToAgent::Rewind { resource, from }) => {
                 self.handle_spec(*resource, Some(from), outbox).await

@@ -126,6 +126,10 @@ const RECEIVED: Metric = Metric::counter("muster_events_received_total", "Events
                 ("request", "the list in a resync request cannot be parsed"),
                 ("no_event", "not a CloudEvent"),
                 (
+                    "repeated",
+                    "on an agent: a spec event that has arrived before",
+                ),
+                (
                     "deleting",
                     "on an agent: a spec for a resource that is being deleted",
                 ),

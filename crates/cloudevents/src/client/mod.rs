@@ -18,6 +18,7 @@ mod error;
 mod metrics;
 mod options;
 mod outbox;
+mod repeats;
 mod retries;
 mod side;
 mod source;
