@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use muster_api::conditions as read;
-use muster_api::constants::{MANIFEST_COMPLETE, STATUS_TRUNCATED};
+use muster_api::constants::{MANIFEST_COMPLETE, STATUS_TRUNCATED, WORK_APPLIED};
 use muster_api::work::{
     ManifestCondition, ManifestResourceMeta, ManifestWorkStatus, StatusFeedbackResult,
 };
@@ -111,6 +111,11 @@ pub(crate) fn observe(
 ) -> ManifestWorkStatus {
     if feedback::is_truncated(&before.conditions) {
         // The conditions of the work cannot be derived from only some of its manifests.
+        return before.clone();
+    }
+    let applied = read::find(&before.conditions, WORK_APPLIED);
+    if applied.is_some_and(|it| it.observed_generation != Some(generation)) {
+        // The pass has failed to write its status. These are the manifests of an older spec.
         return before.clone();
     }
     let mut manifests = before.resource_status.manifests.clone();
@@ -228,7 +233,7 @@ pub(crate) fn rejected(
 ) -> ManifestWorkStatus {
     let mut status = before.clone();
     let applied = conditions::new(
-        muster_api::constants::WORK_APPLIED,
+        WORK_APPLIED,
         Status::False,
         muster_api::constants::APPLIED_MANIFEST_WORK_FAILED,
         format!("Failed to apply manifest work: {error}"),

@@ -487,3 +487,14 @@ async fn an_oversized_status_without_large_values_is_truncated() {
     assert!(!is_truncated(&status(&work).conditions));
     world.end().await;
 }
+
+#[actix::test]
+async fn a_watch_event_does_not_move_an_old_status_to_a_new_generation() {
+    let world = AgentFixture::start().await;
+    let spec = workload([config_map("a", json!({}))]);
+    world.create_work("w", spec).await;
+    let work = world.settled("w").await;
+    let observed = crate::pass::work_status::observe(status(&work), &[], 2, jiff::Timestamp::MAX);
+    assert_eq!(&observed, status(&work));
+    world.end().await;
+}
