@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use muster_api::ClusterName;
 use tokio::sync::{Semaphore, watch};
+use tokio::time::Instant;
 
 use crate::cache::access::Access;
 use crate::cache::claims::Claims;
@@ -26,7 +27,7 @@ pub(crate) struct Env {
     /// Objects that works want but do not own yet.
     pub(crate) claims: Claims,
     current: watch::Sender<Current>,
-    liveness: watch::Sender<HubLiveness>,
+    liveness: watch::Sender<(HubLiveness, Clocks)>,
 }
 
 /// Whether our view of the hub is up to date.
@@ -38,6 +39,23 @@ pub(crate) enum HubLiveness {
     Unknown,
     /// Works come over a bus, and a source has been active since this time.
     Since(Timestamp),
+}
+
+/// Both clocks at one moment.
+#[derive(Debug, Clone, Copy)]
+struct Clocks(Timestamp, Instant);
+
+impl Clocks {
+    fn now() -> Self {
+        Self(Timestamp::now(), Instant::now())
+    }
+
+    /// Moves a time that was read at `self` by as much as the wall clock has jumped until `later`.
+    fn adjust(self, time: Timestamp, later: Self) -> Timestamp {
+        let elapsed = SignedDuration::try_from(later.1 - self.1).unwrap_or_default();
+        let jump = later.0.duration_since(self.0) - elapsed;
+        time.checked_add(jump).unwrap_or(time)
+    }
 }
 
 /// The reloadable settings.
@@ -60,6 +78,10 @@ impl Current {
 impl Env {
     pub(crate) fn new(deps: &AgentDeps) -> Self {
         let hub_hash = muster_core::applied_work::hub_hash(&deps.hub_id);
+        let liveness = match deps.hub_link {
+            None => HubLiveness::Always,
+            Some(_) => HubLiveness::Unknown,
+        };
         Self {
             cluster: deps.cluster.clone(),
             hub: Hub::new(deps.hub.clone(), &deps.cluster),
@@ -72,19 +94,23 @@ impl Env {
             access: Access::default(),
             claims: Claims::default(),
             current: watch::Sender::new(Current::new(deps.settings.clone())),
-            liveness: watch::Sender::new(match deps.hub_link {
-                None => HubLiveness::Always,
-                Some(_) => HubLiveness::Unknown,
-            }),
+            liveness: watch::Sender::new((liveness, Clocks::now())),
         }
     }
 
+    /// A jump of the wall clock does not change how long a source has been active. It could
+    /// otherwise evict the works that the source is about to send.
     pub(crate) fn liveness(&self) -> HubLiveness {
-        *self.liveness.borrow()
+        match *self.liveness.borrow() {
+            (HubLiveness::Since(since), then) => {
+                HubLiveness::Since(then.adjust(since, Clocks::now()))
+            }
+            (other, _) => other,
+        }
     }
 
     pub(crate) fn set_liveness(&self, liveness: HubLiveness) {
-        self.liveness.send_replace(liveness);
+        self.liveness.send_replace((liveness, Clocks::now()));
     }
 
     pub(crate) fn settings(&self) -> Arc<AgentSettings> {
@@ -98,5 +124,22 @@ impl Env {
     /// Replaces the settings. Running passes keep the old ones.
     pub(crate) fn change_settings(&self, settings: AgentSettings) {
         self.current.send_replace(Current::new(settings));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn a_time_moves_with_a_jump_of_the_wall_clock() {
+        let at = |second| Timestamp::from_second(second).unwrap();
+        let then = Clocks(at(5_000), Instant::now());
+        let later = |second| Clocks(at(second), then.1 + Duration::from_secs(10));
+        assert_eq!(then.adjust(at(4_990), later(5_010)), at(4_990));
+        assert_eq!(then.adjust(at(4_990), later(8_010)), at(7_990));
+        assert_eq!(then.adjust(at(4_990), later(2_010)), at(1_990));
     }
 }
