@@ -517,7 +517,9 @@ impl Rollout {
         let timed_out = deadline.is_some_and(|deadline| deadline <= now);
         let (phase, wake) = match state {
             ClusterState::Succeeded => {
-                let soak_end = since.map(|since| saturating_add(since, self.soak));
+                // Without a soak time there is nothing to wait for, even if a clock was ahead.
+                let soak_start = since.filter(|_| !self.soak.is_zero());
+                let soak_end = soak_start.map(|since| saturating_add(since, self.soak));
                 match soak_end.filter(|soak_end| *soak_end > now) {
                     Some(soak_end) => (RolloutPhase::Soaking, Some(soak_end)),
                     None => (RolloutPhase::Succeeded, None),
