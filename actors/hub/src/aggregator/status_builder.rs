@@ -105,7 +105,15 @@ pub(super) fn build_status(
 /// A merge patch that borrows from the status, which is therefore encoded only once.
 #[derive(Debug, Serialize)]
 pub(super) struct StatusPatch<'a> {
+    metadata: Precondition<'a>,
     status: Fields<'a>,
+}
+
+/// Keeps a late write from a new set with the same name.
+#[derive(Debug, Serialize)]
+struct Precondition<'a> {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    uid: Option<&'a str>,
 }
 
 /// Absent fields are set to null, because a merge patch keeps the fields it omits.
@@ -157,12 +165,17 @@ impl<'a> Rollout<'a> {
 
 impl<'a> StatusPatch<'a> {
     /// Returns the patch that turns any status into `status`, or else only its feedback.
-    pub(super) fn new(status: &'a ManifestWorkReplicaSetStatus, only_feedback: bool) -> Self {
+    pub(super) fn new(
+        uid: Option<&'a str>,
+        status: &'a ManifestWorkReplicaSetStatus,
+        only_feedback: bool,
+    ) -> Self {
         let status = Fields {
             rollout: (!only_feedback).then(|| Rollout::of(status)),
             feedback: (!status.feedback.is_empty()).then_some(&status.feedback),
         };
-        Self { status }
+        let metadata = Precondition { uid };
+        Self { metadata, status }
     }
 }
 
@@ -250,9 +263,10 @@ mod tests {
     #[test]
     fn absent_fields_are_null_in_the_patch() {
         let status = ManifestWorkReplicaSetStatus::default();
-        let body = serde_json::json!(StatusPatch::new(&status, true));
-        assert_eq!(body, serde_json::json!({"status": {"feedback": null}}));
-        let body = serde_json::json!(StatusPatch::new(&status, false));
+        let body = serde_json::json!(StatusPatch::new(Some("u"), &status, true));
+        let expected = serde_json::json!({"metadata": {"uid": "u"}, "status": {"feedback": null}});
+        assert_eq!(body, expected);
+        let body = serde_json::json!(StatusPatch::new(None, &status, false));
         assert!(body["status"].as_object().unwrap().contains_key("phase"));
         assert!(body["status"]["phase"].is_null() && body["status"]["feedback"].is_null());
     }

@@ -87,9 +87,13 @@ impl ReplicaSetAggregator {
         let client = self.deps.client.clone();
         let url = SetView::url_path(&(), Some(&self.id.namespace));
         let name = self.id.name.clone();
+        let uid = self
+            .view
+            .as_ref()
+            .and_then(|view| view.metadata.uid.clone());
         let only_feedback = self.has_stored(&Rollout::of(&next));
         let task = self.deps.io.run(async move {
-            let patch = Patch::Merge(StatusPatch::new(&next, only_feedback));
+            let patch = Patch::Merge(StatusPatch::new(uid.as_deref(), &next, only_feedback));
             let params = PatchParams::default();
             let request = Request::new(url).patch_subresource("status", &name, &params, &patch)?;
             // The watch delivers the same object, so the response is not decoded.
