@@ -95,6 +95,7 @@ pub struct ClusterAgent {
     outbox: Outbox<WorkName, WorkChanged>,
     record_outbox: Outbox<WorkName, RecordSeen>,
     flushing: bool,
+    probing: bool,
     works: Option<SpawnHandle>,
     /// The streams that follow the bus connection.
     link: Vec<SpawnHandle>,
@@ -119,6 +120,7 @@ impl ClusterAgent {
             outbox: Outbox::default(),
             record_outbox: Outbox::default(),
             flushing: false,
+            probing: false,
             works: None,
             link: Vec::new(),
             link_health: None,
@@ -195,7 +197,9 @@ impl ClusterAgent {
     fn stop_child(&mut self, name: WorkName, ctx: &mut Context<Self>) {
         self.outbox.forget(&name);
         self.record_outbox.forget(&name);
-        if let Some(addr) = self.child(&name).cloned() {
+        if let Some(Child::Stopping { next, .. }) = self.children.get_mut(&name) {
+            *next = None;
+        } else if let Some(addr) = self.child(&name).cloned() {
             let stopping = Child::Stopping {
                 addr: addr.clone(),
                 next: None,
@@ -230,7 +234,19 @@ impl ClusterAgent {
         if self.children.is_empty() {
             self.env.spoke.idle();
         }
+        self.probe_spoke(ctx);
         metrics::works(&self.deps.cluster, self.children.len());
+    }
+
+    /// Takes over the retries of an actor that has stopped. Settled works make no requests, so
+    /// nothing else would notice that the cluster is back.
+    fn probe_spoke(&mut self, ctx: &mut Context<Self>) {
+        if self.probing || !self.env.spoke.is_failing() {
+            return;
+        }
+        self.probing = true;
+        let probe = self.deps.io.run(self.env.spoke.clone().probe());
+        ctx.spawn(wrap_future::<_, Self>(probe).map(|_, actor, _| actor.probing = false));
     }
 
     /// Finishes a list and stops the actors of works that it did not contain.
@@ -368,6 +384,7 @@ impl Supervised for ClusterAgent {
         self.outbox = Outbox::default();
         self.record_outbox = Outbox::default();
         self.flushing = false;
+        self.probing = false;
         self.works = None;
         self.link.clear();
         self.listing = None;
@@ -639,6 +656,7 @@ impl ClusterAgent {
                 actor.book.evictions.remove(&record);
                 metrics::evicting(&actor.deps.cluster, actor.book.evictions.len());
                 actor.sync_eviction(&record, ctx);
+                actor.probe_spoke(ctx);
             }),
         );
     }

@@ -17,7 +17,7 @@ use tracing::warn;
 
 use crate::client::calls::{ApiError, Lookup};
 use crate::client::served::Served;
-use crate::client::spoke::{Deletion, Spoke, Target};
+use crate::client::spoke::{Spoke, Target};
 use crate::metrics::{self, Write};
 use crate::work::Work;
 
@@ -202,8 +202,7 @@ pub(crate) async fn set_eviction_start(
 pub(crate) async fn delete(spoke: &Spoke, record: &AppliedManifestWork) -> Result<(), ApiError> {
     let name = record.metadata.name.as_deref().unwrap_or_default();
     let uid = record.metadata.uid.as_deref().unwrap_or_default();
-    spoke.delete(target(name), uid).await?;
-    Ok(())
+    spoke.delete(target(name), uid, None).await
 }
 
 /// Removes our finalizer from a record. Returns a description of anything else that blocks it.
@@ -308,9 +307,13 @@ async fn remove_one(
         Removal::Wait => Ok(Some(Some(describe_wait(target, live.as_ref())))),
         Removal::Delete { uid } => {
             metrics::applied(Write::Delete);
-            if spoke.delete(target, &uid).await? == Deletion::Gone {
-                return Ok(None);
-            }
+            // Another work may have become an owner since the object was read.
+            let version = live
+                .as_ref()
+                .map(|live| &live["metadata"]["resourceVersion"]);
+            spoke
+                .delete(target, &uid, version.and_then(Value::as_str))
+                .await?;
             // Most objects disappear immediately. Checking now saves a pass and a short-lived
             // status.
             let rest: Option<Value> = spoke.get(target).await?;

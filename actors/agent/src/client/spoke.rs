@@ -6,6 +6,7 @@
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use http::HeaderValue;
 use k8s_openapi::api::authorization::v1::SubjectAccessReview;
@@ -25,6 +26,9 @@ use crate::client::rest_mapper::RestMapper;
 use crate::client::served::{Served, served};
 use crate::metrics;
 use muster_runtime::supervision::{Health, StreamHealth};
+
+/// The pause between the requests of [`Spoke::probe`].
+const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Identifies an object on the cluster by its path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -114,15 +118,6 @@ fn check_segment(field: &str, text: &str) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// The result of a delete.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Deletion {
-    /// Accepted; finalizers may still hold the object.
-    Requested,
-    /// The object does not exist or has been replaced.
-    Gone,
-}
-
 /// The kind of write in a dry run.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum DryWrite<'a> {
@@ -203,6 +198,23 @@ impl Spoke {
     /// Clears the failure once no work needs the cluster.
     pub(crate) fn idle(&self) {
         self.reachability.note(None);
+    }
+
+    /// Returns whether the last request failed to reach the cluster.
+    pub(crate) fn is_failing(&self) -> bool {
+        let failing = self.reachability.failing.lock();
+        failing.unwrap_or_else(PoisonError::into_inner).is_some()
+    }
+
+    /// Makes requests until the cluster is no longer failing. Any response will do.
+    pub(crate) async fn probe(self) {
+        while self.is_failing() {
+            let request = Request::new("/api").get("v1", &GetParams::default());
+            let _ = self.noted(self.calls.send::<IgnoredAny>(request).await);
+            if self.is_failing() {
+                tokio::time::sleep(PROBE_INTERVAL).await;
+            }
+        }
     }
 
     /// Reads an object.
@@ -380,21 +392,26 @@ impl Spoke {
         self.noted(self.calls.send(request).await)
     }
 
-    /// Deletes the object if it still has this UID, with background propagation.
-    pub(crate) async fn delete(&self, target: Target<'_>, uid: &str) -> Result<Deletion, ApiError> {
+    /// Deletes the object with background propagation, if it still has this UID and `version`.
+    /// Succeeds if it does not.
+    pub(crate) async fn delete(
+        &self,
+        target: Target<'_>,
+        uid: &str,
+        version: Option<&str>,
+    ) -> Result<(), ApiError> {
         let params = DeleteParams {
             preconditions: Some(Preconditions {
                 uid: Some(uid.to_owned()),
-                resource_version: None,
+                resource_version: version.map(str::to_owned),
             }),
             ..DeleteParams::background()
         };
         let request = target.requests()?.delete(target.name, &params);
         match self.noted(self.calls.delete(request).await) {
-            Ok(()) => Ok(Deletion::Requested),
             Err(error) if error.is_missing_route() => Err(error),
-            Err(error) if error.is_not_found() || error.is_conflict() => Ok(Deletion::Gone),
-            Err(error) => Err(error),
+            Err(error) if error.is_not_found() || error.is_conflict() => Ok(()),
+            answer => answer,
         }
     }
 

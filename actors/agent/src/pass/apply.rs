@@ -285,7 +285,7 @@ async fn update(
             let uid = live
                 .as_ref()
                 .and_then(|live| live["metadata"]["uid"].as_str());
-            spoke.delete(target, uid.unwrap_or_default()).await?;
+            spoke.delete(target, uid.unwrap_or_default(), None).await?;
             let created = spoke.create(target, &object).await?;
             metrics::applied(Write::Update);
             Ok(created)

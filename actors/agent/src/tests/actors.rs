@@ -94,6 +94,46 @@ async fn a_work_recreated_while_its_actor_stops_gets_a_new_actor() {
 }
 
 #[actix::test]
+async fn a_work_recreated_and_deleted_while_its_actor_stops_gets_no_actor() {
+    let world = AgentFixture::start().await;
+    world
+        .create_work("w", workload([config_map("cm1", json!({}))]))
+        .await;
+    world.settled("w").await;
+    let work = observed(&world, "w").await;
+    let events = [WatchEvent::Gone, WatchEvent::Changed, WatchEvent::Gone];
+    let events = events.map(|event| event(work.clone())).into();
+    world.agent.send(InjectEvents::new(events)).await.unwrap();
+    world.polls(1).await;
+    assert_eq!(snapshot(&world).await["works"], 0);
+    world.end().await;
+}
+
+#[actix::test]
+async fn the_agent_becomes_ready_again_after_the_only_failing_work_is_gone() {
+    let world = AgentFixture::start().await;
+    world
+        .create_work("a", workload([config_map("a", json!({}))]))
+        .await;
+    world.settled("a").await;
+    world.polls(5).await;
+    let fault = |_: &_, path: &str| {
+        path.ends_with("/appliedmanifestworks")
+            .then_some(Fault::Broken)
+    };
+    world.spoke_gate.fail(fault);
+    world
+        .create_work("b", workload([config_map("b", json!({}))]))
+        .await;
+    let reasons = || async { world.deps.health.not_ready() };
+    eventually(reasons, |reasons| !reasons.is_empty()).await;
+    let events = vec![WatchEvent::Gone(observed(&world, "b").await)];
+    world.agent.send(InjectEvents::new(events)).await.unwrap();
+    eventually(reasons, Vec::is_empty).await;
+    world.end().await;
+}
+
+#[actix::test]
 async fn a_panic_in_one_work_actor_does_not_affect_the_others() {
     let world = AgentFixture::start().await;
     for name in ["a", "b"] {

@@ -403,7 +403,7 @@ async fn drift_is_repaired_and_idle_works_send_nothing() {
     let uid = world.get(cm("cm1")).await.unwrap()["metadata"]["uid"].clone();
     world
         .spoke
-        .delete(cm("cm1"), uid.as_str().unwrap())
+        .delete(cm("cm1"), uid.as_str().unwrap(), None)
         .await
         .unwrap();
     world.object(cm("cm1"), |object| object.is_some()).await;

@@ -132,7 +132,7 @@ async fn a_completed_job_is_not_recreated_after_deletion() {
     let uid = world.get(JOB).await.unwrap()["metadata"]["uid"].clone();
     world
         .spoke
-        .delete(JOB, uid.as_str().unwrap())
+        .delete(JOB, uid.as_str().unwrap(), None)
         .await
         .unwrap();
     world.object(JOB, |job| job.is_none()).await;
@@ -180,7 +180,7 @@ async fn a_deleted_object_has_unknown_conditions_and_no_feedback() {
     let uid = world.get(cm("cm1")).await.unwrap()["metadata"]["uid"].clone();
     world
         .spoke
-        .delete(cm("cm1"), uid.as_str().unwrap())
+        .delete(cm("cm1"), uid.as_str().unwrap(), None)
         .await
         .unwrap();
     let work = world

@@ -207,7 +207,7 @@ async fn an_object_recreated_by_another_client_is_kept() {
     let uid = world.get(cm("cm1")).await.unwrap()["metadata"]["uid"].clone();
     world
         .spoke
-        .delete(cm("cm1"), uid.as_str().unwrap())
+        .delete(cm("cm1"), uid.as_str().unwrap(), None)
         .await
         .unwrap();
     let foreign = config_map("cm1", json!({"owner": "another client"}));
@@ -247,6 +247,26 @@ async fn a_shared_object_is_deleted_with_its_last_work() {
     world.delete_work("w2").await;
     world.work_gone("w2").await;
     assert!(world.get(cm("cm1")).await.is_none());
+    world.end().await;
+}
+
+#[actix::test]
+async fn an_object_that_gets_another_owner_during_its_deletion_stays() {
+    let world = AgentFixture::start().await;
+    let spec = || workload([config_map("cm1", json!({"a": "b"}))]);
+    world.create_work("w1", spec()).await;
+    world.settled("w1").await;
+    let uid = world.get(cm("cm1")).await.unwrap()["metadata"]["uid"].clone();
+    world.spoke_gate.fail(|method, path| {
+        (method == http::Method::DELETE && path.ends_with("/cm1")).then_some(Fault::Held)
+    });
+    world.delete_work("w1").await;
+    world.spoke_gate.wait_for_held().await;
+    world.create_work("w2", spec()).await;
+    world.settled("w2").await;
+    world.spoke_gate.release();
+    world.work_gone("w1").await;
+    assert_eq!(world.get(cm("cm1")).await.unwrap()["metadata"]["uid"], uid);
     world.end().await;
 }
 
@@ -471,7 +491,7 @@ async fn an_object_counts_as_deleted_once_its_crd_is_deleted() {
     let world = with_a_gear().await;
     let definition = world.get(GEARS).await.unwrap();
     let uid = definition["metadata"]["uid"].as_str().unwrap();
-    world.spoke.delete(GEARS, uid).await.unwrap();
+    world.spoke.delete(GEARS, uid, None).await.unwrap();
     world.object(GEARS, |definition| definition.is_none()).await;
     world.delete_work("w").await;
     world.work_gone("w").await;

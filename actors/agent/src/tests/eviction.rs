@@ -278,7 +278,7 @@ async fn a_deleted_record_is_recreated_before_the_next_poll() {
     let client = &world.spoke;
     let uid = before.metadata.uid.as_deref().unwrap();
     client
-        .delete(record_target(name(&before)), uid)
+        .delete(record_target(name(&before)), uid, None)
         .await
         .unwrap();
     // The limit is shorter than the poll interval.

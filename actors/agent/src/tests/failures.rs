@@ -440,7 +440,11 @@ async fn a_work_recovers_when_its_crd_is_recreated() {
     world.settled("w").await;
 
     let uid = created["metadata"]["uid"].as_str().unwrap();
-    world.spoke.delete(super::apply::CRD, uid).await.unwrap();
+    world
+        .spoke
+        .delete(super::apply::CRD, uid, None)
+        .await
+        .unwrap();
     let work = world
         .work("w", |work| has_condition(work, WORK_APPLIED, "False"))
         .await;

@@ -203,7 +203,7 @@ async fn a_deleted_object_is_reported_and_recreated_immediately() {
     tokio::time::sleep(Duration::from_millis(100)).await;
     let before = world.get(deploy("web")).await.unwrap();
     let uid = before["metadata"]["uid"].as_str().unwrap().to_owned();
-    world.spoke.delete(deploy("web"), &uid).await.unwrap();
+    world.spoke.delete(deploy("web"), &uid, None).await.unwrap();
     let recreated = |object: Option<&Value>| {
         object.is_some_and(|object| object["metadata"]["uid"] != before["metadata"]["uid"])
     };
