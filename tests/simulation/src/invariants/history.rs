@@ -21,8 +21,12 @@ pub(crate) struct History {
     pub(super) withdrawn: BTreeMap<Key, u64>,
     /// The latest version of each object whose work is gone.
     pub(super) gone: BTreeMap<Key, u64>,
-    /// The objects of works that were deleted before their first status, without their agent.
-    pub(super) abandoned: BTreeSet<Key>,
+    /// The objects that each work has had, with their versions, by UID of the work.
+    contents: BTreeMap<String, BTreeSet<(Key, u64)>>,
+    /// The contents of the works that were deleted before their first status.
+    pub(super) unreported: BTreeSet<(Key, u64)>,
+    /// The UIDs of the objects that have had an owner.
+    pub(super) owned: BTreeSet<String>,
     /// The UIDs of the objects that have been in an AppliedManifestWork.
     pub(super) recorded: BTreeSet<String>,
     /// The latest value of each feedback, by UID of the work and name.
@@ -106,6 +110,9 @@ impl History {
             (Role::Agent(cluster), _) => {
                 let versions = self.versions.entry(key(&cluster_name(cluster), object));
                 versions.or_default().insert(object.version());
+                if !object.list("/metadata/ownerReferences").is_empty() {
+                    self.owned.insert(object.uid().to_owned());
+                }
             }
             _ => {}
         }
@@ -133,12 +140,18 @@ impl History {
             {
                 self.withdrawn.insert(key.clone(), manifest.version());
             }
-            if change.is_deleted && work.list("/status/conditions").is_empty() {
-                self.abandoned.insert(key.clone());
-            }
             if change.is_deleted {
                 self.gone.insert(key, manifest.version());
             }
+        }
+        let contents = self.contents.entry(work.uid().to_owned()).or_default();
+        contents.extend(
+            work.manifests()
+                .iter()
+                .map(|it| (key(cluster, it), it.version())),
+        );
+        if change.is_deleted && work.list("/status/conditions").is_empty() {
+            self.unreported.append(contents);
         }
         for name in ["version", "touched"] {
             let latest = self

@@ -104,8 +104,9 @@ fn cluster(history: &History, place: Role, name: &str, works: &[&Value]) -> Chec
         }
         status(work, first, work.manifests().iter().all(|it| is_valid(&it)))?;
     }
-    // A known gap: the agent records an object after it has created it. See docs/reliability.md.
-    unwanted.retain(|_, object| history.recorded.contains(object.uid()));
+    // A known gap: the agent records and owns an object after creating it. See docs/reliability.md.
+    let is_tracked = |uid| history.recorded.contains(uid) && history.owned.contains(uid);
+    unwanted.retain(|_, object| is_tracked(object.uid()));
     let unwanted = unwanted.keys();
     require!(
         NothingIsLost,

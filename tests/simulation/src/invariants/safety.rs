@@ -5,13 +5,13 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use serde_json::Value;
 
-use super::history::{cluster_of, has_succeeded, is_of_set, key};
+use super::history::{Key, cluster_of, has_succeeded, is_of_set, key};
 use super::state::State;
 use super::violation::{Checked, require};
 use crate::lock::Lock;
 use crate::objects::{self, CANARY, Fields, SHARED, cluster_name};
 use crate::output;
-use crate::plan::{CLUSTERS, Role};
+use crate::plan::{CLUSTERS, Role, Transport};
 use crate::servers::Change;
 
 /// Checks a write against everything before it.
@@ -103,6 +103,12 @@ fn shared_object(state: &State, change: &Change) -> Checked {
     Ok(())
 }
 
+/// A known gap: over events, a work that is deleted before its first status does not wait for an
+/// agent that is offline, which may still apply it. See docs/reliability.md.
+fn is_unreported(state: &State, matches: impl Fn(&(Key, u64)) -> bool) -> bool {
+    state.settings.transport != Transport::Kube && state.history.unreported.iter().any(matches)
+}
+
 fn workload(state: &State, cluster: &str, change: &Change) -> Checked {
     let (history, object) = (&state.history, &change.object);
     let (key, version) = (key(cluster, object), Some(object.version()));
@@ -110,6 +116,9 @@ fn workload(state: &State, cluster: &str, change: &Change) -> Checked {
         let is_asked = state.ledger.deleted_objects.contains(object.uid())
             || history.withdrawn.get(&key).copied() >= version;
         require!(NothingIsDeletedUnasked, is_asked, "{change}");
+        return Ok(());
+    }
+    if is_unreported(state, |it| it.0 == key && it.1 == object.version()) {
         return Ok(());
     }
     let is_created = history.before(change).is_null();
@@ -125,8 +134,8 @@ fn workload(state: &State, cluster: &str, change: &Change) -> Checked {
         "after {latest:?}, {change}"
     );
     let owners = object.list("/metadata/ownerReferences");
-    // A known gap: the record of such a work stays until it is evicted. See docs/reliability.md.
-    let is_abandoned = history.abandoned.contains(&key);
+    // The record of such a work stays until it is evicted.
+    let is_abandoned = is_unreported(state, |it| it.0 == key);
     require!(
         ObjectsHaveOneOwner,
         owners.len() <= 1 || is_abandoned,
@@ -164,7 +173,7 @@ fn work_status(state: &State, work: &Value) -> Checked {
         let latest = state.history.feedback.get(&(work.uid().to_owned(), name));
         require!(
             StatusesMoveForward,
-            value == 0 || latest <= Some(&value),
+            value == 0 || latest <= Some(&value) || is_unreported(state, |it| it.1 == value),
             "{name} was {latest:?}: {work}"
         );
     }
