@@ -95,7 +95,7 @@ pub struct ClusterAgent {
     outbox: Outbox<WorkName, WorkChanged>,
     record_outbox: Outbox<WorkName, RecordSeen>,
     flushing: bool,
-    probing: bool,
+    probe: Option<SpawnHandle>,
     works: Option<SpawnHandle>,
     /// The streams that follow the bus connection.
     link: Vec<SpawnHandle>,
@@ -120,7 +120,7 @@ impl ClusterAgent {
             outbox: Outbox::default(),
             record_outbox: Outbox::default(),
             flushing: false,
-            probing: false,
+            probe: None,
             works: None,
             link: Vec::new(),
             link_health: None,
@@ -241,12 +241,12 @@ impl ClusterAgent {
     /// Takes over the retries of an actor that has stopped. Settled works make no requests, so
     /// nothing else would notice that the cluster is back.
     fn probe_spoke(&mut self, ctx: &mut Context<Self>) {
-        if self.probing || !self.env.spoke.is_failing() {
+        if self.probe.is_some() || !self.env.spoke.is_failing() {
             return;
         }
-        self.probing = true;
         let probe = self.deps.io.run(self.env.spoke.clone().probe());
-        ctx.spawn(wrap_future::<_, Self>(probe).map(|_, actor, _| actor.probing = false));
+        let probe = wrap_future::<_, Self>(probe).map(|_, actor, _| actor.probe = None);
+        self.probe = Some(ctx.spawn(probe));
     }
 
     /// Finishes a list and stops the actors of works that it did not contain.
@@ -384,7 +384,7 @@ impl Supervised for ClusterAgent {
         self.outbox = Outbox::default();
         self.record_outbox = Outbox::default();
         self.flushing = false;
-        self.probing = false;
+        self.probe = None;
         self.works = None;
         self.link.clear();
         self.listing = None;
