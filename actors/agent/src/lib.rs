@@ -10,7 +10,7 @@
 //! | Module | Contents |
 //! |---|---|
 //! | `work_receiver` | actor: the agent side of a bus |
-//! | `cluster_agent`, `record_book` | actor: starts and stops works and evictions |
+//! | `cluster_agent` | actor: starts and stops works and evictions |
 //! | `manifest_work` | actor: schedules the passes, polls and reports of one work |
 //! | `eviction` | actor: removes a record without a work |
 //! | `access_watch` | actor: detects RBAC changes |
@@ -37,7 +37,6 @@ mod object_key;
 mod observe;
 mod pass;
 mod plans;
-mod record_book;
 mod requeue;
 mod settings;
 #[cfg(test)]

@@ -5,7 +5,7 @@ kind: ClusterRole
 metadata:
   name: muster-agent
 rules:
-  # AppliedManifestWorks. list, watch: actors/agent/src/cluster_agent.rs. The others:
+  # AppliedManifestWorks. list, watch: actors/agent/src/cluster_agent/records.rs. The others:
   # actors/agent/src/client/applied_work.rs, ensure, delete and release.
   - apiGroups: [work.open-cluster-management.io]
     resources: [appliedmanifestworks]

@@ -9,7 +9,7 @@ kind: Role
 metadata:
   name: muster-agent
 rules:
-  # ManifestWorks. list, watch: actors/agent/src/cluster_agent.rs. get, patch: the finalizer,
+  # ManifestWorks. list, watch: actors/agent/src/cluster_agent/mod.rs. get, patch: the finalizer,
   # actors/agent/src/client/hub_works.rs, set_finalizers and get.
   - apiGroups: [work.open-cluster-management.io]
     resources: [manifestworks]

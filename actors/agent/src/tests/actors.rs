@@ -66,6 +66,17 @@ async fn observed(world: &AgentFixture, name: &str) -> Work {
     Work::from(api.get(name).await.unwrap())
 }
 
+/// Returns an agent that has applied the work `w`, and that work.
+async fn agent_with_a_work() -> (AgentFixture, Work) {
+    let world = AgentFixture::start().await;
+    world
+        .create_work("w", workload([config_map("cm1", json!({}))]))
+        .await;
+    world.settled("w").await;
+    let work = observed(&world, "w").await;
+    (world, work)
+}
+
 impl Handler<InjectEvents> for ClusterAgent {
     type Result = ();
     fn handle(&mut self, injected: InjectEvents, ctx: &mut Self::Context) {
@@ -78,12 +89,7 @@ impl Handler<InjectEvents> for ClusterAgent {
 
 #[actix::test]
 async fn a_work_recreated_while_its_actor_stops_gets_a_new_actor() {
-    let world = AgentFixture::start().await;
-    world
-        .create_work("w", workload([config_map("cm1", json!({}))]))
-        .await;
-    world.settled("w").await;
-    let work = observed(&world, "w").await;
+    let (world, work) = agent_with_a_work().await;
     let old = world.agent.send(GetWorkActor("w")).await.unwrap().unwrap();
     let events = vec![WatchEvent::Gone(work.clone()), WatchEvent::Changed(work)];
     world.agent.send(InjectEvents::new(events)).await.unwrap();
@@ -95,12 +101,7 @@ async fn a_work_recreated_while_its_actor_stops_gets_a_new_actor() {
 
 #[actix::test]
 async fn a_work_recreated_and_deleted_while_its_actor_stops_gets_no_actor() {
-    let world = AgentFixture::start().await;
-    world
-        .create_work("w", workload([config_map("cm1", json!({}))]))
-        .await;
-    world.settled("w").await;
-    let work = observed(&world, "w").await;
+    let (world, work) = agent_with_a_work().await;
     let events = [WatchEvent::Gone, WatchEvent::Changed, WatchEvent::Gone];
     let events = events.map(|event| event(work.clone())).into();
     world.agent.send(InjectEvents::new(events)).await.unwrap();
@@ -398,12 +399,7 @@ async fn a_work_that_is_seen_while_the_agent_stops_gets_no_actor() {
 
 #[actix::test]
 async fn the_newest_state_arrives_when_the_mailbox_overflows() {
-    let world = AgentFixture::start().await;
-    world
-        .create_work("w", workload([config_map("cm1", json!({}))]))
-        .await;
-    world.settled("w").await;
-    let work = observed(&world, "w").await;
+    let (world, work) = agent_with_a_work().await;
     // These states are made up. Reject patches, so that the hub cannot respond with the real one.
     world.hub_gate.fail(|method, _| {
         let refused = Fault::Refused(403, "Forbidden", "not now");

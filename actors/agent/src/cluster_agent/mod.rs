@@ -1,16 +1,19 @@
 //! `ClusterAgent`: starts and stops the actors of one cluster.
 //!
 //! It watches the cluster's namespace on the hub, runs one [`ManifestWork`] per work, and forwards
-//! each work's newest state. It also watches the records on the spoke and runs an [`Eviction`] for
-//! each that has no work. After a restart it relists and keeps its children.
+//! each work's newest state. It also watches the records on the spoke and evicts each that has
+//! no work. After a restart it relists and keeps its children.
 
-use std::collections::{HashMap, HashSet};
+mod record_book;
+mod records;
+mod state;
+
+use std::collections::HashSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use actix::{
     Actor, ActorContext, ActorFutureExt, Addr, AsyncContext, Context, Handler, Message,
-    MessageResult, ResponseActFuture, SpawnHandle, StreamHandler, Supervised, fut::wrap_future,
+    MessageResult, ResponseActFuture, StreamHandler, Supervised, fut::wrap_future,
 };
 use futures::StreamExt;
 use futures::future::join_all;
@@ -19,39 +22,24 @@ use kube::Api;
 use kube::runtime::watcher;
 use muster_api::work::RawManifestWork;
 use muster_api::{ClusterName, WorkName};
+use muster_informers::{ChangeDetector, ChangeLimits, WatchSupervisor};
+use muster_rules::{ClusterDeps, RuleActors};
+use muster_runtime::event_link::report_connection;
+use muster_runtime::spans;
+use muster_runtime::supervision::{Outbox, Snapshot, Stop, stop, tell, tell_past_limit};
+use muster_runtime::watching::{WatchEvent, watch};
 use muster_workclient::events::ConnectionState;
 use serde::Serialize;
 use tokio_stream::wrappers::WatchStream;
 use tracing::{info, warn};
 
-use crate::access_watch::AccessChanged;
-use crate::access_watch::AccessWatch;
-use crate::cache::records;
-use crate::client::applied_work::name_of;
-use crate::env::{Env, HubLiveness};
-use crate::eviction::Eviction;
-use crate::eviction::Recheck;
-use crate::manifest_work::ExecutorUsed;
-use crate::manifest_work::{Observers, RecordSeen};
-use crate::record_book::{EvictionChild, Record, RecordBook};
+pub use self::state::ClusterAgent;
+use self::state::{Child, STOP_LIMIT};
+use crate::access_watch::{AccessChanged, AccessWatch};
+use crate::env::HubLiveness;
+use crate::manifest_work::{ExecutorUsed, Observers};
 use crate::work::Work;
-use crate::{AgentDeps, AgentSettings, ManifestWork, SettingsChanged, WorkChanged, metrics};
-use muster_api::work::AppliedManifestWork;
-use muster_informers::{ChangeDetector, ChangeLimits, WatchSupervisor};
-use muster_rules::{ClusterDeps, RuleActors};
-use muster_runtime::event_link::report_connection;
-use muster_runtime::spans;
-use muster_runtime::supervision::{
-    Outbox, Snapshot, Stop, StreamHealth, stop, tell, tell_past_limit,
-};
-use muster_runtime::watching::{WatchEvent, watch};
-
-/// Timeout for stopping a child. Children cancel their work, so it expires only if the arbiter is
-/// blocked.
-const STOP_LIMIT: Duration = Duration::from_secs(5);
-
-/// Delay before refused messages are retried.
-const FLUSH_AFTER: Duration = Duration::from_millis(50);
+use crate::{AgentSettings, ManifestWork, SettingsChanged, WorkChanged, metrics};
 
 /// Replaces the settings of the agent; takes effect at once.
 #[derive(Debug, Clone, Message)]
@@ -71,100 +59,7 @@ pub struct ClusterAgentState {
     pub evictions: usize,
 }
 
-/// The lifecycle of a work's actor.
-#[derive(Debug)]
-enum Child {
-    Running(Addr<ManifestWork>),
-    /// It is being stopped.
-    Stopping {
-        addr: Addr<ManifestWork>,
-        /// The new state, if the work reappears in the meantime.
-        next: Option<Work>,
-    },
-}
-
-/// The actor of one managed cluster.
-#[derive(Debug)]
-pub struct ClusterAgent {
-    deps: AgentDeps,
-    env: Arc<Env>,
-    /// Records on the cluster.
-    book: RecordBook,
-    children: HashMap<WorkName, Child>,
-    /// Updates that a full mailbox refused.
-    outbox: Outbox<WorkName, WorkChanged>,
-    record_outbox: Outbox<WorkName, RecordSeen>,
-    flushing: bool,
-    probe: Option<SpawnHandle>,
-    works: Option<SpawnHandle>,
-    /// The streams that follow the bus connection.
-    link: Vec<SpawnHandle>,
-    link_health: Option<StreamHealth>,
-    observers: Option<Observers>,
-    rules: Option<RuleActors>,
-    /// The works seen in the running list.
-    listing: Option<HashSet<WorkName>>,
-    synced: bool,
-    /// Set while stopping, because a cancelled stream may still deliver buffered events.
-    stopping: bool,
-}
-
 impl ClusterAgent {
-    pub(crate) fn new(deps: AgentDeps) -> Self {
-        let env = Arc::new(Env::new(&deps));
-        Self {
-            deps,
-            env,
-            book: RecordBook::default(),
-            children: HashMap::new(),
-            outbox: Outbox::default(),
-            record_outbox: Outbox::default(),
-            flushing: false,
-            probe: None,
-            works: None,
-            link: Vec::new(),
-            link_health: None,
-            observers: None,
-            rules: None,
-            listing: None,
-            synced: false,
-            stopping: false,
-        }
-    }
-
-    pub(crate) fn child(&self, name: &WorkName) -> Option<&Addr<ManifestWork>> {
-        match self.children.get(name) {
-            Some(Child::Running(addr)) => Some(addr),
-            _ => None,
-        }
-    }
-
-    /// Whether the hub has this work. One whose actor is being stopped is gone.
-    fn has_work(&self, name: &str) -> bool {
-        match self.children.get(name) {
-            Some(Child::Running(_)) => true,
-            Some(Child::Stopping { next, .. }) => next.is_some(),
-            None => false,
-        }
-    }
-
-    /// Whether the works on the hub have been listed.
-    const fn is_synced(&self) -> bool {
-        self.synced
-    }
-
-    /// Whether nothing new may start.
-    const fn is_stopping(&self) -> bool {
-        self.stopping
-    }
-
-    fn running(&self) -> impl Iterator<Item = &Addr<ManifestWork>> {
-        self.children.values().filter_map(|child| match child {
-            Child::Running(addr) => Some(addr),
-            Child::Stopping { .. } => None,
-        })
-    }
-
     fn work_seen(&mut self, work: Work, ctx: &mut Context<Self>) {
         let name = work.name.clone();
         if let Some(listed) = &mut self.listing {
@@ -238,17 +133,6 @@ impl ClusterAgent {
         metrics::works(&self.deps.cluster, self.children.len());
     }
 
-    /// Takes over the retries of an actor that has stopped. Settled works make no requests, so
-    /// nothing else would notice that the cluster is back.
-    fn probe_spoke(&mut self, ctx: &mut Context<Self>) {
-        if self.probe.is_some() || !self.env.spoke.is_failing() {
-            return;
-        }
-        let probe = self.deps.io.run(self.env.spoke.clone().probe());
-        let probe = wrap_future::<_, Self>(probe).map(|_, actor, _| actor.probe = None);
-        self.probe = Some(ctx.spawn(probe));
-    }
-
     /// Finishes a list and stops the actors of works that it did not contain.
     fn listed(&mut self, ctx: &mut Context<Self>) {
         let listed = self.listing.take().unwrap_or_default();
@@ -270,23 +154,6 @@ impl ClusterAgent {
         }
         self.synced = true;
         self.sync_evictions(ctx);
-    }
-
-    fn flush_later(&mut self, ctx: &mut Context<Self>) {
-        if self.outbox.is_empty() && self.record_outbox.is_empty() || self.flushing {
-            return;
-        }
-        self.flushing = true;
-        ctx.run_later(FLUSH_AFTER, |actor, ctx| {
-            actor.flushing = false;
-            let mut outbox = std::mem::take(&mut actor.outbox);
-            outbox.flush(|name| actor.child(name));
-            actor.outbox = outbox;
-            let mut outbox = std::mem::take(&mut actor.record_outbox);
-            outbox.flush(|name| actor.child(name));
-            actor.record_outbox = outbox;
-            actor.flush_later(ctx);
-        });
     }
 }
 
@@ -435,15 +302,6 @@ impl StreamHandler<SourceActive> for ClusterAgent {
     fn finished(&mut self, _: &mut Self::Context) {}
 }
 
-impl ClusterAgent {
-    fn wake_evictions(&self) {
-        for addr in self.book.evictions() {
-            // If its mailbox is full, a pending check will pick this up.
-            let _ = tell(&addr, Recheck);
-        }
-    }
-}
-
 impl Handler<ChangeSettings> for ClusterAgent {
     type Result = ();
 
@@ -497,7 +355,7 @@ impl Handler<Stop> for ClusterAgent {
             Child::Running(addr) | Child::Stopping { addr, .. } => addr.clone(),
         };
         let children: Vec<_> = self.children.values().map(addr).collect();
-        let (evictions, access) = (self.book.evictions(), self.book.access());
+        let (evictions, access) = (self.book.evictions(), self.access.take());
         let observers = self.observers.clone();
         let rules = self.rules.take();
         let stopped = async move {
@@ -521,187 +379,12 @@ impl Handler<Stop> for ClusterAgent {
     }
 }
 
-impl ClusterAgent {
-    fn watch_records(&mut self, ctx: &mut Context<Self>) {
-        metrics::evicting(&self.deps.cluster, self.book.evictions.len());
-        // A restart cancels the futures that wait for stopping evictions.
-        let stopping = self
-            .book
-            .evictions
-            .iter()
-            .filter_map(|(name, end)| match end {
-                EvictionChild::Stopping(addr) => Some((name.clone(), addr.clone())),
-                EvictionChild::Running(_) => None,
-            });
-        for (name, addr) in stopping.collect::<Vec<_>>() {
-            Self::await_end(name, addr, ctx);
-        }
-        let health = format!("{} records", self.deps.cluster);
-        let health = self.deps.health.stream(health);
-        let api: Api<AppliedManifestWork> = Api::all(self.deps.spoke.clone());
-        let agent_id = self.env.identity.agent_id.clone();
-        let reduce = move |record: AppliedManifestWork| Record {
-            version: records::version_of(&record),
-            own: record.spec.agent_id == agent_id,
-            work: record.spec.manifest_work_name.into(),
-            name: record.metadata.name.unwrap_or_default().into(),
-        };
-        let config = watcher::Config::default();
-        let records = watch(&self.deps.io, api, config, health, reduce);
-        self.book.stream = Some(ctx.add_stream(records));
-    }
-
-    fn record_seen(&mut self, record: Record, ctx: &mut Context<Self>) {
-        let Record {
-            name,
-            work,
-            own,
-            version,
-        } = record;
-        if let Some(listed) = &mut self.book.listing {
-            listed.insert(name.clone());
-        }
-        if !own {
-            // Another agent has taken it over, or it never was ours.
-            self.record_gone(&name, ctx);
-            return;
-        }
-        self.env.records.seen(&name, version);
-        self.book.works.insert(name.clone(), work.clone());
-        if self.is_wanted(&name, &work) {
-            self.notify_work(work, Some(version), ctx);
-        } else if let Some(EvictionChild::Running(addr)) = self.book.evictions.get(&name) {
-            // If its mailbox is full, a pending check will pick this up.
-            let _ = tell(addr, Recheck);
-        }
-        self.sync_eviction(&name, ctx);
-    }
-
-    fn record_gone(&mut self, name: &Arc<str>, ctx: &mut Context<Self>) {
-        self.env.records.gone(name);
-        if let Some(work) = self.book.works.remove(name)
-            && self.is_wanted(name, &work)
-        {
-            self.notify_work(work, None, ctx);
-        }
-        self.stop_eviction(name, ctx);
-    }
-
-    /// Notifies a work of its record's version.
-    fn notify_work(&mut self, work: WorkName, version: Option<u64>, ctx: &mut Context<Self>) {
-        if let Some(Child::Running(addr)) = self.children.get(&work) {
-            self.record_outbox.tell(work, addr, RecordSeen(version));
-            self.flush_later(ctx);
-        }
-    }
-
-    /// Whether there is a work that the record is for.
-    fn is_wanted(&self, record: &str, work: &str) -> bool {
-        self.has_work(work) && name_of(&self.env.identity, work) == record
-    }
-
-    /// Starts or stops the eviction of a record.
-    fn sync_eviction(&mut self, record: &Arc<str>, ctx: &mut Context<Self>) {
-        if self.is_stopping() || !self.is_synced() {
-            return;
-        }
-        let Some(work) = self.book.works.get(record) else {
-            return;
-        };
-        if self.is_wanted(record, work) {
-            self.stop_eviction(record, ctx);
-        } else if !self.book.evictions.contains_key(record) {
-            let (env, io) = (Arc::clone(&self.env), self.deps.io.clone());
-            let actor = Eviction::new(env, io, Arc::clone(record));
-            let label = format!("{}/{record}", self.deps.cluster);
-            let addr = self.deps.registry.start("Eviction", label, actor);
-            let record = Arc::clone(record);
-            self.book
-                .evictions
-                .insert(record, EvictionChild::Running(addr));
-            metrics::evicting(&self.deps.cluster, self.book.evictions.len());
-        }
-    }
-
-    /// Updates the eviction of one work's record.
-    fn sync_eviction_of(&mut self, work: &str, ctx: &mut Context<Self>) {
-        let record = name_of(&self.env.identity, work).into();
-        self.sync_eviction(&record, ctx);
-    }
-
-    /// Updates the evictions of all records.
-    fn sync_evictions(&mut self, ctx: &mut Context<Self>) {
-        for record in self.book.works.keys().cloned().collect::<Vec<_>>() {
-            self.sync_eviction(&record, ctx);
-        }
-    }
-
-    fn stop_eviction(&mut self, record: &Arc<str>, ctx: &mut Context<Self>) {
-        if let Some(EvictionChild::Running(addr)) = self.book.evictions.get(record) {
-            let addr = addr.clone();
-            let stopping = EvictionChild::Stopping(addr.clone());
-            self.book.evictions.insert(Arc::clone(record), stopping);
-            Self::await_end(Arc::clone(record), addr, ctx);
-        }
-    }
-
-    fn await_end(record: Arc<str>, addr: Addr<Eviction>, ctx: &mut Context<Self>) {
-        let stopped = async move { stop(&addr, STOP_LIMIT).await };
-        ctx.spawn(
-            wrap_future::<_, Self>(stopped).map(move |in_time, actor, ctx| {
-                if !in_time {
-                    let cluster = &actor.deps.cluster;
-                    warn!(cluster = cluster.as_str(), %record, "eviction did not stop in time");
-                }
-                actor.book.evictions.remove(&record);
-                metrics::evicting(&actor.deps.cluster, actor.book.evictions.len());
-                actor.sync_eviction(&record, ctx);
-                actor.probe_spoke(ctx);
-            }),
-        );
-    }
-
-    /// Finishes a list and drops the records that it did not contain.
-    fn records_listed(&mut self, ctx: &mut Context<Self>) {
-        let listed = self.book.listing.take().unwrap_or_default();
-        let known = self.book.works.keys();
-        let gone: Vec<_> = known
-            .filter(|name| !listed.contains(*name))
-            .cloned()
-            .collect();
-        for name in gone {
-            self.record_gone(&name, ctx);
-        }
-    }
-}
-
-impl StreamHandler<WatchEvent<Record>> for ClusterAgent {
-    fn handle(&mut self, seen: WatchEvent<Record>, ctx: &mut Self::Context) {
-        if self.is_stopping() {
-            return;
-        }
-        match seen {
-            WatchEvent::Listing => {
-                // Anything may have changed before this list.
-                self.env.records.forget();
-                self.book.listing = Some(HashSet::new());
-            }
-            WatchEvent::Item(record) | WatchEvent::Changed(record) => self.record_seen(record, ctx),
-            WatchEvent::Listed => self.records_listed(ctx),
-            WatchEvent::Gone(record) => self.record_gone(&record.name, ctx),
-        }
-    }
-
-    /// The stream ends only with the runtime; the default would stop this actor.
-    fn finished(&mut self, _: &mut Self::Context) {}
-}
-
 /// Starts watching RBAC when the first work uses an executor.
 impl Handler<ExecutorUsed> for ClusterAgent {
     type Result = ();
 
     fn handle(&mut self, _: ExecutorUsed, ctx: &mut Self::Context) {
-        if self.book.access.is_none() && !self.is_stopping() {
+        if self.access.is_none() && !self.stopping {
             let actor = AccessWatch::new(
                 Arc::clone(&self.env),
                 self.deps.spoke.clone(),
@@ -711,7 +394,7 @@ impl Handler<ExecutorUsed> for ClusterAgent {
             );
             let label = self.deps.cluster.clone();
             let addr = self.deps.registry.start("AccessWatch", label, actor);
-            self.book.access = Some(addr);
+            self.access = Some(addr);
         }
     }
 }
