@@ -20,7 +20,9 @@ use muster_cloudevents::client::{
 };
 use muster_cloudevents::protocol::StatusMeta;
 use muster_cloudevents::resync::{ResourceVersion, ResourceVersions, StatusHash, StatusHashes};
-use muster_cloudevents::{Action, Agent, Dialect, Outgoing, Source, ToAgent, ToSource, Topics};
+use muster_cloudevents::{
+    Action, Agent, Dialect, Event, Outgoing, Source, ToAgent, ToSource, Topics,
+};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
@@ -414,6 +416,36 @@ async fn a_source_stores_only_newer_statuses() {
     wire.send(send("orphan", 0, &ids[0])).await;
     wire.spec(&edge).await;
     assert_eq!(*desired.changes().borrow(), before + 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_repeated_status_without_a_sequence_id_does_not_replace_a_newer_one() {
+    let (bus, desired, edge) = (Loopback::new(), store(), edge("edge-a"));
+    desired.put(thing("one", "edge-a"));
+    let client = source("hub", &desired);
+    let _subscription = client.subscribe(&bus);
+    let mut wire = RawClient::open(&bus, &["/sources/+/clusters/edge-a/spec"]);
+    let send = |uid: &str, status: &str| {
+        let mut thing = thing(uid, "edge-a");
+        thing.source = Some("hub".to_owned());
+        thing.status = Some(status.to_owned());
+        let sent = edge.send(Action::UpdateRequest, "1", &thing).unwrap();
+        let mut event = Event::try_from(sent.message).unwrap();
+        event.extensions.remove("sequenceid");
+        let message = event.into();
+        Outgoing { message, ..sent }
+    };
+    let status = || desired.document("one").unwrap().status.clone();
+    let old = send("one", "old");
+    // The deletion of the orphan shows that the others have been handled.
+    for outgoing in [old.clone(), send("one", "new"), old, send("orphan", "")] {
+        wire.send(outgoing).await;
+    }
+    wire.spec(&edge).await;
+    assert_eq!(status().as_deref(), Some("new"));
+
+    wire.send(send("one", "old")).await;
+    until(&desired, "stored", |_| status().as_deref() == Some("old")).await;
 }
 
 /// Matching hashes get no response. An empty list requests every status once, and does not block

@@ -160,9 +160,9 @@ async fn receive(
     }
 }
 
-/// Only events in the format of sdk-go reveal that they are late. The enhancement's statuses have
-/// no sequence IDs, and presence has no order at all.
+/// Presence has no order, so a client could not tell that it is late.
 fn may_be_late(delivery: &Delivery) -> bool {
     let payload = String::from_utf8_lossy(&delivery.message.payload);
-    delivery.topic.starts_with("sources/") && !payload.contains("presences")
+    let kind = delivery.message.kind().unwrap_or(&payload);
+    !kind.contains("presences")
 }

@@ -127,7 +127,7 @@ const RECEIVED: Metric = Metric::counter("muster_events_received_total", "Events
                 ("no_event", "not a CloudEvent"),
                 (
                     "repeated",
-                    "on an agent: a spec event that has arrived before",
+                    "a spec, or a status without a sequence ID, that has arrived before",
                 ),
                 (
                     "deleting",

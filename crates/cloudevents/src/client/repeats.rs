@@ -1,8 +1,9 @@
-//! Recognizes a spec that the broker delivers again.
+//! Recognizes an event that the broker delivers again.
 //!
 //! Versions cannot: once a resource is gone, so is the version that a late spec would be compared
-//! with. Nor can its UID be barred, because sdk-go derives UIDs from names and so reuses them. But
-//! every event has an ID of its own, so only a repeat equals an earlier message.
+//! with. Nor can its UID be barred, because sdk-go derives UIDs from names and so reuses them. And
+//! the statuses of the enhancement proposal have no order within a version. But every event has an
+//! ID of its own, so only a repeat equals an earlier message.
 
 use std::collections::VecDeque;
 use std::hash::{DefaultHasher, Hash, Hasher};

@@ -13,6 +13,7 @@ use super::connection::{Core, Subscription};
 use super::drop_log::DropLog;
 use super::metrics::Meter;
 use super::outbox::{Outbox, OutboxEntry};
+use super::repeats::{Fingerprint, Repeats};
 use super::side::{Encoded, Handled, Recipients, Side};
 use super::{ClientError, ClientOptions, ConnectionState, ReadError, WriteError};
 use crate::bus::{Bus, Delivery, Session};
@@ -182,6 +183,7 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceClient<C, S> {
             online: Mutex::default(),
             out_of_order: Mutex::default(),
             drop_log: DropLog::default(),
+            repeats: Repeats::default(),
         };
         let core = Core::new(side, options, meter);
         Self { core }
@@ -279,6 +281,8 @@ pub(super) struct SourceSide<C, S> {
     /// The latest out-of-order sequence ID, by resource UID.
     out_of_order: Mutex<HashMap<ResourceId, String>>,
     drop_log: DropLog,
+    /// The latest statuses that have no sequence ID.
+    repeats: Repeats,
 }
 
 impl<C: Codec, S: SourceStore<Resource = C::Resource>> SourceSide<C, S> {
@@ -519,7 +523,13 @@ impl<C: Codec, S: SourceStore<Resource = C::Resource>> Side for SourceSide<C, S>
         outbox: &Outbox,
     ) -> Result<Handled, WriteError> {
         let message = delivery.take();
+        let fingerprint = Fingerprint::of(&message);
         let result = match self.source.receive(&delivery.topic, message) {
+            Ok(ToSource::Status { mark, .. })
+                if mark.sequence_id.is_none() && !self.repeats.insert(fingerprint) =>
+            {
+                Ok("repeated")
+            }
             Ok(ToSource::Status { resource, mark }) => {
                 self.handle_status(*resource, mark, outbox).await
             }
