@@ -6,7 +6,6 @@
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
 
 use http::HeaderValue;
 use k8s_openapi::api::authorization::v1::SubjectAccessReview;
@@ -18,6 +17,7 @@ use muster_api::ClusterName;
 use muster_api::constants::DEFAULT_FIELD_MANAGER;
 use muster_api::work::{AppliedManifestResourceMeta, ManifestResourceMeta};
 use muster_core::secrets;
+use muster_workqueue::{Backoff, BackoffPolicy};
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
 
@@ -26,9 +26,6 @@ use crate::client::rest_mapper::RestMapper;
 use crate::client::served::{Served, served};
 use crate::metrics;
 use muster_runtime::supervision::{Health, StreamHealth};
-
-/// The pause between the requests of [`Spoke::probe`].
-const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Identifies an object on the cluster by its path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -208,11 +205,12 @@ impl Spoke {
 
     /// Makes requests until the cluster is no longer failing. Any response will do.
     pub(crate) async fn probe(self) {
+        let mut backoff = Backoff::new(BackoffPolicy::REQUEST);
         while self.is_failing() {
             let request = Request::new("/api").get("v1", &GetParams::default());
             let _ = self.noted(self.calls.send::<IgnoredAny>(request).await);
             if self.is_failing() {
-                tokio::time::sleep(PROBE_INTERVAL).await;
+                tokio::time::sleep(backoff.failed()).await;
             }
         }
     }
