@@ -484,7 +484,8 @@ impl Actor for ReplicaSets {
             self.agents_changed(ctx);
         }
         ctx.run_interval(FLUSH_INTERVAL, |router, _| {
-            if router.synced() {
+            // Does not wait for the works. A placement that follows them has each counted again.
+            if router.placements.synced() {
                 router.send_changed_placements();
             }
             if !router.outbox.is_empty() {
