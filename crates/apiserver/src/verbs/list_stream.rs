@@ -19,7 +19,7 @@ use crate::wire::encoding::Encoding;
 use crate::wire::negotiate::Form;
 use crate::wire::{protobuf, yaml};
 
-/// A chunk ends after this much stored JSON.
+/// A chunk has at most this much stored JSON, unless it is a single object.
 const CHUNK_BYTES: usize = 128 << 10;
 
 /// A part of a snapshot.
@@ -57,14 +57,18 @@ impl Page {
                     Vec::with_capacity(CHUNK_BYTES.min(page.range.len() << 12)),
                     0,
                 );
-                while read < CHUNK_BYTES
-                    && let Some(at) = page.range.next()
-                {
+                while !page.range.is_empty() {
                     let object = page
                         .snapshot
-                        .get(at)
+                        .get(page.range.start)
                         .ok_or_else(|| io::Error::other("the list has expired"))?;
-                    read += object.json_len();
+                    // With its separator. To outgrow the buffer would copy it twice.
+                    let length = object.json_len() + 1;
+                    if read > 0 && read + length > CHUNK_BYTES {
+                        break;
+                    }
+                    read += length;
+                    page.range.start += 1;
                     write(&object, &mut out);
                 }
                 out.shrink_to_fit();
