@@ -77,8 +77,9 @@ pub(crate) fn run() -> Result<()> {
                 Ok(costs)
             };
             let costs = [run("fill").await?, run("restart").await?].concat();
-            floors.push(((clusters * SETS) as f64, run("bare").await?));
-            add_size(&mut report, clusters, &costs);
+            let bare = run("bare").await?;
+            add_size(&mut report, clusters, &costs, bare[0]);
+            floors.push(((clusters * SETS) as f64, bare));
             sizes.push(((clusters * SETS) as f64, costs));
         }
         for (step, name) in STEPS.into_iter().enumerate() {
@@ -119,7 +120,7 @@ fn peak_mb(costs: &[Cost]) -> f64 {
     costs.iter().map(|cost| cost.peak_mb).fold(0.0, f64::max)
 }
 
-fn add_size(report: &mut Report, clusters: usize, costs: &[Cost]) {
+fn add_size(report: &mut Report, clusters: usize, costs: &[Cost], bare_restart: Cost) {
     let size = format!("{} works in {clusters} clusters", clusters * SETS);
     for (step, cost) in STEPS.into_iter().zip(costs) {
         let figure = Figure::new("P14", format!("{step}, {size}"), cost.seconds, "s");
@@ -128,6 +129,8 @@ fn add_size(report: &mut Report, clusters: usize, costs: &[Cost]) {
             report.add(figure);
             continue;
         }
+        let is = "opening the file and listing the works, without a hub";
+        let figure = figure.floor(MAX_RESTART_SECONDS, bare_restart.seconds, is);
         report.add(figure.met_in_full(cost.seconds <= MAX_RESTART_SECONDS));
         let name = format!("peak memory of {step}, {size}");
         let figure = Figure::new("P14", name, cost.peak_mb, "MB");
