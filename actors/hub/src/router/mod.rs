@@ -484,7 +484,7 @@ impl Actor for ReplicaSets {
             self.agents_changed(ctx);
         }
         ctx.run_interval(FLUSH_INTERVAL, |router, _| {
-            // Does not wait for the works. A placement that follows them has each counted again.
+            // Send placements before the works are listed, or each work is counted again.
             if router.placements.synced() {
                 router.send_changed_placements();
             }
