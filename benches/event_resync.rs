@@ -5,7 +5,8 @@
 //! current status on the hub. The cases are: no changes, 1% of the specs or all statuses changed
 //! during the outage, and an empty agent. The baseline sends as many bare MQTT messages of the same size through the
 //! same broker and driver. The floor of changed statuses also encodes and decodes them, and writes
-//! them to a hub's API that is being watched.
+//! them to a hub's API that is being watched. That of an empty agent encodes and decodes the specs
+//! and the statuses, and stores nothing.
 
 use std::hint::black_box;
 use std::time::Duration;
@@ -15,14 +16,15 @@ use bytes::Bytes;
 use kube::Client;
 use muster_api::work::ManifestWorkStatus;
 use muster_broker::Broker;
-use muster_cloudevents::Message;
+use muster_cloudevents::{Action, Message, Source};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 use tokio::time::{Instant, sleep};
 
+use crate::event_codec::parse_spec;
 use crate::support::bare_mqtt::Bare;
-use crate::support::event_side::{EventSide, State, hub_with_works, write_statuses};
-use crate::support::events::{Traffic, broker};
+use crate::support::event_side::{CLUSTER, EventSide, State, hub_with_works, write_statuses};
+use crate::support::events::{CODEC, SOURCE, Traffic, broker, dialect};
 use crate::support::figure::{Figure, Report};
 use crate::support::machine::millis;
 use crate::support::rounds::{Ratio, median, percentile};
@@ -48,6 +50,9 @@ const MAX_CHANGED_MILLIS: f64 = 1_000.0;
 const MAX_OF_MESSAGES: f64 = 3.0;
 /// How many times as long as usual a new spec may take meanwhile.
 const MAX_DELAY: f64 = 5.0;
+const CHANGED_FLOOR: &str =
+    "for each status: JSON and its hash, a bare message, a bare patch and a watch event";
+const EMPTY_FLOOR: &str = "for each spec and each status: JSON and a bare message";
 const IDLE_PINGS: usize = sized(100, 2);
 /// What sdk-go takes for this many statuses: it sends 50 a second after the first 100.
 #[allow(clippy::cast_precision_loss, reason = "10,000")]
@@ -84,7 +89,8 @@ struct Converged {
     /// From the start of the broker on.
     since_broker_millis: f64,
     bare_millis: f64,
-    floor_millis: Option<f64>,
+    /// The milliseconds of the floor, and what it does.
+    floor: Option<(f64, &'static str)>,
     pings: Vec<Ping>,
     before: Both,
     after: Both,
@@ -220,12 +226,16 @@ impl Pair {
         let (hub, agent) = (after.hub.traffic, after.agent.traffic);
         let subscribed = hub.subscribed_nanos.max(agent.subscribed_nanos);
         let last = hub.last_nanos.max(agent.last_nanos);
-        let mut floor_millis = None;
-        if let Meanwhile::Statuses(number) = meanwhile {
-            floor_millis = Some(self.floor(number).await?);
-        }
+        let floor = match meanwhile {
+            Meanwhile::Statuses(number) => {
+                let writes = write_statuses(&self.bare_hub, WORKS, number);
+                Some((self.statuses_beside(writes).await?, CHANGED_FLOOR))
+            }
+            Meanwhile::NewAgent => Some((self.empty_agent_floor().await?, EMPTY_FLOOR)),
+            Meanwhile::Nothing | Meanwhile::Changes => None,
+        };
         Ok(Converged {
-            floor_millis,
+            floor,
             millis: millis_between(subscribed, last),
             since_broker_millis,
             bare_millis: self.bare(&before, &after).await?,
@@ -235,9 +245,23 @@ impl Pair {
         })
     }
 
-    /// Returns the milliseconds that libraries and an API server need for all statuses. They work
+    /// Returns the milliseconds that libraries need for all specs and all statuses.
+    async fn empty_agent_floor(&self) -> Result<f64> {
+        let bare = Bare::start(&self.address, 1).await?;
+        let work = fixtures::event_work("uid", "web", CLUSTER)?;
+        let source = Source::new(SOURCE, dialect(), CODEC)?;
+        let message = source.send(Action::UpdateRequest, &work)?.message;
+        let encode = || {
+            drop(black_box(serde_json::to_vec(&(&work.metadata, &work.spec))));
+            message.clone()
+        };
+        self.statuses_beside(bare.exchange(encode, Some(parse_spec), WORKS))
+            .await
+    }
+
+    /// Returns the milliseconds that libraries need for all statuses, and for `other`. They work
     /// side by side in one process, and no step waits for another.
-    async fn floor(&self, number: usize) -> Result<f64> {
+    async fn statuses_beside<T>(&self, other: impl Future<Output = Result<T>>) -> Result<f64> {
         let bare = Bare::start(&self.address, 1).await?;
         let status: ManifestWorkStatus = serde_json::from_value(fixtures::event_status(1))?;
         let encode = || {
@@ -254,8 +278,7 @@ impl Pair {
             )));
         };
         let started = Instant::now();
-        let writes = write_statuses(&self.bare_hub, WORKS, number);
-        tokio::try_join!(bare.exchange(encode, Some(decode), WORKS), writes)?;
+        tokio::try_join!(bare.exchange(encode, Some(decode), WORKS), other)?;
         Ok(millis(started.elapsed()))
     }
 
@@ -413,9 +436,8 @@ fn add_case(
     if let Some(most) = goal {
         let most = most(median(&bare));
         figure = figure.met_in_full(median(&ours) <= most);
-        let floors: Vec<_> = rounds.iter().filter_map(|it| it.floor_millis).collect();
-        if !floors.is_empty() {
-            let is = "for each status: JSON and its hash, a bare message, a bare patch and a watch event";
+        let (floors, names): (Vec<_>, Vec<_>) = rounds.iter().filter_map(|it| it.floor).unzip();
+        if let Some(is) = names.first() {
             figure = figure.floor(most, median(&floors), is);
         }
     }

@@ -5,8 +5,9 @@
 //! the replica set says so. At 10 and 100 clusters, open loop, each work once a second: an agent
 //! reports no more than ten changes of a work at once and then two a second. Floor, in rounds that
 //! alternate with muster's: a bare watch and a bare patch for either leg, through API servers of the
-//! same kind. Then the same by poll, which its interval dominates, and for 1,000 clusters over MQTT
-//! beside a bare message.
+//! same kind. The goal relative to that has a floor too, which adds a pass through the actors' thread
+//! to each leg and writes a complete status. Then the same by poll, which its interval dominates, and
+//! for 1,000 clusters over MQTT beside a bare message.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -54,7 +55,9 @@ const MQTT_CLUSTERS: usize = sized(1_000, 4);
 const MAX_RATE: usize = 100;
 /// The goals over MQTT: how many times as long as a bare message its p50 and p99 may take.
 const MAX_OF_MESSAGE: [f64; 2] = [4.0, 3.0];
-const FLOOR: &str =
+const ACTORS_FLOOR: &str =
+    "bare watches and patches, each through the actors' thread, with a complete work status";
+const MQTT_FLOOR: &str =
     "two bare watches and patches, each through the actors' thread, and a bare message";
 /// Seconds of changes in a round, and of changes by poll.
 const ROUND: usize = sized(2, 1);
@@ -130,15 +133,10 @@ impl System {
     }
 
     /// Starts the minimal agent and hub that form the floor.
-    async fn bare(clusters: usize, broker: Option<&str>) -> Result<Self> {
-        let hub = bare_hub::start(clusters, broker.map(|_| Arbiter::current())).await?;
-        let link = match broker {
-            Some(broker) => Some(Arc::new(BareLink {
-                mqtt: Mutex::new(Bare::start(broker, 1).await?),
-                actors: Arbiter::current(),
-            })),
-            None => None,
-        };
+    async fn bare(clusters: usize, link: Option<BareLink>) -> Result<Self> {
+        let link = link.map(Arc::new);
+        let actors = link.as_ref().map(|link| link.actors.clone());
+        let hub = bare_hub::start(clusters, actors).await?;
         let mut deployments = Vec::new();
         for index in 0..clusters {
             let spoke = servers::spoke_api().await?.client();
@@ -236,18 +234,27 @@ where
     Ok(changed.boxed())
 }
 
-/// The least that an agent of actors does to get a status to a hub over MQTT.
+/// The least that an agent of actors does to get a status to a hub.
 struct BareLink {
-    mqtt: Mutex<Bare>,
+    mqtt: Option<Mutex<Bare>>,
     actors: ArbiterHandle,
 }
 
 impl BareLink {
+    fn new(mqtt: Option<Bare>) -> Self {
+        Self {
+            mqtt: mqtt.map(Mutex::new),
+            actors: Arbiter::current(),
+        }
+    }
+
     /// Sends a complete status, and returns the patch that the hub makes of it.
     async fn send(&self, ready: i64) -> Result<Value> {
         bare_hub::pass_through(&self.actors).await?;
         let patch = fixtures::status_patch_with(ready);
-        self.mqtt.lock().await.send(&status_message(), 1).await?;
+        if let Some(mqtt) = &self.mqtt {
+            mqtt.lock().await.send(&status_message(), 1).await?;
+        }
         Ok(patch)
     }
 }
@@ -390,10 +397,12 @@ fn judged(figure: Figure, share: f64, value: f64, floor: f64) -> Figure {
 async fn watched(report: &mut Report, clusters: usize) -> Result<()> {
     let mut muster = System::muster(clusters, "Watch", NEVER, None).await?;
     let mut bare = System::bare(clusters, None).await?;
-    let (mut ours, mut floors) = (Vec::new(), Vec::new());
+    let mut bare_actors = System::bare(clusters, Some(BareLink::new(None))).await?;
+    let (mut ours, mut floors, mut actor_floors) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..ROUNDS {
         ours.push(muster.round(ROUND).await?);
         floors.push(bare.round(ROUND).await?);
+        actor_floors.push(bare_actors.round(ROUND).await?);
     }
     let params = params(clusters);
     for (stage, place) in STAGES.into_iter().enumerate() {
@@ -417,7 +426,9 @@ async fn watched(report: &mut Report, clusters: usize) -> Result<()> {
                     "ocm_watch_to_work_status_recorded_ms": OCM_WATCH[at]}));
             report.add(judged(figure, share, value, all(&floors)));
             let of_floor = ratio.median.recip();
-            let figure = Figure::new("P1", format!("{what}, beside the floor"), of_floor, "times");
+            let least = Ratio::of(&each(&actor_floors), &each(&floors)).median;
+            let figure = Figure::new("P1", format!("{what}, beside the floor"), of_floor, "times")
+                .floor(MAX_OF_FLOOR[at], least, ACTORS_FLOOR);
             report.add(figure.met_in_full(of_floor <= MAX_OF_FLOOR[at]));
         }
     }
@@ -460,7 +471,8 @@ async fn over_mqtt(report: &mut Report) -> Result<()> {
     let (broker, bare_broker) = (broker(0).await?, broker(0).await?);
     let address = broker.address().to_string();
     let mut muster = System::muster(MQTT_CLUSTERS, "Watch", NEVER, Some(&address)).await?;
-    let mut bare = System::bare(MQTT_CLUSTERS, Some(&bare_broker.address().to_string())).await?;
+    let bare_mqtt = Bare::start(&bare_broker.address().to_string(), 1).await?;
+    let mut bare = System::bare(MQTT_CLUSTERS, Some(BareLink::new(Some(bare_mqtt)))).await?;
     let pings = Bare::start(&address, 1).await?;
     let message = status_message();
     let (mut ours, mut floors, mut messages) = (Vec::new(), Vec::new(), Vec::new());
@@ -486,7 +498,7 @@ async fn over_mqtt(report: &mut Report) -> Result<()> {
             Figure::new("P1", what, value, "ms")
                 .below(message, "a bare message through the same broker, meanwhile")
                 .met_in_full(value <= most * message)
-                .floor(most * message, floor, FLOOR)
+                .floor(most * message, floor, MQTT_FLOOR)
                 .params(json!({"changes": ours.len(), "messages": messages.len()})),
         );
     }

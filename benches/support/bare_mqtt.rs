@@ -68,12 +68,15 @@ async fn open(broker: &str, client_id: &str, filters: Vec<String>) -> Result<Con
 impl Bare {
     /// Connects to a broker, with this many listeners.
     pub async fn start(broker: &str, listeners: usize) -> Result<Self> {
+        // Several of them may share a broker.
+        static STARTED: AtomicUsize = AtomicUsize::new(0);
+        let id = format!("bare{}", STARTED.fetch_add(1, Ordering::Relaxed));
         let delivered = Arc::new(Received::default());
         let mut topics = Vec::new();
         let mut tasks = JoinSet::new();
         for number in 0..listeners {
-            let topic = format!("bare/clusters/c{number}/events");
-            let client_id = format!("bare-listener-{number}");
+            let topic = format!("{id}/clusters/c{number}/events");
+            let client_id = format!("{id}-listener-{number}");
             let mut connection = open(broker, &client_id, vec![topic.clone()]).await?;
             topics.push(topic);
             let delivered = Arc::clone(&delivered);
@@ -85,7 +88,7 @@ impl Bare {
                 }
             });
         }
-        let connection = open(broker, "bare-publisher", Vec::new()).await?;
+        let connection = open(broker, &format!("{id}-publisher"), Vec::new()).await?;
         Ok(Self {
             publisher: connection.publisher,
             _events: connection.events,
