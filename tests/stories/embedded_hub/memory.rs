@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
+use bytes::Bytes;
 use futures::future::try_join_all;
 use serde_json::json;
 
@@ -33,18 +34,28 @@ fn peak_mib(hub: &Hub) -> Result<u64> {
     Ok(kib.context("no VmHWM")?.parse::<u64>()? >> 10)
 }
 
+/// Posts a ConfigMap and returns the status code. Only the hub's own timeout applies, because a
+/// request of a burst waits for the others.
+async fn post(hub: &Hub, json: &Bytes) -> Result<u16> {
+    let request = http::Request::post(MAPS)
+        .header(http::header::CONTENT_TYPE, "application/json")
+        .body(json.clone().into())?;
+    let (head, body) = hub.cluster.client().send(request).await?.into_parts();
+    body.collect_bytes().await?;
+    Ok(head.status.as_u16())
+}
+
 async fn the_process_stays_below_its_ceiling(servers: Arc<Servers>) -> Result<()> {
     let hub = Hub::start(&servers.new_dir(&unique_name("ceiling"))?, SETTINGS).await?;
     let (rest, idle) = (hub.cluster.rest(), peak_mib(&hub)?);
     let large = json!({"metadata": {"generateName": "a"}, "data": {"a": "x".repeat(500_000)}});
-    let mut answers = try_join_all((0..100).map(|_| rest.post(MAPS, &large))).await?;
+    // Encoding it for each request would block a worker of all stories for seconds.
+    let encoded = Bytes::from(large.to_string());
+    let mut answers = try_join_all((0..100).map(|_| post(&hub, &encoded))).await?;
     for _ in 0..33 {
-        answers.push(rest.post(MAPS, &large).await?);
+        answers.push(post(&hub, &encoded).await?);
     }
-    ensure!(
-        answers.last().is_some_and(|answer| answer.code == 413),
-        "the store never filled up"
-    );
+    ensure!(answers.last() == Some(&413), "the store never filled up");
 
     // Parsed, each of these takes more than 200 MiB.
     let dense = json!({"x": vec![json!({"a": 1}); 350_000]});
@@ -58,8 +69,7 @@ async fn the_process_stays_below_its_ceiling(servers: Arc<Servers>) -> Result<()
         unread.push(hub.cluster.client().send(request).await?);
     }
     let codes = answers
-        .iter()
-        .map(|answer| answer.code)
+        .into_iter()
         .chain(unread.iter().map(|r| r.status().as_u16()));
     ensure!(codes.collect::<BTreeSet<_>>() == [200, 201, 413, 429].into());
     hub.get("/readyz").await?;
