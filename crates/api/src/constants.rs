@@ -155,6 +155,9 @@ pub const RETRIED_ANNOTATION: &str = "muster.dev/retried";
 pub const APPROVAL_ANNOTATION_PREFIX: &str = "approved.muster.dev/";
 /// Annotation on a ControllerRevision: how its last rollout ended. Not in upstream.
 pub const OUTCOME_ANNOTATION: &str = "muster.dev/outcome";
+/// Annotation on an AppliedManifestWork: the objects that its work may have created, as JSON. Not in
+/// upstream.
+pub const INVENTORY_ANNOTATION: &str = "muster.dev/inventory";
 /// Label on a work: whether it takes over objects that exist. Not in upstream.
 pub const ADOPTION_POLICY_LABEL: &str = "muster.dev/adoption-policy";
 /// Condition, only present while True: the rollout needs a person. As in kstatus.

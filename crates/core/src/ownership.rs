@@ -81,6 +81,12 @@ impl OwnerChange {
 }
 
 impl Owner {
+    /// Returns whether an object has a reference to this owner.
+    pub fn owns(&self, object: &Value) -> bool {
+        let references = object["metadata"]["ownerReferences"].as_array();
+        references.is_some_and(|all| all.iter().any(|it| it["uid"] == self.uid))
+    }
+
     /// Returns the owner reference. It sets neither `controller` nor `blockOwnerDeletion`, because
     /// several works may own one object.
     pub fn reference(&self) -> OwnerReference {

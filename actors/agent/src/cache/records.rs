@@ -61,6 +61,7 @@ pub(crate) struct KnownRecord {
     /// The labels of the work that the record has.
     labels: Arc<BTreeMap<String, String>>,
     resources: u64,
+    inventory: u64,
     until: Instant,
 }
 
@@ -75,6 +76,7 @@ impl KnownRecord {
             version: version_of(record),
             labels: Arc::clone(labels),
             resources: hash_of(applied_work::recorded(record)),
+            inventory: hash_of(applied_work::inventory(record)),
             until: Instant::now() + CACHE_TTL,
         }
     }
@@ -91,21 +93,16 @@ impl KnownRecord {
     pub(crate) fn lists(&self, resources: &[AppliedManifestResourceMeta]) -> bool {
         self.resources == hash_of(resources)
     }
+
+    /// Returns whether it has this inventory annotation.
+    pub(crate) fn has_inventory(&self, annotation: &str) -> bool {
+        self.inventory == hash_of(annotation)
+    }
 }
 
-fn hash_of(resources: &[AppliedManifestResourceMeta]) -> u64 {
+fn hash_of(value: impl Hash) -> u64 {
     let mut hasher = DefaultHasher::new();
-    for resource in resources {
-        let AppliedManifestResourceMeta {
-            group,
-            version,
-            resource,
-            namespace,
-            name,
-            uid,
-        } = resource;
-        (group, version, resource, namespace, name, uid).hash(&mut hasher);
-    }
+    value.hash(&mut hasher);
     hasher.finish()
 }
 

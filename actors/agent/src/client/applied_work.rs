@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use muster_api::constants::APPLIED_MANIFEST_WORK_FINALIZER;
+use kube::ResourceExt;
+use muster_api::constants::{APPLIED_MANIFEST_WORK_FINALIZER, INVENTORY_ANNOTATION};
 use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork, AppliedManifestWorkSpec};
 use muster_core::applied_work::applied_work_name;
 use muster_core::ownership::{Owner, Removal, plan_removal};
@@ -33,7 +34,7 @@ pub(crate) fn name_of(identity: &Identity, work: &str) -> String {
     applied_work_name(&identity.hub_hash, work)
 }
 
-fn target(name: &str) -> Target<'_> {
+pub(super) fn target(name: &str) -> Target<'_> {
     Target {
         group: "work.open-cluster-management.io",
         version: "v1",
@@ -51,7 +52,7 @@ pub(crate) async fn get(
 }
 
 /// Creates or updates the record of a work. Also returns whether it was created. One that is
-/// `unseen` probably does not exist, so it is not read first.
+/// `unseen` probably does not exist, so it is not read first. Only a new one gets the `inventory`.
 ///
 /// Differs from upstream: labels that the work got later are added here, too; upstream copies
 /// them only on creation.
@@ -59,6 +60,7 @@ pub(crate) async fn ensure(
     spoke: &Spoke,
     identity: &Identity,
     work: &Work,
+    inventory: &str,
     unseen: bool,
 ) -> Result<(AppliedManifestWork, bool), ApiError> {
     let name = name_of(identity, &work.name);
@@ -72,6 +74,7 @@ pub(crate) async fn ensure(
     }
     let mut record = AppliedManifestWork::new(&name, spec.clone());
     record.metadata.labels = Some((*work.labels).clone());
+    record.metadata.annotations = Some([(INVENTORY_ANNOTATION.into(), inventory.into())].into());
     record.metadata.finalizers = Some(vec![APPLIED_MANIFEST_WORK_FINALIZER.to_owned()]);
     let existing = match spoke.create(target(&name), &record).await {
         Err(error) if error.is_already_exists() => get(spoke, &name).await?.ok_or(error)?,
@@ -154,6 +157,12 @@ pub(crate) fn recorded(record: &AppliedManifestWork) -> &[AppliedManifestResourc
         .status
         .as_ref()
         .map_or(&[], |status| status.applied_resources.as_slice())
+}
+
+/// The annotation with the objects that may exist without being on record.
+pub(crate) fn inventory(record: &AppliedManifestWork) -> &str {
+    let annotation = record.annotations().get(INVENTORY_ANNOTATION);
+    annotation.map_or("", String::as_str)
 }
 
 /// Writes the sorted, deduplicated list of objects if it has changed. Returns the updated record.

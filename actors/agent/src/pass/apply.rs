@@ -4,7 +4,7 @@ use muster_api::conditions as read;
 use muster_api::constants::MANIFEST_COMPLETE;
 use muster_api::work::UpdateStrategyType;
 use muster_core::apply::server_side::{
-    IgnoreFieldsError, Intent, IntentError, IntentPlan, LastIntent,
+    IgnoreFieldsError, Intent, IntentError, IntentPlan, LastIntent, add_owner,
     conflicts_only_with_own_updates, take_over_updates,
 };
 use muster_core::apply::{self, Desired, History, LastApplied, UpdatePlan, plan_update};
@@ -13,6 +13,7 @@ use muster_core::conditions::ApplyFailure;
 use muster_core::executor::ExecutorError;
 use muster_core::manifest::{DuplicateManifest, ManifestError};
 use muster_core::ownership::OwnerChange;
+use serde::Serialize;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
@@ -322,7 +323,8 @@ pub(crate) async fn apply_on_server(
     while let (Ok(next), Some(object)) = (&plan, &live)
         && (first_pass || matches!(next, IntentPlan::Apply(_)))
         && tries > 0
-        && let Some(patch) = takeover_patch(object, intent.manager())
+        && let Some(patch) =
+            takeover_patch(object, &intent).or_else(|| release_patch(object, &intent, owner))
     {
         tries -= 1;
         let current = match spoke.merge::<Value>(target, &patch).await {
@@ -344,7 +346,10 @@ pub(crate) async fn apply_on_server(
             };
             (live.unwrap_or_default(), wrote)
         }
-        (IntentPlan::Apply(object), live) => {
+        (IntentPlan::Apply(mut object), live) => {
+            if live.is_none() {
+                add_owner(&mut object, owner);
+            }
             let write = live.map_or(Write::Create, |_| Write::Update);
             let applied = spoke
                 .apply(target, &object, intent.manager(), intent.force())
@@ -359,7 +364,9 @@ pub(crate) async fn apply_on_server(
         }
     };
     let mut tries = CONFLICT_TRIES;
-    while let Some(patch) = owner_patch(&live, owner) {
+    while let Some(patch) =
+        owner_patch(&live, owner).or_else(|| release_patch(&live, &intent, owner))
+    {
         tries -= 1;
         match spoke.merge(target, &patch).await {
             Ok(patched) => {
@@ -382,15 +389,25 @@ pub(crate) async fn apply_on_server(
 }
 
 /// The patch that makes the agent's former updates part of what it applies; `None` if there are none.
-/// It holds only for the object as it was read.
-fn takeover_patch(live: &Value, manager: &str) -> Option<Value> {
-    let managed_fields = take_over_updates(live, manager)?;
+fn takeover_patch(live: &Value, intent: &Intent) -> Option<Value> {
+    let fields = take_over_updates(live, intent.manager())?;
+    Some(metadata_patch(live, "managedFields", &fields))
+}
+
+/// The patch that keeps the next apply from removing the owner reference, if it would.
+fn release_patch(live: &Value, intent: &Intent, owner: &OwnerChange) -> Option<Value> {
+    let fields = intent.release_owner(live, owner)?;
+    Some(metadata_patch(live, "managedFields", &fields))
+}
+
+/// Replaces a whole list in the metadata, and therefore holds only for the object as it was read.
+fn metadata_patch(live: &Value, field: &str, list: &impl Serialize) -> Value {
     let metadata = &live["metadata"];
-    Some(json!({"metadata": {
+    json!({"metadata": {
         "uid": metadata["uid"],
         "resourceVersion": metadata["resourceVersion"],
-        "managedFields": managed_fields,
-    }}))
+        field: list,
+    }})
 }
 
 /// Plans the request, on a blocking thread if that may be slow.
@@ -427,8 +444,7 @@ async fn own(
     Ok(patched)
 }
 
-/// Returns the patch that corrects the owner reference, if needed. It requires the resource
-/// version, because the list is replaced whole.
+/// Returns the patch that corrects the owner reference, if needed.
 fn owner_patch(live: &Value, owner: &OwnerChange) -> Option<Value> {
     let metadata = &live["metadata"];
     let references = serde_json::from_value::<Option<Vec<_>>>(metadata["ownerReferences"].clone())
@@ -436,11 +452,7 @@ fn owner_patch(live: &Value, owner: &OwnerChange) -> Option<Value> {
         .flatten()
         .unwrap_or_default();
     let references = owner.merge(&references)?;
-    Some(json!({"metadata": {
-        "uid": metadata["uid"],
-        "resourceVersion": metadata["resourceVersion"],
-        "ownerReferences": references,
-    }}))
+    Some(metadata_patch(live, "ownerReferences", &references))
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ pub(crate) mod memory;
 pub(crate) mod outcome;
 pub(crate) mod preview;
 pub(crate) mod reconcile;
+mod record;
 pub(crate) mod report;
 pub(crate) mod state;
 pub(crate) mod work_status;

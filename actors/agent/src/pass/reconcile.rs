@@ -27,7 +27,8 @@ use muster_core::apply::apply_order;
 use muster_core::dry_run::DryRun;
 use muster_core::executor::Executor;
 use muster_core::feedback::FeedbackLimits;
-use muster_core::manifest::{ManifestObjects, ParsedManifest};
+use muster_core::inventory::Inventory;
+use muster_core::manifest::{ManifestError, ManifestObjects, ParsedManifest};
 use muster_core::manifest_config::ManifestConfigs;
 use muster_core::ownership::{Orphans, Owner, untracked};
 use tokio::time::Instant;
@@ -44,6 +45,7 @@ use crate::pass::deletion::{self, Progress};
 use crate::pass::manifest::{Object, Tracked};
 use crate::pass::memory::Memory;
 use crate::pass::outcome::Outcome;
+use crate::pass::record::Record;
 use crate::pass::state::{Extras, KnownManifests, Pass, completes};
 use crate::pass::work_status::{self, ManifestReport};
 use crate::requeue::RequeueReasons;
@@ -159,37 +161,29 @@ async fn apply_and_report(
     informers: &SubscriptionClient,
     purpose: Purpose,
 ) -> Outcome {
-    let name = applied_work::name_of(&env.identity, &work.name);
-    let known = memory.record.as_ref();
-    let known = known.filter(|known| known.holds(&env.records, &work.labels));
-    let before = work.status();
-    let mut is_new = false;
-    let record = if let Some(known) = known {
-        Ok(Record::Known(known.clone()))
-    } else {
-        let unseen = before.conditions.is_empty() && env.records.version(&name).is_none();
-        match applied_work::ensure(&env.spoke, &env.identity, &work, unseen).await {
-            Ok((record, _)) if record.metadata.deletion_timestamp.is_some() => {
-                return remove_and_begin_again(env, work, memory, &record).await;
-            }
-            Ok((record, created)) => {
-                is_new = unseen && created;
-                Ok(Record::Read(Box::new(record)))
-            }
-            Err(source) => Err(ApplyError::Record { name, source }),
-        }
-    };
+    let manifests = spec.workload.manifests.iter().enumerate();
+    let parsed: Vec<_> = manifests
+        .map(|(ordinal, manifest)| ParsedManifest::parse(ordinal, manifest.as_json()))
+        .collect();
+    let objects = Inventory::of(parsed.iter().flatten());
+    let (before, mut requeue) = (work.status(), RequeueReasons::default());
+    let (is_unreported, known) = (before.conditions.is_empty(), memory.record.as_ref());
+    let record = Record::ensure(env, &work, is_unreported, objects, known, &mut requeue).await;
+    if let Ok(Record::Read(record)) = &record
+        && record.metadata.deletion_timestamp.is_some()
+    {
+        return remove_and_begin_again(env, work, memory, record).await;
+    }
     let mut pass = Pass {
         env,
         work: &work,
-        spec,
         before: &before,
         settings: settings_for(&work, env.settings()),
         memory,
-        requeue: RequeueReasons::default(),
+        requeue,
         complete: is_complete(spec, &before.conditions),
         executor: spec.executor.as_ref().map(Executor::from_spec),
-        expects_new_objects: is_new,
+        expects_new_objects: matches!(record, Ok(Record::New(_))),
         lost: None,
         gave_up: false,
         objects: HashMap::new(),
@@ -204,7 +198,7 @@ async fn apply_and_report(
         known: KnownManifests::of(&before.resource_status.manifests),
     };
     let owner = record.as_ref().map(Record::owner);
-    let (reports, tracked) = pass.manifests(owner).await;
+    let (reports, tracked) = pass.manifests(parsed, owner).await;
     env.claims.settle(&work, unsettled(&reports));
     let mut error = None;
     if let Ok(record) = record {
@@ -344,36 +338,14 @@ async fn remove_and_begin_again(
     }
 }
 
-/// The record of a work, freshly read or cached.
-enum Record {
-    Read(Box<AppliedManifestWork>),
-    Known(KnownRecord),
-}
-
-impl Record {
-    fn owner(&self) -> Owner {
-        match self {
-            Self::Read(record) => applied_work::owner(record),
-            Self::Known(known) => known.owner.clone(),
-        }
-    }
-}
-
 impl Pass<'_> {
     /// Applies the manifests in the order of their kinds; reports in the order of the spec. One
     /// that fails does not stop the others.
     async fn manifests(
         &mut self,
+        parsed: Vec<Result<ParsedManifest, ManifestError>>,
         owner: Result<Owner, &ApplyError>,
     ) -> (Vec<ManifestReport>, Vec<Tracked>) {
-        let parsed: Vec<_> = self
-            .spec
-            .workload
-            .manifests
-            .iter()
-            .enumerate()
-            .map(|(ordinal, manifest)| ParsedManifest::parse(ordinal, manifest.as_json()))
-            .collect();
         let order = apply_order(&parsed);
         let mut parsed: Vec<_> = parsed.into_iter().map(Some).collect();
         let mut reports: Vec<_> = parsed.iter().map(|_| None).collect();
@@ -434,7 +406,7 @@ impl Pass<'_> {
                 };
                 record
             }
-            Record::Read(record) => *record,
+            Record::New(record) | Record::Read(record) => *record,
         };
         let left = untracked(applied_work::recorded(&record), &resources);
         // A work without Applied is new. After the hub was restored or replaced, its spec may still

@@ -30,7 +30,6 @@ use muster_informers::{ObjectRead, SubscriptionClient};
 pub(crate) struct Pass<'a> {
     pub(crate) env: &'a Env,
     pub(crate) work: &'a Work,
-    pub(crate) spec: &'a ManifestWorkSpec,
     /// The status that the pass began with.
     pub(crate) before: &'a ManifestWorkStatus,
     pub(crate) settings: Arc<AgentSettings>,

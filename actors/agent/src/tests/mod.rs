@@ -19,6 +19,7 @@ mod executor;
 mod failures;
 mod feedback;
 mod immutable;
+mod interrupted;
 mod new_works;
 mod polling;
 mod server_side;

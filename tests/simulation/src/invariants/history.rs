@@ -25,8 +25,6 @@ pub(crate) struct History {
     contents: BTreeMap<String, BTreeSet<(Key, u64)>>,
     /// The contents of the works that were deleted before their first status.
     pub(super) unreported: BTreeSet<(Key, u64)>,
-    /// The UIDs of the objects that have had an owner.
-    pub(super) owned: BTreeSet<String>,
     /// The UIDs of the objects that have been in an AppliedManifestWork.
     pub(super) recorded: BTreeSet<String>,
     /// The latest value of each feedback, by UID of the work and name.
@@ -110,9 +108,6 @@ impl History {
             (Role::Agent(cluster), _) => {
                 let versions = self.versions.entry(key(&cluster_name(cluster), object));
                 versions.or_default().insert(object.version());
-                if !object.list("/metadata/ownerReferences").is_empty() {
-                    self.owned.insert(object.uid().to_owned());
-                }
             }
             _ => {}
         }

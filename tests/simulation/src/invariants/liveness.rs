@@ -104,9 +104,6 @@ fn cluster(history: &History, place: Role, name: &str, works: &[&Value]) -> Chec
         }
         status(work, first, work.manifests().iter().all(|it| is_valid(&it)))?;
     }
-    // A known gap: the agent records and owns an object after creating it. See docs/reliability.md.
-    let is_tracked = |uid| history.recorded.contains(uid) && history.owned.contains(uid);
-    unwanted.retain(|_, object| is_tracked(object.uid()));
     let unwanted = unwanted.keys();
     require!(
         NothingIsLost,

@@ -16,6 +16,7 @@ mod conflict;
 mod ignore;
 mod jq;
 mod managed;
+mod owner;
 mod removal;
 mod takeover;
 
@@ -29,12 +30,14 @@ use thiserror::Error;
 pub use conflict::conflicts_only_with_own_updates;
 pub use ignore::{IgnoreFields, IgnoreFieldsError, Ignored, MAX_IGNORED_PATHS, MAX_JQ_EXPRESSIONS};
 pub use jq::JqError;
+pub use owner::add_owner;
 pub use removal::PointerError;
 pub use takeover::take_over_updates;
 
 use super::hash::{strip_creation_timestamps, value_hash};
 use super::metadata::strip_server_fields;
 use crate::manifest::ParsedManifest;
+use crate::ownership::OwnerChange;
 use managed::{applied_fields, covers, extract, preserve_ignored};
 
 /// An invalid server-side apply configuration.
@@ -156,6 +159,18 @@ impl Intent {
             Some(live) if self.is_applied(live, &desired) => IntentPlan::Unchanged,
             _ => IntentPlan::Apply(desired),
         })
+    }
+
+    /// Returns `managedFields` in which the applied fields no longer include the reference from
+    /// [`add_owner`], or `None` if they do not include it.
+    pub fn release_owner(&self, live: &Value, change: &OwnerChange) -> Option<Value> {
+        match change {
+            // In a manifest that was exported from the cluster, it is an ordinary field.
+            OwnerChange::Own(owner) if !owner.owns(&self.object) => {
+                owner::release(live, &self.manager, owner)
+            }
+            _ => None,
+        }
     }
 
     /// Returns the state to remember, given the latest object from the server.

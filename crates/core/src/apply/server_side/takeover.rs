@@ -50,7 +50,7 @@ pub fn take_over_updates(live: &Value, manager: &str) -> Option<Value> {
     changed.then_some(Value::Array(migrated))
 }
 
-fn entry_matches(entry: &Value, manager: &str, operation: &str) -> bool {
+pub(super) fn entry_matches(entry: &Value, manager: &str, operation: &str) -> bool {
     let text = |field| entry.get(field).and_then(Value::as_str).unwrap_or_default();
     text("manager") == manager && text("operation") == operation && text("subresource").is_empty()
 }

@@ -1,0 +1,82 @@
+//! Keeps the [`Inventory`] of a record ahead of the objects that its work creates.
+//!
+//! Differs from upstream, which has no inventory. If its agent stops between creating and recording
+//! an object, and the manifest is then removed, the object stays.
+
+use muster_api::constants::INVENTORY_ANNOTATION;
+use muster_api::work::{AppliedManifestResourceMeta, AppliedManifestWork};
+use muster_core::inventory::{Inventory, Item};
+use muster_core::ownership::{Owner, untracked};
+use serde_json::{Value, json};
+
+use crate::client::applied_work;
+use crate::client::calls::ApiError;
+use crate::client::rest_mapper::MapError;
+use crate::client::spoke::{Spoke, Target};
+use crate::requeue::RequeueReasons;
+
+/// Replaces the inventory of a record. The objects that leave it are recorded first, so that they
+/// are removed like any other. One that cannot be read stays in the inventory for a retry.
+pub(crate) async fn replace(
+    spoke: &Spoke,
+    mut record: AppliedManifestWork,
+    mut inventory: Inventory,
+    requeue: &mut RequeueReasons,
+) -> Result<AppliedManifestWork, ApiError> {
+    let owner = applied_work::owner(&record);
+    let mut owned = Vec::new();
+    for item in inventory.dropped_from(applied_work::inventory(&record)) {
+        match find_owned(spoke, &item, &owner).await {
+            Ok(found) => owned.extend(found),
+            Err(error) if error.is_unreachable() => return Err(error),
+            // The agent cannot have applied it either.
+            Err(ApiError::Malformed(_)) => {}
+            Err(error) if error.is_forbidden() || error.is_invalid() => {}
+            Err(error) => {
+                requeue.retry(&error);
+                inventory.push(item);
+            }
+        }
+    }
+    if !owned.is_empty() {
+        owned.extend(untracked(applied_work::recorded(&record), &owned));
+        record = applied_work::record_resources(spoke, record, owned).await?;
+    }
+    let annotation = inventory.annotation();
+    if annotation == applied_work::inventory(&record) {
+        return Ok(record);
+    }
+    let patch =
+        json!({"metadata": {"uid": owner.uid, "annotations": {INVENTORY_ANNOTATION: annotation}}});
+    spoke.merge(applied_work::target(&owner.name), &patch).await
+}
+
+/// Returns the object of an item, if it exists and has this owner.
+async fn find_owned(
+    spoke: &Spoke,
+    item: &Item,
+    owner: &Owner,
+) -> Result<Option<AppliedManifestResourceMeta>, ApiError> {
+    let gvk = item.gvk();
+    let mapping = match spoke.mapper.find(gvk).await {
+        Ok(mapping) => mapping,
+        Err(MapError::NoKind { .. }) => return Ok(None),
+        Err(MapError::Discovery { source, .. }) => return Err(source),
+    };
+    let namespace = mapping.namespaced.then(|| item.namespace());
+    let object = AppliedManifestResourceMeta {
+        group: gvk.group.into(),
+        version: gvk.version.into(),
+        resource: mapping.resource,
+        namespace: namespace.unwrap_or_default().into(),
+        name: item.name().into(),
+        uid: String::new(),
+    };
+    let live: Option<Value> = spoke.get(Target::from(&object)).await?;
+    let owned = live.as_ref().filter(|live| owner.owns(live));
+    let uid = owned.and_then(|live| live["metadata"]["uid"].as_str());
+    Ok(uid.map(|uid| AppliedManifestResourceMeta {
+        uid: uid.into(),
+        ..object
+    }))
+}

@@ -1,0 +1,65 @@
+//! The first step of a pass: the record must name a work's objects before they are created.
+
+use muster_api::work::AppliedManifestWork;
+use muster_core::inventory::Inventory;
+use muster_core::ownership::Owner;
+
+use crate::cache::records::KnownRecord;
+use crate::client::{applied_work, inventory};
+use crate::env::Env;
+use crate::pass::apply::ApplyError;
+use crate::requeue::RequeueReasons;
+use crate::work::Work;
+
+/// The record of a work.
+pub(super) enum Record {
+    /// It was just created, for a work that has never been applied.
+    New(Box<AppliedManifestWork>),
+    Read(Box<AppliedManifestWork>),
+    Known(KnownRecord),
+}
+
+impl Record {
+    /// Creates or updates the record, unless the `known` one is current.
+    pub(super) async fn ensure(
+        env: &Env,
+        work: &Work,
+        is_unreported: bool,
+        objects: Inventory,
+        known: Option<&KnownRecord>,
+        requeue: &mut RequeueReasons,
+    ) -> Result<Self, ApplyError> {
+        let annotation = objects.annotation();
+        if let Some(known) = known
+            && known.holds(&env.records, &work.labels)
+            && known.has_inventory(&annotation)
+        {
+            return Ok(Self::Known(known.clone()));
+        }
+        let name = applied_work::name_of(&env.identity, &work.name);
+        let unseen = is_unreported && env.records.version(&name).is_none();
+        let failed = |source| ApplyError::Record {
+            name: name.clone(),
+            source,
+        };
+        let ensured = applied_work::ensure(&env.spoke, &env.identity, work, &annotation, unseen);
+        let (mut record, created) = ensured.await.map_err(failed)?;
+        if unseen && created {
+            return Ok(Self::New(Box::new(record)));
+        }
+        if record.metadata.deletion_timestamp.is_none()
+            && applied_work::inventory(&record) != annotation
+        {
+            let replaced = Box::pin(inventory::replace(&env.spoke, record, objects, requeue));
+            record = replaced.await.map_err(failed)?;
+        }
+        Ok(Self::Read(Box::new(record)))
+    }
+
+    pub(super) fn owner(&self) -> Owner {
+        match self {
+            Self::New(record) | Self::Read(record) => applied_work::owner(record),
+            Self::Known(known) => known.owner.clone(),
+        }
+    }
+}
