@@ -1,10 +1,11 @@
 //! Every port of a hub is attacked while its clients go on. `tests/attack` runs this at full size.
 
+use std::fmt;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use futures::{StreamExt, stream};
@@ -16,10 +17,11 @@ use muster_fuzz::Corpus;
 use muster_grpc::proto::PUBLISH;
 use rustls::ClientConfig;
 use serde_json::{Value, json};
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
 
 use super::fixture::{AVAILABLE, CLUSTERS, Hub, LIMIT, works};
 use crate::support::knobs::number;
@@ -30,6 +32,7 @@ use crate::support::{Servers, Story, eventually, on_free_ports, unique_name, wit
 pub(super) fn stories() -> Vec<Story> {
     let stories = once![
         clients_are_served_during_an_attack,
+        slow_clients_lock_nobody_out,
         a_secret_stays_in_its_object
     ];
     stories
@@ -42,6 +45,18 @@ const ATTACKERS: usize = 16;
 /// What a connection that sends nothing may cost the hub.
 const MAX_IDLE_BYTES: f64 = 32_768.0;
 const CLUSTER: &str = "edge-1";
+
+/// How long each round of legitimate calls took.
+struct Rounds(Vec<Duration>);
+
+impl fmt::Display for Rounds {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut sorted = self.0.clone();
+        sorted.sort();
+        let p99 = sorted[(sorted.len() * 99).div_ceil(100) - 1];
+        write!(f, "p99 {p99:.0?} of {} rounds", sorted.len())
+    }
+}
 
 /// A hub with all its ports, and a cluster that has joined over gRPC.
 struct Target {
@@ -99,9 +114,17 @@ impl Target {
         Ok(began.elapsed())
     }
 
-    /// Returns the slowest round of [`Self::serves`] until `attack` has ended.
-    async fn serves_during(&self, attack: impl Future<Output = ()>) -> Result<Duration> {
-        let (attack, mut slowest) = (futures::future::maybe_done(attack), Duration::ZERO);
+    async fn serves_repeatedly(&self) -> Result<Rounds> {
+        let mut rounds = Vec::new();
+        for _ in 0..number("MUSTER_ATTACK_ROUNDS", 1) {
+            rounds.push(within(LIMIT, "the clients to be served", self.serves()).await??);
+        }
+        Ok(Rounds(rounds))
+    }
+
+    /// Repeats [`Self::serves`] until `attack` has ended.
+    async fn serves_during(&self, attack: impl Future<Output = ()>) -> Result<Rounds> {
+        let (attack, mut rounds) = (futures::future::maybe_done(attack), Vec::new());
         let mut attack = std::pin::pin!(attack);
         while attack.as_mut().output_mut().is_none() {
             let mut round = Box::pin(within(LIMIT, "the clients to be served", self.serves()));
@@ -109,9 +132,26 @@ impl Target {
                 took = &mut round => took,
                 () = &mut attack => round.await,
             };
-            slowest = slowest.max(took?.with_context(|| self.hub.process.log())?);
+            rounds.push(took?.with_context(|| self.hub.process.log())?);
         }
-        Ok(slowest)
+        Ok(Rounds(rounds))
+    }
+
+    /// Creates a bootstrap token. Each is a user of its own.
+    async fn token(&self) -> Result<String> {
+        let flags = self.hub.token("").await?;
+        Ok(flags.rsplit(' ').next().unwrap_or_default().to_owned())
+    }
+
+    fn tls(&self) -> Result<Arc<ClientConfig>> {
+        let kubeconfig = Kubeconfig::read_from(&self.hub.kubeconfig)?;
+        let cluster = kubeconfig.clusters[0].cluster.clone();
+        let ca = cluster.and_then(|it| it.certificate_authority_data);
+        let tls = Tls {
+            ca: Some(Pem::Data(STANDARD.decode(ca.context("no CA")?)?)),
+            ..Tls::default()
+        };
+        Ok(TlsSource::new(tls).load()?)
     }
 
     fn resident_bytes(&self) -> Result<f64> {
@@ -158,13 +198,18 @@ fn h2_post(path: &str, token: &str, body: &[u8]) -> Vec<u8> {
     .concat()
 }
 
+/// Returns the end of a request line, and the headers of a client with this token.
+fn head(token: &str) -> String {
+    format!("HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {token}\r\n")
+}
+
 /// Returns conversations of HTTP clients that have a bootstrap token.
 fn http_corpus(token: &str) -> Result<Corpus> {
     let capture = include_str!("../../../crates/grpc/tests/wire/registration.jsonl");
     let is_event = |line: &&str| line.contains("\"Publish\"") && line.contains("\"client\"");
     let frame: Value = serde_json::from_str(capture.lines().find(is_event).context("no event")?)?;
     let event = STANDARD.decode(frame["message"].as_str().context("no message")?)?;
-    let head = format!("HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {token}\r\n");
+    let head = head(token);
     Ok(Corpus::text([
         format!("GET /metrics {head}Accept-Encoding: gzip\r\n\r\nGET /readyz {head}\r\n").into(),
         format!("GET {CLUSTERS}?limit=1 {head}Connection: upgrade\r\nUpgrade: websocket\r\n\r\n")
@@ -198,13 +243,27 @@ fn mqtt_corpus() -> Result<Corpus> {
     Ok(Corpus::text([packets]))
 }
 
-/// Sends the bytes, and reads the answers for a moment.
-async fn exchange(
-    mut stream: impl AsyncRead + AsyncWrite + Unpin,
-    bytes: &[u8],
-) -> std::io::Result<()> {
+async fn connect_tls(
+    address: SocketAddr,
+    tls: &Arc<ClientConfig>,
+) -> std::io::Result<TlsStream<TcpStream>> {
+    let socket = TcpStream::connect(address).await?;
+    let connector = TlsConnector::from(Arc::clone(tls));
+    connector.connect(address.ip().into(), socket).await
+}
+
+async fn send<S: AsyncWrite + Unpin>(mut stream: S, bytes: &[u8]) -> std::io::Result<S> {
     stream.write_all(bytes).await?;
     stream.flush().await?;
+    Ok(stream)
+}
+
+/// Sends the bytes, and reads the answers for a moment.
+async fn exchange(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    bytes: &[u8],
+) -> std::io::Result<()> {
+    let mut stream = send(stream, bytes).await?;
     // Closing at once would cancel the requests.
     let mut sink = tokio::io::sink();
     let _ = timeout(
@@ -223,16 +282,9 @@ async fn flood(address: SocketAddr, corpus: &Corpus, tls: Option<&Arc<ClientConf
         .mutations(number("MUSTER_ATTACK_SEED", 0))
         .take(count)
         .enumerate();
-    let attack = async |(index, bytes): (usize, Vec<u8>)| {
-        let socket = TcpStream::connect(address).await?;
-        match tls.filter(|_| index % 4 != 0) {
-            None => exchange(socket, &bytes).await,
-            Some(tls) => {
-                let stream =
-                    TlsConnector::from(Arc::clone(tls)).connect(address.ip().into(), socket);
-                exchange(stream.await?, &bytes).await
-            }
-        }
+    let attack = async |(index, bytes): (usize, Vec<u8>)| match tls.filter(|_| index % 4 != 0) {
+        None => exchange(TcpStream::connect(address).await?, &bytes).await,
+        Some(tls) => exchange(connect_tls(address, tls).await?, &bytes).await,
     };
     let attacks: Vec<_> = inputs.map(attack).collect();
     stream::iter(attacks)
@@ -243,33 +295,17 @@ async fn flood(address: SocketAddr, corpus: &Corpus, tls: Option<&Arc<ClientConf
 
 async fn clients_are_served_during_an_attack(servers: Arc<Servers>) -> Result<()> {
     let target = Target::start(&servers, "").await?;
-    let kubeconfig = Kubeconfig::read_from(&target.hub.kubeconfig)?;
-    let ca = kubeconfig.clusters[0]
-        .cluster
-        .clone()
-        .and_then(|it| it.certificate_authority_data);
-    let ca = Some(Pem::Data(STANDARD.decode(ca.context("no CA")?)?));
-    let tls = TlsSource::new(Tls {
-        ca,
-        ..Tls::default()
-    })
-    .load()?;
-    let token = target.hub.token("").await?;
-    let (http, mqtt) = (
-        http_corpus(token.rsplit(' ').next().unwrap_or_default())?,
-        mqtt_corpus()?,
-    );
-    let ([api, grpc, broker, metrics], quiet) = (target.ports, target.serves().await?);
+    let (http, mqtt) = (http_corpus(&target.token().await?)?, mqtt_corpus()?);
+    let ([api, grpc, broker, metrics], tls) = (target.ports, target.tls()?);
+    let quiet = target.serves_repeatedly().await?;
     for (name, address, corpus, tls) in [
         ("API", api, &http, Some(&tls)),
         ("gRPC port", grpc, &http, Some(&tls)),
         ("broker", broker, &mqtt, None),
         ("metrics port", metrics, &http, None),
     ] {
-        let slowest = target.serves_during(flood(address, corpus, tls)).await?;
-        println!(
-            "attack: malformed connections at the {name}: slowest round {slowest:.0?}, quiet {quiet:.0?}"
-        );
+        let rounds = target.serves_during(flood(address, corpus, tls)).await?;
+        println!("attack: malformed connections at the {name}: {rounds}; quiet: {quiet}");
     }
 
     let (before, mut idle) = (target.resident_bytes()?, Vec::new());
@@ -294,6 +330,62 @@ async fn clients_are_served_during_an_attack(servers: Arc<Servers>) -> Result<()
         .collect();
     ensure!(panics.is_empty(), "{panics:#?}");
     println!("attack: the hub logged {} lines", log.lines().count());
+    Ok(())
+}
+
+/// Starts a write whose body never comes. Returns `None` if the hub has no memory for it.
+async fn stalled_write(
+    api: SocketAddr,
+    tls: &Arc<ClientConfig>,
+    token: &str,
+    query_bytes: usize,
+) -> Result<Option<TlsStream<TcpStream>>> {
+    let (query, head) = ("x".repeat(query_bytes), head(token));
+    let request =
+        format!("POST {CLUSTERS}?{query} {head}Content-Length: 2\r\nExpect: 100-continue\r\n\r\n");
+    let mut stream = send(connect_tls(api, tls).await?, request.as_bytes()).await?;
+    let mut status = [0; 12];
+    within(LIMIT, "a status line", stream.read_exact(&mut status)).await??;
+    match str::from_utf8(&status)? {
+        "HTTP/1.1 100" => Ok(Some(stream)),
+        "HTTP/1.1 429" => Ok(None),
+        other => bail!("unexpected answer: {other}"),
+    }
+}
+
+async fn slow_clients_lock_nobody_out(servers: Arc<Servers>) -> Result<()> {
+    let target = Target::start(&servers, "").await?;
+    let ([api, grpc, broker, metrics], tls) = (target.ports, target.tls()?);
+    let (attacker, other) = (target.token().await?, target.token().await?);
+    let quiet = target.serves_repeatedly().await?;
+
+    // Readers that ask for more than the sockets hold, and read none of it.
+    let gets = |path| format!("GET {path} {}\r\n", head(&attacker)).repeat(200);
+    let (schemas, scrapes) = (gets("/openapi/v3/api/v1"), gets("/metrics"));
+    let mut secure = vec![send(connect_tls(api, &tls).await?, schemas.as_bytes()).await?];
+    let mut plain = vec![send(TcpStream::connect(metrics).await?, scrapes.as_bytes()).await?];
+
+    // Writers that stop within a message, a CONNECT packet and a request line.
+    let publish = h2_post(PUBLISH, &attacker, &[0; 1_000]);
+    for _ in 0..ATTACKERS {
+        secure.push(send(connect_tls(grpc, &tls).await?, &publish[..1_000]).await?);
+        plain.push(send(TcpStream::connect(broker).await?, b"\x10\x7f\0\x04MQTT").await?);
+        plain.push(send(TcpStream::connect(metrics).await?, b"GET /met").await?);
+    }
+    // The hub reserves memory by the length of the query, so these take all that they can get.
+    for query_bytes in [60_000, 10_000, 1_000, 0] {
+        while let Some(stream) = stalled_write(api, &tls, &attacker, query_bytes).await? {
+            secure.push(stream);
+            ensure!(secure.len() < 500, "the hub accepts any number of writes");
+        }
+    }
+    let accepted = stalled_write(api, &tls, &other, 60_000).await?;
+    ensure!(accepted.is_some(), "one user has taken the memory of all");
+    let (count, rounds) = (
+        secure.len() + plain.len(),
+        target.serves_repeatedly().await?,
+    );
+    println!("attack: {count} slow readers and writers: {rounds}; quiet: {quiet}");
     Ok(())
 }
 

@@ -96,10 +96,10 @@ where
         let name = format!("{} {}", request.method(), request.uri().path());
         Box::pin(Task::new("Request", name).watch(async move {
             let (parts, body) = request.into_parts();
-            let warnings = Warnings::default();
+            let (warnings, budget) = (Warnings::default(), service.budget());
             let remote = service.remote.as_ref();
             let mut record = remote.and_then(|remote| remote.record(&service.user, &parts));
-            let handling = service.handle(&parts, body, &warnings, record.as_mut());
+            let handling = service.handle(&parts, body, &budget, &warnings, record.as_mut());
             let handled = if remote.is_some() {
                 tokio::time::timeout(REQUEST_TIMEOUT, handling).await
             } else {
@@ -119,19 +119,20 @@ where
                 record.finish(&mut response);
             }
             if let ApiBody::Whole(Some(bytes)) = response.body_mut() {
-                *bytes = service.budget().track(std::mem::take(bytes));
+                *bytes = budget.track(std::mem::take(bytes));
             }
-            Ok(gzip::compress(response, &parts.headers, service.budget()))
+            Ok(gzip::compress(response, &parts.headers, &budget))
         }))
     }
 }
 
 impl ApiService {
-    fn budget(&self) -> &Arc<Budget> {
-        if self.remote.is_some() {
-            &self.server.remote_budget
-        } else {
-            &self.server.local_budget
+    /// Administrators may use the whole budget. kube-apiserver exempts them from fairness too.
+    fn budget(&self) -> Arc<Budget> {
+        match self.remote {
+            None => self.server.local_budget.clone(),
+            Some(_) if self.user.is_master() => self.server.remote_budget.whole.clone(),
+            Some(_) => self.server.remote_budget.of(&self.user.username),
         }
     }
 
@@ -177,6 +178,7 @@ impl ApiService {
         &self,
         parts: &request::Parts,
         body: B,
+        budget: &Arc<Budget>,
         warnings: &Warnings,
         mut record: Option<&mut Record>,
     ) -> ApiResult<Response<ApiBody>>
@@ -209,7 +211,7 @@ impl ApiService {
                 return Box::pin(non_resource::get(
                     server,
                     &user,
-                    self.budget(),
+                    budget,
                     &other,
                     &parts.headers,
                 ))
@@ -225,9 +227,8 @@ impl ApiService {
             .ok_or_else(|| no_such_resource(&types, &path.group))?;
         let media = media(&parts.headers, &def, is_watch)?;
         // Parsed selectors are much larger than their text.
-        let mut memory = self
-            .budget()
-            .reserve(REQUEST_BYTES + 100 * parts.uri.query().map_or(0, str::len))?;
+        let mut memory =
+            budget.reserve(REQUEST_BYTES + 100 * parts.uri.query().map_or(0, str::len))?;
         if is_watch {
             memory.grow(WATCH_BYTES)?;
         }
@@ -240,7 +241,7 @@ impl ApiService {
             def,
             api_version: api_version(&path.group, &path.version),
             warnings: warnings.clone(),
-            budget: self.budget().clone(),
+            budget: budget.clone(),
             memory: memory.into(),
             manager: field_manager::of(&parts.headers, &query),
             query,

@@ -7,5 +7,6 @@ pub(crate) mod go_types;
 pub(crate) mod object;
 pub(crate) mod path;
 pub(crate) mod selector;
+pub(crate) mod shares;
 pub(crate) mod validation;
 pub(crate) mod warnings;

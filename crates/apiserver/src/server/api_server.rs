@@ -304,7 +304,7 @@ impl ApiServer {
         Memory {
             objects,
             history,
-            requests: self.inner.remote_budget.used(),
+            requests: self.inner.remote_budget.whole.used(),
         }
     }
 

@@ -184,7 +184,7 @@ async fn protobuf_body(call: &Arc<Call>, page: &Page, list: &Value) -> ApiResult
     {
         length += chunk.len();
         match &mut kept {
-            Some(kept) if call.budget.used() < call.budget.limit() / 4 => kept.push(Ok(chunk)),
+            Some(kept) if call.budget.is_mostly_free() => kept.push(Ok(chunk)),
             _ => kept = None,
         }
     }

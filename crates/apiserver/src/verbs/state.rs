@@ -16,6 +16,7 @@ use crate::authz::admission::Admission;
 use crate::authz::{Authorization, Authorizer};
 use crate::model::budget::Budget;
 use crate::model::object;
+use crate::model::shares::Shares;
 use crate::resources::conversion;
 use crate::resources::registry::{Registry, ResourceDef};
 use crate::store::{Expect, Omitted, Store, Stored, WriteError};
@@ -37,7 +38,7 @@ pub(crate) struct ServerState {
     /// One for each listener.
     authenticators: Mutex<Vec<Weak<Authenticator>>>,
     /// The memory of requests over HTTPS.
-    pub(crate) remote_budget: Arc<Budget>,
+    pub(crate) remote_budget: Shares,
     /// The memory of requests in process. It has no limit, so remote clients cannot starve them.
     pub(crate) local_budget: Arc<Budget>,
     pub(crate) watch_queues: WatchQueues,
@@ -76,7 +77,7 @@ impl ServerState {
             admission,
             policies: Policies::default(),
             authenticators: Mutex::default(),
-            remote_budget: Budget::new(request_bytes),
+            remote_budget: Shares::new(request_bytes),
             local_budget: Budget::new(usize::MAX),
             watch_queues,
             meter: Meter::default(),
