@@ -61,7 +61,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        script: [book, deny, features, msrv, package]
+        script: [book, deny, features, msrv, package, simulate]
         include:
           - script: deny
             args: --require-advisories

@@ -14,7 +14,7 @@ use serde_json::json;
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::link::{Link, Socket};
+use crate::link::{Link, Outage, Socket};
 
 /// What an agent watches for its own sake. The watch cap does not apply to these.
 const OWN_RESOURCES: [&str; 4] = [
@@ -80,7 +80,8 @@ async fn exchange(
 ) -> Result<Response<Chunks>> {
     let line = format!("{} {}", request.method(), request.uri());
     socket.carry().await?;
-    let response = if socket.link.misbehaves() {
+    let is_full = socket.link.has(Outage::DiskFull) && request.method() != Method::GET;
+    let response = if is_full || socket.link.misbehaves() {
         refusal()?
     } else {
         server.send(request).await?

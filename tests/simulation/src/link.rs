@@ -10,7 +10,7 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-/// What is wrong with a link.
+/// What is wrong with a link, or with the server behind it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Outage {
     /// Connections are reset, and new ones refused.
@@ -21,6 +21,8 @@ pub(crate) enum Outage {
     HalfOpen,
     /// Packets are slow, requests fail, responses are lost and messages repeat.
     Flaky,
+    /// The disk of an API server is full: writes fail, while reads and watches work.
+    DiskFull,
 }
 
 #[derive(Default)]
@@ -71,7 +73,7 @@ impl Link {
         });
     }
 
-    fn has(&self, outage: Outage) -> bool {
+    pub(crate) fn has(&self, outage: Outage) -> bool {
         self.state.borrow().outage.is_some_and(|it| it.0 == outage)
     }
 

@@ -27,6 +27,7 @@ mod user;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::time::Instant;
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::Parser;
@@ -42,6 +43,9 @@ enum Command {
         /// The number of seeds.
         #[arg(long, default_value_t = 100)]
         seeds: u64,
+        /// Runs seeds for this long instead.
+        #[arg(long, conflicts_with = "seeds")]
+        minutes: Option<u64>,
         /// The first seed.
         #[arg(long, default_value_t = 0)]
         from: u64,
@@ -73,10 +77,18 @@ fn main() -> ExitCode {
     let result = match Command::parse() {
         Command::Search {
             seeds,
+            minutes,
             from,
             failures,
             keep,
-        } => search(from..from + seeds, failures, keep.as_deref()),
+        } => {
+            let began = Instant::now();
+            let is_due = |seed: &u64| match minutes {
+                Some(minutes) => began.elapsed().as_secs() / 60 < minutes,
+                None => seed - from < seeds,
+            };
+            search((from..).take_while(is_due), failures, keep.as_deref())
+        }
         Command::Plan { seed } => Plan::generate(seed)
             .to_json()
             .map(|it| print!("{it}"))
@@ -102,7 +114,11 @@ fn replay(file: &Path) -> Result<()> {
     Ok(())
 }
 
-fn search(seeds: std::ops::Range<u64>, limit: usize, keep: Option<&Path>) -> Result<()> {
+fn search(
+    seeds: impl Iterator<Item = u64> + Send,
+    limit: usize,
+    keep: Option<&Path>,
+) -> Result<()> {
     ensure!(cfg!(target_os = "linux"), "the simulation needs Linux");
     let outcomes = search::search(seeds, limit, None)?;
     let (mut total, mut failed) = (Summary::default(), 0);

@@ -229,7 +229,7 @@ impl Dice {
     }
 
     fn fault(&mut self, cluster: usize) -> Fault {
-        use Outage::{Down, Flaky, HalfOpen, Stalled};
+        use Outage::{DiskFull, Down, Flaky, HalfOpen, Stalled};
 
         let role = self.pick(&[Role::Hub, Role::Agent(cluster)]);
         let length = self.duration(&[100, 500, 2_000, 2_000, 10_000, 60_000]);
@@ -238,7 +238,7 @@ impl Dice {
             4 => Fault::Freeze(role, length),
             5..13 => {
                 let side = self.pick(&[Side::Local, Side::Remote]);
-                let outage = self.pick(&[Down, Stalled, HalfOpen, Flaky, Flaky]);
+                let outage = self.pick(&[Down, Stalled, HalfOpen, Flaky, Flaky, DiskFull]);
                 Fault::Link(role, side, outage, length)
             }
             13 => Fault::RestartBroker(length),

@@ -1,7 +1,6 @@
 //! Tries many seeds, and shrinks the plan of one that fails.
 
 use std::io::Write;
-use std::ops::Range;
 use std::process::{Command, Stdio};
 use std::sync::Mutex;
 use std::thread;
@@ -37,7 +36,7 @@ fn run(plan: &Plan, variable: Option<(&str, &str)>) -> Result<Outcome> {
 
 /// Runs seeds on all cores until `limit` of them have failed. Returns the outcomes by seed.
 pub(crate) fn search(
-    seeds: Range<u64>,
+    seeds: impl Iterator<Item = u64> + Send,
     limit: usize,
     variable: Option<(&str, &str)>,
 ) -> Result<Vec<(u64, Outcome)>> {
