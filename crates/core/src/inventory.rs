@@ -68,8 +68,7 @@ impl Inventory {
     /// Encodes the list as JSON, without the items that exceed [`MAX_INVENTORY_BYTES`].
     pub fn annotation(&self) -> String {
         let mut text = String::from("[");
-        for item in &self.0 {
-            let item = serde_json::to_string(item).expect("strings can be encoded");
+        for item in self.0.iter().flat_map(serde_json::to_string) {
             let comma = if text == "[" { "" } else { "," };
             if text.len() + comma.len() + item.len() < MAX_INVENTORY_BYTES {
                 text.extend([comma, &item]);

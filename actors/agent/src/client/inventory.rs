@@ -24,10 +24,10 @@ pub(crate) async fn replace(
     requeue: &mut RequeueReasons,
 ) -> Result<AppliedManifestWork, ApiError> {
     let owner = applied_work::owner(&record);
-    let mut owned = Vec::new();
+    let mut leaving = Vec::new();
     for item in inventory.dropped_from(applied_work::inventory(&record)) {
         match find_owned(spoke, &item, &owner).await {
-            Ok(found) => owned.extend(found),
+            Ok(found) => leaving.extend(found),
             Err(error) if error.is_unreachable() => return Err(error),
             // The agent cannot have applied it either.
             Err(ApiError::Malformed(_)) => {}
@@ -38,9 +38,9 @@ pub(crate) async fn replace(
             }
         }
     }
-    if !owned.is_empty() {
-        owned.extend(untracked(applied_work::recorded(&record), &owned));
-        record = applied_work::record_resources(spoke, record, owned).await?;
+    if !leaving.is_empty() {
+        leaving.extend(untracked(applied_work::recorded(&record), &leaving));
+        record = applied_work::record_resources(spoke, record, leaving).await?;
     }
     let annotation = inventory.annotation();
     if annotation == applied_work::inventory(&record) {
@@ -73,8 +73,8 @@ async fn find_owned(
         uid: String::new(),
     };
     let live: Option<Value> = spoke.get(Target::from(&object)).await?;
-    let owned = live.as_ref().filter(|live| owner.owns(live));
-    let uid = owned.and_then(|live| live["metadata"]["uid"].as_str());
+    let live = live.as_ref().filter(|live| owner.owns(live));
+    let uid = live.and_then(|live| live["metadata"]["uid"].as_str());
     Ok(uid.map(|uid| AppliedManifestResourceMeta {
         uid: uid.into(),
         ..object
