@@ -14,11 +14,13 @@ use muster_cloudevents::bus::{
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 
-use crate::link::{Link, Socket};
+use crate::link::{Link, Outage, Socket};
 use crate::lock::Lock;
 
 const RECONNECT_DELAY: Duration = Duration::from_secs(1);
 const ACK_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a spec waits on a flaky link for the next one to overtake it.
+const REORDER_WINDOW: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Default)]
 pub(crate) struct Broker(Arc<Mutex<Loopback>>);
@@ -140,7 +142,15 @@ async fn receive(
         let event = from_broker.recv().await.context("the broker has stopped")?;
         socket.carry().await?;
         let late = repeat.take_if(|_| rand::random_bool(0.3));
-        if let BusEvent::Message(delivery) = &event
+        let mut batch = vec![event];
+        if updated_work(&batch[0]).is_some()
+            && socket.link.has(Outage::Flaky)
+            && let Ok(Some(next)) = timeout(REORDER_WINDOW, from_broker.recv()).await
+        {
+            let overtakes = updated_work(&next) == updated_work(&batch[0]);
+            batch.insert(usize::from(!overtakes), next);
+        }
+        if let BusEvent::Message(delivery) = &batch[0]
             && may_be_late(delivery)
             && socket.link.misbehaves()
         {
@@ -150,7 +160,7 @@ async fn receive(
                 None,
             ));
         }
-        for event in [event].into_iter().chain(late.map(BusEvent::from)) {
+        for event in batch.into_iter().chain(late.map(BusEvent::from)) {
             events
                 .send(event)
                 .await
@@ -158,6 +168,19 @@ async fn receive(
                 .context("the client has stopped")?;
         }
     }
+}
+
+/// Returns the UID of the work that an event creates or updates. Versions order only such events;
+/// a deletion relies on the order of its topic.
+fn updated_work(event: &BusEvent) -> Option<&str> {
+    let BusEvent::Message(delivery) = event else {
+        return None;
+    };
+    let message = &delivery.message;
+    let property = |name| message.properties.iter().find(|it| it.0 == name);
+    let is_update =
+        message.kind()?.contains(".spec.") && property("ce-deletiontimestamp").is_none();
+    is_update.then_some(&property("ce-resourceid")?.1)
 }
 
 /// Presence has no order, so a client could not tell that it is late.

@@ -69,7 +69,7 @@ pub(crate) fn find(seeds: u64, filter: &str) -> Result<()> {
             .find_map(|it| Some((it.0, it.1.err()?)))
         {
             Some((seed, failure)) => {
-                let without = search(seed..seed + 1, 1, None)?;
+                let without = search(seed..=seed, 1, None)?;
                 ensure!(without[0].1.is_ok(), "seed {seed} fails without a defect");
                 found += 1;
                 let invariant = failure.split(':').next().unwrap_or_default();

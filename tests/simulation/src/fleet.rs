@@ -93,6 +93,10 @@ impl Fleet {
             self.tick = SHORTEST_TICK;
         }
         self.act(&Action::Pause(false), 0)?;
+        for process in &mut self.state.processes {
+            process.kill_after = None;
+            calm = calm.max(process.stopped_until);
+        }
         self.run_until(calm)?;
         let calm = self.now;
         // A state can be right by accident while older events are still on their way.
@@ -145,9 +149,11 @@ impl Fleet {
         self.summary.faults += 1;
         let until = self.now + Duration::from_millis(fault.millis());
         match *fault {
-            Fault::Kill(role, _) => {
-                self.process(role).kill();
-                self.process(role).stopped_until = until;
+            Fault::Kill(role, _) => self.process(role).kill(until),
+            Fault::KillAtWrite(role, more, millis) => {
+                let process = self.process(role);
+                let writes = process.local_usage.writes.load(Relaxed);
+                process.kill_after = Some((writes + more, Duration::from_millis(millis)));
             }
             Fault::Freeze(role, _) => self.process(role).stopped_until = until,
             Fault::Link(role, Side::Local, outage, _) => {
@@ -206,6 +212,10 @@ impl Fleet {
                 Some(running) if is_stopped => running.host.skip(tick),
                 Some(running) => running.host.step(wall_clock, tick),
                 None => {}
+            }
+            let writes = process.local_usage.writes.load(Relaxed);
+            if let Some((_, length)) = process.kill_after.take_if(|it| writes > it.0) {
+                process.kill(self.now + length);
             }
         }
         Ok(())

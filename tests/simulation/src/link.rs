@@ -19,7 +19,7 @@ pub(crate) enum Outage {
     Stalled,
     /// Nothing gets through, and the connections are reset afterwards.
     HalfOpen,
-    /// Packets are slow, requests fail, responses are lost and messages repeat.
+    /// Packets are slow, requests fail, responses are lost, and messages repeat or are overtaken.
     Flaky,
     /// The disk of an API server is full: writes fail, while reads and watches work.
     DiskFull,

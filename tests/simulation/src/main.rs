@@ -27,10 +27,10 @@ mod user;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::time::Instant;
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::Parser;
+use tokio::time::Instant;
 
 use crate::fleet::{Fleet, Summary};
 use crate::plan::Plan;

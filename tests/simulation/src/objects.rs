@@ -89,25 +89,30 @@ pub(crate) fn work(name: &str, version: u64, Contents(extras): &Contents) -> Val
             json!({"key": value}),
         )
     };
+    let second = format!("{name}-second");
     let mut manifests = vec![config_map(name, version)];
     manifests.extend(extras.iter().filter_map(|extra| match extra {
-        Extra::SecondObject => Some(config_map(&format!("{name}-second"), version)),
+        Extra::SecondObject => Some(config_map(&second, version)),
         Extra::SharedObject => Some(config_map(SHARED, 0)),
         Extra::Secret => Some(secret(name, format!("{CANARY}=="))),
         Extra::InvalidObject => Some(secret(INVALID, format!("{CANARY}!"))),
         Extra::Widget => Some(manifest("example.com/v1", "Widget", name, version)),
         Extra::Watch | Extra::ServerSideApply => None,
     }));
+    let strategy = if extras.contains(&Extra::ServerSideApply) {
+        json!({"type": "ServerSideApply", "serverSideApply": {"force": true}})
+    } else {
+        json!({"type": "Update"})
+    };
+    let without_feedback = |name: &str| {
+        json!({"updateStrategy": strategy,
+            "resourceIdentifier": {"resource": "configmaps", "namespace": "default", "name": name}})
+    };
     let config = |resource: &str, name: &str, paths: Value| {
         let scrape = if extras.contains(&Extra::Watch) {
             "Watch"
         } else {
             "Poll"
-        };
-        let strategy = if extras.contains(&Extra::ServerSideApply) {
-            json!({"type": "ServerSideApply", "serverSideApply": {"force": true}})
-        } else {
-            json!({"type": "Update"})
         };
         json!({"resourceIdentifier": {"resource": resource, "namespace": "default", "name": name},
             "updateStrategy": strategy, "feedbackScrapeType": scrape,
@@ -124,6 +129,8 @@ pub(crate) fn work(name: &str, version: u64, Contents(extras): &Contents) -> Val
         config("configmaps", name, own),
         config("secrets", name, key.clone()),
         config("secrets", INVALID, key),
+        without_feedback(&second),
+        without_feedback(SHARED),
     ]}})
 }
 

@@ -111,6 +111,9 @@ pub(crate) enum Side {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) enum Fault {
     Kill(Role, u64),
+    /// Kills a process as it sends a write to its own cluster, after this many others. A kill at a
+    /// random time rarely falls between two steps of a reconcile.
+    KillAtWrite(Role, u64, u64),
     Freeze(Role, u64),
     Link(Role, Side, Outage, u64),
     RestartBroker(u64),
@@ -124,6 +127,7 @@ impl Fault {
     pub(crate) const fn millis(&self) -> u64 {
         match *self {
             Self::Kill(_, millis)
+            | Self::KillAtWrite(.., millis)
             | Self::Freeze(_, millis)
             | Self::Link(.., millis)
             | Self::RestartBroker(millis)
@@ -233,7 +237,7 @@ impl Dice {
 
         let role = self.pick(&[Role::Hub, Role::Agent(cluster)]);
         let length = self.duration(&[100, 500, 2_000, 2_000, 10_000, 60_000]);
-        match self.0.random_range(0..16) {
+        match self.0.random_range(0..20) {
             0..4 => Fault::Kill(role, length),
             4 => Fault::Freeze(role, length),
             5..13 => {
@@ -243,6 +247,7 @@ impl Dice {
             }
             13 => Fault::RestartBroker(length),
             14 => Fault::FailSink(cluster, length),
+            15..19 => Fault::KillAtWrite(role, self.0.random_range(1..5), length),
             _ => Fault::Skew(role, self.pick(&[-3_600_000, -5_000, 0, 5_000, 3_600_000])),
         }
     }

@@ -43,6 +43,8 @@ pub(crate) struct Process {
     pub(crate) running: Option<Running>,
     /// It does not run before this time.
     pub(crate) stopped_until: Duration,
+    /// The count of local writes beyond which it is killed, and for how long.
+    pub(crate) kill_after: Option<(u64, Duration)>,
     pub(crate) sink_fails_until: Duration,
     pub(crate) skew_millis: i64,
 }
@@ -65,12 +67,14 @@ impl Process {
             sink: MirrorSink::default(),
             running: None,
             stopped_until: Duration::ZERO,
+            kill_after: None,
             sink_fails_until: Duration::ZERO,
             skew_millis: 0,
         }
     }
 
-    pub(crate) fn kill(&mut self) {
+    pub(crate) fn kill(&mut self, until: Duration) {
+        self.stopped_until = until;
         self.local.reset();
         self.remote.reset();
         self.running = None;

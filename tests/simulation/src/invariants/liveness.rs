@@ -66,6 +66,10 @@ fn cluster(history: &History, place: Role, name: &str, works: &[&Value]) -> Chec
     let records: Vec<_> = history.all(place, objects::RECORDS).collect();
     let mut unwanted = live.clone();
     for work in works {
+        let first = live.get(&key(name, &work.manifests()[0]));
+        let first = first.copied().unwrap_or(&Value::Null);
+        let owner = first.text("/metadata/ownerReferences/0/uid");
+        let record = records.iter().find(|it| it.uid() == owner);
         for manifest in work.manifests().iter().filter(is_valid) {
             let key = key(name, manifest);
             let object = live.get(&key).copied().unwrap_or(&Value::Null);
@@ -78,9 +82,7 @@ fn cluster(history: &History, place: Role, name: &str, works: &[&Value]) -> Chec
                 "{name} has {object} for {manifest}"
             );
             let owners = object.list("/metadata/ownerReferences");
-            let is_owner = records
-                .iter()
-                .any(|it| owners.iter().any(|owner| owner["uid"] == it.uid()));
+            let is_owner = record.is_some() && owners.iter().any(|it| it["uid"] == owner);
             require!(
                 ObjectsHaveOneOwner,
                 is_owner && (owners.len() == 1 || object.name() == SHARED),
@@ -94,11 +96,8 @@ fn cluster(history: &History, place: Role, name: &str, works: &[&Value]) -> Chec
             );
             unwanted.remove(&key);
         }
-        let first = &live[&key(name, &work.manifests()[0])];
         // An unknown kind may stand for any recorded object, so the work keeps them all.
         if !has_crd && work.manifests().iter().any(|it| it["kind"] == "Widget") {
-            let owner = first.text("/metadata/ownerReferences/0/uid");
-            let record = records.iter().find(|it| it.uid() == owner);
             let kept = record.map_or(&[][..], |it| it.list("/status/appliedResources"));
             unwanted.retain(|_, object| kept.iter().all(|it| it["uid"] != object.uid()));
         }
