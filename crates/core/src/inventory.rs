@@ -52,6 +52,11 @@ impl Inventory {
         Self(items.collect())
     }
 
+    /// Returns the items in order.
+    pub fn items(&self) -> &[Item] {
+        &self.0
+    }
+
     /// Adds an item at the end.
     pub fn push(&mut self, item: Item) {
         self.0.push(item);

@@ -34,7 +34,7 @@ pub(crate) fn name_of(identity: &Identity, work: &str) -> String {
     applied_work_name(&identity.hub_hash, work)
 }
 
-pub(super) fn target(name: &str) -> Target<'_> {
+pub(crate) fn target(name: &str) -> Target<'_> {
     Target {
         group: "work.open-cluster-management.io",
         version: "v1",

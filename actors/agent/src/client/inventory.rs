@@ -51,26 +51,51 @@ pub(crate) async fn replace(
     spoke.merge(applied_work::target(&owner.name), &patch).await
 }
 
-/// Returns the object of an item, if it exists and has this owner.
-async fn find_owned(
+/// Returns whether a record has no inventory and needs none, because its status lists every object.
+/// That is how OCM's agent leaves it, and a takeover must not write.
+pub(crate) async fn is_redundant(
     spoke: &Spoke,
-    item: &Item,
-    owner: &Owner,
-) -> Result<Option<AppliedManifestResourceMeta>, ApiError> {
+    record: &AppliedManifestWork,
+    inventory: &Inventory,
+) -> bool {
+    if !applied_work::inventory(record).is_empty() {
+        return false;
+    }
+    let mut objects = Vec::new();
+    for item in inventory.items() {
+        let Ok(object) = resolve(spoke, item).await else {
+            return false;
+        };
+        objects.push(object);
+    }
+    untracked(&objects, applied_work::recorded(record)).is_empty()
+}
+
+/// Names an item as the status of a record does, without a UID.
+async fn resolve(spoke: &Spoke, item: &Item) -> Result<AppliedManifestResourceMeta, MapError> {
     let gvk = item.gvk();
-    let mapping = match spoke.mapper.find(gvk).await {
-        Ok(mapping) => mapping,
-        Err(MapError::NoKind { .. }) => return Ok(None),
-        Err(MapError::Discovery { source, .. }) => return Err(source),
-    };
+    let mapping = spoke.mapper.find(gvk).await?;
     let namespace = mapping.namespaced.then(|| item.namespace());
-    let object = AppliedManifestResourceMeta {
+    Ok(AppliedManifestResourceMeta {
         group: gvk.group.into(),
         version: gvk.version.into(),
         resource: mapping.resource,
         namespace: namespace.unwrap_or_default().into(),
         name: item.name().into(),
         uid: String::new(),
+    })
+}
+
+/// Returns the object of an item, if it exists and has this owner.
+async fn find_owned(
+    spoke: &Spoke,
+    item: &Item,
+    owner: &Owner,
+) -> Result<Option<AppliedManifestResourceMeta>, ApiError> {
+    let object = match resolve(spoke, item).await {
+        Ok(object) => object,
+        Err(MapError::NoKind { .. }) => return Ok(None),
+        Err(MapError::Discovery { source, .. }) => return Err(source),
     };
     let live: Option<Value> = spoke.get(Target::from(&object)).await?;
     let live = live.as_ref().filter(|live| owner.owns(live));

@@ -49,6 +49,7 @@ impl Record {
         }
         if record.metadata.deletion_timestamp.is_none()
             && applied_work::inventory(&record) != annotation
+            && !Box::pin(inventory::is_redundant(&env.spoke, &record, &objects)).await
         {
             let replaced = Box::pin(inventory::replace(&env.spoke, record, objects, requeue));
             record = replaced.await.map_err(failed)?;

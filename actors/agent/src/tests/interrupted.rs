@@ -81,6 +81,26 @@ async fn an_unrecorded_object_is_removed_with_its_manifest() {
 }
 
 #[actix::test]
+async fn a_record_without_an_inventory_gets_one_before_a_new_object() {
+    let mut world = AgentFixture::start().await;
+    world.create_work("w", maps("Update", &["a"])).await;
+    world.settled("w").await;
+    let name = world.record("w").await.unwrap().metadata.name.unwrap();
+    let patch = json!({"metadata": {"annotations": null}});
+    let target = crate::client::applied_work::target(&name);
+    world.spoke.merge::<Value>(target, &patch).await.unwrap();
+    world.restart().await;
+    world.polls(2).await;
+    assert_eq!(world.record("w").await.unwrap().metadata.annotations, None);
+
+    world.interrupt_after_write();
+    world.edit_work("w", maps("Update", &["b", "a"])).await;
+    world.resume_with(maps("Update", &["a"])).await;
+    world.has_only_a().await;
+    world.end().await;
+}
+
+#[actix::test]
 async fn an_unreadable_object_delays_only_its_own_removal() {
     let mut world = AgentFixture::start().await;
     world.interrupt_after_write();
