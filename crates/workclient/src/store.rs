@@ -9,23 +9,42 @@ use muster_cloudevents::work::MAX_CONTENT_BYTES;
 
 /// Returns the builder of a store for works. A cluster needs no namespace there.
 pub fn work_store(storage: Storage) -> ApiServerBuilder {
+    store_with(work_definition(), storage)
+}
+
+/// Like [`work_store`], without a schema for the spec. An agent gets its specs unvalidated, and
+/// must be able to report on an invalid one and remove its finalizer.
+pub(crate) fn agent_store(storage: Storage) -> ApiServerBuilder {
+    let mut definition = work_definition();
+    for fields in schemas(&mut definition).filter_map(|schema| schema.properties.as_mut()) {
+        let any = JSONSchemaProps {
+            type_: Some("object".into()),
+            x_kubernetes_preserve_unknown_fields: Some(true),
+            ..JSONSchemaProps::default()
+        };
+        fields.insert("spec".into(), any);
+    }
+    store_with(definition, storage)
+}
+
+fn store_with(definition: CustomResourceDefinition, storage: Storage) -> ApiServerBuilder {
     ApiServer::builder()
         .storage(storage)
         .require_namespaces(false)
-        .trusted_crd(work_definition())
+        .trusted_crd(definition)
 }
 
 /// Returns the ManifestWork CRD without OCM's 1,024-byte limit on raw JSON values, so that it holds
 /// any `contentStatus`.
 pub fn work_definition() -> CustomResourceDefinition {
     let mut definition = muster_api::crds::definition::<ManifestWork>();
-    let schemas = definition.spec.versions.iter_mut();
-    let schemas =
-        schemas.filter_map(|version| version.schema.as_mut()?.open_api_v3_schema.as_mut());
-    for schema in schemas {
-        raise_json_limit(schema);
-    }
+    schemas(&mut definition).for_each(raise_json_limit);
     definition
+}
+
+fn schemas(crd: &mut CustomResourceDefinition) -> impl Iterator<Item = &mut JSONSchemaProps> {
+    let versions = crd.spec.versions.iter_mut();
+    versions.filter_map(|version| version.schema.as_mut()?.open_api_v3_schema.as_mut())
 }
 
 /// The recursion is bounded by the depth of our own CRD.

@@ -133,6 +133,19 @@ pub(crate) fn validate_metadata(object: &Value, rule: NameRule, errors: &mut Vec
     validate_owner_references(metadata, errors);
 }
 
+/// Clears the errors of [`validate_metadata`] if `old` has the same ones. A mirror stores metadata
+/// unchecked, which must not block the object's status or its deletion.
+pub(crate) fn excuse_unchanged(old: &Value, rule: NameRule, errors: &mut Vec<FieldError>) {
+    if errors.is_empty() {
+        return;
+    }
+    let mut before = Vec::new();
+    validate_metadata(old, rule, &mut before);
+    if *errors == before {
+        errors.clear();
+    }
+}
+
 fn validate_string_map(
     metadata: &Value,
     field: &str,

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::model::object::{self, equal_except};
+use crate::model::object::{self, MAX_DEPTH, equal_except};
 use crate::resources::registry::ResourceDef;
 use crate::store::{Expect, ObjectKey, Scope, Stored, WriteError};
 use crate::verbs::state::ServerState;
@@ -29,6 +29,9 @@ pub enum MirrorError {
         /// The key being updated.
         expected: String,
     },
+    /// The server could not parse the object again. Holds its namespace and name.
+    #[error("{0} nests more than {MAX_DEPTH} levels deep")]
+    TooDeep(String),
     /// The storage rejected the write.
     #[error("failed to write {what}: {why}")]
     Write {
@@ -93,7 +96,8 @@ impl Mirror {
     ///
     /// # Errors
     ///
-    /// Fails if the type is not served, the object has another name, or the storage fails.
+    /// Fails if the type is not served, the object has another name or nests too deeply, or the
+    /// storage fails.
     pub async fn update(
         &self,
         namespace: &str,
@@ -115,6 +119,9 @@ impl Mirror {
                 }
                 (before, Some(mut new)) => {
                     expect_place(&key, &new)?;
+                    if object::depth(&new) > MAX_DEPTH {
+                        return Err(MirrorError::TooDeep(format!("{namespace}/{name}")));
+                    }
                     if before.is_some() && same(old.as_ref(), &new) {
                         return Ok(old);
                     }
@@ -236,6 +243,20 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_client_may_keep_invalid_metadata_but_not_add_to_it() {
+        let (_server, mirror, api) = started().await;
+        let mut odd = map("a");
+        odd["metadata"]["labels"] = json!({"team": "two words"});
+        let put = mirror.update("far", "one", |_| Some(odd.clone()));
+        put.await.unwrap();
+        for (value, is_valid) in [("word", true), ("more words", false)] {
+            let patch = Patch::Merge(json!({"metadata": {"labels": {"next": value}}}));
+            let patched = api.patch("one", &PatchParams::default(), &patch).await;
+            assert_eq!(patched.is_ok(), is_valid, "{patched:?}");
+        }
+    }
+
+    #[tokio::test]
     async fn an_update_retries_after_a_concurrent_write() {
         let (_server, mirror, _api) = started().await;
         let count = |object: Option<Value>| {
@@ -264,6 +285,11 @@ mod tests {
         let error = mirror.update("far", "two", |_| Some(map("a"))).await;
         let error = error.unwrap_err().to_string();
         assert_eq!(error, "the object is far/one, expected far/two");
+        let mut deep = map("a");
+        deep["data"] = (0..MAX_DEPTH).fold(json!(1), |inner, _| json!([inner]));
+        let error = mirror.update("far", "one", |_| Some(deep.clone())).await;
+        let error = error.unwrap_err().to_string();
+        assert_eq!(error, "far/one nests more than 100 levels deep");
         assert!(server.mirror::<Secret>().is_ok());
         let unknown = server.mirror::<k8s_openapi::api::core::v1::ComponentStatus>();
         let error = unknown.unwrap_err().to_string();

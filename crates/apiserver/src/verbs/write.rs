@@ -289,6 +289,7 @@ fn validate(call: &Call, object: &Value, old: Option<(Part, &Partial)>) -> ApiRe
     let mut errors = Vec::new();
     validation::validate_metadata(object, call.def.name_rule, &mut errors);
     if let Some((_, old)) = old {
+        validation::excuse_unchanged(old, call.def.name_rule, &mut errors);
         validation::validate_metadata_update(old, object, &mut errors);
     }
     strategy::validate(&call.def, call.version(), object, old, &mut errors);

@@ -18,7 +18,7 @@ use super::sequence_file;
 use super::session::{AgentSession, flush};
 use super::store::LocalWorks;
 use crate::events::{EventLink, EventsError, HubLink};
-use crate::store::work_store;
+use crate::store::agent_store;
 
 /// The past versions of works that the local API keeps. Its only client is never disconnected, and
 /// the default would hold thousands of replaced specs.
@@ -90,7 +90,7 @@ impl AgentWorks {
             Some(file) => sequence_file::keep(agent, file),
             None => agent,
         };
-        let server = work_store(events.file.map_or(Storage::Memory, Storage::Redb))
+        let server = agent_store(events.file.map_or(Storage::Memory, Storage::Redb))
             .watch_history(WATCH_HISTORY)
             .build()
             .await?;
@@ -105,7 +105,8 @@ impl AgentWorks {
         Ok((works, session))
     }
 
-    /// Returns a client of the local API.
+    /// Returns a client of the local API. Call [`unquote`](muster_api::work::Manifest::unquote) on
+    /// the manifests that it returns.
     pub fn client(&self) -> Client {
         self.server.client()
     }

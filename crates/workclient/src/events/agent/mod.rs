@@ -9,6 +9,8 @@ mod naming;
 mod sequence_file;
 mod session;
 mod store;
+#[cfg(test)]
+mod tests;
 
 pub use local_api::{AgentEvents, AgentWorks};
 pub use message::AgentMessage;

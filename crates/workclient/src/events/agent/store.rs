@@ -60,10 +60,6 @@ enum ReceiveError {
         other: String,
     },
     #[error(transparent)]
-    Encode(#[from] serde_json::Error),
-    #[error(transparent)]
-    Store(#[from] MirrorError),
-    #[error(transparent)]
     Session(#[from] NoReply),
 }
 
@@ -186,17 +182,11 @@ impl LocalWorks {
         work: ManifestWork,
         name: WorkName,
         previous: Option<Entry>,
-    ) -> impl Future<Output = Result<(), ReceiveError>> + use<> {
+    ) -> impl Future<Output = Result<(), MirrorError>> + use<> {
         let (mirror, cluster) = (self.mirror.clone(), self.cluster.clone());
         let (session, uid) = (self.session.clone(), work.uid().into());
-        let write = async move {
-            let incoming = Incoming::new(work, &name)?;
-            let change = |old| Some(incoming.over(old));
-            mirror.update(&cluster, &name, change).await?;
-            Ok(())
-        };
         async move {
-            let result = write.await;
+            let result = Incoming::new(work, &name).store(&mirror, &cluster).await;
             if result.is_err() {
                 let failed = AgentMessage::StoreFailed { uid, previous };
                 session.send(failed).await;

@@ -1,0 +1,165 @@
+//! No API server has validated a work that arrives as an event. Whatever the codec accepts must be
+//! stored, take a status, and go when it is deleted.
+
+use std::time::Duration;
+
+use kube::api::{ListParams, Patch, PatchParams};
+use kube::{Api, ResourceExt};
+use muster_api::work::{Manifest, ManifestWork};
+use muster_cloudevents::bus::{Bus, Loopback, Session};
+use muster_cloudevents::client::ClientOptions;
+use muster_cloudevents::work::{Form, WorkCodec};
+use muster_cloudevents::{Action, Agent, Dialect, Outgoing, Source, ToAgent, Topics};
+use muster_fuzz::Corpus;
+use serde_json::{Value, json};
+
+use super::{AgentEvents, AgentWorks};
+
+const CODEC: WorkCodec = WorkCodec(Form::Bundles);
+const CONFIG_MAP: &str = r#"{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"m"}}"#;
+
+fn dialect() -> Dialect {
+    Dialect::SdkGo(Topics::standard(Some("hub")))
+}
+
+/// Returns a valid event for the work with the UID `u`.
+fn event(deleted_at: Option<&str>) -> Outgoing {
+    let work = serde_json::from_value(json!({
+        "metadata": {"name": "w", "namespace": "edge", "uid": "u", "generation": 1,
+            "deletionTimestamp": deleted_at},
+        "spec": {"workload": {"manifests": [CONFIG_MAP.parse::<Value>().unwrap()]}},
+    }));
+    let source = Source::new("hub", dialect(), CODEC).unwrap();
+    source.send(Action::UpdateRequest, &work.unwrap()).unwrap()
+}
+
+struct Edge {
+    bus: Loopback,
+    works: AgentWorks,
+}
+
+impl Edge {
+    async fn start() -> Self {
+        let events = AgentEvents {
+            cluster: "edge".into(),
+            agent: "agent".into(),
+            dialect: dialect(),
+            form: Form::Bundles,
+            file: None,
+            options: ClientOptions::default(),
+        };
+        let bus = Loopback::new();
+        let works = AgentWorks::start(events, &bus).await.unwrap();
+        Self { bus, works }
+    }
+
+    fn api(&self) -> Api<ManifestWork> {
+        Api::namespaced(self.works.client(), "edge")
+    }
+
+    async fn stored(&self) -> Option<ManifestWork> {
+        // The clock is paused, so this waits until all tasks are idle.
+        tokio::time::sleep(Duration::from_millis(1)).await;
+        let works = self.api().list(&ListParams::default()).await.unwrap();
+        works.into_iter().next()
+    }
+
+    /// Takes a work from its creation to its deletion. Returns `false` if the codec rejects it.
+    async fn completes(&self, metadata: &Value, data: String) -> bool {
+        let mut spec = event(None);
+        spec.message.payload = data.into();
+        let mut properties = spec.message.properties.iter_mut();
+        let property = properties.find(|(name, _)| name.ends_with("metadata"));
+        property.unwrap().1 = metadata.to_string();
+        let agent = Agent::new("agent", "edge", dialect(), CODEC).unwrap();
+        let Ok(ToAgent::Spec(sent)) = agent.receive(&spec.topic, spec.message.clone()) else {
+            return false;
+        };
+
+        let (api, params) = (self.api(), PatchParams::default());
+        let source = self.bus.open(Session::default());
+        let mut name = String::new();
+        for (event, reason) in [
+            (spec, "Created"),
+            (event(Some("2026-01-01T00:00:00Z")), "Deleting"),
+        ] {
+            source.publisher.publish(event).await.unwrap();
+            let mut work = self.stored().await.expect("it is stored");
+            let manifests = &mut work.spec.workload.manifests;
+            manifests.iter_mut().for_each(Manifest::unquote);
+            assert_eq!(work.spec, sent.spec);
+            name = work.name_any();
+            let condition = json!({"type": "Applied", "status": "False", "reason": reason,
+                "message": "", "lastTransitionTime": "2026-01-01T00:00:00Z"});
+            let patch = Patch::Merge(json!({"status": {"conditions": [condition]}}));
+            api.patch_status(&name, &params, &patch).await.unwrap();
+        }
+        let patch = Patch::Merge(json!({"metadata": {"finalizers": []}}));
+        api.patch(&name, &params, &patch).await.unwrap();
+        assert_eq!(self.stored().await, None);
+        true
+    }
+}
+
+async fn assert_completes(metadata: &Value, manifest: &str) {
+    let data = format!(r#"{{"manifests":[{CONFIG_MAP},{manifest}]}}"#);
+    assert!(Edge::start().await.completes(metadata, data).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_work_that_violates_its_schema_completes() {
+    for manifest in ["{}", r#"{"kind":1}"#, "[]", "null", "1", r#""{}""#] {
+        assert_completes(&json!({}), manifest).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_work_that_the_store_cannot_parse_completes() {
+    let nested = |levels| "[".repeat(levels) + &"]".repeat(levels);
+    let values = [124, 126, 127, 10_000, 95, 96].map(nested).into_iter();
+    for value in values.chain(["1e999".into(), r#""\ud800""#.into()]) {
+        let manifest = CONFIG_MAP.replacen('{', &format!(r#"{{"data":{value},"#), 1);
+        assert_completes(&json!({}), &manifest).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_work_with_invalid_metadata_completes() {
+    for metadata in [
+        json!({"labels": {"team": "two words"}}),
+        json!({"annotations": {"a/b/c": ""}}),
+        json!({"finalizers": ["two words"]}),
+        json!({"deletionGracePeriodSeconds": 30}),
+    ] {
+        assert_completes(&metadata, CONFIG_MAP).await;
+    }
+}
+
+#[test]
+fn fuzz_received_works() {
+    let seed = json!({
+        "metadata": {"name": "w", "generateName": "w-", "labels": {"a": "b"}, "annotations": {"c": "d"},
+            "creationTimestamp": "2026-01-01T00:00:00Z", "deletionGracePeriodSeconds": 0,
+            "finalizers": ["example.org/a"]},
+        "data": {
+            "manifests": [CONFIG_MAP.parse::<Value>().unwrap()],
+            "deleteOption": {"propagationPolicy": "Orphan", "ttlSecondsAfterFinished": 1},
+            "manifestConfigs": [{
+                "resourceIdentifier": {"resource": "configmaps", "name": "m"},
+                "feedbackRules": [{"type": "JSONPaths", "jsonPaths": [{"name": "a", "path": ".a"}]}],
+                "updateStrategy": {"type": "ServerSideApply",
+                    "serverSideApply": {"fieldManager": "work-agent"}}}]},
+    });
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    let runtime = runtime.enable_all().start_paused(true).build().unwrap();
+    let (mut clean, mut taken) = (None, 0);
+    Corpus::json([seed]).fuzz_json(|work| {
+        // A failure drops the agent, so that its work does not fail the next input too.
+        let edge = clean.take();
+        let edge = edge.unwrap_or_else(|| runtime.block_on(Edge::start()));
+        let completes = edge.completes(&work["metadata"], work["data"].to_string());
+        taken += usize::from(runtime.block_on(completes));
+        clean = Some(edge);
+    });
+    assert!(taken > 100, "{taken}");
+}
