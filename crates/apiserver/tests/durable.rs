@@ -323,3 +323,27 @@ async fn a_list_keeps_its_objects_while_their_successors_are_paged_out() {
         1,
     );
 }
+
+#[tokio::test]
+async fn similar_objects_take_a_fraction_of_their_size_in_the_file() {
+    const OBJECTS: usize = 1_000;
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("state.redb");
+    let noise = |number: u64| format!("{:x}", number.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+    let text: String = (1..1_000).map(noise).collect();
+    let server = open(&path).await;
+    let (api, params) = (maps(&server), PostParams::default());
+    let create = async |number| {
+        let map = config_map(&format!("map-{number}"), &text);
+        api.create(&params, &map).await.unwrap();
+    };
+    futures::future::join_all((0..OBJECTS).map(create)).await;
+    let before = api.list(&ListParams::default()).await.unwrap();
+    server.shutdown().await;
+    let bytes = std::fs::metadata(&path).unwrap().len();
+    assert!(bytes < (OBJECTS * text.len() / 4) as u64, "{bytes}");
+
+    let server = open(&path).await;
+    let after = maps(&server).list(&ListParams::default()).await.unwrap();
+    assert!(after.items == before.items);
+}

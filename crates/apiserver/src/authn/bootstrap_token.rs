@@ -10,9 +10,9 @@ use serde_json::Value;
 use super::static_tokens::same;
 use crate::authz::UserInfo;
 use crate::model::object::{self, Json};
+use crate::resources::builtin::SECRETS;
 use crate::store::{ObjectKey, Store};
 
-pub(crate) const SECRETS: &str = "secrets";
 pub(crate) const NAMESPACE: &str = "kube-system";
 pub(crate) const SECRET_TYPE: &str = "bootstrap.kubernetes.io/token";
 const GROUP: &str = "system:bootstrappers";

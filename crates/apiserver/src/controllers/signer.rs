@@ -14,6 +14,7 @@ use crate::authn::bootstrap_token;
 use crate::authn::identity::Identity;
 use crate::model::api_error::ApiResult;
 use crate::model::object::{self, Json};
+use crate::resources::builtin::SECRETS;
 use crate::store::{ObjectId, Scope, Stored};
 use crate::verbs::certificates::{CLIENT_SIGNER, REQUESTS, parse_request};
 use crate::verbs::internal;
@@ -135,13 +136,11 @@ impl Signer {
 
     async fn remove_expired_tokens(&self) {
         let scope = Scope::Namespace(bootstrap_token::NAMESPACE.into());
-        for secret in self.server.store.list(bootstrap_token::SECRETS, &scope).0 {
+        for secret in self.server.store.list(SECRETS, &scope).0 {
             if secret.field("type") == bootstrap_token::SECRET_TYPE
                 && bootstrap_token::has_expired(&secret.value(), Timestamp::now())
             {
-                report(
-                    internal::delete(&self.server, bootstrap_token::SECRETS, secret, None).await,
-                );
+                report(internal::delete(&self.server, SECRETS, secret, None).await);
             }
         }
     }

@@ -188,6 +188,8 @@ const POD_FIELDS: &[&str] = &[
 pub(crate) const CRDS: &str = "customresourcedefinitions.apiextensions.k8s.io";
 /// Name of the type of namespaces, which the server itself acts on.
 pub(crate) const NAMESPACES: &str = "namespaces";
+/// Name of the type of Secrets.
+pub(crate) const SECRETS: &str = "secrets";
 
 /// Every built-in type, in the order in which discovery lists it.
 #[rustfmt::skip]

@@ -6,6 +6,7 @@
 
 mod cache;
 mod change;
+mod compressor;
 mod driver;
 pub(crate) mod durable;
 mod event;

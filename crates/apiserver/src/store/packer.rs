@@ -1,31 +1,13 @@
-//! Compresses objects against similar ones, and moves them to a [`PageFile`] once there are many.
-//!
-//! A replica set gives every cluster a work with the same name, the same spec and nearly the same
-//! status. With one of them as the dictionary, the others take about a tenth of their size. The
-//! first object of a name is tried against the latest one of its resource and size, which helps
-//! where a program generates them.
+//! Keeps objects compressed, and moves them to a [`PageFile`] once there are many.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use bytes::Bytes;
-
+use super::compressor::{COMPRESSED_SIZES, Compressed, Compressor};
 use super::page_file::PageFile;
 use super::stored::{ObjectKey, Shared, Stored};
-
-/// Smaller objects have little to gain, and LZ4 refers back at most 64 KiB.
-const PACKED_SIZES: RangeInclusive<usize> = 1024..=48 << 10;
-/// Siblings are within this many bytes of each other. Works with and without a status then have
-/// their own dictionaries, and no object keeps a much larger one alive.
-const SIZE_STEP: usize = 512;
-/// An object must shrink to this fraction, or it becomes the next dictionary.
-const MIN_RATIO: usize = 3;
-/// The number of dictionaries that are remembered for names, and again for sizes. With the size
-/// limit, they take at most 24 MiB.
-const DICTIONARIES: usize = 256;
 
 /// A store up to this size, in bytes, stays in memory.
 const RESIDENT_BYTES: usize = 8 << 20;
@@ -35,9 +17,7 @@ const INTERNED: u64 = 2048;
 /// The latest dictionaries, and the page file if the store has a disk.
 #[derive(Default)]
 pub(super) struct Packer {
-    /// By the hash of a resource and a size, first with a name and then without one. They are kept
-    /// apart, because unique names would push the others out.
-    dictionaries: [HashMap<u64, Dictionary>; 2],
+    compressor: Compressor,
     file: Option<Arc<PageFile>>,
     names: Interner<str>,
     shared: Interner<Shared>,
@@ -67,12 +47,6 @@ impl<T: Hash + PartialEq + ?Sized> Interner<T> {
     }
 }
 
-/// The JSON of an object that others of its group are compressed against.
-struct Dictionary {
-    key: ObjectKey,
-    json: Bytes,
-}
-
 impl Packer {
     /// Returns a packer whose page file will be in `dir`.
     pub(super) fn paging_to(dir: PathBuf) -> Self {
@@ -100,13 +74,22 @@ impl Packer {
         held: usize,
         replaces: Option<&Stored>,
     ) -> Option<Stored> {
-        let compressed = self.compress(resource, object);
-        let block = compressed
-            .as_ref()
-            .map(|(block, dictionary)| (&**block, dictionary.clone()));
+        let compressed = self.compressor.compress(resource, object);
+        self.place(object, compressed.as_ref(), held, replaces)
+    }
+
+    /// Like [`Self::pack`], for an object whose compression has been tried already.
+    pub(super) fn place(
+        &mut self,
+        object: &Stored,
+        compressed: Option<&Compressed>,
+        held: usize,
+        replaces: Option<&Stored>,
+    ) -> Option<Stored> {
+        let block = compressed.map(|it| (&*it.block, it.dictionary.clone()));
         let ObjectKey { namespace, name } = &object.key;
         // Nearly every request reads small or cluster-wide objects: roles, leases, clusters.
-        let is_cold = !namespace.is_empty() && object.json_len() >= *PACKED_SIZES.start();
+        let is_cold = !namespace.is_empty() && object.json_len() >= *COMPRESSED_SIZES.start();
         if let Some(file) = self
             .file
             .as_ref()
@@ -126,44 +109,6 @@ impl Packer {
         }
         block.map(|(block, dictionary)| object.packed(block, dictionary))
     }
-
-    /// Returns an LZ4 block and its dictionary, if the object has a sibling that is similar enough.
-    fn compress(&mut self, resource: &str, object: &Stored) -> Option<(Vec<u8>, Bytes)> {
-        let (key, length) = (&object.key, object.json_len());
-        if key.namespace.is_empty() || !PACKED_SIZES.contains(&length) {
-            return None;
-        }
-        let mut groups = self.dictionaries.iter_mut().zip([Some(&key.name), None]);
-        groups.find_map(|(dictionaries, name)| {
-            let mut hasher = DefaultHasher::new();
-            (resource, name, length / SIZE_STEP).hash(&mut hasher);
-            compress_in(dictionaries, hasher.finish(), object)
-        })
-    }
-}
-
-/// Compresses an object against the dictionary of a group, or else makes it that dictionary.
-fn compress_in(
-    dictionaries: &mut HashMap<u64, Dictionary>,
-    group: u64,
-    object: &Stored,
-) -> Option<(Vec<u8>, Bytes)> {
-    let json = object.bytes();
-    if let Some(dictionary) = dictionaries.get(&group) {
-        if dictionary.key != object.key {
-            let block = lz4_flex::block::compress_with_dict(&json, &dictionary.json);
-            if block.len() * MIN_RATIO <= json.len() {
-                return Some((block, dictionary.json.clone()));
-            }
-        }
-    } else if dictionaries.len() == DICTIONARIES
-        && let Some(&other) = dictionaries.keys().nth(rand::random_range(..DICTIONARIES))
-    {
-        dictionaries.remove(&other);
-    }
-    let key = object.key.clone();
-    dictionaries.insert(group, Dictionary { key, json });
-    None
 }
 
 #[cfg(test)]

@@ -7,8 +7,10 @@ use std::sync::Arc;
 use redb::{Database, DatabaseError, TableDefinition};
 
 use super::journal::{Epoch, Journal};
-use super::tables::{self, OBJECTS};
+use super::rows::RowWriter;
+use super::tables;
 use crate::store::change::{Change, ObjectId};
+use crate::store::compressor::Compressor;
 use crate::store::stored::Stored;
 
 /// Holds filler while the free space is probed.
@@ -22,6 +24,7 @@ pub(in crate::store) struct Disk {
     /// `None` if it could not be opened again. The journal's lock keeps other processes out.
     database: Option<Database>,
     journal: Journal,
+    compressor: Compressor,
     /// The objects whose row in the database is out of date. `None` stands for a deletion.
     pub(super) unsaved: BTreeMap<ObjectId, Option<Arc<Stored>>>,
     /// The revision of the last commit, even if that failed, so that none is used twice.
@@ -33,6 +36,7 @@ impl Disk {
         Self {
             database: Some(database),
             journal,
+            compressor: Compressor::default(),
             unsaved: BTreeMap::new(),
             revision,
         }
@@ -66,17 +70,12 @@ impl Disk {
             self.journal.allocate()?;
         }
         let write = tables::begin_write(self.database()?)?;
-        {
-            let mut objects = write.open_table(OBJECTS)?;
-            for (id, object) in &self.unsaved {
-                let row = (&*id.resource, &*id.key.namespace, &*id.key.name);
-                match object {
-                    Some(object) => objects.insert(row, &*object.bytes())?,
-                    None => objects.remove(row)?,
-                };
-            }
+        let mut rows = RowWriter::open(&write, &mut self.compressor)?;
+        for (id, object) in &self.unsaved {
+            rows.set(&id.resource, &id.key, object.as_deref())?;
         }
-        tables::write_meta(&write, self.revision, next)?;
+        let has_dictionaries = rows.finish()?;
+        tables::write_meta(&write, self.revision, next, has_dictionaries)?;
         write.commit()?;
         self.unsaved.clear();
         self.journal.begin(next);

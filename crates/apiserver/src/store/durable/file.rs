@@ -13,9 +13,11 @@ use redb::{Database, ReadableDatabase, ReadableTable, StorageBackend};
 
 use super::disk::Disk;
 use super::journal::{Epoch, Journal, ReplayError};
-use super::tables::{self, COMPLETE, META, NEEDS_JOURNAL, OBJECTS};
+use super::rows::{RowReader, RowWriter};
+use super::tables::{self, COMPLETE, HAS_DICTIONARIES, META, NEEDS_JOURNAL, OBJECTS};
 use crate::store::cache::Objects;
 use crate::store::change::ObjectId;
+use crate::store::compressor::{Compressed, Compressor};
 use crate::store::packer::Packer;
 use crate::store::stored::{ObjectKey, Stored};
 
@@ -195,16 +197,13 @@ pub(super) fn initialise(
     objects: impl Iterator<Item = (Arc<str>, Stored)>,
 ) -> Result<(), redb::Error> {
     let write = tables::begin_write(database)?;
-    {
-        let mut table = write.open_table(OBJECTS)?;
-        for (resource, object) in objects {
-            table.insert(
-                (&*resource, &*object.key.namespace, &*object.key.name),
-                &*object.bytes(),
-            )?;
-        }
+    let mut compressor = Compressor::default();
+    let mut rows = RowWriter::open(&write, &mut compressor)?;
+    for (resource, object) in objects {
+        rows.set(&resource, &object.key, Some(&object))?;
     }
-    tables::write_meta(&write, revision, None)?;
+    let has_dictionaries = rows.finish()?;
+    tables::write_meta(&write, revision, None, has_dictionaries)?;
     write.commit()?;
     Ok(())
 }
@@ -271,10 +270,10 @@ fn read_meta(database: &Database, path: &Path) -> Result<(u64, Option<Epoch>), O
     };
     let epoch = match number("format")? {
         COMPLETE => None,
-        NEEDS_JOURNAL => Epoch::new(number("epoch")?),
+        NEEDS_JOURNAL | HAS_DICTIONARIES => Epoch::new(number("epoch")?),
         other => {
             return Err(foreign(format!(
-                "its format {other} is newer than {NEEDS_JOURNAL}"
+                "its format {other} is newer than {HAS_DICTIONARIES}"
             )));
         }
     };
@@ -292,12 +291,14 @@ fn read_objects(
         let reader = scope.spawn(move || read_rows(database, &sender));
         let mut sorted: HashMap<Arc<str>, Vec<_>> = HashMap::new();
         let mut held = 0;
-        for (id, json) in batches.into_iter().flatten() {
+        for (id, json, compressed) in batches.into_iter().flatten() {
             let object = parse(&id, json, path)?;
             held += object.size();
-            let object = packer
-                .pack(&id.resource, &object, held, None)
-                .map_or(object, Arc::new);
+            let packed = match &compressed {
+                Some(compressed) => packer.place(&object, Some(compressed), held, None),
+                None => packer.pack(&id.resource, &object, held, None),
+            };
+            let object = packed.map_or(object, Arc::new);
             let of_resource = sorted.entry(id.resource).or_default();
             of_resource.push((object.key.clone(), object));
         }
@@ -314,17 +315,19 @@ fn read_objects(
 /// Sends the rows in order, until the receiver gives up.
 fn read_rows(
     database: &Database,
-    batches: &Sender<Vec<(ObjectId, Bytes)>>,
+    batches: &Sender<Vec<(ObjectId, Bytes, Option<Compressed>)>>,
 ) -> Result<(), redb::Error> {
-    let table = database.begin_read()?.open_table(OBJECTS)?;
+    let read = database.begin_read()?;
+    let (table, reader) = (read.open_table(OBJECTS)?, RowReader::open(&read)?);
     let mut rows = table.iter()?.map(|row| {
-        let (key, json) = row?;
+        let (key, row) = row?;
         let (resource, namespace, name) = key.value();
         let id = ObjectId {
             resource: resource.into(),
             key: ObjectKey::new(namespace, name),
         };
-        Ok((id, Bytes::copy_from_slice(json.value())))
+        let (json, compressed) = reader.decode(row.value())?;
+        Ok((id, json, compressed))
     });
     loop {
         let batch = rows.by_ref().take(BATCH_ROWS);

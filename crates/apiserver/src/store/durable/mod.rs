@@ -3,6 +3,7 @@
 mod disk;
 mod file;
 mod journal;
+mod rows;
 mod stall;
 mod tables;
 

@@ -4,16 +4,25 @@ use redb::{Database, TableDefinition, WriteTransaction};
 
 use super::journal::Epoch;
 
-/// Maps resource, namespace and name to JSON.
-pub(super) const OBJECTS: TableDefinition<'_, (&str, &str, &str), &[u8]> =
-    TableDefinition::new("objects");
-/// `format`, `revision` and, with [`NEEDS_JOURNAL`], `epoch`.
+/// Resource, namespace and name.
+pub(super) type RowKey = (&'static str, &'static str, &'static str);
+/// The SHA-256 of a dictionary.
+pub(super) type DictionaryId = [u8; 32];
+
+/// The objects. See [`super::rows`] for their encoding.
+pub(super) const OBJECTS: TableDefinition<'_, RowKey, &[u8]> = TableDefinition::new("objects");
+/// The number of rows that need a dictionary, and its bytes.
+pub(super) const DICTIONARIES: TableDefinition<'_, &DictionaryId, (i64, &[u8])> =
+    TableDefinition::new("dictionaries");
+/// `format`, `revision` and, unless the format is [`COMPLETE`], `epoch`.
 pub(super) const META: TableDefinition<'_, &str, u64> = TableDefinition::new("muster-apiserver");
 
 /// The format of a database that holds every acknowledged write.
 pub(super) const COMPLETE: u64 = 1;
 /// The format of a database whose journal may hold more. Releases without a journal reject it.
 pub(super) const NEEDS_JOURNAL: u64 = 2;
+/// The format of a database with compressed rows. Its journal is needed unless the epoch is 0.
+pub(super) const HAS_DICTIONARIES: u64 = 3;
 
 pub(super) fn begin_write(database: &Database) -> Result<WriteTransaction, redb::Error> {
     let mut write = database.begin_write()?;
@@ -27,9 +36,15 @@ pub(super) fn write_meta(
     write: &WriteTransaction,
     revision: u64,
     epoch: Option<Epoch>,
+    has_dictionaries: bool,
 ) -> Result<(), redb::Error> {
     let mut meta = write.open_table(META)?;
-    meta.insert("format", epoch.map_or(COMPLETE, |_| NEEDS_JOURNAL))?;
+    let format = match epoch {
+        _ if has_dictionaries => HAS_DICTIONARIES,
+        Some(_) => NEEDS_JOURNAL,
+        None => COMPLETE,
+    };
+    meta.insert("format", format)?;
     meta.insert("revision", revision)?;
     meta.insert("epoch", epoch.map_or(0, Epoch::get))?;
     Ok(())
