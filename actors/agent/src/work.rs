@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use muster_api::WorkName;
 use muster_api::constants::MANIFEST_WORK_FINALIZER;
-use muster_api::work::{Manifest, ManifestWorkSpec, ManifestWorkStatus, RawManifestWork};
+use muster_api::work::{ManifestWorkSpec, ManifestWorkStatus, RawManifestWork};
 use muster_cloudevents::work::{SOURCE_LABEL, check_size, is_single_manifest};
 use serde_json::value::RawValue;
 
@@ -93,11 +93,9 @@ impl Work {
 
     /// Decodes the spec and, for a work that came as an event, checks its size: no API server has.
     pub(crate) fn admitted_spec(&self) -> Result<ManifestWorkSpec, SpecError> {
-        let mut spec = self.spec()?;
+        let spec = self.spec()?;
         if self.labels.contains_key(SOURCE_LABEL) {
-            let manifests = &mut spec.workload.manifests;
-            manifests.iter_mut().for_each(Manifest::unquote);
-            check_size(manifests)?;
+            check_size(&spec.workload.manifests)?;
         }
         Ok(spec)
     }

@@ -511,20 +511,3 @@ async fn concurrent_works_avoid_conflicts_and_respect_the_worker_limit() {
     assert_eq!(most, 3);
     world.end().await;
 }
-
-#[actix::test]
-async fn quoted_manifests_from_a_source_succeed_or_fail_one_by_one() {
-    use muster_cloudevents::work::SOURCE_LABEL;
-
-    let world = AgentFixture::lenient().await;
-    world.create_work("w", workload([good()])).await;
-    let next = config_map("next", json!({})).to_string();
-    let spec = workload([json!(next), json!("[".repeat(200) + &"]".repeat(200))]);
-    let patch = json!({"metadata": {"labels": {SOURCE_LABEL: "hub"}}, "spec": spec});
-    world.patch_raw_work("w", patch).await;
-    let has_failed = |work: &_| has_condition(work, WORK_APPLIED, "False");
-    let work = world.work("w", has_failed).await;
-    assert!(message(&work, 1, WORK_APPLIED).contains("nests more than 127 levels"));
-    assert!(world.get(cm("next")).await.is_some());
-    world.end().await;
-}

@@ -50,29 +50,6 @@ impl Manifest {
         self.0.get()
     }
 
-    /// Replaces the manifest with a JSON string of its text, which any parser accepts.
-    ///
-    /// An agent's local store does this to the manifests of a work that it could not hold otherwise.
-    pub fn quote(&mut self) {
-        if let Ok(quoted) = Self::from_value(self.as_json()) {
-            *self = quoted;
-        }
-    }
-
-    /// Returns whether the manifest is a JSON string.
-    pub fn is_quoted(&self) -> bool {
-        self.as_json().starts_with('"')
-    }
-
-    /// Undoes [`Manifest::quote`]. Any other manifest stays as it is.
-    pub fn unquote(&mut self) {
-        if self.is_quoted()
-            && let Ok(raw) = self.read().and_then(RawValue::from_string)
-        {
-            self.0 = raw;
-        }
-    }
-
     /// Parses the whole object.
     ///
     /// # Errors

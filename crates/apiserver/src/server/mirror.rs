@@ -7,12 +7,16 @@
 use std::fmt;
 use std::sync::Arc;
 
+use bytes::Bytes;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use serde_json::value::RawValue;
 
 use crate::model::object::{self, MAX_DEPTH, equal_except};
 use crate::resources::registry::ResourceDef;
-use crate::store::{Expect, ObjectKey, Scope, Stored, WriteError};
+use crate::store::{Expect, ObjectKey, Scope, Stored, WriteError, head};
 use crate::verbs::state::ServerState;
 
 /// Why an object could not be mirrored.
@@ -40,6 +44,35 @@ pub enum MirrorError {
         /// The storage error.
         why: String,
     },
+}
+
+/// An object whose spec and status stay JSON.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+pub struct RawObject {
+    /// The metadata.
+    pub metadata: ObjectMeta,
+    /// The spec. It may nest to any depth.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub spec: Option<Box<RawValue>>,
+    /// The status. Take it from the stored object, because patches decode it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub status: Option<Box<RawValue>>,
+}
+
+impl RawObject {
+    /// Returns the JSON to store, without a resource version.
+    fn encode(mut self, def: &ResourceDef) -> Bytes {
+        self.metadata.resource_version = None;
+        let mut json = head(&def.kind, &def.storage_api_version).into_bytes();
+        let brace = json.len();
+        serde_json::to_writer(&mut json, &self).expect("metadata and raw values serialise");
+        json.remove(brace);
+        // Watch events are lines. In valid JSON, a line break can only be white space.
+        if memchr::memchr(b'\n', &json).is_some() {
+            json.retain(|byte| *byte != b'\n');
+        }
+        json.into()
+    }
 }
 
 /// Writes exact copies of another server's objects of one type.
@@ -118,30 +151,82 @@ impl Mirror {
                     removed.map(|_| None)
                 }
                 (before, Some(mut new)) => {
-                    expect_place(&key, &new)?;
+                    let field = |name| object::meta_str(&new, name);
+                    expect_place(&key, [field("namespace"), field("name")])?;
                     if object::depth(&new) > MAX_DEPTH {
                         return Err(MirrorError::TooDeep(format!("{namespace}/{name}")));
                     }
                     if before.is_some() && same(old.as_ref(), &new) {
                         return Ok(old);
                     }
-                    let expect =
-                        before.map_or(Expect::Absent, |stored| Expect::Revision(stored.revision));
-                    let put = self.server.put(&def, expect, &mut new).await;
+                    let put = self.server.put(&def, unchanged(before), &mut new).await;
                     put.map(|_| Some(new))
                 }
             };
             match written {
-                Ok(outcome) => return Ok(outcome),
                 Err(WriteError::Exists | WriteError::Missing | WriteError::Modified) => {}
-                Err(error) => {
-                    return Err(MirrorError::Write {
-                        what: format!("{} {namespace}/{name}", def.singular),
-                        why: error.to_string(),
-                    });
-                }
+                written => return written.map_err(|error| write_error(&def, &key, error)),
             }
         }
+    }
+
+    /// Like [`Self::update`], for a custom object, which it never decodes beyond the metadata.
+    ///
+    /// Clients can read such an object and patch its metadata and status, whatever its spec holds.
+    /// Other writes fail if the spec cannot be decoded.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the type is not served, the object has another name, or the storage fails.
+    pub async fn put_raw(
+        &self,
+        namespace: &str,
+        name: &str,
+        mut change: impl FnMut(Option<RawObject>) -> RawObject + Send,
+    ) -> Result<(), MirrorError> {
+        let def = self.def()?;
+        let key = ObjectKey::new(namespace, name);
+        loop {
+            let before = self.stored(&key);
+            let old = before
+                .as_ref()
+                .map(|stored| (stored.revision, stored.bytes()));
+            let decoded = old.as_ref().map(|(_, json)| serde_json::from_slice(json));
+            let json = change(decoded.and_then(Result::ok)).encode(&def);
+            let draft = || {
+                Stored::from_draft(json.clone(), &def.selectable)
+                    .map_err(|error| write_error(&def, &key, error))
+            };
+            if let Some((revision, old)) = old
+                && draft()?.at_revision(revision).bytes() == old
+            {
+                return Ok(());
+            }
+            let new = draft()?;
+            expect_place(&key, [&new.key.namespace, &new.key.name])?;
+            match self
+                .server
+                .store
+                .put(&def.key, unchanged(before), new)
+                .await
+            {
+                Ok(_) => return Ok(()),
+                Err(WriteError::Exists | WriteError::Missing | WriteError::Modified) => {}
+                Err(error) => return Err(write_error(&def, &key, error)),
+            }
+        }
+    }
+}
+
+/// Returns the precondition that nobody has written since the object was `read`.
+fn unchanged(read: Option<Arc<Stored>>) -> Expect {
+    read.map_or(Expect::Absent, |stored| Expect::Revision(stored.revision))
+}
+
+fn write_error(def: &ResourceDef, key: &ObjectKey, error: impl fmt::Display) -> MirrorError {
+    MirrorError::Write {
+        what: format!("{} {}/{}", def.singular, key.namespace, key.name),
+        why: error.to_string(),
     }
 }
 
@@ -153,11 +238,7 @@ fn same(old: Option<&Value>, new: &Value) -> bool {
     })
 }
 
-fn expect_place(key: &ObjectKey, object: &Value) -> Result<(), MirrorError> {
-    let found = [
-        object::meta_str(object, "namespace"),
-        object::meta_str(object, "name"),
-    ];
+fn expect_place(key: &ObjectKey, found: [&str; 2]) -> Result<(), MirrorError> {
     if found == [&*key.namespace, &*key.name] {
         return Ok(());
     }
@@ -169,8 +250,8 @@ fn expect_place(key: &ObjectKey, object: &Value) -> Result<(), MirrorError> {
 
 #[cfg(test)]
 mod tests {
-    use futures::StreamExt;
-    use k8s_openapi::api::core::v1::{ConfigMap, Secret};
+    use futures::{FutureExt, StreamExt};
+    use k8s_openapi::api::core::v1::{ConfigMap, Secret, ServiceAccount};
     use kube::api::{Patch, PatchParams, WatchEvent, WatchParams};
     use kube::{Api, Resource, ResourceExt};
     use serde_json::json;
@@ -277,6 +358,45 @@ mod tests {
         }
         let found: ConfigMap = mirror.get("far", "one").unwrap();
         assert_eq!(found.data.unwrap()["text"], "20");
+    }
+
+    fn raw(name: &str, spec: &str) -> RawObject {
+        let json = format!(r#"{{"metadata":{{"name":"{name}","uid":"u"}},"spec":{spec}}}"#);
+        serde_json::from_str(&json).unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_raw_write_keeps_the_bytes_and_is_skipped_if_they_are_the_same() {
+        let (server, ..) = started().await;
+        let mirror = server.mirror::<ServiceAccount>().unwrap();
+        let mut versions = Vec::new();
+        for spec in [r#"{"b":1e999, "a":1}"#, r#"{"b":1e999, "a":1}"#, "{}"] {
+            mirror.put_raw("", "n", |_| raw("n", spec)).await.unwrap();
+            let stored: RawObject = mirror.get("", "n").unwrap();
+            assert_eq!(stored.spec.unwrap().get(), spec);
+            versions.push(stored.metadata.resource_version);
+        }
+        assert!(versions[0] == versions[1] && versions[1] != versions[2]);
+        let error = mirror.put_raw("", "n", |_| raw("m", "{}")).await;
+        let error = error.unwrap_err().to_string();
+        assert_eq!(error, "the object is /m, expected /n");
+    }
+
+    #[tokio::test]
+    async fn a_raw_write_retries_after_a_concurrent_write() {
+        let (server, ..) = started().await;
+        let mirror = server.mirror::<ServiceAccount>().unwrap();
+        let mut seen = Vec::new();
+        let change = |old: Option<RawObject>| {
+            if old.is_none() {
+                let first = mirror.put_raw("", "n", |_| raw("n", "1"));
+                first.now_or_never().unwrap().unwrap();
+            }
+            seen.push(old.is_some());
+            raw("n", "2")
+        };
+        mirror.put_raw("", "n", change).await.unwrap();
+        assert_eq!(seen, [false, true]);
     }
 
     #[tokio::test]

@@ -158,13 +158,13 @@ mod tests {
                 copy.bytes(),
                 copy.rest(),
                 copy.metadata(),
-                copy.without(&["spec"])
+                copy.without(&["spec"]).unwrap()
             ),
             (
                 original.bytes(),
                 original.rest(),
                 original.metadata(),
-                original.without(&["spec"])
+                original.without(&["spec"]).unwrap()
             )
         );
         assert_eq!(

@@ -90,7 +90,7 @@ impl From<Value> for Partial {
 
 impl Partial {
     /// Decodes a stored object except for `fields`, which may include `managedFields`.
-    pub(super) fn decode(json: &Bytes, fields: &[&'static str]) -> Self {
+    pub(super) fn decode(json: &Bytes, fields: &[&'static str]) -> serde_json::Result<Self> {
         let text = str::from_utf8(json).expect("stored bytes are UTF-8");
         let mut omitted = Omitted::default();
         let split = Split {
@@ -99,11 +99,8 @@ impl Partial {
             in_metadata: false,
             omitted: &mut omitted,
         };
-        let object = split.deserialize(&mut serde_json::Deserializer::from_str(text));
-        Self {
-            object: object.expect("stored bytes are a JSON object"),
-            omitted,
-        }
+        let object = split.deserialize(&mut serde_json::Deserializer::from_str(text))?;
+        Ok(Self { object, omitted })
     }
 }
 
@@ -173,13 +170,13 @@ mod tests {
             "status": null});
         for object in [full, bare] {
             let stored = Stored::new(object.clone(), &[]);
-            let partial = stored.without(&["spec", "status", MANAGED_FIELDS]);
+            let partial = stored.without(&["spec", "status", MANAGED_FIELDS]).unwrap();
             assert!(partial.omitted.has("status") && partial.omitted.managed_fields.is_some());
             assert!(partial.object.get("status").is_none());
             assert_eq!(partial.object["managedFields"], object["managedFields"]);
             let encoded = Stored::encode(&partial.object, &partial.omitted, &[]);
             assert_eq!(encoded.bytes(), stored.bytes());
-            assert_eq!(stored.without(&[]), object.into());
+            assert_eq!(stored.without(&[]).unwrap(), object.into());
         }
     }
 }

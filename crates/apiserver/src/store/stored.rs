@@ -237,7 +237,7 @@ impl Stored {
     }
 
     /// Like [`Self::from_bytes`], for an object that may lack a resource version.
-    pub(super) fn from_draft(bytes: Bytes, selectable: &[Arc<str>]) -> Result<Self, CorruptObject> {
+    pub(crate) fn from_draft(bytes: Bytes, selectable: &[Arc<str>]) -> Result<Self, CorruptObject> {
         let end_of_head = memchr::memchr_iter(b',', &bytes).nth(1);
         let start = end_of_head
             .filter(|_| bytes.starts_with(br#"{"kind":"#))
@@ -397,15 +397,21 @@ impl Stored {
             .slice(self.metadata.0 as usize - METADATA_KEY.len()..)
     }
 
-    /// The object as a tree.
-    pub(crate) fn value(&self) -> Value {
+    /// The object as a tree. Fails only for a spec that a mirror has stored without decoding it.
+    pub(crate) fn decode(&self) -> serde_json::Result<Value> {
         let bytes = self.bytes();
-        let text = str::from_utf8(&bytes).expect("stored bytes are UTF-8");
-        serde_json::from_str(text).expect("stored bytes are JSON")
+        serde_json::from_str(str::from_utf8(&bytes).expect("stored bytes are UTF-8"))
+    }
+
+    /// The object as a tree, without its spec if that fails to decode.
+    pub(crate) fn value(&self) -> Value {
+        self.decode()
+            .or_else(|_| self.without(&["spec"]).map(|partial| partial.object))
+            .expect("stored bytes are JSON")
     }
 
     /// The object as a tree without these top-level fields, or `managedFields`.
-    pub(crate) fn without(&self, fields: &[&'static str]) -> Partial {
+    pub(crate) fn without(&self, fields: &[&'static str]) -> serde_json::Result<Partial> {
         Partial::decode(&self.bytes(), fields)
     }
 

@@ -40,6 +40,7 @@ pub(super) async fn apply_object(
             return Err(ApiError::not_found(&call.subject(call.name())));
         }
         let live = current.as_ref().map(|current| call.load(current));
+        let live = live.transpose()?;
         let merged = call
             .tracker()
             .apply(live.as_ref(), applied, force)

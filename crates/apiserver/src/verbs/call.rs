@@ -156,11 +156,25 @@ impl Call {
         self.reserve_for(json.as_bytes(), usize::MAX)
     }
 
-    /// Returns a stored object in the request's version.
-    pub(crate) fn load(&self, stored: &Stored) -> Value {
+    /// Returns a stored object in the request's version, for a response.
+    pub(crate) fn view(&self, stored: &Stored) -> Value {
         let mut object = stored.value();
         conversion::convert(&mut object, &self.api_version);
         object
+    }
+
+    /// Like [`Self::view`], for a write. It fails rather than lose a spec that cannot be decoded.
+    pub(crate) fn load(&self, stored: &Stored) -> ApiResult<Value> {
+        let mut object = stored
+            .decode()
+            .map_err(|error| self.undecodable(stored, &error))?;
+        conversion::convert(&mut object, &self.api_version);
+        Ok(object)
+    }
+
+    pub(super) fn undecodable(&self, stored: &Stored, error: &serde_json::Error) -> ApiError {
+        let (kind, name) = (&self.def.kind, &stored.key.name);
+        ApiError::internal(format!("failed to decode {kind} {name:?}: {error}"))
     }
 
     /// Returns a stored object as JSON in the request's version, or its metadata if that is asked
@@ -176,7 +190,7 @@ impl Call {
         if json.starts_with(head.as_bytes()) {
             json
         } else if self.def.builtin.is_some() {
-            Stored::new(self.load(stored), &[]).bytes()
+            Stored::new(self.view(stored), &[]).bytes()
         } else {
             [head.as_bytes(), &stored.rest()].concat().into()
         }

@@ -181,7 +181,7 @@ pub(super) async fn delete_object(
 
     loop {
         check_preconditions(call, &current, options)?;
-        let old = call.load(&current);
+        let old = call.load(&current)?;
         call.admit(
             Operation::Delete,
             &current.key.name,

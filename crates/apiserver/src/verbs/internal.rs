@@ -35,7 +35,7 @@ pub(crate) async fn edit(
 ) -> ApiResult<()> {
     tokio::task::consume_budget().await;
     let def = Call::of_server(server, &id.resource, &id.key)?.def;
-    let old = object.value();
+    let old = object.decode().map_err(ApiError::internal)?;
     let mut new = old.clone();
     change(&mut new);
     let written = if is_finished(&def.key, &new) {

@@ -24,7 +24,7 @@ pub(crate) async fn patch(call: &Call, part: Part) -> ApiResult<Answer> {
         let (patch, duplicates) = Patch::parse(kind, &call.body)?;
         let mode = FieldValidation::of(call)?;
         let current = call.stored()?;
-        let old = previous::for_patch(call, &current, &patch);
+        let old = previous::for_patch(call, &current, &patch)?;
         let mut new = old.object.clone();
         patch.apply(&mut new, call.version().schema.merging(), &|json| {
             call.reserve_added(json)

@@ -6,6 +6,7 @@
 
 use super::call::Call;
 use super::policies::Policies;
+use crate::model::api_error::ApiResult;
 use crate::model::object::MANAGED_FIELDS;
 use crate::resources::conversion;
 use crate::resources::patch::Patch;
@@ -16,9 +17,9 @@ use crate::wire::encoding::Encoding;
 const LARGE_FIELDS: [&[&str]; 3] = [&["spec"], &["status"], &["metadata", MANAGED_FIELDS]];
 
 /// Decodes as much of an object as a patch needs, in the request's version.
-pub(super) fn for_patch(call: &Call, stored: &Stored, patch: &Patch) -> Partial {
-    if needs_whole_object(call, stored) {
-        return call.load(stored).into();
+pub(super) fn for_patch(call: &Call, stored: &Stored, patch: &Patch) -> ApiResult<Partial> {
+    if needs_whole_object(call) {
+        return Ok(call.load(stored)?.into());
     }
     let schema = call.version().schema.get();
     let is_needed = |path: &[&str]| {
@@ -26,16 +27,17 @@ pub(super) fn for_patch(call: &Call, stored: &Stored, patch: &Patch) -> Partial 
     };
     let unneeded = LARGE_FIELDS.into_iter().filter(|path| !is_needed(path));
     let names: Vec<_> = unneeded.filter_map(|path| path.last().copied()).collect();
-    let mut partial = stored.without(&names);
+    let mut partial = stored
+        .without(&names)
+        .map_err(|error| call.undecodable(stored, &error))?;
     conversion::convert(&mut partial.object, &call.api_version);
-    partial
+    Ok(partial)
 }
 
 /// Returns whether any step of the write looks at fields that have not changed.
-fn needs_whole_object(call: &Call, stored: &Stored) -> bool {
+fn needs_whole_object(call: &Call) -> bool {
     // These respond with the decoded object.
-    let responds_with_tree =
-        call.dry_run() || stored.deleting || call.media.encoding != Encoding::Json;
+    let responds_with_tree = call.dry_run() || call.media.encoding != Encoding::Json;
     responds_with_tree
         || call.def.builtin.is_some()
         || !call.def.selectable.is_empty()

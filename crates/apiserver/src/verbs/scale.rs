@@ -92,7 +92,7 @@ async fn set_replicas(
         )));
     }
     let replicas = replicas(scale)?;
-    let mut new = call.load(current);
+    let mut new = call.load(current)?;
     for field in ["resourceVersion", "uid"] {
         let given = object::meta_str(scale, field);
         if !given.is_empty() {
@@ -100,7 +100,7 @@ async fn set_replicas(
         }
     }
     set_path(&mut new, &paths.spec_replicas, json!(replicas));
-    update_object(call, Part::Main, current, call.load(current).into(), new).await
+    update_object(call, Part::Main, current, call.load(current)?.into(), new).await
 }
 
 /// Returns the desired replicas of a Scale.

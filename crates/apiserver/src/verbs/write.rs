@@ -33,7 +33,7 @@ pub(crate) enum Written {
     DryRun(Value),
     /// The write completed a pending deletion. Holds the last stored state and the client's
     /// version.
-    Gone(Arc<Stored>, Value),
+    Gone(Arc<Stored>, Arc<Stored>),
 }
 
 impl Written {
@@ -42,15 +42,15 @@ impl Written {
             Self::Stored(_, Some(value)) if value["apiVersion"] == call.api_version => {
                 Answer::Value(code, value)
             }
-            Self::Stored(stored, _) => Answer::Object(code, stored),
-            Self::DryRun(value) | Self::Gone(_, value) => Answer::Value(code, value),
+            Self::Stored(stored, _) | Self::Gone(_, stored) => Answer::Object(code, stored),
+            Self::DryRun(value) => Answer::Value(code, value),
         }
     }
 
     pub(crate) fn value(&self) -> Value {
         match self {
-            Self::Stored(stored, _) => stored.value(),
-            Self::DryRun(value) | Self::Gone(_, value) => value.clone(),
+            Self::Stored(stored, _) | Self::Gone(_, stored) => stored.value(),
+            Self::DryRun(value) => value.clone(),
         }
     }
 }
@@ -223,7 +223,7 @@ pub(crate) async fn update(call: &Call, part: Part) -> ApiResult<Answer> {
         let current = call.stored();
         let (written, code) = match &current {
             Ok(current) => (
-                update_object(call, part, current, call.load(current).into(), new).await,
+                update_object(call, part, current, call.load(current)?.into(), new).await,
                 StatusCode::OK,
             ),
             Err(_) if creates => {
@@ -377,11 +377,15 @@ pub(super) async fn change_object(
     }
     let written = if gone {
         // The final state is the one stored before this change.
-        let removed = call
-            .server
-            .remove(&call.def, current.revision, previous.object)
-            .await;
-        removed.map(|stored| Written::Gone(stored, next.object))
+        let Partial {
+            mut object,
+            omitted,
+        } = previous;
+        let last = draft(&call.def, &mut object, &omitted);
+        let response = Arc::new(Stored::encode(&next.object, &next.omitted, &[]));
+        let store = &call.server.store;
+        let removed = store.remove(&call.def.key, current.revision, last).await;
+        removed.map(|stored| Written::Gone(stored, response))
     } else {
         drop(previous);
         store(call, Expect::Revision(current.revision), next).await
@@ -415,6 +419,7 @@ fn fit_update(new: &mut Partial, old: &Partial) -> ApiResult<()> {
     match check_size(new, Some(old)) {
         Err(_) if object::is_deleting(&old.object) => {
             object::set_meta(&mut new.object, "managedFields", Value::Null);
+            new.omitted.managed_fields = None;
             check_size(new, Some(old))
         }
         other => other,

@@ -66,7 +66,7 @@ impl Table {
             .collect();
         match call.query.get("includeObject") {
             Some("None") => json!({"cells": cells}),
-            Some("Object") => json!({"cells": cells, "object": call.load(stored)}),
+            Some("Object") => json!({"cells": cells, "object": call.view(stored)}),
             _ => json!({"cells": cells, "object": {
                 "kind": "PartialObjectMetadata",
                 "apiVersion": "meta.k8s.io/v1",

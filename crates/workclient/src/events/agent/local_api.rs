@@ -105,8 +105,7 @@ impl AgentWorks {
         Ok((works, session))
     }
 
-    /// Returns a client of the local API. Call [`unquote`](muster_api::work::Manifest::unquote) on
-    /// the manifests that it returns.
+    /// Returns a client of the local API.
     pub fn client(&self) -> Client {
         self.server.client()
     }

@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
-use kube::api::{ListParams, Patch, PatchParams};
+use futures::StreamExt;
+use kube::api::{DeleteParams, ListParams, Patch, PatchParams, WatchEvent, WatchParams};
 use kube::{Api, ResourceExt};
-use muster_api::work::{Manifest, ManifestWork};
+use muster_api::work::ManifestWork;
 use muster_cloudevents::bus::{Bus, Loopback, Session};
 use muster_cloudevents::client::ClientOptions;
 use muster_cloudevents::work::{Form, WorkCodec};
@@ -33,6 +34,17 @@ fn event(deleted_at: Option<&str>) -> Outgoing {
     source.send(Action::UpdateRequest, &work.unwrap()).unwrap()
 }
 
+fn set_property(event: &mut Outgoing, suffix: &str, value: String) {
+    let mut properties = event.message.properties.iter_mut();
+    let property = properties.find(|(name, _)| name.ends_with(suffix));
+    property.unwrap().1 = value;
+}
+
+/// The clock is paused, so this waits until all tasks are idle.
+async fn idle() {
+    tokio::time::sleep(Duration::from_millis(1)).await;
+}
+
 struct Edge {
     bus: Loopback,
     works: AgentWorks,
@@ -57,9 +69,14 @@ impl Edge {
         Api::namespaced(self.works.client(), "edge")
     }
 
+    async fn publish(&self, event: Outgoing) {
+        idle().await;
+        let source = self.bus.open(Session::default());
+        source.publisher.publish(event).await.unwrap();
+    }
+
     async fn stored(&self) -> Option<ManifestWork> {
-        // The clock is paused, so this waits until all tasks are idle.
-        tokio::time::sleep(Duration::from_millis(1)).await;
+        idle().await;
         let works = self.api().list(&ListParams::default()).await.unwrap();
         works.into_iter().next()
     }
@@ -68,25 +85,20 @@ impl Edge {
     async fn completes(&self, metadata: &Value, data: String) -> bool {
         let mut spec = event(None);
         spec.message.payload = data.into();
-        let mut properties = spec.message.properties.iter_mut();
-        let property = properties.find(|(name, _)| name.ends_with("metadata"));
-        property.unwrap().1 = metadata.to_string();
+        set_property(&mut spec, "metadata", metadata.to_string());
         let agent = Agent::new("agent", "edge", dialect(), CODEC).unwrap();
         let Ok(ToAgent::Spec(sent)) = agent.receive(&spec.topic, spec.message.clone()) else {
             return false;
         };
 
         let (api, params) = (self.api(), PatchParams::default());
-        let source = self.bus.open(Session::default());
         let mut name = String::new();
         for (event, reason) in [
             (spec, "Created"),
             (event(Some("2026-01-01T00:00:00Z")), "Deleting"),
         ] {
-            source.publisher.publish(event).await.unwrap();
-            let mut work = self.stored().await.expect("it is stored");
-            let manifests = &mut work.spec.workload.manifests;
-            manifests.iter_mut().for_each(Manifest::unquote);
+            self.publish(event).await;
+            let work = self.stored().await.expect("it is stored");
             assert_eq!(work.spec, sent.spec);
             name = work.name_any();
             let condition = json!({"type": "Applied", "status": "False", "reason": reason,
@@ -120,6 +132,62 @@ async fn a_work_that_the_store_cannot_parse_completes() {
     for value in values.chain(["1e999".into(), r#""\ud800""#.into()]) {
         let manifest = CONFIG_MAP.replacen('{', &format!(r#"{{"data":{value},"#), 1);
         assert_completes(&json!({}), &manifest).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_watch_delivers_a_manifest_with_line_breaks() {
+    let edge = Edge::start().await;
+    let mut events = edge
+        .api()
+        .watch(&WatchParams::default(), "0")
+        .await
+        .unwrap()
+        .boxed();
+    let mut spec = event(None);
+    let manifest = CONFIG_MAP.replace(',', ",\r\n");
+    spec.message.payload = format!(r#"{{"manifests":[{manifest}]}}"#).into();
+    edge.publish(spec).await;
+    let Some(Ok(WatchEvent::Added(work))) = events.next().await else {
+        panic!("no work was added");
+    };
+    let manifest = work.spec.workload.manifests[0].to_value().unwrap();
+    assert_eq!(manifest, CONFIG_MAP.parse::<Value>().unwrap());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_that_needs_an_unparsable_spec_fails_and_keeps_it() {
+    let edge = Edge::start().await;
+    let mut spec = event(None);
+    spec.message.payload = r#"{"manifests":[1e999]}"#.into();
+    edge.publish(spec).await;
+    let before = edge.stored().await;
+    let (api, params) = (edge.api(), PatchParams::default());
+    let patch = Patch::Merge(json!({"spec": {"deleteOption": {}}}));
+    for error in [
+        api.patch("w", &params, &patch).await.unwrap_err(),
+        api.delete("w", &DeleteParams::default()).await.unwrap_err(),
+    ] {
+        let error = error.to_string();
+        assert!(error.contains("failed to decode ManifestWork"), "{error}");
+    }
+    assert_eq!(edge.stored().await, before);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_change_of_content_counts_as_a_generation_without_versions() {
+    let edge = Edge::start().await;
+    for (manifest, generation) in [
+        (r#"{"a":1,"b":2}"#, 1),
+        (r#"{"b":2, "a":1}"#, 1),
+        (r#"{"a":2,"b":2}"#, 2),
+    ] {
+        let mut spec = event(None);
+        spec.message.payload = format!(r#"{{"manifests":[{manifest}]}}"#).into();
+        set_property(&mut spec, "resourceversion", "0".to_owned());
+        edge.publish(spec).await;
+        let work = edge.stored().await.unwrap();
+        assert_eq!(work.metadata.generation, Some(generation), "{manifest}");
     }
 }
 
