@@ -104,27 +104,19 @@ impl ReplicaSetAggregator {
         let foreground = self.view.as_ref().is_some_and(|view| {
             view.spec.cascade_deletion_policy == CascadeDeletionPolicy::Foreground
         });
-        let live: Vec<WorkKey> = self
-            .set
-            .work_keys()
-            .filter(|key| self.set.has_live_work(key))
-            .cloned()
-            .collect();
-        let mut all_requested = true;
-        for key in live {
-            if self.deleted.contains(&key) {
-                continue;
-            }
-            all_requested = false;
-            if self.in_flight.len() < MAX_IN_FLIGHT
-                && !self.in_flight.contains(&key)
-                && !self.failing.contains_key(&key)
-            {
+        while self.in_flight.len() < MAX_IN_FLIGHT
+            && let Some(key) = self.set.take_deletion()
+        {
+            // A response or a retry timer requeues the others.
+            let is_busy = self.in_flight.contains(&key) || self.failing.contains_key(&key);
+            if !is_busy && !self.deleted.contains(&key) {
                 self.write_work(&WorkAction::Delete { key }, ctx);
             }
         }
+        let is_due = |key| self.set.has_live_work(key) && !self.deleted.contains(key);
+        let all_requested = self.in_flight.is_empty() && !self.failing.keys().any(is_due);
         let all_deleted = self.set.work_keys().next().is_none();
-        let works_done = all_deleted || (all_requested && !foreground && self.in_flight.is_empty());
+        let works_done = all_deleted || (all_requested && !foreground);
         if self.has_finalizer() && works_done && self.clean_up_revisions(ctx) {
             self.write_finalizer(false, ctx);
         } else {

@@ -114,12 +114,9 @@ impl ReplicaSet {
         self.unindex(&key);
         let cluster = key.cluster.clone();
         let placement = self.placement_of(&facts.placement);
-        if let Some(placement) = placement
-            .as_ref()
-            .and_then(|name| self.placements.get_mut(name))
-        {
-            placement.add_work(&key);
-        }
+        let placement = placement.unwrap_or_default();
+        self.index(&key, &placement);
+        self.requeue_deletion(&key);
         self.works.insert(
             key,
             Box::new(Work {
@@ -128,7 +125,6 @@ impl ReplicaSet {
                 reported: false,
             }),
         );
-        let placement = placement.unwrap_or_default();
         self.recount_cluster(&cluster);
         self.dirty.insert((placement, cluster));
     }
@@ -210,10 +206,19 @@ impl ReplicaSet {
         }
     }
 
+    /// Adds a work to the index of its placement, whose name is empty if unreferenced.
+    fn index(&mut self, key: &WorkKey, placement: &str) {
+        match self.placements.get_mut(placement) {
+            Some(placement) => placement.add_work(key),
+            None => _ = self.orphans.insert(key.clone()),
+        }
+    }
+
     /// Removes a work from all indexes. Returns its placement's name, which is empty if
     /// unreferenced.
     fn unindex(&mut self, key: &WorkKey) -> Option<String> {
         let work = self.works.remove(key)?;
+        self.orphans.remove(key);
         if work.reported {
             self.sums.remove(&work.facts.report);
             self.truncated.remove(key);
@@ -312,6 +317,7 @@ impl ReplicaSet {
     fn rebuild(&mut self, spec_changed: bool) {
         self.sums = FeedbackSums::default();
         self.truncated.clear();
+        self.orphans.clear();
         self.overlap.clear();
         self.problems.clear();
         self.count_desired();
@@ -330,9 +336,7 @@ impl ReplicaSet {
                 work.reported = false;
             }
             let name = placement.unwrap_or_default();
-            if let Some(placement) = self.placements.get_mut(&name) {
-                placement.add_work(&key);
-            }
+            self.index(&key, &name);
             self.dirty.insert((name, key.cluster));
         }
         let mut clusters: BTreeSet<(String, ClusterName)> = self.dirty.clone();

@@ -48,6 +48,7 @@ impl WorkAction {
 impl ReplicaSet {
     /// Marks a work's cluster dirty after a failed write.
     pub fn retry(&mut self, key: &WorkKey) {
+        self.requeue_deletion(key);
         let placement = match self.works.get(key) {
             Some(work) => self.placement_of(&work.facts.placement).unwrap_or_default(),
             None => match self.placements.iter().find(|(placement, _)| {
@@ -79,6 +80,16 @@ impl ReplicaSet {
             self.reconcile_cluster(&placement, &cluster, &mut actions);
         }
         actions
+    }
+
+    /// Returns the next live work of a set that is being deleted. Each is returned once, unless its
+    /// spec or labels change or [`ReplicaSet::retry`] is called.
+    pub fn take_deletion(&mut self) -> Option<WorkKey> {
+        let works = &self.works;
+        let all = || works.keys().cloned().collect();
+        let deletions = self.deletions.get_or_insert_with(all);
+        std::iter::from_fn(|| deletions.pop_first())
+            .find(|key| works.get(key).is_some_and(|work| !work.facts.deleting))
     }
 
     /// Returns whether [`ReplicaSet::take_actions`] may have more.
@@ -115,24 +126,20 @@ impl ReplicaSet {
         if self.is_held(cluster) {
             return; // resuming marks the cluster dirty again
         }
+        let key_of = |name: &WorkName| WorkKey {
+            cluster: cluster.clone(),
+            name: name.clone(),
+        };
         let Some(placement) = self.placements.get(placement_name) else {
             // Delete works whose placement is no longer referenced.
-            let orphans = self.works.iter().filter(|(key, work)| {
-                key.cluster == *cluster
-                    && !work.facts.deleting
-                    && self.placement_of(&work.facts.placement).is_none()
-            });
-            let mut keys: Vec<WorkKey> = orphans.map(|(key, _)| key.clone()).collect();
-            keys.sort();
-            actions.extend(keys.into_iter().map(|key| WorkAction::Delete { key }));
+            let orphans = self.orphans.range(key_of(&WorkName::default())..);
+            let orphans = orphans.take_while(|key| key.cluster == *cluster);
+            let live = orphans.filter(|key| self.has_live_work(key));
+            actions.extend(live.map(|key| WorkAction::Delete { key: key.clone() }));
             return;
         };
         let Some(facts) = &placement.facts else {
             return;
-        };
-        let key_of = |name: &WorkName| WorkKey {
-            cluster: cluster.clone(),
-            name: name.clone(),
         };
         let live: Vec<&WorkName> = placement
             .works

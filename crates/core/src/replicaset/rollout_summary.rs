@@ -191,8 +191,8 @@ impl ReplicaSet {
     /// Describes the works that block deletion of the set: their number, and the first one with its
     /// reason. Returns `None` once all are gone. Costs O(works).
     pub fn deletion_waits_for(&self) -> Option<String> {
-        let first = self.work_keys().min_by_key(|key| {
-            let has_reason = self.work(key).is_some_and(|work| work.waits_for.is_some());
+        let (first, work) = self.works.iter().min_by_key(|(key, work)| {
+            let has_reason = work.facts.waits_for.is_some();
             // Prefer a work that reports a reason, then one whose agent is offline.
             (!has_reason, !self.offline.contains_key(&key.cluster), *key)
         })?;
@@ -203,8 +203,7 @@ impl ReplicaSet {
             first.cluster,
             first.name
         );
-        let reason = self.work(first).and_then(|work| work.waits_for.as_deref());
-        if let Some(reason) = reason {
+        if let Some(reason) = &work.facts.waits_for {
             text = format!("{text}: {}", one_line(reason));
         }
         // The hub may already have added this to the work's condition.

@@ -76,6 +76,10 @@ pub struct ReplicaSet {
     pub(super) placements: BTreeMap<String, Placement>,
     /// Boxed, because up to half of the table is empty.
     pub(super) works: HashMap<WorkKey, Box<Work>>,
+    /// The works whose placement is not referenced.
+    pub(super) orphans: BTreeSet<WorkKey>,
+    /// The works that [`ReplicaSet::take_deletion`] has yet to look at, once it has been called.
+    pub(super) deletions: Option<BTreeSet<WorkKey>>,
     pub(super) sums: FeedbackSums,
     /// The works in `sums` whose status is truncated.
     pub(super) truncated: BTreeSet<WorkKey>,
@@ -138,6 +142,8 @@ impl ReplicaSet {
             retired_labels: BTreeSet::new(),
             placements: BTreeMap::new(),
             works: HashMap::new(),
+            orphans: BTreeSet::new(),
+            deletions: None,
             sums: FeedbackSums::default(),
             truncated: BTreeSet::new(),
             shapes: Shapes::default(),
@@ -204,6 +210,13 @@ impl ReplicaSet {
             .keys()
             .find(|name| placement_label(name) == label)
             .cloned()
+    }
+
+    /// Makes [`ReplicaSet::take_deletion`] look at a work again.
+    pub(super) fn requeue_deletion(&mut self, key: &WorkKey) {
+        if let Some(deletions) = &mut self.deletions {
+            deletions.insert(key.clone());
+        }
     }
 
     /// Returns whether no further cluster may get the template.

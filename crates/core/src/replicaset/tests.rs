@@ -1,6 +1,6 @@
 //! Tests the actions and status of a replica set, one input at a time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use jiff::Timestamp;
@@ -126,6 +126,43 @@ fn set(clusters: &[&str]) -> ReplicaSet {
     set.set_template(template(1, NEW, &["p"]));
     set.set_placement("p", Some(selects(clusters)));
     set
+}
+
+#[test]
+fn each_live_work_is_returned_for_deletion_once_unless_it_is_requeued() {
+    let mut set = set(&["a", "b", "c", "d"]);
+    let deletions = |set: &mut ReplicaSet| -> Vec<WorkKey> {
+        std::iter::from_fn(|| set.take_deletion()).collect()
+    };
+    let terminating = WorkFacts {
+        deleting: true,
+        ..work(NEW, "A")
+    };
+    set.set_work(key("a"), work(NEW, "A"));
+    set.set_work(key("b"), terminating);
+    set.set_work(key("c"), work(OLD, "A"));
+    assert_eq!(deletions(&mut set), [key("a"), key("c")]);
+    set.set_work(key("a"), work(NEW, "AV"));
+    assert_eq!(deletions(&mut set), [], "only a status has changed");
+    // A create was in flight, and a deletion has failed.
+    set.set_work(key("d"), work(NEW, ""));
+    set.retry(&key("c"));
+    assert_eq!(deletions(&mut set), [key("c"), key("d")]);
+}
+
+/// With a scan of all works for each cluster, this takes minutes.
+#[test]
+fn the_works_of_a_dropped_placement_are_deleted_in_linear_time() {
+    const CLUSTERS: usize = 50_000;
+    let (mut set, facts) = (set(&[]), work(NEW, "AV"));
+    for number in 0..CLUSTERS {
+        set.set_work(key(&format!("c{number}")), facts.clone());
+    }
+    set.set_template(template(2, NEW, &["other"]));
+    let actions = set.take_actions(usize::MAX);
+    let is_deletion = |action: &&WorkAction| matches!(action, WorkAction::Delete { .. });
+    let deleted = actions.iter().filter(is_deletion).map(WorkAction::key);
+    assert_eq!(deleted.collect::<BTreeSet<_>>().len(), CLUSTERS);
 }
 
 pub(super) fn actions(set: &mut ReplicaSet) -> Vec<String> {
