@@ -2,17 +2,21 @@
 //!
 //! Ten replica sets select all clusters. The hub runs in a process of its own with durable storage,
 //! together with a fake agent for all clusters. It is then restarted after a status has changed, and
-//! must show that status. For the floors, a third process uses the same file without a hub.
+//! must show that status. For the floors, a third process uses the same file without a hub. A
+//! fourth one deletes a set.
 
 use std::future::ready;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use futures::{StreamExt, TryStreamExt, stream};
-use kube::api::ListParams;
+use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams, Request};
+use kube::runtime::wait::await_condition;
+use kube::runtime::wait::conditions::is_deleted;
 use kube::runtime::watcher;
-use kube::{Api, Client, ResourceExt};
+use kube::{Api, Client, Resource, ResourceExt};
 use muster_api::replicaset::ManifestWorkReplicaSet;
 use muster_api::work::RawManifestWork;
 use muster_apiserver::Storage;
@@ -35,16 +39,18 @@ pub(crate) const HUB: &str = "scale_hub";
 
 const SETS: usize = sized(10, 2);
 const CLUSTERS: [usize; 3] = [sized(1_000, 10), sized(10_000, 30), sized(100_000, 90)];
+const BARE_WORK: &str = "bare";
 const LIMIT: Duration = Duration::from_secs(3600);
-const STEPS: [&str; 5] = [
+const STEPS: [&str; 6] = [
     "registering the clusters",
     "the first rollout of all sets",
     "a new status from every cluster",
     "a changed template",
     "a restart",
+    "the deletion of a set",
 ];
 /// The steps that also run without a hub, in the order of [`bare`].
-const BARE_STEPS: [usize; 2] = [4, 2];
+const BARE_STEPS: [usize; 4] = [4, 2, 1, 3];
 
 /// The goals: growth, the restart at the middle size, and memory at the largest.
 const MAX_EXPONENT: f64 = 1.05;
@@ -76,8 +82,9 @@ pub(crate) fn run() -> Result<()> {
                 hub.kill().await?;
                 Ok(costs)
             };
-            let costs = [run("fill").await?, run("restart").await?].concat();
+            let mut costs = [run("fill").await?, run("restart").await?].concat();
             let bare = run("bare").await?;
+            costs.extend(run("delete").await?);
             add_size(&mut report, clusters, &costs, bare[0]);
             floors.push(((clusters * SETS) as f64, bare));
             sizes.push(((clusters * SETS) as f64, costs));
@@ -144,7 +151,7 @@ fn add_size(report: &mut Report, clusters: usize, costs: &[Cost], bare_restart: 
     });
 }
 
-/// Runs `scale_hub fill|restart|bare FILE CLUSTERS`, and prints the cost of each step.
+/// Runs `scale_hub fill|restart|bare|delete FILE CLUSTERS`, and prints the cost of each step.
 pub(crate) fn run_hub() -> Result<()> {
     let arguments: Vec<_> = std::env::args()
         .skip_while(|arg| arg != HUB)
@@ -158,6 +165,7 @@ pub(crate) fn run_hub() -> Result<()> {
         let costs = match phase.as_str() {
             "fill" => Box::pin(fill(storage, clusters)).await?,
             "bare" => Box::pin(bare(storage, clusters)).await?,
+            "delete" => vec![Box::pin(delete_set(storage, clusters)).await?],
             _ => vec![measure(Box::pin(restart(storage, clusters))).await?],
         };
         println!("{}", serde_json::to_string(&costs)?);
@@ -272,7 +280,44 @@ async fn restart(storage: Storage, clusters: usize) -> Result<()> {
     hub::until_set(&hub.client, SET, |set| shows(set, 2 * clusters + 1)).await
 }
 
-/// Opens the file and lists the works, and then writes a status in each cluster. No hub runs.
+async fn delete_set(storage: Storage, clusters: usize) -> Result<Cost> {
+    let hub = Hub::on(servers::hub_api_in(storage).await?);
+    hub::until_set(&hub.client, SET, |set| shows(set, clusters)).await?;
+    let sets: Api<ManifestWorkReplicaSet> = Api::namespaced(hub.client.clone(), "default");
+    let uid = sets.get(SET).await?.uid().context("the set has no UID")?;
+    measure(async {
+        sets.delete(SET, &DeleteParams::default()).await?;
+        await_condition(sets.clone(), SET, is_deleted(&uid)).await?;
+        Ok(())
+    })
+    .await
+}
+
+/// Creates a work in each cluster, or changes it, and gives it a status.
+async fn write_everywhere(client: &Client, clusters: usize, generation: i64) -> Result<()> {
+    let spec = fixtures::work_spec_of(&format!("bare-{generation}"), "default", 1);
+    let work = json!({"apiVersion": "work.open-cluster-management.io/v1", "kind": "ManifestWork",
+        "metadata": {"name": BARE_WORK}, "spec": spec});
+    let bodies = Arc::new((work, status(generation)));
+    for_each_cluster(clusters, |cluster| {
+        let (client, bodies) = (client.clone(), Arc::clone(&bodies));
+        async move {
+            let (work, status) = &*bodies;
+            let works = Request::new(RawManifestWork::url_path(&(), Some(&cluster)));
+            let request = if generation == 1 {
+                works.create(&PostParams::default(), serde_json::to_vec(work)?)?
+            } else {
+                works.patch(BARE_WORK, &PatchParams::default(), &Patch::Merge(work))?
+            };
+            client.request_text(request).await?;
+            instant_agents::report(client, &cluster, BARE_WORK, status).await
+        }
+    })
+    .await
+}
+
+/// Opens the file and lists the works. Then writes a status, a new work and a change of it in each
+/// cluster. No hub runs.
 async fn bare(storage: Storage, clusters: usize) -> Result<Vec<Cost>> {
     let mut api = None;
     let list = async {
@@ -289,5 +334,7 @@ async fn bare(storage: Storage, clusters: usize) -> Result<Vec<Cost>> {
     let client = api.as_ref().context("the file is open")?.client();
     let name = work_name(&client).await?;
     let written = measure(report_everywhere(&client, clusters, &name, 1)).await?;
-    Ok(vec![listed, written])
+    let created = measure(write_everywhere(&client, clusters, 1)).await?;
+    let changed = measure(write_everywhere(&client, clusters, 2)).await?;
+    Ok(vec![listed, written, created, changed])
 }
