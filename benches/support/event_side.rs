@@ -373,12 +373,17 @@ async fn apply(api: Api<RawManifestWork>, tally: Arc<Tally>, meter: Arc<Meter>) 
         .applied_objects();
     // A watch that falls behind gets one error and restarts.
     let works = works.filter_map(|work| std::future::ready(work.ok()));
+    // An agent encodes a typed status, which costs far less than building a tree for each work.
+    let mut patches = HashMap::new();
     works
         .for_each_concurrent(CONCURRENCY, |work| {
             tally.seen(&work, &meter);
+            let generation = work.metadata.generation.unwrap_or_default();
+            let status = || Arc::new(json!({"status": fixtures::event_status(generation)}));
+            let status = Arc::clone(patches.entry(generation).or_insert_with(status));
             let api = api.clone();
             async move {
-                if let Err(error) = write(&api, &work).await {
+                if let Err(error) = write(&api, &work, &status).await {
                     eprintln!("{} not written: {error}", work.name_any());
                 }
             }
@@ -386,7 +391,11 @@ async fn apply(api: Api<RawManifestWork>, tally: Arc<Tally>, meter: Arc<Meter>) 
         .await;
 }
 
-async fn write(api: &Api<RawManifestWork>, work: &RawManifestWork) -> kube::Result<()> {
+async fn write(
+    api: &Api<RawManifestWork>,
+    work: &RawManifestWork,
+    status: &Value,
+) -> kube::Result<()> {
     if progress(work).0 {
         return Ok(());
     }
@@ -396,8 +405,6 @@ async fn write(api: &Api<RawManifestWork>, work: &RawManifestWork) -> kube::Resu
         // The patch causes an event, which triggers the status.
         api.patch(&name, &params, &Patch::Merge(finalizers)).await?;
     } else {
-        let generation = work.metadata.generation.unwrap_or_default();
-        let status = json!({"status": fixtures::event_status(generation)});
         api.patch_status(&name, &params, &Patch::Merge(status))
             .await?;
     }
