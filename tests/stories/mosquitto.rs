@@ -18,7 +18,7 @@ pub(crate) fn stories() -> Vec<Story> {
 }
 
 const LIMIT: Duration = Duration::from_secs(60);
-const PASSWORD: &str = "open sesame";
+const PASSWORD: &str = "yellow-canary with a space";
 
 /// A line that asks for a password, typed at a terminal.
 fn at_terminal(line: &str) -> String {

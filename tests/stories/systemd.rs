@@ -23,7 +23,7 @@ pub(crate) fn stories() -> Vec<Story> {
 }
 
 const LIMIT: Duration = Duration::from_secs(60);
-const PASSWORD: &str = "of-edge";
+const PASSWORD: &str = "yellow-canary-of-edge";
 
 /// A machine with the program, two kubeconfigs and `deploy` in `/edge`.
 struct Machine {

@@ -20,7 +20,7 @@ use super::process::Process;
 use super::rest::Rest;
 
 /// The administrator's bearer token. The server listens on loopback only.
-const TOKEN: &str = "administrator-of-the-tests";
+const TOKEN: &str = "yellow-canary-of-the-administrator";
 
 /// A running kube-apiserver.
 #[derive(Debug)]

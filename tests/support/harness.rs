@@ -11,6 +11,7 @@ use libtest_mimic::{Arguments, Completion, Failed, Trial};
 use tokio::runtime::{Builder, Handle};
 use tokio::time::{Instant, timeout};
 
+use super::leaks;
 use super::own_process::Unsupported;
 use super::parts::MissingPart;
 use super::world::{Backend, Servers, World};
@@ -115,7 +116,13 @@ pub(crate) fn run(stories: Vec<Story>) -> Result<ExitCode> {
         .into_iter()
         .map(|story| story.into_trial(runtime.handle().clone(), Arc::clone(&servers)))
         .collect();
-    let conclusion = libtest_mimic::run(&args, trials);
+    let mut conclusion = libtest_mimic::run(&args, trials);
+    if leaks::has_searched() {
+        let last = Trial::test("no_output_of_this_run_shows_a_secret", || {
+            leaks::verdict().map_err(|error| format!("{error:#}").into())
+        });
+        conclusion.num_failed += libtest_mimic::run(&Arguments::default(), vec![last]).num_failed;
+    }
 
     let servers = Arc::into_inner(servers)
         .ok_or_else(|| anyhow!("a story left something running that holds on to the servers"))?;

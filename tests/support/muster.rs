@@ -9,6 +9,7 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::process::Command;
 
+use super::leaks;
 use super::live::LIMIT;
 use super::ports::on_free_ports;
 use super::process::Process;
@@ -177,6 +178,7 @@ pub(crate) async fn get(port: u16, path: &str) -> Result<(u16, String)> {
     connection.read_to_string(&mut answer).await?;
     let (head, body) = answer.split_once("\r\n\r\n").context("no HTTP answer")?;
     let code = head.split(' ').nth(1).context("no status code")?.parse()?;
+    leaks::search(path, body);
     Ok((code, body.to_owned()))
 }
 
@@ -208,6 +210,7 @@ pub(crate) async fn run_with(args: &[&str], input: &str) -> Result<Ended> {
     }
     drop(stdin);
     let output = child.wait_with_output().await?;
+    leaks::search(&args.join(" "), &output.stderr);
     Ok(Ended {
         code: output.status.code(),
         stdout: String::from_utf8(output.stdout)?,
@@ -247,6 +250,7 @@ pub(crate) async fn run_until_terminated(args: &[&str], marker: &str) -> Result<
         stdout.push('\n');
     }
     let output = child.wait_with_output().await?;
+    leaks::search(&args.join(" "), &output.stderr);
     let stderr = String::from_utf8(output.stderr)?;
     Ok(Ended {
         code: output.status.code(),

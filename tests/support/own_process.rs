@@ -8,6 +8,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 
+use super::leaks;
 use super::muster::{PROGRAM, get};
 use super::waiting::{eventually, within};
 
@@ -63,9 +64,10 @@ impl OwnProcess {
         let written = Arc::clone(&log);
         tokio::spawn(async move {
             while let Ok(Some(line)) = lines.next_line().await {
+                let line = line + "\n";
+                leaks::search("a log", &line);
                 let mut log = written.lock().unwrap_or_else(PoisonError::into_inner);
                 log.push_str(&line);
-                log.push('\n');
             }
         });
         Ok(Self { child, log })

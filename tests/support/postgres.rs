@@ -16,7 +16,7 @@ use super::process::Process;
 use super::{eventually, on_free_ports};
 
 /// The password of the user `muster`.
-pub(crate) const PASSWORD: &str = "canary-of-the-database";
+pub(crate) const PASSWORD: &str = "yellow-canary-of-the-database";
 
 /// The server refuses to run as root, so root runs it as this user.
 const NOBODY: u32 = 65534;

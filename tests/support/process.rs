@@ -12,6 +12,7 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::process::{Child, ChildStdin, Command};
 use tokio::sync::Mutex;
 
+use super::leaks::SearchedLog;
 use super::waiting::eventually;
 
 /// Runs the server in `$@` until it ends by itself or our standard input does.
@@ -37,11 +38,14 @@ pub(crate) struct Process {
     child: Mutex<Child>,
     /// Held open for as long as the server may run; see [`WATCHDOG`].
     lifeline: Option<ChildStdin>,
+    _output: Option<SearchedLog>,
 }
 
 impl Process {
     /// Starts `program`, appending its output to `log`.
     fn spawn(name: &'static str, program: &Path, args: &[OsString], log: &Path) -> Result<Self> {
+        let is_ours = matches!(name, "muster" | "the pod" | "systemd");
+        let output = is_ours.then(|| SearchedLog::open(log)).transpose()?;
         let mut child = Command::new("sh")
             .args(["-c", WATCHDOG, "watchdog"])
             .arg(program)
@@ -63,6 +67,7 @@ impl Process {
             log: log.to_owned(),
             child: Mutex::new(child),
             lifeline,
+            _output: output,
         })
     }
 

@@ -161,10 +161,10 @@ async fn secrets_are_in_no_log(world: World) -> Result<()> {
     };
     // One that is applied; one that the server refuses, for its key and for its namespace.
     let mut bad_key = secret("bad-key", "");
-    bad_key["stringData"] = json!({"no key/": "hush-hush-2"});
-    let mut nowhere = secret("nowhere", "hush-hush-3");
+    bad_key["stringData"] = json!({"no key/": "yellow-canary-2"});
+    let mut nowhere = secret("nowhere", "yellow-canary-3");
     nowhere["metadata"]["namespace"] = "non-existent-namespace".into();
-    let mut spec = manifests([secret("good", "hush-hush-1"), bad_key, nowhere]);
+    let mut spec = manifests([secret("good", "yellow-canary-1"), bad_key, nowhere]);
     let path = json!({"type": "JSONPaths", "jsonPaths": [
         {"name": "token", "path": ".data.token"}]});
     let rules = json!({"feedbackRules": [path]});
@@ -185,7 +185,7 @@ async fn secrets_are_in_no_log(world: World) -> Result<()> {
     ensure!(failure.is_some_and(|line| line.contains(&span)), "{log}");
     let status = work["status"].to_string();
     // As text, and as base64 without what depends on its end.
-    for text in ["hush-hush", "aHVzaC1odXNo"] {
+    for text in ["yellow-canary", "eWVsbG93LWNhbmFy"] {
         ensure!(!log.contains(text), "{log}");
         ensure!(!status.contains(text), "{status}");
     }

@@ -25,7 +25,11 @@ use crate::support::{
 pub(super) const EDGE: &str = "edge-a";
 pub(super) const SIMULATED: &str = "edge-b";
 /// Users of the broker with their passwords.
-const USERS: [(&str, &str); 3] = [("hub", "of-hub"), (EDGE, "of-a"), (SIMULATED, "of-b")];
+const USERS: [(&str, &str); 3] = [
+    ("hub", "yellow-canary-hub"),
+    (EDGE, "yellow-canary-a"),
+    (SIMULATED, "yellow-canary-b"),
+];
 
 /// The rules of muster's own broker, for mosquitto.
 const ACL: &str = "
@@ -203,7 +207,7 @@ impl Site {
             env: Vec::new(),
         };
         // Remote clusters are registered by the operator.
-        site.hub_config = format!("[hub]\n{section}\n{}", site.transport("hub", "of-hub")?);
+        site.hub_config = format!("[hub]\n{section}\n{}", site.transport("hub", USERS[0].1)?);
         site.start_hub().await?;
         site.register().await?;
         site.start_agent(EDGE).await?;
@@ -223,7 +227,7 @@ impl Site {
                 "[transport]\ndriver = 'grpc'\n[mqtt]\naway_after = '500ms'\n{mqtt}\n{grpc}"
             ));
         }
-        let file = self.dir.path().join(format!("password-{password}"));
+        let file = self.dir.path().join(format!("password-{user}"));
         std::fs::write(&file, format!("{password}\n"))?;
         let broker = self.broker.as_ref().context("there is a broker")?;
         Ok(format!(

@@ -55,14 +55,14 @@ async fn secrets_are_written_in_plain_only_where_that_is_allowed(world: World) -
     let message = ruled.message_of("closed").await?;
     ensure!(message.contains("plain_secrets"), "{message}");
     let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "hush"},
-        "data": {"token": "aHVzaC1odXNo"}});
+        "data": {"token": "eWVsbG93LWNhbmFyeQ=="}});
     ruled.apply(&secret).await?;
     eventually(
         LIMIT,
         "the Secret to reach the sink that allows it",
         || async {
             let text = std::fs::read_to_string(&open)?;
-            ensure!(text.contains("aHVzaC1odXNo"), "{text}");
+            ensure!(text.contains("eWVsbG93LWNhbmFyeQ=="), "{text}");
             Ok(())
         },
     )
@@ -72,7 +72,7 @@ async fn secrets_are_written_in_plain_only_where_that_is_allowed(world: World) -
     ruled.reports_that("after", &["CREATE after 1"]).await?;
     let text = std::fs::read_to_string(&ruled.file)?;
     ensure!(
-        !text.contains("hush") && !text.contains("aHVzaC1odXNo"),
+        !text.contains("hush") && !text.contains("eWVsbG93LWNhbmFyeQ=="),
         "{text}"
     );
     let mut readable = readable_by_others(&logs)?;
