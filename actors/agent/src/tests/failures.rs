@@ -511,3 +511,19 @@ async fn concurrent_works_avoid_conflicts_and_respect_the_worker_limit() {
     assert_eq!(most, 3);
     world.end().await;
 }
+
+#[actix::test]
+async fn a_manifest_that_nests_too_deeply_fails_alone() {
+    let world = AgentFixture::lenient().await;
+    let metadata = json!({"namespace": CLUSTER, "name": "w", "uid": "u", "generation": 1});
+    let work = json!({"metadata": metadata, "spec": workload([good(), json!("deep")])});
+    let deep = "[".repeat(200) + &"]".repeat(200);
+    let work = work.to_string().replace(r#""deep""#, &deep);
+    let put = |_| serde_json::from_str(&work).unwrap();
+    world.hub_mirror.put_raw(CLUSTER, "w", put).await.unwrap();
+    let has_failed = |work: &_| has_condition(work, WORK_APPLIED, "False");
+    let work = world.work("w", has_failed).await;
+    assert!(message(&work, 1, WORK_APPLIED).contains("nests more than 127 levels"));
+    assert!(world.get(cm("good")).await.is_some());
+    world.end().await;
+}

@@ -64,6 +64,8 @@ struct AgentFixture {
     /// The spoke, where the agent runs.
     spoke_world: World,
     hub: kube::Client,
+    /// Stores works unchecked, as the receiver of events does.
+    hub_mirror: muster_apiserver::Mirror,
     /// The proxy between the agent and the hub.
     hub_gate: Gate,
     /// The proxy between the agent and the cluster.
@@ -131,6 +133,7 @@ impl AgentFixture {
         spoke.create_namespaces(&["ns1"]).await;
         Self {
             hub: hub.server.client(),
+            hub_mirror: hub.server.mirror::<ManifestWork>().unwrap(),
             hub_gate: hub.gate,
             spoke_gate: spoke.gate.clone(),
             spoke: Spoke::new("test", spoke.server.client(), Health::new()),
