@@ -91,7 +91,7 @@ impl From<Value> for Partial {
 impl Partial {
     /// Decodes a stored object except for `fields`, which may include `managedFields`.
     pub(super) fn decode(json: &Bytes, fields: &[&'static str]) -> serde_json::Result<Self> {
-        let text = str::from_utf8(json).expect("stored bytes are UTF-8");
+        let text = str::from_utf8(json).map_err(serde::de::Error::custom)?;
         let mut omitted = Omitted::default();
         let split = Split {
             json,

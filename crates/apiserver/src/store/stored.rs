@@ -400,7 +400,7 @@ impl Stored {
     /// The object as a tree. Fails only for a spec that a mirror has stored without decoding it.
     pub(crate) fn decode(&self) -> serde_json::Result<Value> {
         let bytes = self.bytes();
-        serde_json::from_str(str::from_utf8(&bytes).expect("stored bytes are UTF-8"))
+        serde_json::from_str(str::from_utf8(&bytes).map_err(serde::de::Error::custom)?)
     }
 
     /// The object as a tree, without its spec if that fails to decode.

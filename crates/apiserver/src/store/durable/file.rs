@@ -294,11 +294,11 @@ fn read_objects(
         for (id, json, compressed) in batches.into_iter().flatten() {
             let object = parse(&id, json, path)?;
             held += object.size();
-            let packed = match &compressed {
+            let smaller = match &compressed {
                 Some(compressed) => packer.place(&object, Some(compressed), held, None),
                 None => packer.pack(&id.resource, &object, held, None),
             };
-            let object = packed.map_or(object, Arc::new);
+            let object = smaller.map_or(object, Arc::new);
             let of_resource = sorted.entry(id.resource).or_default();
             of_resource.push((object.key.clone(), object));
         }
